@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use gabion_protocol::ids::MasterId;
 
 use crate::config::Config;
-use crate::raft::directory::has_identity;
-use crate::raft::inspect::inspect;
-use crate::roots::Keyring;
 use crate::settings::{ClusterState, Survey, member_warnings};
-use crate::state::rows::Batch;
-use crate::state::{self, Command, LogAt};
+use gabion_raft::directory::has_identity;
+use gabion_raft::inspect::inspect;
+use gabion_raft::root_keys::Keyring;
+use gabion_state::rows::Batch;
+use gabion_state::{Command, LogAt};
 
 /// How often the directory is read. A running master may replace one of its files during an attempt.
 const ATTEMPTS: usize = 3;
@@ -51,7 +51,7 @@ fn compare(config: &Config) -> anyhow::Result<Vec<String>> {
     };
     let mut rows = Batch::new(&directory.rows);
     for command in &directory.commands {
-        state::apply_bytes(&mut rows, at, command)?;
+        gabion_state::apply_bytes(&mut rows, at, command)?;
     }
     let mut warnings = member_warnings(config, &directory.members);
     if let Some(mut cluster) = ClusterState::read(&rows)? {

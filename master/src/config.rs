@@ -17,7 +17,7 @@ use gabion_protocol::keys::{KeyFileError, RootKey};
 use gabion_status::HttpSettings;
 use serde::{Deserialize, Serialize};
 
-use crate::roots::{RootFiles, RootsError};
+use gabion_raft::root_keys::{RootFiles, RootsError};
 
 pub use check::CheckError;
 pub use tables::{
@@ -125,7 +125,6 @@ pub struct Member {
 }
 /// Why a master cannot start with these settings.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum SettingsError {
     /// They cannot be read.
     #[error(transparent)]
@@ -235,8 +234,8 @@ impl Config {
     }
 
     /// Returns the settings with which a new cluster begins.
-    pub(crate) fn cluster_settings(&self) -> crate::state::Settings {
-        crate::state::Settings {
+    pub(crate) fn cluster_settings(&self) -> gabion_state::Settings {
+        gabion_state::Settings {
             replicas: self.cluster.replicas,
             chunk_bytes: self.cluster.chunk_size.0,
             session_ms: self.timing.session.millis(),

@@ -7,12 +7,12 @@ use gabion_protocol::messages::master::LEVEL_LOCKS;
 use gabion_protocol::tls::TlsMode;
 
 use crate::config::Config;
-use crate::plan::events::note;
 use crate::settings::TLS_KEY;
-use crate::state::locks::LockCommand;
-use crate::state::rows::{Rows, RowsError};
-use crate::state::settings::{self, SettingUpdate};
-use crate::state::{Bootstrap, Command, read};
+use gabion_state::events::note;
+use gabion_state::locks::LockCommand;
+use gabion_state::rows::{Rows, RowsError};
+use gabion_state::settings::{self, SettingUpdate};
+use gabion_state::{Bootstrap, Command, read};
 
 /// Returns the very first command. It changes nothing in a cluster that exists.
 pub(crate) fn bootstrap(config: &Config, cluster: ClusterId, wall_ms: i64) -> Command {

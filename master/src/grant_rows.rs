@@ -13,8 +13,8 @@ use gabion_protocol::ids::ChunkId;
 use parking_lot::Mutex;
 
 use crate::server_rows::{KINDS as WHOLE_KINDS, ServerRows};
-use crate::state::key::{self, ClockKey, ClusterKey, CountersKey, Key as _, Kind, LevelKey, prefix_end};
-use crate::state::rows::{Changes, MemoryRows, Row, RowKey, Rows, RowsError};
+use gabion_state::key::{self, ClockKey, ClusterKey, CountersKey, Key as _, Kind, LevelKey, prefix_end};
+use gabion_state::rows::{Changes, MemoryRows, Row, RowKey, Rows, RowsError};
 
 /// A chunk that is given up gets a row of one of these kinds.
 const GIVEN_UP_KINDS: [u8; 2] = [Kind::Garbage as u8, Kind::Dropping as u8];
@@ -161,11 +161,11 @@ mod tests {
     use gabion_protocol::messages::master::AdminStateChange;
 
     use super::*;
-    use crate::state::command::ClientCommand;
-    use crate::state::key::Phase;
-    use crate::state::rows::Batch;
-    use crate::state::tests::{Client, Machine, remove};
-    use crate::state::{self, Command, LogAt, conditions, read};
+    use gabion_state::command::ClientCommand;
+    use gabion_state::key::Phase;
+    use gabion_state::rows::Batch;
+    use gabion_state::{Command, LogAt, conditions, read};
+    use gabion_state_tests::{Client, Machine, remove};
 
     /// Returns a log in which chunks are allocated before and after each way to outdate a copy.
     fn log() -> Vec<Command> {
@@ -184,7 +184,7 @@ mod tests {
             },
             |machine, client| {
                 client.run(machine, remove("/4", false)).unwrap();
-                machine.tick(state::tests::SETTINGS.token_ms);
+                machine.tick(gabion_state_tests::SETTINGS.token_ms);
                 machine.settle();
             },
             |_, _| {},
@@ -208,7 +208,7 @@ mod tests {
         let mut tables = std::collections::BTreeSet::new();
         for (index, command) in (1..).zip(log()) {
             let (mut batch, term, leader) = (Batch::new(&rows), 1, MasterId(1));
-            state::apply(&mut batch, LogAt { index, term, leader }, &command).unwrap();
+            gabion_state::apply(&mut batch, LogAt { index, term, leader }, &command).unwrap();
             cache.observe(batch.changes(), index);
             rows.store(batch.into_changes());
             let copy = cache.current();

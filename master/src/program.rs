@@ -13,10 +13,10 @@ use gabion_protocol::{output, process, service};
 use crate::cluster_command::{self, ClusterCommand};
 use crate::config::{self, Config, SettingsError};
 use crate::keys_command::{self, KeysCommand, KeysError};
-use crate::raft::{REPLACED_HELP, says_replaced};
 use crate::recovery::command::RestoreArguments;
-use crate::state::rows::says_newer;
 use crate::{check_directory, recovery, server};
+use gabion_raft::{REPLACED_HELP, says_replaced};
+use gabion_state::rows::says_newer;
 
 const EXAMPLES: &str = "\
 Without a subcommand, this runs a master. Use `gabion-master COMMAND --help` for more examples.

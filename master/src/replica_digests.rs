@@ -21,12 +21,12 @@ use gabion_protocol::inventory::{Bucket, Digests, fingerprint};
 use gabion_protocol::process::monotonic;
 use parking_lot::Mutex;
 
-use crate::plan::verified_replicas::VerifiedReplicas;
-use crate::state::inventory::expected;
-use crate::state::key::{DamageKey, Key, Kind, ReplicaKey, UnknownKey, Value as _, prefix_end};
-use crate::state::rows::{Rows, RowsError};
-use crate::store::staged_write::StagedWrite;
-use crate::store::state_db::View;
+use gabion_plan::verified_replicas::VerifiedReplicas;
+use gabion_raft::store::staged_write::StagedWrite;
+use gabion_raft::store::state_db::View;
+use gabion_state::inventory::expected;
+use gabion_state::key::{DamageKey, Key, Kind, ReplicaKey, UnknownKey, Value as _, prefix_end};
+use gabion_state::rows::{Rows, RowsError};
 pub(crate) use reported::ReportedDigests;
 pub(crate) use verification::ServerSession;
 use verification::VerificationState;

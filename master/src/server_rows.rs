@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::ids::ServerId;
 
-use crate::plan::replacements::Replacements;
-use crate::state::key::{Condition, Kind, Server, prefix_end};
-use crate::state::rows::{MemoryRows, Rows, RowsError};
-use crate::state::{conditions, read};
+use gabion_plan::replacements::Replacements;
+use gabion_state::key::{Condition, Kind, Server, prefix_end};
+use gabion_state::rows::{MemoryRows, Rows, RowsError};
+use gabion_state::{conditions, read};
 
 /// The kinds of row that the table holds.
 pub(crate) const KINDS: [u8; 3] = [Kind::Server as u8, Kind::Condition as u8, Kind::ServerRoot as u8];

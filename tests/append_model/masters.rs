@@ -1,4 +1,4 @@
-//! The masters: their real state machine ([`gabion_master::state`]) on rows in memory, and what the model needs to see of
+//! The masters: their real state machine ([`gabion_state`]) on rows in memory, and what the model needs to see of
 //! those.
 //!
 //! A state of the model holds its rows by reference, and what a command makes of them is worked out once, because thousands
@@ -11,11 +11,6 @@ use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 use std::sync::Arc;
 
-use gabion_master::state::command::{Bootstrap, ClientCommand, ClientRequest, Command};
-use gabion_master::state::key::{self, Kind, ReplicaState, SessionKey};
-use gabion_master::state::repair::{self, CreatedReplica, ReplicationPlan};
-use gabion_master::state::rows::{Batch, MemoryRows};
-use gabion_master::state::{self, GrantedChunk, LogAt, Outcome, Settings, read};
 use gabion_protocol::checksum;
 use gabion_protocol::ids::*;
 use gabion_protocol::limits::CHUNK_BYTES_MIN;
@@ -23,6 +18,11 @@ use gabion_protocol::messages::master::{
     AppendCommand, Change, FileChange, Registration, Seal, SharedChunk, UploadOptions,
 };
 use gabion_protocol::path::FsPath;
+use gabion_state::command::{Bootstrap, ClientCommand, ClientRequest, Command};
+use gabion_state::key::{self, Kind, ReplicaState, SessionKey};
+use gabion_state::repair::{self, CreatedReplica, ReplicationPlan};
+use gabion_state::rows::{Batch, MemoryRows};
+use gabion_state::{GrantedChunk, LogAt, Outcome, Settings, read};
 use parking_lot::Mutex;
 
 use super::words::{
@@ -569,14 +569,14 @@ fn command(session: SessionId, sequence: u64, op: ClientCommand) -> Command {
     })
 }
 
-fn run(rows: &mut MemoryRows, command: &Command) -> Result<Outcome, state::Refusal> {
+fn run(rows: &mut MemoryRows, command: &Command) -> Result<Outcome, gabion_state::Refusal> {
     let at = LogAt {
         index: 1,
         term: 1,
         leader: MasterId(1),
     };
     let mut batch = Batch::new(&*rows);
-    let reply = state::apply(&mut batch, at, command).expect(SOUND);
+    let reply = gabion_state::apply(&mut batch, at, command).expect(SOUND);
     let changes = batch.into_changes();
     rows.store(changes);
     reply.0

@@ -1,7 +1,7 @@
 //! The protocol of delegations, explored state by state: one mount with `--write-back`, another client, and masters that elect
 //! new leaders. Messages may be delayed, repeated, reordered or lost, and the mount may pause at any point.
 //!
-//! The model states the rules of `docs/design/write-back.md` by itself. `master/src/state/tests/write_back.rs` checks which
+//! The model states the rules of `docs/design/write-back.md` by itself. `master/state/tests/src/write_back.rs` checks which
 //! requests conflict, and the system tests check the mount. Each rule is also broken on purpose, and must then be missed.
 
 mod protocol;

@@ -8,15 +8,14 @@ use gabion_protocol::config::{Size, Span};
 use gabion_protocol::limits;
 
 use super::Config;
-use crate::raft::Timings;
-use crate::state::{LEVEL_FIRST, LEVEL_KNOWN};
+use gabion_raft::Timings;
+use gabion_state::{LEVEL_FIRST, LEVEL_KNOWN};
 
 /// Lowest value of `timing.suspect` and `timing.lost`, in milliseconds.
 const SILENCE_MS_MIN: u64 = 1_100;
 
 /// A setting that cannot be.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum CheckError {
     /// The id is 0.
     #[error("id must be at least 1")]

@@ -7,7 +7,7 @@ use gabion_protocol::locks::LockScope;
 use gabion_protocol::tls::TlsMode;
 use serde::{Deserialize, Serialize};
 
-use crate::raft::Timings;
+use gabion_raft::Timings;
 
 /// What a new cluster begins with.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,12 +9,12 @@ use gabion_protocol::text::count;
 use gabion_protocol::tls::TlsMode;
 
 use crate::first_commands::set_tls;
-use crate::plan::events::note;
 use crate::settings::ClusterState;
-use crate::state::access::keys;
-use crate::state::recovery::RecoveryStep;
-use crate::state::rows::{Rows, RowsError};
-use crate::state::{Command, settings};
+use gabion_state::access::keys;
+use gabion_state::events::note;
+use gabion_state::recovery::RecoveryStep;
+use gabion_state::rows::{Rows, RowsError};
+use gabion_state::{Command, settings};
 
 /// How a restore treats access.
 #[derive(Debug, Clone, Copy)]

@@ -20,14 +20,14 @@ use super::error::Failed;
 use super::source::{Kind, Source};
 use crate::config::{self, Config};
 use crate::first_commands;
-use crate::plan::events::note;
-use crate::raft::MasterNode;
-use crate::raft::restart::{Locked, Staged, Survivor};
-use crate::roots::{RootsError, store_oldest, stored_oldest};
-use crate::state::events::HealthChange;
-use crate::state::recovery::RecoveryStep;
-use crate::state::{Command, LEVEL_KNOWN, read};
-use crate::store::memory::{Memory, MemoryLimits};
+use gabion_raft::MasterNode;
+use gabion_raft::restart::{Locked, Staged, Survivor};
+use gabion_raft::root_keys::{RootsError, store_oldest, stored_oldest};
+use gabion_raft::store::memory::{Memory, MemoryLimits};
+use gabion_state::events::HealthChange;
+use gabion_state::events::note;
+use gabion_state::recovery::RecoveryStep;
+use gabion_state::{Command, LEVEL_KNOWN, read};
 
 /// How long another master may take to accept a connection before it counts as stopped.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);

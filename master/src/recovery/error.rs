@@ -3,11 +3,11 @@
 use gabion_protocol::backup::BackupError;
 use gabion_protocol::error::{ErrorCode, WireError};
 
-use crate::raft::StartError;
-use crate::raft::directory::DirectoryError;
-use crate::space::is_full;
-use crate::state::rows::{RowsError, says_newer};
-use crate::store::StoreError;
+use gabion_raft::StartError;
+use gabion_raft::directory::DirectoryError;
+use gabion_raft::space::is_full;
+use gabion_raft::store::StoreError;
+use gabion_state::rows::{RowsError, says_newer};
 
 /// Why a restore or a verification has failed.
 #[derive(Debug)]

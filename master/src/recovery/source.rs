@@ -13,13 +13,13 @@ use gabion_protocol::keys::FIRST_ROOT;
 
 use super::error::Failed;
 use super::verify::{self, OpenBackup};
-use crate::raft::MasterNode;
-use crate::raft::restart::{self, Locked, LogEnd, Staged, Survivor};
-use crate::roots::stored_oldest;
-use crate::state::{Command, events, read, roots};
-use crate::store::durable;
-use crate::store::memory::Memory;
-use crate::store::state_db::StateDb;
+use gabion_raft::MasterNode;
+use gabion_raft::restart::{self, Locked, LogEnd, Staged, Survivor};
+use gabion_raft::root_keys::stored_oldest;
+use gabion_raft::store::durable;
+use gabion_raft::store::memory::Memory;
+use gabion_raft::store::state_db::StateDb;
+use gabion_state::{Command, events, read, roots};
 
 /// A source that has been opened and verified.
 #[derive(Debug)]

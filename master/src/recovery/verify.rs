@@ -15,13 +15,13 @@ use gabion_protocol::keys::hex;
 use tempfile::TempDir;
 
 use super::error::Failed;
-use crate::state::check::row_decodes;
-use crate::state::key::{self, Chunk, ChunkKey, Dentry, Extent, InodeKey, Kind, Stripe, Value as _};
-use crate::state::rows::{Rows, RowsError};
-use crate::state::{level, read};
-use crate::store::StoreError;
-use crate::store::memory::{Memory, MemoryLimits};
-use crate::store::state_db::{StateDb, View};
+use gabion_raft::store::StoreError;
+use gabion_raft::store::memory::{Memory, MemoryLimits};
+use gabion_raft::store::state_db::{StateDb, View};
+use gabion_state::check::row_decodes;
+use gabion_state::key::{self, Chunk, ChunkKey, Dentry, Extent, InodeKey, Kind, Stripe, Value as _};
+use gabion_state::rows::{Rows, RowsError};
+use gabion_state::{level, read};
 
 /// What an intact backup contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,15 +4,15 @@ use gabion_protocol::ids::{MasterId, Timeline, VolumeId};
 use proptest::prelude::*;
 
 use super::*;
-use crate::raft::codec::AppliedState;
-use crate::raft::types::log_id;
-use crate::state::inventory::next_number;
-use crate::state::rows::Batch;
-use crate::state::rows::{Changes, RowKey};
-use crate::state::tests::{Client, Machine, inventory as unknown, remove, repair};
-use crate::state::{LogAt, apply, key, read};
-use crate::store::memory::{Memory, MemoryLimits};
-use crate::store::state_db::StateDb;
+use gabion_raft::codec::AppliedState;
+use gabion_raft::store::memory::{Memory, MemoryLimits};
+use gabion_raft::store::state_db::StateDb;
+use gabion_raft::types::log_id;
+use gabion_state::inventory::next_number;
+use gabion_state::rows::Batch;
+use gabion_state::rows::{Changes, RowKey};
+use gabion_state::{LogAt, apply, key, read};
+use gabion_state_tests::{Client, Machine, inventory as unknown, remove, repair};
 
 const SERVERS: [ServerId; 4] = [ServerId(1), ServerId(2), ServerId(3), ServerId(4)];
 
@@ -38,7 +38,7 @@ fn any_step() -> impl Strategy<Value = Step> {
 }
 
 /// Returns the commands that a sequence of steps has logged.
-fn log(steps: &[Step]) -> Vec<crate::state::Command> {
+fn log(steps: &[Step]) -> Vec<gabion_state::Command> {
     let mut machine = Machine::new();
     for (number, step) in steps.iter().enumerate() {
         let mut client = Client::new(&machine, number as u64 + 1);
@@ -165,7 +165,7 @@ fn a_copy_that_becomes_a_live_one_late_is_proved_anew() {
     Client::new(&machine, 1).put(&mut machine, "/f", 1);
     let log: Vec<_> = machine.log.iter().map(|(command, _)| command).collect();
     let mut index = 0;
-    let mut run = |command: &crate::state::Command| {
+    let mut run = |command: &gabion_state::Command| {
         index += 1;
         let (at, applied) = (
             LogAt {
@@ -227,8 +227,8 @@ fn a_copy_that_becomes_a_live_one_late_is_proved_anew() {
 #[test]
 #[ignore = "a measurement; run it by name with --ignored"]
 fn a_million_copies() {
-    use crate::state::key::Value as _;
     use gabion_protocol::messages::master::{BucketPage, BucketRequest};
+    use gabion_state::key::Value as _;
     let dir = tempfile::tempdir().unwrap();
     let db = Arc::new(StateDb::open(dir.path(), &Memory::new(MemoryLimits::default())).unwrap());
     let machine = Machine::new();
@@ -277,7 +277,7 @@ fn a_million_copies() {
         more: false,
     };
     let began = monotonic();
-    let found = crate::plan::inventory::compare(&db.view(), SERVERS[0], &page).unwrap();
+    let found = gabion_plan::inventory::compare(&db.view(), SERVERS[0], &page).unwrap();
     println!(
         "a bucket of 1,024 replicas compared: {:?}",
         monotonic().saturating_sub(began)

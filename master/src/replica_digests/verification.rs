@@ -11,7 +11,7 @@ use gabion_protocol::ids::ReplicaNumber;
 use gabion_protocol::inventory::Bucket;
 
 use super::{BucketDigest, ReportedDigests};
-use crate::plan::verified_replicas::VerifiedReplicas;
+use gabion_plan::verified_replicas::VerifiedReplicas;
 
 /// A server session: the uninterrupted presence of a server, without a gap, a restart or a lost disk, as the leader of one
 /// term sees it.

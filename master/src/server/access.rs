@@ -2,7 +2,7 @@
 //!
 //! Nothing here is stored: every key is derived from a root key when needed. A token expires no later than the
 //! masters keep the chunk, so a chunk is removed under a valid token only if chunkservers lack space
-//! ([`crate::state::unlinked`]). A single replica may be removed at any time once the others make it superfluous. A
+//! ([`gabion_state::unlinked`]). A single replica may be removed at any time once the others make it superfluous. A
 //! client that still reads it is then refused by the chunkserver and asks the masters again.
 //!
 //! Clients read with tokens that are valid for a short time: because they have to come back, the masters know which
@@ -21,19 +21,19 @@ use gabion_protocol::limits::TICKET_MS;
 use gabion_protocol::messages::master::{ChunkGrant, Entry, Located, Replica, ServerAccess, ServerInfo};
 use gabion_protocol::token::{Grant, Mode, Token};
 
-use crate::fleet::FleetView;
 use crate::grant_rows::GrantRowsCache;
-use crate::plan::cluster_view::ChunkView;
-use crate::roots::Keyring;
 use crate::server_rows::ServerRows;
-use crate::state::key::Revision;
-use crate::state::key::Server;
-use crate::state::key::{Chunk, Phase, ReplicaState};
-use crate::state::read;
-use crate::state::reply::GrantedChunk;
-use crate::state::roots;
-use crate::state::rows::{Rows, RowsError};
-use crate::state::unlinked;
+use gabion_plan::cluster_view::ChunkView;
+use gabion_raft::fleet::FleetView;
+use gabion_raft::root_keys::Keyring;
+use gabion_state::key::Revision;
+use gabion_state::key::Server;
+use gabion_state::key::{Chunk, Phase, ReplicaState};
+use gabion_state::read;
+use gabion_state::reply::GrantedChunk;
+use gabion_state::roots;
+use gabion_state::rows::{Rows, RowsError};
+use gabion_state::unlinked;
 
 /// What keys are derived from: the cluster's id, its root keys, and the names of its chunkservers.
 #[derive(Debug, Clone)]

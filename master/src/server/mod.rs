@@ -1,7 +1,7 @@
 //! The request layer of a master: accepts connections, checks the role of each peer, and turns requests into logged
 //! commands and reads.
 //!
-//! Nothing is decided here that another master must know: decisions are [`crate::state::Command`]s in the log. What
+//! Nothing is decided here that another master must know: decisions are [`gabion_state::Command`]s in the log. What
 //! is here lives in memory and may be lost: connections, the fleet's heartbeats, keys that are derived when needed.
 //!
 //! | module | subject |

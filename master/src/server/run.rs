@@ -28,23 +28,22 @@ use super::operators::{overview, settings, tls};
 use super::requests::listen;
 use super::shared::{Master, liveness_timeouts};
 use crate::config::Config;
-use crate::fleet::FleetMonitor;
 use crate::grant_rows::GrantRowsCache;
-use crate::raft::directory::DirectoryError;
-use crate::raft::{
+use crate::replica_digests::ReplicaDigests;
+use gabion_raft::directory::DirectoryError;
+use gabion_raft::fleet::FleetMonitor;
+use gabion_raft::root_keys::{Keyring, RootsError};
+use gabion_raft::space::is_full;
+use gabion_raft::store::memory::MemoryLimits;
+use gabion_raft::store::staged_write::StagedWrite;
+use gabion_raft::{
     self, Machine, MasterNode, OwnAddress, Profile, RaftHandle, RaftOptions, STALE_HELP, STALE_WHY, Timings, Tuning,
 };
-use crate::replica_digests::ReplicaDigests;
-use crate::roots::{Keyring, RootsError};
-use crate::space::is_full;
-use crate::state::rows::{Batch, Changes, Rows, RowsError, says_newer};
-use crate::state::{LogAt, Reply, apply_bytes, level, read};
-use crate::store::memory::MemoryLimits;
-use crate::store::staged_write::StagedWrite;
+use gabion_state::rows::{Batch, Changes, Rows, RowsError, says_newer};
+use gabion_state::{LogAt, Reply, apply_bytes, level, read};
 
 /// The reason why a master does not start.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum StartError {
     /// A root key cannot be read or is not valid.
     #[error(transparent)]
@@ -67,7 +66,7 @@ pub enum StartError {
     Http(WireError),
     /// Raft does not start, or the master's directory cannot be used.
     #[error(transparent)]
-    Raft(#[from] raft::StartError),
+    Raft(#[from] gabion_raft::StartError),
 }
 
 impl StartError {
@@ -88,19 +87,23 @@ impl StartError {
             Self::Raft(cause) if is_full(cause) => error(ErrorCode::NoSpace)
                 .why("the disk is full, and the space that the master had reserved for emergencies is used up")
                 .help("free up space on the disk, or stop the master and move its directory to a larger disk"),
-            Self::Raft(raft::StartError::Forgotten { .. }) => {
+            Self::Raft(gabion_raft::StartError::Forgotten { .. }) => {
                 error(ErrorCode::StaleDirectory).why(STALE_WHY).help(STALE_HELP)
             }
-            Self::Raft(raft::StartError::Replaced(_)) => error(ErrorCode::StaleDirectory).help(raft::REPLACED_HELP),
-            Self::Raft(raft::StartError::Directory(DirectoryError::InUse { .. })) => error(ErrorCode::Conflict),
-            Self::Raft(raft::StartError::Directory(DirectoryError::NotOurs { .. })) => error(ErrorCode::WrongCluster),
-            Self::Raft(raft::StartError::Directory(DirectoryError::Incomplete { .. })) => {
+            Self::Raft(gabion_raft::StartError::Replaced(_)) => {
+                error(ErrorCode::StaleDirectory).help(gabion_raft::REPLACED_HELP)
+            }
+            Self::Raft(gabion_raft::StartError::Directory(DirectoryError::InUse { .. })) => error(ErrorCode::Conflict),
+            Self::Raft(gabion_raft::StartError::Directory(DirectoryError::NotOurs { .. })) => {
+                error(ErrorCode::WrongCluster)
+            }
+            Self::Raft(gabion_raft::StartError::Directory(DirectoryError::Incomplete { .. })) => {
                 error(ErrorCode::StaleDirectory)
             }
             Self::Raft(cause) if says_newer(&cause.to_string()) => error(ErrorCode::WrongVersion)
                 .help("run the same release on this master as on the others; its directory has not been modified"),
             Self::Raft(cause) if cause.is_damage() => error(ErrorCode::Corrupt),
-            Self::Raft(raft::StartError::Tuning(_)) => error(ErrorCode::InvalidArgument),
+            Self::Raft(gabion_raft::StartError::Tuning(_)) => error(ErrorCode::InvalidArgument),
             Self::Raft(_) => error(ErrorCode::DiskFailed),
         }
     }
@@ -133,7 +136,7 @@ impl Machine for Applier {
     }
 
     fn allows_journal(&self, rows: &dyn Rows) -> Result<bool, RowsError> {
-        Ok(read::level(rows)? >= raft::LEVEL_JOURNAL)
+        Ok(read::level(rows)? >= gabion_raft::LEVEL_JOURNAL)
     }
 
     fn before_write(&self, write: &StagedWrite<'_>, index: u64) -> Result<(), RowsError> {
@@ -174,13 +177,14 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<Running, StartError>> {
 /// As [`start`], with the connection limits `seats`.
 pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Result<Running, StartError> {
     let ring = open_keyring(config)?;
-    if !raft::directory::has_identity(&config.dir) {
+    if !gabion_raft::directory::has_identity(&config.dir) {
         mounts::require_mounted(&config.dir)?;
     }
     // Ports first: a second process on the same settings fails before it touches the directory.
     let raft_listener = bind("raft_listen", &config.raft_listen)?;
     let client_listener = bind("client_listen", &config.client_listen)?;
-    let client_listener = tokio::net::TcpListener::from_std(client_listener).map_err(raft::StartError::System)?;
+    let client_listener =
+        tokio::net::TcpListener::from_std(client_listener).map_err(gabion_raft::StartError::System)?;
     let http = HttpPort::open(&config.http_settings())
         .await
         .map_err(StartError::Http)?;
@@ -196,7 +200,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     let watchers = Arc::<Watchers>::default();
     let fleet = Arc::new(FleetMonitor::new(liveness_timeouts(config)));
     let tls = tls::first_policy(&config.dir);
-    let raft = raft::start(RaftOptions {
+    let raft = gabion_raft::start(RaftOptions {
         id: config.id,
         cluster: keys.cluster,
         keyring: keys.ring.clone(),

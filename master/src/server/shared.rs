@@ -18,17 +18,17 @@ use tokio_util::task::TaskTracker;
 
 use super::access::{FleetAtTime, Keys};
 use super::memory::Memory;
-use crate::blocking::blocking;
 use crate::config::Config;
-use crate::fleet::{FleetMonitor, LivenessTimeouts};
 use crate::grant_rows::{GrantRows, GrantRowsCache};
-use crate::raft::{MasterNode, ProposeError, RaftHandle};
 use crate::replica_digests::ReplicaDigests;
 use crate::server_rows::ServerRows;
-use crate::state::key::Server;
-use crate::state::rows::RowsError;
-use crate::state::{Command, Outcome, Refusal, Reply, read};
-use crate::store::state_db::View;
+use gabion_raft::blocking::blocking;
+use gabion_raft::fleet::{FleetMonitor, LivenessTimeouts};
+use gabion_raft::store::state_db::View;
+use gabion_raft::{MasterNode, ProposeError, RaftHandle};
+use gabion_state::key::Server;
+use gabion_state::rows::RowsError;
+use gabion_state::{Command, Outcome, Refusal, Reply, read};
 
 /// Longest wait for a majority to agree to a command. After it, the client repeats the command under the same request id.
 const PROPOSE_MAX: Duration = Duration::from_secs(5);
@@ -390,18 +390,4 @@ pub(super) async fn read_with<T: Send + 'static>(
     });
     let done = done.await;
     done.map_err(|error| WireError::new(ErrorCode::Internal, format!("cannot read the metadata: {error}")))
-}
-
-/// An error of this master's store is logged and told to the client: another master may be able to answer.
-impl From<RowsError> for WireError {
-    fn from(error: RowsError) -> Self {
-        if !matches!(error, RowsError::NotCached) {
-            tracing::error!(%error, "cannot read the metadata");
-        }
-        let message = format!("this master cannot read its metadata: {error}");
-        Self::new(ErrorCode::DiskFailed, message).help(
-            "replace this master with a new one that has an empty directory and a new id (see `gabion admin raft \
-                 add --help`)",
-        )
-    }
 }

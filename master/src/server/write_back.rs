@@ -11,9 +11,9 @@ use gabion_protocol::messages::master::{Op, Query, WriteBack};
 use tokio::time::{Instant, timeout_at};
 
 use crate::server::shared::{Master, read_many, read_view};
-use crate::state::write_back::{conflicts, delegations};
-use crate::state::{Command, Outcome, Refusal, Reply, read};
-use crate::store::state_db::View;
+use gabion_raft::store::state_db::View;
+use gabion_state::write_back::{conflicts, delegations};
+use gabion_state::{Command, Outcome, Refusal, Reply, read};
 
 /// How long the leader holds a request. After that it answers `Busy`, and the client sends the request again.
 const HOLD: Duration = Duration::from_millis(LOCK_POLL_MS);

@@ -8,9 +8,9 @@ use gabion_protocol::tls::{TlsMode, TlsSetting};
 use super::table::{LOCKS_KEY, TLS_KEY};
 use super::values::with_values;
 use crate::config::Config;
-use crate::state::key::{self, FileDefaults, InitialLockScopeKey, OperatorSettings};
-use crate::state::rows::{Rows, RowsError};
-use crate::state::{Settings, read, settings};
+use gabion_state::key::{self, FileDefaults, InitialLockScopeKey, OperatorSettings};
+use gabion_state::rows::{Rows, RowsError};
+use gabion_state::{Settings, read, settings};
 
 /// What the rows of a cluster say about its settings.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::config::Config;
-use crate::raft::MasterNode;
+use gabion_raft::MasterNode;
 
 /// Returns a warning for everything in `config` that differs from `recorded`, the cluster's membership.
 pub(crate) fn member_warnings(config: &Config, recorded: &BTreeMap<u64, MasterNode>) -> Vec<String> {

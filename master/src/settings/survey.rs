@@ -11,8 +11,8 @@ use super::effective::{ClusterState, effective};
 use super::table::{ECHO_BYTES_MAX, Kind, SETTINGS, Setting, invalid};
 use super::values::{Values, stated, values, with_defaults, with_value, with_values};
 use crate::config::{CheckError, Config};
-use crate::state::key::FileDefaults;
-use crate::state::settings::SettingUpdate;
+use gabion_state::key::FileDefaults;
+use gabion_state::settings::SettingUpdate;
 
 /// One master's configuration.
 #[derive(Debug, Clone)]

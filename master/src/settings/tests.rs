@@ -6,9 +6,9 @@ use super::table::{Kind, SETTINGS};
 use super::values::{values, with_value};
 use super::*;
 use crate::config::Config;
-use crate::raft::MasterNode;
-use crate::state::Settings;
-use crate::state::key::{FileDefaults, OperatorSettings};
+use gabion_raft::MasterNode;
+use gabion_state::Settings;
+use gabion_state::key::{FileDefaults, OperatorSettings};
 
 const FILE: &str = r#"
 id = 1

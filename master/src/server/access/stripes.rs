@@ -9,10 +9,10 @@ use gabion_protocol::ids::{ChunkId, ServerId};
 use gabion_protocol::messages::master::{Extent, Replica, ShardInfo, StripeInfo};
 
 use super::{FleetAtTime, Signer};
-use crate::state::erasure::stripes::StripeRows;
-use crate::state::key::Chunk;
-use crate::state::read::FileExtent;
-use crate::state::rows::RowsError;
+use gabion_state::erasure::stripes::StripeRows;
+use gabion_state::key::Chunk;
+use gabion_state::read::FileExtent;
+use gabion_state::rows::RowsError;
 
 impl Signer<'_> {
     /// Returns an extent of a file as clients get it, in several parts if it spans shards. Parts that end before the file offset

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use gabion_protocol::process::monotonic;
 
-use crate::raft::AddressReport;
 use crate::server::shared::Master;
-use crate::timer::every;
+use gabion_raft::AddressReport;
+use gabion_raft::timer::every;
 
 /// Interval at which the masters' reports are compared with the membership. That needs no message.
 const PERIOD: Duration = Duration::from_millis(250);

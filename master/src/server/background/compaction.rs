@@ -20,19 +20,19 @@ use gabion_protocol::path::FsPath;
 use gabion_protocol::process::{monotonic, write_time_us};
 
 use super::rounds::{next_round, rest_after, rest_for};
-use crate::plan::cluster_view::ClusterView;
-use crate::plan::compaction::sweep::{Found, Sweep, SweepInput, load};
-use crate::plan::compaction::{CompactionDecision, ReplicaResult, decide};
-use crate::plan::search::chunk_view;
 use crate::server::access::{OrderAccess, Signer};
 use crate::server::memory::compactions::CompactionReports;
 use crate::server::requests::placement::seed;
 use crate::server::shared::{Master, read_many};
-use crate::state::compaction::{self, CompactionStep, GATHER_LEVEL};
-use crate::state::key::{Compaction, InputExtent, ReplicaState};
-use crate::state::rows::{Rows, RowsError};
-use crate::state::{Command, Refusal, read};
-use crate::store::state_db::View;
+use gabion_plan::cluster_view::ClusterView;
+use gabion_plan::compaction::sweep::{Found, Sweep, SweepInput, load};
+use gabion_plan::compaction::{CompactionDecision, ReplicaResult, decide};
+use gabion_plan::search::chunk_view;
+use gabion_raft::store::state_db::View;
+use gabion_state::compaction::{self, CompactionStep, GATHER_LEVEL};
+use gabion_state::key::{Compaction, InputExtent, ReplicaState};
+use gabion_state::rows::{Rows, RowsError};
+use gabion_state::{Command, Refusal, read};
 
 /// Interval of the rounds: no client waits for a compaction.
 const LOOK: Duration = Duration::from_secs(1);

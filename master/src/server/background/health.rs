@@ -13,14 +13,14 @@ use gabion_protocol::messages::master::{Health, Response, TrafficReport};
 use gabion_protocol::process::monotonic;
 use gabion_protocol::text::printable;
 
-use crate::plan::events::EventPlanner;
 use crate::server::memory::activity::Reading;
 use crate::server::operators::events::note_command;
 use crate::server::shared::{Master, read_many};
-use crate::state::events::{self, HealthChange};
-use crate::state::key::Mute;
-use crate::state::{Command, read};
-use crate::timer::every;
+use gabion_plan::events::EventPlanner;
+use gabion_raft::timer::every;
+use gabion_state::events::{self, HealthChange};
+use gabion_state::key::Mute;
+use gabion_state::{Command, read};
 
 /// Interval at which the health is checked.
 const PERIOD: Duration = Duration::from_secs(1);

@@ -18,9 +18,9 @@ use crate::first_commands;
 use crate::server::chunkservers::peer_heartbeats;
 use crate::server::shared::Master;
 use crate::server::{erasure, keys, locks};
-use crate::state::reply::Outcome;
-use crate::state::{Command, LEVEL_FIRST, read};
-use crate::timer::every;
+use gabion_raft::timer::every;
+use gabion_state::reply::Outcome;
+use gabion_state::{Command, LEVEL_FIRST, read};
 
 /// A tick advances state time by at most this many periods: a longer gap is a pause of this process.
 const TICKS_MAX: u32 = 3;

@@ -1,4 +1,4 @@
-//! The cluster's feature level (see [`crate::state::level`]): refuses commands that need a higher one, and raises it.
+//! The cluster's feature level (see [`gabion_state::level`]): refuses commands that need a higher one, and raises it.
 //!
 //! The level rises only if every master, voter or learner, answers at that moment and knows the new level. No server joins
 //! meanwhile, and a change of leaders ends the attempt. One case remains: a master can be replaced by an older program between
@@ -18,8 +18,8 @@ use gabion_protocol::process::wall_ms;
 
 use crate::first_commands;
 use crate::server::shared::{Master, just_beginning, read_view};
-use crate::state::{Command, LEVEL_FIRST, LEVEL_KNOWN, Refusal, read};
-use crate::timer::every;
+use gabion_raft::timer::every;
+use gabion_state::{Command, LEVEL_FIRST, LEVEL_KNOWN, Refusal, read};
 
 /// Longest wait for the masters to report which level they know.
 const ASK: Duration = Duration::from_secs(1);

@@ -23,15 +23,15 @@ use gabion_protocol::net::Dialer;
 use gabion_protocol::process::monotonic;
 
 use crate::grant_rows::GrantRows;
-use crate::roots::{dial_any, probe_identity};
 use crate::server::chunkservers::admission::subject;
 use crate::server::chunkservers::heartbeat::{check, unknown};
 use crate::server::memory::processes::Run;
 use crate::server::shared::Master;
-use crate::state::key::Server;
-use crate::state::read;
-use crate::state::rows::RowsError;
-use crate::timer::every;
+use gabion_raft::root_keys::{dial_any, probe_identity};
+use gabion_raft::timer::every;
+use gabion_state::key::Server;
+use gabion_state::read;
+use gabion_state::rows::RowsError;
 
 /// Time between two rounds. An address that has failed is probed in every round.
 const ROUND: Duration = Duration::from_millis(500);

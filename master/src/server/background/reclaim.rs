@@ -1,6 +1,6 @@
 //! Frees space early: while chunkservers lack space, removed data that waits for its readers is deleted before its time.
 //!
-//! `plan::room` computes how much is lacking, [`crate::state::unlinked`] chooses what is deleted. Files that clients are known
+//! `plan::room` computes how much is lacking, [`gabion_state::unlinked`] chooses what is deleted. Files that clients are known
 //! to read go last, and only while an upload waits for space and nothing else is left to delete.
 
 use std::time::Duration;
@@ -8,12 +8,12 @@ use std::time::Duration;
 use gabion_protocol::error::WireError;
 use gabion_protocol::process::monotonic;
 
-use crate::plan::room::{ServerSpace, shortage};
 use crate::server::shared::Master;
-use crate::state::reply::Outcome;
-use crate::state::unlinked::{self, Waiting};
-use crate::state::{Command, read};
-use crate::timer::every;
+use gabion_plan::room::{ServerSpace, shortage};
+use gabion_raft::timer::every;
+use gabion_state::reply::Outcome;
+use gabion_state::unlinked::{self, Waiting};
+use gabion_state::{Command, read};
 
 /// Interval at which free space is checked: chunkservers report it as often.
 pub(in crate::server) const INTERVAL: Duration = Duration::from_millis(500);

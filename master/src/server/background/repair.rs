@@ -19,23 +19,23 @@ use gabion_protocol::process::monotonic;
 use gabion_protocol::token::Token;
 
 use super::rounds::{next_round, rest_for};
-use crate::plan::cluster_view::{Budget, ClusterView, Policy, Server, ServerAvailability};
-use crate::plan::hold_back::SMALL_FLEET_MAX;
-use crate::plan::recount::Recount;
-use crate::plan::repair::{self as planner, Assigned, Plan};
-use crate::plan::search::{Hints, REPLICATIONS_MAX, Search, chunk_view};
 use crate::replica_digests::ServerSession;
 use crate::server::access::{OrderAccess, Signer};
 use crate::server::memory::repairs::RepairState;
 use crate::server::requests::placement::seed;
 use crate::server::shared::{Master, batches, read_with};
-use crate::state::erasure::ErasureStep;
-use crate::state::key::{self, ReplicaState, ReplicationKey};
-use crate::state::repair::{REPAIR_BATCH_MAX, replications_on};
-use crate::state::reply::Outcome;
-use crate::state::rows::{Rows, RowsError};
-use crate::state::{Command, balance, read};
-use crate::store::state_db::View;
+use gabion_plan::cluster_view::{Budget, ClusterView, Policy, Server, ServerAvailability};
+use gabion_plan::hold_back::SMALL_FLEET_MAX;
+use gabion_plan::recount::Recount;
+use gabion_plan::repair::{self as planner, Assigned, Plan};
+use gabion_plan::search::{Hints, REPLICATIONS_MAX, Search, chunk_view};
+use gabion_raft::store::state_db::View;
+use gabion_state::erasure::ErasureStep;
+use gabion_state::key::{self, ReplicaState, ReplicationKey};
+use gabion_state::repair::{REPAIR_BATCH_MAX, replications_on};
+use gabion_state::reply::Outcome;
+use gabion_state::rows::{Rows, RowsError};
+use gabion_state::{Command, balance, read};
 
 /// Interval of the rounds: a chunk in need waits for seconds anyway, so half of one more does not matter.
 const LOOK: Duration = Duration::from_millis(500);

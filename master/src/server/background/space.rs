@@ -1,5 +1,5 @@
 //! Free space on the masters' disks: every master watches its own; the leader asks the voters, and refuses commands that need
-//! more space while fewer than a majority have enough. The decisions are those of [`crate::space::judge`].
+//! more space while fewer than a majority have enough. The decisions are those of [`gabion_raft::space::judge`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use gabion_protocol::process::monotonic;
 
 use crate::server::memory::space::LastAnswers;
 use crate::server::shared::Master;
-use crate::space::Level;
-use crate::space::judge::{Voter, WritePolicy, verdict};
-use crate::state::client_command::rules;
-use crate::state::read;
-use crate::timer::every;
+use gabion_raft::space::Level;
+use gabion_raft::space::judge::{Voter, WritePolicy, verdict};
+use gabion_raft::timer::every;
+use gabion_state::client_command::rules;
+use gabion_state::read;
 
 /// Interval at which a disk is checked: a burst of writes within that time does not use up what is left below the low
 /// watermark.
@@ -144,7 +144,7 @@ fn refusal(cannot: &str, voters: &BTreeMap<u64, Voter>) -> WireError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::space::DiskSpace;
+    use gabion_raft::space::DiskSpace;
 
     fn said(level: Level) -> Voter {
         Voter::Said(DiskSpace {

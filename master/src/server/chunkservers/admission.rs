@@ -13,10 +13,10 @@ use gabion_protocol::messages::master::{Health, Registration};
 use gabion_protocol::process::monotonic;
 use tokio::sync::MutexGuard;
 
-use crate::plan::replacements::{Obstacle, Replacements};
 use crate::server::shared::Master;
 use crate::server_rows::ServerRows;
-use crate::state::key::Server;
+use gabion_plan::replacements::{Obstacle, Replacements};
+use gabion_state::key::Server;
 
 /// Longest time for which a connected process counts as running without a heartbeat, whatever `timing.suspect` is. The
 /// connections of a machine that has crashed stay open.

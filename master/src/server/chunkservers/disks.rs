@@ -15,9 +15,9 @@ use gabion_protocol::messages::master::{DiskReport, DiskState, Order, Response, 
 use gabion_protocol::process::monotonic;
 
 use super::heartbeat;
-use crate::plan::balance::WHOLE_PPM;
 use crate::server::shared::Master;
-use crate::state::balance;
+use gabion_plan::balance::WHOLE_PPM;
+use gabion_state::balance;
 
 /// Most bytes of disks in one answer. The rest of the message is for the answer around them.
 const PAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 64;

@@ -28,8 +28,6 @@ use tokio::time::{Instant, timeout_at};
 
 use super::admission::subject;
 use crate::grant_rows::GrantRows;
-use crate::plan::hold_back::SMALL_FLEET_MAX;
-use crate::plan::search::REPLICATIONS_MAX;
 use crate::server::access::OrderAccess;
 use crate::server::background::compaction::compact_orders;
 use crate::server::background::repair::replicate_orders;
@@ -37,9 +35,11 @@ use crate::server::erasure::orders::stripe_orders;
 use crate::server::memory::order_watch::{OrderKind, has_orders};
 use crate::server::memory::suspect_replicas::ORDERS_MAX;
 use crate::server::shared::{Master, read_view};
-use crate::state::key::{Condition, Server};
-use crate::state::reply::{Outcome, Refusal};
-use crate::state::{Command, conditions, read, roots};
+use gabion_plan::hold_back::SMALL_FLEET_MAX;
+use gabion_plan::search::REPLICATIONS_MAX;
+use gabion_state::key::{Condition, Server};
+use gabion_state::reply::{Outcome, Refusal};
+use gabion_state::{Command, conditions, read, roots};
 
 /// Most replicas that one answer orders a chunkserver to remove.
 const DROPS_MAX: usize = BATCH_ROWS_MAX - ORDERS_MAX;

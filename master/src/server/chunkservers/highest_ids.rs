@@ -8,8 +8,8 @@
 use gabion_protocol::error::WireError;
 
 use crate::server::shared::Master;
-use crate::state::key::{ClusterKey, CountersKey};
-use crate::state::{Command, key};
+use gabion_state::key::{ClusterKey, CountersKey};
+use gabion_state::{Command, key};
 
 impl Master {
     /// Ensures that no id is given out again that a chunkserver has reported. Each new report costs two rows; a command is

@@ -23,12 +23,12 @@ use gabion_protocol::limits::{BATCH_ROWS_MAX, INVENTORY_PAGE};
 use gabion_protocol::messages::master::{BucketPage, Damage, InventoryReport, Response, ServerInventory};
 use gabion_protocol::process::monotonic;
 
-use crate::blocking::blocking;
-use crate::plan::inventory::{Differences, compare};
 use crate::replica_digests::ServerSession;
 use crate::server::memory::inventories::tracker::Tracker;
 use crate::server::shared::{Master, read_many};
-use crate::state::{Command, inventory, read, restored};
+use gabion_plan::inventory::{Differences, compare};
+use gabion_raft::blocking::blocking;
+use gabion_state::{Command, inventory, read, restored};
 
 impl Master {
     /// Records a chunkserver's report, compares it with the rows, and answers which part of its replicas the server has to

@@ -7,11 +7,11 @@ use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{Damage, OrderResult};
 use gabion_protocol::process::monotonic;
 
-use crate::plan::compaction::ReplicaResult;
 use crate::server::background::repair::log_refused;
 use crate::server::shared::{Master, batches};
-use crate::state::repair::CreatedReplica;
-use crate::state::{Command, compaction};
+use gabion_plan::compaction::ReplicaResult;
+use gabion_state::repair::CreatedReplica;
+use gabion_state::{Command, compaction};
 
 impl Master {
     /// Logs the results and the damage that a heartbeat of `server` reports. The results of compactions are only kept in memory:

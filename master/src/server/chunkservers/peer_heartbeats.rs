@@ -8,7 +8,7 @@ use std::time::Duration;
 use gabion_protocol::process::monotonic;
 
 use crate::server::shared::Master;
-use crate::timer::every;
+use gabion_raft::timer::every;
 
 /// Interval of the checks for a pause: several fall within the shortest pause that is detected.
 const AWAKE: Duration = Duration::from_millis(250);

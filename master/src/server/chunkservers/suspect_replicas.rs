@@ -15,7 +15,7 @@ use gabion_protocol::process::monotonic;
 
 use crate::server::memory::suspect_replicas::ORDERS_MAX;
 use crate::server::shared::Master;
-use crate::state::read;
+use gabion_state::read;
 
 impl Master {
     /// Returns orders for `server` to re-read the replicas that readers reported as damaged.

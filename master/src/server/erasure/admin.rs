@@ -11,15 +11,15 @@ use gabion_protocol::path::FsPath;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::count;
 
-use crate::plan::erasure::eligibility::Survey;
-use crate::plan::erasure::placement::Racks;
 use crate::server::requests::query::refused;
 use crate::server::shared::{Master, read_many};
-use crate::state::erasure::ErasureStep;
-use crate::state::erasure::policies::{self, Applied};
-use crate::state::erasure::walk::{self, Position, Tree};
-use crate::state::rows::{Rows, RowsError};
-use crate::state::{Command, Refusal, read};
+use gabion_plan::erasure::eligibility::Survey;
+use gabion_plan::erasure::placement::Racks;
+use gabion_state::erasure::ErasureStep;
+use gabion_state::erasure::policies::{self, Applied};
+use gabion_state::erasure::walk::{self, Position, Tree};
+use gabion_state::rows::{Rows, RowsError};
+use gabion_state::{Command, Refusal, read};
 
 /// Policies in one answer: with the longest paths they fit a message.
 const POLICIES_PAGE: usize = 32;

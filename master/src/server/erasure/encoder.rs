@@ -11,17 +11,17 @@ use gabion_protocol::error::WireError;
 use gabion_protocol::ids::ChunkId;
 use gabion_protocol::process::{monotonic, wall_ms};
 
-use crate::plan::cluster_view::{ClusterView, Leaving};
-use crate::plan::erasure::progress::{Decision, Reports, decide, may_abandon, target};
-use crate::plan::erasure::sweep::{Sweep, SweepInput};
-use crate::plan::search::chunk_view;
 use crate::server::background::rounds::{next_round, rest_after};
 use crate::server::requests::placement::seed;
 use crate::server::shared::{Master, read_many};
-use crate::state::erasure::stripes::{self, StripeRows};
-use crate::state::erasure::{EncodingPlan, ErasureStep, policies};
-use crate::state::rows::{Rows, RowsError};
-use crate::state::{Command, Refusal, read, restored};
+use gabion_plan::cluster_view::{ClusterView, Leaving};
+use gabion_plan::erasure::progress::{Decision, Reports, decide, may_abandon, target};
+use gabion_plan::erasure::sweep::{Sweep, SweepInput};
+use gabion_plan::search::chunk_view;
+use gabion_state::erasure::stripes::{self, StripeRows};
+use gabion_state::erasure::{EncodingPlan, ErasureStep, policies};
+use gabion_state::rows::{Rows, RowsError};
+use gabion_state::{Command, Refusal, read, restored};
 
 /// Interval of the rounds. A report or a new policy starts one earlier.
 const LOOK: Duration = Duration::from_secs(1);

@@ -6,11 +6,11 @@ use gabion_protocol::limits::ERASURE_POLICIES_MAX;
 use gabion_protocol::messages::master::{ErasurePolicy, ServerInfo};
 use gabion_protocol::process::monotonic;
 
-use crate::plan::cluster_view::ClusterView;
-use crate::plan::erasure::placement::Racks;
 use crate::server::shared::Master;
-use crate::state::erasure::policies;
-use crate::state::read;
+use gabion_plan::cluster_view::ClusterView;
+use gabion_plan::erasure::placement::Racks;
+use gabion_state::erasure::policies;
+use gabion_state::read;
 
 impl Master {
     /// Returns the facts for the health checks. A master that does not lead has none.

@@ -9,15 +9,15 @@ use gabion_protocol::messages::master::{EncodeOrder, Order, OrderResult, Replica
 use gabion_protocol::text::cut;
 use parking_lot::Mutex;
 
-use crate::plan::compaction::ReplicaResult;
-use crate::plan::erasure::progress::{Reports, checker, target};
-use crate::plan::search::chunk_view;
 use crate::server::access::{OrderAccess, Signer};
 use crate::server::shared::Master;
-use crate::state::erasure::stripes::{Shard, StripeRows};
-use crate::state::key::{Phase, ReplicaState};
-use crate::state::read;
-use crate::state::rows::{Rows, RowsError};
+use gabion_plan::compaction::ReplicaResult;
+use gabion_plan::erasure::progress::{Reports, checker, target};
+use gabion_plan::search::chunk_view;
+use gabion_state::erasure::stripes::{Shard, StripeRows};
+use gabion_state::key::{Phase, ReplicaState};
+use gabion_state::read;
+use gabion_state::rows::{Rows, RowsError};
 
 /// Returns the orders for one chunkserver: the shards that it has still to build, and the stripes that it has to check. Only
 /// the stripes of `chunks` are considered.

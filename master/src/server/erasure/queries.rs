@@ -7,10 +7,10 @@ use gabion_protocol::messages::master::Response;
 
 use crate::server::access::Signer;
 use crate::server::shared::{Master, read_view};
-use crate::state::erasure::stripes::StripeRows;
-use crate::state::read;
-use crate::state::rows::{Rows, RowsError};
-use crate::store::state_db::View;
+use gabion_raft::store::state_db::View;
+use gabion_state::erasure::stripes::StripeRows;
+use gabion_state::read;
+use gabion_state::rows::{Rows, RowsError};
 
 impl Master {
     /// Returns the committed stripe that `chunk` has or belongs to, with tokens for its shards.

@@ -10,10 +10,10 @@ use gabion_protocol::process::wall_ms;
 use super::plan;
 use crate::server::operators::events::note_event;
 use crate::server::shared::{Master, read_many};
-use crate::state::Command;
-use crate::state::access::{audit, keys};
-use crate::state::read::ReadError;
-use crate::store::state_db::View;
+use gabion_raft::store::state_db::View;
+use gabion_state::Command;
+use gabion_state::access::{audit, keys};
+use gabion_state::read::ReadError;
 
 /// Bytes of keys or audit records in one page. The rest of a message is left for one more key, or for the gaps.
 const PAGE_BYTES: usize = MESSAGE_BYTES_MAX / 2;

@@ -10,9 +10,9 @@ use gabion_protocol::process::monotonic;
 
 use crate::server::memory::keys::OrphanedGrants;
 use crate::server::shared::{Master, read_many};
-use crate::state::access::keys;
-use crate::state::read::{self, ReadError};
-use crate::state::rows::{Rows, RowsError};
+use gabion_state::access::keys;
+use gabion_state::read::{self, ReadError};
+use gabion_state::rows::{Rows, RowsError};
 
 /// How often the directories of all grants are looked up while no grant changes.
 const SEARCH_PERIOD: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! Enforces and changes what keys may do. The rules themselves are in [`crate::state::access`].
+//! Enforces and changes what keys may do. The rules themselves are in [`gabion_state::access`].
 //!
 //! | module | subject |
 //! |---|---|

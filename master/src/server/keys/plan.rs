@@ -7,12 +7,12 @@ use gabion_protocol::messages::master::{DefaultAccess, KeyChange, KeyInfo, KeyPl
 use gabion_protocol::path::FsPath;
 use gabion_protocol::text::{count, cut};
 
-use crate::state::Refusal;
-use crate::state::access::changes::KeyEffect;
-use crate::state::access::keys;
-use crate::state::key::{self, Key as _, TrashPathKey};
-use crate::state::read::{self, ReadError};
-use crate::state::rows::{Rows, RowsError};
+use gabion_state::Refusal;
+use gabion_state::access::changes::KeyEffect;
+use gabion_state::access::keys;
+use gabion_state::key::{self, Key as _, TrashPathKey};
+use gabion_state::read::{self, ReadError};
+use gabion_state::rows::{Rows, RowsError};
 
 /// Names that one sentence lists at most.
 const NAMES_MAX: usize = 10;

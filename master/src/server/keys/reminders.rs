@@ -13,7 +13,7 @@ use gabion_protocol::messages::master::{
 
 use crate::server::operators::events::note_event;
 use crate::server::shared::Master;
-use crate::state::{Command, restored};
+use gabion_state::{Command, restored};
 
 impl Master {
     /// Returns the keys that sign lists, one for each root key that is accepted, the newest last.

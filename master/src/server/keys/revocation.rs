@@ -11,9 +11,9 @@ use gabion_protocol::keys::Identity;
 
 use crate::server::memory::keys::RevokedKeys;
 use crate::server::shared::{Master, read_many};
-use crate::state::Refusal;
-use crate::state::access::keys;
-use crate::timer::every;
+use gabion_raft::timer::every;
+use gabion_state::Refusal;
+use gabion_state::access::keys;
 
 /// How often a master looks for new revocations.
 const REFRESH_PERIOD: Duration = Duration::from_millis(500);

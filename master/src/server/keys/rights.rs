@@ -10,10 +10,10 @@ use gabion_protocol::text::cut;
 
 use super::revocation::revoked;
 use crate::server::shared::{Master, read_with};
-use crate::state::access::keys::{self, Standing};
-use crate::state::rows::{RowsError, Symlinks};
-use crate::state::{ClientRequest, Command, Sender, read};
-use crate::store::state_db::View;
+use gabion_raft::store::state_db::View;
+use gabion_state::access::keys::{self, Standing};
+use gabion_state::rows::{RowsError, Symlinks};
+use gabion_state::{ClientRequest, Command, Sender, read};
 
 /// Turns the requests of one client into commands for the log.
 pub(in crate::server) enum CommandSource {

@@ -10,12 +10,12 @@ use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::messages::master::Response;
 
 use super::plan;
-use crate::roots::is_probe;
 use crate::server::operators::events::note_event;
 use crate::server::shared::{Master, read_many};
-use crate::state::access::keys;
-use crate::state::recovery::RecoveryStep;
-use crate::state::{Command, read};
+use gabion_raft::root_keys::is_probe;
+use gabion_state::access::keys;
+use gabion_state::recovery::RecoveryStep;
+use gabion_state::{Command, read};
 
 impl Master {
     /// Describes the end of the suspension, and ends it if `apply` is true.

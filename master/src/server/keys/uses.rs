@@ -10,8 +10,8 @@ use gabion_protocol::net::Peer;
 use gabion_protocol::process::{monotonic, wall_ms};
 
 use crate::server::shared::Master;
-use crate::state::{Command, read};
-use crate::timer::every;
+use gabion_raft::timer::every;
+use gabion_state::{Command, read};
 
 /// How often the leader looks for uses to log. A use that it has not logged is lost if it fails.
 const PERIOD: Duration = Duration::from_secs(5);

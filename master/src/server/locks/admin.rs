@@ -9,9 +9,9 @@ use gabion_protocol::locks::{LockClass, LockTarget};
 use gabion_protocol::messages::master::{HolderInfo, HolderRequest, Response};
 
 use crate::server::shared::{Master, read_many};
-use crate::state::key::{self, LockHolder, LockHolderKey};
-use crate::state::locks::{grants, holders};
-use crate::state::rows::{Rows, RowsError};
+use gabion_state::key::{self, LockHolder, LockHolderKey};
+use gabion_state::locks::{grants, holders};
+use gabion_state::rows::{Rows, RowsError};
 
 impl Master {
     /// Answers an operator's request about holders.

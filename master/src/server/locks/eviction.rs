@@ -14,10 +14,10 @@ use gabion_protocol::text::{count, printable};
 use crate::server::memory::holders::Holders;
 use crate::server::operators::events::note_event;
 use crate::server::shared::{Master, read_many, read_view};
-use crate::state::Command;
-use crate::state::key::{self, LockHolderKey};
-use crate::state::locks::{LockCommand, holders};
-use crate::timer::every;
+use gabion_raft::timer::every;
+use gabion_state::Command;
+use gabion_state::key::{self, LockHolderKey};
+use gabion_state::locks::{LockCommand, holders};
 
 /// The interval at which the clock of the holders' memory advances. A gap of more than twice this is a pause of this process.
 const PERIOD: Duration = Duration::from_millis(250);

@@ -13,10 +13,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::server::requests::query::refused;
 use crate::server::shared::{Master, read_view};
-use crate::state::locks::LockCommand;
-use crate::state::read::ReadError;
-use crate::state::read::locks::{check_holder, plan_grant, probed_grants};
-use crate::state::{Command, Refusal, Reply};
+use gabion_state::locks::LockCommand;
+use gabion_state::read::ReadError;
+use gabion_state::read::locks::{check_holder, plan_grant, probed_grants};
+use gabion_state::{Command, Refusal, Reply};
 
 const POLL: Duration = Duration::from_millis(LOCK_POLL_MS);
 const SILENCE: Duration = Duration::from_millis(HOLDER_SILENCE_MS);

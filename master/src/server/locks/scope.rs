@@ -6,7 +6,7 @@ use gabion_protocol::locks::LockScope;
 
 use crate::server::shared::Master;
 use crate::settings::ClusterState;
-use crate::state::read;
+use gabion_state::read;
 
 impl Master {
     /// Returns the scope for a new mount.

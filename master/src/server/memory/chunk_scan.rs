@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 
 use gabion_protocol::ids::{ChunkId, ServerId};
 
-use crate::state::erasure::stripes::{Shard, StripeRows};
-use crate::state::key::{self, Chunk, ChunkKey, ChunkRole, Key as _, Value as _};
-use crate::state::rows::RowsError;
-use crate::store::state_db::View;
+use gabion_raft::store::state_db::View;
+use gabion_state::erasure::stripes::{Shard, StripeRows};
+use gabion_state::key::{self, Chunk, ChunkKey, ChunkRole, Key as _, Value as _};
+use gabion_state::rows::RowsError;
 
 /// Replicas that their own servers call damaged.
 pub(super) type Damaged = BTreeSet<(ChunkId, ServerId)>;

@@ -6,7 +6,7 @@ use gabion_protocol::ids::{ChunkId, ReplicaNumber};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::plan::compaction::ReplicaResult;
+use gabion_plan::compaction::ReplicaResult;
 
 /// What a leader keeps in memory of compactions, and the signal that starts a round.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use gabion_protocol::limits::LEAVING_PAGE;
 use gabion_protocol::messages::master::{DiskInfo, DiskOrder, DiskReport, DiskState, ServerDisks};
 use parking_lot::Mutex;
 
-use crate::plan::cluster_view::{ChunkView, Leaving};
+use gabion_plan::cluster_view::{ChunkView, Leaving};
 
 /// Most replicas of one server that leave their disks at one time; the others follow when these have left.
 const LEAVING_MAX: usize = 4 * LEAVING_PAGE;

@@ -7,7 +7,7 @@ use gabion_protocol::limits::FINDING_DETAILS_MAX;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::plan::erasure::progress::Reports;
+use gabion_plan::erasure::progress::Reports;
 
 /// How long a failed check is reported as a finding.
 const REJECTION_SHOWN: Duration = Duration::from_secs(3600);

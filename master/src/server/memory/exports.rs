@@ -10,7 +10,7 @@ use gabion_protocol::error::WireError;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::store::durable;
+use gabion_raft::store::durable;
 
 /// The copies, by the number that the operator's tool has chosen.
 pub(crate) type Exports = Mutex<BTreeMap<u64, Arc<Export>>>;

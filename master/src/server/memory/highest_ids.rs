@@ -14,7 +14,7 @@ pub(crate) struct ReportedIds {
     pub(crate) highest: Option<ChunkId>,
     pub(crate) number: ReplicaNumber,
     /// The ids that were last found to be below the counters, which only grow, or for which
-    /// [`crate::state::Command::AdvanceIdCounters`] was logged. The rows do not accept ids that are too far above their own, and the
+    /// [`gabion_state::Command::AdvanceIdCounters`] was logged. The rows do not accept ids that are too far above their own, and the
     /// same report is not logged twice.
     pub(crate) checked: Option<(Option<ChunkId>, ReplicaNumber)>,
 }

@@ -14,7 +14,7 @@ use gabion_protocol::locks::{LockRange, LockRanges, LockTarget};
 use gabion_protocol::messages::master::{Recall, Recalls};
 use tokio::sync::{Notify, watch};
 
-use crate::state::locks::grants::{self, Grants};
+use gabion_state::locks::grants::{self, Grants};
 
 /// How long a holder keeps its place in line without asking again. A holder that has stopped waiting delays others this long.
 const PLACE_KEPT: Duration = Duration::from_millis(2 * LOCK_POLL_MS);
@@ -244,7 +244,7 @@ mod tests {
     use gabion_protocol::locks::LockClass;
 
     use super::*;
-    use crate::state::key::LockGrant;
+    use gabion_state::key::LockGrant;
 
     const TARGET: LockTarget = LockTarget {
         file: Ino(9),

@@ -9,7 +9,7 @@ use gabion_protocol::messages::master::{ConnectionKind, KeyUse, RevocationList};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::state::access::keys::Standing;
+use gabion_state::access::keys::Standing;
 
 /// How often the use of a key is logged at most.
 const RECORD_PERIOD: Duration = Duration::from_secs(3600);

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use tokio::sync::RwLock;
 
-use crate::state::Command;
+use gabion_state::Command;
 
 /// What a master keeps in memory of the cluster's feature level.
 #[derive(Debug, Default)]

@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 use parking_lot::Mutex;
 
-use crate::state::key::{DroppingKey, EncodingKey, Key as _, Kind, ReplicaKey, ReplicaState, ReplicationKey};
-use crate::state::rows::{Changes, Rows, RowsError, changes_of_kind};
-use crate::state::{compaction, read, repair};
+use gabion_state::key::{DroppingKey, EncodingKey, Key as _, Kind, ReplicaKey, ReplicaState, ReplicationKey};
+use gabion_state::rows::{Changes, Rows, RowsError, changes_of_kind};
+use gabion_state::{compaction, read, repair};
 
 /// The kinds of order that are found by a scan of rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -174,7 +174,7 @@ pub(crate) fn has_orders(rows: &dyn Rows, server: ServerId, kind: OrderKind) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::key::CompactionKey;
+    use gabion_state::key::CompactionKey;
 
     #[test]
     fn an_order_wakes_its_own_server_and_no_other() {

@@ -9,10 +9,10 @@ use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::plan::cluster_view::{ChunkView, ClusterView};
-use crate::plan::damaged::Retries;
-use crate::plan::repair::{Assigned, Progress};
-use crate::state::key::ReplicationKey;
+use gabion_plan::cluster_view::{ChunkView, ClusterView};
+use gabion_plan::damaged::Retries;
+use gabion_plan::repair::{Assigned, Progress};
+use gabion_state::key::ReplicationKey;
 
 /// Longest time for making a replica, besides the time that it takes at [`SLOW_BYTES_PER_SECOND`].
 const REPLICATION_TIME: Duration = Duration::from_secs(120);

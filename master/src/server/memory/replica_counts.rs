@@ -14,12 +14,12 @@ use tokio::sync::watch;
 
 use super::chunk_scan::{Damaged, for_each_chunk};
 use super::scan_pacer::{ScanPacer, ScanState};
-use crate::fleet;
-use crate::state::erasure::stripes::{RackOf, Shard, StripeRows};
-use crate::state::key::{Chunk, Condition, Phase, Replica, ReplicaState};
-use crate::state::rows::RowsError;
-use crate::state::{conditions, read, unlinked};
-use crate::store::state_db::View;
+use gabion_raft::fleet;
+use gabion_raft::store::state_db::View;
+use gabion_state::erasure::stripes::{RackOf, Shard, StripeRows};
+use gabion_state::key::{Chunk, Condition, Phase, Replica, ReplicaState};
+use gabion_state::rows::RowsError;
+use gabion_state::{conditions, read, unlinked};
 
 /// Most files without a name that are counted.
 const UNLINKED_MAX: usize = 1_000_000;
@@ -304,7 +304,7 @@ mod tests {
                     state: ReplicaState::Live,
                 })
                 .collect(),
-            role: crate::state::key::ChunkRole::Plain,
+            role: gabion_state::key::ChunkRole::Plain,
         }
     }
 

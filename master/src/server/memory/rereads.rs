@@ -7,8 +7,8 @@ use std::time::Duration;
 use gabion_protocol::ids::{ChunkId, ReplicaId, ServerId};
 use parking_lot::Mutex;
 
-use crate::plan::damaged::Rereading;
-use crate::state::key::ReplicationKey;
+use gabion_plan::damaged::Rereading;
+use gabion_state::key::ReplicationKey;
 
 /// Most chunks that are being re-read at one time. Further ones keep their damaged replicas until it is their turn.
 const CHUNKS_MAX: usize = 256;

@@ -10,7 +10,7 @@ use gabion_protocol::messages::master::ServerPlan;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::plan::cluster_view::ServerAvailability;
+use gabion_plan::cluster_view::ServerAvailability;
 
 /// Most scans that run at one time.
 const RUNNING_MAX: usize = 2;

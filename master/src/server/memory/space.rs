@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::space::judge::{Voter, WritePolicy};
+use gabion_raft::space::judge::{Voter, WritePolicy};
 
 /// How long a voter's last answer counts while it is silent: a restart is not a lack of space.
 const SAID: Duration = Duration::from_secs(10);
@@ -44,7 +44,7 @@ impl LastAnswers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::space::{DiskSpace, Level};
+    use gabion_raft::space::{DiskSpace, Level};
 
     fn said(level: Level) -> Voter {
         Voter::Said(DiskSpace {

@@ -9,10 +9,10 @@ use gabion_protocol::process::monotonic;
 use parking_lot::Mutex;
 
 use super::scan_pacer::{ScanPacer, ScanState};
-use crate::state::key::DamageKey;
-use crate::state::read;
-use crate::state::rows::{Rows, RowsError};
-use crate::store::state_db::View;
+use gabion_raft::store::state_db::View;
+use gabion_state::key::DamageKey;
+use gabion_state::read;
+use gabion_state::rows::{Rows, RowsError};
 
 /// Most orders to re-read a replica in one answer to a heartbeat: a disk reads so many large chunks in some seconds.
 pub(crate) const ORDERS_MAX: usize = 16;
@@ -80,9 +80,9 @@ mod tests {
     use gabion_protocol::ids::{Timeline, VolumeId};
 
     use super::*;
-    use crate::state::key::Damage;
-    use crate::state::key::{Key as _, Value as _};
-    use crate::state::rows::MemoryRows;
+    use gabion_state::key::Damage;
+    use gabion_state::key::{Key as _, Value as _};
+    use gabion_state::rows::MemoryRows;
 
     fn chunk(counter: u64) -> ChunkId {
         ChunkId {

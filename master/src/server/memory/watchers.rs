@@ -13,8 +13,8 @@ use gabion_protocol::messages::master::Notices;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::state::key::{DentryKey, Inode, InodeKey, Key as _, Kind, ReplyKey, Value as _};
-use crate::state::rows::{Changes, changes_of_kind};
+use gabion_state::key::{DentryKey, Inode, InodeKey, Key as _, Kind, ReplyKey, Value as _};
+use gabion_state::rows::{Changes, changes_of_kind};
 
 /// The silence after which a watcher is forgotten.
 const SILENCE_MAX: Duration = Duration::from_millis(3 * NOTICE_POLL_MS);

@@ -7,11 +7,11 @@ use gabion_protocol::ids::MasterId;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{Admin, Response};
 
-use crate::raft::{MasterNode, MembershipError};
 use crate::server::chunkservers::heartbeat::unexpected;
 use crate::server::shared::Master;
-use crate::state::Command;
-use crate::state::reply::Outcome;
+use gabion_raft::{MasterNode, MembershipError};
+use gabion_state::Command;
+use gabion_state::reply::Outcome;
 
 /// Longest wait for a new master to catch up, or for a membership change to be committed. The request may be repeated.
 const CHANGE_MAX: Duration = Duration::from_secs(20);

@@ -13,9 +13,9 @@ use gabion_protocol::messages::master::{Admin, ErasureRequest, Op, Request};
 use gabion_protocol::text::rough_span;
 
 use crate::server::shared::Master;
-use crate::state::key::Condition;
-use crate::state::rows::{Rows, RowsError};
-use crate::state::{balance, conditions, read};
+use gabion_state::key::Condition;
+use gabion_state::rows::{Rows, RowsError};
+use gabion_state::{balance, conditions, read};
 
 /// The code of these events.
 const CODE: &str = "OPERATOR_CHANGE";

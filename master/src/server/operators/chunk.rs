@@ -11,13 +11,13 @@ use gabion_protocol::messages::master::{
 };
 use gabion_protocol::process::monotonic;
 
-use crate::plan::cluster_view::{ChunkView, ClusterView, Leaving, ServerAvailability};
-use crate::plan::search::chunk_view;
 use crate::server::access::FleetAtTime;
 use crate::server::shared::{Master, read_many};
-use crate::state::key::Replica;
-use crate::state::rows::{Rows, RowsError};
-use crate::state::{Command, read};
+use gabion_plan::cluster_view::{ChunkView, ClusterView, Leaving, ServerAvailability};
+use gabion_plan::search::chunk_view;
+use gabion_state::key::Replica;
+use gabion_state::rows::{Rows, RowsError};
+use gabion_state::{Command, read};
 
 /// The description of the damage report that is logged for a replica when an operator wants it read again.
 const ASKED: &str = "an operator requested verification";

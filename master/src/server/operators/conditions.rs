@@ -15,15 +15,15 @@ use gabion_protocol::limits::PLAN_EXAMPLES_MAX;
 use gabion_protocol::messages::master::{AdminState, AdminStateChange, Op, Response, ServerPlan, ServerState};
 use gabion_protocol::process::monotonic;
 
-use crate::plan::cluster_view::ClusterView;
-use crate::plan::search::chunk_view;
 use crate::server::access::FleetAtTime;
 use crate::server::memory::server_scans::Circumstances;
 use crate::server::shared::{Master, read_many, read_with};
-use crate::state::key::{Condition, Phase, Server};
-use crate::state::rows::{Rows, RowsError};
-use crate::state::{conditions, read};
-use crate::store::state_db::View;
+use gabion_plan::cluster_view::ClusterView;
+use gabion_plan::search::chunk_view;
+use gabion_raft::store::state_db::View;
+use gabion_state::key::{Condition, Phase, Server};
+use gabion_state::rows::{Rows, RowsError};
+use gabion_state::{conditions, read};
 
 /// Rows of a server that are read at once.
 const PAGE: usize = 1024;

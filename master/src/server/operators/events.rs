@@ -8,10 +8,10 @@ use gabion_protocol::messages::master::{Freshness, Response};
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::cut;
 
-use crate::plan::events::note;
 use crate::server::shared::{Master, read_many};
-use crate::state::events::{self, HealthChange};
-use crate::state::{Command, Refusal, read};
+use gabion_state::events::note;
+use gabion_state::events::{self, HealthChange};
+use gabion_state::{Command, Refusal, read};
 
 /// Returns the command that logs a note about this moment, which `operator` has caused if there is one.
 pub(in crate::server) fn note_command(

@@ -14,7 +14,7 @@ use gabion_status::metrics::{Scrape, measure_connections};
 use gabion_status::{ClusterDetails, ClusterSource, Source, Subject};
 
 use crate::server::shared::Master;
-use crate::state::erasure::policies;
+use gabion_state::erasure::policies;
 
 /// Longest wait for a new count of the chunks while the status page is made.
 const COUNT_MAX: Duration = Duration::from_secs(1);

@@ -14,17 +14,17 @@ use gabion_protocol::ids::{MasterId, ServerId, Timeline};
 use gabion_protocol::messages::master::{AdminState, Defaults};
 use gabion_protocol::process::{monotonic, wall_ms};
 
-use crate::plan::events::{covers, days_left};
-use crate::plan::search::REPLICATIONS_MAX;
-use crate::raft::PeerLevel;
 use crate::server::memory::health::RepairPace;
 use crate::server::memory::replica_counts::ReplicaCounts;
 use crate::server::shared::{Master, read_many};
-use crate::space::Level;
-use crate::space::judge::{Voter, WritePolicy};
-use crate::state::key::{Condition, HealthLog, Server};
-use crate::state::rows::{Rows, RowsError};
-use crate::state::{LEVEL_KNOWN, balance, compaction, conditions, events, read, repair};
+use gabion_plan::events::{covers, days_left};
+use gabion_plan::search::REPLICATIONS_MAX;
+use gabion_raft::PeerLevel;
+use gabion_raft::space::Level;
+use gabion_raft::space::judge::{Voter, WritePolicy};
+use gabion_state::key::{Condition, HealthLog, Server};
+use gabion_state::rows::{Rows, RowsError};
+use gabion_state::{LEVEL_KNOWN, balance, compaction, conditions, events, read, repair};
 
 /// How long an overview is used again, so that a hundred open pages cost what one does.
 const KEEP: Duration = Duration::from_secs(1);

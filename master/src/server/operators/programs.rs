@@ -8,8 +8,8 @@ use gabion_protocol::messages::master::{ProgramReport, Programs, Response, Serve
 use gabion_protocol::process::monotonic;
 
 use crate::server::shared::{Master, read_many};
-use crate::state::key::Condition;
-use crate::state::{conditions, read};
+use gabion_state::key::Condition;
+use gabion_state::{conditions, read};
 
 /// Longest wait for the other masters.
 const ASK: Duration = Duration::from_secs(1);

@@ -11,10 +11,10 @@ use gabion_protocol::messages::master::{Response, SettingChange};
 use super::events::note_event;
 use crate::server::shared::{Master, just_beginning, liveness_timeouts, read_view};
 use crate::settings::{self, ClusterState, Survey, effective, member_warnings};
-use crate::state::Command;
-use crate::state::settings::LEVEL;
-use crate::store::state_db::View;
-use crate::timer::every;
+use gabion_raft::store::state_db::View;
+use gabion_raft::timer::every;
+use gabion_state::Command;
+use gabion_state::settings::LEVEL;
 
 /// Interval at which a master looks for changed settings. The leader applies its own changes immediately.
 const PERIOD: Duration = Duration::from_secs(1);

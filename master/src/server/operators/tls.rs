@@ -18,12 +18,12 @@ use gabion_protocol::text::rough_span;
 use gabion_protocol::tls::{TlsMode, TlsSetting};
 
 use super::events::note_event;
-use crate::blocking::blocking;
 use crate::first_commands::set_tls;
 use crate::server::shared::{Master, read_many};
 use crate::settings::TLS_KEY;
-use crate::state::access::keys;
-use crate::store::durable;
+use gabion_raft::blocking::blocking;
+use gabion_raft::store::durable;
+use gabion_state::access::keys;
 
 /// How long a use without TLS counts as recent: a day.
 const RECENT_MS: u64 = 24 * 60 * 60 * 1000;

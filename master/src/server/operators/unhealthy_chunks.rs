@@ -9,15 +9,15 @@ use gabion_protocol::error::WireError;
 use gabion_protocol::ids::{ChunkId, ServerId};
 use gabion_protocol::messages::master::{ChunkProblem, Health, Response, UnhealthyChunk};
 
-use crate::plan::cluster_view::ChunkView;
-use crate::plan::search::chunk_view;
 use crate::server::access::FleetAtTime;
 use crate::server::shared::{Master, read_many};
-use crate::state::erasure::stripes::Shard;
-use crate::state::key::{Phase, ReplicaState};
-use crate::state::read;
-use crate::state::rows::{Rows, RowsError};
-use crate::store::state_db::View;
+use gabion_plan::cluster_view::ChunkView;
+use gabion_plan::search::chunk_view;
+use gabion_raft::store::state_db::View;
+use gabion_state::erasure::stripes::Shard;
+use gabion_state::key::{Phase, ReplicaState};
+use gabion_state::read;
+use gabion_state::rows::{Rows, RowsError};
 
 /// Chunk rows that one page reads.
 const ROWS: usize = 8192;

@@ -17,14 +17,14 @@ use gabion_protocol::messages::master::{
 };
 use gabion_protocol::process::{monotonic, wall_ms};
 
-use crate::blocking::blocking;
-use crate::raft::{EXPORT_DIR, RaftHandle};
 use crate::server::memory::exports::Export;
 use crate::server::shared::{Master, just_beginning};
-use crate::state::recovery::RecoveryStep;
-use crate::state::{Command, read};
-use crate::store::{StoreError, durable};
-use crate::timer::every;
+use gabion_raft::blocking::blocking;
+use gabion_raft::store::{StoreError, durable};
+use gabion_raft::timer::every;
+use gabion_raft::{EXPORT_DIR, RaftHandle};
+use gabion_state::recovery::RecoveryStep;
+use gabion_state::{Command, read};
 
 /// Most copies at one time. One more replaces the one that has been idle longest, which is usually that of a killed command.
 const EXPORTS_MAX: usize = 4;

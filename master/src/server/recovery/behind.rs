@@ -10,8 +10,8 @@ use gabion_protocol::ids::Timeline;
 use gabion_protocol::messages::master::{Query, Request};
 
 use crate::server::shared::Master;
-use crate::state::key::{self, LastBackupKey};
-use crate::state::{read, restored};
+use gabion_state::key::{self, LastBackupKey};
+use gabion_state::{read, restored};
 
 impl Master {
     /// Returns the term in which this master leads and the higher one that most chunkservers have obeyed, if they have.

@@ -7,11 +7,11 @@ use gabion_protocol::ids::{ReplicaId, ServerId, Timeline};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, FINDING_DETAILS_MAX};
 use gabion_protocol::messages::master::{Health, RecoveryAnswer, Response, RestoreRequest, RestoreStatus};
 
-use crate::plan::inventory::Differences;
 use crate::server::shared::{Master, batches, read_many};
-use crate::state::key::{self, ClusterKey, RestoreKey};
-use crate::state::recovery::{self, RecoveryStep};
-use crate::state::{Command, conditions, read};
+use gabion_plan::inventory::Differences;
+use gabion_state::key::{self, ClusterKey, RestoreKey};
+use gabion_state::recovery::{self, RecoveryStep};
+use gabion_state::{Command, conditions, read};
 
 impl Master {
     /// Carries out an operator's request about the last restore.

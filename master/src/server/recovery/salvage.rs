@@ -6,7 +6,7 @@ use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::Response;
 
 use crate::server::shared::{Master, read_many};
-use crate::state::salvage::lookup;
+use gabion_state::salvage::lookup;
 
 impl Master {
     /// Returns what the rows say about each chunk, and about the file that it was written for.

@@ -5,7 +5,7 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{AdminState, Capacity, Defaults, Health, Load, Response};
 
 use crate::server::shared::Master;
-use crate::space::judge::WritePolicy;
+use gabion_raft::space::judge::WritePolicy;
 
 impl Master {
     /// Tells a client how much space there is for files with `layout`.

@@ -11,15 +11,15 @@ use gabion_protocol::messages::master::{
 use gabion_protocol::process::wall_ms;
 
 use super::placement::write_seed;
-use crate::plan::placement::Placement;
 use crate::server::access::Signer;
 use crate::server::operators::conditions::{changes_admin_state, one_change_at_a_time};
 use crate::server::shared::{Master, read_view};
-use crate::state::client_command::rules;
-use crate::state::command::{ClientCommand, ClientRequest};
-use crate::state::reply::{GrantedChunk, Outcome};
-use crate::state::rows::{Batch, Symlinks};
-use crate::state::{self, Command, LogAt, Reply, read};
+use gabion_plan::placement::Placement;
+use gabion_state::client_command::rules;
+use gabion_state::command::{ClientCommand, ClientRequest};
+use gabion_state::reply::{GrantedChunk, Outcome};
+use gabion_state::rows::{Batch, Symlinks};
+use gabion_state::{Command, LogAt, Reply, read};
 
 /// The chunks that a client command allocates, with their size and number of replicas.
 struct ChunkRequest {
@@ -244,7 +244,7 @@ impl Master {
                 term: 0,
                 leader: id,
             };
-            let tried = state::apply(&mut Batch::new(view), at, &command)?;
+            let tried = gabion_state::apply(&mut Batch::new(view), at, &command)?;
             Ok(match tried {
                 Reply(Err(_)) => true,
                 Reply(Ok(Outcome::Upload { chunks, .. } | Outcome::Chunks(chunks))) => !chunks.is_empty(),

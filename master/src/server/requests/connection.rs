@@ -20,10 +20,10 @@ use gabion_protocol::net::{Connection, Incoming};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{failures, roles};
-use crate::roots::is_probe;
 use crate::server::keys::uses::InUse;
 use crate::server::shared::Master;
-use crate::state::rows::Symlinks;
+use gabion_raft::root_keys::is_probe;
+use gabion_state::rows::Symlinks;
 
 /// Most requests of one connection under way at one time: twice the window of a session, and its reads.
 const REQUESTS_PER_CONNECTION_MAX: usize = 256;

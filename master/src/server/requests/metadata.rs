@@ -10,9 +10,9 @@ use gabion_protocol::path::FsPath;
 use super::query::{PAGE_BYTES_MAX, Read, at_path};
 use crate::server::access::Signer;
 use crate::server::shared::{Master, read_view};
-use crate::state::Refusal;
-use crate::state::read::{self, key_listing, metadata};
-use crate::store::state_db::View;
+use gabion_raft::store::state_db::View;
+use gabion_state::Refusal;
+use gabion_state::read::{self, key_listing, metadata};
 
 /// The most entries of a directory that is listed at once. Handing the work to another thread would take about as long.
 const SMALL_DIRECTORY_ENTRIES: u64 = 64;

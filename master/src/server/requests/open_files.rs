@@ -11,8 +11,8 @@ use gabion_protocol::path::FsPath;
 use super::query::{CANNOT_ASK, refused};
 use crate::server::access::Signer;
 use crate::server::shared::{Master, read_view};
-use crate::state::{Command, read, unlinked};
-use crate::store::state_db::View;
+use gabion_raft::store::state_db::View;
+use gabion_state::{Command, read, unlinked};
 
 /// What a query for the place of a file's bytes says besides its path.
 #[derive(Debug, Clone, Copy)]

@@ -12,14 +12,14 @@ use gabion_protocol::messages::master::Health;
 use gabion_protocol::process::monotonic;
 use tokio::time::Instant;
 
-use crate::fleet::FleetView;
-use crate::plan::draw::{RANKED_MAX, draw};
-use crate::plan::placement::{Candidate, Placement, PlacementFailure, place};
-use crate::plan::replacements::Replacements;
 use crate::server::background::reclaim;
 use crate::server::shared::Master;
 use crate::server_rows::ServerRows;
-use crate::state::key::{Condition, Server};
+use gabion_plan::draw::{RANKED_MAX, draw};
+use gabion_plan::placement::{Candidate, Placement, PlacementFailure, place};
+use gabion_plan::replacements::Replacements;
+use gabion_raft::fleet::FleetView;
+use gabion_state::key::{Condition, Server};
 
 /// Longest wait for space for all replicas where there is space for enough of them.
 const ROOM_FOR_ALL: Duration = Duration::from_secs(4);

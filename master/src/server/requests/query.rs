@@ -13,16 +13,16 @@ use gabion_protocol::messages::master::{Freshness, MasterInfo, Page, Query, Quer
 use gabion_protocol::path::FsPath;
 
 use super::open_files::FilePart;
-use crate::plan::search::REPLICATIONS_MAX;
-use crate::raft::{MasterNode, Metrics};
 use crate::server::access::FleetAtTime;
 use crate::server::memory::replica_counts::ReplicaCounts;
 use crate::server::shared::{Master, defaults, just_beginning, read_many, read_view, read_with};
-use crate::state::access::keys;
-use crate::state::read::{self, ReadError};
-use crate::state::repair;
-use crate::state::write_back::{conflicts, delegations};
-use crate::store::state_db::View;
+use gabion_plan::search::REPLICATIONS_MAX;
+use gabion_raft::store::state_db::View;
+use gabion_raft::{MasterNode, Metrics};
+use gabion_state::access::keys;
+use gabion_state::read::{self, ReadError};
+use gabion_state::repair;
+use gabion_state::write_back::{conflicts, delegations};
 
 /// How long a request waits for a new count of replicas before it takes the previous one.
 const COUNT_WAIT: Duration = Duration::from_millis(1500);

@@ -13,10 +13,10 @@ use gabion_protocol::process::wall_ms;
 
 use crate::server::chunkservers::heartbeat::unexpected;
 use crate::server::shared::Master;
-use crate::state::Command;
-use crate::state::command::ClientRequest;
-use crate::state::reply::Outcome;
-use crate::state::rows::Symlinks;
+use gabion_state::Command;
+use gabion_state::command::ClientRequest;
+use gabion_state::reply::Outcome;
+use gabion_state::rows::Symlinks;
 
 impl Master {
     /// Logs the records of `carried`, which the chunkserver `carrier` has collected in one chunk, and returns the

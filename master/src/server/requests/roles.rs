@@ -4,7 +4,7 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::messages::master::{Query, Request};
 
-use crate::state::client_command::rules;
+use gabion_state::client_command::rules;
 
 /// Refuses a request that the peer's role does not allow.
 ///

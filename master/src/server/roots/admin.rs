@@ -8,10 +8,10 @@ use gabion_protocol::messages::master::{LEVEL_ROOTS, MasterRoots, Response, Root
 use gabion_protocol::process::wall_ms;
 
 use super::plan::{self, Users};
-use crate::raft::MasterNode;
 use crate::server::operators::events::note_event;
 use crate::server::shared::{Master, read_many};
-use crate::state::Command;
+use gabion_raft::MasterNode;
+use gabion_state::Command;
 
 /// How long a survey of the masters is repeated, and the pause between two attempts.
 const SURVEY_RETRIES: Duration = Duration::from_secs(3);

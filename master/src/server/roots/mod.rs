@@ -1,4 +1,4 @@
-//! The rotation of the root key. The keys themselves are in [`crate::roots`].
+//! The rotation of the root key. The keys themselves are in [`gabion_raft::root_keys`].
 //!
 //! | module | subject |
 //! |---|---|

@@ -9,9 +9,9 @@ use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{HeldRoots, KeyInfo, MasterRoots, OldKey, RootStatus};
 use gabion_protocol::text::rough_span;
 
-use crate::state::access::keys;
-use crate::state::rows::{Rows, RowsError};
-use crate::state::{conditions, read, roots};
+use gabion_state::access::keys;
+use gabion_state::rows::{Rows, RowsError};
+use gabion_state::{conditions, read, roots};
 
 /// A key counts as being in use for this long after its last recorded use. A day covers the jobs that run every night.
 const RECENT_MS: u64 = 24 * 3600 * 1000;

@@ -9,8 +9,8 @@ use gabion_protocol::messages::master::LEVEL_ROOTS;
 
 use super::plan::{Users, is_better_leader};
 use crate::server::shared::{Master, read_many};
-use crate::state::{LEVEL_FIRST, roots};
-use crate::timer::every;
+use gabion_raft::timer::every;
+use gabion_state::{LEVEL_FIRST, roots};
 
 /// How often a master reads its rows, and how often it reports to the other masters.
 const PERIOD: Duration = Duration::from_millis(500);

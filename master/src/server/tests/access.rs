@@ -1,4 +1,4 @@
-//! Every query and request, sent to a running master by every kind of key. Commands have their table in `state::tests::access`.
+//! Every query and request, sent to a running master by every kind of key. Commands have their table in `master/state/tests/src/access`.
 
 use gabion_protocol::access::Right;
 use gabion_protocol::error::{ErrorCode, WireError};
@@ -10,7 +10,7 @@ use super::fake::*;
 use super::merges::stat;
 use super::records::{order, shared};
 use super::repair::store;
-use crate::state::tests::access::{Holder, Needs, grant, identity, samples};
+use gabion_state_tests::access::{Holder, Needs, grant, identity, samples};
 
 const CHUNK: ChunkId = ChunkId {
     volume: VolumeId(0),

@@ -22,8 +22,8 @@ use gabion_protocol::path::FsPath;
 use tokio::task::JoinHandle;
 
 use crate::config::{ClusterSettings, Config, Member};
-use crate::raft::Timings;
 use crate::server::{Running, start};
+use gabion_raft::Timings;
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 

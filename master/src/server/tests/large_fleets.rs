@@ -11,9 +11,9 @@ use gabion_protocol::messages::master::*;
 use gabion_protocol::process::monotonic;
 
 use super::fake::*;
-use crate::plan::hold_back::SMALL_FLEET_MAX;
 use crate::server::chunkservers::heartbeat::{FOLLOWERS_PREPARE_FROM, fitting};
-use crate::state::Command;
+use gabion_plan::hold_back::SMALL_FLEET_MAX;
+use gabion_state::Command;
 
 #[test]
 fn a_server_that_waits_for_a_slow_master_is_alive() {

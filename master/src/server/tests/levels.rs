@@ -11,10 +11,10 @@ use gabion_protocol::messages::master::*;
 use super::cluster::wait_for_leader;
 use super::fake::*;
 use crate::server::{Running, start};
-use crate::state::key::{Key, Level, LevelKey, TrashTermsKey, Value as _};
-use crate::state::{LEVEL_FIRST, LEVEL_KNOWN, read};
-use crate::store::memory::{Memory, MemoryLimits};
-use crate::store::states::States;
+use gabion_raft::store::memory::{Memory, MemoryLimits};
+use gabion_raft::store::states::States;
+use gabion_state::key::{Key, Level, LevelKey, TrashTermsKey, Value as _};
+use gabion_state::{LEVEL_FIRST, LEVEL_KNOWN, read};
 
 /// A cluster that stays at the first level until it is told to rise.
 fn low(masters: u64) -> Cluster {
@@ -62,7 +62,7 @@ async fn wait_until_silent(operator: &mut Peer, ids: &[u64]) -> UpgradeStatus {
 /// Changes a row of the first master, which does not run.
 fn set_row<K: Key>(cluster: &Cluster, key: &K, value: Option<K::Value>) {
     let memory = Memory::new(MemoryLimits::default());
-    let states = States::open(&cluster.configs[0].dir.join(crate::raft::STATE_DIR), &memory).unwrap();
+    let states = States::open(&cluster.configs[0].dir.join(gabion_raft::STATE_DIR), &memory).unwrap();
     let rows = states.current();
     let changes = [(key.row_key(), value.map(|value| value.encode()))].into();
     rows.store(changes, &rows.applied().unwrap()).unwrap();

@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 
 use super::fake::*;
 use crate::server::Running;
-use crate::state::Command;
+use gabion_state::Command;
 
 const CRC: u32 = 0x1234_5678;
 const LENGTH: u64 = 5;

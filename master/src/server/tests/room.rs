@@ -6,7 +6,7 @@ use gabion_protocol::messages::master::*;
 use super::cluster::{leader, wait_for_leader};
 use super::fake::*;
 use crate::server::Running;
-use crate::space::Level;
+use gabion_raft::space::Level;
 
 /// Tries to make a directory until the answer is of the wanted kind; gives its error, if it is one.
 async fn until_mkdir(client: &mut Client, taken: bool) -> Option<gabion_protocol::WireError> {

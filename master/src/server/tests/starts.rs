@@ -3,8 +3,8 @@
 use gabion_protocol::{ErrorCode, process};
 
 use super::fake::*;
-use crate::raft::STATE_DIR;
 use crate::server::start;
+use gabion_raft::STATE_DIR;
 
 #[test]
 fn a_master_with_a_damaged_directory_says_so_and_is_not_to_be_started_again() {

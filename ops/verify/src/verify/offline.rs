@@ -8,11 +8,11 @@ use std::path::Path;
 use gabion_chunkserver::storage::DiskError;
 use gabion_cli::tree::print;
 use gabion_client::terminal::{Columns, Failure, Format, Table, text};
-use gabion_master::raft::offline::{self, OfflineError};
-use gabion_master::state::rows::{MemoryRows, RowsError};
-use gabion_master::state::{Command, check};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::output::note;
+use gabion_raft::offline::{self, OfflineError};
+use gabion_state::rows::{MemoryRows, RowsError};
+use gabion_state::{Command, check};
 use serde::Serialize;
 
 use super::{Severity, cell};

@@ -18,9 +18,9 @@ use gabion_protocol::ids::ChunkId;
 use gabion_protocol::inventory::{BUCKETS, Bucket};
 use gabion_protocol::messages::master::{BucketPage, BucketRequest, InventoryReport};
 
-use crate::plan::inventory::{Differences, is_sound};
-use crate::plan::verified_replicas::VerifiedReplicas;
 use crate::replica_digests::{BucketDigest, ReportedDigests};
+use gabion_plan::inventory::{Differences, is_sound};
+use gabion_plan::verified_replicas::VerifiedReplicas;
 
 /// Wait after the first comparison of a bucket before the next one.
 const REST: Duration = Duration::from_secs(10);

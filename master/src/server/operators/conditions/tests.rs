@@ -3,10 +3,10 @@ use std::cell::Cell;
 use gabion_protocol::messages::master::{Health, Load, ServerInfo};
 
 use super::*;
-use crate::plan::cluster_view::{Budget, Policy, ServerAvailability};
 use crate::server::memory::server_scans::ServerScans;
-use crate::state::rows::Row;
-use crate::state::tests::{Client, Machine};
+use gabion_plan::cluster_view::{Budget, Policy, ServerAvailability};
+use gabion_state::rows::Row;
+use gabion_state_tests::{Client, Machine};
 
 const SERVER: ServerId = ServerId(1);
 

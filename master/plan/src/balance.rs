@@ -1,0 +1,398 @@
+//! Balance: which replicas move from full servers to emptier ones.
+//!
+//! Rules:
+//! * a server's *fill* is the used share of its space, with what is on its way to it and without what is about to leave
+//!   ([`flows`]); the *mean* is the used share of all servers that take part together;
+//! * nothing moves while every server is within the threshold of the mean. When one is not, replicas move until all are
+//!   within half of it, so that the next write does not start balance again;
+//! * a replica moves off a server that is farther above the mean than that, or to one that is farther below it, if that
+//!   does not take the other one as far away, and only if the target is not fuller than the source afterwards. So each
+//!   move makes the fills more alike, none is ever undone by another, and moves end (the sum of `used² / space` falls
+//!   with each);
+//! * what is not certain counts against a move: a source is taken for as empty, and a target for as full, as it may be;
+//! * only healthy chunks move: as many Live replicas as wanted, none in progress, none reported as damaged, all on
+//!   servers that send heartbeats. Unhealthy chunks are left to repair, and nothing is moved while repair has work;
+//! * a server never gets a second replica of a chunk, and the replicas of a chunk are in as many racks afterwards as
+//!   before;
+//! * a shard moves only while its stripe is healthy, and never to a worse place (`erasure::repair`);
+//! * replicas in progress from one server, and to one, fit the budget;
+//! * servers that are drained, in maintenance, removed, silent, flapping or have a failed disk are neither emptied nor
+//!   filled here.
+//!
+//! Pure: rows, the state of the fleet and the time are arguments.
+
+pub mod flows;
+pub mod sweep;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use flows::Sums;
+use gabion_protocol::ids::{ChunkId, ServerId};
+
+use super::cluster_view::{ChunkView, ClusterView};
+use super::placement::Candidate;
+use super::repair::{fits, weight};
+use gabion_state::balance::ReplicaMove;
+use gabion_state::key::{Phase, ReplicaState};
+use gabion_state::repair::REPLICAS_MAX;
+
+/// A server's whole space, in millionths of it.
+pub const WHOLE_PPM: u32 = 1_000_000;
+
+/// How evenly the servers shall be filled, and at what cost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Policy {
+    /// How far from the mean a server's fill may be, in millionths of its space.
+    pub threshold_ppm: u32,
+    /// Most bytes of moves in progress from one server, and to one. A server that has none in progress may always begin
+    /// one.
+    pub budget: u64,
+}
+
+/// How much of a server's space is used.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ServerUsage {
+    /// The server as placement sees it.
+    pub candidate: Candidate,
+    /// Size of its disks in bytes.
+    pub bytes_total: u64,
+    /// Bytes used on them, with what is on its way to the server and without what is about to leave it.
+    pub bytes_used: u64,
+    /// Least bytes that may be used: everything that may have left has left, and nothing has arrived.
+    bytes_least: u64,
+    /// Most bytes that may be used: everything that may have arrived has arrived, and nothing has left.
+    bytes_most: u64,
+    /// Why replicas are moved neither from the server nor to it; `None` if it takes part.
+    pub aside: Option<&'static str>,
+}
+
+impl ServerUsage {
+    /// Returns the usage of a server whose last heartbeat said that `used` bytes of `total` are used. `sums` has the
+    /// transfers that this figure may not include yet.
+    #[must_use]
+    pub fn new(mut candidate: Candidate, (total, used): (u64, u64), sums: &Sums, aside: Option<&'static str>) -> Self {
+        let flow = sums.of(candidate.server);
+        let bytes_most = used.saturating_add(flow.incoming).saturating_add(flow.received);
+        candidate.bytes_free = candidate.bytes_free.saturating_sub(bytes_most - used);
+        Self {
+            candidate,
+            bytes_total: total,
+            bytes_used: used.saturating_add(flow.incoming).saturating_sub(flow.outgoing),
+            bytes_least: used.saturating_sub(flow.outgoing).saturating_sub(flow.freed),
+            bytes_most,
+            aside,
+        }
+    }
+
+    /// Returns the used share of its space, in millionths.
+    #[must_use]
+    pub fn ppm(&self) -> u32 {
+        self.share_of(self.bytes_used)
+    }
+
+    fn share_of(&self, bytes: u64) -> u32 {
+        share(u128::from(bytes), u128::from(self.bytes_total))
+    }
+
+    /// Returns the least share that may be used, in millionths.
+    fn least_ppm(&self) -> u32 {
+        self.share_of(self.bytes_least)
+    }
+
+    /// Returns the greatest share that may be used, in millionths.
+    fn most_ppm(&self) -> u32 {
+        self.share_of(self.bytes_most)
+    }
+}
+
+fn share(used: u128, total: u128) -> u32 {
+    let ppm = used.saturating_mul(u128::from(WHOLE_PPM)).checked_div(total);
+    u32::try_from(ppm.unwrap_or(0)).map_or(WHOLE_PPM, |ppm| ppm.min(WHOLE_PPM))
+}
+
+/// How much of their space all servers use.
+#[derive(Debug, Clone)]
+pub struct ClusterUsage {
+    fills: BTreeMap<ServerId, ServerUsage>,
+    mean_ppm: u32,
+}
+
+impl ClusterUsage {
+    /// Returns the usage of these servers. Those with `aside` set do not count in the mean.
+    #[must_use]
+    pub fn new(fills: Vec<ServerUsage>) -> Self {
+        let taking_part = || fills.iter().filter(|fill| fill.aside.is_none());
+        let used = taking_part().map(|fill| u128::from(fill.bytes_used)).sum();
+        let total = taking_part().map(|fill| u128::from(fill.bytes_total)).sum();
+        let mean_ppm = share(used, total);
+        let fills = fills.into_iter().map(|fill| (fill.candidate.server, fill)).collect();
+        Self { fills, mean_ppm }
+    }
+
+    /// Returns the mean used share, in millionths.
+    #[must_use]
+    pub fn mean_ppm(&self) -> u32 {
+        self.mean_ppm
+    }
+
+    /// Returns the usage of each server.
+    pub fn fills(&self) -> impl Iterator<Item = &ServerUsage> {
+        self.fills.values()
+    }
+
+    /// Returns the usage of the servers that take part.
+    fn taking_part(&self) -> impl Iterator<Item = &ServerUsage> {
+        self.fills().filter(|fill| fill.aside.is_none())
+    }
+
+    /// Returns whether every server that takes part is within `ppm` millionths of the mean.
+    #[must_use]
+    pub fn are_within(&self, ppm: u32) -> bool {
+        self.taking_part().all(|fill| fill.ppm().abs_diff(self.mean_ppm) <= ppm)
+    }
+
+    /// Returns the server that takes part, `is_open`, and is the emptiest after it has received one more byte.
+    fn emptiest(&self, is_open: impl Fn(ServerId) -> bool) -> Option<ServerId> {
+        let scaled =
+            |fill: &ServerUsage, by: &ServerUsage| (u128::from(fill.bytes_most) + 1) * u128::from(by.bytes_total);
+        let open = self.taking_part().filter(|fill| is_open(fill.candidate.server));
+        let emptiest = open.min_by(|one, other| scaled(one, other).cmp(&scaled(other, one)))?;
+        Some(emptiest.candidate.server)
+    }
+
+    /// Returns whether moving a replica of `bytes` from `from` to `to` brings servers closer to within `aim` millionths
+    /// of the mean.
+    fn is_better(&self, from: &ServerUsage, to: &ServerUsage, bytes: u64, aim: u32) -> bool {
+        let left = from.bytes_least.saturating_sub(bytes);
+        let taken = to.bytes_most.saturating_add(bytes);
+        let (high, low) = (self.mean_ppm.saturating_add(aim), self.mean_ppm.saturating_sub(aim));
+        let relieves = from.least_ppm() > high && to.share_of(taken) <= high;
+        let fills = to.most_ppm() < low && from.share_of(left) >= low;
+        let evens = u128::from(taken) * u128::from(from.bytes_total) <= u128::from(left) * u128::from(to.bytes_total);
+        (relieves || fills) && evens
+    }
+
+    /// Counts a replica of `bytes` as moved.
+    fn moved(&mut self, from: ServerId, to: ServerId, bytes: u64) {
+        if let Some(fill) = self.fills.get_mut(&from) {
+            fill.bytes_used = fill.bytes_used.saturating_sub(bytes);
+            fill.bytes_least = fill.bytes_least.saturating_sub(bytes);
+        }
+        if let Some(fill) = self.fills.get_mut(&to) {
+            fill.bytes_used = fill.bytes_used.saturating_add(bytes);
+            fill.bytes_most = fill.bytes_most.saturating_add(bytes);
+            fill.candidate.bytes_free = fill.candidate.bytes_free.saturating_sub(bytes);
+        }
+    }
+}
+
+/// Bytes of moves in progress.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MovesInFlight {
+    /// By the server that they leave.
+    pub from: BTreeMap<ServerId, u64>,
+    /// By the server that they go to.
+    pub to: BTreeMap<ServerId, u64>,
+}
+
+/// Plans moves, chunk by chunk. Moves that it has planned count as done.
+#[derive(Debug)]
+pub struct Balancer<'a> {
+    fleet: &'a ClusterView,
+    levels: ClusterUsage,
+    aim: u32,
+    budget: u64,
+    busy: MovesInFlight,
+    /// Chunks and servers for which making a replica failed a while ago.
+    avoid: &'a BTreeSet<(ChunkId, ServerId)>,
+    planned: BTreeSet<ChunkId>,
+    /// Sources whose next replica does not fit into a budget yet.
+    waiting: BTreeSet<ServerId>,
+    /// The emptiest server that has budget left. If it cannot take a replica from a source, no other server can.
+    emptiest: Option<ServerId>,
+}
+
+/// The decision about a replica that might be moved.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum MoveDecision {
+    /// It is moved.
+    Moves(ReplicaMove),
+    /// It is moved later: the budget is used up.
+    Waits,
+    /// It stays where it is.
+    Stays,
+}
+
+impl<'a> Balancer<'a> {
+    /// Returns a planner that moves replicas until all servers are within `aim` millionths of the mean, or until
+    /// `budget` bytes are in progress from or to a server. `busy` are the moves in progress.
+    #[must_use]
+    pub fn new(
+        fleet: &'a ClusterView,
+        levels: ClusterUsage,
+        (aim, budget): (u32, u64),
+        busy: MovesInFlight,
+        avoid: &'a BTreeSet<(ChunkId, ServerId)>,
+    ) -> Self {
+        Self {
+            emptiest: levels.emptiest(|server| has_room(&busy.to, server, budget)),
+            fleet,
+            levels,
+            aim,
+            budget,
+            busy,
+            avoid,
+            planned: BTreeSet::new(),
+            waiting: BTreeSet::new(),
+        }
+    }
+
+    /// Returns how full the servers are when all planned moves are done.
+    #[must_use]
+    pub fn levels(&self) -> &ClusterUsage {
+        &self.levels
+    }
+
+    /// Returns the servers that take part.
+    fn taking_part(&self) -> BTreeSet<ServerId> {
+        self.levels.taking_part().map(|fill| fill.candidate.server).collect()
+    }
+
+    /// Returns the fullest server that may give a replica away and is not passed over.
+    fn next_source(&self, is_passed_over: impl Fn(ServerId) -> bool) -> Option<ServerId> {
+        let (sources, target) = (self.levels.taking_part(), self.levels.fills.get(&self.emptiest?)?);
+        let able = sources.filter(|fill| self.may_give(fill, target) && !is_passed_over(fill.candidate.server));
+        let fullest = able.max_by_key(|fill| (fill.least_ppm(), std::cmp::Reverse(fill.candidate.server)))?;
+        Some(fullest.candidate.server)
+    }
+
+    /// Returns whether a server may give a replica away, and `to` may take it.
+    fn may_give(&self, from: &ServerUsage, to: &ServerUsage) -> bool {
+        let server = from.candidate.server;
+        !self.waiting.contains(&server)
+            && has_room(&self.busy.from, server, self.budget)
+            && self.levels.is_better(from, to, 1, self.aim)
+    }
+
+    /// Returns whether more replicas may be moved from `from`.
+    fn takes_more_from(&self, from: ServerId) -> bool {
+        let fill = |server| self.levels.fills.get(&server);
+        let both = fill(from).zip(self.emptiest.and_then(fill));
+        both.is_some_and(|(from, to)| self.may_give(from, to))
+    }
+
+    /// Decides whether the replica that `from` has of the chunk `view` is moved, and counts it if so.
+    pub fn consider(&mut self, from: ServerId, view: &ChunkView) -> MoveDecision {
+        let Some(to) = self.target(from, view) else {
+            return MoveDecision::Stays;
+        };
+        let length = view.chunk.length;
+        let fit = |used, server| fits(used, server, length, self.budget);
+        if !fit(&self.busy.from, from) || !fit(&self.busy.to, to) {
+            self.waiting.insert(from);
+            return MoveDecision::Waits;
+        }
+        self.levels.moved(from, to, length);
+        *self.busy.from.entry(from).or_default() += weight(length);
+        *self.busy.to.entry(to).or_default() += weight(length);
+        self.planned.insert(unit(view));
+        self.emptiest = self
+            .levels
+            .emptiest(|server| has_room(&self.busy.to, server, self.budget));
+        MoveDecision::Moves(ReplicaMove {
+            chunk: view.id,
+            planned: view.chunk.replicas.clone(),
+            from,
+            to,
+        })
+    }
+
+    /// Returns the best server to move the replica of `from` to, if possible one whose budget allows it; `None` if the
+    /// replica had better stay.
+    fn target(&self, from: ServerId, view: &ChunkView) -> Option<ServerId> {
+        let source = self.levels.fills.get(&from).filter(|fill| fill.aside.is_none())?;
+        let holders: BTreeSet<ServerId> = view.chunk.replicas.iter().map(|replica| replica.server).collect();
+        if !self.is_at_rest(view) || self.planned.contains(&unit(view)) || !holders.contains(&from) {
+            return None;
+        }
+        let length = view.chunk.length;
+        let able = self.levels.taking_part().filter(|to| {
+            let server = to.candidate.server;
+            !holders.contains(&server)
+                && !self.avoid.contains(&(view.id, server))
+                && to.candidate.bytes_free >= length
+                && to.candidate.may_hold(view.chunk.wanted)
+                && self.levels.is_better(source, to, length, self.aim)
+                && self.racks_stay(&holders, from, server)
+                && self.fleet.stripe_allows_move(view, from, server)
+        });
+        let best = able.min_by_key(|to| {
+            let server = to.candidate.server;
+            (!fits(&self.busy.to, server, length, self.budget), to.most_ppm(), server)
+        })?;
+        Some(best.candidate.server)
+    }
+
+    /// Returns whether a chunk is healthy and none of its replicas is being made, dropped or moved.
+    fn is_at_rest(&self, view: &ChunkView) -> bool {
+        let chunk = &view.chunk;
+        let is_well = |replica: &gabion_state::key::Replica| {
+            replica.state == ReplicaState::Live && self.fleet.is_steady(replica.server)
+        };
+        chunk.phase == Phase::Sealed
+            && chunk.replicas.len() == usize::from(chunk.wanted)
+            && chunk.replicas.len() < REPLICAS_MAX
+            && chunk.replicas.iter().all(is_well)
+            && view.reported.is_empty()
+            && view.leaving.is_empty()
+            && view.moving.is_none()
+    }
+
+    /// Returns whether the replicas are in at least as many racks if the one on `from` moves to `to`.
+    fn racks_stay(&self, holders: &BTreeSet<ServerId>, from: ServerId, to: ServerId) -> bool {
+        let after = holders.iter().copied().filter(|of| *of != from).chain([to]);
+        self.fleet.count_racks(after) >= self.fleet.count_racks(holders.iter().copied())
+    }
+}
+
+/// Returns the chunk of which only one replica or shard may move in a round.
+fn unit(view: &ChunkView) -> ChunkId {
+    view.stripe.as_ref().map_or(view.id, |stripe| stripe.id)
+}
+
+/// Returns whether the budget of `server` is not used up.
+fn has_room(used: &BTreeMap<ServerId, u64>, server: ServerId, budget: u64) -> bool {
+    used.get(&server).is_none_or(|used| *used < budget)
+}
+
+/// Decides when balance begins, and when it ends.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct BalanceTrigger {
+    runs: bool,
+}
+
+impl BalanceTrigger {
+    /// Returns the trigger of a balance that has begun already.
+    #[must_use]
+    pub fn begun() -> Self {
+        Self { runs: true }
+    }
+
+    /// Returns whether balance has not begun and need not begin.
+    #[must_use]
+    pub fn is_done(&self, levels: &ClusterUsage, threshold_ppm: u32) -> bool {
+        !self.runs && levels.are_within(threshold_ppm)
+    }
+
+    /// Returns how near to the mean, in millionths, the servers have to come; `None` if they are near enough. Balance
+    /// begins when one is beyond the threshold, and ends when all are within half of it.
+    pub fn target_deviation(&mut self, levels: &ClusterUsage, threshold_ppm: u32) -> Option<u32> {
+        let aim = threshold_ppm / 2;
+        let enough = if self.runs { aim } else { threshold_ppm };
+        self.runs = !levels.are_within(enough);
+        self.runs.then_some(aim)
+    }
+}
+
+#[cfg(test)]
+mod tests;

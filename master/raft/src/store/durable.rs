@@ -1,0 +1,154 @@
+//! The only functions that make files and directories of a master durable: they write under a temporary name, sync,
+//! rename, and sync the directory.
+//!
+//! Invariant: after a crash a published name has its complete content or does not exist.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use super::StoreError;
+
+/// Creates the directory and its missing parents, durably.
+pub fn create_dir(path: &Path) -> Result<(), StoreError> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+        create_dir(parent)?;
+    }
+    match fs::create_dir(path) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => {
+            return Err(StoreError::file("create the directory", path)(error));
+        }
+        Ok(()) | Err(_) => {}
+    }
+    sync_parent(path)
+}
+
+/// Syncs a directory, so that files created, renamed or removed in it stay so after a crash.
+pub(crate) fn sync_dir(path: &Path) -> Result<(), StoreError> {
+    let sync = || File::open(path)?.sync_all();
+    sync().map_err(StoreError::file("sync the directory", path))
+}
+
+fn sync_parent(path: &Path) -> Result<(), StoreError> {
+    match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => sync_dir(parent),
+        Some(_) | None => sync_dir(Path::new(".")),
+    }
+}
+
+/// Syncs a file's bytes and length.
+pub(crate) fn sync_file(path: &Path) -> Result<(), StoreError> {
+    let sync = || File::open(path)?.sync_all();
+    sync().map_err(StoreError::file("sync", path))
+}
+
+/// Renames `temporary`, which must be complete and synced, to its final name `name`, durably.
+pub(crate) fn publish(temporary: &Path, name: &Path) -> Result<(), StoreError> {
+    fs::rename(temporary, name).map_err(StoreError::file("rename to", name))?;
+    sync_parent(name)
+}
+
+/// Replaces the small file `path` so that after a crash either the old or the new content is there.
+pub fn write_file(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
+    let temporary = temporary_name(path);
+    let write = || {
+        let mut file = File::create(&temporary)?;
+        file.write_all(bytes)?;
+        file.sync_all()
+    };
+    write().map_err(StoreError::file("write", &temporary))?;
+    publish(&temporary, path)
+}
+
+/// Returns the content of a small file, or `None` if it does not exist.
+pub fn read_file(path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(StoreError::file("read", path)(error)),
+    }
+}
+
+/// Returns the name under which `path` is prepared; [`remove_leftovers`] removes such files after a crash.
+pub(crate) fn temporary_name(path: &Path) -> PathBuf {
+    let mut name = path.file_name().unwrap_or_default().to_owned();
+    name.push(".tmp");
+    path.with_file_name(name)
+}
+
+/// Removes a directory tree, if it exists.
+pub fn remove_dir(path: &Path) -> Result<(), StoreError> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(StoreError::file("remove", path)(error)),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// Returns the names in a directory, sorted. Names that are not UTF-8 are not the master's and are skipped.
+pub(crate) fn list(path: &Path) -> Result<Vec<String>, StoreError> {
+    let read = || -> std::io::Result<Vec<String>> {
+        let mut names = Vec::new();
+        for entry in fs::read_dir(path)? {
+            if let Ok(name) = entry?.file_name().into_string() {
+                names.push(name);
+            }
+        }
+        names.sort();
+        Ok(names)
+    };
+    read().map_err(StoreError::file("list", path))
+}
+
+/// Removes the incomplete files and directories that a crash has left in `path`.
+pub(crate) fn remove_leftovers(path: &Path) -> Result<(), StoreError> {
+    for name in list(path)?.iter().filter(|name| name.ends_with(".tmp")) {
+        let leftover = path.join(name);
+        if leftover.is_dir() {
+            remove_dir(&leftover)?;
+        } else {
+            fs::remove_file(&leftover).map_err(StoreError::file("remove", &leftover))?;
+        }
+    }
+    Ok(())
+}
+
+/// Copies a RocksDB directory: table files, which RocksDB never changes, as hard links, and the other files by content.
+pub fn clone_database(source: &Path, target: &Path) -> Result<(), StoreError> {
+    create_dir(target)?;
+    for name in database_files(source)? {
+        let (from, to) = (source.join(&name), target.join(&name));
+        if name.ends_with(".sst") || name.ends_with(".blob") {
+            match fs::hard_link(&from, &to) {
+                // A restore may read from another file system, or from the files of another user.
+                Err(error) if matches!(error.kind(), ErrorKind::CrossesDevices | ErrorKind::PermissionDenied) => {
+                    copy_file(&from, &to)?;
+                }
+                linked => linked.map_err(StoreError::file("link", &to))?,
+            }
+        } else {
+            copy_file(&from, &to)?;
+        }
+    }
+    sync_dir(target)
+}
+
+/// Copies the content of a file, and syncs the copy. The copy is writable even if the original is not.
+pub fn copy_file(from: &Path, to: &Path) -> Result<(), StoreError> {
+    let mut source = File::open(from).map_err(StoreError::file("read", from))?;
+    let mut copy = || {
+        let mut target = File::create(to)?;
+        std::io::copy(&mut source, &mut target)?;
+        target.sync_all()
+    };
+    copy().map_err(StoreError::file("copy to", to))
+}
+
+/// Returns the names of the files that make up a closed RocksDB directory, without its text logs and lock.
+pub fn database_files(path: &Path) -> Result<Vec<String>, StoreError> {
+    let mut names = list(path)?;
+    names.retain(|name| !(name.starts_with("LOG") || name == "LOCK" || name.ends_with(".tmp")));
+    Ok(names)
+}

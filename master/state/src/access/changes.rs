@@ -1,0 +1,120 @@
+//! An operator's changes to what keys may do.
+
+use std::collections::BTreeSet;
+
+use gabion_protocol::access::DirectoryGrant;
+use gabion_protocol::health::Event;
+use gabion_protocol::keys::{Identity, Role, is_key_name};
+use gabion_protocol::limits::{GRANT_PATH_BYTES_MAX, GRANTS_MAX, KEYS_PER_CHANGE_MAX};
+use gabion_protocol::messages::master::KeyChange;
+
+use super::keys;
+use crate::cluster::events::{self, HealthChange};
+use crate::commands::reply::{Outcome, Refusal};
+use crate::key::{AccessPolicyKey, KeyRestriction, KeyRestrictionKey, SuspensionKey};
+use crate::locks::holders;
+use crate::rows::Rows;
+use crate::tx::{ApplyError, Tx, at_most};
+
+/// What a change does to one key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyEffect {
+    /// The holder of the key.
+    pub holder: Identity,
+    /// The restrictions before the change.
+    pub old: KeyRestriction,
+    /// The restrictions after it.
+    pub new: KeyRestriction,
+}
+
+/// Makes `change` for the operator `by`, and stores `event` if anything has changed.
+pub(crate) fn apply(tx: &mut Tx<'_>, by: &Identity, change: &KeyChange, event: &Event) -> Result<Outcome, ApplyError> {
+    let old_policy = keys::policy(tx.rows())?.unwrap_or_default();
+    let (mut policy, mut has_changed) = (old_policy, false);
+    for KeyEffect { holder, old, new } in effects(tx.rows(), by, change)? {
+        if new != old {
+            policy.confined_keys += u64::from(old.grants.is_none() && new.grants.is_some());
+            tx.put(&KeyRestrictionKey(holder), &new);
+            has_changed = true;
+        }
+    }
+    if let KeyChange::Default(default) = change {
+        policy.default = *default;
+    }
+    if let KeyChange::Revoke(key) = change {
+        holders::end_all(tx, |holder| holder.key == *key)?;
+    }
+    if !has_changed && policy == old_policy {
+        return Ok(Outcome::Done);
+    }
+    policy.version = tx.moment().0;
+    tx.put(&AccessPolicyKey, &policy);
+    events::record(tx, event, &HealthChange::Nothing)
+}
+
+/// Ends the suspension of the client keys for the operator `by`, and stores `event` if there was one.
+pub(crate) fn resume(tx: &mut Tx<'_>, by: &Identity, event: &Event) -> Result<Outcome, ApplyError> {
+    if keys::restriction(tx.rows(), by)?.is_revoked {
+        return Err(Refusal::KeyRevoked { key: by.clone() }.into());
+    }
+    if !keys::are_clients_suspended(tx.rows())? {
+        return Ok(Outcome::Done);
+    }
+    tx.delete(&SuspensionKey);
+    events::record(tx, event, &HealthChange::Nothing)
+}
+
+/// Returns what `change` would do to each key that it names, or refuses it.
+pub(crate) fn effects(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Result<Vec<KeyEffect>, ApplyError> {
+    // Two operators must not both succeed in revoking each other.
+    if keys::restriction(rows, by)?.is_revoked {
+        return Err(Refusal::KeyRevoked { key: by.clone() }.into());
+    }
+    let holders: BTreeSet<Identity> = match change {
+        KeyChange::Grant { names, .. } | KeyChange::Withdraw { names, .. } => {
+            at_most(names.len(), KEYS_PER_CHANGE_MAX)?;
+            let role = Role::Client;
+            names.iter().cloned().map(|id| Identity { role, id }).collect()
+        }
+        KeyChange::Revoke(key) if key == by || key.role == Role::Master => return Err(Refusal::NotRevocable.into()),
+        KeyChange::Revoke(key) => [key.clone()].into(),
+        KeyChange::Default(_) => BTreeSet::new(),
+    };
+    let effect = |holder: Identity| {
+        if !is_key_name(&holder.id) {
+            return Err(Refusal::KeyName.into());
+        }
+        let old = keys::restriction(rows, &holder)?;
+        let new = changed(&holder, old.clone(), change)?;
+        Ok(KeyEffect { holder, old, new })
+    };
+    holders.into_iter().map(effect).collect()
+}
+
+/// Returns the restrictions of `holder` after `change`.
+fn changed(holder: &Identity, mut row: KeyRestriction, change: &KeyChange) -> Result<KeyRestriction, Refusal> {
+    match change {
+        KeyChange::Grant { path, right, .. } => {
+            if path.is_in_snapshot() {
+                return Err(Refusal::InSnapshot { path: path.clone() });
+            }
+            let grants = row.grants.get_or_insert_default();
+            grants.retain(|grant| grant.path != *path);
+            let (path, right) = (path.clone(), *right);
+            grants.push(DirectoryGrant { path, right });
+            grants.sort_by(|one, other| one.path.cmp(&other.path));
+            let bytes: usize = grants.iter().map(|grant| grant.path.as_str().len()).sum();
+            if grants.len() > GRANTS_MAX || bytes > GRANT_PATH_BYTES_MAX {
+                return Err(Refusal::TooManyGrants { key: holder.id.clone() });
+            }
+        }
+        KeyChange::Withdraw { path, .. } => {
+            if let Some(grants) = &mut row.grants {
+                grants.retain(|grant| grant.path != *path);
+            }
+        }
+        KeyChange::Revoke(_) => row.is_revoked = true,
+        KeyChange::Default(_) => {}
+    }
+    Ok(row)
+}

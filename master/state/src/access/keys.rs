@@ -1,0 +1,113 @@
+//! Reads the grants and revocations of keys.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use gabion_protocol::access::Rights;
+use gabion_protocol::keys::{Identity, Role};
+use gabion_protocol::messages::master::{DefaultAccess, KeyInfo, OwnRights};
+
+use crate::key::{
+    self, AccessPolicy, AccessPolicyKey, Key as _, KeyRestriction, KeyRestrictionKey, KeyUsesKey, SuspensionKey,
+};
+use crate::rows::{Rows, RowsError};
+
+/// What a key may do.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Standing {
+    /// Everything that its role allows.
+    Full,
+    /// Only what its grants allow.
+    Confined(Arc<Rights>),
+    /// Nothing.
+    Revoked,
+}
+
+/// Returns the cluster's access policy; `None` if no key has ever been restricted.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn policy(rows: &dyn Rows) -> Result<Option<AccessPolicy>, RowsError> {
+    key::get(rows, &AccessPolicyKey)
+}
+
+/// Returns whether a restore has suspended all client keys, and no operator has resumed them yet.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn are_clients_suspended(rows: &dyn Rows) -> Result<bool, RowsError> {
+    Ok(key::get(rows, &SuspensionKey)?.is_some())
+}
+
+/// Returns the restrictions on the key of `holder`.
+pub(super) fn restriction(rows: &dyn Rows, holder: &Identity) -> Result<KeyRestriction, RowsError> {
+    Ok(key::get(rows, &KeyRestrictionKey(holder.clone()))?.unwrap_or_default())
+}
+
+/// Returns what the key of `holder` may do. Only client keys can be confined, so an operator can always restore access.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn standing(rows: &dyn Rows, holder: &Identity) -> Result<Standing, RowsError> {
+    let Some(policy) = policy(rows)? else {
+        return Ok(Standing::Full);
+    };
+    let restriction = restriction(rows, holder)?;
+    let grants = match (restriction.grants, policy.default) {
+        _ if restriction.is_revoked => return Ok(Standing::Revoked),
+        _ if holder.role != Role::Client => return Ok(Standing::Full),
+        (None, DefaultAccess::Full) => return Ok(Standing::Full),
+        (None, DefaultAccess::None) => Vec::new(),
+        (Some(grants), _) => grants,
+    };
+    let key = holder.id.clone();
+    let rights = Rights { key, grants };
+    Ok(match rights.is_full() {
+        true => Standing::Full,
+        false => Standing::Confined(Arc::new(rights)),
+    })
+}
+
+/// Returns what `gabion whoami` shows to the key `identity`, for which `rows` are being read.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn own_rights(rows: &dyn Rows, identity: &Identity) -> Result<OwnRights, RowsError> {
+    let holder = identity.holder();
+    Ok(OwnRights {
+        identity: identity.clone(),
+        is_default: holder.role == Role::Client && restriction(rows, &holder)?.grants.is_none(),
+        rights: rows.rights().cloned().unwrap_or_else(|| Rights::full(holder.id)),
+    })
+}
+
+/// Returns the first `limit` keys after `after` that have been used or restricted, sorted by role and name.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn page(rows: &dyn Rows, after: Option<&Identity>, limit: usize) -> Result<Vec<KeyInfo>, RowsError> {
+    let mut found = BTreeMap::<Identity, (KeyRestriction, Vec<_>)>::new();
+    let first = after.cloned().map(KeyRestrictionKey);
+    for (KeyRestrictionKey(holder), row) in key::scan_after(rows, KeyRestrictionKey::ALL, first.as_ref(), limit)? {
+        found.entry(holder).or_default().0 = row;
+    }
+    let first = after.cloned().map(KeyUsesKey);
+    for (KeyUsesKey(holder), row) in key::scan_after(rows, KeyUsesKey::ALL, first.as_ref(), limit)? {
+        found.entry(holder).or_default().1 = row.0;
+    }
+    let info = |(identity, (KeyRestriction { is_revoked, grants }, uses))| KeyInfo {
+        identity,
+        is_revoked,
+        grants,
+        uses,
+    };
+    Ok(found.into_iter().take(limit).map(info).collect())
+}
+
+/// Returns all keys that have been used or restricted.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn all(rows: &dyn Rows) -> Result<Vec<KeyInfo>, RowsError> {
+    page(rows, None, usize::MAX)
+}

@@ -1,0 +1,71 @@
+//! Checks paths against the rights of a confined key, and shows the ancestors of its grants as bare directories.
+
+use gabion_protocol::access::{Reach, Right, Rights};
+use gabion_protocol::messages::master::Entry;
+use gabion_protocol::path::FsPath;
+
+use crate::commands::reply::Refusal;
+use crate::rows::Rows;
+
+/// The permission bits of a bare directory: a mount must let every local user pass through it.
+const BARE_MODE: u32 = 0o555;
+
+/// The right that a request needs on a path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Need {
+    /// This right on the file or directory itself.
+    Entry(Right),
+    /// `write` on the parent directory, to create, replace, rename or remove the name.
+    Name,
+}
+
+impl Need {
+    /// What reading an entry needs.
+    pub const READ: Self = Self::Entry(Right::Read);
+    /// What changing the content or the attributes of an entry needs.
+    pub const WRITE: Self = Self::Entry(Right::Write);
+
+    /// Returns whether `rights` meet this need for `path`, which must not contain symlinks.
+    #[must_use]
+    pub fn is_met(self, rights: &Rights, path: &FsPath) -> bool {
+        match self {
+            Self::Entry(right) => rights.allows(right, path),
+            Self::Name => rights.allows_name(path),
+        }
+    }
+
+    /// Returns the refusal for a key whose `rights` do not meet this need for the path that it has `asked` for.
+    #[must_use]
+    pub fn denial(self, rights: &Rights, asked: &FsPath) -> Refusal {
+        let (right, is_parent) = match self {
+            Self::Entry(right) => (right, false),
+            Self::Name => (Right::Write, !asked.is_root()),
+        };
+        Refusal::Denied {
+            key: rights.key.clone(),
+            path: asked.clone(),
+            right,
+            is_parent,
+        }
+    }
+}
+
+/// Returns whether the reader of `rows` has what `need` says on `path`, which must not contain symlinks.
+pub(crate) fn allows(rows: &dyn Rows, need: Need, path: &FsPath) -> bool {
+    rows.rights().is_none_or(|rights| need.is_met(rights, path))
+}
+
+/// Returns where `path`, which must not contain symlinks, lies for the reader of `rows`.
+pub(crate) fn reach(rows: &dyn Rows, path: &str) -> Reach {
+    rows.rights().map_or(Reach::Inside, |rights| rights.reach(path))
+}
+
+/// Returns the entry of a directory without what it would reveal about other teams' files.
+pub(crate) fn bare(entry: Entry) -> Entry {
+    Entry {
+        length: 0,
+        children: 0,
+        mode: BARE_MODE,
+        ..entry
+    }
+}

@@ -1,0 +1,58 @@
+//! Keys, the sessions and unlinked inodes that refer to them, and their audit trails.
+
+use std::collections::BTreeMap;
+
+use super::{Loaded, Report};
+use crate::access::audit;
+use crate::key::{
+    AccessPolicyKey, AuditCounterKey, AuditKey, AuditTrailKey, FormerPathKey, KeyRestrictionKey, ServerKey,
+    ServerRootKey, SessionKey, SessionOwnerKey,
+};
+
+impl Loaded {
+    /// Checks that the access policy covers every restricted key, and that owners and former paths belong to something.
+    pub(super) fn check_keys(&self, report: &mut Report) {
+        let restricted: Vec<_> = self.all::<KeyRestrictionKey>().map(|(_, row)| row).collect();
+        let confined = restricted.iter().filter(|row| row.grants.is_some()).count() as u64;
+        let is_counted = match self.get(&AccessPolicyKey) {
+            Some(policy) => policy.confined_keys == confined,
+            None => restricted.is_empty(),
+        };
+        if !is_counted {
+            report.find("the access policy does not match the restrictions on keys".to_owned());
+        }
+        for (SessionOwnerKey(session), _) in self.all() {
+            if !self.has(&SessionKey(session)) {
+                report.find(format!("session {session} has an owner, but is missing"));
+            }
+        }
+        for (ServerRootKey(server), _) in self.all() {
+            if !self.has(&ServerKey(server)) {
+                report.find(format!("chunkserver number {server} has a root key, but is missing"));
+            }
+        }
+        for (FormerPathKey(ino), _) in self.all() {
+            if !self.unlinked.contains_key(&ino) && !self.is_kept_with_names(ino) {
+                report.find(format!("inode {ino} has a former path, but is not unlinked"));
+            }
+        }
+    }
+
+    /// Checks that each audit record belongs to a trail, and that each trail knows its size.
+    pub(super) fn check_audit(&self, report: &mut Report) {
+        let newest = self.get(&AuditCounterKey).unwrap_or_default().0;
+        let mut stored = BTreeMap::<u64, u64>::new();
+        for (AuditKey { trail, number }, record) in self.all() {
+            *stored.entry(trail).or_default() += audit::size(&record.entry);
+            if number > newest {
+                report.find(format!(
+                    "audit record {number} is newer than the last one, which is {newest}"
+                ));
+            }
+        }
+        let trails = self.all::<AuditTrailKey>().map(|(_, trail)| (trail.id, trail.bytes));
+        if stored != trails.collect() {
+            report.find("the audit records do not match the sizes of the keys' audit trails".to_owned());
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Quotas and copies under way: reservations belong to uploads, and are counted correctly.
+
+use std::collections::BTreeMap;
+
+use gabion_protocol::ids::Ino;
+
+use super::{Loaded, Report, is_upload};
+use crate::key::{
+    Body, FileCopyKey, Inode, Parent, QuotaKey, QuotasInUse, QuotasInUseKey, ReservationKey, Total, TreeCopyKey,
+};
+
+impl Loaded {
+    /// Adds what uploads have reserved to the totals that a walk has found.
+    pub(super) fn sum_reservations(&self, walked: &mut BTreeMap<Ino, Total>) {
+        for (_, held) in self.all::<ReservationKey>() {
+            let mut at = held.directory;
+            for _ in 0..200 {
+                let Some(inode) = self.inodes.get(&at) else {
+                    break;
+                };
+                let total = walked.entry(at).or_default();
+                total.reserved += held.bytes;
+                total.reserved_entries += held.entries;
+                if at == Ino::ROOT {
+                    break;
+                }
+                at = inode.parent.ino;
+            }
+        }
+    }
+
+    /// Checks that quotas belong to directories and reservations to uploads, and that both are counted correctly.
+    pub(super) fn check_quotas(&self, report: &mut Report) {
+        let mut found = QuotasInUse::default();
+        for (QuotaKey(ino), _) in self.all() {
+            found.quotas += 1;
+            if !self.inodes.get(&ino).is_some_and(Inode::is_directory) {
+                report.find(format!("inode {ino} has a quota, but is not a directory"));
+            }
+        }
+        for (ReservationKey(ino), held) in self.all() {
+            found.reservations += 1;
+            if !self.inodes.get(&ino).is_some_and(is_upload) {
+                report.find(format!(
+                    "inode {ino} has a quota reservation, but is not an upload: {held:?}"
+                ));
+            }
+        }
+        let counted = self.get(&QuotasInUseKey).unwrap_or_default();
+        if found != counted {
+            report.find(format!("a scan finds {found:?}, but the stored counts are {counted:?}"));
+        }
+    }
+
+    /// Returns whether an inode is the root of a directory's copy, which has no name until the copy is complete.
+    pub(super) fn is_being_built(&self, ino: Ino) -> bool {
+        self.all::<TreeCopyKey>().any(|(_, copy)| copy.root == ino)
+    }
+
+    /// Checks that copies under way belong to uploads, and that each directory's copy has a root without a name.
+    pub(super) fn check_tree_copies(&self, report: &mut Report) {
+        for (FileCopyKey(ino), _) in self.all() {
+            if !self.inodes.get(&ino).is_some_and(is_upload) {
+                report.find(format!("a revision is pinned for inode {ino}, which is not an upload"));
+            }
+        }
+        for (TreeCopyKey(ino), copy) in self.all() {
+            let root = self.inodes.get(&copy.root);
+            if root.is_none_or(|root| !root.is_directory() || root.parent.ino != Parent::NOWHERE) {
+                report.find(format!(
+                    "copy {ino} is building inode {}, which is not a hidden directory",
+                    copy.root
+                ));
+            }
+        }
+        for (ino, inode) in &self.inodes {
+            let is_copy = matches!(&inode.body, Body::Upload(upload) if upload.is_tree_copy());
+            if is_copy != self.has(&TreeCopyKey(*ino)) {
+                report.find(format!(
+                    "inode {ino} is an unfinished directory copy but has no progress row, or has a progress row but is \
+                     not such a copy"
+                ));
+            }
+        }
+    }
+}

@@ -1,0 +1,285 @@
+//! Clients' commands in the Raft log **[format]**, a part of [`super::command`]; and the one table of their rules.
+
+use std::fmt::Display;
+
+use gabion_protocol::hello::{LEVEL_FIRST, LEVEL_SALVAGE};
+use gabion_protocol::ids::RequestId;
+use gabion_protocol::keys::Identity;
+use gabion_protocol::messages::master::{
+    AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, Edit, EditAction, FileChange,
+    HolderCommand, LEVEL_ATOMIC_CALLS, LEVEL_LOCKS, LEVEL_POSIX, LEVEL_WRITE_BACK, LinkChange, Logged, QuotaChange,
+    SizeHint, SpliceAt, Stage, TrashRef, TreeCopy, WriteBack,
+};
+use gabion_protocol::path::FsPath;
+use serde::{Deserialize, Serialize};
+
+/// A client's command, with what makes it run exactly once.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClientRequest {
+    /// The client's session, and the sequence number of the command in it.
+    pub request: RequestId,
+    /// The client has received the answers to all sequence numbers below this one.
+    pub answered_below: u64,
+    /// The leader's wall clock, in milliseconds since 1970. It is shown to people and decides nothing.
+    pub wall_ms: i64,
+    /// The command.
+    pub op: ClientCommand,
+}
+
+/// The sender of a client's command.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sender {
+    /// The holder of the key that the client has proven.
+    pub key: Identity,
+    /// The user that the client claims to act for. It goes into the audit trail and decides nothing.
+    pub user: Option<String>,
+}
+
+/// A client's command with what the leader has filled in. It succeeds with the variant of [`crate::Outcome`] that has the name
+/// of its answer.
+pub type ClientCommand = gabion_protocol::messages::master::ClientCommand<Logged>;
+
+/// What the masters must know of a client's command besides how it is carried out ([`crate::apply`]).
+#[allow(missing_debug_implementations, reason = "it borrows trait objects")]
+pub struct Rules<'a> {
+    /// What the command does: words, each followed by what they are about.
+    action: [(&'static str, &'a dyn Display); 2],
+    /// The paths at which the command changes something, as opposed to those that it only reads.
+    pub(crate) written: [Option<&'a FsPath>; 2],
+    /// The feature level that the cluster must have before the command is logged.
+    pub(crate) level: u32,
+    /// Whether the command needs space on the masters' disks for good. Commands that free space, or keep alive what exists, do
+    /// not.
+    pub needs_space: bool,
+    /// Set if only operators may send the command: what clients may not do.
+    pub operators_only: Option<&'static str>,
+    /// A list in the command and its length, which is limited by [`gabion_protocol::limits::BATCH_ROWS_MAX`].
+    pub list: Option<(&'static str, usize)>,
+}
+
+impl<'a> Rules<'a> {
+    /// Returns the rules of a command that does `words` to `object`, that the first release knows, and that neither changes a
+    /// path nor needs space.
+    fn new(words: &'static str, object: &'a dyn Display) -> Self {
+        Self {
+            action: [(words, object), ("", &"")],
+            written: [None; 2],
+            level: LEVEL_FIRST,
+            needs_space: false,
+            operators_only: None,
+            list: None,
+        }
+    }
+
+    /// Adds more words to the description of the command.
+    fn and(mut self, words: &'static str, object: &'a dyn Display) -> Self {
+        self.action[1] = (words, object);
+        self
+    }
+
+    fn writes(mut self, path: &'a FsPath) -> Self {
+        let [first, second] = &mut self.written;
+        *(if first.is_none() { first } else { second }) = Some(path);
+        self
+    }
+
+    fn needs_level(mut self, level: u32) -> Self {
+        self.level = self.level.max(level);
+        self
+    }
+
+    fn needs_space(mut self) -> Self {
+        self.needs_space = true;
+        self
+    }
+
+    fn for_operators(mut self, what: &'static str) -> Self {
+        self.operators_only = Some(what);
+        self
+    }
+
+    fn list(mut self, what: &'static str, length: usize) -> Self {
+        self.list = Some((what, length));
+        self
+    }
+
+    /// Returns the beginning of an error message that says what the command was to do: `cannot remove /a`.
+    pub fn cannot(&self) -> String {
+        let [(words, object), (more_words, other)] = self.action;
+        format!("cannot {words}{object}{more_words}{other}")
+    }
+}
+
+/// Returns the rules of a client's command: a row for each, and for each variant of what it carries, so that a new one does
+/// not compile without its rules.
+#[rustfmt::skip]
+pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
+    use CommandIn as Is;
+    let on = Rules::new;
+    match command {
+        Is::Mkdir { path, .. } => on("create the directory ", path).writes(path).needs_space(),
+        Is::OpenUpload { path, .. } => on("upload to ", path).writes(path).needs_space(),
+        Is::OpenSized { path, room, .. } => match room {
+            SizeHint::Growing | SizeHint::Whole { .. } | SizeHint::Appended | SizeHint::Overwritten => {
+                on("upload to ", path).writes(path).needs_space()
+            }
+        },
+        Is::ResumeUpload { path, .. } | Is::ResumeSized { path, .. } => on("upload to ", path).writes(path).needs_space(),
+        Is::GrantChunks { upload, abandoned, .. } => {
+            on("allocate chunks for upload ", upload).needs_space().list("chunks to abandon", abandoned.len())
+        }
+        Is::SealChunks { upload, seals, .. } => on("record chunks of upload ", upload).needs_space().list("seals", seals.len()),
+        Is::SealSparse { upload, seals, .. } => {
+            on("record chunks of upload ", upload).needs_space().list("seals", seals.len()).needs_level(2)
+        }
+        Is::Commit { upload, seals, .. } => on("commit upload ", upload).needs_space().list("seals", seals.len()),
+        Is::AbortUpload { upload, .. } => on("abort upload ", upload),
+        Is::Renew { uploads } => on("renew uploads", &"").list("uploads", uploads.len()),
+        Is::CreateFile { path, .. } => on("create ", path).writes(path).needs_space(),
+        Is::OpenChunkPool { .. } => on("allocate chunks for small files", &"").needs_space(),
+        Is::PutFile { path, .. } => on("write ", path).writes(path).needs_space(),
+        Is::Copy(CopyFiles { sources, to, .. }) => match sources.as_slice() {
+            [source] => on("copy ", source).and(" to ", to),
+            _ => on("create ", to).and(" from other files", &""),
+        }
+        .writes(to).needs_space().list("files", sources.len()),
+        Is::CopyExtents { upload, source, .. } => on("copy ", source).and(" to upload ", upload).needs_space(),
+        Is::CopyTree(TreeCopy::Begin { source, to, .. }) => on("copy ", source).and(" to ", to).writes(to).needs_space(),
+        Is::CopyTree(TreeCopy::GoOn { copy, .. }) => on("continue copy ", copy).needs_space(),
+
+        Is::Rename { from, to, .. } => on("rename ", from).and(" to ", to).writes(from).writes(to).needs_space(),
+        Is::Remove { path, .. } => on("remove ", path).writes(path),
+        // Files in the trash stay, with rows that say how to restore them: only removing them for good frees space.
+        Is::MoveToTrash { path, .. } => on("remove ", path).writes(path).needs_space(),
+        Is::Restore { what, to } => match what {
+            TrashRef::Ino(_) | TrashRef::Path(_) => {
+                let rules = on("restore ", what).needs_space();
+                if let Some(to) = to { rules.writes(to) } else { rules }
+            }
+        },
+        Is::EmptyTrash { entries } => on("empty the trash", &"").list("trash entries", entries.len()),
+        Is::CreateSnapshot { path, name } => on("create the snapshot ", path).and("@", name).writes(path).needs_space(),
+        Is::RemoveSnapshot { path, name } => on("remove the snapshot ", path).and("@", name).writes(path),
+
+        // Permission bits and times replace a row by another one.
+        Is::SetAttributes { path, .. } => on("change ", path).writes(path),
+        Is::ChangeAttributes { path, change } => match change {
+            AttributeChange::Owner { .. } | AttributeChange::Set { .. } | AttributeChange::Create { .. }
+            | AttributeChange::Replace { .. } => on("change ", path).writes(path).needs_space(),
+            AttributeChange::Remove { .. } | AttributeChange::DropPrivileges => on("change ", path).writes(path),
+        }
+        .needs_level(attribute_level(change)),
+        Is::Link(LinkChange::Make { path, .. }) => on("create the symlink ", path).writes(path).needs_space(),
+        Is::Link(LinkChange::SetAttributes { path, .. }) => on("change ", path).writes(path).needs_space(),
+        Is::Link(LinkChange::ChangeAttributes { path, change }) => {
+            on("change ", path).writes(path).needs_space().needs_level(2).needs_level(attribute_level(change))
+        }
+        Is::ChangeFile(FileChange { file, what, .. }) => match what {
+            Change::Splice { at: SpliceAt::End | SpliceAt::Offset(_), seals, .. } => {
+                on("change file ", file).needs_space().list("seals", seals.len())
+            }
+            Change::AppendShared { .. } | Change::SetReplicas { .. } | Change::TakeLease { .. } => {
+                on("change file ", file).needs_space()
+            }
+            Change::Truncate { .. } | Change::EndLease => on("change file ", file),
+        },
+        Is::Edit(edit) => edit_rules(edit),
+        Is::Mutate(mutations) => {
+            let mut rules = match mutations.as_slice() {
+                [only] => edit_rules(&only.edit),
+                _ => on("apply a list of changes", &""),
+            };
+            rules.needs_space = mutations.iter().any(|mutation| edit_rules(&mutation.edit).needs_space);
+            mutations.iter().map(|mutation| edit_rules(&mutation.edit).level).fold(rules, Rules::needs_level).needs_level(LEVEL_POSIX)
+        }
+
+        // The rows of holders are limited and temporary, and a program may need a lock before it can delete files.
+        Is::Holder(command) => match command {
+            HolderCommand::Open { .. } => on("register a holder of file locks", &""),
+            HolderCommand::Join(holder) => on("open a session for holder ", holder),
+            HolderCommand::Close(holder) => on("end holder ", holder),
+        }
+        .needs_level(LEVEL_LOCKS),
+        Is::WriteBack(step) => match step {
+            // A mount should not begin to queue changes that the masters have no space for.
+            WriteBack::Delegate { directory, .. } => on("delegate directory ", directory).needs_space(),
+            WriteBack::Return { .. } => on("return delegated directories", &""),
+            WriteBack::Reserve { .. } => on("reserve inode numbers", &""),
+            WriteBack::Store { mutations, .. } => {
+                let mut rules = on("store the queued changes", &"");
+                rules.needs_space = mutations.iter().any(|queued| edit_rules(&queued.mutation.edit).needs_space);
+                mutations.iter().map(|queued| edit_rules(&queued.mutation.edit).level).fold(rules, Rules::needs_level)
+            }
+        }
+        .needs_level(LEVEL_WRITE_BACK),
+
+        // A report adds one row for each damaged replica at most, and integrity must not wait for space.
+        Is::ReportDamage { chunk, .. } => on("report damage to chunk ", chunk),
+        // A quota would be useless if the clients that it limits could raise it.
+        Is::SetQuota { path, change } => match change {
+            QuotaChange::Set(_) => on("change the quota of ", path).writes(path).needs_space(),
+            QuotaChange::Clear => on("change the quota of ", path).writes(path),
+        }
+        .for_operators("change quotas"),
+        Is::Salvage(steps) => match steps.first() {
+            Some(first) => {
+                let path = first.move_to.as_ref().unwrap_or(&first.path);
+                on("salvage ", path).writes(path)
+            }
+            None => on("salvage files", &""),
+        }
+        .needs_space().needs_level(LEVEL_SALVAGE).for_operators("salvage files")
+        .list("extents", steps.iter().map(|step| step.extents.len()).sum()),
+        // Chunkservers are the operator's.
+        Is::SetCondition { server, change, .. } => match change {
+            AdminStateChange::Serve => on("put chunkserver number ", server).and(" back into service", &""),
+            AdminStateChange::Drain => on("drain chunkserver number ", server),
+            AdminStateChange::Maintain { .. } => on("start maintenance on chunkserver number ", server),
+            AdminStateChange::Remove => on("remove chunkserver number ", server),
+        }
+        .for_operators("change the admin state of a chunkserver"),
+        Is::SetBalance { runs: true } => on("start rebalancing", &"").for_operators("start or stop rebalancing"),
+        Is::SetBalance { runs: false } => on("stop rebalancing", &"").for_operators("start or stop rebalancing"),
+    }
+}
+
+#[rustfmt::skip]
+fn edit_rules(edit: &Edit) -> Rules<'_> {
+    fn on<'a>(words: &'static str, object: &'a dyn Display) -> Rules<'a> {
+        Rules::new(words, object).needs_level(2)
+    }
+    fn posix<'a>(words: &'static str, object: &'a dyn Display) -> Rules<'a> {
+        Rules::new(words, object).needs_level(LEVEL_POSIX).needs_space()
+    }
+    match &edit.action {
+        EditAction::Mkdir { .. } | EditAction::Symlink { .. } | EditAction::CreateFile { .. } => on("create ", &edit.path).needs_space(),
+        EditAction::Commit { seals, .. } => on("write ", &edit.path).needs_space().list("seals", seals.len()),
+        EditAction::Compose { sources } => on("write ", &edit.path).needs_space().list("files", sources.len()),
+        EditAction::CopyRange(source) => on("copy from ", &source.path).and(" to ", &edit.path).needs_space(),
+        EditAction::Rename { from, .. } => on("rename ", from).and(" to ", &edit.path).needs_space(),
+        // The trash takes a few rows, but a program in a mount has no way to ask for a permanent removal instead.
+        EditAction::Remove | EditAction::MoveToTrash => on("remove ", &edit.path),
+        EditAction::Update if edit.options.attributes.changes.is_empty() => on("change ", &edit.path),
+        EditAction::Update => on("change ", &edit.path).needs_space(),
+        EditAction::Write(write) if write.chunk.is_some() => on("change file ", &edit.base).needs_space(),
+        EditAction::Write(_) | EditAction::KeepOpen | EditAction::Release => on("change file ", &edit.base),
+        EditAction::HardLink { .. } => posix("create the hard link ", &edit.path),
+        EditAction::CreateSpecial { .. } => posix("create ", &edit.path),
+        EditAction::CreateUnnamed { .. } => posix("create an unnamed file in directory ", &edit.base),
+        EditAction::Exchange { other, .. } => posix("exchange ", other).and(" and ", &edit.path),
+        EditAction::Share(_) => posix("copy into file ", &edit.base),
+        EditAction::Allocate(_) => on("change file ", &edit.base).needs_level(LEVEL_ATOMIC_CALLS),
+    }
+    .writes(&edit.path)
+    .needs_level(edit.options.attributes.changes.iter().map(attribute_level).max().unwrap_or(LEVEL_FIRST))
+}
+
+/// Returns the feature level that has introduced `change`.
+fn attribute_level(change: &AttributeChange) -> u32 {
+    match change {
+        AttributeChange::Owner { .. } | AttributeChange::Set { .. } | AttributeChange::Remove { .. } => LEVEL_FIRST,
+        AttributeChange::Create { .. } | AttributeChange::Replace { .. } | AttributeChange::DropPrivileges => {
+            LEVEL_ATOMIC_CALLS
+        }
+    }
+}

@@ -1,0 +1,455 @@
+//! The masters' state machine: what the cluster has decided, as rows, and how each logged command changes them.
+//!
+//! It is pure, total and deterministic: it uses no clock, no randomness, no IO except through [`rows::Rows`], and no
+//! order but that of keys. A bad request is answered with a [`Refusal`]. Time, randomness and placement come inside the
+//! [`Command`]. An error of the rows below stops the process, because skipping an entry would make masters differ.
+//!
+//! Start reading at [`apply`]; then [`key`] (what is stored), [`command`] and [`reply`] (what is logged and answered).
+//!
+//! | module | subject |
+//! |---|---|
+//! | `commands` | what is logged and what is answered |
+//! | `namespace` | directories, names, symlinks, quotas, snapshots, the trash |
+//! | `posix` | what only mounts do: mutations, hard links, special files, exchanges, shared ranges |
+//! | [`access`] | what each key may do, and the audit trail |
+//! | `files` | uploads, changes of files, compaction |
+//! | [`locks`] | file locks across machines, and their holders |
+//! | [`write_back`] | directories that are delegated to a mount, and the changes that it has queued there |
+//! | `replication` | chunks and their replicas: repair, balance, inventory |
+//! | [`erasure`] | stripes of shards in the place of replicas, and the policies that ask for them |
+//! | `cluster` | chunkservers, sessions, the feature level, settings, events, time |
+//! | [`recovery`] | backups, restores and salvage |
+//! | `history` | the old values of rows that snapshots still see |
+//! | [`read`], `lookup` | queries, and the reads that commands share with them |
+//! | [`key`], [`rows`], `tx` | what is stored, and the transaction in which a command reads and changes it |
+//! | [`check`] | checking the invariants |
+//!
+//! Invariants, checked by [`check`] after every test program:
+//! * a refused command changes nothing but its stored reply: it works in its own batch, which is dropped;
+//! * a chunk's `references` is the number of extents that name it, with those in history; at zero it is garbage, unless
+//!   it is open;
+//! * a replica's row exists from before its file is created until its file is known to be gone;
+//! * replicas of garbage stay until the last token for it has expired, unless chunkservers lack space;
+//! * a snapshot shows what its directory held when it was created; history holds what snapshots see, and nothing else
+//!   except what is being pruned;
+//! * every inode has a name, except for the root, uploads, unfinished copies and unlinked inodes; a directory has only one;
+//!   totals equal a walk, in which a file counts once for each of its names;
+//! * a directory with a quota grows only up to it, counting what writes under way have reserved.
+
+pub mod access;
+pub mod check;
+mod cluster;
+mod commands;
+pub mod erasure;
+mod files;
+mod history;
+pub mod key;
+pub mod locks;
+mod lookup;
+mod namespace;
+mod posix;
+pub mod read;
+pub mod recovery;
+mod replication;
+pub mod rows;
+mod tx;
+pub mod write_back;
+
+pub use cluster::deadlines::TICK_ROWS_MAX;
+pub use cluster::level::{LEVEL_FIRST, LEVEL_KNOWN};
+pub use cluster::servers::DAMAGE_TEXT_BYTES_MAX;
+pub use cluster::{conditions, events, level, roots, sessions, settings};
+pub use commands::client_command;
+pub use commands::command::{Bootstrap, ClientCommand, ClientRequest, Command, CommandError, Sender};
+pub use commands::reply::{GrantedChunk, Outcome, Refusal, Reply};
+pub use commands::{command, reply};
+pub use files::compaction;
+pub use files::uploads::OPEN_CHUNKS_MAX;
+pub use key::Settings;
+pub use namespace::{tree_copies, unlinked};
+pub use recovery::{restored, salvage};
+pub use replication::{balance, inventory, repair};
+pub use tx::{ApplyContext, LogAt, Tx};
+
+use access::keys::Standing;
+use cluster::{clock, servers};
+use files::{changes, chunk_pools, file_copies, holes, resumable, upload_end, uploads};
+use gabion_protocol::ids::{Ino, UploadGeneration};
+use gabion_protocol::keys::FIRST_ROOT;
+use gabion_protocol::messages::master::SizeHint;
+use key::{
+    Body, Clock, ClockKey, Cluster, ClusterKey, Counters, CountersKey, INO_FIRST, Inode, InodeKey, Key, Level,
+    LevelKey, Total, TotalKey,
+};
+use namespace::{attributes, edits, link_changes, names, quotas, snapshots, totals, trash};
+use rows::{Batch, Confined, Rows, RowsError, Symlinks};
+use tx::ApplyError;
+use write_back::footprint::Observed;
+use write_back::{conflicts, delegations};
+
+/// Applies a logged command, given as bytes, to `batch` and returns its reply.
+///
+/// # Errors
+/// As [`apply`].
+pub fn apply_bytes(batch: &mut Batch<'_>, at: LogAt, command: &[u8]) -> Result<Reply, RowsError> {
+    match Command::decode(command) {
+        Ok(command) => apply(batch, at, &command),
+        Err(_) => Ok(Reply(Err(undecodable(batch, at)?))),
+    }
+}
+
+/// Returns the refusal for bytes that do not decode. If this program knows the cluster's level, every master refuses
+/// them alike. At a higher level other masters might know the command, and going on would make masters differ, so this
+/// fails instead.
+fn undecodable(batch: &Batch<'_>, at: LogAt) -> Result<Refusal, RowsError> {
+    if let Some(world) = ApplyContext::load(batch, at)? {
+        level::check_known(world.level)?;
+    }
+    Ok(Refusal::Malformed)
+}
+
+/// Applies one logged command to `batch` and returns its reply.
+///
+/// # Errors
+/// [`RowsError`] if the rows below fail, are damaged, or are of a newer release; the process must stop.
+pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Reply, RowsError> {
+    let Some(world) = ApplyContext::load(batch, at)? else {
+        return Ok(match command {
+            Command::Bootstrap(bootstrap) => begin(batch, at, bootstrap),
+            _ => Reply(Err(Refusal::NotReady)),
+        });
+    };
+    level::check_known(world.level)?;
+    if command.needs_level() > world.level {
+        return Ok(Reply(Err(Refusal::Level {
+            needs: command.needs_level(),
+            level: world.level,
+        })));
+    }
+    match command {
+        Command::Client(request) => once(batch, world, None, Symlinks::Follow, request),
+        Command::ClientAs { sender, request } => once(batch, world, Some(sender), Symlinks::Follow, request),
+        Command::ClientWithoutSymlinks { sender, request } => {
+            once(batch, world, Some(sender), Symlinks::Refuse, request)
+        }
+        Command::ChangeKeys { by, change, event } => {
+            run(batch, world, |tx| access::changes::apply(tx, by, change, event))
+        }
+        Command::KeysUsed(uses) => run(batch, world, |tx| access::uses::record(tx, uses)),
+        Command::Bootstrap(again) => run(batch, world, |tx| begun(tx, again)),
+        Command::Tick { advance_ms } => run(batch, world, |tx| Ok(clock::tick(tx, *advance_ms)?)),
+        Command::RegisterServer { name, registration } => {
+            run(batch, world, |tx| servers::register(tx, name, FIRST_ROOT, registration))
+        }
+        Command::RegisterServerWithRoot {
+            name,
+            root,
+            registration,
+        } => run(batch, world, |tx| servers::register(tx, name, *root, registration)),
+        Command::RetireRoots { oldest, event } => run(batch, world, |tx| roots::retire(tx, *oldest, event)),
+        Command::Locks(command) => run(batch, world, |tx| locks::run(tx, command)),
+        Command::Erasure(step) => run(batch, world, |tx| erasure::run(tx, step)),
+        Command::ReplicasDropped { server, done } => run(batch, world, |tx| servers::dropped(tx, *server, done)),
+        Command::DamageFound { server, found } => run(batch, world, |tx| servers::damage_found(tx, *server, found)),
+        Command::DamageCleared { server, intact } => {
+            run(batch, world, |tx| servers::damage_cleared(tx, *server, intact))
+        }
+        Command::RecordEvent { event, change } => run(batch, world, |tx| events::record(tx, event, change)),
+        Command::Recovery(step) => run(batch, world, |tx| recovery::run(tx, step)),
+        Command::ChangeSetting { update, event } => run(batch, world, |tx| settings::change(tx, update, event)),
+        Command::MarkHash => Ok(Reply(Ok(Outcome::Marked { index: at.index }))),
+        Command::SetLevel { level } => run(batch, world, |tx| level::set(tx, *level)),
+        Command::BeginTrash { keep_ms } => run(batch, world, |tx| Ok(trash::begin(tx, *keep_ms)?)),
+        Command::AddReplicas { plans } => run(batch, world, |tx| repair::add(tx, plans)),
+        Command::ReplicasCreated { server, made } => run(batch, world, |tx| repair::made(tx, *server, made)),
+        Command::ReplicasAbandoned { replicas } => run(batch, world, |tx| repair::give_up(tx, replicas)),
+        Command::DropReplicas { drops } => run(batch, world, |tx| repair::drop_surplus(tx, drops)),
+        Command::DamageSuspected { found } => run(batch, world, |tx| servers::damage_suspected(tx, found)),
+        Command::UnknownFound {
+            server,
+            held,
+            keep_ms,
+            replicas,
+        } => run(batch, world, |tx| {
+            inventory::quarantine_unknown(tx, *server, *held, *keep_ms, replicas)
+        }),
+        Command::UnknownAccepted { server } => run(batch, world, |tx| Ok(inventory::accept(tx, *server)?)),
+        Command::DamageDoubted { server, replicas } => run(batch, world, |tx| {
+            inventory::reopen_damage_reports(tx, *server, replicas)
+        }),
+        Command::AdvanceIdCounters { highest, number } => run(batch, world, |tx| {
+            Ok(inventory::advance_id_counters(tx, *highest, *number)?)
+        }),
+        Command::MoveReplicas { moves } => run(batch, world, |tx| balance::begin(tx, moves)),
+        Command::Merge(step) => run(batch, world, |tx| compaction::run(tx, step)),
+        Command::ExtendUnlinked { file } => run(batch, world, |tx| Ok(unlinked::extend(tx, *file)?)),
+        Command::ReclaimEarly { bytes, with_readers } => run(batch, world, |tx| {
+            Ok(unlinked::reclaim_early(tx, *bytes, *with_readers)?)
+        }),
+    }
+}
+
+/// Runs a client's command and stores its reply, or returns the stored reply if the command has run before.
+fn once(
+    batch: &mut Batch<'_>,
+    world: ApplyContext,
+    sender: Option<&Sender>,
+    symlinks: Symlinks,
+    request: &ClientRequest,
+) -> Result<Reply, RowsError> {
+    let key = sender.map(|sender| &sender.key);
+    // Without a sender the session's owner cannot be checked, so not even a stored reply is returned.
+    if key.is_none() && access::keys::policy(batch)?.is_some() {
+        return Ok(Reply(Err(Refusal::SenderUnknown)));
+    }
+    let session = match sessions::admit(batch, world, key, request)? {
+        sessions::Admission::New(session) => session,
+        sessions::Admission::Ran(reply) => return Ok(reply),
+        sessions::Admission::Refused(refusal) => return Ok(Reply(Err(refusal))),
+    };
+    // Rights are checked after the session, so that the retry of a command that has run still gets its reply.
+    let rights = match key {
+        Some(key) => match access::keys::standing(batch, key)? {
+            Standing::Full => None,
+            Standing::Confined(rights) => Some(rights),
+            Standing::Revoked => return Ok(Reply(Err(Refusal::KeyRevoked { key: key.clone() }))),
+        },
+        None => None,
+    };
+    let confined = Confined {
+        rows: &*batch,
+        rights: rights.as_deref(),
+        symlinks,
+    };
+    let is_confined = rights.is_some() || symlinks == Symlinks::Refuse;
+    let rows: &dyn Rows = if is_confined { &confined } else { &*batch };
+    let observed = delegations::exist(batch)?.then(|| Observed::new(rows));
+    let mut tx = Tx::new(world, observed.as_ref().map_or(rows, |observed| observed));
+    tx.sender = sender;
+    let mut result = client(&mut tx, request);
+    if let Some(observed) = &observed {
+        result = conflicts::check_command(batch, &tx, request, observed.take(), result);
+    }
+    let (reply, changes) = finish(result, tx)?;
+    batch.absorb(changes);
+    let mut tx = Tx::new(world, &*batch);
+    let reply = sessions::remember(&mut tx, session, request, reply)?;
+    let changes = tx.into_changes();
+    batch.absorb(changes);
+    Ok(reply)
+}
+
+/// Runs `work` in a batch of its own, whose changes are kept only if it succeeds.
+fn run(
+    batch: &mut Batch<'_>,
+    world: ApplyContext,
+    work: impl FnOnce(&mut Tx<'_>) -> Result<Outcome, ApplyError>,
+) -> Result<Reply, RowsError> {
+    let mut tx = Tx::new(world, &*batch);
+    let (reply, changes) = finish(work(&mut tx), tx)?;
+    batch.absorb(changes);
+    Ok(reply)
+}
+
+/// Returns the reply to a command that has ended with `result`, and the changes to keep: none if it was refused.
+fn finish(result: Result<Outcome, ApplyError>, mut tx: Tx<'_>) -> Result<(Reply, rows::Changes), RowsError> {
+    match result {
+        Ok(outcome) => {
+            history::preserve::preserve(&mut tx)?;
+            Ok((Reply(Ok(outcome)), tx.into_changes()))
+        }
+        Err(ApplyError::Refused(refusal)) => Ok((Reply(Err(refusal)), rows::Changes::new())),
+        Err(ApplyError::Rows(error)) => Err(error),
+    }
+}
+
+/// Answers a repeated first command: it is harmless if it is of the same cluster.
+fn begun(tx: &Tx<'_>, again: &Bootstrap) -> Result<Outcome, ApplyError> {
+    if again.cluster == tx.world.cluster.cluster {
+        Ok(Outcome::Done)
+    } else {
+        Err(Refusal::Bootstrapped.into())
+    }
+}
+
+/// Runs a client's command, with the checks that apply to all of them.
+fn client(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyError> {
+    tx.change_ms = (tx.world.level > LEVEL_FIRST).then_some(request.wall_ms);
+    locks::holders::check_fence(tx, request)?;
+    snapshots::check_written(&request.op)?;
+    access::requests::check_command(tx.rows(), &request.op)?;
+    let outcome = carry_out(tx, request)?;
+    totals::check(tx)?;
+    quotas::check(tx)?;
+    Ok(outcome)
+}
+
+/// Calls the function that carries out a client's command.
+fn carry_out(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyError> {
+    let session = request.request.session;
+    let claim = |upload: &Ino, generation: &UploadGeneration| uploads::Owner::new(session, *upload, *generation);
+    match &request.op {
+        ClientCommand::Mkdir { path, parents, mode } => names::mkdir(tx, path, *parents, *mode, request.wall_ms),
+        ClientCommand::OpenUpload {
+            path,
+            options,
+            placements,
+        } => uploads::open(tx, session, path, options, placements, SizeHint::Growing),
+        ClientCommand::GrantChunks {
+            upload,
+            generation,
+            placements,
+            abandoned,
+        } => uploads::grant(tx, claim(upload, generation), placements, abandoned),
+        ClientCommand::SealChunks {
+            upload,
+            generation,
+            seals,
+        } => uploads::seal(tx, claim(upload, generation), seals),
+        ClientCommand::SealSparse {
+            upload,
+            generation,
+            seals,
+            length,
+        } => holes::seal(tx, claim(upload, generation), seals, *length),
+        ClientCommand::Commit {
+            upload,
+            generation,
+            seals,
+            length,
+            crc,
+        } => {
+            let whole = upload_end::CommitChecksum {
+                length: *length,
+                crc: *crc,
+                wall_ms: request.wall_ms,
+            };
+            upload_end::commit(tx, claim(upload, generation), seals, whole)
+        }
+        ClientCommand::AbortUpload { upload, generation } => upload_end::abort(tx, claim(upload, generation)),
+        ClientCommand::Renew { uploads } => uploads::renew(tx, session, uploads),
+        ClientCommand::Rename { from, to, replace } => names::rename(tx, from, to, *replace),
+        ClientCommand::Remove { path, recursive } => names::remove(tx, path, *recursive),
+        ClientCommand::ReportDamage {
+            chunk,
+            server,
+            replica,
+            what,
+        } => Ok(servers::report_damage(tx, *chunk, *server, *replica, what)?),
+        ClientCommand::CreateFile { path, options } => uploads::create_empty(tx, path, options, request.wall_ms),
+        ClientCommand::OpenChunkPool { replicas, placements } => chunk_pools::open(tx, session, *replicas, placements),
+        ClientCommand::PutFile {
+            path,
+            options,
+            pool,
+            generation,
+            seal,
+        } => {
+            let owner = claim(pool, generation);
+            chunk_pools::put_file(tx, owner, path, options, seal, request.wall_ms)
+        }
+        ClientCommand::MoveToTrash { path, recursive } => trash::put(tx, path, *recursive, request.wall_ms),
+        ClientCommand::Restore { what, to } => trash::restore(tx, what, to.as_ref()),
+        ClientCommand::EmptyTrash { entries } => trash::empty(tx, entries),
+        ClientCommand::SetAttributes {
+            path,
+            mode,
+            modified_ms,
+        } => names::set_attributes(tx, path, *mode, *modified_ms),
+        ClientCommand::Copy(copy) => file_copies::copy(tx, copy, request.wall_ms),
+        ClientCommand::CopyExtents {
+            upload,
+            generation,
+            source,
+            offset,
+            version,
+        } => file_copies::add_part(tx, claim(upload, generation), source, *offset, *version),
+        ClientCommand::ResumeUpload {
+            path,
+            options,
+            owner,
+            keep_ms,
+        } => {
+            let terms = resumable::terms(owner, *keep_ms);
+            resumable::open(tx, session, path, options, terms, SizeHint::Growing)
+        }
+        ClientCommand::ChangeAttributes { path, change } => attributes::change(tx, path, change),
+        ClientCommand::ChangeFile(change) => changes::run(tx, session, change, request.wall_ms),
+        ClientCommand::SetCondition { server, change, .. } => conditions::set(tx, *server, *change),
+        ClientCommand::SetBalance { runs } => Ok(balance::set(tx, *runs)),
+        ClientCommand::CreateSnapshot { path, name } => snapshots::create(tx, path, name, request.wall_ms),
+        ClientCommand::RemoveSnapshot { path, name } => snapshots::remove(tx, path, name),
+        ClientCommand::OpenSized {
+            path,
+            options,
+            placements,
+            room,
+        } => uploads::open(tx, session, path, options, placements, *room),
+        ClientCommand::ResumeSized {
+            path,
+            options,
+            owner,
+            keep_ms,
+            length,
+        } => {
+            let (terms, room) = (resumable::terms(owner, *keep_ms), SizeHint::Whole { length: *length });
+            resumable::open(tx, session, path, options, terms, room)
+        }
+        ClientCommand::SetQuota { path, change } => quotas::set(tx, path, *change),
+        ClientCommand::CopyTree(step) => tree_copies::run(tx, session, step, request.wall_ms),
+        ClientCommand::Edit(edit) => edits::run(tx, session, edit, request.wall_ms),
+        ClientCommand::Link(change) => link_changes::change(tx, change, request.wall_ms),
+        ClientCommand::Salvage(steps) => salvage::run(tx, steps, request.wall_ms),
+        ClientCommand::Holder(command) => locks::holders::run(tx, session, command, request.wall_ms),
+        ClientCommand::Mutate(mutations) => posix::mutations::run(tx, session, mutations, request.wall_ms),
+        ClientCommand::WriteBack(command) => write_back::run(tx, session, command, request.wall_ms),
+    }
+}
+
+/// Writes the first rows of a cluster.
+fn begin(batch: &mut Batch<'_>, at: LogAt, bootstrap: &Bootstrap) -> Reply {
+    let Bootstrap {
+        cluster,
+        timeline,
+        settings,
+        wall_ms,
+    } = *bootstrap;
+    if !settings_are_sound(&settings) {
+        return Reply(Err(Refusal::Settings));
+    }
+    let since = key::Revision(at.index);
+    let mut root = Inode::new(Body::Directory, 0o755, wall_ms, since);
+    root.parent.ino = Ino::ROOT;
+    let counters = Counters {
+        ino: INO_FIRST,
+        chunk: 1,
+        server: 1,
+        replica: 1,
+    };
+    let facts = Cluster {
+        cluster,
+        timeline,
+        moment_base: 0,
+        settings,
+    };
+    put(batch, &ClusterKey, &facts);
+    put(batch, &ClockKey, &Clock::default());
+    put(batch, &CountersKey, &counters);
+    put(batch, &LevelKey, &Level { level: LEVEL_FIRST });
+    put(batch, &InodeKey(Ino::ROOT), &root);
+    put(batch, &TotalKey(Ino::ROOT), &Total::default());
+    Reply(Ok(Outcome::Done))
+}
+
+/// Returns whether the settings that the operator chose are within their limits.
+fn settings_are_sound(settings: &Settings) -> bool {
+    uploads::replicas_fit(settings.replicas)
+        && uploads::chunk_bytes_fit(settings.chunk_bytes)
+        && settings.session_ms > 0
+        && settings.upload_lease_ms > 0
+}
+
+fn put<K: Key>(batch: &mut Batch<'_>, key: &K, value: &K::Value) {
+    use key::Value as _;
+    batch.put(key.encode(), value.encode());
+}

@@ -1,0 +1,100 @@
+//! Owner, group and extended attributes of files, directories and symlinks. They belong to the inode: renames, the
+//! trash and restoring keep them, and a file that replaces another has its own.
+
+use gabion_protocol::access::hidden::{HIDDEN_PREFIX, LEVEL_HIDDEN_ATTRIBUTES};
+use gabion_protocol::ids::Ino;
+use gabion_protocol::limits;
+use gabion_protocol::messages::master::{AttributeChange, without_privileges};
+use gabion_protocol::path::FsPath;
+
+use super::symlinks::{self, FinalSymlink};
+use super::{names, revisions};
+use crate::access::paths::Need;
+use crate::commands::reply::{Outcome, Refusal};
+use crate::key::{Attributes, AttributesKey, InodeKey};
+use crate::tx::{ApplyError, Tx};
+
+/// Changes the attributes of what a path leads to. Symlinks are followed.
+pub(crate) fn change(tx: &mut Tx<'_>, path: &FsPath, change: &AttributeChange) -> Result<Outcome, ApplyError> {
+    let path = symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, Need::WRITE)?;
+    let ino = names::find(tx.rows(), &path)?.ino;
+    change_of(tx, &path, ino, std::slice::from_ref(change))?;
+    names::answer(tx, &path, ino)
+}
+
+/// Changes the attributes of the inode `ino`. `path` is only for refusals.
+pub(crate) fn change_of(
+    tx: &mut Tx<'_>,
+    path: &FsPath,
+    ino: Ino,
+    changes: &[AttributeChange],
+) -> Result<(), ApplyError> {
+    let row = AttributesKey(ino);
+    let mut attributes = tx.get(&row)?.unwrap_or_default();
+    let level = tx.world.level;
+    for change in changes {
+        if revisions::required_by(change, level).is_none() {
+            apply(&mut attributes, path, change, level)?;
+        }
+    }
+    if changes.contains(&AttributeChange::DropPrivileges) {
+        let mode = without_privileges(tx.require(&InodeKey(ino))?.mode);
+        names::set_mode_and_time(tx, ino, Some(mode), None)?;
+    }
+    let bytes = attributes.bytes();
+    if bytes > limits::ATTRIBUTES_BYTES_MAX {
+        return Err(Refusal::AttributesTooLarge { bytes: bytes as u64 }.into());
+    }
+    if attributes.is_empty() {
+        tx.remove(&row)?;
+    } else {
+        attributes.since = tx.moment();
+        tx.put(&row, &attributes);
+    }
+    if tx.change_ms.is_some() {
+        let mut inode = tx.require(&InodeKey(ino))?;
+        tx.put_changed(ino, &mut inode);
+    }
+    Ok(())
+}
+
+/// Makes one change of `attributes` at the feature `level`, or refuses it.
+fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange, level: u32) -> Result<(), ApplyError> {
+    match change {
+        AttributeChange::Owner { owner, group } => {
+            for (slot, name) in [(&mut attributes.owner, owner), (&mut attributes.group, group)] {
+                if let Some(name) = name {
+                    if name.len() > limits::NAME_BYTES_MAX || name.contains('\0') {
+                        return Err(Refusal::OwnerName.into());
+                    }
+                    slot.clone_from(name);
+                }
+            }
+        }
+        AttributeChange::Create { name, .. } if attributes.extended.contains_key(name) => {
+            return Err(Refusal::AttributeExists { path: path.clone() }.into());
+        }
+        AttributeChange::Replace { name, .. } if !attributes.extended.contains_key(name) => {
+            return Err(Refusal::NoAttribute { path: path.clone() }.into());
+        }
+        // The mode is stored in the inode.
+        AttributeChange::DropPrivileges => {}
+        AttributeChange::Set { name, value }
+        | AttributeChange::Create { name, value }
+        | AttributeChange::Replace { name, value } => {
+            let hidden = name.strip_prefix(HIDDEN_PREFIX);
+            let chosen = hidden.filter(|_| level >= LEVEL_HIDDEN_ATTRIBUTES).unwrap_or(name);
+            if chosen.is_empty() || name.len() > limits::NAME_BYTES_MAX || chosen.contains('\0') {
+                return Err(Refusal::AttributeName.into());
+            }
+            attributes.extended.insert(name.clone(), value.clone());
+        }
+        AttributeChange::Remove { name } => {
+            if attributes.extended.remove(name).is_none() {
+                let path = path.clone();
+                return Err(Refusal::NoAttribute { path }.into());
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,29 @@
+//! The namespace: directories, names, and everything that applies to a whole tree.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `names`, `totals` | directories and their entries; the totals of each directory |
+//! | `targets` | the rules for the path of a new file or symlink |
+//! | `symlinks`, `link_changes` | resolving paths through symlinks; creating and changing symlinks |
+//! | `attributes` | owner, group and extended attributes |
+//! | `edits`, `revisions` | commands that start at an inode and carry a precondition; the condition that an inode is unchanged |
+//! | `quotas` | limits on a directory, and the space that writes in progress reserve |
+//! | `tree_copies` | copying directories by reference |
+//! | `snapshots` | names for a directory's content at one revision |
+//! | `trash` | removals that can be undone |
+//! | [`unlinked`], `reclaim` | removed files that clients may still read; deleting them in bounded steps |
+
+pub(super) mod attributes;
+pub(super) mod edits;
+pub(super) mod link_changes;
+pub(super) mod names;
+pub(super) mod quotas;
+pub(super) mod reclaim;
+pub(super) mod revisions;
+pub(super) mod snapshots;
+pub(super) mod symlinks;
+pub(super) mod targets;
+pub(super) mod totals;
+pub(super) mod trash;
+pub mod tree_copies;
+pub mod unlinked;

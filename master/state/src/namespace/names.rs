@@ -1,0 +1,393 @@
+//! The namespace: paths, names, directories, rename, remove.
+//!
+//! The paths in clients' commands may lead over symlinks. [`find`] and the functions here that take a resolved path
+//! know nothing of symlinks: [`symlinks`] resolves them first.
+
+use gabion_protocol::access::Reach;
+use gabion_protocol::ids::Ino;
+use gabion_protocol::limits::DEPTH_MAX;
+use gabion_protocol::messages::master::{AuditAction, FileTime};
+use gabion_protocol::path::FsPath;
+
+use super::symlinks::{self, FinalSymlink, PathEnd};
+use super::totals::{self, Weight};
+use super::unlinked;
+use super::unlinked::Top;
+use crate::access::paths::{self, Need};
+use crate::access::{audit, inodes};
+use crate::commands::reply::{Outcome, Refusal};
+use crate::history::preserve;
+use crate::key::{Body, Content, Dentry, DentryKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey};
+use crate::rows::{Rows, RowsError};
+use crate::tx::{ApplyError, Tx, if_allowed};
+use crate::{key, lookup};
+
+/// Returns the entry that a path without symlinks leads to. If there is none, the refusal names the first part of the
+/// path that is missing ([`Refusal::NotFound`]) or no directory ([`Refusal::NotDirectory`]).
+pub(crate) fn find(rows: &dyn Rows, path: &FsPath) -> Result<Dentry, ApplyError> {
+    let mut at = Dentry::directory(Ino::ROOT);
+    for (depth, name) in path.names().enumerate() {
+        if !at.directory {
+            let path = prefix(path, depth);
+            return Err(Refusal::NotDirectory { path }.into());
+        }
+        at = key::get(rows, &DentryKey::new(at.ino, name))?.ok_or_else(|| Refusal::NotFound {
+            path: prefix(path, depth + 1),
+        })?;
+    }
+    Ok(at)
+}
+
+/// Returns the directory that a path without symlinks leads to. Refuses the command if there is none.
+pub(crate) fn find_directory(rows: &dyn Rows, path: &FsPath) -> Result<Ino, ApplyError> {
+    let dentry = find(rows, path)?;
+    if dentry.directory {
+        Ok(dentry.ino)
+    } else {
+        Err(Refusal::NotDirectory { path: path.clone() }.into())
+    }
+}
+
+/// Returns the path of the first `names` names of `path`.
+pub(crate) fn prefix(path: &FsPath, names: usize) -> FsPath {
+    let mut prefix = path.clone();
+    for _ in names..path.names().count() {
+        if let Some((parent, _)) = prefix.parent_and_name() {
+            prefix = parent;
+        }
+    }
+    prefix
+}
+
+/// Permission bits of missing directories that are created above a file or directory.
+const PARENTS_MODE: u32 = 0o755;
+
+/// Returns the directory at a path without symlinks. With `create`, it and those above are created if they are missing.
+pub(crate) fn directory(tx: &mut Tx<'_>, path: &FsPath, create: bool, wall_ms: i64) -> Result<Ino, ApplyError> {
+    if !create {
+        return find_directory(tx.rows(), path);
+    }
+    let mut at = Ino::ROOT;
+    for (depth, name) in path.names().enumerate() {
+        at = match tx.get(&DentryKey::new(at, name))? {
+            Some(dentry) if dentry.directory => dentry.ino,
+            Some(_) => {
+                let path = prefix(path, depth + 1);
+                return Err(Refusal::NotDirectory { path }.into());
+            }
+            None => make(tx, at, name, PARENTS_MODE, wall_ms)?,
+        };
+    }
+    Ok(at)
+}
+
+/// Creates an empty directory under a name that is free.
+fn make(tx: &mut Tx<'_>, parent: Ino, name: &str, mode: u32, wall_ms: i64) -> Result<Ino, RowsError> {
+    let ino = tx.next_ino()?;
+    let inode = Inode::new(Body::Directory, mode, wall_ms, tx.moment());
+    tx.put(&TotalKey(ino), &Total::default());
+    link(tx, parent, name, ino, inode)?;
+    Ok(ino)
+}
+
+/// Gives an inode the name `name` in the directory `parent`, which must have no such entry, and adds it to the totals
+/// above. Returns the inode as stored.
+pub(crate) fn link(tx: &mut Tx<'_>, parent: Ino, name: &str, ino: Ino, mut inode: Inode) -> Result<Inode, RowsError> {
+    let since = tx.moment();
+    inode.add_name(Parent {
+        ino: parent,
+        name: name.to_owned(),
+        since,
+    });
+    let dentry = Dentry {
+        ino,
+        directory: inode.is_directory(),
+        since,
+    };
+    tx.put(&DentryKey::new(parent, name), &dentry);
+    tx.put_changed(ino, &mut inode);
+    let weight = Weight::of(tx.rows(), ino, &inode)?;
+    totals::add(tx, parent, name, weight)?;
+    Ok(inode)
+}
+
+/// Removes the directory entry at a path without symlinks, which leads to `ino`, and subtracts the inode from the totals above.
+/// Returns the inode without that name. The caller must store it, and give it a new name or keep it as an unlinked inode if it
+/// has no other.
+pub(crate) fn unlink(tx: &mut Tx<'_>, path: &FsPath, ino: Ino) -> Result<(Inode, Weight), ApplyError> {
+    let mut inode = tx.require(&InodeKey(ino))?;
+    let entry = match path.parent_and_name().filter(|_| inode.has_several_names()) {
+        Some((above, name)) => DentryKey::new(find_directory(tx.rows(), &above)?, name),
+        None => DentryKey::new(inode.parent.ino, &inode.parent.name),
+    };
+    let weight = Weight::of(tx.rows(), ino, &inode)?;
+    tx.delete(&entry);
+    totals::subtract(tx, entry.parent, weight)?;
+    inode.remove_name(&entry, tx.moment());
+    Ok((inode, weight))
+}
+
+/// Returns whether one of the inode's names leads to the root. Those of an unlinked inode, and of all below it, do not.
+pub(crate) fn hangs_under_root(rows: &dyn Rows, inode: &Inode) -> Result<bool, RowsError> {
+    for name in inode.names() {
+        if matches!(unlinked::top_of(rows, name.ino)?, Top::Root) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Creates the directory `path`. With `parents`, missing directories above are created too, and a directory that exists
+/// is accepted.
+pub(crate) fn mkdir(
+    tx: &mut Tx<'_>,
+    path: &FsPath,
+    parents: bool,
+    mode: u32,
+    wall_ms: i64,
+) -> Result<Outcome, ApplyError> {
+    let path = &match symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name) {
+        // As on a local disk, a directory that exists needs no right to create it.
+        Err(ApplyError::Refused(denial @ Refusal::Denied { .. })) => {
+            return match existing(tx, path)? {
+                Some(directory) if parents => Ok(directory),
+                Some(_) => Err(Refusal::Exists { path: path.clone() }.into()),
+                None => Err(denial.into()),
+            };
+        }
+        resolved => resolved?,
+    };
+    match if_allowed(find(tx.rows(), path))? {
+        Some(_) if parents => return existing(tx, path)?.ok_or_else(|| Refusal::Exists { path: path.clone() }.into()),
+        Some(_) => return Err(Refusal::Exists { path: path.clone() }.into()),
+        None => {}
+    }
+    let (above, name) = path.parent_and_name().ok_or(Refusal::Root)?;
+    let parent = directory(tx, &above, parents, wall_ms)?;
+    let ino = make(tx, parent, name, mode, wall_ms)?;
+    answer(tx, path, ino)
+}
+
+/// Returns the entry of the directory that exists at a path, or to which a symlink there leads.
+fn existing(tx: &Tx<'_>, path: &FsPath) -> Result<Option<Outcome>, ApplyError> {
+    let way = match symlinks::walk_visible(tx.rows(), path, FinalSymlink::Follow) {
+        Err(forbidden @ ApplyError::Refused(Refusal::Symlink { .. })) => return Err(forbidden),
+        way => if_allowed(way)?,
+    };
+    if let Some((way, reach)) = way
+        && let PathEnd::Entry { dentry, at: None } = way.end
+        && dentry.directory
+    {
+        return Ok(Some(match answer(tx, &way.path, dentry.ino)? {
+            Outcome::Entry(entry) if reach == Reach::Ancestor => Outcome::Entry(paths::bare(entry)),
+            outcome => outcome,
+        }));
+    }
+    Ok(None)
+}
+
+/// Renames a file, directory or symlink. With `replace`, the target may exist, by the rules of rename(2).
+pub(crate) fn rename(tx: &mut Tx<'_>, from: &FsPath, to: &FsPath, replace: bool) -> Result<Outcome, ApplyError> {
+    let (from, to) = (
+        &symlinks::resolve_writable(tx.rows(), from, FinalSymlink::Keep, Need::Name)?,
+        &symlinks::resolve_writable(tx.rows(), to, FinalSymlink::Keep, Need::Name)?,
+    );
+    let (Some(_), Some((above, name))) = (from.parent_and_name(), to.parent_and_name()) else {
+        return Err(Refusal::Root.into());
+    };
+    let source = find(tx.rows(), from)?;
+    if from == to {
+        return answer(tx, to, source.ino);
+    }
+    if source.directory && from.holds(to) {
+        return Err(Refusal::IntoItself.into());
+    }
+    let parent = find_directory(tx.rows(), &above)?;
+    if let Some(target) = tx.get(&DentryKey::new(parent, name))? {
+        // POSIX demands that both names stay if they lead to the same file.
+        if replace && target.ino == source.ino {
+            return answer(tx, to, source.ino);
+        }
+        make_way(tx, source, target, to, replace)?;
+    }
+    let (inode, weight) = unlink(tx, from, source.ino)?;
+    if !weight.fits(to) {
+        return Err(Refusal::PathsTooLong.into());
+    }
+    link(tx, parent, name, source.ino, inode)?;
+    audit::record(tx, AuditAction::Rename, (from, Some(to)), weight)?;
+    answer(tx, to, source.ino)
+}
+
+/// Removes the target of a rename, if the rules of rename(2) allow that.
+fn make_way(tx: &mut Tx<'_>, source: Dentry, target: Dentry, to: &FsPath, replace: bool) -> Result<(), ApplyError> {
+    let path = to.clone();
+    if !replace {
+        return Err(Refusal::Exists { path }.into());
+    }
+    match (source.directory, target.directory) {
+        (true, false) => return Err(Refusal::NotDirectory { path }.into()),
+        (false, true) => return Err(Refusal::IsDirectory { path }.into()),
+        (true, true) if !is_empty(tx.rows(), target.ino)? => return Err(Refusal::NotEmpty { path }.into()),
+        (true, true) => check_removal(tx.rows(), to, target.ino)?,
+        (false, false) => {}
+    }
+    discard(tx, target.ino, to, AuditAction::Replace)?;
+    Ok(())
+}
+
+/// All permission bits.
+const MODE_MAX: u32 = 0o7777;
+
+/// Changes the permission bits and the modification time of what a path leads to, where they are given.
+pub(crate) fn set_attributes(
+    tx: &mut Tx<'_>,
+    path: &FsPath,
+    mode: Option<u32>,
+    modified_ms: Option<i64>,
+) -> Result<Outcome, ApplyError> {
+    check_mode(mode)?;
+    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, Need::WRITE)?;
+    let ino = find(tx.rows(), path)?.ino;
+    set_mode_and_time(tx, ino, mode, modified_ms.map(FileTime::from_ms))?;
+    answer(tx, path, ino)
+}
+
+/// Refuses a mode that has other bits than permissions.
+pub(crate) fn check_mode(mode: Option<u32>) -> Result<(), Refusal> {
+    match mode {
+        Some(asked) if asked > MODE_MAX => Err(Refusal::Mode { asked }),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Changes the permission bits and the modification time of an inode, where they are given.
+pub(crate) fn set_mode_and_time(
+    tx: &mut Tx<'_>,
+    ino: Ino,
+    mode: Option<u32>,
+    modified: Option<FileTime>,
+) -> Result<(), RowsError> {
+    let mut inode = tx.require(&InodeKey(ino))?;
+    inode.mode = mode.unwrap_or(inode.mode);
+    if let Some(modified) = modified {
+        tx.set_modified(&mut inode, modified);
+    }
+    tx.put_changed(ino, &mut inode);
+    if modified.is_some() && inode.is_directory() {
+        let mut total = tx.require(&TotalKey(ino))?;
+        if total.modified().is_some() {
+            total.set_modified(None);
+            tx.put(&TotalKey(ino), &total);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the inode at a path without symlinks if it may be removed: a directory must be empty unless `recursive`, and
+/// have no snapshots.
+pub(crate) fn removable(rows: &dyn Rows, path: &FsPath, recursive: bool) -> Result<Ino, ApplyError> {
+    if path.is_root() {
+        return Err(Refusal::Root.into());
+    }
+    let dentry = find(rows, path)?;
+    if dentry.directory && !recursive && !is_empty(rows, dentry.ino)? {
+        return Err(Refusal::NotEmpty { path: path.clone() }.into());
+    }
+    if dentry.directory {
+        check_removal(rows, path, dentry.ino)?;
+    }
+    Ok(dentry.ino)
+}
+
+/// Removes a file, directory or symlink for good, without the trash.
+pub(crate) fn remove(tx: &mut Tx<'_>, path: &FsPath, recursive: bool) -> Result<Outcome, ApplyError> {
+    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)?;
+    let ino = removable(tx.rows(), path, recursive)?;
+    let weight = discard(tx, ino, path, AuditAction::Remove)?;
+    Ok(Outcome::Removed {
+        files: weight.files,
+        directories: weight.directories,
+        bytes: weight.bytes,
+    })
+}
+
+/// Permanently removes the name `path` of the inode `ino`. If that was its last name, it is reclaimed with its contents once
+/// no client reads it. Files that others replace go this way too, not to the trash: a client replaces a file on purpose, and a
+/// job that rewrites its files every hour would fill the cluster with versions that no user asked to keep.
+pub(crate) fn discard(tx: &mut Tx<'_>, ino: Ino, path: &FsPath, action: AuditAction) -> Result<Weight, ApplyError> {
+    let (mut inode, weight) = unlink(tx, path, ino)?;
+    audit::record(tx, action, (path, None), weight)?;
+    if inode.has_name() {
+        tx.put_changed(ino, &mut inode);
+    } else if unlinked::keep(tx, ino, &inode, Some(path))? {
+        unlinked::unname(tx, ino, inode);
+    } else {
+        let deadline = tx.now();
+        unlinked::put(tx, ino, inode, deadline);
+    }
+    Ok(weight)
+}
+
+/// Returns whether a directory has no entries.
+fn is_empty(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
+    let prefix = DentryKey::prefix(directory);
+    Ok(rows.scan(&prefix, &key::prefix_end(&prefix), 1)?.is_empty())
+}
+
+/// Returns the outcome of a command: the entry of the inode as it is stored, under the last name of `path`.
+pub(crate) fn answer(tx: &Tx<'_>, path: &FsPath, ino: Ino) -> Result<Outcome, ApplyError> {
+    let inode = tx.require(&InodeKey(ino))?;
+    let name = path.name().unwrap_or("/");
+    Ok(Outcome::Entry(lookup::entry(tx.rows(), name, ino, &inode)?))
+}
+
+/// Refuses to remove the directory `ino` if it, or a directory below it, has a snapshot reference: its snapshots could
+/// not be reached.
+fn check_removal(rows: &dyn Rows, path: &FsPath, ino: Ino) -> Result<(), ApplyError> {
+    for pin in preserve::pins(rows)?.live {
+        let mut at = pin.root;
+        for _ in 0..=DEPTH_MAX {
+            if at == ino {
+                return Err(Refusal::HasSnapshots { path: path.clone() }.into());
+            }
+            if at == Ino::ROOT {
+                break;
+            }
+            let inode: Inode = key::require(rows, &InodeKey(at))?;
+            at = inode.parent.ino;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the content of a file that has a name or is kept open. A file in the trash, or below a directory there, is
+/// refused: it stays as it was when it was removed.
+pub(crate) fn reachable(tx: &Tx<'_>, file: Ino) -> Result<Content, ApplyError> {
+    if let Some(inode) = tx.get(&InodeKey(file))?
+        && let Body::File(content) = inode.body
+        && (hangs_under_root(tx.rows(), &inode)? || unlinked::is_kept_open(tx.rows(), file, tx.now())?)
+    {
+        return Ok(content);
+    }
+    Err(Refusal::FileGone { file }.into())
+}
+
+/// Returns the path from the root that `path`, relative to the inode `base`, stands for. Refuses a base to which no path
+/// leads: an entry in a removed directory would break the totals, and with them every master. A base that a confined key
+/// cannot see is refused in the same way.
+pub(crate) fn absolute(rows: &dyn Rows, base: Ino, path: &FsPath) -> Result<FsPath, ApplyError> {
+    if base == Ino::ROOT {
+        return Ok(path.clone());
+    }
+    let above = match lookup::path_of(rows, base)? {
+        Some(above) if paths::reach(rows, &above) == Reach::Inside => above,
+        Some(above) if inodes::reach(rows, base)? == Reach::Ancestor => above,
+        Some(_) | None => return Err(Refusal::FileGone { file: base }.into()),
+    };
+    let whole = match path.is_root() {
+        true => above,
+        false => format!("{above}{path}"),
+    };
+    Ok(FsPath::parse(&whole).map_err(|_| Refusal::PathsTooLong)?)
+}

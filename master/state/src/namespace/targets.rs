@@ -1,0 +1,111 @@
+//! Where files and symlinks appear: the rules for the path that a new one gets.
+
+use gabion_protocol::ids::Ino;
+use gabion_protocol::messages::master::{AuditAction, UploadOptions};
+use gabion_protocol::path::FsPath;
+
+use super::names;
+use super::symlinks::{self, FinalSymlink, ResolvedPath};
+use crate::access::inodes;
+use crate::access::paths::Need;
+use crate::commands::reply::{Outcome, Refusal};
+use crate::key::{Body, Content, Dentry, DentryKey, Inode};
+use crate::lookup;
+use crate::tx::{ApplyError, Tx};
+
+/// Where a file or symlink is to appear, and what may be changed for that.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Place<'a> {
+    pub(crate) path: &'a FsPath,
+    /// How a symlink that is there is treated.
+    pub(crate) last: FinalSymlink,
+    /// Whether missing directories above are created.
+    pub(crate) parents: bool,
+    /// Whether an existing file or symlink may be replaced.
+    pub(crate) replace: bool,
+}
+
+impl<'a> Place<'a> {
+    /// Returns the place of a file, by the rules of open(2): a file that may replace another goes where a symlink
+    /// leads, also if nothing is there yet. For one that must be new (`O_EXCL`), a symlink counts as existing.
+    pub(crate) fn of(path: &'a FsPath, parents: bool, replace: bool) -> Self {
+        let last = if replace {
+            FinalSymlink::FollowIfAllowed
+        } else {
+            FinalSymlink::Keep
+        };
+        Self {
+            path,
+            last,
+            parents,
+            replace,
+        }
+    }
+}
+
+/// Returns the directory in which something may appear, and its path without symlinks. Creates missing directories
+/// above it and removes an existing file, as far as `place` allows.
+pub(crate) fn prepare_target(tx: &mut Tx<'_>, place: Place<'_>, wall_ms: i64) -> Result<(Ino, FsPath), ApplyError> {
+    let ResolvedPath { path, free_in, .. } = symlinks::walk_writable(tx.rows(), place.path, place.last, Need::Name)?;
+    if let Some(parent) = free_in {
+        return Ok((parent, path));
+    }
+    let Some((above, name)) = path.parent_and_name() else {
+        return Err(Refusal::IsDirectory { path: path.clone() }.into());
+    };
+    let parent = names::directory(tx, &above, place.parents, wall_ms)?;
+    if let Some(older) = tx.get(&DentryKey::new(parent, name))? {
+        check_replaceable(older, &path, place.replace)?;
+        names::discard(tx, older.ino, &path, AuditAction::Replace)?;
+    }
+    Ok((parent, path))
+}
+
+/// Gives a complete file its name, in place of an older file if `options` allow that.
+pub(crate) fn publish_file(
+    tx: &mut Tx<'_>,
+    path: &FsPath,
+    options: &UploadOptions,
+    ino: Ino,
+    content: Content,
+    wall_ms: i64,
+) -> Result<Outcome, ApplyError> {
+    let place = Place::of(path, options.parents, options.replace);
+    let (parent, path) = prepare_target(tx, place, wall_ms)?;
+    let modified_ms = options.modified_ms.unwrap_or(wall_ms);
+    let inode = Inode::new(Body::File(content), options.mode, modified_ms, tx.moment());
+    let name = path.name().unwrap_or_default();
+    let inode = names::link(tx, parent, name, ino, inode)?;
+    Ok(Outcome::Entry(lookup::entry(tx.rows(), name, ino, &inode)?))
+}
+
+/// Refuses an upload if a file could not appear at its path as the tree is.
+pub(crate) fn check_target(tx: &Tx<'_>, path: &FsPath, options: &UploadOptions) -> Result<(), ApplyError> {
+    if inodes::is_stand_in(tx.rows(), path)? {
+        return Ok(());
+    }
+    let place = Place::of(path, options.parents, options.replace);
+    let path = symlinks::resolve_writable(tx.rows(), path, place.last, Need::Name)?;
+    match occupant(tx, &path, options.parents)? {
+        Some(older) => Ok(check_replaceable(older, &path, options.replace)?),
+        None => Ok(()),
+    }
+}
+
+/// Returns what is at a path without symlinks. Refuses the command if the directory above is not there, unless it can be
+/// created and `parents` allows that.
+pub(super) fn occupant(tx: &Tx<'_>, path: &FsPath, parents: bool) -> Result<Option<Dentry>, ApplyError> {
+    match names::find(tx.rows(), path) {
+        Err(ApplyError::Refused(Refusal::NotFound { path: missing })) if missing == *path || parents => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+/// Refuses a file or symlink in the place of `older` if that is a directory, or without `replace`.
+fn check_replaceable(older: Dentry, path: &FsPath, replace: bool) -> Result<(), Refusal> {
+    match (older.directory, replace) {
+        (true, _) => Err(Refusal::IsDirectory { path: path.clone() }),
+        (false, false) => Err(Refusal::Exists { path: path.clone() }),
+        (false, true) => Ok(()),
+    }
+}

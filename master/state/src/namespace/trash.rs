@@ -1,0 +1,237 @@
+//! The trash as its users see it: a removal can be undone for some time.
+//!
+//! A removal unlinks one inode, with all that is below it, in one small log entry; restoring works the same way. What
+//! the inode holds is not changed, so that its totals remain right and count nowhere else.
+//!
+//! An inode in the trash has no name. So if a file with hard links loses one of its names, the trash gets a copy by reference,
+//! which is restored as a separate file. It also gets a copy of a file that a client keeps open, which can then still be changed.
+//!
+//! Invariants: a removal has three rows ([`TrashRecord`], its [`TrashPath`], and its [`KeyOnly`] with the deadline),
+//! all or none; nothing is restored after its deadline, because reclaiming may have begun.
+
+use std::cmp::Reverse;
+
+use gabion_protocol::ids::Ino;
+use gabion_protocol::limits;
+use gabion_protocol::messages::master::{AuditAction, LEVEL_ATOMIC_CALLS, TrashId, TrashRef};
+use gabion_protocol::path::FsPath;
+
+use super::names;
+use super::symlinks::{self, FinalSymlink};
+use super::totals::Weight;
+use super::unlinked;
+use crate::access::audit;
+use crate::access::paths::{self, Need};
+use crate::commands::reply::{Outcome, Refusal};
+use crate::key::{
+    self, ClockKey, DentryKey, Inode, InodeKey, Key as _, KeyOnly, ReclaimKey, TrashKey, TrashPath, TrashPathKey,
+    TrashRecord, TrashTerms, TrashTermsKey, TrashTotal, TrashTotalKey,
+};
+use crate::posix::hard_links;
+use crate::rows::{Rows, RowsError};
+use crate::tx::{ApplyError, Tx, at_most, if_allowed};
+
+/// Sets how long removals can be undone, unless that is set already.
+pub(crate) fn begin(tx: &mut Tx<'_>, keep_ms: u64) -> Result<Outcome, RowsError> {
+    if tx.get(&TrashTermsKey)?.is_none() {
+        tx.put(&TrashTermsKey, &TrashTerms { keep_ms });
+    }
+    Ok(Outcome::Done)
+}
+
+/// Returns how long removals can be undone.
+pub(crate) fn terms(rows: &dyn Rows) -> Result<TrashTerms, RowsError> {
+    Ok(key::get(rows, &TrashTermsKey)?.unwrap_or_default())
+}
+
+/// Returns what the trash holds in all.
+pub(crate) fn total(rows: &dyn Rows) -> Result<TrashTotal, RowsError> {
+    Ok(key::get(rows, &TrashTotalKey)?.unwrap_or_default())
+}
+
+/// Moves a file, directory or symlink to the trash, or removes it for good if the cluster keeps no trash.
+pub(crate) fn put(tx: &mut Tx<'_>, path: &FsPath, recursive: bool, wall_ms: i64) -> Result<Outcome, ApplyError> {
+    let TrashTerms { keep_ms } = terms(tx.rows())?;
+    if keep_ms == 0 {
+        return names::remove(tx, path, recursive);
+    }
+    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)?;
+    let ino = names::removable(tx.rows(), path, recursive)?;
+    if !hard_links::fits_trash(&tx.require(&InodeKey(ino))?) {
+        return hard_links::remove_past_trash(tx, ino, path);
+    }
+    let kept = TrashRecord {
+        path: path.clone(),
+        removed: tx.moment(),
+        removed_ms: wall_ms,
+        deadline: tx.now().plus(keep_ms),
+    };
+    // The index by path has room for only one removal of a path in each log entry.
+    if tx.changes().contains_key(&path_key(&kept).row_key()) {
+        return Err(Refusal::NotMutation.into());
+    }
+    let (mut inode, weight) = names::unlink(tx, path, ino)?;
+    let (ino, inode) = if inode.has_name() {
+        tx.put_changed(ino, &mut inode);
+        hard_links::copy_for_trash(tx, ino, &inode, path)?
+    } else if stays_open(tx, ino, &inode)? {
+        let copy = hard_links::copy_for_trash(tx, ino, &inode, path)?;
+        unlinked::keep(tx, ino, &inode, Some(path))?;
+        unlinked::unname(tx, ino, inode);
+        copy
+    } else {
+        unlinked::stop_keeping_linked(tx, ino, &inode)?;
+        (ino, inode)
+    };
+    unlinked::put(tx, ino, inode, kept.deadline);
+    tx.put(&path_key(&kept), &TrashPath { ino });
+    tx.put(&TrashKey(ino), &kept);
+    count(tx, weight, u64::wrapping_add)?;
+    audit::record(tx, AuditAction::Trash, (path, None), weight)?;
+    Ok(Outcome::Trashed {
+        ino,
+        files: weight.files,
+        directories: weight.directories,
+        bytes: weight.bytes,
+        keep_ms,
+    })
+}
+
+/// Returns whether a client keeps the file `ino` open, and one command can copy it for the trash.
+fn stays_open(tx: &Tx<'_>, ino: Ino, inode: &Inode) -> Result<bool, RowsError> {
+    let can_be_copied = inode
+        .file()
+        .is_some_and(|file| file.extents <= limits::COPY_EXTENTS_MAX as u64);
+    Ok(tx.world.level >= LEVEL_ATOMIC_CALLS && can_be_copied && unlinked::is_kept_open(tx.rows(), ino, tx.now())?)
+}
+
+/// Returns the key of a removal in the index by path.
+pub(crate) fn path_key(kept: &TrashRecord) -> TrashPathKey {
+    TrashPathKey {
+        path: kept.path.clone(),
+        removed: Reverse(kept.removed),
+    }
+}
+
+/// Adds the weight of a removal to the totals of the trash, or subtracts it, as `change` does. The holes of files
+/// count, so that the sum may wrap around; later subtractions bring it back.
+fn count(tx: &mut Tx<'_>, weight: Weight, change: fn(u64, u64) -> u64) -> Result<(), RowsError> {
+    let mut total = total(tx.rows())?;
+    total.entries = change(total.entries, 1);
+    total.files = change(total.files, weight.files);
+    total.directories = change(total.directories, weight.directories);
+    total.bytes = change(total.bytes, weight.bytes);
+    if total == TrashTotal::default() {
+        tx.delete(&TrashTotalKey);
+    } else {
+        tx.put(&TrashTotalKey, &total);
+    }
+    Ok(())
+}
+
+/// Returns the inode that was last removed from a path.
+fn newest_of(rows: &dyn Rows, path: &FsPath) -> Result<Option<Ino>, RowsError> {
+    if !paths::allows(rows, Need::READ, path) {
+        return Ok(None);
+    }
+    let newest = key::scan_prefix::<TrashPathKey>(rows, &TrashPathKey::prefix(path.clone()), 1)?;
+    Ok(newest.first().map(|(_, removed)| removed.ino))
+}
+
+/// Returns a removal that can still be undone. Refuses the command if there is none that the key may read.
+pub(crate) fn find(rows: &dyn Rows, what: &TrashRef) -> Result<(Ino, TrashRecord), ApplyError> {
+    let ino = match what {
+        TrashRef::Ino(ino) => Some(*ino),
+        TrashRef::Path(path) => match newest_of(rows, path)? {
+            Some(ino) => Some(ino),
+            // It may be stored under the path to which a symlink in this one leads.
+            None => match if_allowed(symlinks::walk(rows, path, FinalSymlink::Keep))? {
+                Some(way) if way.path != *path => newest_of(rows, &way.path)?,
+                Some(_) | None => None,
+            },
+        },
+    };
+    let now = key::require(rows, &ClockKey)?.now;
+    if let Some(ino) = ino
+        && let Some(kept) = key::get(rows, &TrashKey(ino))?
+        && kept.deadline > now
+        && paths::allows(rows, Need::READ, &kept.path)
+    {
+        return Ok((ino, kept));
+    }
+    Err(Refusal::NotInTrash { what: what.clone() }.into())
+}
+
+/// Restores a removed inode to the path `to`, or to its former path if that is `None`.
+pub(crate) fn restore(tx: &mut Tx<'_>, what: &TrashRef, to: Option<&FsPath>) -> Result<Outcome, ApplyError> {
+    let (ino, kept) = find(tx.rows(), what)?;
+    if let Some(rights) = tx.rows().rights()
+        && !rights.allows_name(&kept.path)
+    {
+        return Err(Need::Name.denial(rights, &kept.path).into());
+    }
+    let to = &symlinks::resolve_writable(tx.rows(), to.unwrap_or(&kept.path), FinalSymlink::Keep, Need::Name)?;
+    let (above, name) = to.parent_and_name().ok_or(Refusal::Root)?;
+    let parent = names::find_directory(tx.rows(), &above).map_err(|error| match error {
+        ApplyError::Refused(Refusal::NotFound { path }) => Refusal::NoPlaceToRestore { directory: path }.into(),
+        error => error,
+    })?;
+    if tx.get(&DentryKey::new(parent, name))?.is_some() {
+        return Err(Refusal::PlaceTaken { path: to.clone() }.into());
+    }
+    let inode: Inode = tx.require(&InodeKey(ino))?;
+    let weight = Weight::of(tx.rows(), ino, &inode)?;
+    if !weight.fits(to) {
+        return Err(Refusal::PathsTooLong.into());
+    }
+    forget(tx, ino)?;
+    let deadline = kept.deadline;
+    tx.delete(&ReclaimKey { deadline, ino });
+    names::link(tx, parent, name, ino, inode)?;
+    audit::record(tx, AuditAction::Restore, (&kept.path, Some(to)), weight)?;
+    names::answer(tx, to, ino)
+}
+
+/// Deletes removals for good: they are reclaimed as soon as no client reads them. Those that are not in the trash any
+/// more are skipped: the client's list may be out of date. So are those that the key may not write.
+pub(crate) fn empty(tx: &mut Tx<'_>, entries: &[TrashId]) -> Result<Outcome, ApplyError> {
+    at_most(entries.len(), limits::BATCH_ROWS_MAX)?;
+    let before = total(tx.rows())?;
+    for &TrashId { ino, removed } in entries {
+        let Some(kept) = tx.get(&TrashKey(ino))? else {
+            continue;
+        };
+        if kept.removed.0 != removed || kept.deadline <= tx.now() || !paths::allows(tx.rows(), Need::Name, &kept.path) {
+            continue;
+        }
+        if let Some((_, weight)) = forget(tx, ino)? {
+            audit::record(tx, AuditAction::EmptyTrash, (&kept.path, None), weight)?;
+        }
+        let due_at = |deadline| ReclaimKey { deadline, ino };
+        tx.delete(&due_at(kept.deadline));
+        let inode = tx.require(&InodeKey(ino))?;
+        if !unlinked::keep(tx, ino, &inode, Some(&kept.path))? {
+            tx.put(&due_at(tx.now()), &KeyOnly);
+        }
+    }
+    let after = total(tx.rows())?;
+    Ok(Outcome::Removed {
+        files: before.files.saturating_sub(after.files),
+        directories: before.directories.saturating_sub(after.directories),
+        bytes: before.bytes.saturating_sub(after.bytes),
+    })
+}
+
+/// Deletes the rows of a removal that cannot be undone any more, or is being undone, except for its [`KeyOnly`].
+/// Returns the removal and its weight, if there was one.
+pub(crate) fn forget(tx: &mut Tx<'_>, ino: Ino) -> Result<Option<(TrashRecord, Weight)>, RowsError> {
+    let Some(kept) = tx.get(&TrashKey(ino))? else {
+        return Ok(None);
+    };
+    let inode = tx.require(&InodeKey(ino))?;
+    let weight = Weight::of(tx.rows(), ino, &inode)?;
+    tx.delete(&path_key(&kept));
+    tx.delete(&TrashKey(ino));
+    count(tx, weight, u64::wrapping_sub)?;
+    Ok(Some((kept, weight)))
+}

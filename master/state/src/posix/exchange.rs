@@ -1,0 +1,41 @@
+//! Swaps two entries in one step, as `renameat2` does with `RENAME_EXCHANGE`.
+
+use gabion_protocol::messages::master::AuditAction;
+use gabion_protocol::path::FsPath;
+
+use crate::access::audit;
+use crate::access::paths::Need;
+use crate::commands::reply::{Outcome, Refusal};
+use crate::namespace::names;
+use crate::namespace::symlinks::{self, FinalSymlink};
+use crate::tx::{ApplyError, Tx};
+
+/// Swaps what is at `path` with what is at `other`, and returns the new entry at `path`. The caller has resolved `path`. The audit
+/// trail records two renames.
+pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, other: &FsPath) -> Result<Outcome, ApplyError> {
+    let other = &symlinks::resolve_writable(tx.rows(), other, FinalSymlink::Keep, Need::Name)?;
+    if path.is_root() || other.is_root() {
+        return Err(Refusal::Root.into());
+    }
+    let (here, there) = (names::find(tx.rows(), path)?.ino, names::find(tx.rows(), other)?.ino);
+    if here == there {
+        return names::answer(tx, path, here);
+    }
+    if path.holds(other) || other.holds(path) {
+        return Err(Refusal::IntoItself.into());
+    }
+    let moves = [
+        (here, names::unlink(tx, path, here)?, path, other),
+        (there, names::unlink(tx, other, there)?, other, path),
+    ];
+    for (ino, (inode, weight), from, to) in moves {
+        if !weight.fits(to) {
+            return Err(Refusal::PathsTooLong.into());
+        }
+        let (above, name) = to.parent_and_name().ok_or(Refusal::Root)?;
+        let directory = names::find_directory(tx.rows(), &above)?;
+        names::link(tx, directory, name, ino, inode)?;
+        audit::record(tx, AuditAction::Rename, (from, Some(to)), weight)?;
+    }
+    names::answer(tx, path, there)
+}

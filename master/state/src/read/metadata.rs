@@ -1,0 +1,242 @@
+//! Entries together with their versions, times and attributes.
+
+use gabion_protocol::access::hidden::{HIDDEN_PREFIX, LEVEL_HIDDEN_ATTRIBUTES, REVISION_ATTRIBUTE};
+use gabion_protocol::ids::Ino;
+use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
+use gabion_protocol::messages::encode;
+use gabion_protocol::messages::master::{
+    AttributeFilter, Attributes, ENTRIES_ATTRIBUTE, FileTime, HOLES_ATTRIBUTE, LEVEL_POSIX, Metadata, MetadataPage,
+    MetadataQuery, MetadataRead, POSIX_ATTRIBUTE, PosixStat,
+};
+use gabion_protocol::path::FsPath;
+
+use super::handles::own_name;
+use super::{Place, ReadError, absolute, children, inode, snapshot_list};
+use crate::access::inodes;
+use crate::key::{
+    self, AttributesKey, Delegation, DelegationKey, DentryKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey,
+};
+use crate::namespace::revisions;
+use crate::namespace::snapshots::{self, ResolvedEntry};
+use crate::namespace::symlinks::{self, FinalSymlink};
+use crate::rows::{Rows, RowsError};
+use crate::{Refusal, history, lookup};
+
+/// The most entries in the answer to a walk. For a confined key, each one is resolved from the root.
+const WALK_ENTRIES_MAX: usize = 32;
+
+/// Returns the metadata of an inode, live or in a snapshot, under the name `name`.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFilter) -> Result<Metadata, RowsError> {
+    let Place {
+        ino,
+        ref inode,
+        at,
+        is_bare,
+    } = *place;
+    let mut entry = place.entry(rows, name)?;
+    let parent = Some(inode.parent.ino).filter(|parent| ![ino, Parent::NOWHERE].contains(parent));
+    let is_named = |wanted| matches!(filter, AttributeFilter::Named(names) if names.iter().any(|name| name == wanted));
+    let has_posix = is_named(POSIX_ATTRIBUTE) && lookup::level(rows)? >= LEVEL_POSIX;
+    let computed = |stat: PosixStat| has_posix.then(|| (POSIX_ATTRIBUTE.to_owned(), encode(&stat)));
+    if is_bare {
+        let time = FileTime::from_ms(entry.modified_ms);
+        let stat = PosixStat {
+            links: 1,
+            special: None,
+            accessed: time,
+            modified: time,
+            changed: time,
+        };
+        return Ok(Metadata {
+            generation: 0,
+            changed_ms: entry.modified_ms,
+            parent,
+            attributes: Attributes {
+                extended: computed(stat).into_iter().collect(),
+                ..Attributes::default()
+            },
+            entry,
+        });
+    }
+    let total = inode.is_directory().then(|| history::require(rows, &TotalKey(ino), at));
+    let stat = posix_stat(inode, total.transpose()?);
+    // Plain entries keep the time of the inode: programs of the first release compare it, and expect it to stand still.
+    entry.modified_ms = stat.modified.ms();
+    let stored = history::get(rows, &AttributesKey(ino), at)?.unwrap_or_default();
+    let stored = inodes::without_secrets(rows, ino, stored)?;
+    let extended = stored.extended.into_iter().filter(|(name, _)| match filter {
+        AttributeFilter::None => false,
+        AttributeFilter::Named(names) => names.contains(name),
+        AttributeFilter::All => !name.starts_with(HIDDEN_PREFIX),
+    });
+    let holes = inode
+        .file()
+        .filter(|content| content.holes > 0 && is_named(HOLES_ATTRIBUTE))
+        .map(|content| (HOLES_ATTRIBUTE.to_owned(), content.holes.to_be_bytes().to_vec()));
+    let has_stamp = has_posix && inode.is_directory() && at.is_none() && is_named(ENTRIES_ATTRIBUTE);
+    // A mount may have queued changes in a delegated directory, and only a listing recalls those.
+    let has_stamp = has_stamp && !matches!(key::get(rows, &DelegationKey(ino))?, Some(Delegation::Here { .. }));
+    let stamp = has_stamp.then(|| rows.entries_stamp(ino)).flatten();
+    let stamp = stamp.map(|stamp| (ENTRIES_ATTRIBUTE.to_owned(), stamp.to_be_bytes().to_vec()));
+    let has_revision = is_named(REVISION_ATTRIBUTE) && lookup::level(rows)? >= LEVEL_HIDDEN_ATTRIBUTES;
+    let revision = has_revision.then(|| revisions::of(rows, ino, inode)).transpose()?;
+    Ok(Metadata {
+        generation: inode.generation,
+        changed_ms: stat.changed.ms(),
+        parent,
+        attributes: Attributes {
+            owner: stored.owner,
+            group: stored.group,
+            extended: stamp
+                .into_iter()
+                .chain(holes)
+                .chain(computed(stat))
+                .chain(revision.map(|revision| (REVISION_ATTRIBUTE.to_owned(), revision)))
+                .chain(extended)
+                .collect(),
+        },
+        entry,
+    })
+}
+
+/// Returns the link count, the kind and the exact times of an inode. `total` is that of a directory.
+fn posix_stat(inode: &Inode, total: Option<Total>) -> PosixStat {
+    let entries_changed = total.and_then(|total| total.modified());
+    let modified = entries_changed.unwrap_or_else(|| inode.modified());
+    let changed = inode.changed_ms.map(|ms| FileTime::new(ms, inode.posix.changed_nanos));
+    PosixStat {
+        links: match total.filter(|_| inode.has_name()) {
+            Some(total) => total.subdirectories().map_or(1, |count| count + 2),
+            None => inode.names().count() as u64,
+        },
+        special: inode.posix.special,
+        accessed: inode.posix.accessed.unwrap_or_else(|| inode.modified()),
+        modified,
+        changed: changed.max(entries_changed).unwrap_or(modified),
+    }
+}
+
+/// Returns the metadata of the live inode `ino`, which must exist, under its own name. See [`Place::is_bare`].
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn of_inode(rows: &dyn Rows, ino: Ino, is_bare: bool, filter: &AttributeFilter) -> Result<Metadata, RowsError> {
+    let missing = || key::corrupt(&InodeKey(ino).encode(), "it is missing");
+    let place = Place {
+        ino,
+        inode: lookup::inode_by_number(rows, ino)?.ok_or_else(missing)?,
+        at: None,
+        is_bare,
+    };
+    of_place(rows, own_name(&place), &place, filter)
+}
+
+/// Returns the metadata of what is at `path` below the inode `base`. A symlink at the end is not followed.
+///
+/// # Errors
+/// As [`super::stat`] and [`absolute`]; for the path `/` as [`inode`].
+pub fn stat(rows: &dyn Rows, base: Ino, path: &FsPath, filter: &AttributeFilter) -> Result<Metadata, ReadError> {
+    let Some(name) = path.name() else {
+        let place = inode(rows, base)?;
+        return Ok(of_place(rows, own_name(&place), &place, filter)?);
+    };
+    let path = absolute(rows, base, path)?;
+    Ok(match snapshots::resolve_visible(rows, &path, FinalSymlink::Keep)? {
+        ResolvedEntry::Entry(place) => of_place(rows, name, &place, filter)?,
+        ResolvedEntry::List { root } => Metadata {
+            entry: snapshot_list(rows, root)?,
+            parent: Some(root),
+            ..of_inode(rows, root, false, &AttributeFilter::None)?
+        },
+    })
+}
+
+/// Answers [`MetadataRead::Walk`] with at most `bytes_max` encoded bytes, but at least one entry.
+///
+/// # Errors
+/// As [`stat`] for the first name.
+pub fn walk(rows: &dyn Rows, query: &MetadataQuery, bytes_max: usize) -> Result<MetadataPage, ReadError> {
+    let (mut entries, mut directory, mut bytes) = (Vec::new(), query.base, 0);
+    for name in query.path.names() {
+        let is_first = entries.is_empty();
+        // The first name has shown that the directory is in the tree. Only a confined key needs more checks for the others.
+        let dentry = match is_first || rows.rights().is_some() {
+            true => None,
+            false => key::get(rows, &DentryKey::new(directory, name))?,
+        };
+        let found = match dentry {
+            Some(dentry) => {
+                let place = Place::read(rows, dentry.ino, None)?.named(directory, name);
+                Ok(of_place(rows, name, &place, &query.filter)?)
+            }
+            None => match FsPath::root().join(name) {
+                Ok(path) => stat(rows, directory, &path, &query.filter),
+                Err(_) => Err(Refusal::PathsTooLong.into()),
+            },
+        };
+        let found = match found {
+            Ok(found) => found,
+            Err(ReadError::Refused(refusal)) if !is_first => {
+                let more = !matches!(refusal, Refusal::NotFound { .. });
+                return Ok(MetadataPage { entries, more });
+            }
+            Err(error) => return Err(error),
+        };
+        bytes += encode(&found).len();
+        if bytes > bytes_max && !is_first || entries.len() == WALK_ENTRIES_MAX {
+            return Ok(MetadataPage { entries, more: true });
+        }
+        let is_directory = found.entry.is_directory();
+        directory = found.entry.ino;
+        entries.push(found);
+        // The list of snapshots has no inode number of its own.
+        let more = name == SNAPSHOT_DIRECTORY && entries.len() < query.path.names().count();
+        if more || !is_directory {
+            return Ok(MetadataPage { entries, more });
+        }
+    }
+    Ok(MetadataPage { entries, more: false })
+}
+
+/// Returns a page of the directory at `path` as [`super::list`] does, of at most `bytes_max` encoded bytes.
+///
+/// # Errors
+/// As [`super::list`].
+pub fn list(
+    rows: &dyn Rows,
+    path: &FsPath,
+    after: Option<&str>,
+    (limit, bytes_max): (u32, usize),
+    filter: &AttributeFilter,
+) -> Result<MetadataPage, ReadError> {
+    let (found, more) = children(rows, path, after, limit)?;
+    let (mut entries, mut bytes) = (Vec::with_capacity(found.len()), 0);
+    for (name, place) in &found {
+        let metadata = of_place(rows, name, place, filter)?;
+        bytes += encode(&metadata).len();
+        if bytes > bytes_max && !entries.is_empty() {
+            return Ok(MetadataPage { entries, more: true });
+        }
+        entries.push(metadata);
+    }
+    Ok(MetadataPage { entries, more })
+}
+
+/// Refuses a query that forbids symlinks and would follow one.
+///
+/// # Errors
+/// [`Refusal::Symlink`], or as [`stat`].
+pub fn check_symlinks(rows: &dyn Rows, query: &MetadataQuery) -> Result<(), ReadError> {
+    let last = match query.read {
+        _ if !query.no_symlinks => return Ok(()),
+        MetadataRead::Walk => return Ok(()),
+        MetadataRead::Stat | MetadataRead::Open { .. } if query.path.is_root() => return Ok(()),
+        MetadataRead::Stat => FinalSymlink::Keep,
+        MetadataRead::List { .. } | MetadataRead::Open { .. } => FinalSymlink::Follow,
+    };
+    let path = absolute(rows, query.base, &query.path)?;
+    Ok(symlinks::refuse_any(rows, &path, last)?)
+}

@@ -1,0 +1,271 @@
+//! The transaction in which one command runs: typed access to the rows, cluster-wide facts, and how a command ends
+//! early.
+
+use std::ops::Range;
+
+use gabion_protocol::ids::{ChunkId, Ino, MasterId, ReplicaNumber, ServerId, StateTime, VolumeId};
+use gabion_protocol::messages::master::FileTime;
+
+use super::commands::client_command::Sender;
+use super::commands::reply::Refusal;
+use super::key::{
+    self, ClockKey, Cluster, ClusterKey, Counters, CountersKey, Inode, InodeKey, Key, LevelKey, Replica, ReplicaState,
+    Revision, Value,
+};
+use super::rows::Rows;
+use super::rows::{Batch, RowKey, RowsError};
+
+/// The position of a command in the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogAt {
+    /// Log index.
+    pub index: u64,
+    /// Term of the leader that proposed it.
+    pub term: u64,
+    /// The leader that proposed it.
+    pub leader: MasterId,
+}
+
+/// Why a command ends early.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ApplyError {
+    /// A rule forbids the command: its changes are dropped, and the refusal is its reply.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// The store failed: the process must stop.
+    #[error(transparent)]
+    Rows(#[from] RowsError),
+}
+
+/// Returns the result of a step that a rule may forbid; `None` if one does.
+pub(super) fn if_allowed<T>(result: Result<T, ApplyError>) -> Result<Option<T>, RowsError> {
+    match result {
+        Ok(done) => Ok(Some(done)),
+        Err(ApplyError::Refused(_)) => Ok(None),
+        Err(ApplyError::Rows(error)) => Err(error),
+    }
+}
+
+/// Cluster-wide facts that every command reads.
+#[derive(Debug, Clone, Copy)]
+pub struct ApplyContext {
+    /// Id, timeline and settings of the cluster.
+    pub(super) cluster: Cluster,
+    /// State time. A tick advances it before the work that is due then.
+    pub(super) now: StateTime,
+    /// The feature level of the cluster.
+    pub(super) level: u32,
+    /// The revision of the log entry, which values that this command changes get.
+    pub(super) moment: Revision,
+}
+
+impl ApplyContext {
+    /// Reads the context for the log entry `at`. Returns `None` before the cluster is initialised.
+    pub fn load(rows: &dyn Rows, at: LogAt) -> Result<Option<Self>, RowsError> {
+        let Some(cluster) = key::get(rows, &ClusterKey)? else {
+            return Ok(None);
+        };
+        Ok(Some(Self {
+            cluster,
+            now: key::require(rows, &ClockKey)?.now,
+            level: key::require(rows, &LevelKey)?.level,
+            moment: Revision(cluster.moment_base.saturating_add(at.index)),
+        }))
+    }
+}
+
+/// The rows as one command sees them. Its changes count only if it succeeds.
+#[derive(Debug)]
+pub struct Tx<'b> {
+    pub(super) world: ApplyContext,
+    /// The leader's time for a client's command; `None` where no times of changes are stored.
+    pub(super) change_ms: Option<i64>,
+    /// The sender's time for the mutation that is being applied.
+    pub(super) mutation_time: Option<FileTime>,
+    /// The number that its holder has chosen for the inode which that mutation creates.
+    pub(super) chosen_ino: Option<Ino>,
+    /// The sender of a client's command, from the feature level at which senders are logged.
+    pub(super) sender: Option<&'b Sender>,
+    batch: Batch<'b>,
+}
+
+impl<'b> Tx<'b> {
+    /// Returns a transaction without changes over the rows `base`.
+    pub fn new(world: ApplyContext, base: &'b dyn Rows) -> Self {
+        Self {
+            world,
+            change_ms: None,
+            mutation_time: None,
+            chosen_ino: None,
+            sender: None,
+            batch: Batch::new(base),
+        }
+    }
+
+    /// Returns the rows as they were before the command.
+    pub(super) fn base(&self) -> &'b dyn Rows {
+        self.batch.base()
+    }
+
+    /// Returns the rows that the command has changed so far.
+    pub(super) fn changes(&self) -> &super::rows::Changes {
+        self.batch.changes()
+    }
+
+    /// Ends a successful command and returns its changes.
+    pub fn into_changes(self) -> super::rows::Changes {
+        self.batch.into_changes()
+    }
+
+    /// Returns the rows with the command's changes.
+    pub(super) fn rows(&self) -> &dyn Rows {
+        &self.batch
+    }
+
+    /// Returns state time.
+    pub(super) fn now(&self) -> StateTime {
+        self.world.now
+    }
+
+    /// Returns the revision of the command's log entry.
+    pub(super) fn moment(&self) -> Revision {
+        self.world.moment
+    }
+
+    /// Returns the value under `key`, or `None` if there is no row.
+    pub(super) fn get<K: Key>(&self, key: &K) -> Result<Option<K::Value>, RowsError> {
+        key::get(&self.batch, key)
+    }
+
+    /// Returns the value under `key`, which must exist: a missing row means that the state is damaged.
+    pub(super) fn require<K: Key>(&self, key: &K) -> Result<K::Value, RowsError> {
+        key::require(&self.batch, key)
+    }
+
+    /// Stores `value` under `key`.
+    pub(super) fn put<K: Key>(&mut self, key: &K, value: &K::Value) {
+        self.batch.set(key.row_key(), Some(value.encode()));
+    }
+
+    /// Returns the time that the inodes and directories get which a client's command changes.
+    pub(super) fn change_time(&self) -> Option<FileTime> {
+        self.mutation_time.or_else(|| self.change_ms.map(FileTime::from_ms))
+    }
+
+    /// Sets the modification time of `inode`. A mutation first stores the access time, which would otherwise move with it.
+    pub(super) fn set_modified(&self, inode: &mut Inode, time: FileTime) {
+        if self.mutation_time.is_some() && inode.posix.accessed.is_none() {
+            inode.posix.accessed = Some(inode.modified());
+        }
+        inode.set_modified(time);
+    }
+
+    /// Stores an inode whose content, attributes or name a client has changed.
+    pub(super) fn put_changed(&mut self, ino: Ino, inode: &mut Inode) {
+        inode.since = self.moment();
+        if let Some(time) = self.change_time() {
+            (inode.changed_ms, inode.posix.changed_nanos) = (Some(time.ms()), time.nanos());
+        }
+        self.put(&InodeKey(ino), inode);
+    }
+
+    /// Stores an encoded row, or deletes it if `value` is `None`.
+    pub(super) fn set_raw(&mut self, key: RowKey, value: Option<Vec<u8>>) {
+        self.batch.set(key, value);
+    }
+
+    /// Deletes the row under `key`, if there is one.
+    pub(super) fn delete<K: Key>(&mut self, key: &K) {
+        self.batch.set(key.row_key(), None);
+    }
+
+    /// Deletes a row that rarely exists, and returns whether it did: to read it first costs less than a deletion mark
+    /// for a row that never was there.
+    pub(super) fn remove<K: Key>(&mut self, key: &K) -> Result<bool, RowsError> {
+        let exists = self.get(key)?.is_some();
+        if exists {
+            self.delete(key);
+        }
+        Ok(exists)
+    }
+
+    /// Allocates the number of a new inode.
+    pub(super) fn next_ino(&mut self) -> Result<Ino, RowsError> {
+        match self.chosen_ino.take() {
+            Some(chosen) => Ok(chosen),
+            None => self.count(|counters| advance(&mut counters.ino)).map(Ino),
+        }
+    }
+
+    /// Allocates `count` numbers for inodes that are created later.
+    pub(super) fn reserve_inos(&mut self, count: u64) -> Result<Range<u64>, RowsError> {
+        self.count(|counters| {
+            let reserved = counters.ino..counters.ino.checked_add(count)?;
+            counters.ino = reserved.end;
+            Some(reserved)
+        })
+    }
+
+    /// Allocates the id of a new chunk in the current timeline, and a replica on each of `servers`.
+    pub(super) fn next_chunk(&mut self, servers: &[ServerId]) -> Result<(ChunkId, Vec<Replica>), RowsError> {
+        let (volume, timeline) = (VolumeId(0), self.world.cluster.timeline);
+        self.count(|counters| {
+            let counter = advance(&mut counters.chunk)?;
+            let replicas = servers.iter().map(|server| new_replica(counters, *server));
+            Some((
+                ChunkId {
+                    volume,
+                    timeline,
+                    counter,
+                },
+                replicas.collect::<Option<_>>()?,
+            ))
+        })
+    }
+
+    /// Returns a new replica on `server`, with a number of its own, that is to be written.
+    pub(super) fn next_replica(&mut self, server: ServerId) -> Result<Replica, RowsError> {
+        self.count(|counters| new_replica(counters, server))
+    }
+
+    /// Allocates the number of a new chunkserver.
+    pub(super) fn next_server(&mut self) -> Result<ServerId, RowsError> {
+        self.count(|counters| {
+            let server = counters.server;
+            counters.server = server.checked_add(1)?;
+            Some(ServerId(server))
+        })
+    }
+
+    /// Returns what `take` takes from the counters, and stores them. It returns `None` at the end of a counter's range: numbers
+    /// would repeat, so the process stops instead.
+    fn count<T>(&mut self, take: impl FnOnce(&mut Counters) -> Option<T>) -> Result<T, RowsError> {
+        let mut counters = self.require(&CountersKey)?;
+        let taken = take(&mut counters).ok_or_else(exhausted)?;
+        self.put(&CountersKey, &counters);
+        Ok(taken)
+    }
+}
+
+/// Returns the number `next` and advances it; `None` at the end of its range.
+fn advance(next: &mut u64) -> Option<u64> {
+    Some(std::mem::replace(next, next.checked_add(1)?))
+}
+
+fn new_replica(counters: &mut Counters, server: ServerId) -> Option<Replica> {
+    let (number, state) = (ReplicaNumber(advance(&mut counters.replica)?), ReplicaState::Copying);
+    Some(Replica { server, number, state })
+}
+
+fn exhausted() -> RowsError {
+    key::corrupt(&CountersKey.encode(), "a counter has overflowed")
+}
+
+/// Refuses a list of `asked` items if that is above `limit`.
+pub(super) fn at_most(asked: usize, limit: usize) -> Result<(), Refusal> {
+    if asked > limit {
+        let (asked, limit) = (asked as u64, limit as u64);
+        return Err(Refusal::TooMany { asked, limit });
+    }
+    Ok(())
+}

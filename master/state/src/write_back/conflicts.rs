@@ -1,0 +1,200 @@
+//! Decides whether a request must wait until a delegation has been returned.
+//!
+//! A request conflicts with another client's delegation if it has read anything below the delegated directory. That includes a
+//! request that was refused, because a missing file may be in the holder's queue. Reading the directory's own inode is no
+//! conflict, so its parent can be listed. Some commands conflict with their sender's own delegations too: see [`of_changes`].
+
+use std::collections::BTreeMap;
+
+use gabion_protocol::ids::{HolderId, Incarnation, Ino};
+use gabion_protocol::limits::DEPTH_MAX;
+use gabion_protocol::messages::master::{Query, WriteBack};
+
+use super::footprint::Footprint;
+use crate::commands::client_command::{ClientCommand, ClientRequest};
+use crate::commands::reply::{Outcome, Refusal};
+use crate::history::preserve::{inode_of, pins};
+use crate::key::{self, Delegation, DelegationKey, InodeKey, Key as _, Kind, SessionHolderKey, SnapshotRefsKey};
+use crate::rows::{Rows, RowsError, changes_of_kind};
+use crate::tx::{ApplyError, Tx};
+
+/// A delegation that covers a directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Cover {
+    directory: Ino,
+    holder: HolderId,
+    process: Incarnation,
+}
+
+/// Finds the delegations that cover directories, and climbs from each directory only once.
+struct Covers<'a> {
+    rows: &'a dyn Rows,
+    known: BTreeMap<Ino, Option<Cover>>,
+}
+
+impl<'a> Covers<'a> {
+    fn new(rows: &'a dyn Rows) -> Self {
+        let known = BTreeMap::new();
+        Self { rows, known }
+    }
+
+    /// Returns the delegation that covers the entries of `directory`.
+    fn of(&mut self, mut directory: Ino) -> Result<Option<Cover>, RowsError> {
+        let mut climbed = Vec::new();
+        let cover = loop {
+            if let Some(known) = self.known.get(&directory) {
+                break *known;
+            }
+            climbed.push(directory);
+            match key::get(self.rows, &DelegationKey(directory))? {
+                Some(Delegation::Here { holder, process }) => {
+                    break Some(Cover {
+                        directory,
+                        holder,
+                        process,
+                    });
+                }
+                Some(Delegation::Below(_)) => break None,
+                None => {}
+            }
+            match key::get(self.rows, &InodeKey(directory))? {
+                Some(inode) if inode.has_name() && climbed.len() <= DEPTH_MAX => directory = inode.parent.ino,
+                Some(_) | None => break None,
+            }
+        };
+        self.known.extend(climbed.into_iter().map(|below| (below, cover)));
+        Ok(cover)
+    }
+
+    /// Returns a delegated directory below which `footprint` lies, unless it `is_own`.
+    fn foreign(&mut self, footprint: Footprint, is_own: impl Fn(&Cover) -> bool) -> Result<Option<Ino>, RowsError> {
+        let mut directories = footprint.directories;
+        for ino in footprint.inodes {
+            // If its entries were read, the climb from there passes its parent.
+            if !directories.contains(&ino)
+                && let Some(inode) = key::get(self.rows, &InodeKey(ino))?
+            {
+                directories.extend(inode.names().map(|name| name.ino));
+            }
+        }
+        for directory in directories {
+            if let Some(cover) = self.of(directory)?.filter(|cover| !is_own(cover)) {
+                return Ok(Some(cover.directory));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Returns whether the answer to `query` depends on names or files. Totals, the trash and reports for operators may lag instead.
+#[must_use]
+#[rustfmt::skip]
+pub fn reads_files(query: &Query) -> bool {
+    use Query as Is;
+    match query {
+        Is::Stat { .. } | Is::List { .. } | Is::Resolve { .. } | Is::Place { .. } | Is::Attributes { .. } | Is::Locate { .. }
+        | Is::Keys { .. } | Is::Quota { .. } | Is::CheckRight { .. } | Is::Metadata(_) => true,
+        Is::Snapshots { path, .. } => path.is_some(),
+        Is::Trash { .. } | Is::Trashed { .. } | Is::Rights | Is::Status | Is::Reclaimable | Is::ErasureSavings | Is::Chunk { .. }
+        | Is::Troubled { .. } | Is::Repairs | Is::Servers | Is::ServerPlan { .. } | Is::BalancePlan | Is::Merges
+        | Is::StateHash { .. } | Is::Stripe { .. } | Is::ServerEstimate { .. } => false,
+    }
+}
+
+/// Returns a directory at or below which all delegations must end before `process` may get its answer to `query`.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn of_query(
+    rows: &dyn Rows,
+    query: &Query,
+    mut footprint: Footprint,
+    process: Option<Incarnation>,
+) -> Result<Option<Ino>, RowsError> {
+    match query {
+        // An open file is found by its inode if its path leads elsewhere.
+        Query::Locate { ino, .. } => footprint.inodes.extend(*ino),
+        // A listing of keys leaves out the directories whose totals show no files.
+        Query::Keys { .. } => {
+            if let Some(directory) = first_with_delegations(rows, std::mem::take(&mut footprint.totals))? {
+                return Ok(Some(directory));
+            }
+        }
+        _ => {}
+    }
+    Covers::new(rows).foreign(footprint, |cover| Some(cover.process) == process)
+}
+
+/// Refuses a command that has read `footprint` and ended with `result`, if it conflicts with a delegation in `before`.
+pub(crate) fn check_command(
+    before: &dyn Rows,
+    tx: &Tx<'_>,
+    request: &ClientRequest,
+    footprint: Footprint,
+    result: Result<Outcome, ApplyError>,
+) -> Result<Outcome, ApplyError> {
+    // A request for a delegation is refused instead of recalling another one.
+    let is_exempt = matches!(&request.op, ClientCommand::WriteBack(step) if !matches!(step, WriteBack::Store { .. }))
+        || matches!(request.op, ClientCommand::Holder(_));
+    if is_exempt || matches!(result, Err(ApplyError::Rows(_))) {
+        return result;
+    }
+    let own = key::get(before, &SessionHolderKey(request.request.session))?.map(|joined| joined.0);
+    let mut covers = Covers::new(before);
+    let conflict = match covers.foreign(footprint, |cover| Some(cover.holder) == own)? {
+        None if result.is_ok() => of_changes(&mut covers, tx)?,
+        conflict => conflict,
+    };
+    conflict.map_or(result, |directory| Err(Refusal::Delegated { directory }.into()))
+}
+
+/// Returns a directory whose delegations are in the way of the changes in `tx`, whoever holds them.
+///
+/// A holder relies on the path of its directory, on the permissions along that path, on its quotas, and on having no snapshots
+/// below. A snapshot or a copy must also include what the holder has queued.
+fn of_changes(covers: &mut Covers<'_>, tx: &Tx<'_>) -> Result<Option<Ino>, RowsError> {
+    let before = covers.rows;
+    let changed = |kind: Kind| {
+        let stored = changes_of_kind(tx.changes(), kind as u8).filter(|(_, value)| value.is_some());
+        stored.filter_map(|(key, _)| inode_of(key))
+    };
+    // These must not lie below a delegated directory either.
+    let mut trees: Vec<Ino> = changed(Kind::Quota).collect();
+    if tx.changes().contains_key(&SnapshotRefsKey.row_key()) {
+        let old = pins(before)?.live;
+        let new = pins(tx.rows())?.live.into_iter().filter(|pin| !old.contains(pin));
+        trees.extend(new.map(|pin| pin.root));
+    }
+    for tree in &trees {
+        if let Some(cover) = covers.of(*tree)? {
+            return Ok(Some(cover.directory));
+        }
+    }
+    if let Some(directory) = first_with_delegations(before, trees.into_iter().chain(changed(Kind::Inode)))? {
+        return Ok(Some(directory));
+    }
+    // A directory that is moved in may bring snapshots along.
+    for ino in changed(Kind::Inode) {
+        if let Some(old) = key::get(before, &InodeKey(ino))?.filter(|old| old.is_directory() && old.has_name())
+            && let Some(new) = tx.get(&InodeKey(ino))?
+            && let Some(cover) = covers.of(new.parent.ino)?
+            && covers.of(old.parent.ino)? != Some(cover)
+        {
+            return Ok(Some(cover.directory));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the first of `directories` that is delegated, or lies above a delegated one.
+fn first_with_delegations(
+    rows: &dyn Rows,
+    directories: impl IntoIterator<Item = Ino>,
+) -> Result<Option<Ino>, RowsError> {
+    for directory in directories {
+        if key::get(rows, &DelegationKey(directory))?.is_some() {
+            return Ok(Some(directory));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,143 @@
+//! The rows of delegations. A delegated directory has one, and so has every directory above it.
+//!
+//! The root therefore has a row exactly while any delegation exists. A climb from any directory can stop at the first row.
+
+use gabion_protocol::ids::{HolderId, Incarnation, Ino, SessionId};
+use gabion_protocol::limits::{DELEGATIONS_MAX, DEPTH_MAX};
+use gabion_protocol::messages::master::{Defaults, Delegated};
+use gabion_protocol::path::FsPath;
+
+use crate::commands::reply::Refusal;
+use crate::key::{self, Delegation, DelegationKey, InodeKey, Key as _, LockHolderKey, SessionHolder, SessionHolderKey};
+use crate::namespace::names;
+use crate::rows::{Rows, RowsError};
+use crate::tx::{ApplyError, Tx, at_most, if_allowed};
+
+/// Returns whether any directory is delegated.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn exist(rows: &dyn Rows) -> Result<bool, RowsError> {
+    Ok(key::get(rows, &DelegationKey(Ino::ROOT))?.is_some())
+}
+
+/// Returns the directories above `directory`, from its parent upwards. They end with the root unless it has been removed.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn above(rows: &dyn Rows, directory: Ino) -> Result<Vec<Ino>, RowsError> {
+    let (mut above, mut at) = (Vec::new(), directory);
+    while at != Ino::ROOT
+        && above.len() < DEPTH_MAX
+        && let Some(inode) = key::get(rows, &InodeKey(at))?.filter(|inode| inode.has_name())
+    {
+        at = inode.parent.ino;
+        above.push(at);
+    }
+    Ok(above)
+}
+
+/// Returns the delegated directories at or below `directory`, each with its holder.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn at_or_below(rows: &dyn Rows, directory: Ino) -> Result<Vec<(Ino, HolderId)>, RowsError> {
+    let mut found = Vec::new();
+    match key::get(rows, &DelegationKey(directory))? {
+        Some(Delegation::Here { holder, .. }) => found.push((directory, holder)),
+        Some(Delegation::Below(_)) => {
+            for (delegated, holder) in all(rows)? {
+                if above(rows, delegated)?.contains(&directory) {
+                    found.push((delegated, holder));
+                }
+            }
+        }
+        None => {}
+    }
+    Ok(found)
+}
+
+/// Returns whether `session` has joined a holder that has a delegation.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn has_any(rows: &dyn Rows, session: SessionId) -> Result<bool, RowsError> {
+    let Some(SessionHolder(holder)) = key::get(rows, &SessionHolderKey(session))? else {
+        return Ok(false);
+    };
+    Ok(key::get(rows, &LockHolderKey(holder))?.is_some_and(|holder| holder.write_back.delegations > 0))
+}
+
+/// Returns all delegated directories with their holders.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn all(rows: &dyn Rows) -> Result<Vec<(Ino, HolderId)>, RowsError> {
+    let all = key::scan_prefix::<DelegationKey>(rows, DelegationKey::ALL, usize::MAX)?;
+    let delegated = |(DelegationKey(directory), row)| match row {
+        Delegation::Here { holder, .. } => Some((directory, holder)),
+        Delegation::Below(_) => None,
+    };
+    Ok(all.into_iter().filter_map(delegated).collect())
+}
+
+/// Returns whether `directory` is delegated to `holder`.
+pub(super) fn is_held(rows: &dyn Rows, directory: Ino, holder: HolderId) -> Result<bool, RowsError> {
+    let row = key::get(rows, &DelegationKey(directory))?;
+    Ok(matches!(row, Some(Delegation::Here { holder: other, .. }) if other == holder))
+}
+
+/// Delegates `directory` to `holder`.
+///
+/// The root is never delegated, so that a dead mount cannot block the whole cluster. Neither is a tree with snapshots, because
+/// the holder could not predict which of its directories may be removed.
+pub(super) fn grant(tx: &mut Tx<'_>, directory: Ino, holder: HolderId, process: Incarnation) -> Result<(), ApplyError> {
+    let path = names::absolute(tx.rows(), directory, &FsPath::root())?;
+    let is_suitable = tx.require(&InodeKey(directory))?.is_directory()
+        && if_allowed(names::removable(tx.rows(), &path, true))?.is_some();
+    if !is_suitable || tx.get(&DelegationKey(directory))?.is_some() {
+        return Err(Refusal::NotDelegable.into());
+    }
+    for ancestor in above(tx.rows(), directory)? {
+        let count = match tx.get(&DelegationKey(ancestor))? {
+            Some(Delegation::Here { .. }) => return Err(Refusal::NotDelegable.into()),
+            Some(Delegation::Below(count)) => count + 1,
+            None => 1,
+        };
+        at_most(count as usize, DELEGATIONS_MAX)?;
+        tx.put(&DelegationKey(ancestor), &Delegation::Below(count));
+    }
+    tx.put(&DelegationKey(directory), &Delegation::Here { holder, process });
+    Ok(())
+}
+
+/// Returns what the holder of `directory` needs to know.
+pub(super) fn describe(tx: &Tx<'_>, directory: Ino) -> Result<Delegated, ApplyError> {
+    let settings = tx.world.cluster.settings;
+    Ok(Delegated {
+        path: names::absolute(tx.rows(), directory, &FsPath::root())?,
+        above: above(tx.rows(), directory)?.into_iter().rev().collect(),
+        defaults: Defaults {
+            replicas: settings.replicas,
+            chunk_bytes: settings.chunk_bytes,
+        },
+    })
+}
+
+/// Ends the delegation of `directory`, which must exist.
+pub(super) fn end(tx: &mut Tx<'_>, directory: Ino) -> Result<(), RowsError> {
+    tx.delete(&DelegationKey(directory));
+    for ancestor in above(tx.rows(), directory)?.into_iter().map(DelegationKey) {
+        match tx.require(&ancestor)? {
+            Delegation::Below(count @ 2..) => tx.put(&ancestor, &Delegation::Below(count - 1)),
+            Delegation::Below(_) | Delegation::Here { .. } => tx.delete(&ancestor),
+        }
+    }
+    Ok(())
+}
+
+/// Ends all delegations of `holder`.
+pub(crate) fn end_all(tx: &mut Tx<'_>, holder: HolderId) -> Result<(), RowsError> {
+    let mut own = all(tx.rows())?.into_iter().filter(|(_, other)| *other == holder);
+    own.try_for_each(|(directory, _)| end(tx, directory))
+}

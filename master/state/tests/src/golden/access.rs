@@ -1,0 +1,120 @@
+//! Keys, their grants and the audit trail: rows, commands and refusals.
+
+use gabion_protocol::access::{DirectoryGrant, Right};
+use gabion_protocol::messages::master::{AuditAction, AuditEntry, ConnectionKind, DefaultAccess, KeyChange, KeyUse};
+
+use super::*;
+use crate::access::identity;
+use gabion_state::events::note;
+
+pub(super) fn refusals() -> [Refusal; 8] {
+    let (key, right) = (|| "ann".to_owned(), Right::Write);
+    [
+        Refusal::Denied {
+            key: key(),
+            path: path("/a"),
+            right,
+            is_parent: true,
+        },
+        Refusal::NoGrant { key: key(), right },
+        Refusal::KeyRevoked { key: identity("ann") },
+        Refusal::ForeignSession,
+        Refusal::SenderUnknown,
+        Refusal::TooManyGrants { key: key() },
+        Refusal::KeyName,
+        Refusal::NotRevocable,
+    ]
+}
+
+pub(super) fn all(golden: &mut Golden) {
+    let (ann, user) = (|| identity("ann"), || Some("u".to_owned()));
+    let policy = AccessPolicy {
+        version: 300,
+        default: DefaultAccess::None,
+        confined_keys: 2,
+    };
+    golden.row("meta.access_policy", &AccessPolicyKey, &policy);
+    golden.row("meta.audit_counter", &AuditCounterKey, &AuditCounter(300));
+    let grants = Some(vec![DirectoryGrant {
+        path: path("/a"),
+        right: Right::Manage,
+    }]);
+    golden.row(
+        "key_restriction",
+        &KeyRestrictionKey(ann()),
+        &KeyRestriction {
+            is_revoked: false,
+            grants,
+        },
+    );
+    let kind = ConnectionKind {
+        level: 3,
+        root: 2,
+        is_encrypted: true,
+    };
+    let used = KeyUse {
+        time_ms: -2,
+        address: "h".to_owned(),
+        kind,
+    };
+    for role in [Role::Master, Role::Chunkserver, Role::Client, Role::Operator] {
+        let key = KeyUsesKey(Identity { role, ..ann() });
+        golden.row(&format!("key_uses.{role}"), &key, &KeyUses(vec![used.clone()]));
+    }
+    golden.row("session_owner", &SessionOwnerKey(SESSION), &SessionOwner(ann()));
+    golden.row("former_path", &FormerPathKey(Ino(300)), &FormerPath(path("/a/ü")));
+    let trail = AuditTrail {
+        id: 2,
+        oldest_at: StateTime(3),
+        bytes: 300,
+        dropped: 4,
+        dropped_until_ms: -5,
+    };
+    golden.row("audit_trail", &AuditTrailKey(ann()), &trail);
+    let entry = AuditEntry {
+        time_ms: -2,
+        user: user(),
+        action: AuditAction::Rename,
+        path: path("/a"),
+        to: Some(path("/b")),
+        files: 4,
+        directories: 5,
+        bytes: 6,
+    };
+    golden.row(
+        "audit",
+        &AuditKey { trail: 2, number: 300 },
+        &StoredAudit {
+            at: StateTime(9),
+            entry,
+        },
+    );
+
+    let request = RequestId {
+        session: SESSION,
+        sequence: 7,
+    };
+    let request = ClientRequest {
+        request,
+        answered_below: 6,
+        wall_ms: -1,
+        op: mkdir("/a"),
+    };
+    let sender = Sender {
+        key: ann(),
+        user: user(),
+    };
+    let without_symlinks = Command::ClientWithoutSymlinks {
+        sender: sender.clone(),
+        request: request.clone(),
+    };
+    golden.command("client_as", &Command::ClientAs { sender, request });
+    golden.command("client_without_symlinks", &without_symlinks);
+    let (by, change, event) = (identity("root"), KeyChange::Revoke(ann()), note("A", "b", 1));
+    golden.command("change_keys", &Command::ChangeKeys { by, change, event });
+    golden.command("keys_used", &Command::KeysUsed(vec![(ann(), used)]));
+    for refusal in refusals() {
+        let debug = format!("{refusal:?}");
+        golden.reply(&format!("refused.{}", debug.split(' ').next().unwrap()), Err(refusal));
+    }
+}
