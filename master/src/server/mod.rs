@@ -10,27 +10,27 @@
 //! | `requests` | connections, and the commands and queries of clients |
 //! | `chunkservers` | the registrations, heartbeats and reports of chunkservers |
 //! | `operators` | the requests of operators and of monitoring |
-//! | `background` | tasks that run without a request: repair, balance, compaction, health |
+//! | `workers` | the work that runs without a request, such as repair, rebalancing and compaction |
+//! | `levels` | raises the feature level, and refuses commands that need a higher one |
 //! | `recovery` | backups, the work after a restore, salvage, and masters with outdated metadata |
-//! | `erasure` | encodes chunks, and answers requests about stripes and policies |
+//! | `erasure` | answers requests about stripes and policies |
 //! | `keys` | enforces and changes what keys may do |
 //! | `roots` | the rotation of the root key |
 //! | `locks` | grants and recalls file locks, and evicts their holders |
 //! | `write_back` | recalls delegated directories for the requests that need them |
 //! | `shared` | the state of a running master, which all of the above use |
 //! | `access` | signs tokens for chunks and tickets for connections |
-//! | `memory` | what a master keeps in memory for these tasks, one file for each topic |
-//!
-//! `shared` uses `memory` and `access`. None of the three imports a module that stands above it in this table.
+//! | `memory` | collects what the modules above keep in memory |
+//! | `scan_pacer` | limits how often all rows of a kind are scanned |
 //!
 //! Invariants: a command's answer leaves only after a majority has it synced; orders to remove replicas leave only after a read
 //! barrier; every queue and every number of requests under way is bounded, and requests beyond a limit are refused with `Busy`.
 
 mod access;
-mod background;
 mod chunkservers;
 mod erasure;
 mod keys;
+mod levels;
 mod locks;
 mod memory;
 mod operators;
@@ -38,7 +38,9 @@ mod recovery;
 mod requests;
 mod roots;
 mod run;
+mod scan_pacer;
 mod shared;
+mod workers;
 mod write_back;
 
 pub use run::{Running, StartError, open_keyring, start};

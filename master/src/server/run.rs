@@ -17,16 +17,17 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::access::Keys;
-use super::background::{health, leader, probes, space};
+use super::chunkservers::memory::ServerMemory;
+use super::chunkservers::memory::order_watch::OrderWatch;
 use super::chunkservers::peer_heartbeats;
 use super::memory::Memory;
-use super::memory::order_watch::OrderWatch;
-use super::memory::probes::Probes;
-use super::memory::watchers::Watchers;
 use super::operators::http::{MasterSource, count_leader_changes};
 use super::operators::{overview, settings, tls};
 use super::requests::listen;
+use super::requests::watchers::Watchers;
 use super::shared::{Master, liveness_timeouts};
+use super::workers::probes::memory::Probes;
+use super::workers::{health, leader, probes, space};
 use crate::config::Config;
 use crate::grant_rows::GrantRowsCache;
 use crate::replica_digests::ReplicaDigests;
@@ -238,7 +239,10 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         fleet,
         memory: Memory {
             probes: Probes::new(monotonic()).into(),
-            orders,
+            servers: ServerMemory {
+                orders,
+                ..ServerMemory::default()
+            },
             watchers,
             ..Memory::default()
         },
@@ -354,7 +358,7 @@ fn tuning(config: &Config) -> Tuning {
 
 impl Running {
     #[cfg(test)]
-    pub(super) fn levels(&self) -> &super::memory::levels::Levels {
+    pub(super) fn levels(&self) -> &super::levels::memory::Levels {
         &self.master.memory.levels
     }
 

@@ -57,7 +57,7 @@ impl Master {
         if !named().any(|(id, _)| asked.server.is_none_or(|number| number == *id)) {
             return Ok(None);
         }
-        let guard = self.memory.replacing.lock().await;
+        let guard = self.memory.servers.replacing.lock().await;
         // The previous holder of the lock may have stopped waiting for its registration.
         if !self.raft.applied_all(APPLY_MAX).await {
             return Err(WireError::new(
@@ -87,7 +87,7 @@ impl Master {
         let (name, address, now) = (&row.name, &row.address, monotonic());
         let has_just_started = now < self.memory.probes.lock().listening_since + RECONNECT;
         let (rival, since, was_displaced) = {
-            let mut processes = self.memory.processes.lock();
+            let mut processes = self.memory.servers.processes.lock();
             let rival = processes.last_heartbeat_of_rival(server, peer.incarnation);
             let attempt = processes.attempt(peer.incarnation, now);
             (rival, attempt.since, attempt.was_displaced)
@@ -129,7 +129,7 @@ impl Master {
     ) -> Result<(), WireError> {
         let now = monotonic();
         let since = {
-            let mut processes = self.memory.processes.lock();
+            let mut processes = self.memory.servers.processes.lock();
             let attempt = processes.attempt(peer.incarnation, now);
             attempt.returning_as = asked.server;
             attempt.since
@@ -175,6 +175,7 @@ impl Master {
                 removals.join(" and ")
             ));
         self.memory
+            .servers
             .processes
             .lock()
             .attempt(peer.incarnation, monotonic())
@@ -189,7 +190,7 @@ impl Master {
             subject(peer.identity.name_and_root().0, &asked.address),
             format!("{}; {help}", error.message),
         ));
-        let mut processes = self.memory.processes.lock();
+        let mut processes = self.memory.servers.processes.lock();
         let attempt = processes.attempt(peer.incarnation, monotonic());
         if attempt.refusal != refusal {
             tracing::warn!(address = asked.address, %error, help, "rejected a chunkserver registration");
@@ -212,7 +213,7 @@ impl Master {
             .get(&server)
             .and_then(|probe| probe.answered_by);
         let rival = answering.filter(|run| *run != peer.incarnation);
-        let heard = rival.and_then(|run| self.memory.processes.lock().last_heartbeat(run));
+        let heard = rival.and_then(|run| self.memory.servers.processes.lock().last_heartbeat(run));
         if heard.is_some_and(|heard| self.is_recent(heard, monotonic())) {
             return Err(self.displace(peer));
         }
@@ -222,6 +223,7 @@ impl Master {
     /// Returns the error that makes `peer` register again, because a copy of it has registered in its place.
     pub(in crate::server) fn displace(&self, peer: &PeerInfo) -> WireError {
         self.memory
+            .servers
             .processes
             .lock()
             .attempt(peer.incarnation, monotonic())

@@ -41,10 +41,10 @@ impl Master {
                 .help("run the same release on the chunkserver as on the masters"));
         }
         let leaves = !report.leaving.is_empty();
-        let orders = self.memory.disks.orders(server, &report.disks, monotonic());
+        let orders = self.memory.servers.disks.orders(server, &report.disks, monotonic());
         let may_balance = report.disks.len() > 1 && self.read_stale(|view| balance::runs(view)).await?;
-        self.memory.disks.take(report, monotonic());
-        self.memory.disks.set_balancing(server, may_balance);
+        self.memory.servers.disks.take(report, monotonic());
+        self.memory.servers.disks.set_balancing(server, may_balance);
         if leaves {
             self.memory.repairs.wake();
         }
@@ -56,7 +56,7 @@ impl Master {
 
     /// Returns the order that lets `server` move replicas between its own disks, unless rebalancing is stopped or repair has work.
     pub(super) fn disk_balance_order(&self, server: ServerId) -> Option<Order> {
-        let applies = self.memory.disks.is_balancing(server) && !self.memory.repairs.is_busy();
+        let applies = self.memory.servers.disks.is_balancing(server) && !self.memory.repairs.is_busy();
         applies.then(|| Order::BalanceDisks {
             threshold_ppm: u32::from(self.settings().balance.threshold) * (WHOLE_PPM / 100),
         })
@@ -77,7 +77,7 @@ impl Master {
     ) -> Result<Response, WireError> {
         let refuse = |code, message: String, help: &str| Err(WireError::new(code, message).help(help));
         let name = hex(&disk);
-        match self.memory.disks.state(server, disk) {
+        match self.memory.servers.disks.state(server, disk) {
             None => {
                 let message = format!("chunkserver number {server} has not reported disk {name} to the current leader");
                 return refuse(
@@ -115,7 +115,7 @@ impl Master {
                 return refuse(ErrorCode::TooFewServers, message, help);
             }
         }
-        self.memory.disks.want(server, disk, drain, monotonic());
+        self.memory.servers.disks.want(server, disk, drain, monotonic());
         Ok(Response::Done)
     }
 
@@ -148,7 +148,11 @@ impl Master {
         let (rows, now) = (self.server_rows().await?, monotonic());
         let (mut page, mut bytes) = (Vec::new(), 0);
         for (server, row) in rows.list.iter().filter(|(id, row)| Some(*id) > after && !row.retired) {
-            let shown = self.memory.disks.shown(*server, row.name.clone(), row.incarnation, now);
+            let shown = self
+                .memory
+                .servers
+                .disks
+                .shown(*server, row.name.clone(), row.incarnation, now);
             bytes += encode(&shown).len();
             if bytes > PAGE_BYTES_MAX && !page.is_empty() {
                 return Ok((page, true));

@@ -27,14 +27,14 @@ use gabion_protocol::process::monotonic;
 use tokio::time::{Instant, timeout_at};
 
 use super::admission::subject;
+use super::memory::order_watch::{OrderKind, has_orders};
+use super::memory::suspect_replicas::ORDERS_MAX;
 use crate::grant_rows::GrantRows;
 use crate::server::access::OrderAccess;
-use crate::server::background::compaction::compact_orders;
-use crate::server::background::repair::replicate_orders;
-use crate::server::erasure::orders::stripe_orders;
-use crate::server::memory::order_watch::{OrderKind, has_orders};
-use crate::server::memory::suspect_replicas::ORDERS_MAX;
 use crate::server::shared::{Master, read_view};
+use crate::server::workers::compaction::orders::compact_orders;
+use crate::server::workers::encoder::orders::stripe_orders;
+use crate::server::workers::repair::orders::replicate_orders;
 use gabion_plan::hold_back::SMALL_FLEET_MAX;
 use gabion_plan::search::REPLICATIONS_MAX;
 use gabion_state::key::{Condition, Server};
@@ -92,10 +92,14 @@ impl Master {
             return Err(unexpected(&command, &outcome));
         };
         tracing::info!(%server, name, root, address, %incarnation, "chunkserver registered");
-        self.memory.programs.lock().heard(server, peer);
+        self.memory.servers.programs.lock().heard(server, peer);
         drop((level_stays, admitted));
         let subject = subject(name, &address);
-        self.memory.processes.lock().registered(peer.incarnation, &subject);
+        self.memory
+            .servers
+            .processes
+            .lock()
+            .registered(peer.incarnation, &subject);
         self.memory.probes.lock().servers.remove(&server);
         if boot_before.is_none() {
             self.fleet.joined(server, monotonic());
@@ -173,13 +177,14 @@ impl Master {
         if epoch.is_some() && roots::of_server(&servers.rows, server)? != identity.name_and_root().1 {
             return Err(unknown(server));
         }
-        self.memory.programs.lock().heard(server, peer);
+        self.memory.servers.programs.lock().heard(server, peer);
         check_program(peer, servers.level)?;
         if let Some(own) = epoch {
             let obeyed = &self.memory.obeyed_terms;
             obeyed.record(server, heartbeat.epoch.term, own.term, monotonic());
         }
         self.memory
+            .servers
             .processes
             .lock()
             .heard(peer.incarnation, server, monotonic());
@@ -201,6 +206,7 @@ impl Master {
             let mut orders = self.verify_orders(server).await?;
             let rereads = self
                 .memory
+                .repairs
                 .rereads
                 .on(server)
                 .into_iter()
@@ -272,7 +278,7 @@ impl Master {
     /// Returns the kinds of which `server` has orders. This needs no read barrier.
     async fn order_kinds(&self, server: ServerId, are_copies_known: bool) -> Result<Vec<OrderKind>, WireError> {
         let mut kinds = Vec::new();
-        for kind in self.memory.orders.pending(server) {
+        for kind in self.memory.servers.orders.pending(server) {
             if kind == OrderKind::Copy && are_copies_known {
                 kinds.push(kind);
                 continue;
@@ -282,7 +288,7 @@ impl Master {
                 false => view.applied_index().map(Some),
             });
             match idle_at.await? {
-                Some(index) => self.memory.orders.found_idle(server, kind, index),
+                Some(index) => self.memory.servers.orders.found_idle(server, kind, index),
                 None => kinds.push(kind),
             }
         }
@@ -291,9 +297,9 @@ impl Master {
 
     /// Returns the replicas that a chunkserver is to remove and to create. Mostly there are none.
     async fn orders(&self, server: ServerId, peer: &PeerInfo) -> Result<Vec<Order>, WireError> {
-        let copies = self.memory.orders.copies_on(server, REPLICATIONS_MAX);
+        let copies = self.memory.servers.orders.copies_on(server, REPLICATIONS_MAX);
         let kinds = self.order_kinds(server, copies.is_some()).await?;
-        let stripes = self.memory.orders.stripes_on(server);
+        let stripes = self.memory.servers.orders.stripes_on(server);
         let mends = self.memory.repairs.mends_on(server);
         if kinds.is_empty() && stripes.is_empty() && mends.is_empty() {
             return Ok(Vec::new());
@@ -308,7 +314,7 @@ impl Master {
         let assigned = Arc::clone(&self.memory.repairs.state.lock().assigned);
         let built = self.memory.compactions.reported();
         let encodings = Arc::clone(&self.memory.encodings);
-        let after = self.memory.drops.lock().get(&server).copied();
+        let after = self.memory.servers.drops.lock().get(&server).copied();
         let orders = read_view(view, move |view| {
             let drops = match kinds.contains(&OrderKind::Drop) {
                 true => read::drop_orders_in_turn(view, server, after, DROPS_MAX)?,
@@ -329,7 +335,7 @@ impl Master {
         let (orders, last, level) = orders.await?;
         // The level may have risen since the heartbeat arrived, and these orders may need it.
         check_program(peer, level)?;
-        let mut drops = self.memory.drops.lock();
+        let mut drops = self.memory.servers.drops.lock();
         match last {
             Some(last) => drops.insert(server, last),
             None => drops.remove(&server),

@@ -18,7 +18,7 @@ impl Master {
     /// # Errors
     /// If the command is not logged: then no chunk may be placed.
     pub(in crate::server) async fn ensure_ids_unused(&self) -> Result<(), WireError> {
-        let ids = *self.memory.highest_ids.0.lock();
+        let ids = *self.memory.servers.highest_ids.0.lock();
         let Some(highest) = ids.highest.filter(|_| ids.checked != Some((ids.highest, ids.number))) else {
             return Ok(());
         };
@@ -37,7 +37,7 @@ impl Master {
             // The command compares with the rows at its own place in the log, however far this master has applied it.
             self.propose(&Command::AdvanceIdCounters { highest, number }).await?;
         }
-        self.memory.highest_ids.0.lock().checked = Some((ids.highest, ids.number));
+        self.memory.servers.highest_ids.0.lock().checked = Some((ids.highest, ids.number));
         Ok(())
     }
 }

@@ -23,8 +23,8 @@ use gabion_protocol::limits::{BATCH_ROWS_MAX, INVENTORY_PAGE};
 use gabion_protocol::messages::master::{BucketPage, Damage, InventoryReport, Response, ServerInventory};
 use gabion_protocol::process::monotonic;
 
+use super::memory::inventories::tracker::Tracker;
 use crate::replica_digests::ServerSession;
-use crate::server::memory::inventories::tracker::Tracker;
 use crate::server::shared::{Master, read_many};
 use gabion_plan::inventory::{Differences, compare};
 use gabion_raft::blocking::blocking;
@@ -56,13 +56,13 @@ impl Master {
         let (server, received) = (report.server, monotonic());
         self.check_reporter(identity, server, report.incarnation).await?;
         check(&report)?;
-        self.memory.highest_ids.record_report(&report);
+        self.memory.servers.highest_ids.record_report(&report);
         let Some(epoch) = self.epoch() else {
             let (epoch, list) = (None, None);
             return Ok(Response::InventoryAnswer { epoch, list });
         };
         self.ensure_ids_unused().await?;
-        let (inventories, digests) = (&self.memory.inventories, &self.replica_digests);
+        let (inventories, digests) = (&self.memory.servers.inventories, &self.replica_digests);
         self.prepare_digests(server);
         if inventories.with(server, epoch.term, |tracker| tracker.loses_disk(report.complete)) {
             self.fleet.restarted(server, monotonic());
@@ -119,7 +119,7 @@ impl Master {
         if self.replica_digests.known(server, any_bucket).is_some() {
             return;
         }
-        let inventories = &self.memory.inventories;
+        let inventories = &self.memory.servers.inventories;
         inventories.unscanned.lock().insert(server);
         let Ok(turn) = Arc::clone(&inventories.walks).try_acquire_owned() else {
             return;
@@ -153,14 +153,14 @@ impl Master {
         let term = stay.term;
         let view = self.proven_view().await?;
         let (found, page) = read_many(view, move |view| Ok((compare(view, server, &page)?, page))).await?;
-        let (proven, replicas, complete, listed) = self.memory.inventories.with(server, term, |tracker| {
+        let (proven, replicas, complete, listed) = self.memory.servers.inventories.with(server, term, |tracker| {
             let proven = tracker.compared(&page, found, monotonic());
             tracker.is_logging = !proven.is_empty();
             (proven, tracker.replicas, tracker.complete, tracker.listed.take())
         });
         if !proven.is_empty() {
             let logged = self.act_on(server, &proven, (replicas, complete), term).await;
-            self.memory.inventories.with(server, term, |tracker| {
+            self.memory.servers.inventories.with(server, term, |tracker| {
                 tracker.is_logging = false;
                 if logged.is_err() {
                     tracker.compare_again();
@@ -229,7 +229,7 @@ impl Master {
                 .collect::<Result<Vec<_>, _>>()
         });
         let (rows, now) = (rows.await?, monotonic());
-        let trackers = self.memory.inventories.servers.lock();
+        let trackers = self.memory.servers.inventories.servers.lock();
         let shown = rows.into_iter().map(|(server, name, doubt)| {
             let tracker = trackers.get(&server).filter(|tracker| tracker.term == epoch.term);
             let count =
@@ -276,7 +276,7 @@ impl Master {
             }
         }
         self.propose(&Command::UnknownAccepted { server }).await?;
-        if let Some(tracker) = self.memory.inventories.servers.lock().get_mut(&server) {
+        if let Some(tracker) = self.memory.servers.inventories.servers.lock().get_mut(&server) {
             tracker.reset_backoff();
         }
         Ok(Response::Done)

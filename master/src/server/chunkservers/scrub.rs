@@ -33,7 +33,7 @@ impl Master {
             return Ok(Response::ScrubAnswer { epoch, start });
         };
         self.check_reporter(identity, report.server, report.incarnation).await?;
-        let start = self.memory.scrubs.take(&report, epoch.term, monotonic());
+        let start = self.memory.servers.scrubs.take(&report, epoch.term, monotonic());
         let epoch = Some(epoch);
         Ok(Response::ScrubAnswer { epoch, start })
     }
@@ -71,8 +71,8 @@ impl Master {
         } else {
             asked
         };
-        let mut reports = self.memory.scrubs.reported.subscribe();
-        self.memory.scrubs.want(&servers, request, epoch.term);
+        let mut reports = self.memory.servers.scrubs.reported.subscribe();
+        self.memory.servers.scrubs.want(&servers, request, epoch.term);
         let fleet = self.fleet_now();
         let is_alive =
             |server: &&ServerId| fleet.fleet.health(**server, serving[*server].incarnation, fleet.now) == Health::Alive;
@@ -80,7 +80,7 @@ impl Master {
         let all_begin = async {
             while !alive
                 .iter()
-                .all(|server| self.memory.scrubs.has_begun(*server, request))
+                .all(|server| self.memory.servers.scrubs.has_begun(*server, request))
             {
                 // The sender lives in self, so waiting cannot fail.
                 let _ = reports.changed().await;
@@ -88,7 +88,7 @@ impl Master {
         };
         // After the timeout, the answer names the servers that have not begun.
         let _ = tokio::time::timeout(BEGIN_MAX, all_begin).await;
-        let begins = |server: &ServerId| self.memory.scrubs.has_begun(*server, request);
+        let begins = |server: &ServerId| self.memory.servers.scrubs.has_begun(*server, request);
         let (begun, waiting) = servers.into_iter().partition(begins);
         Ok(Response::ScrubStarted { begun, waiting })
     }
@@ -100,7 +100,7 @@ impl Master {
     pub(in crate::server) async fn scrub_status(&self) -> Result<Response, WireError> {
         let epoch = self.leading()?;
         let (serving, now) = (self.serving().await?.into_iter(), monotonic());
-        let shown = serving.map(|(server, row)| self.memory.scrubs.shown(server, row.name, epoch.term, now));
+        let shown = serving.map(|(server, row)| self.memory.servers.scrubs.shown(server, row.name, epoch.term, now));
         Ok(Response::ScrubStatus(shown.collect()))
     }
 }

@@ -13,7 +13,7 @@ use gabion_protocol::ids::ServerId;
 use gabion_protocol::messages::master::Order;
 use gabion_protocol::process::monotonic;
 
-use crate::server::memory::suspect_replicas::ORDERS_MAX;
+use super::memory::suspect_replicas::ORDERS_MAX;
 use crate::server::shared::Master;
 use gabion_state::read;
 
@@ -23,9 +23,9 @@ impl Master {
     /// # Errors
     /// If the rows cannot be read.
     pub(super) async fn verify_orders(&self, server: ServerId) -> Result<Vec<Order>, WireError> {
-        let (replicas, walk) = self.memory.suspect_replicas.known(server, monotonic());
+        let (replicas, walk) = self.memory.servers.suspect_replicas.known(server, monotonic());
         if walk {
-            let (suspects, raft) = (Arc::clone(&self.memory.suspect_replicas), self.raft.clone());
+            let (suspects, raft) = (Arc::clone(&self.memory.servers.suspect_replicas), self.raft.clone());
             // The scan must run even if this heartbeat is cancelled, or no later one would begin.
             tokio::spawn(async move {
                 let view = raft.stale_view().await;

@@ -8,7 +8,7 @@ use gabion_protocol::health::{Finding, KeyFacts};
 use gabion_protocol::path::FsPath;
 use gabion_protocol::process::monotonic;
 
-use crate::server::memory::keys::OrphanedGrants;
+use super::memory::OrphanedGrants;
 use crate::server::shared::{Master, read_many};
 use gabion_state::access::keys;
 use gabion_state::read::{self, ReadError};

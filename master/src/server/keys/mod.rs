@@ -10,9 +10,11 @@
 //! | `uses` | logs which keys are in use |
 //! | `admin` | answers operators' requests about keys and the audit trail |
 //! | `plan` | describes a change to keys before it is made |
+//! | `memory` | the revoked keys, the cached rights, and the keys in use |
 
 mod admin;
 mod health;
+pub(super) mod memory;
 mod plan;
 mod reminders;
 pub(super) mod revocation;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use gabion_protocol::error::WireError;
 use gabion_protocol::keys::Identity;
 
-use crate::server::memory::keys::RevokedKeys;
+use super::memory::RevokedKeys;
 use crate::server::shared::{Master, read_many};
 use gabion_raft::timer::every;
 use gabion_state::Refusal;

@@ -11,7 +11,7 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::process::monotonic;
 use gabion_protocol::text::{count, printable};
 
-use crate::server::memory::holders::Holders;
+use super::memory::Holders;
 use crate::server::operators::events::note_event;
 use crate::server::shared::{Master, read_many, read_view};
 use gabion_raft::timer::every;

@@ -72,7 +72,7 @@ impl Master {
     /// Returns what is known of `chunk` by the rows, the heartbeats and the reports of disks.
     async fn chunk_report(&self, chunk: ChunkId) -> Result<ChunkReport, WireError> {
         let (view, fleet) = (self.view().await?, self.repair_fleet().await?);
-        let (heartbeats, leaving) = (self.fleet_now(), self.memory.disks.leaving());
+        let (heartbeats, leaving) = (self.fleet_now(), self.memory.servers.disks.leaving());
         let found = read_many(view, move |view| {
             Ok(report(view, &fleet, &heartbeats, chunk, &leaving)?)
         });

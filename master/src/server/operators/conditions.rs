@@ -5,7 +5,7 @@
 //!
 //! A request examines a bounded number of replicas. For a larger server, a drain is checked against an estimate, because a wrong
 //! estimate can only leave the drain waiting. Maintenance and removal could make chunks unreadable, so they wait for a scan of all
-//! replicas, which runs in the background (`memory::server_scans`).
+//! replicas, which runs in the background (`server_scans`).
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use gabion_protocol::limits::PLAN_EXAMPLES_MAX;
 use gabion_protocol::messages::master::{AdminState, AdminStateChange, Op, Response, ServerPlan, ServerState};
 use gabion_protocol::process::monotonic;
 
+use super::server_scans::Circumstances;
 use crate::server::access::FleetAtTime;
-use crate::server::memory::server_scans::Circumstances;
 use crate::server::shared::{Master, read_many, read_with};
 use gabion_plan::cluster_view::ClusterView;
 use gabion_plan::search::chunk_view;
@@ -173,7 +173,7 @@ impl Master {
     /// The log keeps their rows until they are repaired.
     fn allowing_for_successor(&self, mut plan: ServerPlan) -> ServerPlan {
         let server = plan.server.info.server;
-        if self.memory.processes.lock().has_successor(server, monotonic()) {
+        if self.memory.servers.processes.lock().has_successor(server, monotonic()) {
             (plan.needed, plan.needed_ids) = (plan.last, plan.last_ids.clone());
         }
         plan
@@ -186,7 +186,7 @@ impl Master {
         is_needed: bool,
     ) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         match is_needed {
-            true => Some(self.memory.admin_states.lock().await),
+            true => Some(self.memory.servers.admin_states.lock().await),
             false => None,
         }
     }
@@ -203,7 +203,9 @@ impl Master {
             return Ok(());
         }
         let view = self.view().await?;
-        if *change == AdminStateChange::Remove && self.memory.processes.lock().is_returning(*server, monotonic()) {
+        if *change == AdminStateChange::Remove
+            && self.memory.servers.processes.lock().is_returning(*server, monotonic())
+        {
             let message = format!("cannot remove chunkserver number {server}: it is running, and is about to rejoin");
             return Err(WireError::new(ErrorCode::Conflict, message)
                 .why("a chunkserver has started with the disks of that number")

@@ -10,6 +10,7 @@
 //! | `overview`, `programs` | the overview of the cluster, on any master; the version of each server |
 //! | `chunk`, `unhealthy_chunks` | reports on one chunk; lists chunks with too few, damaged or unreachable replicas |
 //! | `http` | readiness, metrics and the overview for the HTTP port |
+//! | `server_scans` | the scans of large chunkservers that `conditions` runs in the background |
 
 pub(super) mod admin;
 pub(super) mod audit;
@@ -19,6 +20,7 @@ pub(super) mod events;
 pub(super) mod http;
 pub(super) mod overview;
 pub(super) mod programs;
+pub(super) mod server_scans;
 pub(super) mod settings;
 pub(super) mod tls;
 pub(super) mod unhealthy_chunks;

@@ -14,9 +14,9 @@ use gabion_protocol::ids::{MasterId, ServerId, Timeline};
 use gabion_protocol::messages::master::{AdminState, Defaults};
 use gabion_protocol::process::{monotonic, wall_ms};
 
-use crate::server::memory::health::RepairPace;
-use crate::server::memory::replica_counts::ReplicaCounts;
 use crate::server::shared::{Master, read_many};
+use crate::server::workers::health::memory::RepairPace;
+use crate::server::workers::health::replica_counts::ReplicaCounts;
 use gabion_plan::events::{covers, days_left};
 use gabion_plan::search::REPLICATIONS_MAX;
 use gabion_raft::PeerLevel;
@@ -209,8 +209,13 @@ impl Master {
             server.damaged = counts.confirmed_damage.get(&id).copied().unwrap_or(0);
             if let Some(inventory) = inventories.get(&id) {
                 (server.is_inventory_stopped, server.forgotten) = (inventory.stopped, inventory.forgotten);
-                server.disks = self.memory.disks.shown(id, String::new(), row.incarnation, now).disks;
-                let scrub = self.memory.scrubs.shown(id, String::new(), overview.term, now);
+                server.disks = self
+                    .memory
+                    .servers
+                    .disks
+                    .shown(id, String::new(), row.incarnation, now)
+                    .disks;
+                let scrub = self.memory.servers.scrubs.shown(id, String::new(), overview.term, now);
                 let since = scrub.progress.last.map(|pass| pass.ended).or(scrub.progress.started);
                 // As of the report, which may be from an earlier term of this master.
                 let reported = overview.now.0.saturating_sub(scrub.age_ms.unwrap_or(0));
@@ -250,7 +255,7 @@ impl Master {
     ) {
         // A server that is about to get its number back must not be proposed for removal.
         let mut retired = stored.retired();
-        retired.retain(|(_, server)| !self.memory.processes.lock().is_returning(*server, monotonic()));
+        retired.retain(|(_, server)| !self.memory.servers.processes.lock().is_returning(*server, monotonic()));
         let observations = Observations {
             retired,
             ..self.observations(overview)

@@ -26,7 +26,7 @@ impl Master {
     ) -> Result<Response, WireError> {
         self.check_reporter(&peer.identity, report.server, report.incarnation)
             .await?;
-        let mut programs = self.memory.programs.lock();
+        let mut programs = self.memory.servers.programs.lock();
         programs.reported(report.server, peer, report.program, monotonic());
         Ok(Response::Done)
     }
@@ -54,7 +54,7 @@ impl Master {
             Ok(rows)
         });
         let rows = rows.await?;
-        let (at, programs) = (self.fleet_now(), self.memory.programs.lock());
+        let (at, programs) = (self.fleet_now(), self.memory.servers.programs.lock());
         let servers = rows.into_iter().map(|(server, row)| {
             let seen = at.fleet.seen(server, row.incarnation);
             let is_silent = !seen.is_some_and(|seen| at.fleet.is_usable(seen, at.now));

@@ -17,7 +17,7 @@ use gabion_protocol::messages::master::{
 };
 use gabion_protocol::process::{monotonic, wall_ms};
 
-use crate::server::memory::exports::Export;
+use crate::server::recovery::exports::Export;
 use crate::server::shared::{Master, just_beginning};
 use gabion_raft::blocking::blocking;
 use gabion_raft::store::{StoreError, durable};

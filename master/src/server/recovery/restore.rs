@@ -33,7 +33,7 @@ impl Master {
             RestoreRequest::Finish => {
                 self.propose(&Command::Recovery(RecoveryStep::Finish)).await?;
                 // What the comparisons have found so far was judged by the rules of an open restore.
-                for tracker in self.memory.inventories.servers.lock().values_mut() {
+                for tracker in self.memory.servers.inventories.servers.lock().values_mut() {
                     tracker.compare_again();
                 }
                 return Ok(Response::Done);
@@ -47,7 +47,7 @@ impl Master {
         let (term, at) = (self.leading()?.term, self.fleet_now());
         // The comparisons are read before the rows, so that the rows contain the reports which they have logged.
         let (compared, unclaimed) = {
-            let trackers = self.memory.inventories.servers.lock();
+            let trackers = self.memory.servers.inventories.servers.lock();
             let current = || trackers.iter().filter(|(_, tracker)| tracker.term == term);
             let compared = current().filter(|(_, tracker)| tracker.is_compared());
             let compared: BTreeSet<ServerId> = compared.map(|(id, _)| *id).collect();

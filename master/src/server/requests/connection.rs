@@ -38,7 +38,7 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
     let role = connection.peer().introduction.identity.role;
     let chunkserver = (role == Role::Chunkserver).then_some(connection.peer().introduction.incarnation);
     if let Some(run) = chunkserver {
-        master.memory.processes.lock().connected(run);
+        master.memory.servers.processes.lock().connected(run);
     }
     let identity = &connection.peer().introduction.identity;
     let _in_use = (!is_probe(identity)).then(|| InUse::new(&master, connection.peer()));
@@ -86,7 +86,7 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
         }
     }
     if let Some(run) = chunkserver {
-        master.memory.processes.lock().disconnected(run);
+        master.memory.servers.processes.lock().disconnected(run);
     }
 }
 

@@ -13,10 +13,13 @@
 //! | `query`, `metadata` | reads; entries with their versions and attributes |
 //! | `notices` | tells mounts what is outdated in their caches |
 //! | `open_files` | locates the bytes of files, including open files that were renamed |
+//! | `watchers` | the mounts that get notices |
+//! | `request_limits`, `counters` | limits the requests in progress; counts requests for the metrics |
 
 mod capacity;
 pub(super) mod command;
 pub(super) mod connection;
+pub(super) mod counters;
 mod failures;
 pub(super) mod listen;
 pub(super) mod metadata;
@@ -25,4 +28,6 @@ pub(super) mod open_files;
 pub(super) mod placement;
 pub(super) mod query;
 pub(super) mod records;
+pub(super) mod request_limits;
 pub(super) mod roles;
+pub(super) mod watchers;

@@ -12,8 +12,8 @@ use gabion_protocol::messages::master::Health;
 use gabion_protocol::process::monotonic;
 use tokio::time::Instant;
 
-use crate::server::background::reclaim;
 use crate::server::shared::Master;
+use crate::server::workers::reclaim;
 use crate::server_rows::ServerRows;
 use gabion_plan::draw::{RANKED_MAX, draw};
 use gabion_plan::placement::{Candidate, Placement, PlacementFailure, place};

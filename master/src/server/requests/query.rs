@@ -14,8 +14,8 @@ use gabion_protocol::path::FsPath;
 
 use super::open_files::FilePart;
 use crate::server::access::FleetAtTime;
-use crate::server::memory::replica_counts::ReplicaCounts;
 use crate::server::shared::{Master, defaults, just_beginning, read_many, read_view, read_with};
+use crate::server::workers::health::replica_counts::ReplicaCounts;
 use gabion_plan::search::REPLICATIONS_MAX;
 use gabion_raft::store::state_db::View;
 use gabion_raft::{MasterNode, Metrics};

@@ -46,7 +46,7 @@ fn a_server_that_waits_for_a_slow_master_is_alive() {
         assert!(!heartbeat.is_finished());
         drop(slow);
         heartbeat.await.unwrap().unwrap();
-        assert!(master.memory.orders.pending(id).is_empty());
+        assert!(master.memory.servers.orders.pending(id).is_empty());
         stop(masters).await;
     });
 }
@@ -177,7 +177,7 @@ fn followers_keep_digests_only_in_a_large_cluster() {
             polling.pause().await;
         }
         // A scan holds the only permit until it has stored its result.
-        drop(follower.memory.inventories.walks.acquire().await);
+        drop(follower.memory.servers.inventories.walks.acquire().await);
         assert!(!has_digests());
         register_numbered(&cluster, 0..1).await;
         let polling = Polling::until("the follower has the digests");

@@ -161,7 +161,7 @@ fn a_compaction_costs_the_heartbeats_of_other_servers_no_read() {
         let builder = living[0].beat.server;
         beat_until(&mut living, builder, build_order).await;
         let bystander = register_all(&cluster, &["three"]).await.remove(0).beat.server;
-        let orders = &masters[0].master.memory.orders;
+        let orders = &masters[0].master.memory.servers.orders;
         assert!(orders.pending(bystander).is_empty() && !orders.pending(builder).is_empty());
         stop(masters).await;
     });

@@ -3,7 +3,7 @@ use std::cell::Cell;
 use gabion_protocol::messages::master::{Health, Load, ServerInfo};
 
 use super::*;
-use crate::server::memory::server_scans::ServerScans;
+use crate::server::operators::server_scans::ServerScans;
 use gabion_plan::cluster_view::{Budget, Policy, ServerAvailability};
 use gabion_state::rows::Row;
 use gabion_state_tests::{Client, Machine};

@@ -1,6 +1,8 @@
 //! Free space on the masters' disks: every master watches its own; the leader asks the voters, and refuses commands that need
 //! more space while fewer than a majority have enough. The decisions are those of [`gabion_raft::space::judge`].
 
+pub(in crate::server) mod memory;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +12,7 @@ use gabion_protocol::ids::RequestId;
 use gabion_protocol::messages::master::Op;
 use gabion_protocol::process::monotonic;
 
-use crate::server::memory::space::LastAnswers;
+use self::memory::LastAnswers;
 use crate::server::shared::Master;
 use gabion_raft::space::Level;
 use gabion_raft::space::judge::{Voter, WritePolicy, verdict};

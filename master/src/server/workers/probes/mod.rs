@@ -5,6 +5,8 @@
 //! A follower probes only itself, for its readiness. Only servers that are known to run are probed, so a stopped server is not
 //! reported twice. A probe is a handshake, which every release answers.
 
+pub(in crate::server) mod memory;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +27,7 @@ use gabion_protocol::process::monotonic;
 use crate::grant_rows::GrantRows;
 use crate::server::chunkservers::admission::subject;
 use crate::server::chunkservers::heartbeat::{check, unknown};
-use crate::server::memory::processes::Run;
+use crate::server::chunkservers::memory::processes::Run;
 use crate::server::shared::Master;
 use gabion_raft::root_keys::{dial_any, probe_identity};
 use gabion_raft::timer::every;
@@ -284,7 +286,7 @@ impl Master {
 
     /// Returns what the probes and the refused registrations add to `overview`.
     pub(in crate::server) fn observations(&self, overview: &Overview) -> Observations {
-        let refused = self.memory.processes.lock().refusals(monotonic());
+        let refused = self.memory.servers.processes.lock().refusals(monotonic());
         let probes = self.memory.probes.lock();
         let alive = overview
             .servers

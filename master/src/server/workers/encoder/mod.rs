@@ -3,6 +3,9 @@
 //! Those reports are kept only in memory, so a new leader abandons the stripes that it finds unfinished. Proposals are bound to the
 //! term in which they were planned. Repair goes first: no stripe is begun while it has work.
 
+pub(in crate::server) mod memory;
+pub(in crate::server) mod orders;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -11,9 +14,9 @@ use gabion_protocol::error::WireError;
 use gabion_protocol::ids::ChunkId;
 use gabion_protocol::process::{monotonic, wall_ms};
 
-use crate::server::background::rounds::{next_round, rest_after};
 use crate::server::requests::placement::seed;
 use crate::server::shared::{Master, read_many};
+use crate::server::workers::rounds::{next_round, rest_after};
 use gabion_plan::cluster_view::{ClusterView, Leaving};
 use gabion_plan::erasure::progress::{Decision, Reports, decide, may_abandon, target};
 use gabion_plan::erasure::sweep::{Sweep, SweepInput};
@@ -96,7 +99,7 @@ impl Master {
         let scene = Scene {
             fleet: self.repair_fleet().await?,
             reports,
-            leaving: self.memory.disks.leaving(),
+            leaving: self.memory.servers.disks.leaving(),
             may_begin: !self.memory.repairs.is_busy() && self.overruled().is_none(),
             now: monotonic(),
         };

@@ -8,7 +8,7 @@ use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 use gabion_protocol::process::monotonic;
 use parking_lot::Mutex;
 
-use super::scan_pacer::{ScanPacer, ScanState};
+use crate::server::scan_pacer::{ScanPacer, ScanState};
 use gabion_raft::store::state_db::View;
 use gabion_state::key::DamageKey;
 use gabion_state::read;

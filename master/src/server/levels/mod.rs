@@ -7,6 +7,8 @@
 //! From [`gabion_protocol::hello::LEVEL_CHUNKSERVERS`] on, every chunkserver must send heartbeats and know the new level too.
 //! Older chunkservers are refused afterwards, so rising without a silent one could make its replicas unavailable.
 
+pub(in crate::server) mod memory;
+
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -76,7 +78,7 @@ impl Master {
     ///
     /// # Errors
     /// A redirect to the leader.
-    pub(super) async fn rise_before_first_use(&self) -> Result<(), WireError> {
+    pub(in crate::server) async fn rise_before_first_use(&self) -> Result<(), WireError> {
         let began = Instant::now();
         while self.is_new_and_low().await? {
             match self.raise_to_reachable_level().await {
@@ -216,7 +218,7 @@ impl Master {
     ///
     /// # Errors
     /// A redirect to the leader.
-    pub(super) async fn level_to_begin_with(&self) -> Result<u32, WireError> {
+    pub(in crate::server) async fn level_to_begin_with(&self) -> Result<u32, WireError> {
         if self.level_for_new_clusters() == LEVEL_FIRST {
             return Ok(LEVEL_FIRST);
         }
@@ -280,7 +282,7 @@ fn refusal(cannot: &str, status: &UpgradeStatus, servers: &[ServerProgram], leve
 
 /// Raises the level of a cluster that holds nothing but its root as far as its servers allow, up to the configured one, so that new
 /// clusters have all features. Runs for ever while this master leads.
-pub(super) async fn lead(master: &Master) {
+pub(in crate::server) async fn lead(master: &Master) {
     let mut timer = every(master.config.timing.tick.0);
     // A cluster that is being created gets its level together with its state.
     timer.reset();

@@ -1,5 +1,10 @@
 //! Watches the cluster's health, so that findings have an age and events although no operator looks; and mutes findings.
 
+mod activity;
+mod chunk_scan;
+pub(in crate::server) mod memory;
+pub(in crate::server) mod replica_counts;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,7 +18,7 @@ use gabion_protocol::messages::master::{Health, Response, TrafficReport};
 use gabion_protocol::process::monotonic;
 use gabion_protocol::text::printable;
 
-use crate::server::memory::activity::Reading;
+use self::activity::Reading;
 use crate::server::operators::events::note_command;
 use crate::server::shared::{Master, read_many};
 use gabion_plan::events::EventPlanner;

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::chunk_scan::{Damaged, for_each_chunk};
-use super::scan_pacer::{ScanPacer, ScanState};
+use crate::server::scan_pacer::{ScanPacer, ScanState};
 use gabion_raft::fleet;
 use gabion_raft::store::state_db::View;
 use gabion_state::erasure::stripes::{RackOf, Shard, StripeRows};

@@ -9,6 +9,7 @@ use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::rereads::Rereads;
 use gabion_plan::cluster_view::{ChunkView, ClusterView};
 use gabion_plan::damaged::Retries;
 use gabion_plan::repair::{Assigned, Progress};
@@ -35,6 +36,7 @@ const MEND_TIME: Duration = Duration::from_secs(10 * 60);
 #[derive(Debug, Default)]
 pub(crate) struct Repairs {
     pub(crate) state: Mutex<RepairState>,
+    pub(crate) rereads: Rereads,
     pub(crate) wake: Notify,
     /// Whether chunks are being repaired or searched for: balance and compaction begin nothing then.
     pub(crate) busy: AtomicBool,

@@ -13,11 +13,11 @@ use gabion_protocol::config::Span;
 use gabion_protocol::error::WireError;
 use gabion_protocol::process::{monotonic, wall_ms};
 
-use super::{addresses, balance, compaction, levels, reclaim, repair};
+use super::{addresses, balance, compaction, encoder, reclaim, repair};
 use crate::first_commands;
 use crate::server::chunkservers::peer_heartbeats;
 use crate::server::shared::Master;
-use crate::server::{erasure, keys, locks};
+use crate::server::{keys, levels, locks};
 use gabion_raft::timer::every;
 use gabion_state::reply::Outcome;
 use gabion_state::{Command, LEVEL_FIRST, read};
@@ -48,7 +48,7 @@ pub(in crate::server) async fn follow(master: Arc<Master>) {
             () = repair::lead(&master, now.term) => {}
             () = balance::lead(&master, now.term) => {}
             () = compaction::run_while_leading(&master, now.term) => {}
-            () = erasure::encoder::lead(&master, now.term) => {}
+            () = encoder::lead(&master, now.term) => {}
             () = reclaim::lead(&master, now.term) => {}
             () = levels::lead(&master) => {}
             () = keys::uses::lead(&master) => {}

@@ -3,6 +3,8 @@
 //! `plan::room` computes how much is lacking, [`gabion_state::unlinked`] chooses what is deleted. Files that clients are known
 //! to read go last, and only while an upload waits for space and nothing else is left to delete.
 
+pub(in crate::server) mod memory;
+
 use std::time::Duration;
 
 use gabion_protocol::error::WireError;

@@ -7,10 +7,10 @@ use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{Damage, OrderResult};
 use gabion_protocol::process::monotonic;
 
-use crate::server::background::repair::log_refused;
 use crate::server::shared::{Master, batches};
 use gabion_plan::compaction::ReplicaResult;
 use gabion_state::repair::CreatedReplica;
+use gabion_state::reply::Outcome;
 use gabion_state::{Command, compaction};
 
 impl Master {
@@ -19,7 +19,7 @@ impl Master {
     ///
     /// # Errors
     /// If a result is not logged: the server reports all of them again.
-    pub(super) async fn log_results(
+    pub(in crate::server) async fn log_results(
         &self,
         server: ServerId,
         done: Vec<OrderResult>,
@@ -51,7 +51,7 @@ impl Master {
                 }
                 OrderResult::Dropped { chunk, replica } => removed.push((chunk, replica)),
                 OrderResult::Intact { chunk, replica } => {
-                    if self.memory.rereads.found_intact(chunk) {
+                    if self.memory.repairs.rereads.found_intact(chunk) {
                         repairs.wake();
                     }
                     intact.push((chunk, replica));
@@ -146,5 +146,14 @@ impl Master {
             self.memory.balance.notify_one();
         }
         Ok(())
+    }
+}
+
+/// Logs the repairs that the rows did not allow.
+pub(in crate::server) fn log_refused(outcome: &Outcome) {
+    if let Outcome::Repaired { refused } = outcome {
+        for (chunk, refusal) in refused {
+            tracing::info!(%chunk, %refusal, "a planned chunk repair was rejected; the leader will plan a new one");
+        }
     }
 }

@@ -8,7 +8,7 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::health::Subjects;
 use gabion_protocol::ids::{MasterId, ServerId};
 
-use super::processes::Run;
+use crate::server::chunkservers::memory::processes::Run;
 
 /// Number of failures in a row after which an address is unreachable.
 const FAILURES_MIN: u32 = 3;

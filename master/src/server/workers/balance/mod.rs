@@ -14,7 +14,7 @@ use gabion_protocol::ids::{ChunkId, ServerId};
 use gabion_protocol::messages::master::{AdminState, BalancePlan, Response, ServerFill, ServerMoves};
 use gabion_protocol::process::monotonic;
 
-use super::repair::log_refused;
+use super::repair::results::log_refused;
 use super::rounds::{next_round, rest_after};
 use crate::config::BalanceSettings;
 use crate::server::access::FleetAtTime;

@@ -1,0 +1,56 @@
+//! Collects what the features and workers of a master keep in memory. All of it may be lost: a new leader, or a master that was
+//! restarted, learns it again.
+//!
+//! Each part is declared in the folder of its owner, in a file that does not import [`super::shared::Master`].
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::chunkservers::memory::ServerMemory;
+use super::keys::memory::KeyMemory;
+use super::levels::memory::Levels;
+use super::locks::memory::Holders;
+use super::operators::server_scans::ServerScans;
+use super::recovery::exports::Exports;
+use super::recovery::obeyed_terms::ObeyedTerms;
+use super::requests::counters::Counters;
+use super::requests::request_limits::RequestLimits;
+use super::requests::watchers::Watchers;
+use super::workers::compaction::memory::Compactions;
+use super::workers::encoder::memory::Encodings;
+use super::workers::health::memory::HealthMemory;
+use super::workers::health::replica_counts::ReplicaCounter;
+use super::workers::probes::memory::Probes;
+use super::workers::reclaim::memory::Reclaims;
+use super::workers::repair::memory::Repairs;
+use super::workers::space::memory::SpaceStatus;
+
+/// The memory of a master.
+#[derive(Debug, Default)]
+pub(crate) struct Memory {
+    // What requests remember.
+    pub(crate) servers: ServerMemory,
+    pub(crate) keys: KeyMemory,
+    pub(crate) levels: Levels,
+    pub(crate) holders: Mutex<Holders>,
+    pub(crate) server_scans: ServerScans,
+    pub(crate) exports: Exports,
+    pub(crate) obeyed_terms: ObeyedTerms,
+    pub(crate) counters: Counters,
+    pub(crate) requests: RequestLimits,
+    pub(crate) watchers: Arc<Watchers>,
+
+    // What workers share with requests. What only a worker needs is a field of that worker.
+    pub(crate) repairs: Repairs,
+    /// Wakes the balancer when a copy has ended, because another one may begin then.
+    pub(crate) balance: Notify,
+    pub(crate) compactions: Compactions,
+    pub(crate) encodings: Arc<Encodings>,
+    pub(crate) reclaims: Reclaims,
+    pub(crate) health: HealthMemory,
+    pub(crate) replica_counts: Arc<ReplicaCounter>,
+    pub(crate) probes: Mutex<Probes>,
+    pub(crate) space: SpaceStatus,
+}
