@@ -1,7 +1,7 @@
 //! The types that Raft is instantiated with, and the errors that this module returns to others.
 //!
-//! Nothing of openraft leaves `raft/`: its types are no format (disk and wire have their own, see [`super::codec`] and
-//! [`super::wire`]) and no interface (callers see [`ProposeError`]). So a new version of openraft is a code change in
+//! Nothing of openraft leaves `raft/`: its types are no format (disk and wire have their own, see [`crate::log::codec`] and
+//! [`crate::network::wire`]) and no interface (callers see [`ProposeError`]). So a new version of openraft is a code change in
 //! one module, never a migration of data.
 
 use bytes::Bytes;

@@ -15,7 +15,7 @@ use openraft::LogIdOptionExt as _;
 use tokio::sync::watch;
 
 use super::{BATCHES_AFTER_READ, Effect, Inner, Item, Work, Writes};
-use crate::log_store::LogReader;
+use crate::log::store::LogReader;
 use crate::store::staged_write::StagedWrite;
 use crate::types::Entry;
 

@@ -6,7 +6,7 @@ use super::memory::{Memory, MemoryLimits};
 use super::state_db::StateDb;
 use super::states::States;
 use super::{StoreError, durable};
-use crate::codec::AppliedState;
+use crate::log::codec::AppliedState;
 use crate::types::log_id;
 use gabion_state::key::{DentryKey, InodeKey, Key as _};
 use gabion_state::rows::{Changes, RowKey, Rows};

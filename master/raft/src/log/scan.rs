@@ -1,0 +1,109 @@
+//! Reads a log on disk up to its last entry and finds every gap and every damaged entry. Tools read all of it, and
+//! a start the part that the master may need itself.
+
+use std::path::{Path, PathBuf};
+
+use rocksdb::{DB, IteratorMode, ReadOptions};
+
+use crate::log::chain::{Chain, LogError};
+use crate::log::codec;
+use crate::log::journal::{Content, Row};
+use crate::log::keys;
+use crate::log::tail::Tail;
+use crate::types::Entry;
+
+/// A log that is open only for reading.
+#[derive(Debug)]
+pub(crate) struct ReadOnlyLog {
+    db: DB,
+    path: PathBuf,
+    /// The rows that only the journal has.
+    journalled: Vec<Row>,
+}
+
+impl ReadOnlyLog {
+    /// Opens the log in `path` without changing it.
+    ///
+    /// # Errors
+    /// [`LogError`] if its database or its journal cannot be used.
+    pub(crate) fn open(path: &Path) -> Result<Self, LogError> {
+        let journal = Content::read(path);
+        let mut options = rocksdb::Options::default();
+        options.set_paranoid_checks(true);
+        // The same as when a master opens the log: with the default a flipped bit in the WAL would count as its end, and
+        // the entries before it as a valid log.
+        options.set_wal_recovery_mode(rocksdb::DBRecoveryMode::TolerateCorruptedTailRecords);
+        let db = DB::open_for_read_only(&options, path, false).map_err(LogError::database(path))?;
+        Ok(Self {
+            journalled: journal.rows_after(&db, path)?,
+            path: path.to_owned(),
+            db,
+        })
+    }
+
+    /// Reads and verifies this log, including its journal. See [`scan`] for the arguments and errors.
+    pub(crate) fn scan(
+        &self,
+        from: u64,
+        each: &mut dyn FnMut(&Entry) -> Result<(), LogError>,
+    ) -> Result<Tail, LogError> {
+        scan(&self.db, &self.journalled, &self.path, from, each)
+    }
+}
+
+/// Reads and verifies the log that consists of `db` and the `journalled` rows, and calls `each` for every entry. Begins at the index
+/// `from` if the log has that entry, and else at its first one. Returns what is needed to continue the log.
+///
+/// # Errors
+/// [`LogError`] if the log is damaged or has a gap, or the error of `each`.
+pub(crate) fn scan(
+    db: &DB,
+    journalled: &[Row],
+    path: &Path,
+    from: u64,
+    each: &mut dyn FnMut(&Entry) -> Result<(), LogError>,
+) -> Result<Tail, LogError> {
+    let value = |key: &[u8]| match journalled.iter().rfind(|(other, _)| other == key) {
+        Some((_, value)) => Ok(Some(value.clone())),
+        None => db.get(key).map_err(LogError::database(path)),
+    };
+    let damaged = |place: &str| {
+        let place = place.to_owned();
+        move |source| LogError::Damaged {
+            path: path.to_owned(),
+            place,
+            source,
+        }
+    };
+    let mut tail = Tail::default();
+    if let Some(bytes) = value(&keys::VOTE)? {
+        tail.vote = Some(codec::decode_vote(&bytes).map_err(damaged("the vote"))?);
+    }
+    if let Some(bytes) = value(&keys::COMMITTED)? {
+        tail.committed = codec::decode_log_id(&bytes).map_err(damaged("the committed log id"))?;
+    }
+    if let Some(bytes) = value(&keys::PURGED)? {
+        tail.purged = codec::decode_log_id(&bytes).map_err(damaged("the purged log id"))?;
+    }
+    tail.last = tail.purged;
+    tail.first = tail.purged.map_or(0, |purged| purged.index + 1);
+    let skips = from > tail.first && value(&keys::entry(from))?.is_some();
+    tail.unverified_below = skips.then_some(from);
+    let mut chain = Chain::starting_at(path, if skips { from } else { tail.first }, tail.purged);
+    let mut options = ReadOptions::default();
+    options.fill_cache(false);
+    options.set_iterate_upper_bound(keys::entry_end());
+    let from = keys::entry(if skips { from } else { 0 });
+    let stored = db.iterator_opt(IteratorMode::From(&from, rocksdb::Direction::Forward), options);
+    let later = journalled.iter().filter(|(key, _)| key[..] >= from[..]);
+    for row in stored.chain(later.map(|(key, value)| Ok((key[..].into(), value[..].into())))) {
+        let (key, bytes) = row.map_err(LogError::database(path))?;
+        let size = bytes.len() as u64;
+        let stored = chain.next(&key, bytes.into())?;
+        tail.sizes.append(stored.entry.log_id.index, size);
+        tail.last = Some(stored.entry.log_id);
+        tail.last_crc = stored.crc;
+        each(&stored.entry)?;
+    }
+    Ok(tail)
+}

@@ -1,0 +1,413 @@
+//! The Raft log on RocksDB: implements openraft's log storage with a database of its own and one writer thread.
+
+use std::collections::VecDeque;
+use std::fmt::Debug;
+use std::io;
+use std::ops::{Bound, RangeBounds};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::thread::JoinHandle;
+
+use futures_util::Stream;
+use gabion_protocol::wal_tail;
+use openraft::OptionalSend;
+use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
+use parking_lot::Mutex;
+use rocksdb::{DB, Options};
+use tokio::sync::{oneshot, watch};
+
+use crate::log::chain::LogError;
+use crate::log::codec::{self};
+use crate::log::journal::Journal;
+use crate::log::queue::LogQueue;
+use crate::log::scan::scan;
+use crate::log::sizes::LogSizes;
+use crate::log::tail::Shared;
+use crate::log::writer::{self, Disk, Operation, WriterStats};
+use crate::space::Space;
+use crate::types::{Entry, LogId, TypeConfig, Vote};
+
+/// Most bytes of entries that one read for replication or apply returns: the size of one message.
+const READ_BYTES_MAX: usize = gabion_protocol::limits::RAFT_BATCH_BYTES_MAX;
+
+/// The log store; clones share one log.
+#[derive(Clone)]
+pub(crate) struct LogStore {
+    shared: Arc<Shared>,
+    queue: LogQueue<Operation>,
+    /// The id of this master, if its own entries are sent before they are written.
+    own_id: Option<u64>,
+}
+
+/// Reads the log. It does not keep the writer thread alive.
+#[derive(Clone)]
+pub(crate) struct LogReader(Arc<Shared>);
+
+/// Handle of the writer thread, which ends when every [`LogStore`] is dropped.
+#[must_use = "the log's directory is free only after the writer has ended"]
+pub(crate) struct Writer(JoinHandle<()>);
+
+impl Writer {
+    /// Waits until everything queued is written and the writer thread has ended. Aborts the process if that thread has
+    /// panicked.
+    pub(crate) fn join(self) {
+        if self.0.join().is_err() {
+            tracing::error!("the raft log writer panicked; aborting the process");
+            std::process::abort();
+        }
+    }
+}
+
+impl LogStore {
+    /// Opens the log in `path`, creating an empty one if there is none, and verifies the entries from the index
+    /// `verify_from` on; [`crate::log::old_entries`] does the rest. `cache_bytes_max` limits the cached entries, `options` are
+    /// RocksDB's; `space` frees the disk's reserve when the disk is full.
+    ///
+    /// # Errors
+    /// [`LogError`] if the log is damaged, has a hole or cannot be opened.
+    pub(crate) fn open(
+        path: &Path,
+        options: &Options,
+        verify_from: u64,
+        cache_bytes_max: usize,
+        space: Option<Arc<Space>>,
+    ) -> Result<(Self, Writer), LogError> {
+        let database = LogError::database(path);
+        let db = match DB::open(options, path) {
+            Err(source) if source.kind() == rocksdb::ErrorKind::Corruption => {
+                // Only a log whose end a power cut left unsynced ends in zeros; any other damage stays an error.
+                let Ok(Some(cut)) = wal_tail::trim_zero_tail(path) else {
+                    return Err(database(source));
+                };
+                tracing::warn!(
+                    ?cut,
+                    "removed trailing zeros from the raft log, probably left by a power failure; reopening the log"
+                );
+                DB::open(options, path)
+            }
+            opened => opened,
+        };
+        let db = db.map_err(&database)?;
+        let journal = Journal::recover(&db, path)?;
+        let mut disk = Disk::new(journal, space);
+        disk.empty_journal(&db).map_err(database)?;
+        let tail = scan(&db, &[], path, verify_from, &mut |_| Ok(()))?;
+        let stats = Arc::new(WriterStats::default());
+        let shared = Arc::new(Shared {
+            db,
+            path: path.to_owned(),
+            tail: Mutex::new(tail),
+            stats,
+            cache_bytes_max,
+            readable: watch::Sender::new(0),
+            is_damaged: Arc::default(),
+            may_use_journal: Arc::default(),
+        });
+        let (queue, operations) = LogQueue::new(writer::QUEUE_MAX);
+        let owned = Arc::clone(&shared);
+        let thread = std::thread::Builder::new()
+            .name("raft-log".to_owned())
+            .spawn(move || {
+                writer::run(&owned.db, disk, operations, &owned.stats);
+                owned.store_committed();
+            })
+            .map_err(LogError::Thread)?;
+        let own_id = None;
+        Ok((Self { shared, queue, own_id }, Writer(thread)))
+    }
+
+    /// Returns a clone through which master `id` appends. As the leader, it sends its entries to the followers before it writes them.
+    pub(crate) fn for_master(&self, id: u64) -> Self {
+        Self {
+            own_id: Some(id),
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn stats(&self) -> &Arc<WriterStats> {
+        &self.shared.stats
+    }
+
+    /// Returns the flag that is set once a read has found the log damaged.
+    pub(crate) fn damage_flag(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.shared.is_damaged)
+    }
+
+    /// Returns the flag that allows the log to use a journal.
+    pub(crate) fn journal_permit(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.shared.may_use_journal)
+    }
+
+    /// Returns whether this master has never voted or logged anything.
+    pub(crate) fn is_pristine(&self) -> bool {
+        let tail = self.shared.tail.lock();
+        tail.vote.is_none() && tail.last.is_none()
+    }
+
+    /// Returns the vote that is on disk.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.shared.tail.lock().vote
+    }
+
+    /// Returns the last entry's log id, or that of the last purged entry if no entry follows it.
+    pub(crate) fn last(&self) -> Option<LogId> {
+        self.shared.tail.lock().last
+    }
+
+    /// Returns the index of the last entry; 0 for an empty log.
+    pub(crate) fn last_index(&self) -> u64 {
+        self.shared.tail.lock().last.map_or(0, |last| last.index)
+    }
+
+    /// Returns the smallest index from which on all entries together take at most `bytes_max` on disk; `None` if not even the
+    /// last few do. Entries that are not verified yet have no known size: they fit if all others do.
+    pub(crate) fn first_within(&self, bytes_max: u64) -> Option<u64> {
+        let tail = self.shared.tail.lock();
+        let first = tail.sizes.first_within(bytes_max)?;
+        Some(match tail.unverified_below {
+            Some(end) if first <= end => tail.first,
+            _ => first,
+        })
+    }
+
+    /// Returns the index below which [`Self::open`] has left entries out, until [`Self::end_verification`].
+    pub(crate) fn unverified_below(&self) -> Option<u64> {
+        self.shared.tail.lock().unverified_below
+    }
+
+    /// Records the sizes of the entries that [`Self::open`] has left out.
+    pub(crate) fn end_verification(&self, sizes: LogSizes) {
+        let tail = &mut *self.shared.tail.lock();
+        if tail.unverified_below.take().is_some_and(|end| tail.first < end) {
+            tail.sizes.prepend(sizes);
+            tail.sizes.purge(tail.first, false);
+        }
+    }
+
+    /// Returns a reader of the log.
+    pub(crate) fn reader(&self) -> LogReader {
+        LogReader(Arc::clone(&self.shared))
+    }
+
+    /// Subscribes to the index of the last entry, which is updated after each append.
+    pub(crate) fn readable(&self) -> watch::Receiver<u64> {
+        self.shared.readable.subscribe()
+    }
+
+    /// Returns when everything that was queued before is durable.
+    pub(crate) async fn barrier(&self) -> io::Result<()> {
+        let (done, wait) = oneshot::channel();
+        self.queue.push(Operation::Barrier { done }).await?;
+        wait.await.map_err(io::Error::other)
+    }
+}
+
+fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
+    let start = match range.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(start) => start.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(end) => end.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    (start, end)
+}
+
+impl LogReader {
+    /// Returns the last entry if it is in memory.
+    pub(crate) fn last_cached(&self) -> Option<Entry> {
+        self.0
+            .tail
+            .lock()
+            .cached
+            .back()
+            .map(|cached| cached.stored.entry.clone())
+    }
+
+    /// Returns as many of the entries with `start <= index < end` as fit into a message, and at least one if the log has any.
+    ///
+    /// # Errors
+    /// [`LogError`] if one of them is damaged or missing.
+    pub(crate) fn page(&self, start: u64, end: u64) -> Result<Vec<Entry>, LogError> {
+        self.0.read(start, end, READ_BYTES_MAX)
+    }
+}
+
+impl RaftLogReader<TypeConfig> for LogReader {
+    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+        &mut self,
+        range: RB,
+    ) -> Result<Vec<Entry>, io::Error> {
+        let (start, end) = bounds(&range);
+        Ok(self.0.read(start, end, usize::MAX)?)
+    }
+
+    async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
+        Ok(self.0.tail.lock().vote)
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
+        Ok(self.page(start, end)?)
+    }
+
+    async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        let (start, end) = bounds(&range);
+        let shared = Arc::clone(&self.0);
+        let mut next = Some(start);
+        let mut ready = VecDeque::new();
+        futures_util::stream::iter(std::iter::from_fn(move || {
+            if ready.is_empty() {
+                let start = next?;
+                match shared.read(start, end, READ_BYTES_MAX) {
+                    Ok(entries) => {
+                        next = entries.last().map(|entry| entry.log_id.index + 1);
+                        ready.extend(entries);
+                    }
+                    Err(error) => {
+                        next = None;
+                        return Some(Err(error.into()));
+                    }
+                }
+            }
+            ready.pop_front().map(Ok)
+        }))
+    }
+}
+
+impl RaftLogStorage<TypeConfig> for LogStore {
+    type LogReader = LogReader;
+
+    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
+        let tail = self.shared.tail.lock();
+        Ok(LogState {
+            last_purged_log_id: tail.purged,
+            last_log_id: tail.last,
+        })
+    }
+
+    async fn get_log_reader(&mut self) -> LogReader {
+        self.reader()
+    }
+
+    async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        let (durable, wait) = oneshot::channel();
+        let value = codec::encode_vote(vote);
+        self.queue.push(Operation::Vote { value, durable }).await?;
+        wait.await.map_err(io::Error::other)?;
+        self.shared.tail.lock().vote = Some(*vote);
+        Ok(())
+    }
+
+    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
+        let mut tail = self.shared.tail.lock();
+        tail.committed = committed;
+        tail.committed_is_new = true;
+        Ok(())
+    }
+
+    async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
+        Ok(self.shared.tail.lock().committed)
+    }
+
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
+    where
+        I: IntoIterator<Item = Entry> + OptionalSend,
+        I::IntoIter: OptionalSend,
+    {
+        let appended = self.shared.extend(entries)?;
+        let flushed = callback;
+        let append = Operation::Append { appended, flushed };
+        match self
+            .last()
+            .is_some_and(|last| Some(last.leader_id.node_id) == self.own_id)
+        {
+            true => self.queue.push_postponed(append).await?,
+            false => self.queue.push(append).await?,
+        }
+        self.shared.readable.send_replace(self.last_index());
+        Ok(())
+    }
+
+    async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
+        let from = last_log_id.map_or(0, |last| last.index + 1);
+        {
+            let tail = self.shared.tail.lock();
+            assert!(
+                from >= tail.first,
+                "truncating from {from}, but entries up to {:?} are purged, hence applied",
+                tail.purged
+            );
+            if from >= tail.next_index() {
+                return Ok(());
+            }
+        }
+        let link = match last_log_id {
+            Some(last) => Some(self.shared.link_at(last.index)?),
+            None => None,
+        };
+        {
+            let mut tail = self.shared.tail.lock();
+            while let Some(back) = tail.cached.back().filter(|back| back.stored.entry.log_id.index >= from) {
+                tail.cached_bytes -= back.bytes;
+                tail.cached.pop_back();
+            }
+            tail.sizes.truncate(from);
+            tail.last = link.map(|(id, _)| id);
+            if tail.last.is_none() {
+                tail.first = 0;
+            }
+            tail.last_crc = link.map_or(0, |(_, crc)| crc);
+        }
+        // Durable before openraft goes on to install a snapshot that contradicts the truncated entries: a crash between the
+        // two must not bring them back.
+        let (durable, wait) = oneshot::channel();
+        self.queue.push(Operation::TruncateFrom { from, durable }).await?;
+        wait.await.map_err(io::Error::other)
+    }
+
+    async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
+        let from = {
+            let mut tail = self.shared.tail.lock();
+            if tail.purged.is_some_and(|purged| purged.index >= log_id.index) {
+                return Ok(());
+            }
+            let from = tail.first;
+            tail.purged = Some(log_id);
+            tail.first = log_id.index + 1;
+            let is_empty = tail.last.is_none_or(|last| last.index <= log_id.index);
+            let first = tail.first;
+            tail.sizes.purge(first, is_empty);
+            if is_empty {
+                // A snapshot was installed beyond the end of the log: the next entry follows none of those that were here.
+                tail.last = Some(log_id);
+                tail.last_crc = 0;
+            }
+            while let Some(front) = tail
+                .cached
+                .front()
+                .filter(|front| front.stored.entry.log_id.index <= log_id.index)
+            {
+                tail.cached_bytes -= front.bytes;
+                tail.cached.pop_front();
+            }
+            from
+        };
+        self.queue
+            .push(Operation::Purge {
+                from,
+                upto: log_id.index,
+                value: codec::encode_log_id(Some(&log_id)),
+            })
+            .await
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,512 @@
+//! Connects Raft to the state machine: applies committed entries in batches, and makes and installs snapshots.
+//!
+//! A command sees the rows as the entries before it left them. Its changes are *staged* in memory, and written to RocksDB together
+//! with those of many others, in one atomic write that includes the log id up to which the log is applied. While no client reads,
+//! that write is put off: most rows of a busy master are soon changed again or removed. Nothing is risked by it, because it is the
+//! log that makes an entry durable.
+//!
+//! Invariants: entries are applied once each, in order, without gaps; a view contains all that was answered before it was
+//! requested; an error of the store below stops Raft on this master, because a skipped entry would make its state differ from
+//! the others'.
+
+pub(crate) mod applied;
+mod preparation;
+pub(crate) mod replay;
+pub(crate) mod state_hashes;
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
+use std::sync::{Arc, Weak, mpsc};
+
+use futures_util::{Stream, StreamExt};
+use gabion_protocol::MasterId;
+use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend};
+use parking_lot::Mutex;
+use tokio::sync::{oneshot, watch};
+
+use crate::blocking::blocking;
+use crate::log::codec::AppliedState;
+use crate::machine::state_hashes::StateHashes;
+use crate::snapshots::{SnapshotDir, Snapshots};
+use crate::space::Space;
+use crate::store::StoreError;
+use crate::store::staged_write::StagedWrite;
+use crate::store::state_db::View;
+use crate::store::states::States;
+use crate::types::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
+use gabion_state::rows::{Batch, Changes, Rows, RowsError};
+use gabion_state::{LogAt, Outcome, Reply};
+pub(crate) use preparation::prepare_lone_entries;
+
+/// Most entries that are applied before they are answered.
+const BATCH_ENTRIES: usize = 1024;
+/// How many batches after a client's read are written at once: those of about a second, on a busy leader. Only a client that reads
+/// less often has to wait for many rows, some milliseconds.
+const BATCHES_AFTER_READ: u16 = 256;
+
+/// A deterministic state machine.
+pub trait Machine: Send + Sync + 'static {
+    /// Applies one command and returns its reply, for the proposer. A bad command must not be an error but a reply that says
+    /// so, and the result must depend on nothing but the arguments. It must change nothing but `batch`, because it may be
+    /// called for a command that is never committed.
+    ///
+    /// # Errors
+    /// [`RowsError`] if the rows cannot be read; this master then stops.
+    fn apply(&self, batch: &mut Batch<'_>, at: LogAt, command: &[u8]) -> Result<Reply, RowsError>;
+
+    /// Is called with the `changes` of the committed command at log index `index`, before it is answered. It may run on Raft's
+    /// runtime, so it must be quick.
+    fn observe(&self, changes: &Changes, index: u64) {
+        let _ = (changes, index);
+    }
+
+    /// Checks whether this program can continue with `rows`, which another version of it may have written.
+    ///
+    /// # Errors
+    /// [`RowsError::Newer`] if only a newer version can; this master then stops.
+    fn check(&self, rows: &dyn Rows) -> Result<(), RowsError> {
+        let _ = rows;
+        Ok(())
+    }
+
+    /// Returns whether `rows` show that no older program will run this master again, so that its log may use a journal.
+    ///
+    /// # Errors
+    /// As for [`Self::apply`].
+    fn allows_journal(&self, rows: &dyn Rows) -> Result<bool, RowsError> {
+        let _ = rows;
+        Ok(true)
+    }
+
+    /// Is called before `write`, which has the changes of entries up to log index `index`, is stored. It is meant for data about
+    /// the rows that is kept in memory; if the write then fails, the process ends.
+    ///
+    /// # Errors
+    /// As for [`Self::apply`].
+    fn before_write(&self, write: &StagedWrite<'_>, index: u64) -> Result<(), RowsError> {
+        let _ = (write, index);
+        Ok(())
+    }
+
+    /// Is called after a snapshot has replaced all rows.
+    fn snapshot_installed(&self) {}
+}
+
+type Item = (Entry, Option<ApplyResponder<TypeConfig>>);
+
+/// What an entry changes, and its reply.
+struct Effect {
+    changes: Changes,
+    reply: Reply,
+}
+
+/// Numbers of batches of entries since the start.
+#[derive(Default)]
+struct Writes {
+    /// Those that may have been answered.
+    answered: u64,
+    /// Those whose rows are written.
+    stored: u64,
+}
+
+/// State machine, rows and snapshots of one master, which all clones of [`StateMachine`] share.
+pub(crate) struct Inner {
+    machine: Arc<dyn Machine>,
+    pub(crate) states: States,
+    pub(crate) snapshots: Snapshots,
+    /// Never held during work: tasks ask for it on threads that must not wait.
+    applied: Mutex<AppliedState>,
+    /// What is answered is in a majority's logs, so that only readers have to wait for its rows. This is no lock, because the
+    /// writer must not wait for readers whose threads are busy.
+    writes: watch::Sender<Writes>,
+    /// Whether an entry must directly follow the one before; only openraft's own storage tests leave gaps.
+    gapless: bool,
+    pub(crate) hashes: StateHashes,
+    /// To the one thread that applies entries. It is always the same thread, because a batch reuses memory that the batch
+    /// before has freed and that is still in the CPU's cache; a thread pool would alternate between threads. The queue is short:
+    /// Raft waits for each of its jobs, and readers share one.
+    jobs: mpsc::Sender<Job>,
+    /// Why a job of that thread has failed.
+    failure: watch::Sender<Option<String>>,
+    /// Whether a job that readers have queued is still to begin.
+    is_write_requested: AtomicBool,
+    /// Number of batches that are still to be written at once.
+    prompt_batches: AtomicU16,
+    /// Frees the disk's reserve when the disk is full.
+    space: Option<Arc<Space>>,
+    /// Set once the rows allow the log to use a journal.
+    journal_permit: Arc<AtomicBool>,
+    /// The effect of an entry that may be committed next. It changes only during a [`StagedWrite`].
+    prepared: Mutex<Option<(LogId, Effect)>>,
+}
+
+impl Inner {
+    /// Returns a view of the rows that contains everything answered before this call. If that cannot be written, it never
+    /// returns, and the master stops.
+    pub(crate) async fn view(&self) -> View {
+        let Writes { answered, stored } = *self.writes.borrow();
+        if stored < answered {
+            self.request_write();
+            // It cannot fail while the sender exists.
+            let _ = self
+                .writes
+                .subscribe()
+                .wait_for(|writes| writes.stored >= answered)
+                .await;
+        }
+        self.states.current().view()
+    }
+
+    /// Has the apply thread write the staged rows, without waiting for that.
+    fn request_write(&self) {
+        if !self.is_write_requested.swap(true, Ordering::SeqCst) {
+            drop(self.queue(Work::Write));
+        }
+    }
+
+    /// Has the next batches written at once, because a client reads and is likely to read again.
+    pub(crate) fn expect_reads(&self) {
+        self.prompt_batches.store(BATCHES_AFTER_READ, Ordering::Relaxed);
+    }
+
+    /// Writes the staged rows. Fails if they cannot be written, or if applying has failed before.
+    pub(crate) async fn write_staged(&self) -> io::Result<()> {
+        self.queue(Work::Write).await
+    }
+
+    /// Waits until the apply thread has failed, and returns the reason. Raft alone would not learn of a write that fails for a
+    /// reader before its own next entry, and a master without a leader has none.
+    pub(crate) async fn failed(&self) -> String {
+        let mut failure = self.failure.subscribe();
+        // It cannot fail while the sender exists.
+        let failed = failure.wait_for(Option::is_some).await;
+        failed.ok().and_then(|why| why.clone()).unwrap_or_default()
+    }
+
+    /// Returns whether the apply thread has failed.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failure.borrow().is_some()
+    }
+
+    /// Ends the apply thread, and blocks until it has let go of the rows. Those that are staged are lost.
+    pub(crate) fn end(&self) {
+        let (work, (done, ended)) = (Work::End, oneshot::channel());
+        let _ = self.jobs.send(Job { work, done });
+        let _ = ended.blocking_recv();
+    }
+
+    /// Hands `work` to the apply thread, and returns a future for the result that need not be polled.
+    fn queue(&self, work: Work) -> impl Future<Output = io::Result<()>> + use<> {
+        let (done, result) = oneshot::channel();
+        // A job that cannot be sent is dropped, which the future reports.
+        let _ = self.jobs.send(Job { work, done });
+        let ended = |_| io::Error::other("the thread that applies log entries has stopped");
+        async move { result.await.map_err(ended)? }
+    }
+
+    /// Returns how far the log is applied. The rows of the last entries may not be written yet.
+    pub(crate) fn applied(&self) -> AppliedState {
+        self.applied.lock().clone()
+    }
+
+    /// Writes the staged rows.
+    fn write_now(&self) -> io::Result<()> {
+        self.is_write_requested.store(false, Ordering::SeqCst);
+        self.store(&mut StagedWrite::begin(&self.states.current()))
+    }
+
+    /// Applies all items, and writes their rows or puts that off.
+    fn apply_all(&self, mut items: VecDeque<Item>) -> io::Result<()> {
+        let db = self.states.current();
+        let mut write = StagedWrite::begin(&db);
+        while !items.is_empty() {
+            if let Some(index) = self.apply_batch(&mut write, &mut items)? {
+                self.store(&mut write)?;
+                self.hashes.request(index, db.view());
+            }
+        }
+        self.finish(write, self.count_batch() > 0)
+    }
+
+    /// Counts a batch, and returns how many were still to be written at once.
+    fn count_batch(&self) -> u16 {
+        let count_down = |left: u16| left.checked_sub(1);
+        let counted = self
+            .prompt_batches
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, count_down);
+        counted.unwrap_or(0)
+    }
+
+    /// Ends the apply thread's work on `write`. Its rows are stored if a reader `is_expected` or memory is short.
+    fn finish(&self, mut write: StagedWrite<'_>, is_expected: bool) -> io::Result<()> {
+        if !self.journal_permit.load(Ordering::Relaxed) {
+            let is_allowed = self.machine.allows_journal(&Batch::new(&write));
+            let is_allowed =
+                is_allowed.map_err(|error| io::Error::other(format!("cannot read the feature level: {error}")))?;
+            self.journal_permit.store(is_allowed, Ordering::Release);
+        }
+        if is_expected || !write.may_be_put_off() {
+            return self.store(&mut write);
+        }
+        write.put_off();
+        Ok(())
+    }
+
+    /// Applies and answers items up to the next one whose state is to be hashed, and returns its index; or all of them.
+    fn apply_batch(&self, write: &mut StagedWrite<'_>, items: &mut VecDeque<Item>) -> io::Result<Option<u64>> {
+        let mut applied = self.applied();
+        let mut replies = Vec::with_capacity(items.len());
+        let mut mark = None;
+        while let Some((entry, responder)) = items.pop_front() {
+            let id = entry.log_id;
+            if let Some(last) = applied.last {
+                let follows = id.index == last.index + 1 || (!self.gapless && id.index > last.index);
+                assert!(
+                    follows && id.leader_id >= last.leader_id,
+                    "entry {id} is applied after {last}"
+                );
+            }
+            if let EntryPayload::Membership(membership) = &entry.payload {
+                applied.seen.extend(membership.nodes().map(|(id, _)| *id));
+                applied.membership = StoredMembership::new(Some(id), membership.clone());
+            }
+            let prepared = self.prepared.lock().take().filter(|(other, _)| *other == id);
+            let Effect { changes, reply } = match prepared {
+                Some((_, effect)) => effect,
+                None => self.effect_of(write, &entry)?,
+            };
+            if let EntryPayload::Normal(_) = entry.payload {
+                self.machine.observe(&changes, id.index);
+            }
+            write.stage(changes);
+            mark = reply.marks_hash().then_some(id.index);
+            applied.last = Some(id);
+            if let Some(responder) = responder {
+                replies.push((responder, reply));
+            }
+            if mark.is_some() {
+                break;
+            }
+        }
+        *self.applied.lock() = applied;
+        self.writes.send_modify(|writes| writes.answered += 1);
+        // A batch waits for its first reply. That one comes last, so that its task is woken once.
+        for (responder, reply) in replies.into_iter().rev() {
+            responder.send(reply);
+        }
+        Ok(mark)
+    }
+
+    /// Returns what `entry` does to the rows of `write`, without changing them.
+    fn effect_of(&self, write: &StagedWrite<'_>, entry: &Entry) -> io::Result<Effect> {
+        let (id, mut batch) = (entry.log_id, Batch::new(write));
+        let at = LogAt {
+            index: id.index,
+            term: id.leader_id.term,
+            leader: MasterId(id.leader_id.node_id),
+        };
+        let reply = match &entry.payload {
+            EntryPayload::Normal(command) => self.machine.apply(&mut batch, at, &command.0),
+            // An entry without a command is done when its turn has come.
+            EntryPayload::Blank | EntryPayload::Membership(_) => Ok(Reply(Ok(Outcome::Done))),
+        };
+        Ok(Effect {
+            reply: reply.map_err(|error| io::Error::other(format!("cannot apply entry {id}: {error}")))?,
+            changes: batch.into_changes(),
+        })
+    }
+
+    /// Writes the rows that are staged in `write`, unless all that was answered is written.
+    fn store(&self, write: &mut StagedWrite<'_>) -> io::Result<()> {
+        let Writes { answered, stored } = *self.writes.borrow();
+        if stored == answered {
+            return Ok(());
+        }
+        let applied = self.applied();
+        let watched = self.machine.before_write(write, applied.last.map_or(0, |id| id.index));
+        watched.map_err(|error| io::Error::other(format!("cannot update the replica digests: {error}")))?;
+        let position = applied.encode_for(&self.states.current())?;
+        self.with_relief(|| write.store(&position))?;
+        self.writes.send_modify(|writes| writes.stored = answered);
+        Ok(())
+    }
+
+    /// Runs `write`, and repeats it while the disk is full and its reserve may help.
+    fn with_relief<T>(&self, write: impl FnMut() -> Result<T, StoreError>) -> Result<T, StoreError> {
+        let mut write = write;
+        match &self.space {
+            Some(space) => space.retry_when_full(write),
+            None => write(),
+        }
+    }
+}
+
+/// What the apply thread is to do.
+enum Work {
+    Apply(VecDeque<Item>),
+    /// Work out the effect of an entry that is not committed yet.
+    Prepare(Entry),
+    /// Write the staged rows.
+    Write,
+    End,
+}
+
+/// Work for the apply thread, and the channel on which it reports the result.
+struct Job {
+    work: Work,
+    done: oneshot::Sender<io::Result<()>>,
+}
+
+/// Carries out jobs until it is told to end, or `inner` is gone. After one has failed all do: rows that were answered are
+/// missing then.
+fn run_jobs(inner: &Weak<Inner>, jobs: mpsc::Receiver<Job>) {
+    for Job { work, done } in jobs {
+        let Some(inner) = inner.upgrade() else { return };
+        let failure = inner.failure.borrow().clone();
+        let result = match (work, failure) {
+            (Work::End, _) => return,
+            (_, Some(failure)) => Err(io::Error::other(failure)),
+            (Work::Apply(items), None) => inner.apply_all(items),
+            (Work::Prepare(entry), None) => inner.prepare(&entry),
+            (Work::Write, None) => inner.write_now(),
+        };
+        if let Err(error) = &result {
+            inner.failure.send_replace(Some(error.to_string()));
+        }
+        // The directory of the rows may be used by others once Raft has ended, so nothing may keep it open after the answer.
+        drop(inner);
+        let _ = done.send(result);
+    }
+}
+
+/// The state machine as openraft sees it; clones share one.
+#[derive(Clone)]
+pub(crate) struct StateMachine {
+    pub(crate) inner: Arc<Inner>,
+}
+
+impl StateMachine {
+    /// Connects `machine` with the given rows and snapshots, and starts the threads that apply entries and hash the state.
+    /// Without `gapless`, indexes may be missing between entries.
+    pub(crate) fn new(
+        machine: Arc<dyn Machine>,
+        states: States,
+        snapshots: Snapshots,
+        gapless: bool,
+        space: Option<Arc<Space>>,
+        journal_permit: Arc<AtomicBool>,
+    ) -> io::Result<Self> {
+        let applied = states.current().applied()?;
+        let (jobs, queued) = mpsc::channel();
+        let inner = Arc::new(Inner {
+            machine,
+            states,
+            snapshots,
+            applied: Mutex::new(applied),
+            writes: watch::Sender::default(),
+            gapless,
+            hashes: StateHashes::start()?,
+            jobs,
+            failure: watch::Sender::default(),
+            is_write_requested: AtomicBool::new(false),
+            prompt_batches: AtomicU16::new(0),
+            space,
+            journal_permit,
+            prepared: Mutex::default(),
+        });
+        let weak = Arc::downgrade(&inner);
+        let thread = std::thread::Builder::new().name("apply".to_owned());
+        thread.spawn(move || run_jobs(&weak, queued))?;
+        Ok(Self { inner })
+    }
+}
+
+/// Runs disk work off the Raft runtime, whose threads must never wait for a disk.
+async fn disk_work<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    blocking(work).await.map_err(io::Error::other)?
+}
+
+impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = Arc<SnapshotDir>;
+    type SnapshotBuilder = Self;
+
+    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
+        let applied = self.inner.applied();
+        Ok((applied.last, applied.membership))
+    }
+
+    async fn apply<Strm>(&mut self, entries: Strm) -> Result<(), io::Error>
+    where
+        Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
+    {
+        let mut chunks = entries.ready_chunks(BATCH_ENTRIES);
+        while let Some(chunk) = chunks.next().await {
+            let mut items = chunk.into_iter().collect::<Result<VecDeque<Item>, io::Error>>()?;
+            if !self.inner.apply_prepared(&mut items)? {
+                self.inner.queue(Work::Apply(items)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Arc<SnapshotDir>) -> Result<(), io::Error> {
+        if snapshot.meta() != *meta {
+            return Err(io::Error::other(format!(
+                "the snapshot in {} ends at {:?}, but the leader announced {:?}",
+                snapshot.path().display(),
+                snapshot.applied().last,
+                meta.last_log_id
+            )));
+        }
+        // Readers go on with the old rows until the new ones are in place.
+        self.inner.write_staged().await?;
+        let inner = Arc::clone(&self.inner);
+        disk_work(move || {
+            // Checked before anything is replaced: a newer program must be able to continue from the old rows.
+            let checked = inner.machine.check(&inner.snapshots.rows(&snapshot)?);
+            checked.map_err(|error| io::Error::other(format!("cannot install a snapshot: {error}")))?;
+            // The snapshot first: after a crash in between, rows behind a snapshot are replaced by it at the start,
+            // but rows ahead of the newest snapshot, with the log purged between, would leave a gap for followers.
+            inner.snapshots.keep(&snapshot)?;
+            inner
+                .states
+                .install(snapshot.path(), |db| snapshot.applied().check(db))?;
+            *inner.applied.lock() = snapshot.applied().clone();
+            inner.machine.snapshot_installed();
+            Ok(())
+        })
+        .await
+    }
+
+    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Arc<SnapshotDir>>>, io::Error> {
+        Ok(self.inner.snapshots.current().map(as_openraft))
+    }
+}
+
+fn as_openraft(snapshot: Arc<SnapshotDir>) -> Snapshot<Arc<SnapshotDir>> {
+    Snapshot {
+        meta: snapshot.meta(),
+        snapshot,
+    }
+}
+
+impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
+    type SnapshotData = Arc<SnapshotDir>;
+
+    async fn build_snapshot(&mut self) -> Result<Snapshot<Arc<SnapshotDir>>, io::Error> {
+        self.inner.write_staged().await?;
+        let inner = Arc::clone(&self.inner);
+        let snapshot = disk_work(move || {
+            let build = || inner.snapshots.build(&inner.states.current());
+            Ok(inner.with_relief(build)?)
+        })
+        .await?;
+        Ok(as_openraft(snapshot))
+    }
+}
