@@ -4,13 +4,17 @@ use hyper::http::request::Parts;
 use hyper::{HeaderMap, Request};
 use s3s::S3Result;
 
-use crate::acl::Acl;
-use crate::address::Domain;
-use crate::chunked::ChunkSplitter;
-use crate::policy::{Action, Question, Target};
-use crate::screen::{Screen, Signing};
+use crate::access::acl::Acl;
+use crate::access::policy::{Action, Question, Target};
+use crate::documents::xml_input;
+use crate::forms;
+use crate::http::address::Domain;
+use crate::http::chunked::ChunkSplitter;
+use crate::http::normalize;
+use crate::operations::configuration;
+use crate::pipeline::screen::{Screen, Signing};
 use crate::settings::Kind;
-use crate::{configuration, forms, normalize, signature_v2, xml_input};
+use crate::signature::signature_v2;
 
 const BUCKET: &str = "data";
 

@@ -4,32 +4,19 @@
 //! request needs: access keys, the settings of buckets and unfinished uploads are in the cluster, so any number of gateways
 //! serve one directory.
 //!
-//! A request passes these modules in turn. The crate `s3s` verifies its signature, routes it and speaks XML.
+//! A request passes these modules in turn:
 //!
 //! | module | task |
 //! |---|---|
-//! | [`server`] | connections, HTTPS and their limits |
-//! | [`normalize`], [`address`] | one form for headers and parameters; the bucket in the host or the path |
-//! | [`screen`] | what is refused before the signature is verified |
-//! | [`request`], [`chunked`] | the body: its pace and its framing |
-//! | [`dispatch`], [`signature`], [`verified`] | the two passes through `s3s` |
-//! | [`signature::ordinary`], [`signature_v2`], [`forms`] | the requests that take no first pass |
-//! | [`signature::regions`] | signatures for regions that `s3s` refuses |
-//! | [`direct`] | the requests that take no second pass |
-//! | [`access`], [`keys`], [`rights`] | who may do what; a place among the running requests |
-//! | [`settings`], [`configuration`] | how the settings of a bucket are stored, and the operations on them |
-//! | [`records`], [`adoption`] | how keys, ACLs and settings withstand copies and restores |
-//! | [`policy`], [`acl`], [`cors`], [`lifecycle`] | what those settings mean, without input or output |
-//! | [`xml_tree`], [`json_input`] | strict readers for their documents |
-//! | [`xml_input`], [`xml_output`] | corrections of the XML that `s3s` reads and writes |
-//! | [`service`] | the table of operations |
-//! | [`buckets`], [`listing`], [`read`], [`object_attributes`], [`write`](mod@write), [`copy`], [`delete`], [`multipart`] | the operations |
-//! | [`store`], [`rotation`], [`uploads`], [`payload`], [`hashing`] | where objects and parts are in the cluster, and how bytes get there |
-//! | [`destination`], [`empty_directories`], [`known_directories`] | how a new object gets its key |
-//! | [`object_changes`] | how an existing object gets other attributes |
-//! | [`attributes`], [`checksums`], [`conditions`], [`encoded_words`], [`errors`], [`part_sizes`] | S3's rules, without input or output |
+//! | [`http`] | connections, HTTPS and their limits; one form for headers; the pace and framing of a body |
+//! | [`pipeline`] | screens a request, finds its operation and admits it |
+//! | [`signature`], [`forms`] | who has sent it |
+//! | [`access`], [`settings`] | what the sender may do, and the other settings of the bucket |
+//! | [`operations`] | the operations of S3 |
+//! | [`objects`], [`documents`], [`errors`] | S3's rules for objects, XML and JSON, and errors |
+//! | [`store`] | where buckets, objects and uploads are in the cluster |
 //!
-//! Beside the requests, [`expiry`] applies the lifecycle rules.
+//! [`command`](mod@command) assembles a gateway and starts its background tasks.
 //!
 //! Invariants:
 //! * An object appears whole, with its attributes, after all its checksums were compared, or not at all.
@@ -42,72 +29,27 @@
 //! * Memory depends on [`memory::Budget`], not on the size or number of objects.
 
 mod access;
-mod acl;
-mod address;
-mod adoption;
-mod args;
-mod attributes;
-mod buckets;
-mod checksums;
-mod chunked;
-mod conditions;
-mod configuration;
-mod copy;
-mod cors;
-mod delete;
-mod destination;
-mod direct;
-mod dispatch;
-mod empty_directories;
-mod encoded_words;
+mod command;
+mod documents;
 mod errors;
-mod expiry;
 mod forms;
 mod fuzzing;
-mod hashing;
-mod headers;
-mod json_input;
-mod keys;
-mod keys_command;
-mod known_directories;
-mod lifecycle;
-mod listing;
+mod http;
 mod memory;
-mod multipart;
-mod normalize;
-mod object_attributes;
-mod object_changes;
-mod part_sizes;
-mod payload;
-mod policy;
-mod read;
-mod records;
-mod replays;
-mod request;
-mod rights;
-mod rotation;
-mod screen;
-mod secrets;
-mod serve_command;
-mod server;
-mod service;
+mod objects;
+mod operations;
+mod pipeline;
 mod settings;
 mod signature;
-mod signature_v2;
 mod store;
-mod uploads;
-mod verified;
-mod write;
-mod xml_input;
-mod xml_output;
-mod xml_tree;
 
 use std::process::ExitCode;
 
 use clap::Parser as _;
 use gabion_client::terminal::Failure;
 
-use args::{Arguments, Command};
+use command::args::{Arguments, Command};
+use command::{keys_command, serve_command};
 pub use fuzzing::screen_request;
 
 /// Returns the description of the command line, from which manual pages are made.

@@ -6,8 +6,8 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use s3s::HttpResponse;
 
 use super::fields::Form;
-use crate::headers::header;
-use crate::xml_tree::{document, element, escape};
+use crate::documents::xml_tree::{document, element, escape};
+use crate::http::headers::header;
 
 /// The ASCII characters that a browser would encode in a URL.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');

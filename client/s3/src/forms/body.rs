@@ -13,7 +13,7 @@ use s3s::{Body, S3Result, s3_error};
 use super::fields::Form;
 use super::framing::{self, FIELDS_BYTES_MAX, FileScanner};
 use crate::errors::from_body;
-use crate::request::RequestState;
+use crate::http::request::RequestState;
 
 /// The rest of a body, from the first byte of the file on.
 pub(crate) struct Rest {

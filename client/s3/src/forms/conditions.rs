@@ -9,7 +9,7 @@ use s3s::{S3Error, S3Result, s3_error};
 use serde_json::Value;
 
 use super::fields::Form;
-use crate::json_input;
+use crate::documents::json_input;
 
 /// The lengths that the file may have if nothing limits them.
 pub(crate) const ANY_LENGTH: RangeInclusive<u64> = 0..=u64::MAX;

@@ -7,9 +7,10 @@ use hyper::{HeaderMap, Uri};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use s3s::{S3Result, s3_error};
 
-use crate::attributes::{STORED_HEADERS, USER_HEADER_PREFIX};
-use crate::xml_tree::Element;
-use crate::{encoded_words, settings};
+use crate::documents::xml_tree::Element;
+use crate::http::encoded_words;
+use crate::objects::attributes::{STORED_HEADERS, USER_HEADER_PREFIX};
+use crate::settings;
 
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
 

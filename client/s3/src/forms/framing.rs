@@ -7,7 +7,7 @@ use s3s::{S3Error, S3Result, s3_error};
 
 use super::fields::Form;
 use crate::errors;
-use crate::headers::header;
+use crate::http::headers::header;
 
 /// The most bytes before the content of the file, as in S3. The same limit applies to the bytes after it.
 pub(super) const FIELDS_BYTES_MAX: usize = 20 << 10;

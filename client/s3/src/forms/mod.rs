@@ -20,7 +20,7 @@ pub(crate) use conditions::{ANY_LENGTH, check_policy};
 pub(crate) use framing::{FileScanner, delimiter, parse};
 pub(crate) use signature::Claim;
 
-use crate::headers::{header, parameters};
+use crate::http::headers::{header, parameters};
 
 /// Whether the request is the upload of a form. Other operations that use POST may have any content type.
 pub(crate) fn is_form(head: &Parts) -> bool {

@@ -4,7 +4,7 @@ use ring::hmac;
 use s3s::{S3Result, s3_error};
 
 use super::fields::Form;
-use crate::signature_v2;
+use crate::signature::signature_v2;
 
 /// What a form claims about its signer.
 #[derive(Debug)]

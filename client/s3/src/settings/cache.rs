@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 use s3s::S3Result;
 
 use super::{CONTESTED, Settings, Stored};
+use crate::access::keys::CACHE_TIME;
 use crate::errors::from_cluster;
-use crate::keys::CACHE_TIME;
 use crate::store::Store;
 
 /// The cache is emptied whenever it has taken in this much. That only makes it read the busy buckets again.

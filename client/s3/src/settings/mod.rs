@@ -8,11 +8,14 @@
 //! directory, such as a backup, from being published or expired by the settings of the original. A public access block and the object
 //! ownership only restrict access, so they apply under any name.
 //!
-//! The settings that decide access are also [recorded](crate::records). If an attribute differs from its record, either a restore has
+//! The settings that decide access are also [recorded](crate::access::records). If an attribute differs from its record, either a restore has
 //! brought back an older value, or a gateway of an earlier release has stored a newer one. The gateway cannot tell which, so it allows
 //! only what both values allow.
 
 mod cache;
+pub(crate) mod cors;
+pub(crate) mod expiry;
+pub(crate) mod lifecycle;
 mod stored;
 
 use gabion_client::Ino;
@@ -22,12 +25,13 @@ pub(crate) use cache::SettingsCache;
 use stored::Source;
 pub(crate) use stored::{Kind, Stored};
 
-use crate::acl::{Acl, Ownership, PublicAccessBlock};
-use crate::cors::Cors;
-use crate::lifecycle::Lifecycle;
-use crate::policy::Policy;
-use crate::xml_tree::Element;
-use crate::{attributes, xml_input};
+use crate::access::acl::{Acl, Ownership, PublicAccessBlock};
+use crate::access::policy::Policy;
+use crate::documents::xml_input;
+use crate::documents::xml_tree::Element;
+use crate::objects::attributes;
+use crate::settings::cors::Cors;
+use crate::settings::lifecycle::Lifecycle;
 
 /// The most tags of a bucket, as in S3.
 const TAGS_MAX: usize = 50;

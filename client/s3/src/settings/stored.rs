@@ -3,9 +3,10 @@
 use gabion_client::{AttributeChange, AttributeFilter, ChangeOptions, Ino, Metadata, Precondition};
 use s3s::{S3Error, S3Result, s3_error};
 
+use crate::access::records;
 use crate::errors::from_cluster;
+use crate::objects::attributes;
 use crate::store::{self, Bucket};
-use crate::{attributes, records};
 
 /// The hidden attribute for [`super::Settings::newest_key`], in decimal.
 const NEWEST_KEY: &str = "s3-bucket.newest-key";

@@ -1,6 +1,6 @@
 //! Replaces the signatures in an `aws-chunked` body, for a request that [`super::regions`] has signed for another region.
 //!
-//! [`crate::chunked`] has already checked the framing and limited the length of a chunk. A wrong signature is replaced with zeros, so
+//! [`crate::http::chunked`] has already checked the framing and limited the length of a chunk. A wrong signature is replaced with zeros, so
 //! that `s3s` reports it.
 
 use bytes::{Bytes, BytesMut};

@@ -3,6 +3,8 @@
 mod chunks;
 pub(crate) mod ordinary;
 pub(crate) mod regions;
+pub(crate) mod replays;
+pub(crate) mod signature_v2;
 #[cfg(test)]
 mod tests;
 
@@ -19,8 +21,8 @@ use s3s::dto::TimestampFormat;
 use s3s::route::S3Route;
 use s3s::{Body, HttpRequest, S3Request, S3Response, S3Result, TrailingHeaders};
 
-use crate::headers::{self, header};
-use crate::normalize;
+use crate::http::headers::{self, header};
+use crate::http::normalize;
 
 /// The result of a successful verification.
 pub(crate) struct Signed {
@@ -55,7 +57,7 @@ impl Pending {
 /// Returns the request that `s3s` must be called with to verify the signature in `head`.
 ///
 /// `s3s` receives only an `aws-chunked` body, because it demands a length for any other. The signed hash of such a body
-/// is compared by [`crate::checksums::Verifier`].
+/// is compared by [`crate::objects::checksums::Verifier`].
 pub(crate) fn request(head: &Parts, body: Body) -> (HttpRequest, Pending) {
     let (passed, kept) = match headers::is_aws_chunked(&head.headers) {
         true => (body, None),

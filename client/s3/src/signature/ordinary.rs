@@ -14,8 +14,8 @@ use jiff::tz::Offset;
 use parking_lot::Mutex;
 use ring::{digest, hmac};
 
-use crate::checksums::hex;
-use crate::keys::AccessKey;
+use crate::access::keys::AccessKey;
+use crate::objects::checksums::hex;
 
 /// How far the time of a request may be from ours. This is a little less than the 15 minutes that `s3s` allows.
 const SKEW_MS_MAX: u64 = 14 * 60 * 1000;

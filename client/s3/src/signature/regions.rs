@@ -11,9 +11,9 @@ use s3s::HttpRequest;
 use s3s::region::Region;
 
 use super::chunks;
-use crate::args::DEFAULT_REGION;
-use crate::checksums::hex;
-use crate::headers::{header, parameter, parameters};
+use crate::command::args::DEFAULT_REGION;
+use crate::http::headers::{header, parameter, parameters};
+use crate::objects::checksums::hex;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');

@@ -8,8 +8,8 @@ use s3s::service::{S3Service, S3ServiceBuilder};
 
 use super::ordinary::{Claim, SigningKeys};
 use super::*;
-use crate::checksums::hex;
-use crate::keys::AccessKey;
+use crate::access::keys::AccessKey;
+use crate::objects::checksums::hex;
 
 const SECRET: &str = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY";
 

@@ -1,0 +1,58 @@
+//! The ACL of an object.
+//!
+//! A public ACL is [recorded](crate::access::records) together with the object's bucket and key. It is void for any other name of the file,
+//! after a rename, and in a copy, because a policy or a public access block may have covered only the original place.
+
+use gabion_client::{AttributeChange, Ino, Metadata};
+
+use super::{ATTRIBUTE, Acl, PUBLIC_READ};
+use crate::access::records;
+use crate::objects::attributes;
+
+/// The inode of a bucket's directory, a slash, and the key of an object.
+#[derive(Debug)]
+pub(crate) struct Place(String);
+
+impl Place {
+    pub(crate) fn new(bucket: Ino, key: &str) -> Self {
+        Self(format!("{}/{key}", bucket.0))
+    }
+
+    /// Returns the ACL that `object` has at this place. It must have been read with the record of its ACL.
+    pub(crate) fn acl_of(&self, object: &Metadata) -> Acl {
+        match records::find(object, ATTRIBUTE) {
+            Some(record) if record != self.0.as_bytes() => Acl::Private,
+            _ => Acl::claimed_by(object),
+        }
+    }
+
+    /// Returns the changes that make the object at this place public.
+    pub(crate) fn publish(&self, can_record: bool) -> Vec<AttributeChange> {
+        let mut changes = vec![attributes::set(ATTRIBUTE, PUBLIC_READ)];
+        if can_record {
+            changes.extend(records::write(ATTRIBUTE, self.0.as_str()));
+        }
+        changes
+    }
+}
+
+/// Returns the changes that make an existing object private.
+pub(crate) fn withdrawal(can_record: bool) -> Vec<AttributeChange> {
+    let mut changes = Vec::from(attributes::unset(ATTRIBUTE));
+    if can_record {
+        changes.extend(records::write(ATTRIBUTE, ""));
+    }
+    changes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_form_stays_the_same() {
+        let changes = Place::new(Ino(7), "a/b").publish(true);
+        assert_eq!(changes[0], attributes::set("s3.acl", "public-read"));
+        assert_eq!(changes[1..], records::write("s3.acl", "7/a/b"));
+    }
+}

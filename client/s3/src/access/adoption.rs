@@ -1,0 +1,66 @@
+//! Writes [`crate::access::records`] for the access keys and the settings of buckets that were stored without one: below feature level 4, or
+//! by a gateway of an earlier release.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::TryStreamExt as _;
+use gabion_client::{Error, ErrorCode, Ino};
+
+use crate::access::keys::KeyStore;
+use crate::settings::{Settings, Stored};
+use crate::store::{self, Store};
+
+/// How often a gateway checks whether the feature level has been raised.
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// Writes the missing records. If that is not possible yet, a background task keeps trying.
+pub(crate) async fn start(store: Arc<Store>, keys: KeyStore) {
+    if attempt(&store, &keys).await {
+        return;
+    }
+    tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            if attempt(&store, &keys).await {
+                return;
+            }
+        }
+    });
+}
+
+async fn attempt(store: &Store, keys: &KeyStore) -> bool {
+    Box::pin(adopt(store, keys)).await.unwrap_or_else(|error| {
+        tracing::warn!(%error, "failed to protect the settings of buckets against restores");
+        false
+    })
+}
+
+/// Returns whether the work is complete. It is not if the feature level is too low, or if a bucket was changed concurrently.
+async fn adopt(store: &Store, keys: &KeyStore) -> Result<bool, Error> {
+    let names = store.client().at(Ino::ROOT).no_symlinks();
+    if !store::can_record(store.client(), &store.root).await? {
+        return Ok(false);
+    }
+    // Reading the keys records them.
+    let keys = keys.all().await?;
+    let mut is_complete = true;
+    let mut entries = pin!(store::entries(store.client(), &store.root, Stored::filter()));
+    while let Some(entry) = entries.try_next().await? {
+        let Some(stored) = Stored::of(entry) else {
+            continue;
+        };
+        let settings = Settings::new(&stored);
+        let named = settings.signers().into_iter().filter_map(|name| keys.get(name));
+        let Some(change) = stored.missing_records(named.map(|key| key.number).max().unwrap_or(0)) else {
+            continue;
+        };
+        match store::unless_outdated(names.update(&store.root.join(stored.bucket())?, change).await) {
+            // The gateway's own key may be limited to reading some buckets.
+            Err(error) if error.code() == ErrorCode::WrongRole => {}
+            written => is_complete &= written?.is_some(),
+        }
+    }
+    Ok(is_complete)
+}

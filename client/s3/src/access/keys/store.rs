@@ -1,0 +1,274 @@
+//! How access keys are stored in the cluster.
+//!
+//! A key is an attribute of the empty file `ROOT/.keys/NAME`: one listing returns all keys without a chunkserver, and a
+//! gateway that serves a directory further up does not hand them out as objects.
+//!
+//! The key and its name are also [recorded](crate::access::records), and only the record counts. A file that was restored, copied or renamed is
+//! therefore *void*, and a restore cannot give an existing key an older secret.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+
+use futures_util::TryStreamExt as _;
+use gabion_client::{
+    At, AttributeChange, AttributeFilter, ChangeOptions, Client, CreateOptions, DirOptions, Error, ErrorCode, FsPath,
+    Ino, Metadata, Precondition, WireError, objects,
+};
+use gabion_protocol::access::S3_SECRET_ATTRIBUTE;
+use gabion_protocol::messages::master::{EditAction, POSIX_ATTRIBUTE};
+
+use super::AccessKey;
+use crate::access::records;
+use crate::objects::attributes;
+use crate::store;
+use crate::store::object_changes::has_other_names;
+
+/// The hidden attribute that the directory gets once all its keys have records.
+const ALL_RECORDED: &str = "s3.access-keys";
+/// The mode of a key's file. It keeps other users of a mount from reading the attribute.
+const MODE: u32 = 0o600;
+
+/// The access keys of one root directory. Every call fails if the masters cannot be reached.
+#[derive(Clone)]
+pub(crate) struct KeyStore {
+    client: Client,
+    root: FsPath,
+    directory: FsPath,
+}
+
+/// The files in the directory of keys.
+#[derive(Default)]
+pub(crate) struct Listing {
+    pub(crate) keys: BTreeMap<String, AccessKey>,
+    /// The names of the files that are void.
+    pub(crate) void: Vec<String>,
+}
+
+impl KeyStore {
+    pub(crate) fn new(client: Client, root: &FsPath) -> Result<Self, Error> {
+        Ok(Self {
+            client,
+            root: root.clone(),
+            directory: root.join(".keys")?,
+        })
+    }
+
+    /// Stores `first` unless there have ever been keys: one that was taken back does not return with a restart.
+    pub(crate) async fn initialize(&self, first: &AccessKey) -> Result<(), Error> {
+        if self.read_directory().await?.is_some() {
+            return Ok(());
+        }
+        let filter = AttributeFilter::with_revision([POSIX_ATTRIBUTE]);
+        let root = self.names().stat(&self.root, filter).await?;
+        let added = if root.posix().is_some() {
+            // The directory and its first key appear together, so only one of several gateways creates a key.
+            let DirOptions { parents, mode, .. } = DirOptions::default().parents(false);
+            let create = EditAction::CreateFile {
+                options: CreateOptions::default().mode(MODE).into(),
+                chunk: None,
+            };
+            let (path, changes) = (self.directory.join(&first.name)?, changes(first, root.has_revision()));
+            let edits = [
+                (
+                    &self.directory,
+                    EditAction::Mkdir { parents, mode },
+                    ChangeOptions::default(),
+                ),
+                (&path, create, store::change(None, changes)),
+            ];
+            objects::edit_together(&self.client, edits).await
+        } else {
+            self.add(first).await
+        };
+        match added {
+            Err(error) if error.is_already_exists() => Ok(()),
+            added => added,
+        }
+    }
+
+    /// Stores `key`, unless the very same key exists. It replaces a void file. Fails with `Exists` if another key has its name.
+    pub(crate) async fn add(&self, key: &AccessKey) -> Result<(), Error> {
+        let (names, path) = (self.names(), self.directory.join(&key.name)?);
+        loop {
+            let Some(directory) = self.read_directory().await? else {
+                let options = DirOptions::default().parents(true);
+                names
+                    .create_dir(&self.directory, options, ChangeOptions::default())
+                    .await?;
+                continue;
+            };
+            let precondition = match store::optional(names.stat(&path, filter()).await)? {
+                None => Precondition::Absent,
+                Some(file) if is_void(&file, &directory) => Precondition::Inode(file.entry.ino),
+                Some(file) => {
+                    let stored = parse(&file, &directory).map(|stored| AccessKey {
+                        number: key.number,
+                        ..stored
+                    });
+                    return stored
+                        .filter(|stored| stored == key)
+                        .map(drop)
+                        .ok_or_else(|| taken(&key.name));
+                }
+            };
+            let change = store::change(Some(precondition), changes(key, directory.has_revision()));
+            match names
+                .create_empty(&path, CreateOptions::default().replace(true).mode(MODE), change)
+                .await
+            {
+                Err(error) if error.code() == ErrorCode::PreconditionFailed => {}
+                created => return created.map(drop),
+            }
+        }
+    }
+
+    /// Deletes the key `name` permanently. Fails with `NotFound` if there is none.
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), Error> {
+        // A snapshot may hold the key without a record. It is void there only once all keys have been recorded.
+        self.list().await?;
+        let (names, path) = (self.names(), self.directory.join(name)?);
+        let file = store::optional(names.stat(&path, AttributeFilter::for_stat()).await)?;
+        if has_other_names(&file.ok_or_else(|| self.missing(name))?) {
+            // Otherwise the file could be linked into the directory again.
+            let mut changes = Vec::from(attributes::unset(S3_SECRET_ATTRIBUTE));
+            if self.read_directory().await?.is_some_and(|found| found.has_revision()) {
+                changes.extend(records::write(S3_SECRET_ATTRIBUTE, ""));
+            }
+            store::optional(names.update(&path, store::change(None, changes)).await)?;
+        }
+        let deleted = store::optional(names.delete(&path, ChangeOptions::default()).await)?;
+        deleted.ok_or_else(|| self.missing(name))
+    }
+
+    /// Returns the key `name`. Fails with `NotFound` if there is none.
+    pub(crate) async fn find(&self, name: &str) -> Result<AccessKey, Error> {
+        self.all().await?.remove(name).ok_or_else(|| self.missing(name))
+    }
+
+    /// Returns all keys by their names.
+    pub(crate) async fn all(&self) -> Result<BTreeMap<String, AccessKey>, Error> {
+        Ok(Box::pin(self.list()).await?.keys)
+    }
+
+    /// Returns the keys and the void files, and writes the records that they lack. Other files are left out.
+    pub(crate) async fn list(&self) -> Result<Listing, Error> {
+        let mut listing = Listing::default();
+        let Some(directory) = self.read_directory().await? else {
+            return Ok(listing);
+        };
+        let mut is_complete = directory.has_revision();
+        let mut files = pin!(store::entries(&self.client, &self.directory, filter()));
+        while let Some(file) = files.try_next().await? {
+            let name = &file.entry.name;
+            let is_unrecorded = records::find(&file, S3_SECRET_ATTRIBUTE).is_none();
+            if file.has_revision() && is_unrecorded && file.attribute(S3_SECRET_ATTRIBUTE).is_some() {
+                let value = text(&file, &directory).map(|text| record(name, text));
+                let changes = records::write(S3_SECRET_ATTRIBUTE, value.unwrap_or_default());
+                is_complete &= self
+                    .try_update(&self.directory.join(name)?, &file, changes.into())
+                    .await;
+            }
+            match parse(&file, &directory) {
+                Some(key) => drop(listing.keys.insert(name.clone(), key)),
+                None => listing.void.extend(is_void(&file, &directory).then(|| name.clone())),
+            }
+        }
+        if is_complete && !is_all_recorded(&directory) {
+            let flag = attributes::set(records::hidden(ALL_RECORDED), "");
+            self.try_update(&self.directory, &directory, vec![flag]).await;
+        }
+        Ok(listing)
+    }
+
+    /// Applies `changes` to `found` unless it has changed, and returns whether it did. The keys must be readable even if the masters
+    /// refuse changes, so a failure is left to the next listing.
+    async fn try_update(&self, path: &FsPath, found: &Metadata, changes: Vec<AttributeChange>) -> bool {
+        let change = store::change(None, changes).if_unchanged(found);
+        let updated = self.names().update(path, change).await;
+        updated
+            .inspect_err(|error| tracing::debug!(%error, "failed to record an access key"))
+            .is_ok()
+    }
+
+    async fn read_directory(&self) -> Result<Option<Metadata>, Error> {
+        let filter = AttributeFilter::with_revision([records::hidden(ALL_RECORDED)]);
+        store::optional(self.names().stat(&self.directory, filter).await)
+    }
+
+    fn names(&self) -> At {
+        self.client.at(Ino::ROOT).no_symlinks()
+    }
+
+    fn missing(&self, name: &str) -> Error {
+        let message = format!("there is no access key {name} in {}", self.directory);
+        let help = "list the keys with `gabion serve s3 keys list`, or create one with `gabion serve s3 keys add NAME`";
+        WireError::new(ErrorCode::NotFound, message).help(help).into()
+    }
+}
+
+fn taken(name: &str) -> Error {
+    let error = WireError::new(ErrorCode::Exists, format!("the access key {name} already exists"));
+    let help = format!("choose another name, or print the existing key with `gabion serve s3 keys show {name}`");
+    error.help(help).into()
+}
+
+fn filter() -> AttributeFilter {
+    AttributeFilter::with_revision(records::names(S3_SECRET_ATTRIBUTE))
+}
+
+/// Returns the attributes of the file for `key`.
+fn changes(key: &AccessKey, can_record: bool) -> Vec<AttributeChange> {
+    let text = serde_json::to_vec(key).expect("a key has only texts and flags");
+    let mut changes = Vec::new();
+    if can_record {
+        changes.extend(records::write(S3_SECRET_ATTRIBUTE, record(&key.name, &text)));
+    }
+    changes.push(attributes::set(S3_SECRET_ATTRIBUTE, text));
+    changes
+}
+
+fn record(name: &str, text: &[u8]) -> Vec<u8> {
+    [name.as_bytes(), b"\n", text].concat()
+}
+
+fn is_all_recorded(directory: &Metadata) -> bool {
+    directory.attribute(&records::hidden(ALL_RECORDED)).is_some()
+}
+
+/// Returns the JSON text of the key in `file`, unless the file is void or holds no key.
+fn text<'a>(file: &'a Metadata, directory: &Metadata) -> Option<&'a [u8]> {
+    let stored = file.attribute(S3_SECRET_ATTRIBUTE)?;
+    match records::find(file, S3_SECRET_ATTRIBUTE) {
+        Some(record) => record.strip_prefix(file.entry.name.as_bytes())?.strip_prefix(b"\n"),
+        // An earlier release may still add keys. It creates the file and its attribute in one step, which a restore does not.
+        None => (!is_all_recorded(directory) || file.changed_ms == file.entry.modified_ms).then_some(stored),
+    }
+}
+
+fn is_void(file: &Metadata, directory: &Metadata) -> bool {
+    let was_key = file
+        .attribute(S3_SECRET_ATTRIBUTE)
+        .or_else(|| records::find(file, S3_SECRET_ATTRIBUTE));
+    was_key.is_some() && text(file, directory).is_none()
+}
+
+fn parse(file: &Metadata, directory: &Metadata) -> Option<AccessKey> {
+    Some(AccessKey {
+        name: file.entry.name.clone(),
+        number: file.entry.ino.0,
+        ..serde_json::from_slice(text(file, directory)?).ok()?
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_form_stays_the_same() {
+        let text = r#"{"secret":"s","bucket":null,"read_only":false}"#;
+        let changes = changes(&AccessKey::new("ann", Some("s".to_owned())).unwrap(), true);
+        assert_eq!(changes[..2], records::write("s3.access-key", format!("ann\n{text}")));
+        assert_eq!(changes[2..], [attributes::set("s3.access-key", text)]);
+    }
+}

@@ -1,0 +1,150 @@
+//! Bucket policies: the subset of Amazon's policy language that the gateway evaluates. [`parse`] refuses everything
+//! else, so no part of a stored policy is ever ignored. [`crate::access::rights`] combines a policy with keys and ACLs.
+
+mod action;
+mod parse;
+mod pattern;
+
+pub(crate) use action::{Action, Class, Scope};
+
+/// A policy that was checked against the name of its bucket.
+#[derive(Debug)]
+pub(crate) struct Policy {
+    statements: Vec<Statement>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Statement {
+    is_denial: bool,
+    is_for_everyone: bool,
+    /// The names of access keys.
+    signers: Vec<String>,
+    actions: Vec<Action>,
+    covers_bucket: bool,
+    /// Patterns for the keys of objects.
+    objects: Vec<String>,
+    conditions: Vec<Condition>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Condition {
+    variable: Variable,
+    has_wildcards: bool,
+    is_negated: bool,
+    values: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Variable {
+    Prefix,
+    Delimiter,
+    SecureTransport,
+}
+
+/// What a request acts on in its bucket.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Target<'a> {
+    Bucket,
+    /// A listing of the bucket. A request without a prefix has the empty one.
+    Listing {
+        prefix: &'a str,
+        delimiter: Option<&'a str>,
+    },
+    Object(&'a str),
+}
+
+/// What a policy is asked.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Question<'a> {
+    /// The name of the access key; `None` if the request is anonymous.
+    pub(crate) signer: Option<&'a str>,
+    pub(crate) action: Action,
+    pub(crate) target: Target<'a>,
+    pub(crate) is_secure: bool,
+}
+
+/// What a policy answers. If several statements apply, the greatest answer counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Answer {
+    Silent,
+    AllowsEveryone,
+    AllowsSigner,
+    Denies,
+}
+
+impl Policy {
+    pub(crate) fn answer(&self, question: &Question<'_>) -> Answer {
+        let applicable = self.statements.iter().filter(|statement| statement.applies(question));
+        let answers = applicable.map(|statement| statement.answer(question.signer));
+        answers.max().unwrap_or(Answer::Silent)
+    }
+
+    /// Returns the most that any statement allows `signer` for `action`, whatever its resources and conditions.
+    pub(crate) fn best_answer(&self, signer: Option<&str>, action: Action) -> Answer {
+        let grants = self.statements.iter();
+        let grants = grants.filter(|statement| !statement.is_denial && statement.actions.contains(&action));
+        grants.map(|grant| grant.answer(signer)).max().unwrap_or(Answer::Silent)
+    }
+
+    /// Returns the policy that has the denials of both, and only the grants that they share.
+    pub(crate) fn stricter(first: Option<Self>, second: Option<Self>) -> Self {
+        let [mut statements, others] = [first, second].map(|policy| policy.map(|it| it.statements).unwrap_or_default());
+        statements.retain(|statement| statement.is_denial || others.contains(statement));
+        statements.extend(others.into_iter().filter(|statement| statement.is_denial));
+        Self { statements }
+    }
+
+    /// Whether any statement allows something to everyone.
+    pub(crate) fn is_public(&self) -> bool {
+        self.statements
+            .iter()
+            .any(|statement| statement.is_for_everyone && !statement.is_denial)
+    }
+
+    /// Returns the names of the access keys that the policy mentions.
+    pub(crate) fn signers(&self) -> Vec<&str> {
+        let names = self.statements.iter().flat_map(|statement| &statement.signers);
+        names.map(String::as_str).collect()
+    }
+}
+
+impl Statement {
+    fn applies(&self, question: &Question<'_>) -> bool {
+        let covers_target = || match question.target {
+            Target::Bucket | Target::Listing { .. } => self.covers_bucket,
+            Target::Object(key) => self.objects.iter().any(|object| pattern::matches(object, key)),
+        };
+        self.actions.contains(&question.action)
+            && covers_target()
+            && self.conditions.iter().all(|condition| condition.holds(question))
+    }
+
+    fn answer(&self, signer: Option<&str>) -> Answer {
+        let is_named = self.signers.iter().any(|name| Some(name.as_str()) == signer);
+        match (is_named, self.is_for_everyone) {
+            (false, false) => Answer::Silent,
+            _ if self.is_denial => Answer::Denies,
+            (true, _) => Answer::AllowsSigner,
+            (false, true) => Answer::AllowsEveryone,
+        }
+    }
+}
+
+impl Condition {
+    /// As in S3, a variable that the request lacks matches no value, so only a negated condition holds for it.
+    fn holds(&self, question: &Question<'_>) -> bool {
+        let actual = match (self.variable, question.target) {
+            (Variable::SecureTransport, _) => Some(if question.is_secure { "true" } else { "false" }),
+            (Variable::Prefix, Target::Listing { prefix, .. }) => Some(prefix),
+            (Variable::Delimiter, Target::Listing { delimiter, .. }) => delimiter,
+            (Variable::Prefix | Variable::Delimiter, Target::Bucket | Target::Object(_)) => None,
+        };
+        let is_match = actual.is_some_and(|actual| {
+            self.values.iter().any(|value| match self.has_wildcards {
+                true => pattern::matches(value, actual),
+                false => value == actual,
+            })
+        });
+        is_match != self.is_negated
+    }
+}

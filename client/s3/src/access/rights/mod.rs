@@ -1,0 +1,252 @@
+//! Who may do what in a bucket: the one place where an access key, a policy and ACLs are combined.
+//!
+//! 1. A read-only key never changes anything.
+//! 2. A key without limits can always read, replace and delete the policy, so that nobody is locked out for ever.
+//! 3. A statement that denies the action wins. So does a policy that cannot be read.
+//! 4. A key may do what it was created for. Only a key without limits administers buckets.
+//! 5. A statement that names the key allows the action, unless the key is newer than the policy.
+//! 6. If the gateway allows anonymous access, so does a statement for everyone or a public ACL, except for administration.
+
+pub(crate) mod operations;
+
+use std::sync::Arc;
+
+use hyper::StatusCode;
+use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
+
+use crate::access::acl::{Acl, Ownership};
+use crate::access::keys::AccessKey;
+use crate::access::policy::{Action, Answer, Class, Policy, Question, Target};
+use crate::errors;
+use crate::settings::{CONTESTED, Kind, Settings};
+
+/// Who has sent a request, and how.
+pub(crate) struct Requester {
+    /// `None` if the request is anonymous.
+    pub(crate) key: Option<AccessKey>,
+    /// Whether the request has arrived over HTTPS.
+    pub(crate) is_secure: bool,
+    /// Whether the gateway was started with `--allow-anonymous`.
+    pub(crate) allows_anonymous: bool,
+}
+
+impl Requester {
+    /// Whether the requester needs no grant from the settings of `bucket` to use it.
+    pub(crate) fn is_member(&self, bucket: &str) -> bool {
+        self.key.as_ref().is_some_and(|key| key.reaches(bucket))
+    }
+
+    fn signer(&self) -> Option<&str> {
+        self.key.as_ref().map(|key| key.name.as_str())
+    }
+}
+
+/// What one requester may do in one bucket.
+pub(crate) struct Rights {
+    pub(crate) requester: Arc<Requester>,
+    pub(crate) bucket: String,
+    pub(crate) settings: Arc<Settings>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Allowed,
+    IfObjectIsPublic,
+    ReadOnlyKey,
+    UnreadablePolicy,
+    DeniedByPolicy,
+    NotGranted,
+}
+
+impl Rights {
+    /// Fails with `AccessDenied` unless `action` is allowed on `target`.
+    pub(crate) fn check(&self, action: Action, target: Target<'_>) -> S3Result {
+        self.enforce(self.verdict(action, target), action)
+    }
+
+    /// Fails with `AccessDenied` if `action` cannot be allowed on any object, so that the list of keys need not be read.
+    pub(crate) fn check_possible(&self, action: Action) -> S3Result {
+        let answer = self.ask(|policy, signer| policy.best_answer(signer, action));
+        self.enforce(self.combine(action, answer), action)
+    }
+
+    /// Fails with `AccessDenied` unless `acl` is public. It belongs to an object whose reading depends on it.
+    pub(crate) fn check_public(&self, acl: Acl) -> S3Result {
+        match acl {
+            Acl::PublicRead => Ok(()),
+            Acl::Private => Err(self.denial(Verdict::NotGranted, Action::GetObject)),
+        }
+    }
+
+    /// Returns the error to report if reading `key` has failed with `error`. As in S3, only those who may list the bucket learn
+    /// which keys it lacks.
+    pub(crate) fn conceal_absence(&self, key: &str, error: S3Error) -> S3Error {
+        match error.code() {
+            S3ErrorCode::NoSuchKey | S3ErrorCode::NoSuchBucket if !self.may_know_absence(key) => {
+                self.denial(Verdict::NotGranted, Action::GetObject)
+            }
+            _ => error,
+        }
+    }
+
+    /// Returns whether reading `key` depends on the object's ACL. Fails with `AccessDenied` if it is denied anyway.
+    pub(crate) fn check_reading(&self, key: &str) -> S3Result<bool> {
+        match self.verdict(Action::GetObject, Target::Object(key)) {
+            Verdict::IfObjectIsPublic => Ok(true),
+            verdict => self.enforce(verdict, Action::GetObject).map(|()| false),
+        }
+    }
+
+    fn may_know_absence(&self, key: &str) -> bool {
+        let listing = Target::Listing {
+            prefix: key,
+            delimiter: None,
+        };
+        self.requester.is_member(&self.bucket) || self.verdict(Action::ListBucket, listing) == Verdict::Allowed
+    }
+
+    /// Fails unless the bucket takes ACLs, and `acl` is private or may be public. It is for the object `key`, or else for the bucket.
+    pub(crate) fn check_acl(&self, acl: Acl, key: Option<&str>) -> S3Result {
+        if self.settings.ownership == Ownership::WithoutAcls {
+            let message = "The bucket does not allow ACLs, because its object ownership is BucketOwnerEnforced.";
+            return Err(errors::custom(
+                "AccessControlListNotSupported",
+                StatusCode::BAD_REQUEST,
+                message,
+            ));
+        }
+        if acl == Acl::Private {
+            return Ok(());
+        }
+        self.check_publishing(self.settings.block.refuses_acls)?;
+        // A denial for a key does not bind anonymous requests, so the key must not publish what it is denied.
+        let listing = Target::Listing {
+            prefix: "",
+            delimiter: None,
+        };
+        let (action, target) = key.map_or((Action::ListBucket, listing), |key| {
+            (Action::GetObject, Target::Object(key))
+        });
+        match self.verdict(action, target) {
+            Verdict::DeniedByPolicy => Err(s3_error!(
+                AccessDenied,
+                "The policy of the bucket {} denies you {}, so you cannot grant it to everyone.",
+                self.bucket,
+                action.name()
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails with `AccessDenied` if the gateway publishes nothing, or the bucket's public access block `is_in_the_way`.
+    /// To accept a setting that has no effect would deceive the client.
+    pub(crate) fn check_publishing(&self, is_in_the_way: bool) -> S3Result {
+        match (self.requester.allows_anonymous, is_in_the_way) {
+            (true, false) => Ok(()),
+            (true, true) => Err(s3_error!(
+                AccessDenied,
+                "The bucket's public access block forbids making anything public."
+            )),
+            (false, _) => Err(s3_error!(
+                AccessDenied,
+                "Nothing can be made public, because the gateway was started without --allow-anonymous."
+            )),
+        }
+    }
+
+    fn verdict(&self, action: Action, target: Target<'_>) -> Verdict {
+        let answer = self.ask(|policy, signer| {
+            policy.answer(&Question {
+                signer,
+                action,
+                target,
+                is_secure: self.requester.is_secure,
+            })
+        });
+        self.combine(action, answer)
+    }
+
+    /// Returns the policy's answer to `question`. A key that reuses a name is bound by the denials for that name, but does not inherit
+    /// its grants.
+    fn ask(&self, question: impl Fn(&Policy, Option<&str>) -> Answer) -> Answer {
+        let Some(policy) = &self.settings.policy else {
+            return Answer::Silent;
+        };
+        match question(policy, self.requester.signer()) {
+            Answer::AllowsSigner if self.reuses_name() => question(policy, None),
+            answer => answer,
+        }
+    }
+
+    /// Whether the policy names the requester's key, but was put for an earlier key of that name.
+    fn reuses_name(&self) -> bool {
+        self.requester.key.as_ref().is_some_and(|key| {
+            self.settings.newest_key.is_some_and(|newest| key.number > newest)
+                && self.settings.signers().contains(&key.name.as_str())
+        })
+    }
+
+    /// Applies the rules at the top of this module to the `answer` of the policy.
+    fn combine(&self, action: Action, answer: Answer) -> Verdict {
+        use Action::{DeleteBucketPolicy, GetBucketPolicy, PutBucketPolicy};
+        use Action::{ListBucket, ListBucketMultipartUploads, ListBucketVersions};
+        let (key, class, settings) = (self.requester.key.as_ref(), action.class(), &self.settings);
+        let is_unlimited = key.is_some_and(AccessKey::is_unlimited);
+        let is_open = self.requester.allows_anonymous && class != Class::Administer;
+        let has_acls = is_open && settings.honours_acls();
+        match (answer, action) {
+            _ if class != Class::Read && key.is_some_and(|key| key.is_read_only) => Verdict::ReadOnlyKey,
+            (_, GetBucketPolicy | PutBucketPolicy | DeleteBucketPolicy) if is_unlimited => Verdict::Allowed,
+            _ if settings.unreadable.contains(&Kind::Policy) => Verdict::UnreadablePolicy,
+            (Answer::Denies, _) => Verdict::DeniedByPolicy,
+            _ if is_unlimited || (class != Class::Administer && self.requester.is_member(&self.bucket)) => {
+                Verdict::Allowed
+            }
+            (Answer::AllowsSigner, _) => Verdict::Allowed,
+            (Answer::AllowsEveryone, _) if is_open && !settings.block.ignores_policy => Verdict::Allowed,
+            (_, ListBucket | ListBucketMultipartUploads | ListBucketVersions)
+                if has_acls && settings.acl == Acl::PublicRead =>
+            {
+                Verdict::Allowed
+            }
+            (_, Action::GetObject) if has_acls => Verdict::IfObjectIsPublic,
+            _ => Verdict::NotGranted,
+        }
+    }
+
+    fn enforce(&self, verdict: Verdict, action: Action) -> S3Result {
+        match verdict {
+            Verdict::Allowed => Ok(()),
+            _ => Err(self.denial(verdict, action)),
+        }
+    }
+
+    fn denial(&self, verdict: Verdict, action: Action) -> S3Error {
+        let (name, bucket) = (action.name(), &self.bucket);
+        let mut message = match verdict {
+            // The answer is the same whether or not the bucket exists or has a policy.
+            _ if self.requester.key.is_none() => format!("The request is not signed, and {name} is not public here."),
+            Verdict::ReadOnlyKey => "This access key is read-only.".to_owned(),
+            Verdict::DeniedByPolicy => format!("The policy of the bucket {bucket} denies {name}."),
+            Verdict::UnreadablePolicy => format!(
+                "The policy of the bucket {bucket} cannot be evaluated. It may have been written for another bucket, or \
+                 by a later release. Replace or delete it with an access key that has no limits."
+            ),
+            _ if self.reuses_name() => format!(
+                "This access key is not valid for {name} in the bucket {bucket}. The bucket's policy was put for an earlier \
+                 key of the same name. Put the policy again to apply it to this key."
+            ),
+            _ if self.requester.is_member(bucket) => {
+                format!("{name} needs an access key that is not limited to one bucket.")
+            }
+            _ => format!("This access key is not valid for {name} in the bucket {bucket}."),
+        };
+        if self.settings.is_contested && self.requester.is_member(bucket) {
+            message = format!("{message} {CONTESTED}");
+        }
+        S3Error::with_message(S3ErrorCode::AccessDenied, message)
+    }
+}
+
+#[cfg(test)]
+mod tests;

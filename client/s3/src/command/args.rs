@@ -1,0 +1,280 @@
+//! The command line.
+
+use std::path::PathBuf;
+
+use clap::{Args, Parser, Subcommand};
+use gabion_client::{Config, Error, FsPath, Settings};
+use gabion_protocol::config::{Size, Span};
+
+use crate::access::keys;
+use crate::command::secrets;
+use crate::memory;
+
+/// The region that clients assume if they are told none.
+pub(crate) const DEFAULT_REGION: &str = "us-east-1";
+
+/// Serve a directory of the cluster as an S3 endpoint
+#[derive(Debug, Parser)]
+#[command(name = "gabion-s3", bin_name = "gabion serve s3", version)]
+#[command(after_help = "\
+Each subdirectory of --root is a bucket, and each file in a bucket is an object. You can run any
+number of gateways for the same directory.
+
+Examples:
+  # Serve /s3 on localhost only, and print settings for S3 clients
+  gabion serve s3
+  # Accept connections from other machines too
+  gabion serve s3 --listen 0.0.0.0:9000
+  # Serve HTTPS, and let bucket policies and ACLs make objects public
+  gabion serve s3 --tls-certificate s3.crt --tls-key s3.key --allow-anonymous
+  # Serve the buckets in another directory
+  gabion serve s3 --root /projects/buckets")]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    pub(crate) command: Option<Command>,
+    #[command(flatten)]
+    pub(crate) serve: Serve,
+    #[command(flatten)]
+    pub(crate) common: Common,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Serve {
+    /// Address to listen on
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9000")]
+    pub(crate) listen: String,
+    /// Serve HTTPS with this certificate chain (PEM); it is reloaded when the file changes
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    pub(crate) tls_certificate: Option<PathBuf>,
+    /// Private key of the certificate (PEM)
+    #[arg(long, value_name = "FILE", requires = "tls_certificate")]
+    pub(crate) tls_key: Option<PathBuf>,
+    /// Serve unsigned requests where a bucket policy or an ACL allows them
+    #[arg(long)]
+    pub(crate) allow_anonymous: bool,
+    /// Refuse signatures of version 2, which some SDKs use for presigned URLs
+    #[arg(long)]
+    pub(crate) no_signature_v2: bool,
+    /// Name of the access key that is created at the very first start
+    #[arg(long, value_name = "NAME", env = secrets::NAME_VARIABLE, default_value = keys::FIRST_KEY, value_parser = key_name)]
+    pub(crate) access_key_id: String,
+    /// File with the secret of that key [env: GABION_S3_SECRET_ACCESS_KEY holds the secret itself] [default: random]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) secret_file: Option<PathBuf>,
+    /// Base domain for virtual-hosted-style requests (BUCKET.NAME)
+    #[arg(long, value_name = "NAME", default_value = "localhost")]
+    pub(crate) domain: String,
+    /// Total memory limit for all connections and transfers
+    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = memory_size)]
+    pub(crate) memory: Size,
+    /// Delete objects permanently instead of moving them to the trash
+    #[arg(long)]
+    pub(crate) now: bool,
+    /// How long a client may stall before it is disconnected
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = at_least_a_second)]
+    pub(crate) client_timeout: Span,
+    /// How long to keep an unfinished multipart upload after its most recent part
+    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = at_least_a_second)]
+    pub(crate) keep_uploads: Span,
+    /// How long to pause between two passes that apply the lifecycle rules of the buckets
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = at_least_a_second)]
+    pub(crate) lifecycle_interval: Span,
+    /// Minimum size of each part of a multipart upload, except the last
+    #[arg(long, value_name = "SIZE", default_value = "5MiB")]
+    pub(crate) min_part_size: Size,
+    /// Print only the endpoint, without the secret key; use this if the output goes to a log
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Common options")]
+pub(crate) struct Common {
+    /// Directory on the cluster that contains the buckets
+    #[arg(long, global = true, value_name = "DIRECTORY", default_value = "/s3", value_parser = FsPath::parse)]
+    pub(crate) root: FsPath,
+    /// Accept only requests that are signed for this region [default: any]
+    #[arg(long, global = true, value_name = "NAME", value_parser = region_name)]
+    pub(crate) region: Option<String>,
+    /// Client addresses of the masters; one running master is enough [env: GABION_MASTERS]
+    #[arg(long, global = true, value_name = "HOST:PORT,…", value_delimiter = ',')]
+    masters: Vec<String>,
+    /// Key file that the gateway uses to access the cluster [env: GABION_KEY_FILE]
+    #[arg(long, global = true, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// How long to keep retrying while the cluster is unavailable [env: GABION_WAIT] [default: 30s]
+    #[arg(long, global = true, value_name = "TIME")]
+    wait: Option<Span>,
+    /// Set to require to refuse connections to the cluster without TLS [env: GABION_TLS] [default: auto]
+    #[arg(long, global = true, value_name = "auto|require")]
+    tls: Option<gabion_client::ClientTls>,
+}
+
+impl Common {
+    /// Returns the configuration of the client. Fails if masters or key are not named anywhere.
+    pub(crate) fn config(&self) -> Result<Config, Error> {
+        Config::with_settings(Settings {
+            masters: (!self.masters.is_empty()).then(|| self.masters.clone()),
+            key_file: self.key_file.clone(),
+            wait: self.wait.map(|wait| wait.0),
+        })
+        .map(|config| config.with_tls(self.tls))
+    }
+
+    /// Returns the region that clients are told.
+    pub(crate) fn region_name(&self) -> &str {
+        self.region.as_deref().unwrap_or(DEFAULT_REGION)
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Create, list, show and revoke S3 access keys
+    Keys(Keys),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Keys {
+    #[command(subcommand)]
+    pub(crate) verb: KeysVerb,
+    /// Print the output as JSON
+    #[arg(long, global = true)]
+    pub(crate) json: bool,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum KeysVerb {
+    /// Create an access key, and print it together with settings for S3 clients
+    #[command(after_help = "\
+Examples:
+  # Create a key with full access
+  gabion serve s3 keys add backups
+  # Create a key that can only read one bucket
+  gabion serve s3 keys add reports --bucket sales --read-only
+  # Create a key with a secret of your choice
+  gabion serve s3 keys add ci --secret-file ci.secret")]
+    Add {
+        /// Name of the key, which is also its access key ID
+        #[arg(value_parser = key_name)]
+        name: String,
+        /// Limit the key to this bucket
+        #[arg(long, value_parser = bucket_name)]
+        bucket: Option<String>,
+        /// Allow only reading and listing
+        #[arg(long)]
+        read_only: bool,
+        /// Allow only what bucket policies grant to this key
+        #[arg(long, conflicts_with = "bucket")]
+        policy_only: bool,
+        /// File with the secret key, which has 8 to 128 characters [default: a random secret]
+        #[arg(long, value_name = "FILE")]
+        secret_file: Option<PathBuf>,
+        #[command(flatten)]
+        print: Print,
+    },
+    /// List the access keys, without their secrets
+    #[command(alias = "ls")]
+    #[command(after_help = "\
+Examples:
+  # List all access keys
+  gabion serve s3 keys list")]
+    List,
+    /// Print an access key together with settings for S3 clients
+    #[command(after_help = "\
+Examples:
+  # Print a key with the settings for a remote gateway
+  gabion serve s3 keys show reports --endpoint http://s3.example.net:9000
+  # Set up the current shell for the aws command
+  eval \"$(gabion serve s3 keys show --env)\"")]
+    Show {
+        /// Name of the key
+        #[arg(env = secrets::NAME_VARIABLE, default_value = keys::FIRST_KEY, value_parser = key_name)]
+        name: String,
+        #[command(flatten)]
+        print: Print,
+    },
+    /// Revoke an access key, and invalidate all presigned URLs that were created with it
+    #[command(alias = "rm")]
+    #[command(after_help = "\
+Examples:
+  # Revoke a key
+  gabion serve s3 keys remove reports")]
+    Remove {
+        /// Name of the key
+        #[arg(value_parser = key_name)]
+        name: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Print {
+    /// Endpoint to use in the printed settings
+    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:9000", value_parser = endpoint)]
+    pub(crate) endpoint: String,
+    /// Print only the environment variables, as shell commands
+    #[arg(long)]
+    pub(crate) env: bool,
+}
+
+fn accept(text: &str, is_valid: bool, rule: &'static str) -> Result<String, &'static str> {
+    is_valid.then(|| text.to_owned()).ok_or(rule)
+}
+
+fn is_made_of(text: &str, punctuation: &str) -> bool {
+    text.chars()
+        .all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
+}
+
+fn key_name(text: &str) -> Result<String, &'static str> {
+    let is_valid = (1..=128).contains(&text.len()) && is_made_of(text, "-_");
+    accept(
+        text,
+        is_valid,
+        "the name must consist of 1 to 128 letters, digits, hyphens or underscores",
+    )
+}
+
+/// Accepts only what needs no escaping in responses and in the settings that are printed.
+fn region_name(text: &str) -> Result<String, &'static str> {
+    let is_valid = !text.is_empty() && is_made_of(text, "-_.");
+    accept(
+        text,
+        is_valid,
+        "a region must consist of letters, digits, hyphens, underscores or dots",
+    )
+}
+
+fn bucket_name(text: &str) -> Result<String, &'static str> {
+    accept(
+        text,
+        s3s::path::check_bucket_name(text),
+        crate::errors::BUCKET_NAME_RULE,
+    )
+}
+
+/// Accepts only what needs no escaping in the settings that are printed.
+fn endpoint(text: &str) -> Result<String, &'static str> {
+    let is_valid = (text.starts_with("http://") || text.starts_with("https://")) && is_made_of(text, "-_.:/[]");
+    accept(
+        text,
+        is_valid,
+        "expected a URL such as http://HOST:PORT or https://HOST",
+    )
+}
+
+fn memory_size(text: &str) -> Result<Size, String> {
+    match text.parse::<Size>()? {
+        size if size.0 < memory::BYTES_MIN => Err(format!(
+            "a gateway needs at least {} of memory",
+            Size(memory::BYTES_MIN)
+        )),
+        size => Ok(size),
+    }
+}
+
+fn at_least_a_second(text: &str) -> Result<Span, String> {
+    match text.parse::<Span>()? {
+        span if span.millis() < 1000 => Err("the duration must be at least 1s".to_owned()),
+        span => Ok(span),
+    }
+}

@@ -1,0 +1,161 @@
+//! `gabion serve s3 keys`, and the settings that are printed for clients.
+
+use std::collections::BTreeMap;
+
+use gabion_client::Client;
+use gabion_client::terminal::text::printable;
+use gabion_client::terminal::{Column, Failure, Format, Output, Table};
+use gabion_protocol::output::note;
+use serde_json::{Value, json};
+
+use crate::access::keys::{AccessKey, CACHE_TIME, KeyStore};
+use crate::command::args::{Common, Keys, KeysVerb, Print};
+use crate::command::secrets;
+use crate::store;
+
+/// Carries out `command` and prints its result.
+pub(crate) async fn run(common: &Common, command: Keys) -> Result<(), Failure> {
+    let client = Client::connect(common.config()?).await?;
+    client.require_change_options().await?;
+    let root = store::optional(client.resolve(&common.root).await)?;
+    let keys = KeyStore::new(client, root.as_ref().map_or(&common.root, |(path, _)| path))?;
+    let mut output = Output::stdout();
+    let mut show = |name: &str, key: &AccessKey, print: &Print| {
+        let settings = ClientSettings {
+            endpoint: &print.endpoint,
+            region: common.region_name(),
+            name,
+            secret: &key.secret,
+        };
+        if command.json {
+            let mut object = describe(name, key);
+            object["secret_access_key"] = key.secret.as_str().into();
+            return output.object(Format::Json, &object);
+        }
+        output.line(&if print.env {
+            settings.variables()
+        } else {
+            settings.all()
+        })
+    };
+    match command.verb {
+        KeysVerb::Add {
+            name,
+            bucket,
+            read_only,
+            policy_only,
+            secret_file,
+            print,
+        } => {
+            let key = AccessKey {
+                bucket,
+                is_read_only: read_only,
+                is_policy_only: policy_only,
+                ..AccessKey::new(&name, secret_file.as_deref().map(secrets::from_file).transpose()?)?
+            };
+            keys.add(&key).await?;
+            show(&name, &key, &print)?;
+        }
+        KeysVerb::Show { name, print } => show(&name, &keys.find(&name).await?, &print)?,
+        KeysVerb::List if command.json => {
+            let all = Vec::from_iter(list(&keys).await?.iter().map(|(name, key)| describe(name, key)));
+            output.object(Format::Json, &json!({ "keys": all }))?;
+        }
+        KeysVerb::List => {
+            let mut table = Table::new(&["NAME", "BUCKET", "ACCESS"].map(Column::Words));
+            for (name, key) in list(&keys).await? {
+                let access = if key.is_read_only { "read-only" } else { "read-write" };
+                let buckets = if key.is_policy_only { "(by policy)" } else { "(all)" };
+                let cells = [&name, key.bucket.as_deref().unwrap_or(buckets), access];
+                table.row(cells.map(|cell| printable(cell).into_owned()));
+            }
+            output.table(&table)?;
+        }
+        KeysVerb::Remove { name } => {
+            keys.remove(&name).await?;
+            // Gateways are not known to anything, so they cannot be told. After this wait none accepts the key.
+            tokio::time::sleep(CACHE_TIME).await;
+            match command.json {
+                true => output.object(Format::Json, &json!({ "access_key_id": name }))?,
+                false => note(format_args!("removed the access key {name}")),
+            }
+        }
+    }
+    output.flush()
+}
+
+/// Returns all keys, and reports the files that look like keys but are void.
+async fn list(keys: &KeyStore) -> Result<BTreeMap<String, AccessKey>, Failure> {
+    let listing = keys.list().await?;
+    for name in &listing.void {
+        note(format_args!(
+            "the access key {} is not valid, because its file was restored, copied or renamed; add it again or remove it",
+            printable(name)
+        ));
+    }
+    Ok(listing.keys)
+}
+
+fn describe(name: &str, key: &AccessKey) -> Value {
+    let mut object = json!({ "access_key_id": name, "bucket": key.bucket, "read_only": key.is_read_only });
+    if key.is_policy_only {
+        object["policy_only"] = true.into();
+    }
+    object
+}
+
+/// What an S3 client must be told.
+pub(crate) struct ClientSettings<'a> {
+    pub(crate) endpoint: &'a str,
+    pub(crate) region: &'a str,
+    pub(crate) name: &'a str,
+    pub(crate) secret: &'a str,
+}
+
+impl ClientSettings<'_> {
+    /// Returns commands for a shell that set the variables of AWS's tools.
+    fn variables(&self) -> String {
+        let Self {
+            endpoint,
+            region,
+            name,
+            secret,
+        } = self;
+        // It was read from the cluster, and the result is given to `eval`.
+        let secret = secret.replace('\'', r"'\''");
+        format!(
+            "export AWS_ENDPOINT_URL='{endpoint}' AWS_REGION={region} AWS_DEFAULT_REGION={region}
+export AWS_ACCESS_KEY_ID={name} AWS_SECRET_ACCESS_KEY='{secret}'"
+        )
+    }
+
+    /// Returns the key, and what to paste for aws, rclone and boto3.
+    pub(crate) fn all(&self) -> String {
+        let Self {
+            endpoint,
+            region,
+            name,
+            secret,
+        } = self;
+        let variables = self.variables();
+        format!(
+            r#"Access key:  {name}
+Secret key:  {secret}
+
+# aws, and most other tools (from version 2.13 on, aws needs no --endpoint-url)
+{variables}
+aws --endpoint-url "$AWS_ENDPOINT_URL" s3 ls
+
+# rclone
+rclone config create gabion s3 provider=Other endpoint='{endpoint}' region={region} \
+    access_key_id={name} secret_access_key='{secret}' list_url_encode=true
+rclone lsd gabion:
+
+# boto3
+import boto3, botocore.config
+s3 = boto3.client("s3", endpoint_url="{endpoint}", region_name="{region}",
+    aws_access_key_id="{name}", aws_secret_access_key="{secret}",
+    config=botocore.config.Config(signature_version="s3v4"))"#
+        )
+    }
+}

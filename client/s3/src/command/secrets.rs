@@ -1,0 +1,50 @@
+//! Secret keys that the operator chooses. They come from a file or the environment, never from an argument, because
+//! other users of the machine can see arguments.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
+use gabion_client::terminal::Failure;
+
+use crate::documents::json_input;
+
+/// The environment variables that choose the key of a gateway's first start.
+pub(crate) const NAME_VARIABLE: &str = "GABION_S3_ACCESS_KEY_ID";
+pub(crate) const SECRET_VARIABLE: &str = "GABION_S3_SECRET_ACCESS_KEY";
+
+/// More than a secret needs in any encoding. The limit ends the reading of a wrong file, such as `/dev/urandom`.
+const FILE_BYTES_MAX: usize = 4096;
+
+/// Returns the secret in the file `path`. Fails if it cannot be read or is not valid.
+pub(crate) fn from_file(path: &Path) -> Result<String, Failure> {
+    let (source, mut bytes) = (path.display().to_string(), Vec::new());
+    File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
+        .map_err(|error| Failure::local("read", &source, &error))?;
+    let text = json_input::decode(&bytes)
+        .ok()
+        .filter(|_| bytes.len() <= FILE_BYTES_MAX);
+    check(&text.unwrap_or_default(), &source)
+}
+
+/// Returns the secret in [`SECRET_VARIABLE`], if that is set. Fails if it is not valid.
+pub(crate) fn from_environment() -> Result<Option<String>, Failure> {
+    let secret = std::env::var_os(SECRET_VARIABLE);
+    secret
+        .map(|secret| check(&secret.to_string_lossy(), SECRET_VARIABLE))
+        .transpose()
+}
+
+/// Accepts only what needs no escaping between quotes, because the settings that are printed for clients contain it.
+fn check(text: &str, source: &str) -> Result<String, Failure> {
+    let secret = text.trim_ascii();
+    let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b"\"'\\".contains(&byte);
+    match (8..=128).contains(&secret.len()) && secret.bytes().all(is_allowed) {
+        true => Ok(secret.to_owned()),
+        false => Err(Failure::usage(
+            format!("the secret key in {source} is not valid"),
+            "use 8 to 128 ASCII characters on one line, without spaces, quotes or backslashes",
+        )),
+    }
+}

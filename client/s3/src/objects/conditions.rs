@@ -1,0 +1,92 @@
+//! The conditions of requests. Those of reads are evaluated in the order of RFC 9110, section 13.2.2.
+
+use gabion_client::{Metadata, Precondition};
+use hyper::HeaderMap;
+use s3s::S3Result;
+use s3s::dto::Timestamp;
+
+use crate::errors::precondition_failed;
+use crate::http::headers::{date, header};
+use crate::objects::attributes;
+
+/// What the conditions of a read say.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Decision {
+    Proceed,
+    NotModified,
+    Failed,
+}
+
+/// Evaluates `If-Match` and its three relatives, each with `prefix` before its name, for an object with `etag` that was
+/// last `modified` in a whole second.
+pub(crate) fn decide(headers: &HeaderMap, prefix: &str, etag: &str, modified: &Timestamp) -> Decision {
+    let condition = |name| header(headers, &format!("{prefix}{name}")).filter(|text| !text.is_empty());
+    let is_expected = match condition("if-match") {
+        Some(list) => matches(list, etag),
+        None => condition("if-unmodified-since")
+            .and_then(date)
+            .is_none_or(|since| *modified <= since),
+    };
+    let is_known = match condition("if-none-match") {
+        Some(list) => matches(&list.replace("W/", ""), etag),
+        None => condition("if-modified-since")
+            .and_then(date)
+            .is_some_and(|since| *modified <= since),
+    };
+    match (is_expected, is_known) {
+        (false, _) => Decision::Failed,
+        (true, true) => Decision::NotModified,
+        (true, false) => Decision::Proceed,
+    }
+}
+
+/// Whether a `Range` applies: a client that resumes with `If-Range` gets the whole object if it is another one by now.
+pub(crate) fn is_range_valid(headers: &HeaderMap, etag: &str, modified: &Timestamp) -> bool {
+    header(headers, "if-range").is_none_or(|text| matches(text, etag) || date(text).as_ref() == Some(modified))
+}
+
+/// Whether a `list` of ETags is `*` or holds `etag`. As in S3, the quotes may be missing.
+fn matches(list: &str, etag: &str) -> bool {
+    list == "*" || list.split(',').any(|item| item.trim().trim_matches('"') == etag)
+}
+
+/// Returns the precondition under which `found` still matches `etags`. Fails if it does not match them now.
+pub(crate) fn if_match(found: &Metadata, etags: &str) -> S3Result<Precondition> {
+    match etags {
+        "*" => Ok(Precondition::Exists),
+        _ if matches(etags, attributes::etag(found).value()) => Ok(Precondition::Version(found.version())),
+        _ => Err(precondition_failed()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Decision::{Failed, NotModified, Proceed};
+    use super::*;
+
+    #[test]
+    fn etags_go_before_dates() {
+        let (before, then) = ("Wed, 01 Jan 2025 00:00:00 GMT", "Wed, 01 Jan 2025 00:00:01 GMT");
+        let cases: &[(&[_], _)] = &[
+            (&[], Proceed),
+            (&[("if-match", "\"x\", \"e\"")], Proceed),
+            (&[("if-match", "W/\"e\"")], Failed),
+            (&[("if-none-match", "W/\"e\"")], NotModified),
+            (&[("if-none-match", "*")], NotModified),
+            (&[("if-modified-since", before)], Proceed),
+            (&[("if-modified-since", then)], NotModified),
+            (&[("if-unmodified-since", before)], Failed),
+            (&[("if-unmodified-since", then)], Proceed),
+            (&[("if-match", "e"), ("if-unmodified-since", before)], Proceed),
+            (&[("if-none-match", "x"), ("if-modified-since", then)], Proceed),
+            (&[("if-match", "x"), ("if-none-match", "e")], Failed),
+        ];
+        for (headers, expected) in cases {
+            assert_eq!(
+                decide(&crate::http::headers::of(headers), "", "e", &date(then).unwrap()),
+                *expected,
+                "{headers:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The responses of the operations on settings, with the statuses and error codes of Amazon's API reference.
+
+use hyper::StatusCode;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use s3s::{Body, HttpResponse, S3Error, S3Result};
+
+use crate::access::acl::Acl;
+use crate::access::rights::Requester;
+use crate::access::rights::operations::Task;
+use crate::documents::xml_tree::{self, Element, element};
+use crate::errors;
+use crate::settings::{Kind, Settings, Stored};
+
+/// Terraform waits until the lifecycle configuration that it reads has this header, although it concerns only transitions.
+pub(super) const TRANSITION_HEADER: &str = "x-amz-transition-default-minimum-object-size";
+pub(super) const TRANSITION_DEFAULT: &str = "all_storage_classes_128K";
+
+/// Returns the response that holds one setting. Fails with S3's code if the bucket does not have it.
+pub(super) fn setting(stored: &Stored, kind: Kind) -> S3Result<HttpResponse> {
+    let code = match kind {
+        Kind::Acl => return Ok(acl(stored, Settings::new(stored).acl)),
+        Kind::Cors => "NoSuchCORSConfiguration",
+        Kind::Lifecycle => "NoSuchLifecycleConfiguration",
+        Kind::Ownership => "OwnershipControlsNotFoundError",
+        Kind::Policy => "NoSuchBucketPolicy",
+        Kind::PublicAccessBlock => "NoSuchPublicAccessBlockConfiguration",
+        Kind::Tags => "NoSuchTagSet",
+    };
+    let document = stored.document(kind).ok_or_else(|| absent(code))?;
+    let response = match kind.root() {
+        // Any client of the cluster can set the attribute, and the response must not carry its markup.
+        Some(root) => xml(&Element::parse(document.as_bytes(), root)?.to_xml()),
+        None => with_type(document.to_owned(), "application/json"),
+    };
+    Ok(with_headers_of(kind, response))
+}
+
+/// Returns the response that shows `acl`. As in S3, a bucket that ignores public ACLs shows only private ones.
+pub(super) fn acl(stored: &Stored, acl: Acl) -> HttpResponse {
+    xml(&match Settings::new(stored).honours_acls() {
+        true => acl.to_xml(),
+        false => Acl::Private.to_xml(),
+    })
+}
+
+pub(super) fn policy_status(stored: &Stored, requester: &Requester) -> S3Result<HttpResponse> {
+    stored
+        .document(Kind::Policy)
+        .ok_or_else(|| absent("NoSuchBucketPolicy"))?;
+    let is_public = requester.allows_anonymous && Settings::new(stored).has_public_policy();
+    Ok(xml(&element(
+        "PolicyStatus",
+        &element("IsPublic", &is_public.to_string()),
+    )))
+}
+
+/// Returns the response to a change that has succeeded.
+pub(super) fn changed(task: Task) -> HttpResponse {
+    match task {
+        Task::Delete(_) | Task::Put(Kind::Policy | Kind::Tags) => empty(StatusCode::NO_CONTENT),
+        Task::Put(kind) => with_headers_of(kind, empty(StatusCode::OK)),
+        _ => empty(StatusCode::OK),
+    }
+}
+
+pub(super) fn absent(code: &'static str) -> S3Error {
+    errors::custom(code, StatusCode::NOT_FOUND, "The bucket does not have this setting.")
+}
+
+pub(super) fn xml(root: &str) -> HttpResponse {
+    with_type(xml_tree::document(root), "application/xml")
+}
+
+pub(super) fn empty(status: StatusCode) -> HttpResponse {
+    let mut response = HttpResponse::new(Body::empty());
+    *response.status_mut() = status;
+    response
+}
+
+fn with_type(body: String, content_type: &'static str) -> HttpResponse {
+    let mut response = HttpResponse::new(body.into());
+    let content_type = HeaderValue::from_static(content_type);
+    response.headers_mut().insert(CONTENT_TYPE, content_type);
+    response
+}
+
+fn with_headers_of(kind: Kind, mut response: HttpResponse) -> HttpResponse {
+    if kind == Kind::Lifecycle {
+        let value = HeaderValue::from_static(TRANSITION_DEFAULT);
+        response.headers_mut().insert(TRANSITION_HEADER, value);
+    }
+    response
+}

@@ -1,0 +1,57 @@
+//! The settings that CreateBucket can give a new bucket.
+
+use hyper::{HeaderMap, StatusCode};
+use s3s::{S3Error, S3Result};
+
+use crate::access::acl::{Acl, PUBLIC_READ};
+use crate::access::policy::{Action, Target};
+use crate::access::rights::Rights;
+use crate::documents::xml_tree::{Element, element, escape};
+use crate::errors;
+use crate::http::headers::header;
+use crate::settings::{Kind, Settings};
+
+/// Returns the documents for the ACL, the object ownership and the tags of a new bucket. The tags are in the `document` of
+/// the request. Fails if any of them is invalid, or `rights` do not allow it.
+pub(crate) fn initial_settings(rights: &Rights, headers: &HeaderMap, document: &[u8]) -> S3Result<Vec<(Kind, String)>> {
+    let mut documents = Vec::new();
+    if Acl::of_headers(headers)? == Acl::PublicRead {
+        rights.check(Action::PutBucketAcl, Target::Bucket)?;
+        rights.check_publishing(false)?;
+        documents.push((Kind::Acl, PUBLIC_READ.to_owned()));
+    }
+    // The other two cannot give anybody access, so every key that may create the bucket may choose them.
+    if let Some(ownership) = header(headers, "x-amz-object-ownership").filter(|name| !name.is_empty()) {
+        let rule = element("Rule", &element("ObjectOwnership", &escape(ownership)));
+        documents.push((Kind::Ownership, element("OwnershipControls", &rule)));
+    }
+    if document.len() as u64 > Kind::Tags.bytes_max() {
+        return Err(Kind::too_long(Kind::Tags.bytes_max()));
+    }
+    if !document.is_empty()
+        && let Some(tags) = Element::parse(document, "CreateBucketConfiguration")?.optional("Tags")?
+        && !tags.children().is_empty()
+    {
+        let set = element(
+            "TagSet",
+            &String::from_iter(tags.children().iter().map(Element::to_xml)),
+        );
+        documents.push((Kind::Tags, element("Tagging", &set)));
+    }
+    let mut settings = Settings::default();
+    for (kind, document) in &documents {
+        if document.len() as u64 > kind.bytes_max() {
+            return Err(Kind::too_long(kind.bytes_max()));
+        }
+        settings.set(*kind, document, &rights.bucket)?;
+    }
+    match settings.acl == Acl::PublicRead && !settings.honours_acls() {
+        true => Err(acl_without_ownership()),
+        false => Ok(documents),
+    }
+}
+
+pub(super) fn acl_without_ownership() -> S3Error {
+    let message = "A bucket cannot have both a public ACL and the object ownership BucketOwnerEnforced.";
+    errors::custom("InvalidBucketAclWithObjectOwnership", StatusCode::BAD_REQUEST, message)
+}

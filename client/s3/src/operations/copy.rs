@@ -1,0 +1,266 @@
+//! CopyObject. The copy shares the chunks of its source, so no byte is moved.
+
+use gabion_client::objects::{self, ETAG, HEADER_PREFIX, TAGS};
+use gabion_client::{AttributeChange, FileReader, Metadata, Precondition};
+use gabion_protocol::process::wall_ms;
+use hyper::HeaderMap;
+use s3s::dto::{CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopySource, ETag};
+use s3s::{S3ErrorCode, S3Response, S3Result, s3_error};
+
+use crate::access::acl::Acl;
+use crate::access::policy::{Action, Target};
+use crate::access::rights::Rights;
+use crate::errors::{self, from_cluster, precondition_failed};
+use crate::http::headers::header;
+use crate::objects::attributes::{self, CHECKSUM, METADATA_GENERATION, ORIGIN, REDIRECT_HEADER};
+use crate::objects::checksums::{Algorithm, Checksum, Digests, with_checksum};
+use crate::objects::conditions::{self, Decision};
+use crate::objects::part_sizes::PART_SIZES;
+use crate::objects::payload::Payload;
+use crate::operations::read::{self, Need};
+use crate::operations::write;
+use crate::pipeline::verified::Verified;
+use crate::store::destination::Destination;
+use crate::store::{self, ATTEMPTS_MAX, Object, Store, object_changes};
+
+/// The object that is copied.
+pub(crate) struct Source {
+    pub(crate) object: Object,
+    pub(crate) reader: Option<FileReader>,
+    pub(crate) found: Metadata,
+    /// The rights of the requester in the bucket of the source.
+    rights: Rights,
+}
+
+impl Source {
+    /// Opens `source`. Fails if it is missing, the signer of `request` may not read it, or a condition on it is false.
+    pub(crate) async fn open(store: &Store, source: &CopySource, request: &Verified) -> S3Result<Self> {
+        let (bucket, key, names_version) = match source {
+            CopySource::Bucket {
+                bucket,
+                key,
+                version_id,
+            } if matches!(version_id.as_deref(), None | Some("null")) => (bucket, key, version_id.is_some()),
+            _ => {
+                return Err(s3_error!(
+                    NotImplemented,
+                    "The copy source must have the form BUCKET/KEY, without a version ID."
+                ));
+            }
+        };
+        let rights = request.rights_in(bucket).await?;
+        if names_version {
+            rights.check(Action::GetObjectVersion, Target::Object(key))?;
+        }
+        let (object, reader, found) = read::find_allowed(store, &rights, key, Need::Bytes).await?;
+        let (etag, modified) = (attributes::etag(&found), attributes::timestamp(found.entry.modified_ms));
+        match conditions::decide(&request.headers, "x-amz-copy-source-", etag.value(), &modified) {
+            Decision::Proceed => Ok(Self {
+                object,
+                reader,
+                found,
+                rights,
+            }),
+            Decision::NotModified | Decision::Failed => Err(precondition_failed()),
+        }
+    }
+}
+
+pub(crate) async fn copy(
+    store: &Store,
+    input: CopyObjectInput,
+    request: &Verified,
+) -> S3Result<S3Response<CopyObjectOutput>> {
+    let target = store.object(&input.bucket, &input.key)?;
+    let (made, digests) = match Box::pin(copy_to(store, &input.copy_source, &target, request)).await {
+        Ok(copied) => copied,
+        Err(error) => write::made_by(&target, write::origin(&request.headers))
+            .await?
+            .ok_or(error)?,
+    };
+    let result = CopyObjectResult {
+        e_tag: Some(ETag::Strong(digests.etag)),
+        last_modified: Some(attributes::timestamp(made.entry.modified_ms)),
+        checksum_type: digests.checksum.as_ref().map(Checksum::kind),
+        ..Default::default()
+    };
+    let output = CopyObjectOutput {
+        copy_object_result: Some(with_checksum!(result, digests.checksum)),
+        ..Default::default()
+    };
+    Ok(write::respond(output, request, &target, &made))
+}
+
+async fn copy_to(
+    store: &Store,
+    source: &CopySource,
+    target: &Object,
+    request: &Verified,
+) -> S3Result<(Metadata, Digests)> {
+    for _ in 0..ATTEMPTS_MAX {
+        if let Some(copied) = Box::pin(try_copy(store, source, target, request)).await? {
+            return Ok(copied);
+        }
+    }
+    Err(errors::contended())
+}
+
+/// Returns `None` if an object is copied to itself, and another client has changed it meanwhile.
+async fn try_copy(
+    store: &Store,
+    source: &CopySource,
+    target: &Object,
+    request: &Verified,
+) -> S3Result<Option<(Metadata, Digests)>> {
+    let headers = &request.headers;
+    let source = Source::open(store, source, request).await?;
+    check_copied_tags(&source, target, request)?;
+    let mut destination = Destination::prepare(target, headers, None).await?;
+    let mut changes = new_attributes(&source.found, headers)?;
+    // As in S3, a copy is private unless the request says otherwise.
+    changes.extend(object_changes::initial_acl(target, Acl::of_headers(headers)?).await?);
+    let digests = attributes::digests(&source.found);
+    let algorithm = header(headers, "x-amz-checksum-algorithm").filter(|name| !name.is_empty());
+    let algorithm = algorithm.map(Algorithm::parse).transpose()?;
+    let needs_checksum = algorithm.is_some() && algorithm != digests.checksum.as_ref().map(|sum| sum.algorithm);
+    let whole = Payload::of_object(source.reader, 0..attributes::length(&source.found), algorithm)?;
+    if needs_checksum || target.is_directory() || source.object.is_directory() {
+        // An object that is rewritten from its own bytes must not replace a newer one.
+        let is_guarded = source.object.path == target.path
+            && source.found.entry.is_file()
+            && !target.is_directory()
+            && destination.precondition.is_none();
+        if is_guarded {
+            destination.precondition = Some(Precondition::Version(source.found.version()));
+        }
+        return match Box::pin(destination.write(whole, changes)).await {
+            Err(error) if is_guarded && *error.code() == S3ErrorCode::PreconditionFailed => Ok(None),
+            written => written.map(Some),
+        };
+    }
+
+    let has_digests = objects::stored_etag(&source.found).is_some();
+    let mut by_reference = attributes::copied(&source.found, |name| {
+        has_digests && [ETAG, CHECKSUM, PART_SIZES].contains(&name)
+    });
+    by_reference.extend_from_slice(&changes);
+    let mut copied = if source.object.path == target.path {
+        match Box::pin(copy_to_itself(&destination, &source.found, by_reference, request)).await? {
+            Some(copied) => copied,
+            None => return Ok(None),
+        }
+    } else {
+        destination.clear().await?;
+        let staged = target.bucket.new_staging_path().map_err(from_cluster)?;
+        let change = store::copy_change(&source.found, by_reference);
+        let client = &target.bucket.client;
+        match client
+            .copy_version(&source.object.path, &source.found, &staged, change)
+            .await
+        {
+            // The source has just been replaced or removed. The reader still has the version that was checked.
+            Err(error) if error.is_conflict() || error.is_not_found() => {
+                return Box::pin(destination.write(whole, changes)).await.map(Some);
+            }
+            Err(error) => return Err(from_cluster(error)),
+            Ok(_) => destination.move_in(&staged, Vec::new()).await?,
+        }
+    };
+    copied.attributes.extended.extend(attributes::tags_among(&changes));
+    let digests = if has_digests {
+        digests
+    } else {
+        attributes::digests(&copied)
+    };
+    Ok(Some((copied, digests)))
+}
+
+/// Fails with `AccessDenied` if the copy would get tags from `source` that the requester may not read there, or may not set
+/// on `target`. As in S3, a source without tags needs neither right.
+fn check_copied_tags(source: &Source, target: &Object, request: &Verified) -> S3Result {
+    if is_replaced(&request.headers, "x-amz-tagging-directive")? || attributes::tags(&source.found).is_empty() {
+        return Ok(());
+    }
+    let (from, to) = (Target::Object(&source.object.key), Target::Object(&target.key));
+    source.rights.check(Action::GetObjectTagging, from)?;
+    request.rights().check(Action::PutObjectTagging, to)
+}
+
+/// Copies the object `found` to itself, which only replaces its attributes with `changes`. Returns `None` if the object has
+/// changed since it was read.
+async fn copy_to_itself(
+    destination: &Destination<'_>,
+    found: &Metadata,
+    mut changes: Vec<AttributeChange>,
+    request: &Verified,
+) -> S3Result<Option<Metadata>> {
+    let headers = &request.headers;
+    let changes_something = ["x-amz-storage-class", "x-amz-checksum-algorithm", REDIRECT_HEADER]
+        .iter()
+        .any(|name| headers.contains_key(*name));
+    if !is_replaced(headers, "x-amz-metadata-directive")? && !changes_something {
+        return Err(s3_error!(
+            InvalidRequest,
+            "You cannot copy an object to itself unless you replace its metadata."
+        ));
+    }
+    let unchanged = Some(Precondition::Version(found.version()));
+    let object = destination.object;
+    let is_same = |current: &Metadata| {
+        let ordinary = current
+            .attributes
+            .extended
+            .iter()
+            .filter(|(name, _)| !name.contains('\0'));
+        current.version() == found.version() && ordinary.eq(&found.attributes.extended)
+    };
+    let Some(current) = object.inspect().await?.filter(is_same) else {
+        return Ok(None);
+    };
+    if ![None, Some(Precondition::Exists), unchanged].contains(&destination.precondition) {
+        return Err(precondition_failed());
+    }
+    // Such a copy is the usual way to keep an object from expiring. Below feature level 4 it needs a new version then, or a gateway that
+    // has just found the object expired would still remove it.
+    let needs_version = request.rights().settings.lifecycle.expires_objects();
+    let copied = if needs_version || object_changes::has_other_names(&current) {
+        object_changes::replace_by_copy(object, &current, changes, wall_ms()).await
+    } else {
+        if current.generation != 0 {
+            changes.push(attributes::set(METADATA_GENERATION, current.generation.to_string()));
+        }
+        let mut change = store::change(unchanged, attributes::replacing(&current, changes)).if_unchanged(&current);
+        change.attributes.modified_ms = Some(wall_ms());
+        object.bucket.names().update(&object.path, change).await
+    };
+    store::unless_outdated(copied).map_err(from_cluster)
+}
+
+/// Returns the metadata and tags of the copy, each from `source` or from `headers`, as the directives say.
+fn new_attributes(source: &Metadata, headers: &HeaderMap) -> S3Result<Vec<AttributeChange>> {
+    let mut changes = Vec::new();
+    if is_replaced(headers, "x-amz-metadata-directive")? {
+        changes.extend(attributes::for_metadata(headers)?);
+    } else {
+        let redirect = format!("{HEADER_PREFIX}{REDIRECT_HEADER}");
+        changes.extend(attributes::copied(source, |name| {
+            attributes::is_metadata(name) && name != redirect
+        }));
+        let location = headers.get(REDIRECT_HEADER).filter(|location| !location.is_empty());
+        changes.extend(location.map(|location| attributes::set(redirect, location.as_bytes())));
+    }
+    match is_replaced(headers, "x-amz-tagging-directive")? {
+        true => changes.extend(attributes::for_tagging_header(headers)?),
+        false => changes.extend(attributes::copied(source, |name| name == TAGS)),
+    }
+    changes.extend(write::origin(headers).map(|id| attributes::set(ORIGIN, id)));
+    Ok(changes)
+}
+
+fn is_replaced(headers: &HeaderMap, directive: &str) -> S3Result<bool> {
+    match header(headers, directive) {
+        None | Some("" | "COPY") => Ok(false),
+        Some("REPLACE") => Ok(true),
+        Some(_) => Err(s3_error!(InvalidArgument, "{directive} must be COPY or REPLACE.")),
+    }
+}

@@ -1,0 +1,362 @@
+//! The operations of a multipart upload. Completing one joins its parts by reference, so no byte is moved.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use gabion_client::objects::TAGS;
+use gabion_client::{FileVersion, Metadata};
+use gabion_protocol::checksum::RunningCrc;
+use hyper::HeaderMap;
+use s3s::dto::{
+    AbortMultipartUploadInput, ChecksumAlgorithm, ChecksumType, CompleteMultipartUploadInput,
+    CompleteMultipartUploadOutput, CompletedPart, CopyPartResult, CreateMultipartUploadInput,
+    CreateMultipartUploadOutput, ETag, ListPartsInput, ListPartsOutput, Part, Range, StorageClass, UploadPartCopyInput,
+    UploadPartCopyOutput, UploadPartInput, UploadPartOutput,
+};
+use s3s::{S3Error, S3Response, S3Result, s3_error};
+
+use crate::access::acl::Acl;
+use crate::http::headers::header;
+use crate::objects::attributes::{self, ORIGIN};
+use crate::objects::checksums::{self, Algorithm, Checksum, Digests, Scheme, checksum_field, with_checksum};
+use crate::objects::part_sizes;
+use crate::objects::payload::Payload;
+use crate::operations::copy::Source;
+use crate::operations::{listing, write};
+use crate::pipeline::verified::Verified;
+use crate::store::destination::Destination;
+use crate::store::uploads::{self, Upload};
+use crate::store::{Object, Store, destination, object_changes};
+
+pub(crate) async fn create(
+    store: &Store,
+    input: CreateMultipartUploadInput,
+    request: &Verified,
+) -> S3Result<CreateMultipartUploadOutput> {
+    let headers = &request.headers;
+    let object = store.object(&input.bucket, &input.key)?;
+    if object.is_directory() {
+        return Err(destination::directory_with_bytes());
+    }
+    let algorithm = header(headers, "x-amz-checksum-algorithm").filter(|name| !name.is_empty());
+    let scheme = algorithm
+        .map(|name| Scheme::parse(name, checksum_type(headers)))
+        .transpose()?;
+    let mut changes = attributes::for_metadata(headers)?;
+    changes.extend(attributes::for_tagging_header(headers)?);
+    changes.extend(Acl::of_headers(headers)?.attribute());
+    let id = Upload::create(&object, scheme, changes).await?;
+    let (abort_date, abort_rule_id) = request
+        .rights()
+        .settings
+        .lifecycle
+        .abortion_values(&input.key, &id)
+        .unzip();
+    Ok(CreateMultipartUploadOutput {
+        abort_date,
+        abort_rule_id,
+        upload_id: Some(id),
+        bucket: Some(input.bucket),
+        key: Some(echo(&input.key)),
+        checksum_algorithm: scheme.map(|scheme| ChecksumAlgorithm::from_static(scheme.algorithm.name())),
+        checksum_type: scheme.map(|scheme| ChecksumType::from_static(scheme.kind())),
+        ..Default::default()
+    })
+}
+
+fn checksum_type(headers: &HeaderMap) -> Option<&str> {
+    header(headers, "x-amz-checksum-type").filter(|kind| !kind.is_empty())
+}
+
+/// Returns `key` without what XML cannot hold, for answers that only repeat it and must stay readable.
+fn echo(key: &str) -> String {
+    key.replace(|c| c < ' ' && !"\t\n\r".contains(c), "\u{fffd}")
+}
+
+pub(crate) async fn upload_part(
+    store: &Store,
+    input: UploadPartInput,
+    request: &Arc<Verified>,
+) -> S3Result<UploadPartOutput> {
+    let object = uploads::object(store, &input.bucket, &input.key).await?;
+    let upload = Upload::open(&object, &input.upload_id).await?;
+    let payload = Payload::of_request(request, upload.scheme().map(|scheme| scheme.algorithm))?;
+    let (_, digests) = upload.store_part(input.part_number, payload).await?;
+    let output = UploadPartOutput {
+        e_tag: Some(ETag::Strong(digests.etag)),
+        ..Default::default()
+    };
+    Ok(with_checksum!(output, digests.checksum))
+}
+
+/// Makes a part of a range of an object.
+pub(crate) async fn copy_part(
+    store: &Store,
+    input: UploadPartCopyInput,
+    request: &Verified,
+) -> S3Result<UploadPartCopyOutput> {
+    let object = uploads::object(store, &input.bucket, &input.key).await?;
+    let upload = Upload::open(&object, &input.upload_id).await?;
+    let source = Source::open(store, &input.copy_source, request).await?;
+    let length = attributes::length(&source.found);
+    let range = header(&request.headers, "x-amz-copy-source-range").filter(|text| !text.is_empty());
+    let range = match range.map(Range::parse) {
+        None => 0..length,
+        Some(Ok(Range::Int {
+            first,
+            last: Some(last),
+        })) if last < length => first..last + 1,
+        Some(_) => {
+            return Err(s3_error!(
+                InvalidArgument,
+                "The range must have the form 'bytes=FIRST-LAST', and must lie within the source object, \
+                 which is {length} bytes long."
+            ));
+        }
+    };
+    let (part, digests) = upload.copy_part(input.part_number, source, range).await?;
+    let result = CopyPartResult {
+        e_tag: Some(ETag::Strong(digests.etag)),
+        last_modified: Some(attributes::timestamp(part.entry.modified_ms)),
+        ..Default::default()
+    };
+    Ok(UploadPartCopyOutput {
+        copy_part_result: Some(with_checksum!(result, digests.checksum)),
+        ..Default::default()
+    })
+}
+
+pub(crate) async fn list_parts(store: &Store, input: ListPartsInput, request: &Verified) -> S3Result<ListPartsOutput> {
+    let object = uploads::object(store, &input.bucket, &input.key).await?;
+    let upload = Upload::open(&object, &input.upload_id).await?;
+    let (limit, after) = (
+        listing::page_limit(input.max_parts)?,
+        listing::part_marker(input.part_number_marker)?,
+    );
+    let parts = upload.parts(after).take(limit + 1).map_ok(|(number, file)| {
+        let digests = attributes::digests(&file);
+        let part = Part {
+            part_number: Some(number),
+            e_tag: Some(ETag::Strong(digests.etag)),
+            size: Some(file.entry.length as i64),
+            last_modified: Some(attributes::timestamp(file.entry.modified_ms)),
+            ..Default::default()
+        };
+        with_checksum!(part, digests.checksum)
+    });
+    let mut parts: Vec<Part> = parts.try_collect().await?;
+    let is_truncated = parts.len() > limit && limit > 0;
+    parts.truncate(limit);
+    let settings = &request.rights().settings;
+    let (abort_date, abort_rule_id) = settings.lifecycle.abortion_values(&input.key, &input.upload_id).unzip();
+    Ok(ListPartsOutput {
+        abort_date,
+        abort_rule_id,
+        bucket: Some(input.bucket),
+        key: Some(echo(&input.key)),
+        upload_id: Some(input.upload_id),
+        max_parts: Some(limit as i32),
+        part_number_marker: Some(after),
+        next_part_number_marker: Some(parts.last().and_then(|last| last.part_number).unwrap_or(0)),
+        is_truncated: Some(is_truncated),
+        parts: Some(parts),
+        checksum_algorithm: upload
+            .scheme()
+            .map(|scheme| ChecksumAlgorithm::from_static(scheme.algorithm.name())),
+        checksum_type: upload.scheme().map(|scheme| ChecksumType::from_static(scheme.kind())),
+        initiator: Some(listing::initiator()),
+        owner: Some(listing::owner()),
+        storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
+        ..Default::default()
+    })
+}
+
+/// Deletes an upload. Fails with `NoSuchUpload` if a concurrent request has completed it.
+pub(crate) async fn abort(store: &Store, input: AbortMultipartUploadInput) -> S3Result {
+    let object = uploads::object(store, &input.bucket, &input.key).await?;
+    Upload::open(&object, &input.upload_id).await?.remove().await?;
+    // The object is put together inside the upload's directory, so it cannot appear after this removal.
+    match write::made_by(&object, Some(&input.upload_id)).await? {
+        Some(_) => Err(uploads::no_such_upload(&object.bucket).await),
+        None => Ok(()),
+    }
+}
+
+/// Makes the object of an upload. A repeated request gets the same answer as long as that object exists.
+pub(crate) async fn complete(
+    store: &Store,
+    input: CompleteMultipartUploadInput,
+    request: &Verified,
+    part_bytes_min: u64,
+) -> S3Result<S3Response<CompleteMultipartUploadOutput>> {
+    let Verified { headers, uri, .. } = request;
+    let object = uploads::object(store, &input.bucket, &input.key).await?;
+    let listed = input
+        .multipart_upload
+        .and_then(|upload| upload.parts)
+        .unwrap_or_default();
+    let listed_etag = checksums::joined_etag(listed.iter().map(|part| part.e_tag.as_ref().map_or("", ETag::value)));
+    let (joined, upload) = match Upload::open(&object, &input.upload_id).await {
+        Ok(upload) => (
+            Box::pin(join(&object, &upload, listed, request, part_bytes_min)).await,
+            Some(upload),
+        ),
+        Err(error) => (Err(error), None),
+    };
+    let (made, digests) = match joined {
+        Ok(joined) => joined,
+        Err(error) => {
+            let earlier = write::made_by(&object, Some(&input.upload_id)).await?;
+            match earlier.filter(|(_, digests)| Some(&digests.etag) == listed_etag.as_ref()) {
+                Some(earlier) => earlier,
+                // The parts are gone if the bucket was deleted meanwhile.
+                None => return Err(object.bucket.require().await.err().unwrap_or(error)),
+            }
+        }
+    };
+    if let Some(upload) = upload {
+        upload.remove().await?;
+    }
+    let output = CompleteMultipartUploadOutput {
+        location: header(headers, "host").map(|host| format!("{}://{host}{}", request.state.scheme(), uri.path())),
+        bucket: Some(input.bucket),
+        key: Some(echo(&input.key)),
+        e_tag: Some(ETag::Strong(digests.etag)),
+        checksum_type: digests.checksum.as_ref().map(Checksum::kind),
+        ..Default::default()
+    };
+    Ok(write::respond(
+        with_checksum!(output, digests.checksum),
+        request,
+        &object,
+        &made,
+    ))
+}
+
+async fn join(
+    object: &Object,
+    upload: &Upload<'_>,
+    listed: Vec<CompletedPart>,
+    request: &Verified,
+    part_bytes_min: u64,
+) -> S3Result<(Metadata, Digests)> {
+    let (headers, acl) = (&request.headers, Acl::claimed_by(&upload.directory));
+    // The bucket may have been closed since the upload began.
+    if acl == Acl::PublicRead {
+        request.rights().check_acl(acl, Some(&object.key))?;
+    }
+    let destination = Destination::prepare(object, headers, None).await?;
+    let Parts {
+        sources,
+        contents,
+        whole,
+    } = find_parts(upload, listed).await?;
+    if contents
+        .iter()
+        .rev()
+        .skip(1)
+        .any(|(_, length)| *length < part_bytes_min)
+    {
+        return Err(s3_error!(
+            EntityTooSmall,
+            "Every part except the last must be at least {part_bytes_min} bytes long."
+        ));
+    }
+    let length = whole.len();
+    if header(headers, "x-amz-mp-object-size").is_some_and(|sent| sent.parse() != Ok(length)) {
+        return Err(s3_error!(
+            InvalidRequest,
+            "The parts add up to {length} bytes, which does not match x-amz-mp-object-size."
+        ));
+    }
+    let sent = Checksum::from_headers(headers)?;
+    let scheme = match (upload.scheme(), &sent) {
+        (None, Some(sent)) => Some(Scheme::parse(sent.algorithm.name(), checksum_type(headers))?),
+        (Some(scheme), _) if checksum_type(headers).is_some_and(|kind| kind != scheme.kind()) => {
+            return Err(s3_error!(
+                BadDigest,
+                "The x-amz-checksum-type header must be {}, because the upload was created with that type.",
+                scheme.kind()
+            ));
+        }
+        (scheme, _) => scheme,
+    };
+    let sizes = Vec::from_iter(contents.iter().map(|(_, length)| *length));
+    // Combining thousands of CRCs would hold up other requests.
+    let digests = tokio::task::spawn_blocking(move || checksums::join(&contents, scheme)).await;
+    let digests = digests.map_err(S3Error::internal_error)?;
+    let digests = digests.ok_or_else(|| {
+        s3_error!(
+            InvalidPart,
+            "A part was uploaded without the checksum that this upload requires."
+        )
+    })?;
+    if let (Some(checksum), Some(sent)) = (&digests.checksum, &sent) {
+        checksum.verify(sent)?;
+    }
+    let mut changes = attributes::copied(&upload.directory, |name| attributes::is_metadata(name) || name == TAGS);
+    changes.extend(object_changes::initial_acl(object, acl).await?);
+    changes.extend(attributes::for_digests(&digests, length, whole.crc()));
+    changes.push(attributes::set(ORIGIN, upload.directory.entry.name.as_str()));
+    changes.extend(part_sizes::attribute(&sizes));
+    let tags = attributes::tags_among(&changes);
+    let mut made = upload.publish(&sources, &destination, changes).await?;
+    made.attributes.extended.extend(tags);
+    Ok((made, digests))
+}
+
+/// The parts of an object, in order.
+#[derive(Default)]
+struct Parts {
+    whole: RunningCrc,
+    /// Number and version of each.
+    sources: Vec<(i32, FileVersion)>,
+    /// Digests and length of each.
+    contents: Vec<(Digests, u64)>,
+}
+
+/// Returns the parts that a client has `listed`. Fails if they are out of order, or not the ones that are stored.
+async fn find_parts(upload: &Upload<'_>, listed: Vec<CompletedPart>) -> S3Result<Parts> {
+    if listed.is_empty() {
+        return Err(s3_error!(
+            MalformedXML,
+            "A multipart upload must have at least one part."
+        ));
+    }
+    if !listed.is_sorted_by(|left, right| left.part_number < right.part_number) {
+        return Err(s3_error!(
+            InvalidPartOrder,
+            "Parts must be listed in ascending order, without duplicates."
+        ));
+    }
+    let mut parts = Parts::default();
+    let mut stored = pin!(upload.parts(0));
+    for mut part in listed {
+        let number = part.part_number.unwrap_or(0);
+        let file = loop {
+            match stored.try_next().await? {
+                Some((found, _)) if found < number => {}
+                Some((found, file)) if found == number => break file,
+                _ => return Err(s3_error!(InvalidPart, "Part {number} was not uploaded.")),
+            }
+        };
+        let digests = attributes::digests(&file);
+        let has_checksums = Algorithm::ALL.into_iter().all(|algorithm| {
+            let sent = checksum_field!(part, algorithm)
+                .take()
+                .filter(|value| !value.is_empty());
+            sent.is_none_or(|value| digests.checksum == Some(Checksum { algorithm, value }))
+        });
+        if !has_checksums || part.e_tag.is_none_or(|etag| etag.value() != digests.etag) {
+            return Err(s3_error!(
+                InvalidPart,
+                "The ETag or checksum listed for part {number} does not match the uploaded part."
+            ));
+        }
+        parts.whole.append(file.entry.crc, file.entry.length);
+        parts.sources.push((number, file.version()));
+        parts.contents.push((digests, file.entry.length));
+    }
+    Ok(parts)
+}

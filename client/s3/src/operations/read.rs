@@ -1,0 +1,220 @@
+//! GetObject and HeadObject.
+
+use std::ops::Range;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use gabion_client::{AttributeFilter, FileReader, Ino, Metadata};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use hyper::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, ETAG, HeaderValue, LAST_MODIFIED};
+use hyper::{HeaderMap, StatusCode};
+use s3s::dto::{self, TimestampFormat};
+use s3s::{Body, S3Error, S3Result, s3_error};
+
+use crate::access::acl::{self, Acl, Place};
+use crate::access::policy::{Action, Target};
+use crate::access::records;
+use crate::access::rights::Rights;
+use crate::errors::{self, from_cluster};
+use crate::http::headers::{header, parameters, value};
+use crate::objects::attributes::{self, REDIRECT_HEADER, STORED_HEADERS};
+use crate::objects::conditions::{self, Decision};
+use crate::objects::part_sizes;
+use crate::pipeline::verified::Verified;
+use crate::store::{self, ATTEMPTS_MAX, Object, Store};
+
+/// Returns the headers and the body of an object, or of its `part`.
+pub(crate) async fn get(
+    store: &Store,
+    key: &str,
+    part: Option<i32>,
+    request: &Verified,
+) -> S3Result<(HeaderMap, Body)> {
+    let (_, reader, found) = find_allowed(store, &request.rights(), key, Need::Bytes).await?;
+    let (headers, range) = describe(key, &found, request, part)?;
+    match reader {
+        Some(reader) => Ok((headers, body(&reader, range).await?)),
+        None => Ok((headers, Body::empty())),
+    }
+}
+
+/// Returns the headers of an object, or of its `part`.
+pub(crate) async fn head(store: &Store, key: &str, part: Option<i32>, request: &Verified) -> S3Result<HeaderMap> {
+    let (.., found) = find_allowed(store, &request.rights(), key, Need::Metadata).await?;
+    Ok(describe(key, &found, request, part)?.0)
+}
+
+/// What a request reads of an object.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Need {
+    Metadata,
+    Bytes,
+}
+
+/// Returns the object `key` if `rights` allow reading it. If its ACL decides that, the caller gets the very version that was checked.
+pub(crate) async fn find_allowed(
+    store: &Store,
+    rights: &Rights,
+    key: &str,
+    need: Need,
+) -> S3Result<(Object, Option<FileReader>, Metadata)> {
+    let needs_acl = rights.check_reading(key)?;
+    let find = async {
+        let object = store.readable(&rights.bucket, key).await?;
+        for _ in 0..ATTEMPTS_MAX {
+            let (reader, found) = match need {
+                Need::Metadata => (None, object.require().await?),
+                Need::Bytes => object.open().await?,
+            };
+            if !needs_acl {
+                return Ok((object, reader, found));
+            }
+            if let Some(acl) = Box::pin(acl_of(&object, &found, rights.settings.directory)).await? {
+                return rights.check_public(acl).map(|()| (object, reader, found));
+            }
+        }
+        Err(errors::contended())
+    };
+    find.await.map_err(|error| rights.conceal_absence(key, error))
+}
+
+/// Returns the ACL of `found` in the directory `bucket`, or `None` if the object has been replaced since it was found.
+async fn acl_of(object: &Object, found: &Metadata, bucket: Option<Ino>) -> S3Result<Option<Acl>> {
+    let (Some(bucket), Acl::PublicRead) = (bucket, Acl::claimed_by(found)) else {
+        return Ok(Some(Acl::Private));
+    };
+    let filter = AttributeFilter::Named(records::names(acl::ATTRIBUTE).into());
+    let current = store::optional(object.bucket.names().stat(&object.path, filter).await).map_err(from_cluster)?;
+    let same = current.filter(|current| current.entry.ino == found.entry.ino);
+    Ok(same.map(|same| Place::new(bucket, &object.key).acl_of(&same)))
+}
+
+/// Returns a `range` of a file as a body. Its first bytes are read here, while a failure can still be told by a status.
+/// A later one breaks the connection before the announced length is reached.
+async fn body(reader: &FileReader, range: Range<u64>) -> S3Result<Body> {
+    let mut rest = reader
+        .stream_range(range.start, range.end - range.start)
+        .into_bytes_stream();
+    let Some(first) = rest.try_next().await.map_err(from_cluster)? else {
+        return Ok(Body::empty());
+    };
+    Ok(Body::http_body_unsync(StreamBody::new(
+        stream::iter([Ok(first)]).chain(rest).map_ok(Frame::data),
+    )))
+}
+
+/// Returns the headers of the answer to a `request` for `object`, and the bytes that it selects. Fails if a condition
+/// does not hold or the range lies outside the object.
+fn describe(key: &str, object: &Metadata, request: &Verified, part: Option<i32>) -> S3Result<(HeaderMap, Range<u64>)> {
+    let (digests, length) = (attributes::digests(object), attributes::length(object));
+    let modified = attributes::timestamp(object.entry.modified_ms);
+    let mut date = Vec::new();
+    modified
+        .format(TimestampFormat::HttpDate, &mut date)
+        .map_err(S3Error::internal_error)?;
+    let mut headers = attributes::headers(object);
+    override_headers(&mut headers, request)?;
+    headers.insert(LAST_MODIFIED, value(date)?);
+    headers.insert(ETAG, value(format!("\"{}\"", digests.etag))?);
+    match conditions::decide(&request.headers, "", &digests.etag, &modified) {
+        Decision::Proceed => {}
+        Decision::Failed => return Err(errors::precondition_failed()),
+        Decision::NotModified => return Err(with_headers(s3_error!(NotModified), headers)),
+    }
+    // RFC 9110 lets a server ignore a Range that is invalid or has several ranges, and S3 does so.
+    let range = header(&request.headers, "range")
+        .and_then(|text| dto::Range::parse(&text.to_ascii_lowercase()).ok())
+        .filter(|_| conditions::is_range_valid(&request.headers, &digests.etag, &modified));
+    let selected = match (range, part) {
+        (None, None) => None,
+        (Some(range), None) => Some(select_range(range, length)?),
+        (None, Some(number)) => Some(select_part(object, number, &mut headers)?),
+        (Some(_), Some(_)) => {
+            return Err(s3_error!(
+                InvalidRequest,
+                "A request cannot specify both a range and a part number."
+            ));
+        }
+    };
+    if let Some(Range { start, end }) = selected.as_ref().filter(|selected| !selected.is_empty()) {
+        headers.insert(CONTENT_RANGE, value(format!("bytes {start}-{}/{length}", end - 1))?);
+    }
+    let selected = selected.unwrap_or(0..length);
+    if let Some(checksum) = digests.checksum
+        && selected == (0..length)
+        && header(&request.headers, "x-amz-checksum-mode").is_some_and(|mode| mode.eq_ignore_ascii_case("ENABLED"))
+    {
+        checksum.add_to(&mut headers)?;
+    }
+    for (name, text) in attributes::user_headers(object) {
+        headers.insert(name, text);
+    }
+    let rights = request.rights();
+    if let tags @ 1.. = attributes::tags(object).len()
+        && rights.check(Action::GetObjectTagging, Target::Object(key)).is_ok()
+    {
+        headers.insert("x-amz-tagging-count", tags.into());
+    }
+    headers.extend(rights.settings.lifecycle.expiration_headers(key, object));
+    headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
+    headers.insert(CONTENT_LENGTH, (selected.end - selected.start).into());
+    Ok((headers, selected))
+}
+
+/// Replaces the stored headers for which the query has a `response-*` parameter.
+fn override_headers(headers: &mut HeaderMap, request: &Verified) -> S3Result {
+    for (parameter, text) in parameters(&request.uri) {
+        let is_named = |name: &&str| parameter.strip_prefix("response-") == Some(*name) && *name != REDIRECT_HEADER;
+        if let Some(name) = STORED_HEADERS.into_iter().find(is_named) {
+            // Otherwise anybody could make a link that shows a public image or text as a web page.
+            if request.requester.key.is_none() {
+                return Err(s3_error!(
+                    InvalidRequest,
+                    "An anonymous request cannot use {parameter}."
+                ));
+            }
+            let value = HeaderValue::from_bytes(text.as_bytes())
+                .map_err(|_| s3_error!(InvalidArgument, "{parameter} cannot contain control characters."))?;
+            headers.insert(name, value);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the bytes that `range` selects in an object of `length` bytes.
+fn select_range(range: dto::Range, length: u64) -> S3Result<Range<u64>> {
+    let Ok(selected) = range.check(length) else {
+        let headers = HeaderMap::from_iter([(CONTENT_RANGE, value(format!("bytes */{length}"))?)]);
+        let error = s3_error!(
+            InvalidRange,
+            "The requested range is not satisfiable. The object is {length} bytes long."
+        );
+        return Err(with_headers(error, headers));
+    };
+    Ok(selected)
+}
+
+/// Returns the bytes of the part `number`, and adds the number of parts to `headers`. An object whose parts are not known
+/// counts as a single part.
+fn select_part(object: &Metadata, number: i32, headers: &mut HeaderMap) -> S3Result<Range<u64>> {
+    let index = part_sizes::check_part_number(number)? as usize - 1;
+    let sizes = part_sizes::of(object);
+    if let Some(sizes) = &sizes {
+        headers.insert("x-amz-mp-parts-count", sizes.len().into());
+    }
+    let sizes = sizes.unwrap_or_else(|| vec![attributes::length(object)]);
+    let size = sizes.get(index).ok_or_else(|| {
+        let message = format!(
+            "The requested part does not exist. The object's last part is number {}.",
+            sizes.len()
+        );
+        errors::custom("InvalidPartNumber", StatusCode::RANGE_NOT_SATISFIABLE, message)
+    })?;
+    let start = sizes[..index].iter().sum();
+    Ok(start..start + size)
+}
+
+fn with_headers(mut error: S3Error, headers: HeaderMap) -> S3Error {
+    error.set_headers(headers);
+    error
+}

@@ -1,0 +1,379 @@
+//! Where buckets and objects are in the cluster, and how they are reached without following a symlink.
+
+pub(crate) mod destination;
+pub(crate) mod empty_directories;
+pub(crate) mod known_directories;
+pub(crate) mod object_changes;
+pub(crate) mod rotation;
+pub(crate) mod uploads;
+
+use std::sync::Arc;
+
+use futures_util::{Stream, TryStreamExt as _, stream};
+use gabion_client::objects::{self, DIRECTORY_MARKER, ETAG};
+use gabion_client::{
+    At, AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, Client, DirOptions, Error, ErrorCode,
+    FileReader, FsPath, Ino, Metadata, Precondition,
+};
+use gabion_protocol::limits::LIST_PAGE_MAX;
+use gabion_protocol::messages::master::POSIX_ATTRIBUTE;
+use gabion_protocol::process::monotonic;
+use parking_lot::Mutex;
+use s3s::{S3Error, S3Result, s3_error};
+
+use crate::access::{acl, records};
+use crate::errors::from_cluster;
+use crate::store::known_directories::KnownDirectories;
+use crate::store::rotation::Rotation;
+
+/// Begins the name of a file in the directory of uploads that is about to become an object. No bucket's name begins so.
+pub(crate) const STAGED_PREFIX: &str = ".staged-";
+
+/// How often a request reads and then tries a conditional change, while other clients keep changing what it has read.
+pub(crate) const ATTEMPTS_MAX: usize = 100;
+
+/// The directory that a gateway serves.
+pub(crate) struct Store {
+    clients: Vec<Client>,
+    without_symlinks: Client,
+    rotation: Mutex<Rotation>,
+    known_directories: Arc<KnownDirectories>,
+    /// Its path, without symlinks.
+    pub(crate) root: FsPath,
+}
+
+/// A bucket, which need not exist.
+#[derive(Debug, Clone)]
+pub(crate) struct Bucket {
+    pub(crate) client: Client,
+    /// The client for commands that have no option to refuse symlinks.
+    without_symlinks: Client,
+    pub(crate) name: String,
+    pub(crate) path: FsPath,
+    /// The directory of its multipart uploads.
+    pub(crate) uploads: FsPath,
+    pub(crate) known_directories: Arc<KnownDirectories>,
+}
+
+/// The place of an object, which need not exist.
+#[derive(Debug)]
+pub(crate) struct Object {
+    pub(crate) bucket: Bucket,
+    pub(crate) key: String,
+    pub(crate) path: FsPath,
+}
+
+impl Store {
+    /// Creates `root` if it is missing. Fails if it is no directory, or the cluster's feature level is too low.
+    pub(crate) async fn open(clients: Vec<Client>, root: &FsPath) -> Result<Self, Error> {
+        let client = &clients[0];
+        client.require_change_options().await?;
+        client.create_dir_all(root).await?;
+        let (root, _) = client.resolve(root).await?;
+        Ok(Self {
+            without_symlinks: client.without_symlinks(),
+            clients,
+            rotation: Mutex::default(),
+            known_directories: Arc::new(KnownDirectories::new()),
+            root,
+        })
+    }
+
+    /// Returns the client for a new request.
+    pub(crate) fn client(&self) -> &Client {
+        &self.clients[self.rotation.lock().choose(self.clients.len(), monotonic())]
+    }
+
+    /// Returns the directory of all multipart uploads. No bucket can have its name.
+    pub(crate) fn uploads(&self) -> S3Result<FsPath> {
+        child(&self.root, objects::UPLOADS)
+    }
+
+    /// Returns the bucket `name`, which `s3s` has found to be a valid name.
+    pub(crate) fn bucket(&self, name: &str) -> S3Result<Bucket> {
+        Ok(Bucket {
+            client: self.client().clone(),
+            without_symlinks: self.without_symlinks.clone(),
+            name: name.to_owned(),
+            path: child(&self.root, name)?,
+            uploads: child(&self.uploads()?, name)?,
+            known_directories: Arc::clone(&self.known_directories),
+        })
+    }
+
+    /// Returns the place of `key` in `bucket`. Fails with `InvalidArgument` if no file can have that key.
+    pub(crate) fn object(&self, bucket: &str, key: &str) -> S3Result<Object> {
+        let bucket = self.bucket(bucket)?;
+        let path = objects::path_of(&bucket.path, key).map_err(from_cluster)?;
+        Ok(Object {
+            bucket,
+            key: key.to_owned(),
+            path,
+        })
+    }
+
+    /// As [`Self::object`], for a request that needs the object to exist. A key that no file can have is simply absent, so
+    /// this fails with `NoSuchKey` or `NoSuchBucket` for it.
+    pub(crate) async fn readable(&self, bucket: &str, key: &str) -> S3Result<Object> {
+        match self.object(bucket, key) {
+            Ok(object) => Ok(object),
+            Err(_) => Err(self.bucket(bucket)?.lacks(key).await),
+        }
+    }
+}
+
+impl Bucket {
+    /// Returns the calls on names that follow no symlink.
+    pub(crate) fn names(&self) -> At {
+        self.client.at(Ino::ROOT).no_symlinks()
+    }
+
+    /// Returns what is at `path` with all its attributes, or `None`.
+    pub(crate) async fn lookup(&self, path: &FsPath) -> S3Result<Option<Metadata>> {
+        optional(self.names().stat(path, AttributeFilter::All).await).map_err(from_cluster)
+    }
+
+    /// As [`Self::lookup`], and adds the revision, the link count and the record of the ACL. The revision is read first, so a change
+    /// that requires it fails if anything in the result is outdated.
+    pub(crate) async fn inspect(&self, path: &FsPath) -> S3Result<Option<Metadata>> {
+        let filter = AttributeFilter::with_revision([POSIX_ATTRIBUTE.to_owned(), records::hidden(acl::ATTRIBUTE)]);
+        for _ in 0..ATTEMPTS_MAX {
+            let Some(status) = optional(self.names().stat(path, filter.clone()).await).map_err(from_cluster)? else {
+                return Ok(None);
+            };
+            let Some(mut found) = self.lookup(path).await? else {
+                return Ok(None);
+            };
+            if found.entry.ino == status.entry.ino {
+                found.attributes.extended.extend(status.attributes.extended);
+                return Ok(Some(found));
+            }
+        }
+        Err(crate::errors::contended())
+    }
+
+    /// Deletes `path` with all it holds for good, if it exists. Fails if the masters cannot be reached, or refuse it. The path must
+    /// come from a lookup or a listing, because the masters refuse symlinks in it only from feature level 4 on.
+    pub(crate) async fn delete_tree(&self, path: &FsPath) -> S3Result {
+        optional(self.without_symlinks.delete_all(path).await).map_err(from_cluster)?;
+        Ok(())
+    }
+
+    /// Returns the inode of the directory at `path`, or `None`. It asks for no attributes, because those of a bucket hold
+    /// its settings, which can be large.
+    pub(crate) async fn directory(&self, path: &FsPath) -> S3Result<Option<Ino>> {
+        let found = optional(self.names().stat(path, AttributeFilter::None).await).map_err(from_cluster)?;
+        Ok(found
+            .filter(|found| found.entry.is_directory())
+            .map(|found| found.entry.ino))
+    }
+
+    /// Returns the inode of the bucket's directory. Fails with `NoSuchBucket` if there is none.
+    pub(crate) async fn require(&self) -> S3Result<Ino> {
+        self.directory(&self.path).await?.ok_or_else(|| self.missing())
+    }
+
+    /// Returns the error that says that the bucket does not exist.
+    pub(crate) fn missing(&self) -> S3Error {
+        s3_error!(NoSuchBucket, "The bucket {} does not exist.", self.name)
+    }
+
+    /// Returns the error for a `key` that was not found: `NoSuchKey`, or `NoSuchBucket` if that is the reason.
+    pub(crate) async fn lacks(&self, key: &str) -> S3Error {
+        let no_key = || s3_error!(NoSuchKey, "The key {key:?} does not exist in the bucket {}.", self.name);
+        self.require().await.err().unwrap_or_else(no_key)
+    }
+
+    /// Creates the directory `path` below the bucket with its parents, unless it exists, and applies `change` to it. Fails with
+    /// `NoSuchBucket` rather than create the bucket.
+    pub(crate) async fn create_directory(&self, path: &FsPath, change: ChangeOptions) -> S3Result<Metadata> {
+        let top = self.require().await?;
+        let relative = FsPath::parse(&path.as_str()[self.path.as_str().len()..]).map_err(S3Error::internal_error)?;
+        let names = self.client.at(top).no_symlinks();
+        match names
+            .create_dir(&relative, DirOptions::default().parents(true), change)
+            .await
+        {
+            Err(error) if error.is_not_found() => Err(self.missing()),
+            created => created.map_err(from_cluster),
+        }
+    }
+
+    /// Returns how many more bytes the quotas allow in `directory`, or in the bucket if `directory` is missing.
+    pub(crate) async fn free_bytes(&self, directory: &FsPath) -> S3Result<u64> {
+        for path in [directory, &self.path] {
+            if let Some(report) = optional(self.client.quota(path).await).map_err(from_cluster)? {
+                let quotas = report.above.iter().chain([&report.own]);
+                let free = quotas.filter_map(|quota| Some(quota.limits.bytes?.saturating_sub(quota.bytes)));
+                return Ok(free.min().unwrap_or(u64::MAX));
+            }
+        }
+        Err(self.missing())
+    }
+
+    /// Returns an unused path outside the bucket, for a file that is about to become an object.
+    pub(crate) fn new_staging_path(&self) -> Result<FsPath, Error> {
+        let (all_uploads, _) = self.uploads.parent_and_name().expect("it is named after the bucket");
+        Ok(all_uploads.join(&format!("{STAGED_PREFIX}{}", objects::new_upload_id()))?)
+    }
+}
+
+impl Object {
+    /// Whether the key ends in a slash, and so stands for a directory with a marker.
+    pub(crate) fn is_directory(&self) -> bool {
+        self.key.ends_with('/')
+    }
+
+    /// Returns the object with all its attributes, or `None` if nothing or something else is at its path.
+    pub(crate) async fn find(&self) -> S3Result<Option<Metadata>> {
+        self.only_object(self.bucket.lookup(&self.path).await?).await
+    }
+
+    /// As [`Self::find`], with the additions of [`Bucket::inspect`].
+    pub(crate) async fn inspect(&self) -> S3Result<Option<Metadata>> {
+        self.only_object(self.bucket.inspect(&self.path).await?).await
+    }
+
+    async fn only_object(&self, found: Option<Metadata>) -> S3Result<Option<Metadata>> {
+        let Some(found) = found else {
+            return Ok(None);
+        };
+        let is_object = match self.is_directory() {
+            true => found.entry.is_directory() && found.attribute(DIRECTORY_MARKER).is_some(),
+            false => found.entry.is_file() && !self.is_special(&found).await?,
+        };
+        Ok(is_object.then_some(found))
+    }
+
+    /// Returns whether `file` is a FIFO, socket or device, which listings omit too. Only an empty file that was not written through
+    /// S3 needs a query for that.
+    async fn is_special(&self, file: &Metadata) -> S3Result<bool> {
+        if file.entry.length > 0 || file.attribute(ETAG).is_some() {
+            return Ok(false);
+        }
+        let found = self.bucket.names().stat(&self.path, AttributeFilter::for_stat()).await;
+        let posix = optional(found).map_err(from_cluster)?.and_then(|found| found.posix());
+        Ok(posix.is_some_and(|posix| posix.special.is_some()))
+    }
+
+    /// Returns the object with all its attributes. Fails with `NoSuchKey` or `NoSuchBucket`.
+    pub(crate) async fn require(&self) -> S3Result<Metadata> {
+        match self.find().await? {
+            Some(found) => Ok(found),
+            None => Err(self.bucket.lacks(&self.key).await),
+        }
+    }
+
+    /// As [`Self::require`], with the additions of [`Bucket::inspect`].
+    pub(crate) async fn require_inspected(&self) -> S3Result<Metadata> {
+        match self.inspect().await? {
+            Some(found) => Ok(found),
+            None => Err(self.bucket.lacks(&self.key).await),
+        }
+    }
+
+    /// As [`Self::require`], and returns a reader of the same version too, unless the object is a directory.
+    pub(crate) async fn open(&self) -> S3Result<(Option<FileReader>, Metadata)> {
+        if self.is_directory() {
+            return Ok((None, self.require().await?));
+        }
+        match optional(self.bucket.names().open(&self.path, AttributeFilter::All).await) {
+            Ok(Some((reader, found))) if !self.is_special(&found).await? => Ok((Some(reader), found)),
+            Err(error) if error.code() != ErrorCode::IsDirectory => Err(from_cluster(error)),
+            _ => Err(self.bucket.lacks(&self.key).await),
+        }
+    }
+}
+
+/// Returns whether the cluster can store [`records`]. It asks about `directory`, which must exist.
+pub(crate) async fn can_record(client: &Client, directory: &FsPath) -> Result<bool, Error> {
+    let found = client
+        .at(Ino::ROOT)
+        .stat(directory, AttributeFilter::with_revision([""; 0]))
+        .await?;
+    Ok(found.has_revision())
+}
+
+/// Returns the path of `name` in `directory`. Fails with `InvalidArgument` if that is too long.
+pub(crate) fn child(directory: &FsPath, name: &str) -> S3Result<FsPath> {
+    directory.join(name).map_err(|error| from_cluster(error.into()))
+}
+
+/// Returns the options of a change that follows no symlink.
+pub(crate) fn change(precondition: Option<Precondition>, changes: Vec<AttributeChange>) -> ChangeOptions {
+    ChangeOptions {
+        precondition,
+        attributes: AttributeUpdate {
+            changes,
+            ..Default::default()
+        },
+        no_symlinks: true,
+        ..Default::default()
+    }
+}
+
+/// Returns the options of a change that creates a file from the bytes of `source`.
+pub(crate) fn copy_change(source: &Metadata, changes: Vec<AttributeChange>) -> ChangeOptions {
+    let mut change = change(None, changes);
+    change.attributes.mode = Some(crate::objects::attributes::mode_of_copy(source));
+    change
+}
+
+/// Returns `None` in place of the errors that say that a path leads to nothing.
+pub(crate) fn optional<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error) if matches!(error.code(), ErrorCode::NotFound | ErrorCode::NotDirectory) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Returns the entries of `directory` in the order of their names; none if it is missing.
+pub(crate) fn entries<'a>(
+    client: &Client,
+    directory: &'a FsPath,
+    filter: AttributeFilter,
+) -> impl Stream<Item = Result<Metadata, Error>> + use<'a> {
+    entries_after(client, directory, None, filter)
+}
+
+/// As [`entries`], but only those whose names follow `after`.
+pub(crate) fn entries_after<'a>(
+    client: &Client,
+    directory: &'a FsPath,
+    after: Option<String>,
+    filter: AttributeFilter,
+) -> impl Stream<Item = Result<Metadata, Error>> + use<'a> {
+    let names = client.at(Ino::ROOT).no_symlinks();
+    let pages = stream::try_unfold(Some((names, after, filter)), move |next| async move {
+        let Some((names, after, filter)) = next else {
+            return Ok(None);
+        };
+        let page = optional(
+            names
+                .list(directory, after.as_deref(), LIST_PAGE_MAX as u32, filter.clone())
+                .await,
+        )?;
+        Ok::<_, Error>(page.map(|page| {
+            let last = page.entries.last().filter(|_| page.more);
+            let next = last.map(|last| (names, Some(last.entry.name.clone()), filter));
+            (stream::iter(page.entries.into_iter().map(Ok)), next)
+        }))
+    });
+    pages.try_flatten()
+}
+
+/// Returns `BYTES` random bytes in hexadecimal. Fails if the system has none.
+pub(crate) fn random_hex<const BYTES: usize>() -> Result<String, Error> {
+    let mut bytes = [0; BYTES];
+    getrandom::fill(&mut bytes)
+        .map_err(|error| Error::new(ErrorCode::Internal, format!("cannot generate random numbers: {error}")))?;
+    Ok(crate::objects::checksums::hex(&bytes))
+}
+
+/// Returns `None` in place of the errors that say that another client has changed, replaced or removed what a change relied on.
+pub(crate) fn unless_outdated<T>(changed: Result<T, Error>) -> Result<Option<T>, Error> {
+    match optional(changed) {
+        Err(error) if matches!(error.code(), ErrorCode::PreconditionFailed | ErrorCode::Conflict) => Ok(None),
+        changed => changed,
+    }
+}

@@ -1,0 +1,125 @@
+//! Changes the attributes of an existing object.
+//!
+//! Attributes belong to an inode, but each hard link is an object of its own. A file that has other names is therefore replaced by a
+//! copy, which shares its chunks.
+
+use gabion_client::{AttributeChange, AttributeFilter, ChangeOptions, Error, FsPath, Ino, Metadata, Precondition};
+use s3s::S3Result;
+
+use crate::access::acl::{self, Acl, Place};
+use crate::access::records;
+use crate::errors::{self, from_cluster};
+use crate::objects::attributes::{self, METADATA_GENERATION};
+use crate::store::{self, ATTEMPTS_MAX, Object};
+
+/// Returns the place for which a public ACL of `object` is valid, and whether the cluster can record it.
+async fn place(object: &Object) -> S3Result<(Place, bool)> {
+    let bucket = &object.bucket;
+    let found = bucket
+        .names()
+        .stat(&bucket.path, AttributeFilter::with_revision([""; 0]))
+        .await;
+    let found = store::optional(found).map_err(from_cluster)?;
+    let found = found.ok_or_else(|| bucket.missing())?;
+    Ok((Place::new(found.entry.ino, &object.key), found.has_revision()))
+}
+
+/// Returns the attributes that give a new `object` this `acl`.
+pub(crate) async fn initial_acl(object: &Object, acl: Acl) -> S3Result<Vec<AttributeChange>> {
+    match acl {
+        Acl::Private => Ok(Vec::new()),
+        Acl::PublicRead => {
+            let (place, can_record) = place(object).await?;
+            Ok(place.publish(can_record))
+        }
+    }
+}
+
+/// Replaces the ACL of `object`. Fails if there is no such object.
+pub(crate) async fn set_acl(object: &Object, acl: Acl) -> S3Result {
+    let (place, can_record) = place(object).await?;
+    let changes = match acl {
+        Acl::Private => acl::withdrawal(can_record),
+        Acl::PublicRead => place.publish(can_record),
+    };
+    update(object, changes).await
+}
+
+/// Applies `changes` to `object`, and to no other name of its file. Fails if there is no such object.
+pub(crate) async fn update(object: &Object, changes: Vec<AttributeChange>) -> S3Result {
+    for _ in 0..ATTEMPTS_MAX {
+        let found = object.require_inspected().await?;
+        let changed = if has_other_names(&found) {
+            let (place, _) = place(object).await?;
+            Box::pin(separate(object, &found, &place, &changes)).await
+        } else {
+            // The changes depend on nothing that was read. A link that is created meanwhile counts as created after them.
+            let change = store::change(Some(Precondition::Inode(found.entry.ino)), changes.clone());
+            object.bucket.names().update(&object.path, change).await.map(drop)
+        };
+        if store::unless_outdated(changed).map_err(from_cluster)?.is_some() {
+            return Ok(());
+        }
+    }
+    Err(errors::contended())
+}
+
+/// Replaces the hard link `found` at `place` with a file of its own, and applies `changes` to that file.
+async fn separate(object: &Object, found: &Metadata, place: &Place, changes: &[AttributeChange]) -> Result<(), Error> {
+    let (mut all, is_public) = (inherited(found), place.acl_of(found) == Acl::PublicRead);
+    if is_public {
+        all.extend(place.publish(found.has_revision()));
+    }
+    all.extend_from_slice(changes);
+    replace_by_copy(object, found, all, found.entry.modified_ms).await?;
+    // The old file must not be public when it is linked to this place again. A recorded ACL applies to none of its other names.
+    if is_public && records::find(found, acl::ATTRIBUTE).is_some() {
+        let (old, withdrawal) = (
+            object.bucket.client.at(found.entry.ino),
+            store::change(None, acl::withdrawal(true)),
+        );
+        store::optional(old.update(&FsPath::root(), withdrawal).await)?;
+    }
+    Ok(())
+}
+
+/// Returns whether the inspected object `found` is one of several hard links.
+pub(crate) fn has_other_names(found: &Metadata) -> bool {
+    found.entry.is_file() && found.posix().is_some_and(|posix| posix.links > 1)
+}
+
+/// Returns the changes that give a copy the owner and the attributes of `found`, except for its ACL.
+fn inherited(found: &Metadata) -> Vec<AttributeChange> {
+    let acl_names = records::names(acl::ATTRIBUTE);
+    let mut changes = attributes::copied(found, |name| {
+        !name.contains('\0') && name != METADATA_GENERATION && !acl_names.iter().any(|other| other == name)
+    });
+    changes.push(AttributeChange::Owner {
+        owner: Some(found.attributes.owner.clone()),
+        group: Some(found.attributes.group.clone()),
+    });
+    changes
+}
+
+/// Replaces the inspected object `found` with a copy that has the attributes `changes`, unless it has changed since it was read.
+pub(crate) async fn replace_by_copy(
+    object: &Object,
+    found: &Metadata,
+    changes: Vec<AttributeChange>,
+    modified_ms: i64,
+) -> Result<Metadata, Error> {
+    let Object { bucket, path, .. } = object;
+    let (names, staged) = (bucket.names(), bucket.new_staging_path()?);
+    let copy = store::copy_change(found, changes);
+    bucket.client.copy_version(path, found, &staged, copy).await?;
+    let mut change = store::change(Some(Precondition::Version(found.version())), Vec::new()).if_unchanged(found);
+    // A staged file with an old modification time would count as abandoned, so the time is set only now.
+    change.attributes.modified_ms = Some(modified_ms);
+    let moved = names.move_over(&staged, Ino::ROOT, path, change).await;
+    if moved.is_err()
+        && let Err(error) = store::optional(names.delete(&staged, ChangeOptions::default()).await)
+    {
+        tracing::warn!(%error, "cannot delete the temporary copy of an object");
+    }
+    moved
+}

@@ -1,0 +1,427 @@
+//! Unfinished multipart uploads, as they are kept in the cluster.
+//!
+//! An upload is the directory `ROOT/.uploads/BUCKET/ID`, outside its bucket. Its attributes are those of the future
+//! object, and the ones below. A part is a file in it, named by its number in five digits. `ROOT/.uploads` also holds
+//! the files that [`crate::store::destination`] stages.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{Stream, TryStreamExt as _, future};
+use gabion_client::objects::{UPLOAD_KEY, new_upload_id, salvaged_part_path, upload_began_ms};
+use gabion_client::{
+    AttributeChange, AttributeFilter, ChangeOptions, CreateOptions, DirOptions, Error, ErrorCode, FileVersion, FsPath,
+    Ino, Metadata, SourceRange,
+};
+use gabion_protocol::process::wall_ms;
+use s3s::dto::{
+    ChecksumAlgorithm, ChecksumType, CommonPrefix, ListMultipartUploadsInput, ListMultipartUploadsOutput,
+    MultipartUpload, StorageClass,
+};
+use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
+
+use crate::errors::{self, from_cluster};
+use crate::objects::attributes;
+use crate::objects::checksums::{Digests, Scheme};
+use crate::objects::part_sizes::{PARTS_MAX, check_part_number};
+use crate::objects::payload::Payload;
+use crate::operations::copy::Source;
+use crate::operations::listing::{self, Selection};
+use crate::store::destination::Destination;
+use crate::store::{self, Bucket, Object, STAGED_PREFIX, Store};
+
+/// The number of replicas of all parts. Files are joined only if they agree in it, and the default may change.
+const REPLICAS: &str = "s3.upload.replicas";
+/// The inode of the bucket's directory, in decimal. A later bucket of the same name must not get at the upload.
+const BUCKET: &str = "s3.upload.bucket";
+const CHECKSUM_ALGORITHM: &str = "s3.upload.checksum-algorithm";
+const CHECKSUM_TYPE: &str = "s3.upload.checksum-type";
+
+/// Parts that are joined by one command.
+const GROUP_PARTS: usize = 250;
+const SCAN_INTERVAL: Duration = Duration::from_secs(60 * 60);
+/// The age at which a staged file counts as abandoned. A running gateway renames it within moments.
+const STAGED_TIME_MAX: Duration = Duration::from_secs(60 * 60);
+
+/// An upload that existed a moment ago.
+pub(crate) struct Upload<'a> {
+    bucket: &'a Bucket,
+    object: &'a FsPath,
+    path: FsPath,
+    pub(crate) directory: Metadata,
+}
+
+impl<'a> Upload<'a> {
+    /// Begins an upload after which `object` has the attributes `changes`, and returns its id.
+    pub(crate) async fn create(
+        object: &Object,
+        scheme: Option<Scheme>,
+        mut changes: Vec<AttributeChange>,
+    ) -> S3Result<String> {
+        let bucket = &object.bucket;
+        let directory = bucket.require().await?;
+        let replicas = bucket.client.defaults().await.map_err(from_cluster)?.replicas;
+        changes.extend([
+            attributes::set(UPLOAD_KEY, object.key.as_str()),
+            attributes::set(BUCKET, directory.0.to_string()),
+            attributes::set(REPLICAS, replicas.to_string()),
+        ]);
+        if let Some(scheme) = scheme {
+            changes.push(attributes::set(CHECKSUM_ALGORITHM, scheme.algorithm.name()));
+            changes.push(attributes::set(CHECKSUM_TYPE, scheme.kind()));
+        }
+        let id = new_upload_id();
+        let (path, options) = (
+            store::child(&bucket.uploads, &id)?,
+            DirOptions::default().parents(true).mode(0o700),
+        );
+        bucket
+            .names()
+            .create_dir(&path, options, store::change(None, changes))
+            .await
+            .map_err(from_cluster)?;
+        // DeleteBucket removes the uploads after the bucket. If it has missed this one, the bucket is gone by now.
+        if bucket.directory(&bucket.path).await? != Some(directory) {
+            bucket.delete_tree(&path).await?;
+            return Err(bucket.missing());
+        }
+        Ok(id)
+    }
+
+    /// Returns the upload `id` of `object`. Fails with `NoSuchUpload` or `NoSuchBucket` if there is none.
+    pub(crate) async fn open(object: &'a Object, id: &str) -> S3Result<Self> {
+        let bucket = &object.bucket;
+        if let Some(path) = upload_began_ms(id).and_then(|_| bucket.uploads.join(id).ok())
+            && let (Some(directory), owner) = tokio::try_join!(bucket.lookup(&path), bucket.require())?
+            && belongs_to(&directory, owner)
+            && attributes::text(&directory, UPLOAD_KEY) == Some(&object.key)
+        {
+            return Ok(Self {
+                bucket,
+                object: &object.path,
+                path,
+                directory,
+            });
+        }
+        Err(no_such_upload(bucket).await)
+    }
+
+    /// Returns the kind of checksum with which the upload was begun.
+    pub(crate) fn scheme(&self) -> Option<Scheme> {
+        scheme(&self.directory)
+    }
+
+    /// Returns the path of a part. Fails as [`check_part_number`].
+    fn part_path(&self, number: i32) -> S3Result<FsPath> {
+        store::child(&self.path, &part_name(check_part_number(number)?))
+    }
+
+    /// Stores a part, in place of an earlier one with its `number`. Fails as [`Payload::store`], or if the upload has
+    /// ended meanwhile.
+    pub(crate) async fn store_part(&self, number: i32, mut payload: Payload) -> S3Result<(Metadata, Digests)> {
+        let path = self.part_path(number)?;
+        self.apply_quota(&mut payload).await?;
+        let options = CreateOptions {
+            replicas: self.replicas(),
+            ..Default::default()
+        };
+        let salvaged_as = salvaged_part_path(self.object, &self.directory.entry.name, number);
+        let paths = (&path, salvaged_as.as_ref().unwrap_or(&path));
+        match payload
+            .store(&self.bucket.client, paths, options, store::change(None, Vec::new()))
+            .await
+        {
+            Err(error) if *error.code() == S3ErrorCode::NoSuchKey => Err(no_such_upload(self.bucket).await),
+            stored => stored,
+        }
+    }
+
+    /// Makes a `range` of `source` a part, which shares its chunks if the masters allow that. The bytes are read all the same,
+    /// because clients expect their MD5. Fails as [`Self::store_part`].
+    pub(crate) async fn copy_part(
+        &self,
+        number: i32,
+        source: Source,
+        range: Range<u64>,
+    ) -> S3Result<(Metadata, Digests)> {
+        let (path, algorithm) = (self.part_path(number)?, self.scheme().map(|scheme| scheme.algorithm));
+        let bytes = || Payload::of_object(source.reader.clone(), range.clone(), algorithm);
+        if self.replicas() == Some(source.found.entry.replicas) {
+            let (offset, length) = (range.start, range.end - range.start);
+            let mut payload = bytes()?;
+            self.apply_quota(&mut payload).await?;
+            let (digests, crc) = payload.read_into(None).await?;
+            let shared = SourceRange {
+                path: source.object.path,
+                version: source.found.version(),
+                offset,
+                length,
+                crc,
+            };
+            let change = store::copy_change(&source.found, attributes::for_digests(&digests, length, crc));
+            match store::optional(self.bucket.names().copy_range(shared, &path, change).await) {
+                Ok(Some(part)) => return Ok((part, digests)),
+                Err(error) if !matches!(error.code(), ErrorCode::InvalidArgument | ErrorCode::Conflict) => {
+                    return Err(from_cluster(error));
+                }
+                // If the source has just been replaced or removed, the reader still has the version that was checked.
+                Ok(None) | Err(_) => {}
+            }
+        }
+        self.store_part(number, bytes()?).await
+    }
+
+    fn replicas(&self) -> Option<u8> {
+        attributes::text(&self.directory, REPLICAS)?.parse().ok()
+    }
+
+    /// Refuses a part for which the bucket has no room. The masters count parts only when they become an object.
+    async fn apply_quota(&self, payload: &mut Payload) -> S3Result {
+        payload.limit(self.bucket.free_bytes(&self.bucket.path).await?, errors::over_quota)
+    }
+
+    /// Returns the parts whose numbers are greater than `after`, in order.
+    pub(crate) fn parts(&self, after: i32) -> impl Stream<Item = S3Result<(i32, Metadata)>> {
+        let after = Some(part_name(after.clamp(0, PARTS_MAX)));
+        store::entries_after(&self.bucket.client, &self.path, after, AttributeFilter::All)
+            .map_err(from_cluster)
+            .try_filter_map(|part| future::ok(part.entry.name.parse().ok().map(|number| (number, part))))
+    }
+
+    /// Joins `parts`, each given by number and version, into the object `to` with the attributes `changes`. Fails if a
+    /// part has another version by now.
+    pub(crate) async fn publish(
+        &self,
+        parts: &[(i32, FileVersion)],
+        to: &Destination<'_>,
+        changes: Vec<AttributeChange>,
+    ) -> S3Result<Metadata> {
+        to.clear().await?;
+        // A late repetition of a part causes this. The client's next attempt finds out whether its list still holds.
+        let changed = || {
+            s3_error!(
+                SlowDown,
+                "A part was replaced or removed while the upload was being completed. Try again."
+            )
+        };
+        let failed = |error: Error| {
+            if error.is_conflict() || error.is_not_found() {
+                changed()
+            } else {
+                from_cluster(error)
+            }
+        };
+        // The masters take sources by name. So the parts first go into files that no other request knows; if they have
+        // their versions afterwards, those files hold the bytes for which the object's digests were computed.
+        let client = &self.bucket.client;
+        let attempt = store::random_hex::<8>().map_err(from_cluster)?;
+        let mut groups = Vec::new();
+        for group in parts.chunks(GROUP_PARTS) {
+            let sources: S3Result<Vec<_>> = group.iter().map(|(number, _)| self.part_path(*number)).collect();
+            let path = store::child(&self.path, &format!("group-{attempt}-{}", groups.len()))?;
+            client
+                .compose(&sources?, &path, store::change(None, Vec::new()))
+                .await
+                .map_err(failed)?;
+            groups.push(path);
+        }
+        let versions: BTreeMap<_, _> = self
+            .parts(0)
+            .map_ok(|(number, part)| (number, part.version()))
+            .try_collect()
+            .await?;
+        if parts
+            .iter()
+            .any(|(number, version)| versions.get(number) != Some(version))
+        {
+            return Err(changed());
+        }
+        let staged = match groups.as_slice() {
+            [only] => only.clone(),
+            _ => {
+                let path = store::child(&self.path, &format!("object-{attempt}"))?;
+                let joined = client.compose(&groups, &path, store::change(None, Vec::new())).await;
+                joined.map(|_| path).map_err(failed)?
+            }
+        };
+        to.move_in(&staged, changes).await
+    }
+
+    /// Deletes the upload and its parts for good.
+    pub(crate) async fn remove(&self) -> S3Result {
+        self.bucket.delete_tree(&self.path).await
+    }
+}
+
+/// Returns the place of the object that an existing upload is for. No upload exists for a key that no file can have, so
+/// this fails with `NoSuchUpload` or `NoSuchBucket` for such a key.
+pub(crate) async fn object(store: &Store, bucket: &str, key: &str) -> S3Result<Object> {
+    match store.object(bucket, key) {
+        Ok(object) => Ok(object),
+        Err(_) => Err(no_such_upload(&store.bucket(bucket)?).await),
+    }
+}
+
+/// Whether `upload` was begun in the bucket whose directory is `bucket`. Earlier releases and the `object_store` adapter do not store
+/// that, but an upload is always newer than its bucket.
+fn belongs_to(upload: &Metadata, bucket: Ino) -> bool {
+    attributes::text(upload, BUCKET).map_or(upload.entry.ino > bucket, |stored| stored == bucket.0.to_string())
+}
+
+/// Deletes the uploads of a bucket that has been deleted. A new bucket of the same name keeps its own.
+pub(crate) async fn remove_orphans(bucket: &Bucket) -> S3Result {
+    let mut all = pin!(directories(bucket));
+    while let Some(upload) = all.try_next().await.map_err(from_cluster)? {
+        let successor = bucket.directory(&bucket.path).await?;
+        if !successor.is_some_and(|successor| belongs_to(&upload, successor)) {
+            bucket
+                .delete_tree(&store::child(&bucket.uploads, &upload.entry.name)?)
+                .await?;
+        }
+    }
+    match store::optional(bucket.names().delete(&bucket.uploads, ChangeOptions::default()).await) {
+        Err(error) if error.code() != ErrorCode::NotEmpty => Err(from_cluster(error)),
+        _ => Ok(()),
+    }
+}
+
+fn scheme(directory: &Metadata) -> Option<Scheme> {
+    let text = |name| attributes::text(directory, name);
+    Scheme::parse(text(CHECKSUM_ALGORITHM)?, text(CHECKSUM_TYPE)).ok()
+}
+
+/// Returns the directories of the uploads in `bucket`, each with its bucket, the key of its object and its kind of checksum.
+pub(crate) fn directories(bucket: &Bucket) -> impl Stream<Item = Result<Metadata, Error>> {
+    let filter = AttributeFilter::Named(
+        [UPLOAD_KEY, BUCKET, CHECKSUM_ALGORITHM, CHECKSUM_TYPE]
+            .map(str::to_owned)
+            .into(),
+    );
+    store::entries(&bucket.client, &bucket.uploads, filter)
+}
+
+fn part_name(number: i32) -> String {
+    format!("{number:05}")
+}
+
+/// Returns the error for an upload that was not found: `NoSuchUpload`, or `NoSuchBucket` if that is the reason.
+pub(crate) async fn no_such_upload(bucket: &Bucket) -> S3Error {
+    bucket.require().await.err().unwrap_or_else(|| {
+        s3_error!(
+            NoSuchUpload,
+            "The multipart upload does not exist. It may have been completed or aborted, or it may have expired."
+        )
+    })
+}
+
+/// Returns a page of the uploads in `bucket`, by key and age. All are read for it, but only a page is held.
+pub(crate) async fn list(bucket: &Bucket, input: ListMultipartUploadsInput) -> S3Result<ListMultipartUploadsOutput> {
+    let selection = Selection::new(
+        input.prefix,
+        input.delimiter,
+        input.max_uploads,
+        input.encoding_type.as_ref(),
+    )?;
+    let owner = bucket.require().await?;
+    let key_marker = input.key_marker.unwrap_or_default();
+    let id_marker = input.upload_id_marker.filter(|id| !id.is_empty());
+    // A common prefix has no id.
+    let mut page = BTreeMap::new();
+    let mut is_truncated = false;
+    let mut all = pin!(directories(bucket));
+    while let Some(found) = all.try_next().await.map_err(from_cluster)? {
+        let key = attributes::text(&found, UPLOAD_KEY).filter(|_| belongs_to(&found, owner));
+        let Some(key) = key.filter(|key| key.starts_with(&selection.prefix)) else {
+            continue;
+        };
+        let (key, id) = match selection.group_of(key) {
+            Some(group) => (group.to_owned(), None),
+            None => (key.to_owned(), Some(found.entry.name.clone())),
+        };
+        if key > key_marker || (key == key_marker && id_marker.is_some() && id > id_marker) {
+            page.insert((key, id), (upload_began_ms(&found.entry.name), scheme(&found)));
+        }
+        if page.len() > selection.limit {
+            page.pop_last();
+            is_truncated = !page.is_empty();
+        }
+    }
+    let (last_key, last_id) = page.keys().next_back().cloned().unwrap_or_default();
+    let (mut uploads, mut prefixes) = (Vec::new(), Vec::new());
+    for ((key, upload_id), (began_ms, scheme)) in page {
+        let key = Some(selection.encode(&key));
+        match upload_id {
+            None => prefixes.push(CommonPrefix { prefix: key }),
+            Some(_) => uploads.push(MultipartUpload {
+                key,
+                upload_id,
+                initiated: began_ms.map(attributes::timestamp),
+                initiator: Some(listing::initiator()),
+                owner: Some(listing::owner()),
+                storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
+                checksum_algorithm: scheme.map(|scheme| ChecksumAlgorithm::from_static(scheme.algorithm.name())),
+                checksum_type: scheme.map(|scheme| ChecksumType::from_static(scheme.kind())),
+            }),
+        }
+    }
+    Ok(ListMultipartUploadsOutput {
+        bucket: Some(input.bucket),
+        prefix: Some(selection.encode(&selection.prefix)),
+        delimiter: selection.delimiter.as_ref().map(|text| selection.encode(text)),
+        key_marker: Some(selection.encode(&key_marker)),
+        upload_id_marker: Some(id_marker.unwrap_or_default()),
+        next_key_marker: Some(selection.encode(&last_key)),
+        next_upload_id_marker: Some(last_id.unwrap_or_default()),
+        max_uploads: Some(selection.limit as i32),
+        is_truncated: Some(is_truncated),
+        uploads: Some(uploads),
+        common_prefixes: Some(prefixes),
+        encoding_type: input.encoding_type,
+        ..Default::default()
+    })
+}
+
+/// Removes uploads that have received no part for the time `keep`, and the staged files of gateways that were killed. Every
+/// gateway runs this, and it never returns.
+pub(crate) async fn remove_idle_periodically(store: Arc<Store>, keep: Duration) {
+    loop {
+        if let Err(error) = remove_idle(&store, keep).await {
+            tracing::warn!(error = error.message(), "failed to remove idle multipart uploads");
+        }
+        tokio::time::sleep(SCAN_INTERVAL.min(keep)).await;
+    }
+}
+
+fn idle_time(found: &Metadata) -> Duration {
+    Duration::from_millis(wall_ms().saturating_sub(found.entry.modified_ms).max(0) as u64)
+}
+
+async fn remove_idle(store: &Store, keep: Duration) -> S3Result {
+    let all = store.uploads()?;
+    let mut buckets = pin!(store::entries(store.client(), &all, AttributeFilter::None));
+    while let Some(found) = buckets.try_next().await.map_err(from_cluster)? {
+        let bucket = &store.bucket(&found.entry.name)?;
+        if found.entry.name.starts_with(STAGED_PREFIX) {
+            if idle_time(&found) > STAGED_TIME_MAX {
+                tracing::info!(
+                    name = found.entry.name,
+                    "removing the temporary file of an abandoned upload"
+                );
+                bucket.delete_tree(&store::child(&all, &found.entry.name)?).await?;
+            }
+            continue;
+        }
+        let mut uploads = pin!(directories(bucket));
+        while let Some(directory) = uploads.try_next().await.map_err(from_cluster)? {
+            if let Some(key) = attributes::text(&directory, UPLOAD_KEY).filter(|_| idle_time(&directory) > keep) {
+                tracing::info!(bucket = bucket.name, key, "removing an idle multipart upload");
+                let path = store::child(&bucket.uploads, &directory.entry.name)?;
+                bucket.delete_tree(&path).await?;
+            }
+        }
+    }
+    Ok(())
+}
