@@ -194,7 +194,7 @@ pub use write_back::WriteBackSession;
 
 /// Compiles the examples of the manual as documentation tests of this crate.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/library.md")]
+#[doc = include_str!("../../docs/use/library.md")]
 #[doc = include_str!("../README.md")]
 struct Manual;
 

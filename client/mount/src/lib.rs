@@ -1,4 +1,4 @@
-//! The program `gabion-mount`: shows a directory of a Gabion cluster as a local one, through FUSE. `docs/mount.md` says
+//! The program `gabion-mount`: shows a directory of a Gabion cluster as a local one, through FUSE. `docs/use/mount.md` says
 //! what it promises.
 //!
 //! | module | task |

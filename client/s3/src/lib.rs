@@ -1,4 +1,4 @@
-//! The program `gabion-s3`: serves a directory of a Gabion cluster as an S3 endpoint. `docs/s3.md` is its manual.
+//! The program `gabion-s3`: serves a directory of a Gabion cluster as an S3 endpoint. `docs/use/s3.md` is its manual.
 //!
 //! A bucket is a directory and an object is a file. The gateway is an ordinary client and keeps nothing that the next
 //! request needs: access keys, the settings of buckets and unfinished uploads are in the cluster, so any number of gateways

@@ -71,7 +71,7 @@ fn every_setting_has_a_row_and_survives_being_written_as_text() {
 
 #[test]
 fn the_manual_says_how_each_setting_changes() {
-    let manual = std::fs::read_to_string("../docs/configuration.md").unwrap();
+    let manual = std::fs::read_to_string("../docs/reference/configuration.md").unwrap();
     for setting in SETTINGS {
         let change = match setting.kind {
             Kind::Online | Kind::Stored(_) => "online",

@@ -18,7 +18,7 @@ extern "C" fn check_processor() {
     eprintln!(
         "error: this build of Gabion needs instructions that the processor lacks: {}\n  \
          help   in a virtual machine, choose a newer processor model, such as `host`\n  \
-         help   otherwise, build Gabion for this processor; see \"Processors\" in docs/install.md",
+         help   otherwise, build Gabion for this processor; see \"Processors\" in docs/start/install.md",
         missing.join(", ")
     );
     std::process::exit(1);

@@ -1,4 +1,4 @@
-//! Checks the examples in the help of `gabion`, and generates `docs/command-line.md` from that help.
+//! Checks the examples in the help of `gabion`, and generates `docs/reference/command-line.md` from that help.
 
 use clap::{ArgMatches, Command};
 
@@ -191,7 +191,7 @@ fn page() -> String {
 #[test]
 fn the_reference_has_every_command() {
     // Cargo runs tests in the directory of their package.
-    let path = "../../docs/command-line.md";
+    let path = "../../docs/reference/command-line.md";
     let page = page();
     for option in ["--allow-other", "--min-part-size"] {
         assert!(page.contains(&format!("      {option} ")), "{option} is not listed");

@@ -63,7 +63,7 @@ checks! {
          run `gabion-master restore` on one of the old copies. Do not do that if a restored cluster is already \
          running. If this finding comes from the master that you have just restored, an incorrect system clock has \
          made the restore appear older than a previous restore. In that case, restore again, and pass the number shown \
-         in the finding to `--after-timeline`. See docs/disaster-recovery.md for the steps.";
+         in the finding to `--after-timeline`. See docs/recover/disasters.md for the steps.";
     CHUNKS_MISSING: Error, exit 7, grace 0,
         "A chunk has no good replica, or its only good replicas are on lost chunkservers.",
         "Parts of some files cannot be read.",
@@ -75,7 +75,7 @@ checks! {
         "The masters are running on old copies of their directories. Files written after those copies were made are \
          missing, but their chunks are kept.",
         "Restart the masters with the most recent copies of their directories. If those directories are lost, run \
-         `gabion-master restore` on one of the old copies. See docs/disaster-recovery.md for the steps.";
+         `gabion-master restore` on one of the old copies. See docs/recover/disasters.md for the steps.";
     MASTERS_SPLIT: Error, exit 7, grace 0,
         "A master listed in a server's configuration belongs to a separate cluster that uses the same key.",
         "There are two separate namespaces. Each client sees the files of whichever master it reaches first.",

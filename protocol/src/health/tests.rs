@@ -367,7 +367,7 @@ fn the_largest_cluster_fits_a_message() {
 
 #[test]
 fn the_manual_has_the_table_and_a_true_example() {
-    let page = std::fs::read_to_string("../docs/health.md").unwrap();
+    let page = std::fs::read_to_string("../docs/reference/health.md").unwrap();
     let row = |check: &Check| {
         let Check {
             code,
@@ -383,11 +383,17 @@ fn the_manual_has_the_table_and_a_true_example() {
         )
     };
     let table = format!("---|\n{}\n", CHECKS.iter().map(row).collect::<String>());
-    assert!(page.contains(&table), "docs/health.md must have these rows:\n{table}");
+    assert!(
+        page.contains(&table),
+        "docs/reference/health.md must have these rows:\n{table}"
+    );
     let lost = after(40, |overview| {
         overview.servers[2].info.health = Health::Lost;
         with_replicas(overview, 2);
     });
     let example = render(&lost, false);
-    assert!(page.contains(&example), "docs/health.md must show:\n{example}");
+    assert!(
+        page.contains(&example),
+        "docs/reference/health.md must show:\n{example}"
+    );
 }

@@ -150,9 +150,9 @@ fn masters_from_old_copies_say_so_and_can_be_restored() {
         .run()
         .fails(4, &["refusing to create a backup"]);
 
-    Procedure::read("disaster-recovery.md", "Restore from a surviving master", "m1").run(&mut cluster);
+    Procedure::read("recover/disasters.md", "Restore from a surviving master", "m1").run(&mut cluster);
     cluster.wait_ready();
-    Procedure::read("disaster-recovery.md", "Review access", "m1").run(&mut cluster);
+    Procedure::read("recover/disasters.md", "Review access", "m1").run(&mut cluster);
     let status = cluster
         .operator()
         .args(["admin", "restore", "status", "--until-compared", "-o", "json"]);

@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::procedure::Procedure;
 use super::{back_up, backups, copy, kill_masters, killing_strace, lose, plan, restore, upload};
 
-const PAGE: &str = "disaster-recovery.md";
+const PAGE: &str = "recover/disasters.md";
 
 fn operate(cluster: &Cluster, line: &str) {
     cluster.operator().args(line.split(' ')).run().ok();
@@ -110,7 +110,7 @@ fn a_backup_finds_moved_replicas_lists_deleted_files_and_deletes_nothing() {
     until("the upload has begun", DEADLINE, || {
         chunk_files(&cluster).difference(&before).next().map(drop)
     });
-    Procedure::read("backup.md", "Make a backup", "m1").run(&mut cluster);
+    Procedure::read("operate/backup.md", "Make a backup", "m1").run(&mut cluster);
     drop(late.stdin.take());
     late.wait().ok();
 

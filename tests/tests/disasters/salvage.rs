@@ -119,7 +119,7 @@ fn every_kind_of_write_since_the_backup_comes_back() {
             .map(|_| listed(salvage(&cluster)))
     });
     assert!(cluster.stat("/salvaged").is_none(), "that was only the plan");
-    Procedure::read("salvage.md", "Salvage files", "m1").run(&mut cluster);
+    Procedure::read("recover/salvage.md", "Salvage files", "m1").run(&mut cluster);
     assert!(listed(salvage(&cluster)).is_empty());
     assert_eq!(contents(&cluster).len(), planned.len());
 

@@ -56,7 +56,7 @@ fn move_master(cluster: &mut Cluster, name: &str) {
 
 /// Returns the commands of each numbered step in a section of the manual.
 fn steps(heading: &str) -> Vec<(String, Vec<String>)> {
-    let page = std::fs::read_to_string("../docs/addresses.md").unwrap();
+    let page = std::fs::read_to_string("../docs/operate/masters.md").unwrap();
     let (_, rest) = page.split_once(&format!("\n## {heading}\n")).unwrap();
     let mut steps: Vec<(String, Vec<String>)> = Vec::new();
     for line in rest.split("\n## ").next().unwrap().lines() {

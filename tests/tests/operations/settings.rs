@@ -167,7 +167,7 @@ fn the_commands_of_the_manual_work_once_the_upgrade_is_finished() {
     );
     released::finish_upgrade(&cluster);
 
-    let page = std::fs::read_to_string("../docs/configuration.md").unwrap();
+    let page = std::fs::read_to_string("../docs/reference/configuration.md").unwrap();
     for line in page
         .lines()
         .filter_map(|line| line.strip_prefix("       gabion admin config "))

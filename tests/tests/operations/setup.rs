@@ -1,4 +1,4 @@
-//! The commands of `docs/cluster.md` set up a working cluster when they are run as written.
+//! The commands of the manual set up a working cluster when they are run as written.
 //!
 //! Each machine is a loopback address and a directory that stands for its root. `ssh` and `systemctl` are stand-ins.
 
@@ -84,14 +84,14 @@ impl Site {
             .run()
     }
 
-    /// Runs the commands below `heading`, and returns what the last one printed.
-    fn follow(&mut self, heading: &str) -> String {
+    /// Runs the commands below `heading` of `page`, and returns what the last one printed.
+    fn follow(&mut self, page: &str, heading: &str) -> String {
         let run = |command: &String| {
             let outcome = self.shell(command).ok();
             self.start_enabled_units();
             outcome.text()
         };
-        let printed: Vec<_> = commands("cluster.md", heading).iter().map(run).collect();
+        let printed: Vec<_> = commands(page, heading).iter().map(run).collect();
         printed.last().unwrap().clone()
     }
 
@@ -129,13 +129,13 @@ impl Site {
 #[test]
 fn the_manual_sets_up_a_cluster_and_extends_it() {
     let mut site = Site::new();
-    let status = site.follow("Set up");
+    let status = site.follow("start/cluster.md", "Set up");
     assert!(["m1", "m2", "m3"].iter().all(|name| status.contains(name)), "{status}");
     site.await_chunkservers(3);
-    site.follow("Add a chunkserver");
+    site.follow("operate/servers.md", "Add a chunkserver");
     site.await_chunkservers(4);
-    site.follow("Give someone access");
-    let _ = site.shell("echo kept | gabion --key-file ann.key upload - /file").ok();
+    site.follow("operate/access.md", "Give someone access");
+    let _ = site.shell("echo kept | gabion --key-file bob.key upload - /file").ok();
     assert_eq!(site.shell("gabion cat /file").ok().text(), "kept\n");
 
     assert_eq!(site.servers.len(), 7);
@@ -147,7 +147,7 @@ fn the_manual_sets_up_a_cluster_and_extends_it() {
 #[test]
 fn a_machine_that_is_not_ready_is_left_as_it_is() {
     let site = Site::new();
-    let _ = site.shell(&commands("cluster.md", "Set up")[0]).ok();
+    let _ = site.shell(&commands("start/cluster.md", "Set up")[0]).ok();
     let other_key = site.root(1).join("etc/gabion/root.key");
     std::fs::create_dir(other_key.parent().unwrap()).unwrap();
     std::fs::write(&other_key, "of another cluster").unwrap();
@@ -164,7 +164,7 @@ fn a_machine_that_is_not_ready_is_left_as_it_is() {
 #[test]
 fn a_typing_error_in_the_settings_installs_nothing_and_can_be_corrected() {
     let site = Site::new();
-    let _ = site.shell(&commands("cluster.md", "Set up")[0]).ok();
+    let _ = site.shell(&commands("start/cluster.md", "Set up")[0]).ok();
     let settings = "cluster/machines/node1.example.net/master.toml";
     let _ = site.shell(&format!("sed -i '1i no_such_setting = 1' {settings}")).ok();
     let _ = site

@@ -72,7 +72,8 @@ fn the_first_page_shows_what_happens() {
 
 /// The settings that the page lists below a heading, with their defaults as the page has them.
 fn settings_shown(section: &str) -> BTreeMap<String, String> {
-    let page = std::fs::read_to_string(Path::new(TOP).join("docs/configuration.md")).expect("the page can be read");
+    let page =
+        std::fs::read_to_string(Path::new(TOP).join("docs/reference/configuration.md")).expect("the page can be read");
     let (_, rest) = page
         .split_once(&format!("\n## {section}\n"))
         .expect("the page has the section");
@@ -200,4 +201,65 @@ fn every_link_leads_somewhere() {
     }
     assert!(links > 20, "links were found");
     assert_eq!(broken, [""; 0], "links that lead nowhere");
+}
+
+/// Returns the pages that `page` links to.
+fn linked_pages(page: &Path) -> BTreeSet<PathBuf> {
+    let text = std::fs::read_to_string(page).expect("a page can be read");
+    let directory = page.parent().expect("a page lies in a directory");
+    let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+    links
+        .filter_map(|link| directory.join(link).canonicalize().ok())
+        .collect()
+}
+
+/// The paths that released programs print, each with the page that has its content now. A pointer stays at the old path.
+const MOVED: [(&str, &str); 1] = [("docs/disaster-recovery.md", "docs/recover/disasters.md")];
+
+fn canonical(path: impl AsRef<Path>) -> PathBuf {
+    let path = Path::new(TOP).join(path);
+    path.canonicalize()
+        .unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+#[test]
+fn paths_that_released_programs_print_point_to_their_pages() {
+    for (old, new) in MOVED {
+        assert_eq!(linked_pages(&canonical(old)), [canonical(new)].into(), "{old}");
+    }
+}
+
+#[test]
+fn the_table_of_contents_lists_every_page() {
+    let contents = canonical("docs/SUMMARY.md");
+    let mut pages: BTreeSet<_> = pages().iter().flat_map(|page| page.canonicalize()).collect();
+    pages.retain(|page| *page != contents && MOVED.iter().all(|(old, _)| *page != canonical(old)));
+    assert_eq!(linked_pages(&contents), pages);
+}
+
+#[test]
+fn the_code_names_only_current_pages() {
+    let listed = linked_pages(&canonical("docs/SUMMARY.md"));
+    let (mut count, mut outdated) = (0, Vec::new());
+    let folders = ["master", "chunkserver", "client", "protocol", "ops"].map(canonical);
+    let walk = |folder| {
+        walkdir::WalkDir::new(folder)
+            .into_iter()
+            .filter_entry(|entry| entry.file_name() != "target")
+    };
+    for file in folders.iter().flat_map(walk).flatten() {
+        let text = std::fs::read_to_string(file.path()).unwrap_or_default();
+        for (start, _) in text.match_indices("docs/") {
+            let mut words = text[start..].split(|char: char| !char.is_alphanumeric() && !"/-.".contains(char));
+            let name = words.next().unwrap_or_default().trim_end_matches('.');
+            if Path::new(name).extension().is_some_and(|extension| extension == "md") && name != "docs/SUMMARY.md" {
+                count += 1;
+                if !listed.contains(&canonical("").join(name)) {
+                    outdated.push(format!("{}: {name}", file.path().display()));
+                }
+            }
+        }
+    }
+    assert!(count > 10, "pages were found");
+    assert_eq!(outdated, [""; 0]);
 }

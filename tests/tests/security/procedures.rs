@@ -1,4 +1,4 @@
-//! The procedures of `docs/security.md` work as written.
+//! The procedures of `docs/operate/access.md` work as written.
 
 use std::path::Path;
 
@@ -26,7 +26,7 @@ fn a_team_is_added_and_one_of_its_keys_is_revoked() {
     };
     // Returns the output of the last command, which is the check.
     let follow = |heading| {
-        let outputs = commands("security.md", heading).into_iter();
+        let outputs = commands("operate/access.md", heading).into_iter();
         let mut outputs: Vec<_> = outputs.map(|command| run(&command).ok().text()).collect();
         outputs.pop().unwrap()
     };

@@ -22,7 +22,7 @@ impl Certificates {
         let servers = [cluster.masters(), cluster.chunkservers()].concat();
         let host = |name: &String| format!("IP:{}", address(cluster, name).rsplit_once(':').unwrap().0);
         let hosts: Vec<_> = servers.iter().map(host).collect();
-        let manual = std::fs::read_to_string("../docs/https.md").unwrap();
+        let manual = std::fs::read_to_string("../docs/operate/tls.md").unwrap();
         let recipe: Vec<_> = manual.lines().filter_map(|line| line.strip_prefix("    ")).collect();
         certificates.run(&recipe.join("\n").replace("IP:127.0.0.1", &hosts.join(",")));
         let (certificate, key) = (certificates.path("http.crt"), certificates.path("http.key"));

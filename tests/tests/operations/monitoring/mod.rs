@@ -175,7 +175,7 @@ fn metrics_count_what_happened_and_are_those_of_manual_rules_and_dashboard() {
         assert!(growth(series) > 0, "{series}");
     }
 
-    let manual = std::fs::read_to_string("../docs/monitoring.md").unwrap();
+    let manual = std::fs::read_to_string("../docs/reference/metrics.md").unwrap();
     let mut exported = metrics_named(&exported);
     assert!(exported.insert(EXPIRY_METRIC));
     assert_eq!(metrics_named(&manual), exported);

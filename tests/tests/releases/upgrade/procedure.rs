@@ -1,4 +1,4 @@
-//! The upgrade procedure of `docs/operating.md` works as written, from each release.
+//! The upgrade procedure of `docs/operate/upgrade.md` works as written, from each release.
 
 use gabion_protocol::hello::LEVEL_MAX;
 use gabion_tests::command::Tool;
@@ -34,7 +34,7 @@ fn follow_the_manual(release: Release) {
     let mut cluster = plan.master_tables("[timing]\nsuspect = \"3s\"").start();
     let _ = tool(&cluster, "gabion upload - /before").run_with(b"before").ok();
     cluster.use_programs(None);
-    let [next, finish, check] = &commands("operating.md", "Upgrade")[..] else {
+    let [next, finish, check] = &commands("operate/upgrade.md", "Upgrade the servers")[..] else {
         panic!("the procedure has other commands");
     };
 

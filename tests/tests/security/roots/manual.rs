@@ -1,4 +1,4 @@
-//! The procedure of `docs/root-key.md` works as written.
+//! The procedure of `docs/operate/root-key.md` works as written.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,7 @@ use crate::security::{DENIED, User, operate, start, trail};
 
 /// Returns the commands of each numbered step.
 fn steps() -> Vec<Vec<String>> {
-    let text = std::fs::read_to_string("../docs/root-key.md").unwrap();
+    let text = std::fs::read_to_string("../docs/operate/root-key.md").unwrap();
     let mut steps = Vec::<Vec<String>>::new();
     for line in text.replace("\\\n", "").lines() {
         if line.starts_with(&format!("{}. ", steps.len() + 1)) {

@@ -1,4 +1,4 @@
-//! What can be uncertain about a salvaged file. `docs/salvage.md` explains each note.
+//! What can be uncertain about a salvaged file. `docs/recover/salvage.md` explains each note.
 
 use std::collections::BTreeSet;
 
