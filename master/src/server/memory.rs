@@ -20,6 +20,7 @@ use super::requests::request_limits::RequestLimits;
 use super::requests::watchers::Watchers;
 use super::workers::compaction::memory::Compactions;
 use super::workers::encoder::memory::Encodings;
+use super::workers::failures::WorkerFailures;
 use super::workers::health::memory::HealthMemory;
 use super::workers::health::replica_counts::ReplicaCounter;
 use super::workers::probes::memory::Probes;
@@ -53,4 +54,5 @@ pub(crate) struct Memory {
     pub(crate) replica_counts: Arc<ReplicaCounter>,
     pub(crate) probes: Mutex<Probes>,
     pub(crate) space: SpaceStatus,
+    pub(crate) worker_failures: WorkerFailures,
 }

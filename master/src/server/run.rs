@@ -19,15 +19,14 @@ use tokio_util::task::TaskTracker;
 use super::access::Keys;
 use super::chunkservers::memory::ServerMemory;
 use super::chunkservers::memory::order_watch::OrderWatch;
-use super::chunkservers::peer_heartbeats;
 use super::memory::Memory;
 use super::operators::http::{MasterSource, count_leader_changes};
-use super::operators::{overview, settings, tls};
+use super::operators::{overview, tls};
 use super::requests::listen;
 use super::requests::watchers::Watchers;
 use super::shared::{Master, liveness_timeouts};
+use super::workers;
 use super::workers::probes::memory::Probes;
-use super::workers::{health, leader, probes, space};
 use crate::config::Config;
 use crate::grant_rows::GrantRowsCache;
 use crate::replica_digests::ReplicaDigests;
@@ -155,7 +154,7 @@ impl Machine for Applier {
 #[derive(Debug)]
 pub struct Running {
     pub(super) master: Arc<Master>,
-    leading: CancellationToken,
+    background: CancellationToken,
     tasks: TaskTracker,
     http: HttpPort,
 }
@@ -257,25 +256,17 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         tracing::warn!(%error, "cannot read the revoked keys");
     }
     master.load_tls_mode().await;
-    let (leading, tasks) = (CancellationToken::new(), TaskTracker::new());
+    let (background, tasks) = (CancellationToken::new(), TaskTracker::new());
     let raft = master.raft.clone();
-    let watching: [BoxFuture<'static, ()>; _] = [
-        Box::pin(leader::follow(Arc::clone(&master))),
-        Box::pin(health::watch(Arc::clone(&master))),
+    // These wait for events, and have no rounds.
+    let listeners: [BoxFuture<'static, ()>; _] = [
         Box::pin(overview::serve_followers(Arc::clone(&master))),
-        Box::pin(space::watch(Arc::clone(&master))),
-        Box::pin(async move { raft.watch_log_disk().await }),
-        Box::pin(peer_heartbeats::watch_for_pauses(Arc::clone(&master))),
-        Box::pin(super::recovery::backup::remove_idle_exports(Arc::clone(&master))),
         Box::pin(count_leader_changes(Arc::clone(&master))),
-        Box::pin(settings::watch(Arc::clone(&master))),
-        Box::pin(super::keys::revocation::watch(Arc::clone(&master))),
         Box::pin(tls::store_changes(Arc::clone(&master))),
-        Box::pin(super::roots::watch::run(Arc::clone(&master))),
-        Box::pin(probes::watch(Arc::clone(&master))),
+        Box::pin(async move { raft.watch_log_disk().await }),
     ];
-    for task in watching {
-        tasks.spawn(leading.clone().run_until_cancelled_owned(task));
+    for task in workers::of_every_master(&master).into_iter().chain(listeners) {
+        tasks.spawn(background.clone().run_until_cancelled_owned(task));
     }
     let connections = ConnectionLimiter::new(seats);
     http.show(MasterSource {
@@ -285,7 +276,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     tasks.spawn(listen::accept_all(Arc::clone(&master), client_listener, connections));
     Ok(Running {
         master,
-        leading,
+        background,
         tasks,
         http,
     })
@@ -383,7 +374,7 @@ impl Running {
     /// durable.
     pub async fn stop(self) {
         self.master.raft.step_down().await;
-        self.leading.cancel();
+        self.background.cancel();
         self.master.stopping.cancel();
         self.tasks.close();
         self.master.requests.close();
@@ -405,7 +396,7 @@ impl Running {
 
     /// Stops the master at once, as a crash would. For tests.
     pub async fn abort(self) {
-        self.leading.cancel();
+        self.background.cancel();
         self.master.stopping.cancel();
         self.http.close().await;
         self.master.raft.abort().await;

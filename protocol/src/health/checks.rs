@@ -155,6 +155,12 @@ checks! {
         "Some clients cannot read data.",
         "Run `gabion admin health --detail` to see the errors, and the keys and chunkservers involved. Then check the \
          logs and disks of those chunkservers, and the network between them and the clients.";
+    WORKER_FAILING: Warning, exit EXIT_WARNING, grace 0,
+        "A background worker on the leader, such as repair or compaction, has been failing for 30 seconds. Elections, \
+         timeouts and a lack of space do not count.",
+        "That work makes no progress. The finding ends when the worker has run for 10 seconds without failing.",
+        "Run `gabion admin health --detail` to see the error, and check the leader's log and disk. If another master \
+         fails in the same way after `gabion admin raft transfer-leader`, report a bug.";
     TOO_FEW_MASTERS: Warning, exit EXIT_WARNING, grace 0,
         "The cluster has fewer than three masters, and fewer than the leader's `members` setting lists. After a \
          restore, the chunkservers' `masters` settings count too.",

@@ -12,6 +12,7 @@
 //! | `masters` | whether masters are missing from the cluster |
 //! | `keys` | whether client keys are suspended, and whether granted directories exist |
 //! | `locks` | whether an upgraded cluster has chosen where file locks apply |
+//! | `workers` | whether the leader's background workers keep failing |
 //! | `observations` | what only the leader knows, such as the results of its probes |
 //! | `report` | findings as text and as JSON, the same in a terminal and over HTTP |
 
@@ -27,6 +28,7 @@ mod racks;
 mod recovery;
 mod report;
 mod rules;
+mod workers;
 
 pub use access::AccessFacts;
 pub use checks::{CHECKS, Check};
@@ -40,6 +42,7 @@ pub use racks::one_rack_finding;
 pub use recovery::{RecoveryFacts, describe_overruled};
 pub use report::{FindingRecord, HealthRecord, render};
 pub use rules::{REPAIR_STALL_MAX, Thresholds, assess_status, findings, findings_with, has_repair_work, sort};
+pub use workers::failing_workers_finding;
 
 pub use crate::messages::master::{
     Activity, BackgroundWork, ChunkGroup, ChunkSummary, Event, EventPage, EventsFrom, Finding, FleetSummary,

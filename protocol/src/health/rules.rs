@@ -143,7 +143,12 @@ pub(super) fn finding(
 }
 
 /// Returns a finding such as `2 chunkservers lost: c2, c3`; `None` without subjects.
-fn about(check: &Check, (noun, state): (&str, &str), mut subjects: Subjects, command: &str) -> Option<Finding> {
+pub(super) fn about(
+    check: &Check,
+    (noun, state): (&str, &str),
+    mut subjects: Subjects,
+    command: &str,
+) -> Option<Finding> {
     subjects.sort();
     let details = lines(&subjects);
     let subjects: Vec<String> = subjects.into_iter().map(|(name, _)| name).collect();
@@ -165,7 +170,7 @@ fn some_of(names: &[String]) -> String {
 }
 
 /// Bounds the size of a finding, whatever the size of the cluster and the length of its names.
-fn shorten(finding: &mut Finding) {
+pub(super) fn shorten(finding: &mut Finding) {
     finding.subjects.truncate(FINDING_DETAILS_MAX);
     if let more @ 1.. = finding.details.len().saturating_sub(FINDING_DETAILS_MAX) {
         finding.details.truncate(FINDING_DETAILS_MAX);

@@ -213,6 +213,12 @@ fn each_fault_has_its_finding_and_no_other() {
     assert_eq!(ErasureFacts::default().findings(), []);
     covered.insert(&one_rack_finding(1).unwrap().check().unwrap().code);
     assert_eq!(one_rack_finding(0), None);
+    let failing = |workers| failing_workers_finding(MasterId(2), workers);
+    let found = failing(vec![("repair".to_owned(), "x".repeat(9999))]).unwrap();
+    assert_eq!(found.summary, "1 background worker failing on m2: repair");
+    assert!(found.details[0].len() <= crate::limits::HEALTH_TEXT_BYTES_MAX);
+    covered.insert(&found.check().unwrap().code);
+    assert_eq!(failing(Vec::new()), None);
     // These have tests of their own.
     covered.extend([&"WRITES_FAILING", &"READS_FAILING", &"TOO_FEW_MASTERS"]);
     covered.extend(OBSERVED.iter().map(|case| &case.0));

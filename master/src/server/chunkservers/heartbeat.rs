@@ -22,7 +22,9 @@ use gabion_protocol::ids::{Epoch, Incarnation, ServerId};
 use gabion_protocol::keys::{FIRST_ROOT, Identity};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{Heartbeat, LEVEL_DISK_BALANCE, Order, Registration, Response};
+use gabion_protocol::messages::master::{
+    Damage, Heartbeat, LEVEL_DISK_BALANCE, Order, OrderResult, Registration, Response,
+};
 use gabion_protocol::process::monotonic;
 use tokio::time::{Instant, timeout_at};
 
@@ -35,6 +37,7 @@ use crate::server::shared::{Master, read_view};
 use crate::server::workers::compaction::orders::compact_orders;
 use crate::server::workers::encoder::orders::stripe_orders;
 use crate::server::workers::repair::orders::replicate_orders;
+use crate::server::workers::{compaction, encoder, repair};
 use gabion_plan::hold_back::SMALL_FLEET_MAX;
 use gabion_plan::search::REPLICATIONS_MAX;
 use gabion_state::key::{Condition, Server};
@@ -231,6 +234,13 @@ impl Master {
             Some(outdated) => self.reply_as_of(&outdated, None, Vec::new()),
             None => self.heartbeat_reply(None, Vec::new()).await,
         }
+    }
+
+    /// Passes each result that a heartbeat reports to the worker that gave the order.
+    async fn log_results(&self, server: ServerId, done: Vec<OrderResult>, damaged: &[Damage]) -> Result<(), WireError> {
+        let done = encoder::results::take(self, server, done).await?;
+        let done = compaction::results::take(self, done).await?;
+        repair::results::log(self, server, done, damaged).await
     }
 
     /// Checks that a report comes from the directory that is registered as `server`.

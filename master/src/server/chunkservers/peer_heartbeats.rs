@@ -2,42 +2,50 @@
 //! knows how long chunkservers have been silent (`fleet::merged_heartbeats`). So a server that died before the leader did, or
 //! that dies while leaders follow each other fast, is repaired as soon as under one leader.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use gabion_protocol::error::WireError;
 use gabion_protocol::process::monotonic;
 
 use crate::server::shared::Master;
-use gabion_raft::timer::every;
+use crate::server::workers::worker::{Pace, Round, Worker};
 
 /// Interval of the checks for a pause: several fall within the shortest pause that is detected.
 const AWAKE: Duration = Duration::from_millis(250);
-/// Wait before the other masters are asked again, until enough of them have answered.
+/// Interval at which the other masters are asked, until enough of them have answered.
 const AGAIN: Duration = Duration::from_millis(500);
 /// Longest wait for an answer of the other masters.
 const ASK: Duration = Duration::from_millis(400);
 
-/// Detects when this process stood still and could receive no heartbeats. Runs for ever.
-pub(in crate::server) async fn watch_for_pauses(master: Arc<Master>) {
-    let mut timer = every(AWAKE);
-    loop {
-        timer.tick().await;
+/// Detects when this process was paused, and could receive no heartbeats.
+pub(in crate::server) struct PauseWatch;
+
+impl Worker for PauseWatch {
+    const NAME: &str = "pause detection";
+    const PACE: Pace = Pace::Every(AWAKE);
+
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
         if let Some(paused) = master.fleet.awake(monotonic()) {
             tracing::warn!(?paused, "this process was paused");
         }
+        Ok(())
     }
 }
 
-/// Asks the other masters for the heartbeats they have recorded, when this one begins to lead and after it stood still. Runs
-/// until it is dropped.
-pub(in crate::server) async fn collect_peer_heartbeats(master: &Master) {
-    loop {
+/// Asks the other masters for the heartbeats that they have recorded, when this one begins to lead and after a pause.
+pub(in crate::server) struct PeerHeartbeats;
+
+impl Worker for PeerHeartbeats {
+    const NAME: &str = "peer heartbeats";
+    const PACE: Pace = Pace::Every(AGAIN);
+
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
         if master.fleet.read(|fleet| fleet.needs_peer_views(monotonic())) {
             let (peer_views, voters) = master.raft.peer_views(ASK).await;
             if master.fleet.merge_peer_views(peer_views, voters, monotonic()) {
                 master.memory.repairs.wake();
             }
         }
-        tokio::time::sleep(AGAIN).await;
+        Ok(())
     }
 }

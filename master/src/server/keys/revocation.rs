@@ -3,7 +3,6 @@
 //! Commands and queries are checked against the rows, so they fail from the moment of the revocation. Connections and all other
 //! requests are checked against a list in memory, which every master refreshes from its own rows.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::error::WireError;
@@ -11,7 +10,7 @@ use gabion_protocol::keys::Identity;
 
 use super::memory::RevokedKeys;
 use crate::server::shared::{Master, read_many};
-use gabion_raft::timer::every;
+use crate::server::workers::worker::{Pace, Round, Worker};
 use gabion_state::Refusal;
 use gabion_state::access::keys;
 
@@ -27,14 +26,15 @@ pub(super) fn revoked(identity: &Identity) -> WireError {
     Refusal::KeyRevoked { key }.to_wire("authentication failed")
 }
 
-/// Keeps the list of revoked keys up to date. Runs until it is cancelled.
-pub(in crate::server) async fn watch(master: Arc<Master>) {
-    let mut timer = every(REFRESH_PERIOD);
-    loop {
-        timer.tick().await;
-        if let Err(error) = master.refresh_revoked().await {
-            tracing::debug!(%error, "cannot read the revoked keys");
-        }
+/// Keeps the list of revoked keys up to date.
+pub(in crate::server) struct RevocationWatch;
+
+impl Worker for RevocationWatch {
+    const NAME: &str = "revoked keys";
+    const PACE: Pace = Pace::Every(REFRESH_PERIOD);
+
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
+        master.refresh_revoked().await
     }
 }
 

@@ -10,7 +10,7 @@ use gabion_protocol::net::Peer;
 use gabion_protocol::process::{monotonic, wall_ms};
 
 use crate::server::shared::Master;
-use gabion_raft::timer::every;
+use crate::server::workers::worker::{Pace, Round, Worker};
 use gabion_state::{Command, read};
 
 /// How often the leader looks for uses to log. A use that it has not logged is lost if it fails.
@@ -48,14 +48,15 @@ impl Drop for InUse<'_> {
     }
 }
 
-/// Logs the uses of keys while this master leads. Runs until it is cancelled.
-pub(in crate::server) async fn lead(master: &Master) {
-    let mut timer = every(PERIOD);
-    loop {
-        timer.tick().await;
-        if let Err(error) = master.record_key_uses().await {
-            tracing::debug!(%error, "cannot record the use of keys");
-        }
+/// Logs the uses of keys.
+pub(in crate::server) struct KeyUseLog;
+
+impl Worker for KeyUseLog {
+    const NAME: &str = "key uses";
+    const PACE: Pace = Pace::Every(PERIOD);
+
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
+        master.record_key_uses().await
     }
 }
 

@@ -20,7 +20,7 @@ use gabion_protocol::process::wall_ms;
 
 use crate::first_commands;
 use crate::server::shared::{Master, just_beginning, read_view};
-use gabion_raft::timer::every;
+use crate::server::workers::worker::{Pace, Round, Worker};
 use gabion_state::{Command, LEVEL_FIRST, LEVEL_KNOWN, Refusal, read};
 
 /// Longest wait for the masters to report which level they know.
@@ -281,21 +281,33 @@ fn refusal(cannot: &str, status: &UpgradeStatus, servers: &[ServerProgram], leve
 }
 
 /// Raises the level of a cluster that holds nothing but its root as far as its servers allow, up to the configured one, so that new
-/// clusters have all features. Runs for ever while this master leads.
-pub(in crate::server) async fn lead(master: &Master) {
-    let mut timer = every(master.config.timing.tick.0);
-    // A cluster that is being created gets its level together with its state.
-    timer.reset();
-    loop {
-        timer.tick().await;
-        let raised = match master.is_new_and_low().await {
-            Ok(true) => master.raise_to_reachable_level().await,
-            // This holds for good: inode numbers are never used twice, and levels never go down.
-            Ok(false) => return std::future::pending().await,
-            Err(error) => Err(error),
-        };
-        if let Err(error) = raised {
-            tracing::debug!(%error, "cannot raise the feature level of the new cluster yet");
+/// clusters have all features.
+#[derive(Default)]
+pub(in crate::server) struct NewClusterLevel {
+    has_waited: bool,
+}
+
+impl Worker for NewClusterLevel {
+    const NAME: &str = "feature level";
+    const PACE: Pace = Pace::EveryTick;
+
+    async fn round(&mut self, master: &Master, round: &mut Round) -> Result<(), WireError> {
+        // A cluster that is being created gets its level together with its state, during the first period.
+        if !std::mem::replace(&mut self.has_waited, true) {
+            return Ok(());
+        }
+        // This never changes back: inode numbers are not reused, and levels do not go down.
+        if !master.is_new_and_low().await? {
+            round.finish();
+            return Ok(());
+        }
+        match master.raise_to_reachable_level().await {
+            // A server is down or too old, which other health checks report.
+            Err(error) if error.code == ErrorCode::Conflict => {
+                tracing::debug!(%error, "cannot raise the feature level of the new cluster yet");
+                Ok(())
+            }
+            other => other,
         }
     }
 }

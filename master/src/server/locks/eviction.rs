@@ -14,7 +14,7 @@ use gabion_protocol::text::{count, printable};
 use super::memory::Holders;
 use crate::server::operators::events::note_event;
 use crate::server::shared::{Master, read_many, read_view};
-use gabion_raft::timer::every;
+use crate::server::workers::worker::{Pace, Round, Worker};
 use gabion_state::Command;
 use gabion_state::key::{self, LockHolderKey};
 use gabion_state::locks::{LockCommand, holders};
@@ -28,34 +28,64 @@ const SILENCE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// The same for a holder without grants or delegations, which loses nothing.
 const IDLE_SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// Measures the silence of holders, and evicts those that are long gone. Runs for ever.
-pub(in crate::server) async fn lead(master: &Master, term: u64) {
-    let measuring = async {
-        let (mut timer, mut last) = (every(PERIOD), monotonic());
-        loop {
-            timer.tick().await;
-            let now = monotonic();
-            let passed = now.saturating_sub(std::mem::replace(&mut last, now));
-            // Without a majority this master answers no holder, so their silence says nothing.
-            if master.epoch().is_some()
-                && let Some(memory) = master.memory.holders.lock().of_term(term)
-            {
-                memory.advance(passed.min(2 * PERIOD));
+/// Advances the clock that measures the silence of holders.
+pub(in crate::server) struct SilenceClock {
+    term: u64,
+    /// The monotonic time of the last round.
+    last: Duration,
+}
+
+impl SilenceClock {
+    pub(in crate::server) fn new(term: u64) -> Self {
+        Self {
+            term,
+            last: monotonic(),
+        }
+    }
+}
+
+impl Worker for SilenceClock {
+    const NAME: &str = "lock holder clock";
+    const PACE: Pace = Pace::Every(PERIOD);
+
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
+        let now = monotonic();
+        let passed = now.saturating_sub(std::mem::replace(&mut self.last, now));
+        // Without a majority this master answers no holder, so their silence says nothing.
+        if master.epoch().is_some()
+            && let Some(memory) = master.memory.holders.lock().of_term(self.term)
+        {
+            memory.advance(passed.min(2 * PERIOD));
+        }
+        Ok(())
+    }
+}
+
+/// Evicts the holders that have been silent for too long.
+pub(in crate::server) struct Evictor {
+    pub(in crate::server) term: u64,
+}
+
+impl Worker for Evictor {
+    const NAME: &str = "lock eviction";
+    const PACE: Pace = Pace::Every(SWEEP_PERIOD);
+
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
+        let term = self.term;
+        let all = read_many(master.view().await?, |view| Ok(holders::page(view, None, usize::MAX)?)).await?;
+        let ids: BTreeSet<_> = all.iter().map(|(id, _)| *id).collect();
+        master.with_holders(term, |memory| memory.forget(|id| !ids.contains(&id)))?;
+        for (id, holder) in all {
+            let limit = if holder.is_idle() {
+                IDLE_SILENCE_MAX
+            } else {
+                SILENCE_MAX
+            };
+            if master.with_holders(term, |memory| memory.condemn(id, limit))? {
+                master.evict(term, id, None).await?;
             }
         }
-    };
-    let sweeping = async {
-        let mut timer = every(SWEEP_PERIOD);
-        loop {
-            timer.tick().await;
-            if let Err(error) = master.sweep_holders(term).await {
-                tracing::debug!(%error, "cannot check the holders of file locks");
-            }
-        }
-    };
-    tokio::select! {
-        () = measuring => {}
-        () = sweeping => {}
+        Ok(())
     }
 }
 
@@ -68,23 +98,6 @@ impl Master {
     ) -> Result<T, WireError> {
         let done = self.memory.holders.lock().of_term(term).map(work);
         done.ok_or_else(|| self.not_leader())
-    }
-
-    async fn sweep_holders(&self, term: u64) -> Result<(), WireError> {
-        let all = read_many(self.view().await?, |view| Ok(holders::page(view, None, usize::MAX)?)).await?;
-        let ids: BTreeSet<_> = all.iter().map(|(id, _)| *id).collect();
-        self.with_holders(term, |memory| memory.forget(|id| !ids.contains(&id)))?;
-        for (id, holder) in all {
-            let limit = if holder.is_idle() {
-                IDLE_SILENCE_MAX
-            } else {
-                SILENCE_MAX
-            };
-            if self.with_holders(term, |memory| memory.condemn(id, limit))? {
-                self.evict(term, id, None).await?;
-            }
-        }
-        Ok(())
     }
 
     /// Ends the holder `id`, either for `operator` or because it is silent. The command is bound to `term`, because a later

@@ -275,6 +275,7 @@ impl Master {
         let mut findings = health::findings_with(overview, &observations, &thresholds, &mut age);
         // Chunks that the masters do not know are expected after a restore.
         findings.retain(|finding| !(recovery.is_restore_open && finding.code == checks::CHUNKS_FORGOTTEN.code));
+        let failing_workers = self.memory.worker_failures.failing(thresholds.grace_max);
         let in_one_rack = self.memory.replica_counts.last().in_one_rack;
         for finding in recovery
             .findings()
@@ -282,6 +283,7 @@ impl Master {
             .chain(access.finding())
             .chain(others)
             .chain(erasure.findings())
+            .chain(health::failing_workers_finding(self.id, failing_workers))
             .chain(health::one_rack_finding(in_one_rack).filter(|_| overview.is_from_leader()))
             .chain(health::few_masters_finding(overview, self.configured_masters(overview)))
         {

@@ -1,6 +1,7 @@
 //! Keeps the settings in effect on this master up to date, logs warnings about its configuration, and answers operators'
 //! requests to read and change settings.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,35 +11,53 @@ use gabion_protocol::messages::master::{Response, SettingChange};
 
 use super::events::note_event;
 use crate::server::shared::{Master, just_beginning, liveness_timeouts, read_view};
+use crate::server::workers::worker::{Pace, Round, Worker};
 use crate::settings::{self, ClusterState, Survey, effective, member_warnings};
+use gabion_raft::MasterNode;
 use gabion_raft::store::state_db::View;
-use gabion_raft::timer::every;
 use gabion_state::Command;
 use gabion_state::settings::LEVEL;
 
 /// Interval at which a master looks for changed settings. The leader applies its own changes immediately.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// Applies changed settings, and logs each warning about the configuration when it first applies. Runs for ever.
-pub(in crate::server) async fn watch(master: Arc<Master>) {
-    let mut timer = every(PERIOD);
-    let (mut compared, mut logged) = (None, Vec::new());
-    loop {
-        timer.tick().await;
-        let cluster = master.refresh_settings(master.raft.stale_view().await).await;
-        let inputs = (cluster.ok(), master.raft.nodes(), master.raft.peer_settings());
-        if compared.as_ref() == Some(&inputs) {
-            continue;
+/// Applies changed settings, and logs each warning about the configuration when it first applies.
+#[derive(Default)]
+pub(in crate::server) struct SettingsWatch {
+    /// What the warnings were last derived from: the cluster's settings, the members, and the other masters' settings.
+    compared: Option<Compared>,
+    logged: Vec<String>,
+}
+
+type Compared = (
+    Option<ClusterState>,
+    BTreeMap<u64, MasterNode>,
+    BTreeMap<u64, Option<BTreeMap<String, String>>>,
+);
+
+impl Worker for SettingsWatch {
+    const NAME: &str = "settings";
+    const PACE: Pace = Pace::Every(PERIOD);
+
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
+        let refreshed = master.refresh_settings(master.raft.stale_view().await).await;
+        let inputs = (
+            refreshed.as_ref().ok().cloned(),
+            master.raft.nodes(),
+            master.raft.peer_settings(),
+        );
+        if self.compared.as_ref() != Some(&inputs) {
+            let (cluster, members, _) = self.compared.insert(inputs);
+            let mut warnings = member_warnings(&master.config, members);
+            if let Some(cluster) = cluster {
+                warnings.extend(master.survey(cluster.clone()).list(None).warnings);
+            }
+            for warning in warnings.iter().filter(|warning| !self.logged.contains(*warning)) {
+                tracing::warn!("{warning}");
+            }
+            self.logged = warnings;
         }
-        let (cluster, members, _) = compared.insert(inputs);
-        let mut warnings = member_warnings(&master.config, members);
-        if let Some(cluster) = cluster {
-            warnings.extend(master.survey(cluster.clone()).list(None).warnings);
-        }
-        for warning in warnings.iter().filter(|warning| !logged.contains(*warning)) {
-            tracing::warn!("{warning}");
-        }
-        logged = warnings;
+        refreshed.map(drop)
     }
 }
 

@@ -19,9 +19,9 @@ use gabion_protocol::process::{monotonic, wall_ms};
 
 use crate::server::recovery::exports::Export;
 use crate::server::shared::{Master, just_beginning};
+use crate::server::workers::worker::{Pace, Round, Worker};
 use gabion_raft::blocking::blocking;
 use gabion_raft::store::{StoreError, durable};
-use gabion_raft::timer::every;
 use gabion_raft::{EXPORT_DIR, RaftHandle};
 use gabion_state::recovery::RecoveryStep;
 use gabion_state::{Command, read};
@@ -30,6 +30,7 @@ use gabion_state::{Command, read};
 const EXPORTS_MAX: usize = 4;
 /// A copy that nobody has asked for during this time is removed.
 const IDLE_MAX: Duration = Duration::from_secs(300);
+const IDLE_CHECK: Duration = Duration::from_secs(30);
 /// How long a request waits for a copy to become ready.
 const WAIT: Duration = Duration::from_millis(500);
 /// Files that one answer lists.
@@ -180,11 +181,14 @@ fn cannot_export(error: impl std::fmt::Display) -> WireError {
     .help("check that master's disk")
 }
 
-/// Removes the copies that nobody reads any more. Runs for ever.
-pub(in crate::server) async fn remove_idle_exports(master: Arc<Master>) {
-    let mut timer = every(IDLE_MAX / 10);
-    loop {
-        timer.tick().await;
+/// Removes the copies that no backup reads any more.
+pub(in crate::server) struct ExportCleaner;
+
+impl Worker for ExportCleaner {
+    const NAME: &str = "backup cleanup";
+    const PACE: Pace = Pace::Every(IDLE_CHECK);
+
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
         let is_idle = |export: &Arc<Export>| monotonic().saturating_sub(*export.used.lock()) > IDLE_MAX;
         let idle: Vec<_> = {
             let mut exports = master.memory.exports.lock();
@@ -195,5 +199,6 @@ pub(in crate::server) async fn remove_idle_exports(master: Arc<Master>) {
         if !idle.is_empty() {
             tokio::task::spawn_blocking(move || drop(idle));
         }
+        Ok(())
     }
 }

@@ -128,7 +128,7 @@ impl Master {
                 if is_urgent {
                     waiting.get_or_insert_with(|| self.memory.reclaims.wait(wanted.chunk_bytes));
                 }
-                if self.is_room_coming(is_urgent).await? {
+                if reclaim::is_room_coming(self, is_urgent).await? {
                     tokio::select! {
                         _ = better.changed() => {}
                         () = tokio::time::sleep(reclaim::INTERVAL) => {}

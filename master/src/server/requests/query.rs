@@ -15,6 +15,7 @@ use gabion_protocol::path::FsPath;
 use super::open_files::FilePart;
 use crate::server::access::FleetAtTime;
 use crate::server::shared::{Master, defaults, just_beginning, read_many, read_view, read_with};
+use crate::server::workers;
 use crate::server::workers::health::replica_counts::ReplicaCounts;
 use gabion_plan::search::REPLICATIONS_MAX;
 use gabion_raft::store::state_db::View;
@@ -213,8 +214,8 @@ impl Master {
             Query::ServerPlan { server } => return self.server_plan(view, server).await,
             Query::ServerEstimate { server } => return self.server_estimate(view, server).await,
             Query::Troubled { trouble, after } => return self.troubled(view, trouble, after).await,
-            Query::Merges => return self.merges(view).await,
-            Query::BalancePlan => return self.balance_plan(view).await,
+            Query::Merges => return workers::compaction::counts(self, view).await,
+            Query::BalancePlan => return workers::balance::preview::answer(self, view).await,
         };
         match reads_many {
             true => self.read_listing(view, read).await,

@@ -1,6 +1,5 @@
 //! Spreads a retirement, and hands over leadership if this master lacks a root key.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::error::WireError;
@@ -9,36 +8,40 @@ use gabion_protocol::messages::master::LEVEL_ROOTS;
 
 use super::plan::{Users, is_better_leader};
 use crate::server::shared::{Master, read_many};
-use gabion_raft::timer::every;
+use crate::server::workers::worker::{Pace, Round, Worker};
 use gabion_state::{LEVEL_FIRST, roots};
 
 /// How often a master reads its rows, and how often it reports to the other masters.
 const PERIOD: Duration = Duration::from_millis(500);
 
-/// Runs until it is cancelled.
-pub(in crate::server) async fn run(master: Arc<Master>) {
-    let own = async {
-        let mut timer = every(PERIOD);
-        loop {
-            timer.tick().await;
-            if let Err(error) = master.refresh_roots().await {
-                tracing::debug!(%error, "cannot update the retired root keys");
-            }
-            if let Err(error) = master.hand_over_if_root_is_missing().await {
-                tracing::debug!(%error, "cannot check whether this master has all root keys that are in use");
-            }
+/// Puts retirements into effect, and checks that the leader has all root keys.
+pub(in crate::server) struct RootWatch;
+
+impl Worker for RootWatch {
+    const NAME: &str = "root keys";
+    const PACE: Pace = Pace::Every(PERIOD);
+
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
+        let refreshed = master.refresh_roots().await;
+        refreshed.and(master.hand_over_if_root_is_missing().await)
+    }
+}
+
+/// Tells the other masters which root keys this one has, if the root key was ever rotated.
+pub(in crate::server) struct RootReports;
+
+impl Worker for RootReports {
+    const NAME: &str = "root key reports";
+    const PACE: Pace = Pace::Every(PERIOD);
+
+    async fn round(&mut self, master: &Master, round: &mut Round) -> Result<(), WireError> {
+        if !master.keys.ring.has_later_root() {
+            round.finish();
+        } else if master.has_seen_level(LEVEL_ROOTS).await? {
+            master.raft.survey_roots().await;
         }
-    };
-    let reports = async {
-        let mut timer = every(PERIOD);
-        while master.keys.ring.has_later_root() {
-            timer.tick().await;
-            if master.has_seen_level(LEVEL_ROOTS).await.unwrap_or(false) {
-                master.raft.survey_roots().await;
-            }
-        }
-    };
-    tokio::join!(Box::pin(own), Box::pin(reports));
+        Ok(())
+    }
 }
 
 impl Master {

@@ -19,3 +19,4 @@ mod scrubs;
 mod seats;
 mod servers;
 mod starts;
+mod workers;

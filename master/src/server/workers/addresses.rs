@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use gabion_protocol::error::WireError;
 use gabion_protocol::process::monotonic;
 
+use super::worker::{Pace, Round, Worker};
 use crate::server::shared::Master;
 use gabion_raft::AddressReport;
-use gabion_raft::timer::every;
 
 /// Interval at which the masters' reports are compared with the membership. That needs no message.
 const PERIOD: Duration = Duration::from_millis(250);
@@ -22,14 +23,20 @@ struct Refused {
     probed_at: Duration,
 }
 
-/// Keeps the membership's addresses up to date. Runs for ever while this master leads.
-pub(super) async fn lead(master: &Master) {
-    let mut timer = every(PERIOD);
-    let mut refused = BTreeMap::<u64, Refused>::new();
-    loop {
-        timer.tick().await;
+/// Keeps the membership's addresses up to date.
+#[derive(Default)]
+pub(super) struct AddressRecorder {
+    /// The last report that was probed, by master.
+    refused: BTreeMap<u64, Refused>,
+}
+
+impl Worker for AddressRecorder {
+    const NAME: &str = "master addresses";
+    const PACE: Pace = Pace::Every(PERIOD);
+
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
         for report in master.raft.address_reports() {
-            let last = refused.get(&report.id).filter(|last| last.report == report);
+            let last = self.refused.get(&report.id).filter(|last| last.report == report);
             if last.is_some_and(|last| monotonic() < last.probed_at + last.pause) {
                 continue;
             }
@@ -43,8 +50,9 @@ pub(super) async fn lead(master: &Master) {
                 report,
                 reasons,
             };
-            refused.insert(next.report.id, next);
+            self.refused.insert(next.report.id, next);
         }
+        Ok(())
     }
 }
 

@@ -1,13 +1,13 @@
-//! The leader's part in compaction. It searches for files in small or mostly overwritten chunks, and has chunkservers copy their
-//! bytes into large chunks. A large chunk takes the place of the old ones when all its replicas are there.
+//! Searches for files in small or mostly overwritten chunks, and orders chunkservers to copy their bytes into large chunks. A large
+//! chunk replaces the old ones when all its replicas exist.
 //!
-//! What counts is in the log: a compaction in progress is a row, so a new leader goes on, and orders are made from the rows.
-//! In memory there is only what may be lost: the positions of the scans, the time since when a compaction has been known, and
-//! what servers reported of its replicas; they report it again to a new leader that sends the same orders. Proposals are bound
-//! to the term in which they were planned. Repair goes first: no compaction begins while it has work.
+//! A compaction in progress is a row, and orders are made from the rows, so a new leader continues it. Memory holds only what may be
+//! lost: the positions of the scans, the age of each compaction, and the chunkservers' results. They report those again when a new
+//! leader repeats the orders.
 
 pub(in crate::server) mod memory;
 pub(in crate::server) mod orders;
+pub(in crate::server) mod results;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,9 +16,11 @@ use gabion_protocol::error::WireError;
 use gabion_protocol::ids::{ChunkId, Ino, ReplicaNumber, ServerId};
 use gabion_protocol::messages::master::Response;
 use gabion_protocol::process::{monotonic, write_time_us};
+use tokio::sync::Notify;
 
 use self::memory::CompactionReports;
-use super::rounds::{next_round, rest_after, rest_for};
+use super::worker::{Pace, Round, Worker};
+use crate::server::memory::Memory;
 use crate::server::requests::placement::seed;
 use crate::server::shared::{Master, read_many};
 use gabion_plan::cluster_view::ClusterView;
@@ -30,9 +32,9 @@ use gabion_state::rows::{Rows, RowsError};
 use gabion_state::{Command, Refusal, read};
 
 /// Interval of the rounds: no client waits for a compaction.
-const LOOK: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(1);
 /// Least time between two rounds, however often one is asked for.
-const LOOK_MIN: Duration = Duration::from_millis(100);
+const REST_MIN: Duration = Duration::from_millis(100);
 /// Longest time for one compaction: enough for some two hundred inputs on a busy disk.
 const BUILD_TIME: Duration = Duration::from_secs(180);
 /// The reason to abandon a compaction that has nothing left to replace.
@@ -40,7 +42,7 @@ const FILE_CHANGED: &str = "the file has changed";
 /// Most files that are counted as waiting for compaction.
 const WAITING_MAX: usize = 1000;
 
-/// What a leader keeps in memory from one round to the next.
+/// What a scan takes over from the previous one.
 #[derive(Debug, Default)]
 struct CompactorState {
     sweep: Sweep,
@@ -58,77 +60,83 @@ struct CompactionScan {
     level: u32,
 }
 
-/// Runs compactions for as long as this master leads in `term`.
-pub(super) async fn run_while_leading(master: &Master, term: u64) {
-    *master.memory.compactions.reports.lock() = CompactionReports::default();
-    let mut memory = CompactorState::default();
-    let mut rest = LOOK_MIN;
-    loop {
-        if next_round(rest, LOOK, &master.memory.compactions.wake).await.is_none() {
-            continue;
+/// Compacts files.
+pub(super) struct Compactor {
+    term: u64,
+    state: CompactorState,
+}
+
+impl Worker for Compactor {
+    const NAME: &str = "compaction";
+    const PACE: Pace = Pace::Scanning {
+        rest: REST_MIN,
+        interval: INTERVAL,
+    };
+
+    fn wake(memory: &Memory) -> Option<&Notify> {
+        Some(&memory.compactions.wake)
+    }
+
+    async fn round(&mut self, master: &Master, round: &mut Round) -> Result<(), WireError> {
+        let scan = self.scan(master, round).await?;
+        round.rest_for_servers(master.server_rows().await.map_or(0, |servers| servers.list.len()));
+        round.rest_after_scan();
+        if scan.found.is_unfinished || !scan.ends.is_empty() {
+            round.repeat_within(Duration::ZERO);
         }
-        let began = monotonic();
-        let look = match master.scan_fragmented_files(&mut memory).await {
-            Ok(look) => look,
-            Err(error) => {
-                tracing::debug!(%error, "cannot scan for files to compact");
-                continue;
-            }
-        };
-        let servers = master.server_rows().await.map_or(0, |servers| servers.list.len());
-        rest = LOOK_MIN.max(rest_after(began)).max(rest_for(servers));
-        if look.found.is_unfinished || !look.ends.is_empty() {
-            master.memory.compactions.wake.notify_one();
-        }
-        if let Err(error) = master.propose_compactions(term, look, &mut memory).await {
-            tracing::debug!(%error, "cannot record the progress of a compaction in the metadata");
-        }
+        self.propose(master, scan).await
     }
 }
 
-impl Master {
-    /// Runs one round on a thread that may wait for the disk. If it fails or has nothing to look at, `memory` is forgotten.
-    async fn scan_fragmented_files(&self, memory: &mut CompactorState) -> Result<CompactionScan, WireError> {
-        let mut taken = std::mem::take(memory);
-        let any = self.read_stale(|view| {
+impl Compactor {
+    pub(super) fn new(master: &Master, term: u64) -> Self {
+        *master.memory.compactions.reports.lock() = CompactionReports::default();
+        Self {
+            term,
+            state: CompactorState::default(),
+        }
+    }
+
+    /// Scans the rows on a thread that may wait for the disk. If that fails, or there is nothing to scan, the state is reset.
+    async fn scan(&mut self, master: &Master, round: &Round) -> Result<CompactionScan, WireError> {
+        let mut taken = std::mem::take(&mut self.state);
+        let any = master.read_stale(|view| {
             Ok(!compaction::under_way(view)?.is_empty() || !compaction::fragmented(view, None, 1)?.is_empty())
         });
         if !any.await? {
             return Ok(CompactionScan::default());
         }
-        let view = self.raft.stale_view().await;
-        let heard = self.memory.compactions.reports.lock().results.clone();
-        let may_begin = !self.memory.repairs.is_busy();
-        let fleet = self.repair_fleet().await?;
+        let view = master.raft.stale_view().await;
+        let results = master.memory.compactions.reports.lock().results.clone();
+        let may_begin = !round.is_repair_busy;
+        let fleet = master.repair_fleet().await?;
         let (now, seed) = (monotonic(), seed());
-        let looking = read_many(view, move |view| {
-            let look = scan(view, &fleet, &heard, &mut taken, may_begin, (now, seed))?;
-            Ok((taken, look))
+        let scanning = read_many(view, move |view| {
+            let found = scan(view, &fleet, &results, &mut taken, may_begin, (now, seed))?;
+            Ok((taken, found))
         });
-        let (taken, look) = looking.await?;
-        *memory = taken;
-        let mut reports = self.memory.compactions.reports.lock();
-        reports.results.retain(|(chunk, _), _| memory.since.contains_key(chunk));
-        Ok(look)
+        let (taken, scan) = scanning.await?;
+        self.state = taken;
+        let mut reports = master.memory.compactions.reports.lock();
+        reports
+            .results
+            .retain(|(chunk, _), _| self.state.since.contains_key(chunk));
+        Ok(scan)
     }
 
     /// Proposes the results of a round in the term in which they were planned.
-    async fn propose_compactions(
-        &self,
-        term: u64,
-        look: CompactionScan,
-        memory: &mut CompactorState,
-    ) -> Result<(), WireError> {
-        for (file, verdict, chunk) in look.ends {
+    async fn propose(&mut self, master: &Master, scan: CompactionScan) -> Result<(), WireError> {
+        let term = self.term;
+        for (file, verdict, chunk) in scan.ends {
             let why = match verdict {
                 CompactionDecision::Wait => continue,
                 CompactionDecision::GiveUp(why) => why.to_owned(),
                 CompactionDecision::Exchange(seal) => {
                     let (length, command) = (seal.length, Command::Merge(CompactionStep::Commit { seal }));
-                    match self.log(&command, Some(term)).await?.0 {
+                    match master.log(&command, Some(term)).await?.0 {
                         Ok(_) => {
                             tracing::debug!(%file, %chunk, length, "compaction finished");
-                            self.memory.compactions.reports.lock().done += 1;
+                            master.memory.compactions.reports.lock().done += 1;
                             continue;
                         }
                         Err(Refusal::ExtentsChanged { .. }) => FILE_CHANGED.to_owned(),
@@ -137,100 +145,100 @@ impl Master {
                 }
             };
             // With gathering, a write spoils only the bytes that it overwrites, so the rest of the file need not wait.
-            if why == FILE_CHANGED && look.level >= GATHER_LEVEL {
+            if why == FILE_CHANGED && scan.level >= GATHER_LEVEL {
                 tracing::debug!(%file, %chunk, why, "compaction aborted");
             } else {
                 tracing::info!(%file, %chunk, why, "compaction aborted");
-                memory.sweep.avoid(file, monotonic());
+                self.state.sweep.avoid(file, monotonic());
             }
             let command = Command::Merge(CompactionStep::Abort { chunk });
-            self.propose_in_term(term, &command).await?;
+            master.propose_in_term(term, &command).await?;
         }
-        for (file, changed) in look.found.settled {
+        for (file, changed) in scan.found.settled {
             let command = Command::Merge(CompactionStep::MarkFileDone { file, changed });
-            self.propose_in_term(term, &command).await?;
+            master.propose_in_term(term, &command).await?;
         }
-        if !look.found.plans.is_empty() {
-            self.ensure_ids_unused().await?;
+        if !scan.found.plans.is_empty() {
+            master.ensure_ids_unused().await?;
         }
-        for plan in look.found.plans {
+        for plan in scan.found.plans {
             let file = plan.file;
             tracing::debug!(%file, ranges = plan.ranges.len(), targets = ?plan.targets, "starting compaction");
-            let command = Command::Merge(plan.into_step(look.level, write_time_us()));
-            if let Err(refusal) = self.log(&command, Some(term)).await?.0 {
+            let command = Command::Merge(plan.into_step(scan.level, write_time_us()));
+            if let Err(refusal) = master.log(&command, Some(term)).await?.0 {
                 tracing::debug!(%file, %refusal, "cannot start compaction");
-                if !matches!(refusal, Refusal::ExtentsChanged { .. }) || look.level < GATHER_LEVEL {
-                    memory.sweep.avoid(file, monotonic());
+                if !matches!(refusal, Refusal::ExtentsChanged { .. }) || scan.level < GATHER_LEVEL {
+                    self.state.sweep.avoid(file, monotonic());
                 }
             }
         }
         Ok(())
     }
+}
 
-    /// Returns how many compactions are done, in progress and waiting.
-    pub(in crate::server) async fn merges(&self, view: View) -> Result<Response, WireError> {
-        let done = self.memory.compactions.reports.lock().done;
-        read_many(view, move |view| {
-            Ok(Response::Merges {
-                done,
-                under_way: compaction::under_way(view)?.len() as u64,
-                waiting: compaction::fragmented(view, None, WAITING_MAX)?.len() as u64,
-            })
+/// Returns how many compactions are done, in progress and waiting.
+pub(in crate::server) async fn counts(master: &Master, view: View) -> Result<Response, WireError> {
+    let done = master.memory.compactions.reports.lock().done;
+    read_many(view, move |view| {
+        Ok(Response::Merges {
+            done,
+            under_way: compaction::under_way(view)?.len() as u64,
+            waiting: compaction::fragmented(view, None, WAITING_MAX)?.len() as u64,
         })
-        .await
-    }
+    })
+    .await
 }
 
 /// Decides about the compactions in progress, and, if `may_begin`, searches for files that need one. `now` is monotonic.
 fn scan(
     rows: &dyn Rows,
     fleet: &ClusterView,
-    heard: &BTreeMap<(ChunkId, ReplicaNumber), ReplicaResult>,
-    memory: &mut CompactorState,
+    results: &BTreeMap<(ChunkId, ReplicaNumber), ReplicaResult>,
+    state: &mut CompactorState,
     may_begin: bool,
     (now, seed): (Duration, u64),
 ) -> Result<CompactionScan, RowsError> {
     let under_way = compaction::under_way(rows)?;
     let mut since = BTreeMap::new();
     let mut building: BTreeMap<ServerId, usize> = BTreeMap::new();
-    let mut look = CompactionScan {
+    let mut scan = CompactionScan {
         level: read::level(rows)?,
         ..CompactionScan::default()
     };
     for (id, row) in &under_way {
         let Some(chunk) = read::chunk(rows, *id)? else { continue };
-        let began = *memory.since.get(id).unwrap_or(&now);
+        let began = *state.since.get(id).unwrap_or(&now);
         since.insert(*id, began);
         for copy in &chunk.replicas {
             *building.entry(copy.server).or_default() += load(row.length());
         }
-        let of = |number| heard.get(&(*id, number)).copied();
+        let of = |number| results.get(&(*id, number)).copied();
         let is_lost = |server| fleet.standing(server).needs_replacing();
         let age = now.saturating_sub(began);
         let verdict = match decide((*id, row), &chunk, of, is_lost) {
             CompactionDecision::Wait if age > BUILD_TIME => CompactionDecision::GiveUp("the compaction timed out"),
             // This check reads all inputs, and most compactions end sooner.
-            CompactionDecision::Wait if age > 2 * LOOK && !compaction::is_current(rows, row)? => {
+            CompactionDecision::Wait if age > 2 * INTERVAL && !compaction::is_current(rows, row)? => {
                 CompactionDecision::GiveUp(FILE_CHANGED)
             }
             verdict => verdict,
         };
         if verdict != CompactionDecision::Wait {
-            look.ends.push((row.file, verdict, *id));
+            scan.ends.push((row.file, verdict, *id));
         }
     }
-    memory.since = since;
+    state.since = since;
     if may_begin {
-        let scene = SweepInput {
+        let input = SweepInput {
             fleet,
             under_way: &under_way,
             building,
             now,
             state_now: read::now(rows)?,
-            level: look.level,
+            level: scan.level,
             seed,
         };
-        look.found = memory.sweep.round(rows, &scene)?;
+        scan.found = state.sweep.round(rows, &input)?;
     }
-    Ok(look)
+    Ok(scan)
 }

@@ -1,11 +1,10 @@
-//! Watches the cluster's health, so that findings have an age and events although no operator looks; and mutes findings.
+//! Checks the cluster's health regularly, so that findings get an age and events even if no operator asks. Also mutes findings.
 
 mod activity;
 mod chunk_scan;
 pub(in crate::server) mod memory;
 pub(in crate::server) mod replica_counts;
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -19,10 +18,10 @@ use gabion_protocol::process::monotonic;
 use gabion_protocol::text::printable;
 
 use self::activity::Reading;
+use super::worker::{Pace, Round, Worker};
 use crate::server::operators::events::note_command;
 use crate::server::shared::{Master, read_many};
 use gabion_plan::events::EventPlanner;
-use gabion_raft::timer::every;
 use gabion_state::events::{self, HealthChange};
 use gabion_state::key::Mute;
 use gabion_state::{Command, read};
@@ -71,14 +70,22 @@ impl OutageLog {
     }
 }
 
-/// Checks the health in each period while this master leads or no master does. Runs for ever.
-pub(in crate::server) async fn watch(master: Arc<Master>) {
-    let mut timer = every(PERIOD);
-    let mut planner = None;
-    let (mut outage, mut next_check) = (OutageLog::default(), Duration::ZERO);
-    loop {
-        timer.tick().await;
-        outage.update(&master);
+/// Checks the cluster's health while this master leads or no master does.
+#[derive(Default)]
+pub(super) struct HealthWatch {
+    outage: OutageLog,
+    /// The last term in which this master led, and its planner of events.
+    planner: Option<(u64, EventPlanner)>,
+    /// The earliest monotonic time for the leader's next check.
+    next_check: Duration,
+}
+
+impl Worker for HealthWatch {
+    const NAME: &str = "health checks";
+    const PACE: Pace = Pace::Every(PERIOD);
+
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
+        self.outage.update(master);
         let counters = &master.memory.counters;
         master.memory.health.activity.lock().advance(Reading {
             // In whole seconds, so that a tick that comes a moment early does not make a period longer.
@@ -90,23 +97,68 @@ pub(in crate::server) async fn watch(master: Arc<Master>) {
         if epoch.is_none() {
             master.memory.replica_counts.set_untroubled(false);
         }
-        let checked = match (epoch, master.working_leader()) {
-            (Some(_), _) if monotonic() < next_check => continue,
+        match (epoch, master.working_leader()) {
+            (Some(_), _) if monotonic() < self.next_check => Ok(()),
             (Some(epoch), _) => {
                 let servers = master.server_rows().await.map_or(0, |rows| rows.list.len());
-                next_check = monotonic() + PERIOD_PER_SERVER * servers as u32;
-                master.log_findings(epoch.term, &mut planner).await
+                self.next_check = monotonic() + PERIOD_PER_SERVER * servers as u32;
+                self.log_findings(master, epoch.term).await
             }
             (None, None) => master.make_overview(false).await.map(drop),
             (None, Some(_)) => {
                 master.memory.health.forget();
                 Ok(())
             }
-        };
-        if let Err(error) = checked {
-            tracing::debug!(%error, "cannot check the cluster's health");
         }
     }
+}
+
+impl HealthWatch {
+    /// Makes an overview, and logs the events that it calls for.
+    async fn log_findings(&mut self, master: &Master, term: u64) -> Result<(), WireError> {
+        let recount = may_have_unhealthy_chunks(master).await?;
+        master.memory.replica_counts.set_untroubled(!recount);
+        let (overview, log) = master.make_overview(recount).await?;
+        let is_counting = recount && overview.chunks.counted_at_ms.is_none();
+        if overview.level < events::LEVEL || !overview.is_from_leader() || is_counting {
+            return Ok(());
+        }
+        self.planner.take_if(|(led, _)| *led != term);
+        let informed_at = monotonic() + master.settings().timing.lost.0 + REPORTS;
+        let (_, planner) = self
+            .planner
+            .get_or_insert_with(|| (term, EventPlanner::new(informed_at)));
+        for (event, change) in planner.plan(&overview, &log, monotonic()) {
+            match event.severity {
+                Severity::Note => tracing::info!(code = event.code, text = event.text, "event"),
+                Severity::Warning | Severity::Error => tracing::warn!(code = event.code, text = event.text, "finding"),
+            }
+            master
+                .propose_in_term(term, &Command::RecordEvent { event, change })
+                .await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a count of the chunks could find or clear anything. It reads every chunk's row, which a healthy cluster
+/// is spared unless an overview is asked for.
+async fn may_have_unhealthy_chunks(master: &Master) -> Result<bool, WireError> {
+    let (last, at) = (master.memory.replica_counts.last(), master.fleet_now());
+    let has_findings = last.under_replicated > 0 || last.damaged > 0 || !last.misplaced.is_empty();
+    if has_findings || master.memory.replica_counts.is_outdated() {
+        return Ok(true);
+    }
+    read_many(master.raft.stale_view().await, move |view| {
+        for (id, row) in read::servers(view)? {
+            let is_gone = row.retired || at.fleet.health(id, row.incarnation, at.now) == Health::Lost;
+            if is_gone && !read::held(view, id, None, 1)?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(!read::degraded(view, 1)?.is_empty() || !read::damage_reports(view, 1)?.is_empty())
+    })
+    .await
 }
 
 impl Master {
@@ -120,49 +172,6 @@ impl Master {
         let totals = [report.read_bytes, report.written_bytes];
         self.memory.health.activity.lock().report(report.server, totals);
         Ok(Response::Done)
-    }
-
-    /// Makes an overview, and logs the events that it calls for. `planner` is that of the last term that this master led.
-    async fn log_findings(&self, term: u64, planner: &mut Option<(u64, EventPlanner)>) -> Result<(), WireError> {
-        let recount = self.may_have_unhealthy_chunks().await?;
-        self.memory.replica_counts.set_untroubled(!recount);
-        let (overview, log) = self.make_overview(recount).await?;
-        let is_counting = recount && overview.chunks.counted_at_ms.is_none();
-        if overview.level < events::LEVEL || !overview.is_from_leader() || is_counting {
-            return Ok(());
-        }
-        planner.take_if(|(led, _)| *led != term);
-        let informed_at = monotonic() + self.settings().timing.lost.0 + REPORTS;
-        let (_, planner) = planner.get_or_insert_with(|| (term, EventPlanner::new(informed_at)));
-        for (event, change) in planner.plan(&overview, &log, monotonic()) {
-            match event.severity {
-                Severity::Note => tracing::info!(code = event.code, text = event.text, "event"),
-                Severity::Warning | Severity::Error => tracing::warn!(code = event.code, text = event.text, "finding"),
-            }
-            self.propose_in_term(term, &Command::RecordEvent { event, change })
-                .await?;
-        }
-        Ok(())
-    }
-
-    /// Returns whether a count of the chunks could find or clear anything. It reads every chunk's row, which a healthy cluster
-    /// is spared unless an overview is asked for.
-    async fn may_have_unhealthy_chunks(&self) -> Result<bool, WireError> {
-        let (last, at) = (self.memory.replica_counts.last(), self.fleet_now());
-        let has_findings = last.under_replicated > 0 || last.damaged > 0 || !last.misplaced.is_empty();
-        if has_findings || self.memory.replica_counts.is_outdated() {
-            return Ok(true);
-        }
-        read_many(self.raft.stale_view().await, move |view| {
-            for (id, row) in read::servers(view)? {
-                let is_gone = row.retired || at.fleet.health(id, row.incarnation, at.now) == Health::Lost;
-                if is_gone && !read::held(view, id, None, 1)?.is_empty() {
-                    return Ok(true);
-                }
-            }
-            Ok(!read::degraded(view, 1)?.is_empty() || !read::damage_reports(view, 1)?.is_empty())
-        })
-        .await
     }
 
     /// Mutes the finding `code` for `for_ms` milliseconds, or ends its mute if that is 0.

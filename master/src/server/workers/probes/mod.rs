@@ -8,7 +8,6 @@
 pub(in crate::server) mod memory;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,13 +23,13 @@ use gabion_protocol::messages::master::{AddressReport, Freshness, Health, Query,
 use gabion_protocol::net::Dialer;
 use gabion_protocol::process::monotonic;
 
+use super::worker::{Pace, Round, Worker};
 use crate::grant_rows::GrantRows;
 use crate::server::chunkservers::admission::subject;
 use crate::server::chunkservers::heartbeat::{check, unknown};
 use crate::server::chunkservers::memory::processes::Run;
 use crate::server::shared::Master;
 use gabion_raft::root_keys::{dial_any, probe_identity};
-use gabion_raft::timer::every;
 use gabion_state::key::Server;
 use gabion_state::read;
 use gabion_state::rows::RowsError;
@@ -48,127 +47,47 @@ const OUTSIDERS_PERIOD: Duration = Duration::from_secs(2);
 /// Timeout of a probe.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Probes addresses in rounds. Runs for ever.
-pub(in crate::server) async fn watch(master: Arc<Master>) {
-    let servers = async {
-        let mut timer = every(ROUND);
-        loop {
-            timer.tick().await;
-            if let Err(error) = master.probe_servers().await {
-                tracing::debug!(%error, "cannot probe the chunkservers' addresses");
-            }
-        }
-    };
-    let members = async {
-        let mut timer = every(ROUND);
-        loop {
-            timer.tick().await;
-            master.probe_members().await;
-        }
-    };
-    let outsiders = async {
-        let mut timer = every(OUTSIDERS_PERIOD);
-        loop {
-            timer.tick().await;
-            master.probe_outsiders().await;
-        }
-    };
-    tokio::join!(Box::pin(servers), Box::pin(members), Box::pin(outsiders));
-}
+/// Probes the chunkservers that are due, if this master leads, and tells the fleet about the rows and the results.
+pub(super) struct ServerProbes;
 
-/// Connects to `address`, and returns the process that answers there.
-async fn probe(address: &str, dialers: &[Dialer]) -> Result<Run, WireError> {
-    let (connection, _) = dial_any(address, dialers, TIMEOUT).await?;
-    connection.close();
-    Ok(connection.peer().introduction.incarnation)
-}
+impl Worker for ServerProbes {
+    const NAME: &str = "chunkserver probes";
+    const PACE: Pace = Pace::Every(ROUND);
 
-impl Master {
-    /// Returns how this master connects to the server `id` of `role`: as a client, because these ports admit no masters.
-    /// There is one dialer for each root key.
-    fn client_dialers(&self, role: Role, id: Option<&str>) -> Vec<Dialer> {
-        let dialer = |(identity, key)| Dialer {
-            cluster: self.keys.cluster,
-            key,
-            identity,
-            boot: 0,
-            incarnation: self.incarnation,
-            ticket: None,
-            tls: self.tls.detached(),
-            target: Target {
-                role,
-                id: id.map(str::to_owned),
-            },
-        };
-        let credentials = self.keys.ring.credentials(&probe_identity(self.id.0));
-        credentials.into_iter().map(dialer).collect()
-    }
-
-    /// Probes the chunkservers that are due, if this master leads, and tells the fleet about the rows and the results.
-    async fn probe_servers(&self) -> Result<(), WireError> {
-        let (mut servers, _) = self.servers().await?;
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
+        let (mut servers, _) = master.servers().await?;
         let numbers: Vec<_> = servers.iter().map(|(id, _)| *id).collect();
-        self.fleet.set_registered(&numbers, monotonic());
-        let is_leading = self.recent_leader().is_some_and(|(id, _)| id == self.id.0);
-        let probes_them = is_leading && self.settings().health.probe_addresses;
+        master.fleet.set_registered(&numbers, monotonic());
+        let is_leading = is_leader(master);
+        let probes_them = is_leading && master.settings().health.probe_addresses;
         servers.retain(|(_, row)| probes_them && !row.retired);
-        let due = self.servers_due(&servers);
+        let due = servers_due(master, &servers);
         if !due.is_empty() {
-            let rows = self.grant_rows().await?;
-            let probed = join_all(due.into_iter().map(|(id, row)| self.probe_server(&rows, *id, row))).await;
+            let rows = master.grant_rows().await?;
+            let probed = join_all(due.into_iter().map(|(id, row)| probe_server(master, &rows, *id, row))).await;
             probed.into_iter().collect::<Result<(), _>>()?;
         }
-        let probes = self.memory.probes.lock();
+        let probes = master.memory.probes.lock();
         let failed = probes.servers.iter().filter(|(_, history)| history.failure.is_some());
-        self.fleet.set_unreachable(failed.map(|(id, _)| *id).collect());
+        master.fleet.set_unreachable(failed.map(|(id, _)| *id).collect());
         Ok(())
     }
+}
 
-    /// Forgets the probes of all but `servers`, and returns those to probe now, the longest waiting first. A server is due only
-    /// if it has sent a heartbeat since its last probe.
-    fn servers_due<'a>(&self, servers: &'a [(ServerId, Server)]) -> Vec<&'a (ServerId, Server)> {
-        let (at, mut probes) = (self.fleet_now(), self.memory.probes.lock());
-        let mut before = std::mem::take(&mut probes.servers);
-        let (mut due, period) = (Vec::new(), PERIOD.max(PERIOD_PER_SERVER * servers.len() as u32));
-        for server @ (id, row) in servers {
-            let mut history = before.remove(id).unwrap_or_default();
-            history.follow(&row.address);
-            let heard = at.fleet.seen(*id, row.incarnation).map(|seen| seen.last);
-            if heard > history.probed_at && history.is_due(period, at.now) {
-                due.push((history.probed_at, server));
-            }
-            probes.servers.insert(*id, history);
-        }
-        due.sort_by_key(|(probed_at, _)| *probed_at);
-        let due = due.into_iter().take(SERVERS_PER_ROUND);
-        due.map(|(_, server)| server).collect()
-    }
+/// Probes the client addresses of the masters that are due: all members on the leader, and its own on a follower.
+pub(super) struct MemberProbes;
 
-    /// Probes one chunkserver, with a ticket that is made from `rows`.
-    async fn probe_server(&self, rows: &GrantRows, id: ServerId, row: &Server) -> Result<(), RowsError> {
-        let (server_key, now) = (self.keys.of_server(rows, id, row)?, read::now(rows)?);
-        let mut dialers = self.client_dialers(Role::Chunkserver, Some(&row.name));
-        for dialer in &mut dialers {
-            let access = self.keys.access(id, row, &server_key, &dialer.identity, now);
-            dialer.key = unwrap_connection_key(&dialer.key, &access.ticket, &access.wrapped_key);
-            dialer.ticket = Some(access.ticket);
-        }
-        let result = probe(&row.address, &dialers).await;
-        // The history is gone if the server has registered meanwhile.
-        if let Some(history) = self.memory.probes.lock().servers.get_mut(&id) {
-            history.record(result, self.settings().timing.suspect.0, monotonic());
-        }
-        Ok(())
-    }
+impl Worker for MemberProbes {
+    const NAME: &str = "master probes";
+    const PACE: Pace = Pace::Every(ROUND);
 
-    /// Probes the client addresses of the masters that are due: all members on the leader, and its own on a follower.
-    async fn probe_members(&self) {
-        let is_leading = self.recent_leader().is_some_and(|(id, _)| id == self.id.0);
-        let mut due = self.members();
-        let is_on = self.settings().health.probe_addresses;
-        due.retain(|(id, _)| is_on && (is_leading || *id == self.id));
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
+        let is_leading = is_leader(master);
+        let mut due = master.members();
+        let is_on = master.settings().health.probe_addresses;
+        due.retain(|(id, _)| is_on && (is_leading || *id == master.id));
         {
-            let histories = &mut self.memory.probes.lock().masters;
+            let histories = &mut master.memory.probes.lock().masters;
             histories.retain(|id, _| due.iter().any(|(member, _)| member == id));
             due.retain(|(id, address)| {
                 let history = histories.entry(*id).or_default();
@@ -177,44 +96,53 @@ impl Master {
             });
         }
         let probe_one = |(id, address): (MasterId, String)| async move {
-            let dialers = self.client_dialers(Role::Master, Some(&id.to_string()));
+            let dialers = client_dialers(master, Role::Master, Some(&id.to_string()));
             (id, probe(&address, &dialers).await)
         };
         let results = join_all(due.into_iter().map(probe_one)).await;
         let mut stopped = BTreeSet::new();
-        if results.iter().any(|(id, result)| *id != self.id && result.is_err()) {
-            let peers = self.raft.peer_levels(TIMEOUT).await.into_iter();
+        if results.iter().any(|(id, result)| *id != master.id && result.is_err()) {
+            let peers = master.raft.peer_levels(TIMEOUT).await.into_iter();
             stopped.extend(
                 peers
                     .filter(|(_, peer)| peer.silent.is_some())
                     .map(|(id, _)| MasterId(id)),
             );
         }
-        let histories = &mut self.memory.probes.lock().masters;
+        let histories = &mut master.memory.probes.lock().masters;
         for (id, result) in results {
             if stopped.contains(&id) {
                 histories.remove(&id);
             } else if let Some(history) = histories.get_mut(&id) {
-                history.record(result, self.settings().timing.suspect.0, monotonic());
+                history.record(result, master.settings().timing.suspect.0, monotonic());
             }
         }
+        Ok(())
     }
+}
 
-    /// Asks the masters that this master's or a chunkserver's configuration names, and that are not members, which cluster they
-    /// belong to. They exist if the lists of `members` differed at the first start.
-    async fn probe_outsiders(&self) {
+/// Asks the masters that this master's or a chunkserver's configuration names, and that are not members, which cluster they
+/// belong to. They exist if the lists of `members` differed at the first start.
+pub(super) struct OutsiderProbes;
+
+impl Worker for OutsiderProbes {
+    const NAME: &str = "probes of listed masters";
+    const PACE: Pace = Pace::Every(OUTSIDERS_PERIOD);
+
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
         let (mut split, mut unused) = (Vec::new(), Vec::new());
-        let mut addresses = BTreeSet::from_iter(self.memory.probes.lock().listed(monotonic()));
-        addresses.extend(self.config.members.iter().map(|member| member.client.clone()));
-        let (members, is_leading) = (self.members(), self.epoch().is_some());
+        let mut addresses = BTreeSet::from_iter(master.memory.probes.lock().listed(monotonic()));
+        addresses.extend(master.config.members.iter().map(|member| member.client.clone()));
+        let (members, is_leading) = (master.members(), master.epoch().is_some());
         addresses.retain(|address| is_leading && members.iter().all(|(_, member)| member != address));
-        let statuses = join_all(addresses.iter().map(|address| self.status_at(address))).await;
+        let statuses = join_all(addresses.iter().map(|address| status_at(master, address))).await;
         for (address, status) in addresses.iter().zip(statuses) {
             let Some(status) = status else { continue };
-            let (id, voters) = (status.answered_by, self.raft.metrics().voters);
+            let (id, voters) = (status.answered_by, master.raft.metrics().voters);
             // A member may be listed under another name, and a removed master still knows the others.
             // Masters that a restore has replaced may know the restored one too.
-            let is_of_this_timeline = Timeline::of_number(status.term) == Timeline::of_number(self.raft.metrics().term);
+            let is_of_this_timeline =
+                Timeline::of_number(status.term) == Timeline::of_number(master.raft.metrics().term);
             let is_related = is_of_this_timeline
                 && status.masters.iter().any(|master| {
                     let ours = voters.get(&master.id.0);
@@ -228,28 +156,99 @@ impl Master {
                 unused.push((subject, "it is waiting to be added to a cluster".to_owned()));
             }
         }
-        let mut probes = self.memory.probes.lock();
+        let mut probes = master.memory.probes.lock();
         (probes.split_masters, probes.unused_masters) = (split, unused);
+        Ok(())
     }
+}
 
-    /// Returns the status of the master at `address`; `None` if none with this cluster's key answers there.
-    async fn status_at(&self, address: &str) -> Option<Status> {
-        let dialers = self.client_dialers(Role::Master, None);
-        let (connection, _) = dial_any(address, &dialers, TIMEOUT).await.ok()?;
-        let request = Request::Query {
-            query: Query::Status,
-            freshness: Freshness::Stale,
-        };
-        let answer = connection
-            .call(Kind::MasterRequest, &request, Bytes::new(), TIMEOUT)
-            .await;
-        connection.close();
-        match answer {
-            Ok((Response::Status(status), _)) => Some(*status),
-            _ => None,
+fn is_leader(master: &Master) -> bool {
+    master.recent_leader().is_some_and(|(id, _)| id == master.id.0)
+}
+
+/// Connects to `address`, and returns the process that answers there.
+async fn probe(address: &str, dialers: &[Dialer]) -> Result<Run, WireError> {
+    let (connection, _) = dial_any(address, dialers, TIMEOUT).await?;
+    connection.close();
+    Ok(connection.peer().introduction.incarnation)
+}
+
+/// Returns how this master connects to the server `id` of `role`: as a client, because these ports admit no masters.
+/// There is one dialer for each root key.
+fn client_dialers(master: &Master, role: Role, id: Option<&str>) -> Vec<Dialer> {
+    let dialer = |(identity, key)| Dialer {
+        cluster: master.keys.cluster,
+        key,
+        identity,
+        boot: 0,
+        incarnation: master.incarnation,
+        ticket: None,
+        tls: master.tls.detached(),
+        target: Target {
+            role,
+            id: id.map(str::to_owned),
+        },
+    };
+    let credentials = master.keys.ring.credentials(&probe_identity(master.id.0));
+    credentials.into_iter().map(dialer).collect()
+}
+
+/// Forgets the probes of all but `servers`, and returns those to probe now, the longest waiting first. A server is due only
+/// if it has sent a heartbeat since its last probe.
+fn servers_due<'a>(master: &Master, servers: &'a [(ServerId, Server)]) -> Vec<&'a (ServerId, Server)> {
+    let (at, mut probes) = (master.fleet_now(), master.memory.probes.lock());
+    let mut before = std::mem::take(&mut probes.servers);
+    let (mut due, period) = (Vec::new(), PERIOD.max(PERIOD_PER_SERVER * servers.len() as u32));
+    for server @ (id, row) in servers {
+        let mut history = before.remove(id).unwrap_or_default();
+        history.follow(&row.address);
+        let heard = at.fleet.seen(*id, row.incarnation).map(|seen| seen.last);
+        if heard > history.probed_at && history.is_due(period, at.now) {
+            due.push((history.probed_at, server));
         }
+        probes.servers.insert(*id, history);
     }
+    due.sort_by_key(|(probed_at, _)| *probed_at);
+    let due = due.into_iter().take(SERVERS_PER_ROUND);
+    due.map(|(_, server)| server).collect()
+}
 
+/// Probes one chunkserver, with a ticket that is made from `rows`.
+async fn probe_server(master: &Master, rows: &GrantRows, id: ServerId, row: &Server) -> Result<(), RowsError> {
+    let (server_key, now) = (master.keys.of_server(rows, id, row)?, read::now(rows)?);
+    let mut dialers = client_dialers(master, Role::Chunkserver, Some(&row.name));
+    for dialer in &mut dialers {
+        let access = master.keys.access(id, row, &server_key, &dialer.identity, now);
+        dialer.key = unwrap_connection_key(&dialer.key, &access.ticket, &access.wrapped_key);
+        dialer.ticket = Some(access.ticket);
+    }
+    let result = probe(&row.address, &dialers).await;
+    // The history is gone if the server has registered meanwhile.
+    if let Some(history) = master.memory.probes.lock().servers.get_mut(&id) {
+        history.record(result, master.settings().timing.suspect.0, monotonic());
+    }
+    Ok(())
+}
+
+/// Returns the status of the master at `address`; `None` if none with this cluster's key answers there.
+async fn status_at(master: &Master, address: &str) -> Option<Status> {
+    let dialers = client_dialers(master, Role::Master, None);
+    let (connection, _) = dial_any(address, &dialers, TIMEOUT).await.ok()?;
+    let request = Request::Query {
+        query: Query::Status,
+        freshness: Freshness::Stale,
+    };
+    let answer = connection
+        .call(Kind::MasterRequest, &request, Bytes::new(), TIMEOUT)
+        .await;
+    connection.close();
+    match answer {
+        Ok((Response::Status(status), _)) => Some(*status),
+        _ => None,
+    }
+}
+
+impl Master {
     /// Records the addresses that a chunkserver is configured with, and tells it whether it can be reached.
     ///
     /// # Errors

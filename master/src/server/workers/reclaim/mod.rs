@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use gabion_protocol::error::WireError;
 use gabion_protocol::process::monotonic;
+use tokio::sync::Notify;
 
+use super::worker::{Pace, Round, Worker};
+use crate::server::memory::Memory;
 use crate::server::shared::Master;
 use gabion_plan::room::{ServerSpace, shortage};
-use gabion_raft::timer::every;
 use gabion_state::reply::Outcome;
 use gabion_state::unlinked::{self, Waiting};
 use gabion_state::{Command, read};
@@ -22,30 +24,41 @@ pub(in crate::server) const INTERVAL: Duration = Duration::from_millis(500);
 /// Most commands in one round: the next round knows what they have freed.
 const COMMANDS_MAX: usize = 20;
 
-impl Master {
-    /// Returns whether chunkservers may soon have more free space than they report: because space is being freed, because
-    /// removed data waits that no client reads, or, `with_readers`, also data that clients read.
-    ///
-    /// # Errors
-    /// If the rows cannot be read.
-    pub(in crate::server) async fn is_room_coming(&self, with_readers: bool) -> Result<bool, WireError> {
-        if self.memory.reclaims.state.lock().has_effect_to_come() {
-            return Ok(true);
-        }
-        let Waiting { unread, read } = self.read_stale(|view| unlinked::waiting(view)).await?;
-        Ok(unread || read && with_readers)
+/// Returns whether chunkservers may soon have more free space than they report: because space is being freed, because
+/// removed data waits that no client reads, or, `with_readers`, also data that clients read.
+///
+/// # Errors
+/// If the rows cannot be read.
+pub(in crate::server) async fn is_room_coming(master: &Master, with_readers: bool) -> Result<bool, WireError> {
+    if master.memory.reclaims.state.lock().has_effect_to_come() {
+        return Ok(true);
+    }
+    let Waiting { unread, read } = master.read_stale(|view| unlinked::waiting(view)).await?;
+    Ok(unread || read && with_readers)
+}
+
+/// Deletes removed data ahead of schedule while chunkservers are short of space.
+pub(super) struct Reclaimer {
+    pub(super) term: u64,
+}
+
+impl Worker for Reclaimer {
+    const NAME: &str = "space reclamation";
+    const PACE: Pace = Pace::Every(INTERVAL);
+
+    fn wake(memory: &Memory) -> Option<&Notify> {
+        Some(&memory.reclaims.changed)
     }
 
-    /// Deletes removed data before its time, if chunkservers lack space and there is any.
-    async fn reclaim_early(&self, term: u64) -> Result<(), WireError> {
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
         let wanted = {
-            let state = self.memory.reclaims.state.lock();
+            let state = master.memory.reclaims.state.lock();
             if state.has_effect_to_come() {
                 return Ok(());
             }
             state.uploads.last_key_value().map(|(bytes, _)| *bytes)
         };
-        let found = self.read_stale(|view| Ok((read::cluster(view)?, unlinked::waiting(view)?)));
+        let found = master.read_stale(|view| Ok((read::cluster(view)?, unlinked::waiting(view)?)));
         let (Some(cluster), waiting) = found.await? else {
             return Ok(());
         };
@@ -54,7 +67,7 @@ impl Master {
             return Ok(());
         }
         let chunk_bytes = cluster.settings.chunk_bytes.max(wanted.unwrap_or(0));
-        let bytes = shortage(&self.server_spaces().await?, chunk_bytes, cluster.settings.replicas);
+        let bytes = shortage(&server_spaces(master).await?, chunk_bytes, cluster.settings.replicas);
         if bytes == 0 {
             return Ok(());
         }
@@ -65,42 +78,30 @@ impl Master {
         );
         for _ in 0..COMMANDS_MAX {
             let command = Command::ReclaimEarly { bytes, with_readers };
-            let Outcome::Ticked { more: true, .. } = self.propose_in_term(term, &command).await? else {
+            let Outcome::Ticked { more: true, .. } = master.propose_in_term(self.term, &command).await? else {
                 break;
             };
         }
-        self.memory.reclaims.state.lock().ordered = Some(monotonic());
+        master.memory.reclaims.state.lock().ordered = Some(monotonic());
         // This tick reclaims the files at once, so that the next one, which may be a second away, finds their chunks.
-        self.propose_in_term(term, &Command::Tick { advance_ms: 0 }).await?;
+        master
+            .propose_in_term(self.term, &Command::Tick { advance_ms: 0 })
+            .await?;
         Ok(())
-    }
-
-    /// Returns the free space and the size of the disks of each chunkserver.
-    async fn server_spaces(&self) -> Result<Vec<ServerSpace>, WireError> {
-        let (servers, conditions) = self.servers().await?;
-        let candidates = self.candidates(&servers, &conditions, monotonic());
-        let fleet = self.fleet_now().fleet;
-        let spaces = candidates.into_iter().zip(&servers).map(|(candidate, (id, server))| {
-            let seen = fleet.seen(*id, server.incarnation);
-            ServerSpace {
-                candidate,
-                bytes_total: seen.map_or(0, |seen| seen.load.bytes_total),
-            }
-        });
-        Ok(spaces.collect())
     }
 }
 
-/// Frees space early for as long as this master leads in `term`.
-pub(super) async fn lead(master: &Master, term: u64) {
-    let mut timer = every(INTERVAL);
-    loop {
-        tokio::select! {
-            _ = timer.tick() => {}
-            () = master.memory.reclaims.changed.notified() => {}
+/// Returns the free space and the size of the disks of each chunkserver.
+async fn server_spaces(master: &Master) -> Result<Vec<ServerSpace>, WireError> {
+    let (servers, conditions) = master.servers().await?;
+    let candidates = master.candidates(&servers, &conditions, monotonic());
+    let fleet = master.fleet_now().fleet;
+    let spaces = candidates.into_iter().zip(&servers).map(|(candidate, (id, server))| {
+        let seen = fleet.seen(*id, server.incarnation);
+        ServerSpace {
+            candidate,
+            bytes_total: seen.map_or(0, |seen| seen.load.bytes_total),
         }
-        if let Err(error) = master.reclaim_early(term).await {
-            tracing::debug!(%error, "cannot reclaim space from deleted files ahead of schedule");
-        }
-    }
+    });
+    Ok(spaces.collect())
 }

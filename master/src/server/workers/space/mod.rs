@@ -4,7 +4,6 @@
 pub(in crate::server) mod memory;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::error::{ErrorCode, WireError};
@@ -13,36 +12,41 @@ use gabion_protocol::messages::master::Op;
 use gabion_protocol::process::monotonic;
 
 use self::memory::LastAnswers;
+use super::worker::{Pace, Round, Worker};
 use crate::server::shared::Master;
 use gabion_raft::space::Level;
 use gabion_raft::space::judge::{Voter, WritePolicy, verdict};
-use gabion_raft::timer::every;
 use gabion_state::client_command::rules;
 use gabion_state::read;
 
 /// Interval at which a disk is checked: a burst of writes within that time does not use up what is left below the low
 /// watermark.
-const LOOK: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = Duration::from_millis(500);
 /// Longest wait for a voter's answer.
 const ASK: Duration = Duration::from_millis(400);
 /// Longest wait until the commands in the log are applied.
 const APPLY_MAX: Duration = Duration::from_secs(5);
 
-/// Checks this master's disk, and while it leads those of all voters. Runs for ever.
-pub(in crate::server) async fn watch(master: Arc<Master>) {
-    let mut timer = every(LOOK);
-    let mut last_answers: Option<LastAnswers> = None;
-    loop {
-        timer.tick().await;
+/// Checks this master's disk, and while it leads those of all voters.
+#[derive(Default)]
+pub(super) struct SpaceWatch {
+    last_answers: Option<LastAnswers>,
+}
+
+impl Worker for SpaceWatch {
+    const NAME: &str = "master disk space";
+    const PACE: Pace = Pace::Every(INTERVAL);
+
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
         master.raft.check_disk_space().await;
         if !master.raft.is_established_leader() {
-            last_answers = None;
+            self.last_answers = None;
             *master.memory.space.0.lock() = (WritePolicy::Open, BTreeMap::new());
-            continue;
+            return Ok(());
         }
         let answers = master.raft.rooms(ASK).await;
         let now = monotonic();
-        let last_answers = last_answers.get_or_insert_with(|| LastAnswers {
+        let last_answers = self.last_answers.get_or_insert_with(|| LastAnswers {
             since: now,
             voters: BTreeMap::new(),
         });
@@ -61,13 +65,10 @@ pub(in crate::server) async fn watch(master: Arc<Master>) {
                 }
             }
             // The queues of mounts are still stored, so they must stop growing.
-            WritePolicy::Closed => {
-                if let Err(error) = master.recall_all().await {
-                    tracing::debug!(%error, "cannot recall the delegations");
-                }
-            }
+            WritePolicy::Closed => master.recall_all().await?,
             WritePolicy::Open | WritePolicy::HandOver(_) | WritePolicy::HandOverFirst(_) => {}
         }
+        Ok(())
     }
 }
 

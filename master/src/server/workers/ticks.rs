@@ -1,0 +1,119 @@
+//! Logs the first commands of a cluster, and advances state time.
+//!
+//! State time follows the leader's monotonic clock from the moment it is established. A new leader starts counting from its own
+//! election, so a failover loses a moment of state time and never adds any: leases last longer, and none expires early. Time in
+//! which the process or the machine was paused does not count either, because no lease could have been renewed.
+
+use std::time::Duration;
+
+use gabion_protocol::config::Span;
+use gabion_protocol::error::WireError;
+use gabion_protocol::process::{monotonic, wall_ms};
+
+use super::worker::{Pace, Round, Worker};
+use crate::first_commands;
+use crate::server::shared::Master;
+use gabion_state::reply::Outcome;
+use gabion_state::{Command, LEVEL_FIRST, read};
+
+/// A tick advances state time by at most this many periods: a longer gap is a pause of this process.
+const TICKS_MAX: u32 = 3;
+
+/// Logs a tick in each period.
+pub(super) struct Ticker {
+    term: u64,
+    has_begun: bool,
+    /// The monotonic time of the last tick.
+    last: Duration,
+}
+
+impl Ticker {
+    pub(super) fn new(term: u64) -> Self {
+        Self {
+            term,
+            has_begun: false,
+            last: monotonic(),
+        }
+    }
+}
+
+impl Worker for Ticker {
+    const NAME: &str = "ticks";
+    const PACE: Pace = Pace::EveryTick;
+
+    async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
+        if !self.has_begun {
+            let begun = begin(master, self.term).await;
+            begun.inspect_err(|error| tracing::warn!(%error, "cannot initialise the cluster metadata yet"))?;
+            self.has_begun = true;
+        }
+        master.raft.finish_change().await;
+        let now = monotonic();
+        let advance = now
+            .saturating_sub(self.last)
+            .min(master.config.timing.tick.0 * TICKS_MAX);
+        // A tick that fails may still be applied, and the same time must not pass twice.
+        self.last = now;
+        // Uploads that look abandoned in outdated metadata may have been committed, so they must not expire.
+        if master.overruled().is_some() {
+            return Ok(());
+        }
+        tick(master, self.term, advance).await
+    }
+}
+
+/// Logs the first commands of a cluster, unless they have been logged. Then logs the event that this master leads.
+async fn begin(master: &Master, term: u64) -> Result<(), WireError> {
+    let view = master.view().await?;
+    let run = async |command: Command| master.propose_in_term(term, &command).await;
+    if read::cluster(&view)?.is_none() {
+        let level = master.level_to_begin_with().await?;
+        run(first_commands::bootstrap(
+            &master.config,
+            master.keys.cluster,
+            wall_ms(),
+        ))
+        .await?;
+        tracing::info!(cluster = %master.keys.cluster, "initialised the cluster metadata");
+        if level > LEVEL_FIRST {
+            run(Command::SetLevel { level }).await?;
+        }
+    }
+    if read::trash_terms(&view)?.is_none() {
+        master.rise_before_first_use().await?;
+        let settings = first_commands::initial_settings(&master.config, &master.view().await?, wall_ms())?;
+        for command in settings {
+            run(command).await?;
+        }
+        master.refresh_settings(master.view().await?).await?;
+    }
+    let elected = format!("m{} was elected leader in term {term}", master.id);
+    master.log_note("LEADER_ELECTED", &elected, None).await;
+    Ok(())
+}
+
+/// Advances state time by `advance`, and does what is due then. If more is due than one tick does, further ticks follow until
+/// the next period begins, each after a rest as long as the last one took. So reclaiming a large tree takes at most half of
+/// what the masters can do, and leaves the other half to clients.
+async fn tick(master: &Master, term: u64, advance: Duration) -> Result<(), WireError> {
+    // A master whose machine was suspended gives no orders until a majority has confirmed it, and perhaps no client's request
+    // causes that.
+    let proven = master.raft.prove_after_sleep().await;
+    proven.map_err(|error| master.propose_error("cannot advance the cluster clock", error))?;
+    let mut advance_ms = Span(advance).millis();
+    let began = monotonic();
+    loop {
+        let last = monotonic();
+        let command = Command::Tick { advance_ms };
+        let Outcome::Ticked { more: true, .. } = master.propose_in_term(term, &command).await? else {
+            return Ok(());
+        };
+        advance_ms = 0;
+        let now = monotonic();
+        let rest = now.saturating_sub(last);
+        if now.saturating_sub(began) + rest >= master.config.timing.tick.0 {
+            return Ok(());
+        }
+        tokio::time::sleep(rest).await;
+    }
+}
