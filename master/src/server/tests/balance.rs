@@ -9,7 +9,7 @@ use gabion_protocol::ids::*;
 use gabion_protocol::messages::master::*;
 
 use super::fake::*;
-use super::repair::{beat_until, replicate_order, row, store};
+use super::repair::{beat_until, drop_order, replicate_order, replicated, row, store};
 
 async fn plan(operator: &mut Client) -> BalancePlan {
     let (query, freshness) = (Query::BalancePlan, Freshness::Linearizable);
@@ -72,26 +72,8 @@ fn a_copy_moves_to_the_empty_server_unless_an_operator_stopped_it() {
         assert_eq!(order.chunk, chunk);
         let under_way = plan(&mut operator).await;
         assert_eq!((under_way.moving, under_way.moving_bytes), (1, 10));
-        servers[2].beat.done = vec![OrderResult::Replicated {
-            chunk,
-            replica: order.replica,
-            length: order.length,
-            crc: order.crc,
-        }];
-        let dropped = beat_until(&mut servers, full, |orders| {
-            orders.iter().find_map(|order| match order {
-                Order::Drop { chunk, replica } => Some((*chunk, *replica)),
-                Order::Replicate(_)
-                | Order::Verify { .. }
-                | Order::Compact(_)
-                | Order::CompactWithHint(..)
-                | Order::RetireRoots { .. }
-                | Order::BalanceDisks { .. }
-                | Order::Encode(_)
-                | Order::CheckStripe(_) => None,
-            })
-        })
-        .await;
+        servers[2].beat.done = vec![replicated(&order)];
+        let dropped = beat_until(&mut servers, full, drop_order).await;
         assert_eq!(dropped.0, chunk);
         let (chunk, replica) = dropped;
         servers[0].beat.done = vec![OrderResult::Dropped { chunk, replica }];

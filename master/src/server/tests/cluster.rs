@@ -66,9 +66,7 @@ fn a_follower_redirects_and_a_dead_leader_costs_no_command() {
         };
         let names: Vec<_> = page.entries.iter().map(|entry| entry.name.as_str()).collect();
         assert_eq!(names, ["after", "before", "during"]);
-        for master in masters.into_iter().flatten() {
-            master.stop().await;
-        }
+        stop(masters.into_iter().flatten()).await;
     });
 }
 
@@ -123,8 +121,6 @@ fn a_leader_whose_machine_slept_proves_itself_without_a_request() {
         while raft.established_term() != Some(term) {
             polling.pause().await;
         }
-        for master in masters.into_iter().flatten() {
-            master.stop().await;
-        }
+        stop(masters.into_iter().flatten()).await;
     });
 }

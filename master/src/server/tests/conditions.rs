@@ -8,7 +8,7 @@ use gabion_protocol::ids::*;
 use gabion_protocol::messages::master::*;
 
 use super::fake::*;
-use super::repair::{beat_until, replicate_order, row, store};
+use super::repair::{beat_until, drop_order, replicate_order, replicated, row, store};
 
 const HOUR: AdminStateChange = AdminStateChange::Maintain { for_ms: 3_600_000 };
 
@@ -96,26 +96,8 @@ fn a_server_is_emptied_then_removed_and_refused_for_ever() {
         assert_eq!(row(&mut client, chunk).await.replicas.len(), 3);
         let index = |id: ServerId| ids.iter().position(|of| *of == id).unwrap();
         let (leaving_at, target_at) = (index(leaving), index(target));
-        servers[target_at].beat.done = vec![OrderResult::Replicated {
-            chunk,
-            replica: order.replica,
-            length: order.length,
-            crc: order.crc,
-        }];
-        let dropped = beat_until(&mut servers, leaving, |orders| {
-            orders.iter().find_map(|order| match order {
-                Order::Drop { chunk, replica } => Some((*chunk, *replica)),
-                Order::Replicate(_)
-                | Order::Verify { .. }
-                | Order::Compact(_)
-                | Order::CompactWithHint(..)
-                | Order::RetireRoots { .. }
-                | Order::BalanceDisks { .. }
-                | Order::Encode(_)
-                | Order::CheckStripe(_) => None,
-            })
-        })
-        .await;
+        servers[target_at].beat.done = vec![replicated(&order)];
+        let dropped = beat_until(&mut servers, leaving, drop_order).await;
         assert_eq!(dropped.0, chunk);
         assert_eq!(plan(&mut operator, leaving).await.chunks, 0);
         // It never says that it dropped the replica: the removal does not wait for that.
@@ -146,9 +128,7 @@ fn a_server_is_emptied_then_removed_and_refused_for_ever() {
         );
         let refused = servers[leaving_at].beat().await.unwrap_err();
         assert_eq!(refused.code, ErrorCode::StaleDirectory);
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
     });
 }
 
@@ -193,8 +173,6 @@ fn nothing_is_copied_while_a_server_is_in_maintenance_and_all_is_when_it_ends() 
             .unwrap();
         let order = beat_until(&mut servers, target, replicate_order).await;
         assert_eq!(order.chunk, chunk);
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
     });
 }

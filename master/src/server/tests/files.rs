@@ -34,15 +34,11 @@ fn a_repeated_command_runs_once() {
         assert!(matches!(found, Response::Entry(entry) if entry.kind == EntryKind::Directory));
         let missing = client.peer.ask(&stat("/b")).await.unwrap_err();
         assert_eq!(missing.code, ErrorCode::NotFound);
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
         let masters = cluster.start().await;
         assert_eq!(client.peer.ask(&command).await.unwrap(), first, "also after a restart");
         assert!(client.peer.ask(&stat("/a")).await.is_ok());
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
     });
 }
 
@@ -79,9 +75,7 @@ fn roles_and_keys_are_held_apart() {
             }
             polling.pause().await;
         }
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
     });
 }
 
@@ -98,8 +92,6 @@ fn a_frame_that_is_no_request_is_refused_and_the_next_one_served() {
         assert_eq!(garbage.await.unwrap_err().code, ErrorCode::Protocol);
         let opened = connection.call::<_, Response>(kind, &Request::OpenSession, bytes::Bytes::new(), HANG_TIMEOUT);
         assert!(opened.await.is_ok());
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
     });
 }

@@ -142,9 +142,7 @@ fn a_large_chunk_comes_into_its_file_when_all_its_copies_are_made() {
         };
         let alike = Entry { children: 1, ..before };
         assert_eq!(after, alike);
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
     });
 }
 

@@ -61,9 +61,7 @@ fn only_operators_run_the_cluster_and_only_the_leader_obeys() {
         let after = status(&mut operator).await;
         assert_eq!(after.masters.len(), 3, "nothing was done");
         assert_eq!(after.leader, Some(MasterId(cluster.configs[leads].id)));
-        for master in masters.into_iter().flatten() {
-            master.stop().await;
-        }
+        stop(masters.into_iter().flatten()).await;
     });
 }
 
@@ -89,9 +87,7 @@ fn leadership_moves_where_it_is_told_and_a_repeated_request_changes_nothing() {
             "{}",
             unknown.report()
         );
-        for master in masters.into_iter().flatten() {
-            master.stop().await;
-        }
+        stop(masters.into_iter().flatten()).await;
     });
 }
 
@@ -131,9 +127,7 @@ fn a_master_is_added_and_removed_once_and_its_id_is_burnt() {
         assert_eq!(burnt.code, ErrorCode::Conflict, "{}", burnt.report());
         assert!(burnt.report().contains("cannot be reused"), "{}", burnt.report());
         fourth.abort().await;
-        for master in masters.into_iter().flatten() {
-            master.stop().await;
-        }
+        stop(masters.into_iter().flatten()).await;
     });
 }
 
@@ -155,17 +149,13 @@ fn a_snapshot_is_made_when_asked_for_and_asking_twice_does_no_harm() {
                 polling.pause().await;
             }
         }
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
         let masters = cluster.start().await;
         let stat = Request::Query {
             query: Query::Stat { path: path("/a") },
             freshness: Freshness::Linearizable,
         };
         client.peer.ask(&stat).await.unwrap();
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
     });
 }

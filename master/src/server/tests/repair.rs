@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use gabion_protocol::checksum::crc;
+use gabion_protocol::ids::ReplicaId;
 use gabion_protocol::ids::*;
 use gabion_protocol::keys::{Identity, Role, connection_key, unwrap_connection_key};
 use gabion_protocol::messages::master::*;
@@ -80,15 +81,25 @@ pub(super) async fn beat_until<T>(
 pub(super) fn replicate_order(orders: &[Order]) -> Option<ReplicateOrder> {
     orders.iter().find_map(|order| match order {
         Order::Replicate(copy) => Some(copy.clone()),
-        Order::Drop { .. }
-        | Order::Verify { .. }
-        | Order::Compact(_)
-        | Order::CompactWithHint(..)
-        | Order::RetireRoots { .. }
-        | Order::BalanceDisks { .. }
-        | Order::Encode(_)
-        | Order::CheckStripe(_) => None,
+        _ => None,
     })
+}
+
+pub(super) fn drop_order(orders: &[Order]) -> Option<ReplicaId> {
+    orders.iter().find_map(|order| match *order {
+        Order::Drop { chunk, replica } => Some((chunk, replica)),
+        _ => None,
+    })
+}
+
+/// Returns the result of a chunkserver that has carried out `order`.
+pub(super) fn replicated(order: &ReplicateOrder) -> OrderResult {
+    OrderResult::Replicated {
+        chunk: order.chunk,
+        replica: order.replica,
+        length: order.length,
+        crc: order.crc,
+    }
 }
 
 #[test]
@@ -161,9 +172,7 @@ fn a_lost_copy_is_ordered_with_all_it_takes_and_counts_only_if_it_is_right() {
             3,
             "the lost one's row stays: {info:?}"
         );
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
     });
 }
 
@@ -188,12 +197,7 @@ fn a_returned_server_costs_nobody_a_copy_before_it_proves_its_own() {
         let target = *ids.iter().find(|of| !holders.contains(of)).unwrap();
         let order = beat_until(&mut living, target, replicate_order).await;
         let at = ids.iter().position(|of| *of == target).unwrap();
-        living[at].beat.done = vec![OrderResult::Replicated {
-            chunk,
-            replica: order.replica,
-            length: order.length,
-            crc: order.crc,
-        }];
+        living[at].beat.done = vec![replicated(&order)];
         living[at].beat().await.unwrap();
         living[at].beat.done.clear();
 
@@ -219,8 +223,6 @@ fn a_returned_server_costs_nobody_a_copy_before_it_proves_its_own() {
             polling.pause().await;
         }
         assert_eq!(live(&mut client).await, 2, "one is too much");
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
     });
 }

@@ -72,9 +72,7 @@ fn without_room_on_a_majority_only_what_frees_room_is_taken() {
         // One has room again: that is a majority, and nobody was restarted.
         pretend(&masters, (first + 2) % 3, None);
         until_mkdir(&mut client, true).await;
-        for master in masters.into_iter().flatten() {
-            master.stop().await;
-        }
+        stop(masters.into_iter().flatten()).await;
     });
 }
 
@@ -96,8 +94,6 @@ fn a_leader_without_room_lets_another_one_lead_and_nobody_notices() {
             }
             polling.pause().await;
         }
-        for master in masters.into_iter().flatten() {
-            master.stop().await;
-        }
+        stop(masters.into_iter().flatten()).await;
     });
 }

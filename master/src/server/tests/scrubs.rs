@@ -116,9 +116,7 @@ fn a_reported_copy_is_read_again_by_its_server_alone_until_it_answers() {
         }];
         assert_eq!(orders(&mut servers[at]).await, [], "confirmed");
         assert!(reports(&mut client, chunk).await);
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
     });
 }
 
@@ -179,8 +177,6 @@ fn a_scrub_is_asked_for_until_every_server_has_begun() {
         assert_eq!(seen, [("one", false, 1), ("two", false, 2)]);
         let stranger = operator.ask(&start(vec![ServerId(99)])).await.unwrap_err();
         assert_eq!(stranger.code, ErrorCode::NotFound);
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
     });
 }

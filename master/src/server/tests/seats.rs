@@ -57,9 +57,7 @@ fn silent_sockets_keep_nobody_waiting() {
         };
         dial(&config.raft_listen, &master, HANG_TIMEOUT).await.unwrap();
         drop((clients, masters_silent));
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
     });
 }
 

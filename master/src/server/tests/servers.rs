@@ -37,9 +37,7 @@ fn an_upload_without_servers_says_who_was_passed_over() {
         two.beat().await.unwrap();
         let error = client.run(open("/f")).await.unwrap_err();
         assert_eq!(error.code, ErrorCode::NoSpace, "{}", error.report());
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
     });
 }
 
@@ -105,9 +103,7 @@ fn a_waiting_upload_goes_on_when_servers_come_and_its_tokens_are_good() {
         };
         assert_eq!(more.len(), 2);
         servers.iter().for_each(|server| server.abort());
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
     });
 }
 
@@ -135,9 +131,7 @@ fn only_a_registered_directory_beats_and_only_for_itself() {
         let mut impostor = cluster.peer(Role::Chunkserver, "two");
         let refused = impostor.once(&Request::Beat(one.beat.clone())).await.unwrap_err();
         assert_eq!(refused.code, ErrorCode::WrongRole);
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
     });
 }
 
@@ -237,9 +231,7 @@ fn copies_of_a_given_up_upload_are_dropped_once_their_tokens_have_expired() {
             panic!("no chunk");
         };
         assert_eq!(info.replicas.len(), 1, "the other replica is still there");
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
     });
 }
 
@@ -282,8 +274,6 @@ fn a_name_goes_to_another_directory_only_while_its_server_is_silent() {
         let back = register(Some(old), one.beat.incarnation);
         assert_eq!(one.peer.ask(&back).await.unwrap(), Response::Registered { server: old });
         one.beat().await.unwrap();
-        for master in masters {
-            master.stop().await;
-        }
+        stop(masters).await;
     });
 }

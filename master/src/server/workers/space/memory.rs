@@ -40,33 +40,3 @@ impl LastAnswers {
         all
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use gabion_raft::space::{DiskSpace, Level};
-
-    fn said(level: Level) -> Voter {
-        Voter::Said(DiskSpace {
-            level,
-            free: 3 << 20,
-            needed: 160 << 20,
-            dir: "/var/lib/m2".into(),
-        })
-    }
-
-    #[test]
-    fn a_restart_is_no_lack_of_room() {
-        let seconds = Duration::from_secs;
-        let mut heard = LastAnswers {
-            since: seconds(100),
-            voters: BTreeMap::new(),
-        };
-        let mut hear = |voter: Voter, at| heard.merge(BTreeMap::from([(2, voter)]), seconds(at))[&2].clone();
-        assert_eq!(hear(Voter::Silent, 101), Voter::Unknown);
-        assert_eq!(hear(said(Level::Enough), 102), said(Level::Enough));
-        assert_eq!(hear(Voter::Silent, 111), said(Level::Enough));
-        assert_eq!(hear(Voter::Silent, 113), Voter::Silent);
-        assert_eq!(hear(said(Level::Low), 114), said(Level::Low));
-    }
-}

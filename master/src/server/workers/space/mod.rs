@@ -175,4 +175,19 @@ mod tests {
             assert!(report.contains(part), "{part}: {report}");
         }
     }
+
+    #[test]
+    fn a_restart_does_not_count_as_a_full_disk() {
+        let seconds = Duration::from_secs;
+        let mut heard = LastAnswers {
+            since: seconds(100),
+            voters: BTreeMap::new(),
+        };
+        let mut hear = |voter: Voter, at| heard.merge(BTreeMap::from([(2, voter)]), seconds(at))[&2].clone();
+        assert_eq!(hear(Voter::Silent, 101), Voter::Unknown);
+        assert_eq!(hear(said(Level::Enough), 102), said(Level::Enough));
+        assert_eq!(hear(Voter::Silent, 111), said(Level::Enough));
+        assert_eq!(hear(Voter::Silent, 113), Voter::Silent);
+        assert_eq!(hear(said(Level::Low), 114), said(Level::Low));
+    }
 }
