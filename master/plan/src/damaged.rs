@@ -86,13 +86,13 @@ impl ClusterView {
         may_succeed && self.sources(view).is_empty() && self.decoding_sources(view).is_empty()
     }
 
-    /// Returns the damaged replicas that should be mended in place if no server can take a new one. A replica that may be on a failed
-    /// disk waits while the chunk has two others, because the disk may come back. A shard needs no mending: it is rebuilt beside
+    /// Returns the damaged replicas that should be repaired in place if no server can take a new one. A replica that may be on a failed
+    /// disk waits while the chunk has two others, because the disk may come back. A shard is not repaired in place: it is rebuilt beside
     /// another shard.
-    pub(super) fn mendable(&self, view: &ChunkView, seen: &Assessment) -> Vec<Replica> {
+    pub(super) fn repairable_in_place(&self, view: &ChunkView, seen: &Assessment) -> Vec<Replica> {
         let is_short = seen.present.len() < usize::from(view.chunk.wanted) && seen.copying.is_empty();
         let can_wait = seen.present.len() >= 2;
-        let is_mendable = |replica: &&Replica| {
+        let is_repairable = |replica: &&Replica| {
             let server = replica.server;
             seen.damaged.contains(&server)
                 && self.standing(server) == ServerAvailability::Present
@@ -101,7 +101,7 @@ impl ClusterView {
         };
         let live = view.chunk.replicas_in(ReplicaState::Live);
         let wanted = live.filter(|_| is_short && view.stripe.is_none());
-        wanted.filter(is_mendable).copied().collect()
+        wanted.filter(is_repairable).copied().collect()
     }
 }
 
@@ -123,16 +123,16 @@ mod tests {
     }
 
     #[test]
-    fn damaged_replicas_are_copied_from_or_mended_but_never_dropped() {
+    fn damaged_replicas_are_copied_from_or_repaired_in_place_but_never_dropped() {
         let mut progress = Progress {
-            mends_left: 64,
+            in_place_left: 64,
             ..Progress::default()
         };
         let copied = planned(6, 3, &progress);
-        assert_eq!((copied.adds[0].targets.len(), copied.mends.len()), (1, 0));
+        assert_eq!((copied.adds[0].targets.len(), copied.in_place.len()), (1, 0));
         for damaged in [2, 3] {
-            let mended = planned(3, damaged, &progress);
-            assert_eq!((mended.mends.len(), mended.drops.len()), (damaged as usize, 0));
+            let repaired = planned(3, damaged, &progress);
+            assert_eq!((repaired.in_place.len(), repaired.drops.len()), (damaged as usize, 0));
         }
         assert_eq!(planned(3, 1, &progress), Plan::default());
         assert_eq!(planned(3, 3, &Progress::default()), Plan::default());
@@ -149,17 +149,17 @@ mod tests {
     }
 
     #[test]
-    fn replicas_are_mended_only_if_the_spare_server_cannot_take_a_new_one() {
+    fn replicas_are_repaired_in_place_only_if_the_spare_server_cannot_take_a_new_one() {
         let planned_with = |spare, damaged: u32, progress: &Progress| {
             let mut chunk = view(3, &[1, 2, 3].map(|server| (server, ReplicaState::Live)));
             chunk.damaged = (1..=damaged).map(ServerId).collect();
             chunk.reported = chunk.damaged.clone();
             let fleet = ClusterView::new(vec![server(1), server(2), server(3), spare], POLICY);
             let plan = plan(&fleet, &[chunk], progress, 7);
-            (plan.adds.len(), plan.mends.len(), plan.drops.len())
+            (plan.adds.len(), plan.in_place.len(), plan.drops.len())
         };
         let mut progress = Progress {
-            mends_left: 64,
+            in_place_left: 64,
             ..Progress::default()
         };
         let mut full = server(4);

@@ -72,8 +72,8 @@ pub struct Progress {
     pub asked: BTreeSet<ChunkId>,
     /// Chunks for which damaged replicas were recently tried.
     pub retries: Retries,
-    /// How many more replicas may be mended at this time.
-    pub mends_left: usize,
+    /// How many more replicas may be repaired in place at this time.
+    pub in_place_left: usize,
     /// Chunks whose replicas are re-read before a damaged one is dropped.
     pub rereading: Rereading,
 }
@@ -141,10 +141,10 @@ pub struct Plan {
     /// Chunks that have their replicas back, and whose stripes are to be deleted.
     pub decoded: Vec<DecodedChunk>,
     /// Damaged replicas whose bad blocks are to be rewritten in place. This changes no row.
-    pub mends: Vec<ReplicationKey>,
+    pub in_place: Vec<ReplicationKey>,
     /// Replicas that their servers are to re-read. This changes no row.
     pub rereads: Vec<ReplicationKey>,
-    /// The chunks among `adds` and `mends` that rely on damaged replicas.
+    /// The chunks among `adds` and `in_place` that rely on damaged replicas.
     pub last_resorts: Vec<ChunkId>,
 }
 
@@ -259,10 +259,10 @@ impl Planner<'_> {
         } else if self.has_no_other_target(&taken) {
             match self.damaged_replica_to_replace(view, seen) {
                 Some(server) => self.make_room(view, seen, server),
-                None => self.mend(view, seen, &taken),
+                None => self.repair_in_place(view, seen, &taken),
             }
         } else {
-            self.mend(view, seen, &taken);
+            self.repair_in_place(view, seen, &taken);
         }
     }
 
@@ -283,21 +283,22 @@ impl Planner<'_> {
         }
     }
 
-    /// Plans to mend the damaged replicas of a chunk in place, if they need it and no server besides those `taken` can store a
+    /// Plans to repair the damaged replicas of a chunk in place, if they need it and no server besides those `taken` can store a
     /// new replica at present.
-    fn mend(&mut self, view: &ChunkView, seen: &Assessment, taken: &[ServerId]) {
-        let replicas = self.fleet.mendable(view, seen);
-        if replicas.is_empty() || replicas.len() > self.progress.mends_left || !self.progress.retries.allows(view.id) {
+    fn repair_in_place(&mut self, view: &ChunkView, seen: &Assessment, taken: &[ServerId]) {
+        let replicas = self.fleet.repairable_in_place(view, seen);
+        if replicas.is_empty() || replicas.len() > self.progress.in_place_left || !self.progress.retries.allows(view.id)
+        {
             return;
         }
         let is_spare = |of: &Candidate| !taken.contains(&of.server) && of.has_room(view.chunk.length);
         if self.fleet.takers().any(is_spare) {
             return;
         }
-        self.progress.mends_left -= replicas.len();
+        self.progress.in_place_left -= replicas.len();
         self.plan.last_resorts.push(view.id);
         self.plan
-            .mends
+            .in_place
             .extend(replicas.iter().map(|replica| key_of(view, replica)));
     }
 

@@ -18,7 +18,7 @@ pub struct Check {
     pub severity: Severity,
     /// The exit code of `gabion admin health` if this is the worst finding: for an error, that of the commands it fails.
     pub exit_code: u8,
-    /// How long its finding is only a note: what a restart or repair mends in that time should wake no operator.
+    /// How long its finding is only a note: a fault that a restart or repair fixes in that time should not wake anyone.
     pub grace: Duration,
     /// When the check finds something.
     pub when: &'static str,

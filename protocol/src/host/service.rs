@@ -9,7 +9,7 @@ const FEEDS_PER_TIMEOUT: u32 = 4;
 /// tasks.
 ///
 /// A server has started once it listens. It does not wait for the rest of its cluster, or the first master could never be
-/// started. The watchdog depends on no disk and no other server either, because a restart would mend neither.
+/// started. The watchdog depends on no disk and no other server either, because a restart would fix neither.
 ///
 /// # Panics
 /// If there is a watchdog and the caller is outside a Tokio runtime.

@@ -200,7 +200,7 @@ fn a_block_that_is_bad_in_every_replica_is_never_served() {
             .node("m1")
             .process()
             .log()
-            .contains("failed to mend")
+            .contains("failed to repair a damaged replica")
             .then_some(())
     });
     let read = cluster.gabion().args(["cat", &path]).run();

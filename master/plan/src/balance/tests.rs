@@ -11,7 +11,7 @@ use super::flows::{PendingTransfers, RecentTransfers, Sums};
 use super::sweep::Sweep;
 use super::*;
 use crate::cluster_view::{Budget, Policy, Server};
-use crate::repair::{self as mending, Assigned, Progress};
+use crate::repair::{self as repair_planner, Assigned, Progress};
 use crate::search::{Hints, Search, chunk_view};
 use crate::verified_replicas::VerifiedReplicas;
 use gabion_state::repair::CreatedReplica;
@@ -230,7 +230,7 @@ impl Sim {
         self.now += BEAT;
         let fleet = self.fleet();
         let before = self.good();
-        let repaired = self.mend(&fleet);
+        let repaired = self.repair(&fleet);
         let moved = self.runs && self.balance(&fleet);
         self.machine.check();
         let after = self.good();
@@ -244,7 +244,7 @@ impl Sim {
         repaired || moved
     }
 
-    fn mend(&mut self, fleet: &ClusterView) -> bool {
+    fn repair(&mut self, fleet: &ClusterView) -> bool {
         let rows = &self.machine.rows;
         let chunks = self
             .leader
@@ -253,7 +253,7 @@ impl Sim {
             .unwrap();
         let mut progress = Progress::default();
         progress.take_stock(fleet, &chunks, &mut self.leader.assigned);
-        let plan = mending::plan(fleet, &chunks, &progress, self.now.as_millis() as u64);
+        let plan = repair_planner::plan(fleet, &chunks, &progress, self.now.as_millis() as u64);
         let planned = !plan.is_empty();
         let commands = [
             Command::ReplicasAbandoned {

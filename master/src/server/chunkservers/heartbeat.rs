@@ -310,8 +310,8 @@ impl Master {
         let copies = self.memory.servers.orders.copies_on(server, REPLICATIONS_MAX);
         let kinds = self.order_kinds(server, copies.is_some()).await?;
         let stripes = self.memory.servers.orders.stripes_on(server);
-        let mends = self.memory.repairs.mends_on(server);
-        if kinds.is_empty() && stripes.is_empty() && mends.is_empty() {
+        let in_place = self.memory.repairs.in_place_on(server);
+        if kinds.is_empty() && stripes.is_empty() && in_place.is_empty() {
             return Ok(Vec::new());
         }
         let view = Box::pin(self.proven_view()).await?;
@@ -333,8 +333,14 @@ impl Master {
             let last = drops.last().copied().filter(|_| drops.len() == DROPS_MAX);
             let drop = |(chunk, replica)| Order::Drop { chunk, replica };
             let mut orders: Vec<Order> = drops.into_iter().map(drop).collect();
-            if kinds.contains(&OrderKind::Copy) || !mends.is_empty() {
-                orders.extend(replicate_orders(view, &access, &assigned, copies.as_deref(), &mends)?);
+            if kinds.contains(&OrderKind::Copy) || !in_place.is_empty() {
+                orders.extend(replicate_orders(
+                    view,
+                    &access,
+                    &assigned,
+                    copies.as_deref(),
+                    &in_place,
+                )?);
             }
             if kinds.contains(&OrderKind::Compact) {
                 orders.extend(compact_orders(view, &access, &built)?);

@@ -27,10 +27,10 @@ const AVOID_MAX: usize = 4096;
 const ASKED: Duration = Duration::from_secs(60);
 /// Most chunks for which operators may ask at one time.
 const ASKED_MAX: usize = 1024;
-/// Most replicas that are being mended at one time.
-const MENDS_MAX: usize = 64;
-/// How long the order to mend a replica is repeated if its server reports no result.
-const MEND_TIME: Duration = Duration::from_secs(10 * 60);
+/// Most replicas that are being repaired in place at one time.
+const IN_PLACE_MAX: usize = 64;
+/// How long the order to repair a replica in place is repeated if its server reports no result.
+const IN_PLACE_TIME: Duration = Duration::from_secs(10 * 60);
 
 /// What a leader keeps in memory of repair, and the signal that starts a round.
 #[derive(Debug, Default)]
@@ -40,8 +40,8 @@ pub(crate) struct Repairs {
     pub(crate) wake: Notify,
     /// Whether chunks are being repaired or searched for: balance and compaction begin nothing then.
     pub(crate) busy: AtomicBool,
-    /// The damaged replicas that their servers are to mend, each with the time at which the order ends.
-    mends: Mutex<BTreeMap<(ServerId, ChunkId, ReplicaNumber), Duration>>,
+    /// The damaged replicas that their servers are to repair in place, each with the time at which the order ends.
+    in_place: Mutex<BTreeMap<(ServerId, ChunkId, ReplicaNumber), Duration>>,
 }
 
 /// What a leader keeps in memory of repair. A round works on a copy of it.
@@ -89,32 +89,32 @@ impl Repairs {
         self.state.lock().avoid.keys().copied().collect()
     }
 
-    /// Forgets the orders to mend replicas that have ended, and returns how many more may be given.
-    pub(crate) fn mends_left(&self, now: Duration) -> usize {
-        let mut mends = self.mends.lock();
-        mends.retain(|_, until| *until > now);
-        MENDS_MAX.saturating_sub(mends.len())
+    /// Forgets the expired orders to repair in place, and returns how many more may be given.
+    pub(crate) fn in_place_left(&self, now: Duration) -> usize {
+        let mut in_place = self.in_place.lock();
+        in_place.retain(|_, until| *until > now);
+        IN_PLACE_MAX.saturating_sub(in_place.len())
     }
 
-    /// Orders the servers of `replicas` to mend them.
-    pub(crate) fn begin_mends(&self, replicas: &[ReplicationKey], now: Duration) {
+    /// Orders the servers of `replicas` to repair them in place.
+    pub(crate) fn begin_in_place(&self, replicas: &[ReplicationKey], now: Duration) {
         let ordered = replicas
             .iter()
-            .map(|key| ((key.server, key.chunk, key.number), now + MEND_TIME));
-        self.mends.lock().extend(ordered);
+            .map(|key| ((key.server, key.chunk, key.number), now + IN_PLACE_TIME));
+        self.in_place.lock().extend(ordered);
     }
 
-    /// Returns the replicas that `server` is to mend.
-    pub(crate) fn mends_on(&self, server: ServerId) -> Vec<ReplicationKey> {
-        let mends = self.mends.lock();
-        let own = mends.keys().filter(|(holder, ..)| *holder == server);
+    /// Returns the replicas that `server` is to repair in place.
+    pub(crate) fn in_place_on(&self, server: ServerId) -> Vec<ReplicationKey> {
+        let in_place = self.in_place.lock();
+        let own = in_place.keys().filter(|(holder, ..)| *holder == server);
         own.map(|&(server, chunk, number)| ReplicationKey { server, chunk, number })
             .collect()
     }
 
-    /// Ends the order to mend a replica, and returns whether there was one.
-    pub(crate) fn end_mend(&self, server: ServerId, chunk: ChunkId, number: ReplicaNumber) -> bool {
-        self.mends.lock().remove(&(server, chunk, number)).is_some()
+    /// Ends the order to repair a replica in place, and returns whether there was one.
+    pub(crate) fn end_in_place(&self, server: ServerId, chunk: ChunkId, number: ReplicaNumber) -> bool {
+        self.in_place.lock().remove(&(server, chunk, number)).is_some()
     }
 
     /// Records that each of `chunks` has a replica that is known to be intact, so that it no longer holds up the last resort of

@@ -140,14 +140,14 @@ async fn scan(master: &Master, view: View, mut search: Search, fleet: ClusterVie
         asked: state.asked.keys().copied().collect(),
         misplaced: Arc::clone(&master.memory.replica_counts.last().misplaced),
     };
-    let (leaving, mends_left) = (hints.leaving.clone(), master.memory.repairs.mends_left(now));
+    let (leaving, in_place_left) = (hints.leaving.clone(), master.memory.repairs.in_place_left(now));
     let rereading = master.memory.repairs.rereads.for_round(now);
     let scanning = read_with(view, move |view| {
         let scanned = search.round(view, &fleet, &hints, now).and_then(|mut chunks| {
             let mut progress = state.count_in_progress(&fleet, &chunks, now);
             progress.rereading = rereading;
             if read::level(view)? >= LEVEL_MENDING {
-                progress.mends_left = mends_left;
+                progress.in_place_left = in_place_left;
             }
             let plan = planner::plan(&fleet, &chunks, &progress, seed);
             plan.last_resorts.iter().for_each(|chunk| state.retries.begin(*chunk));
@@ -177,14 +177,14 @@ async fn propose(master: &Master, term: u64, plan: Plan) -> Result<(), WireError
         give_ups,
         drops,
         decoded,
-        mends,
+        in_place,
         rereads,
         last_resorts,
     } = plan;
     for chunk in last_resorts {
         tracing::warn!(%chunk, "repairing a chunk with the intact blocks of damaged replicas or shards");
     }
-    master.memory.repairs.begin_mends(&mends, monotonic());
+    master.memory.repairs.begin_in_place(&in_place, monotonic());
     master.memory.repairs.rereads.begin(rereads, monotonic());
     Arc::make_mut(&mut master.memory.repairs.state.lock().assigned).extend(sources);
     if adds.len() + give_ups.len() + drops.len() > 0 {

@@ -28,7 +28,7 @@ fn urgent_first(rows: &dyn Rows, keys: Vec<ReplicationKey>) -> Result<Vec<Replic
 
 /// Returns the orders to make replicas on a chunkserver, each with the chunkservers to read from and the tokens for that. Each
 /// replica is read from the server `assigned` to it first. If the server's copies are `known`, they are looked up instead of
-/// scanned for. The damaged replicas `mends` get the same kind of order.
+/// scanned for. The damaged replicas listed in `in_place` get the same kind of order.
 ///
 /// # Errors
 /// [`RowsError`] if the rows cannot be read.
@@ -37,7 +37,7 @@ pub(in crate::server) fn replicate_orders(
     access: &OrderAccess,
     assigned: &Assigned,
     known: Option<&[ReplicationKey]>,
-    mends: &[ReplicationKey],
+    in_place: &[ReplicationKey],
 ) -> Result<Vec<Order>, RowsError> {
     let if_stored = |key: &ReplicationKey| key::get(rows, key).map(|row| row.map(|_| key.clone())).transpose();
     let keys = match known {
@@ -45,7 +45,7 @@ pub(in crate::server) fn replicate_orders(
         None => replications_on(rows, access.target, REPLICATIONS_MAX)?,
     };
     let mut keys = urgent_first(rows, keys)?;
-    for key in mends {
+    for key in in_place {
         // A replica that has been dropped meanwhile must not be created again.
         let state = read::chunk(rows, key.chunk)?.and_then(|chunk| chunk.replica_state(key.server, key.number));
         keys.extend((state == Some(ReplicaState::Live)).then(|| key.clone()));
@@ -73,7 +73,7 @@ pub(in crate::server) fn replicate_orders(
 
 /// Returns the order for the replica `key`, still without sources, and the tokens to read the chunk: healthy servers come first,
 /// and `first` before others like it. If the chunk has a stripe or is a shard, the target follows them as its own proxy, which tells
-/// it to decode the bytes. Damaged replicas are sources only if no healthy one is left, or if the order is to mend a replica.
+/// it to decode the bytes. Damaged replicas are sources only if no healthy one is left, or if the order is to repair a replica in place.
 fn replicate_order(
     rows: &dyn Rows,
     key: &ReplicationKey,
@@ -88,10 +88,10 @@ fn replicate_order(
     sources.retain(|source| !source.is_proxy());
     sources.sort_by_key(|source| (!source.healthy, Some(&source.server) != first));
     let healthy = sources.iter().take_while(|source| source.healthy).count();
-    // The only healthy source of a mend may have bad blocks that nobody has found yet.
-    let is_mend = view.damaged.contains(&access.target);
+    // The only healthy source of a repair in place may have bad blocks that nobody has found yet.
+    let is_in_place = view.damaged.contains(&access.target);
     // Decoding reads the damaged replicas of a shard anyway.
-    if (healthy == 0 || is_mend) && !view.damaged.is_empty() && !view.chunk.is_shard() {
+    if (healthy == 0 || is_in_place) && !view.damaged.is_empty() && !view.chunk.is_shard() {
         sources = signer.replicas_of(view.id, &view.chunk, &[], &access.fleet)?;
         sources.sort_by_key(|source| (!source.healthy, view.damaged.contains(&source.server)));
     }

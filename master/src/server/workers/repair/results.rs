@@ -24,14 +24,14 @@ pub(in crate::server) async fn log(
 ) -> Result<(), WireError> {
     let (mut removed, mut intact) = (Vec::new(), Vec::new());
     let (mut made, mut failed, mut suspected) = (Vec::new(), Vec::new(), Vec::new());
-    let (repairs, mut mended) = (&master.memory.repairs, Vec::new());
+    let (repairs, mut repaired) = (&master.memory.repairs, Vec::new());
     for result in done {
         match result {
-            OrderResult::Replicated { chunk, replica, .. } if repairs.end_mend(server, chunk, replica) => {
-                mended.push((chunk, replica));
+            OrderResult::Replicated { chunk, replica, .. } if repairs.end_in_place(server, chunk, replica) => {
+                repaired.push((chunk, replica));
             }
-            OrderResult::ReplicationFailed { chunk, replica, why } if repairs.end_mend(server, chunk, replica) => {
-                tracing::warn!(%server, %chunk, why, "a chunkserver failed to mend a damaged replica");
+            OrderResult::ReplicationFailed { chunk, replica, why } if repairs.end_in_place(server, chunk, replica) => {
+                tracing::warn!(%server, %chunk, why, "a chunkserver failed to repair a damaged replica in place");
             }
             OrderResult::Dropped { chunk, replica } => removed.push((chunk, replica)),
             OrderResult::Intact { chunk, replica } => {
@@ -80,7 +80,7 @@ pub(in crate::server) async fn log(
             .iter()
             .any(|found| (found.chunk, found.replica) == (*chunk, *replica))
     });
-    // A mended replica is not among these until its server has re-read it.
+    // A repaired replica is not among these until its server has re-read it.
     let created = made.iter().map(|replica| replica.chunk);
     repairs.record_recovered(created.chain(intact.iter().map(|(chunk, _)| *chunk)));
     let most = BATCH_ROWS_MAX;
@@ -89,8 +89,8 @@ pub(in crate::server) async fn log(
             server,
             intact,
         }))
-        // A mended replica counts again, and keeps its report until its server has re-read it from the disk.
-        .chain(batches(&mended, most, |replicas| Command::DamageDoubted {
+        // A repaired replica counts again, and keeps its report until its server has re-read it from the disk.
+        .chain(batches(&repaired, most, |replicas| Command::DamageDoubted {
             server,
             replicas,
         }))
@@ -108,7 +108,7 @@ pub(in crate::server) async fn log(
     for outcome in master.propose_each(&commands).await? {
         log_refused(&outcome?);
     }
-    if !damaged.is_empty() || !mended.is_empty() {
+    if !damaged.is_empty() || !repaired.is_empty() {
         // The chunk has another number of good replicas, and repair should see that at once.
         repairs.wake();
         master.memory.replica_counts.outdate();
