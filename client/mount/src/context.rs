@@ -13,7 +13,6 @@ use gabion_protocol::locks::LockScope;
 use gabion_protocol::messages::master::{Edit, EditAction, LEVEL_ATOMIC_CALLS, Mutated};
 use tokio::sync::Semaphore;
 
-use crate::args::Arguments;
 use crate::attributes::{Owners, Update};
 use crate::cache::Cache;
 use crate::files_ahead::FilesAhead;
@@ -21,6 +20,7 @@ use crate::kernel::Kernel;
 use crate::list_ahead::ListAhead;
 use crate::locks::{Author, Clients, Locks};
 use crate::nodes::{Nodes, Place, ROOT};
+use crate::program::args::Arguments;
 use crate::recent_content::RecentContent;
 use crate::recent_listings::RecentListings;
 use crate::recent_lookups::RecentLookups;

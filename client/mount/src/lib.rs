@@ -3,8 +3,8 @@
 //!
 //! | module | task |
 //! |---|---|
-//! | [`args`], [`helper`] | the command line; the one of mount(8) |
-//! | [`background`], [`serve`], [`mount_table`] | the process from its start to its end; what is mounted where |
+//! | [`program`] | the command line, signals, and going into the background |
+//! | [`serve`], [`mount_table`] | the mount from its start to its end; what is mounted where |
 //! | [`session`], [`kernel`] | the only modules that name `fuser`: requests of the kernel, and notices to it |
 //! | [`waiting`], [`errors`] | how a request ends that the cluster does not serve |
 //! | [`caller`] | the system call and the path behind a lookup, which decide how many queries it needs |
@@ -26,9 +26,7 @@
 //!   needs it only to be queued.
 //! * Memory grows with what is open, not with the number of live files that were seen.
 
-mod args;
 mod attributes;
-mod background;
 mod cache;
 mod caller;
 mod context;
@@ -36,13 +34,13 @@ mod errors;
 mod file;
 mod files_ahead;
 mod filesystem;
-mod helper;
 mod kernel;
 mod list_ahead;
 mod locks;
 mod mount_table;
 mod name_encoding;
 mod nodes;
+mod program;
 mod recent_content;
 mod recent_listings;
 mod recent_lookups;
@@ -59,7 +57,8 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, Parser as _};
 use gabion_client::terminal::Failure;
 
-use args::Arguments;
+use program::args::Arguments;
+use program::{background, helper};
 
 /// Does what the arguments of this process ask for, and returns the exit code of the process.
 pub fn main() -> ExitCode {

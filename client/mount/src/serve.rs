@@ -11,11 +11,12 @@ use gabion_protocol::{process, service};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use crate::args::Arguments;
 use crate::context::Context;
 use crate::filesystem::Filesystem;
 use crate::mount_table::{self, Claim, Options};
-use crate::{background, session};
+use crate::program::args::Arguments;
+use crate::program::background;
+use crate::session;
 
 /// The variable by which the systemd unit says that `SIGINT` announces a restart. The mount then stores its buffers and
 /// ends without unmounting, so that the local directory stays hidden until its successor has mounted.

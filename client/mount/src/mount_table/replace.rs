@@ -15,7 +15,7 @@ use rustix::mount::{
 };
 use rustix::process::{getgid, getuid};
 
-use crate::args::KernelFlag;
+use crate::program::args::KernelFlag;
 
 /// The longest value that `fsconfig(2)` takes.
 const VALUE_BYTES_MAX: usize = 255;

@@ -25,13 +25,13 @@ use gabion_protocol::mounts::SOURCE_PREFIX;
 use nix::fcntl::OFlag;
 use nix::sys::stat::makedev;
 
-use crate::args::{Arguments, KernelFlag};
 use crate::attributes::Stat;
 use crate::caller::Caller;
 use crate::file::Handle;
 use crate::filesystem::{Filesystem, Found, Made, NewEntry};
 use crate::locks::{LockCall, Locker, wal};
 use crate::nodes::Node;
+use crate::program::args::{Arguments, KernelFlag};
 use crate::times::to_system_time;
 use crate::{errors, name_encoding, waiting};
 use dispatch::{Dispatcher, IN_PLACE_MAX};

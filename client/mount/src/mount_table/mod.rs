@@ -25,7 +25,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use crate::args::KernelFlag;
+use crate::program::args::KernelFlag;
 use entries::Entry;
 use outcome::{Announcer, Outcome};
 pub(crate) use replace::Options;
