@@ -20,7 +20,7 @@ use crate::kernel::Kernel;
 use crate::list_ahead::ListAhead;
 use crate::locks::{Author, Clients, Locks};
 use crate::nodes::{Nodes, Place, ROOT};
-use crate::program::args::Arguments;
+use crate::options::MountOptions;
 use crate::recent_content::RecentContent;
 use crate::recent_listings::RecentListings;
 use crate::recent_lookups::RecentLookups;
@@ -92,13 +92,14 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Connects to the cluster. Fails if that is not possible, or `directory` is none.
-    pub(crate) async fn connect(arguments: &Arguments, directory: &FsPath) -> Result<Self, Failure> {
+    /// Connects to the cluster. Fails if that is not possible, or the path to mount is not a directory.
+    pub(crate) async fn connect(options: &MountOptions) -> Result<Self, Failure> {
+        let directory = &options.directory;
         // Half of the memory is for writes, a quarter for reads, and an eighth each for the writing client and the cache.
-        let eighth = arguments.memory / 8;
+        let eighth = options.memory_bytes / 8;
         let share = |eighths: u64| ((eighths * eighth) as usize).min(Semaphore::MAX_PERMITS);
         let (recent_bytes, listing_bytes) = (share(2) / 8, share(1) / 8);
-        let mut config = arguments.config()?;
+        let mut config = options.config.clone();
         config.memory_bytes_max = eighth;
         let wait = config.wait;
         let client = Client::connect(config).await?;
@@ -114,7 +115,7 @@ impl Context {
             true => Place::new(Ino::ROOT, path),
             false => Place::new(entry.ino, FsPath::root()),
         };
-        let is_read_only = arguments.read_only || root.is_in_snapshot();
+        let is_read_only = options.read_only || root.is_in_snapshot();
         if !is_read_only {
             // Mounting read-only instead would look like a success to fstab and systemd.
             let required = client.require_change_options().await;
@@ -128,13 +129,13 @@ impl Context {
                 .stat(&root.path, AttributeFilter::for_stat())
                 .await?,
         );
-        let scope = match arguments.local_locks {
+        let scope = match options.local_locks {
             true => LockScope::Local,
             false => client.lock_scope().await?,
         };
         let writer = client.sibling();
         let locks = Arc::new(Locks::new(scope, client.clone(), writer.clone(), wait));
-        let write_back = (arguments.queues_changes() && !is_read_only)
+        let write_back = (options.write_back && !options.is_sync() && !is_read_only)
             .then(|| Arc::new(WriteBack::new(client.clone(), Arc::clone(&locks), wait, share(1))));
         let write_bytes = share(4 - u64::from(write_back.is_some()));
         Ok(Self {
@@ -143,11 +144,11 @@ impl Context {
             writer,
             directory: directory.clone(),
             is_read_only,
-            uses_trash: !arguments.now && client.trash_page(None, 1).await?.keep_ms > 0,
+            uses_trash: !options.bypass_trash && client.trash_page(None, 1).await?.keep_ms > 0,
             wait,
             nodes: Nodes::new(root),
-            owners: Owners::new(arguments.uid, arguments.gid),
-            cache: Cache::new(arguments.cache.0, share(1) - listing_bytes),
+            owners: Owners::new(options.uid, options.gid),
+            cache: Cache::new(options.cache, share(1) - listing_bytes),
             list_ahead: ListAhead::default(),
             files_ahead: FilesAhead::default(),
             recent_content: RecentContent::new(recent_bytes),
@@ -155,7 +156,7 @@ impl Context {
             recent_lookups: RecentLookups::default(),
             clock,
             kernel: Kernel::default(),
-            space: Space::new(arguments.cache.0),
+            space: Space::new(options.cache),
             write_memory: Arc::new(Semaphore::new(write_bytes)),
             write_memory_max: write_bytes,
             read_memory: Arc::new(Semaphore::new(share(2) - recent_bytes)),

@@ -1,10 +1,21 @@
-//! The program `gabion-mount`: shows a directory of a Gabion cluster as a local one, through FUSE. `docs/use/mount.md` says
-//! what it promises.
+//! Shows a directory of a Gabion cluster as a local one, through FUSE. `docs/reference/mount.md` describes its guarantees.
+//! This crate is both the program `gabion-mount` and a library:
+//!
+//! ```no_run
+//! use gabion_client::{Config, FsPath};
+//! use gabion_mount::{MountOptions, mount};
+//!
+//! let mut options = MountOptions::new(Config::discover()?, FsPath::root(), "/mnt/gabion");
+//! options.read_only = true;
+//! // This returns when the directory is unmounted.
+//! mount(options)?.serve(futures_util::stream::empty())?;
+//! # Ok::<(), gabion_client::terminal::Failure>(())
+//! ```
 //!
 //! | module | task |
 //! |---|---|
 //! | [`program`] | the command line, signals, and going into the background |
-//! | [`serve`], [`mount_table`] | the mount from its start to its end; what is mounted where |
+//! | [`options`], [`serve`], [`mount_table`] | the options; the mount from its start to its end; what is mounted where |
 //! | [`session`], [`kernel`] | the only modules that name `fuser`: requests of the kernel, and notices to it |
 //! | [`waiting`], [`errors`] | how a request ends that the cluster does not serve |
 //! | [`caller`] | the system call and the path behind a lookup, which decide how many queries it needs |
@@ -40,6 +51,7 @@ mod locks;
 mod mount_table;
 mod name_encoding;
 mod nodes;
+mod options;
 mod program;
 mod recent_content;
 mod recent_listings;
@@ -51,42 +63,7 @@ mod times;
 mod waiting;
 mod write_back;
 
-use std::ffi::OsString;
-use std::process::ExitCode;
-
-use clap::{CommandFactory as _, Parser as _};
-use gabion_client::terminal::Failure;
-
-use program::args::Arguments;
-use program::{background, helper};
-
-/// Does what the arguments of this process ask for, and returns the exit code of the process.
-pub fn main() -> ExitCode {
-    let words: Vec<OsString> = std::env::args_os().collect();
-    let is_helper = helper::is_called(&words);
-    let ended = match is_helper {
-        true => helper::translate(&words).and_then(|words| words.map_or(Ok(0), |words| run(&words))),
-        false => run(&words),
-    };
-    let code = ended.unwrap_or_else(Failure::print);
-    ExitCode::from(if is_helper && code != 0 { helper::FAILED } else { code })
-}
-
-/// Returns the description of the command line, from which its manual page is made.
-#[must_use]
-pub fn command() -> clap::Command {
-    Arguments::command()
-}
-
-fn run(words: &[OsString]) -> Result<u8, Failure> {
-    let arguments = Arguments::parse_from(words);
-    if arguments.unmount {
-        mount_table::unmount(arguments.mountpoint(), arguments.lazy, arguments.wait_for_queue()).map(|()| 0)
-    } else if arguments.remount {
-        mount_table::remount(arguments.mountpoint(), arguments.read_only, &arguments.flags).map(|()| 0)
-    } else if arguments.foreground || background::is_child() {
-        serve::run(&arguments).map(|()| 0)
-    } else {
-        background::start(&words[1..])
-    }
-}
+pub use mount_table::{remount, unmount};
+pub use options::{KernelFlag, MountOptions};
+pub use program::{command, main};
+pub use serve::{Mount, Stop, mount};

@@ -1,140 +1,211 @@
-//! The life of a mount: connect, mount, serve until it is unmounted or told to stop, and store what is left.
+//! The life of a mount: connect, mount, serve until it is unmounted or stopped, and store what is left.
 
-use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use futures_util::future::OptionFuture;
+use futures_util::{Stream, StreamExt as _, stream};
 use gabion_client::ErrorCode;
-use gabion_client::terminal::{Failure, text};
-use gabion_protocol::output::note;
-use gabion_protocol::{process, service};
-use tokio::signal::unix::{SignalKind, signal};
+use gabion_client::terminal::Failure;
+use gabion_protocol::config::Size;
+use gabion_protocol::process;
+use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
 use crate::context::Context;
 use crate::filesystem::Filesystem;
-use crate::mount_table::{self, Claim, Options};
-use crate::program::args::Arguments;
-use crate::program::background;
+use crate::mount_table::{self, Announcer, Claim, Options, OwnMount};
+use crate::options::{MEMORY_BYTES_MIN, MountOptions};
 use crate::session;
 
-/// The variable by which the systemd unit says that `SIGINT` announces a restart. The mount then stores its buffers and
-/// ends without unmounting, so that the local directory stays hidden until its successor has mounted.
-const RESTART_ON_SIGINT: &str = "GABION_MOUNT_RESTART_ON_SIGINT";
+/// Mounts a directory of the cluster, in place of a dead mount if there is one. Programs that use the mount wait until you call
+/// [`Mount::serve`].
+///
+/// A mount has an async runtime of its own. Both functions block, so do not call them from an async task.
+///
+/// # Errors
+/// If the cluster cannot be reached, the directory does not exist, Gabion is already mounted there, or the kernel refuses.
+pub fn mount(options: MountOptions) -> Result<Mount, Failure> {
+    Connected::new(options)?.mount()
+}
 
-/// Mounts, and returns when the mount has ended. Fails if it cannot begin, or buffered writes are lost at its end.
-pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    process::abort_on_panic();
-    process::raise_file_limit();
-    let directory = arguments.directory()?;
-    let mountpoint = mount_table::check(arguments.mountpoint())?;
-    let log = arguments.log.as_ref().map(|path| {
-        let opened = File::options().append(true).create(true).open(path);
-        opened.map_err(|error| Failure::local("open", path.display(), &error))
-    });
-    let log = log.transpose()?;
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(process::byte_threads())
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::local("start", "the async runtime", &error))?;
-    let context = Arc::new(runtime.block_on(Context::connect(arguments, &directory))?);
-    let filesystem = Arc::new(Filesystem::new(Arc::clone(&context)));
-    runtime.spawn(Arc::clone(&filesystem).sweep());
-    runtime.spawn(Arc::clone(&filesystem).refresh_memory_maps());
-    runtime.spawn(Arc::clone(&filesystem).follow_notices(arguments.cache.0));
-    if let Some(write_back) = context.write_back.clone() {
-        // The leader sends no notices about what the mount has learnt from a delegation.
-        let filesystem = Arc::clone(&filesystem);
-        runtime.spawn(async move { write_back.send(&|| filesystem.assume_all_changed()).await });
-    }
+/// A request to end a mount. The mount stores its buffered writes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Stop {
+    /// Unmounts.
+    Unmount,
+    /// Leaves a dead mount behind when the process exits. It hides the local directory until the next mount replaces it.
+    Restart,
+}
 
-    let listen = |kind| {
-        let _entered = runtime.enter();
-        signal(kind).map_err(|error| Failure::local("listen for", "signals", &error))
-    };
-    let mut claim = Claim::new(&mountpoint)?;
-    // From here on, a signal no longer kills the process, so it leaves no dead mount behind.
-    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
-    let device = claim.replace_dead(&Options {
-        directory: directory.as_str(),
-        is_read_only: context.is_read_only,
-        allow_other: arguments.allow_other,
-        flags: &arguments.flags,
-    })?;
-    let mounted = session::mount(&filesystem, arguments, &mountpoint, device, runtime.handle());
-    let (serve, device) = mounted.map_err(|error| {
-        Failure::code(
-            ErrorCode::LocalFile,
-            format!("cannot mount at {}: {}", mountpoint.display(), error.to_string().trim()),
-            "mounting requires /dev/fuse; users other than root also need the fuse3 package and must own the mount \
-             point",
-        )
-    })?;
-    let mount = claim.into_mount(device);
-    mount.widen_read_ahead();
-    let mut announcer = context.write_back.as_ref().and_then(|_| {
-        let _entered = runtime.enter();
-        mount.announcer()
-    });
-    if !arguments.quiet {
-        let (shown, how) = (
-            mountpoint.display(),
-            if context.is_read_only { ", read-only" } else { "" },
-        );
-        note(format_args!(
-            "mounted {} at {shown}{how}",
-            text::printable(directory.as_str())
-        ));
-        if mount.hides_files {
-            note(format_args!(
-                "warning: the local directory {shown} is not empty; its files are hidden until you unmount"
-            ));
+/// A file system that is connected to its cluster, and not mounted yet.
+pub(crate) struct Connected {
+    options: MountOptions,
+    filesystem: Arc<Filesystem>,
+    pub(crate) runtime: Runtime,
+}
+
+impl Connected {
+    pub(crate) fn new(mut options: MountOptions) -> Result<Self, Failure> {
+        if options.memory_bytes < MEMORY_BYTES_MIN {
+            let help = format!("allow it at least {}", Size(MEMORY_BYTES_MIN));
+            return Err(Failure::usage("cannot mount: the memory limit is too low", help));
         }
+        options.mountpoint = mount_table::check(&options.mountpoint)?;
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(process::byte_threads())
+            .enable_all()
+            .build()
+            .map_err(|error| Failure::local("start", "the async runtime", &error))?;
+        let filesystem = Arc::new(Filesystem::new(Arc::new(runtime.block_on(Context::connect(&options))?)));
+        runtime.spawn(Arc::clone(&filesystem).sweep());
+        runtime.spawn(Arc::clone(&filesystem).refresh_memory_maps());
+        runtime.spawn(Arc::clone(&filesystem).follow_notices(options.cache));
+        if let Some(write_back) = filesystem.context.write_back.clone() {
+            // The leader sends no notices about what the mount has learnt from a delegation.
+            let filesystem = Arc::clone(&filesystem);
+            runtime.spawn(async move { write_back.send(&|| filesystem.assume_all_changed()).await });
+        }
+        Ok(Self {
+            options,
+            filesystem,
+            runtime,
+        })
     }
-    background::detach(log).map_err(|error| Failure::local("leave", "the terminal", &error))?;
-    process::init_logging();
 
-    let unmounted = CancellationToken::new();
-    let serving = async {
-        let at_end = unmounted.clone().drop_guard();
-        let served = tokio::task::spawn_blocking(move || {
-            let _at_end = at_end;
-            serve()
+    pub(crate) fn mount(self) -> Result<Mount, Failure> {
+        let (options, context) = (&self.options, &self.filesystem.context);
+        let mut claim = Claim::new(&options.mountpoint)?;
+        let device = claim.replace_dead(&Options {
+            directory: options.directory.as_str(),
+            is_read_only: context.is_read_only,
+            allow_other: options.allow_other,
+            flags: &options.flags,
+        })?;
+        let mounted = session::mount(&self.filesystem, options, device, self.runtime.handle());
+        let (session, device) = mounted.map_err(|error| {
+            let shown = options.mountpoint.display();
+            Failure::code(
+                ErrorCode::LocalFile,
+                format!("cannot mount at {shown}: {}", error.to_string().trim()),
+                "mounting requires /dev/fuse; users other than root also need the fuse3 package and must own the \
+                 mount point",
+            )
+        })?;
+        let own = claim.into_mount(device);
+        own.widen_read_ahead();
+        let announcer = context.write_back.as_ref().and_then(|_| {
+            let _entered = self.runtime.enter();
+            own.announcer()
         });
-        service::notify_ready();
-        let (served, is_restart) = tokio::select! {
-            served = served => (served.unwrap_or_else(|error| Err(error.into())), false),
-            _ = terminate.recv() => (Ok(()), false),
-            _ = interrupt.recv() => (Ok(()), std::env::var_os(RESTART_ON_SIGINT).is_some()),
+        Ok(Mount {
+            session: Box::new(session),
+            own,
+            announcer,
+            path: self.options.mountpoint,
+            filesystem: self.filesystem,
+            runtime: self.runtime,
+        })
+    }
+}
+
+/// A mounted directory, as [`mount`] returns it.
+#[must_use = "programs that use the mount wait until it is served"]
+pub struct Mount {
+    /// Answers the kernel's requests until the connection ends.
+    session: Box<dyn FnOnce() -> io::Result<()> + Send>,
+    own: OwnMount,
+    announcer: Option<Announcer>,
+    path: PathBuf,
+    filesystem: Arc<Filesystem>,
+    runtime: Runtime,
+}
+
+impl fmt::Debug for Mount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Mount")
+            .field("path", &self.path)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Mount {
+    /// Returns the absolute path of the mount point.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns whether the mount refuses changes. A mount of a snapshot always does.
+    #[must_use]
+    pub fn is_read_only(&self) -> bool {
+        self.filesystem.context.is_read_only
+    }
+
+    /// Returns whether the local directory has entries, which the mount hides.
+    #[must_use]
+    pub fn hides_files(&self) -> bool {
+        self.own.hides_files
+    }
+
+    /// Serves the mount until it is unmounted, or until `stops` yields a request. If the write-back queue cannot be stored at
+    /// that point, the mount keeps trying until a further request makes it give up.
+    ///
+    /// The connection to the kernel lasts until programs have closed their files in the mount, or until this process exits.
+    ///
+    /// # Errors
+    /// If buffered writes are lost, or the connection to the kernel fails. The mount then stays in place, as it does after a crash.
+    pub fn serve(self, stops: impl Stream<Item = Stop>) -> Result<(), Failure> {
+        let Self {
+            session,
+            own,
+            mut announcer,
+            path,
+            filesystem,
+            runtime,
+        } = self;
+        let unmounted = CancellationToken::new();
+        let serving = async {
+            let mut stops = pin!(stops.chain(stream::pending()));
+            let at_end = unmounted.clone().drop_guard();
+            let served = tokio::task::spawn_blocking(move || {
+                let _at_end = at_end;
+                session()
+            });
+            let (served, stop) = tokio::select! {
+                served = served => (served.unwrap_or_else(|error| Err(error.into())), None),
+                stop = stops.next() => (Ok(()), stop),
+            };
+            let stopped_again = async {
+                stops.next().await;
+            };
+            // The mount stays until all is stored, or programs would write into the local directory below it meanwhile.
+            (served, stop, filesystem.finish(stopped_again).await)
         };
-        let stopped_again = async {
-            tokio::select! {
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
+        let ended = runtime.block_on(async {
+            let announcing = announcer
+                .as_mut()
+                .zip(filesystem.context.write_back.as_ref())
+                .map(|(announcer, write_back)| announcer.serve(async || write_back.sync_patiently().await, &unmounted));
+            let (served, stop, stored) = tokio::select! {
+                Some(never) = OptionFuture::from(announcing) => match never {},
+                ended = serving => ended,
+            };
+            stored.map_err(|errno| Failure::local("store", "the remaining buffered writes", &errno.into()))?;
+            if let Some(announcer) = announcer {
+                announcer.announce_success();
             }
-        };
-        // The mount stays until all is stored, or programs would write into the local directory below it meanwhile.
-        (served, is_restart, filesystem.finish(stopped_again).await)
-    };
-    let ended = runtime.block_on(async {
-        let announcing = announcer
-            .as_mut()
-            .zip(context.write_back.as_ref())
-            .map(|(announcer, write_back)| announcer.serve(async || write_back.sync_patiently().await, &unmounted));
-        let (served, is_restart, stored) = tokio::select! {
-            Some(never) = OptionFuture::from(announcing) => match never {},
-            ended = serving => ended,
-        };
-        // A failure leaves a dead mount, as a crash does: a supervisor restarts the mount after both.
-        stored.map_err(|errno| Failure::local("store", "the remaining buffered writes", &errno.into()))?;
-        if let Some(announcer) = announcer {
-            announcer.announce_success();
-        }
-        served.map_err(|error| Failure::local("serve", mountpoint.display(), &error))?;
-        if is_restart { Ok(()) } else { mount.unmount() }
-    });
-    // The session lasts as long as any program has a file open.
-    runtime.shutdown_background();
-    ended
+            served.map_err(|error| Failure::local("serve", path.display(), &error))?;
+            match stop {
+                Some(Stop::Restart) => Ok(()),
+                Some(Stop::Unmount) | None => own.unmount(),
+            }
+        });
+        // The session lasts as long as any program has a file open.
+        runtime.shutdown_background();
+        ended
+    }
 }

@@ -25,9 +25,10 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use crate::program::args::KernelFlag;
+use crate::options::KernelFlag;
 use entries::Entry;
-use outcome::{Announcer, Outcome};
+pub(crate) use outcome::Announcer;
+use outcome::Outcome;
 pub(crate) use replace::Options;
 
 /// Longest wait for the lock of a mount point. Gabion holds it only briefly, but any other program can take it too.
@@ -150,9 +151,11 @@ impl OwnMount {
     }
 }
 
-/// Changes the flags of the running mount at `mountpoint`. The kernel enforces them, so the mount's process takes no part. Fails
-/// if Gabion is not mounted there, or if the mount is to become read-only while a file is open for writing.
-pub(crate) fn remount(mountpoint: &Path, is_read_only: bool, flags: &[KernelFlag]) -> Result<(), Failure> {
+/// Changes the flags of the running mount at `mountpoint`. The kernel enforces them, so the mount's process takes no part.
+///
+/// # Errors
+/// If Gabion is not mounted there, or if the mount is to become read-only while a file is open for writing.
+pub fn remount(mountpoint: &Path, is_read_only: bool, flags: &[KernelFlag]) -> Result<(), Failure> {
     let shown = mountpoint.display();
     let cannot = |error: io::Error| Failure::local("remount", &shown, &error);
     let path = resolve(mountpoint).map_err(cannot)?;
@@ -178,9 +181,12 @@ pub(crate) fn remount(mountpoint: &Path, is_read_only: bool, flags: &[KernelFlag
     mount(None::<&str>, &path, None::<&str>, new, None::<&str>).map_err(|errno| cannot(errno.into()))
 }
 
-/// Unmounts Gabion from `mountpoint`, and any dead mounts beneath it. Fails if it is not mounted there, or if it is in
-/// use and `is_lazy` is false. Unless `is_lazy`, it also gives `--write-back` the time `wait` to store its queue.
-pub(crate) fn unmount(mountpoint: &Path, is_lazy: bool, wait: Duration) -> Result<(), Failure> {
+/// Unmounts Gabion from `mountpoint`, and any dead mounts beneath it. Unless `is_lazy`, this waits up to `wait` for the mount to
+/// store its write-back queue.
+///
+/// # Errors
+/// If Gabion is not mounted there. Unless `is_lazy`, also if the mount is in use, or its queue is lost or not stored in time.
+pub fn unmount(mountpoint: &Path, is_lazy: bool, wait: Duration) -> Result<(), Failure> {
     let shown = mountpoint.display();
     let path = resolve(mountpoint).map_err(|error| Failure::local("unmount", &shown, &error))?;
     let lock = lock(&path);

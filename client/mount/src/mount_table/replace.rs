@@ -15,7 +15,7 @@ use rustix::mount::{
 };
 use rustix::process::{getgid, getuid};
 
-use crate::program::args::KernelFlag;
+use crate::options::KernelFlag;
 
 /// The longest value that `fsconfig(2)` takes.
 const VALUE_BYTES_MAX: usize = 255;

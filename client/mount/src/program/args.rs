@@ -3,15 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::{Parser, ValueEnum};
+use clap::Parser;
 use gabion_client::terminal::Failure;
 use gabion_client::{Config, FsPath, Settings};
 use gabion_protocol::config::{Size, Span};
 
-/// Longer than the wait of other commands: few programs repeat a call that has failed.
+use crate::options::{KernelFlag, MEMORY_BYTES_MIN, MountOptions};
+
+/// A mount waits longer than other commands do, because few programs retry a call that has failed.
 const WAIT: Duration = Duration::from_secs(120);
-/// With less, a buffer would not hold the kernel's largest write.
-const MEMORY_BYTES_MIN: u64 = 32 << 20;
 
 /// Mount the cluster, or one of its directories, as a local file system
 #[derive(Debug, Parser)]
@@ -41,28 +41,28 @@ pub(crate) struct Arguments {
     pub(crate) read_only: bool,
     /// Let other users of this machine access the mount, subject to file permissions
     #[arg(long)]
-    pub(crate) allow_other: bool,
+    allow_other: bool,
     /// How long to cache metadata; changes from other machines can take this long to appear
     #[arg(long, value_name = "TIME", default_value = "1s")]
-    pub(crate) cache: Span,
+    cache: Span,
     /// Memory limit for buffered writes and read-ahead
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = memory)]
-    pub(crate) memory: u64,
+    memory: u64,
     /// Delete files permanently instead of moving them to the trash
     #[arg(long)]
-    pub(crate) now: bool,
+    now: bool,
     /// Apply file locks only within this mount, not across machines
     #[arg(long)]
-    pub(crate) local_locks: bool,
+    local_locks: bool,
     /// Speed up work on many small files by storing changes in the background; a crash can lose the last second, even of closed files
     #[arg(long)]
-    pub(crate) write_back: bool,
+    write_back: bool,
     /// Show all files as owned by this user ID
     #[arg(long, value_name = "N")]
-    pub(crate) uid: Option<u32>,
+    uid: Option<u32>,
     /// Show all files as owned by this group ID
     #[arg(long, value_name = "N")]
-    pub(crate) gid: Option<u32>,
+    gid: Option<u32>,
     /// Mount flags for the kernel, as described in mount(8)
     #[arg(long, value_name = "FLAG,…", value_delimiter = ',')]
     pub(crate) flags: Vec<KernelFlag>,
@@ -101,21 +101,13 @@ pub(crate) struct Arguments {
     pub(crate) remount: bool,
 }
 
-/// A flag of mount(8) that the kernel carries out.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum KernelFlag {
-    Noexec,
-    Suid,
-    Sync,
-}
-
 impl Arguments {
     pub(crate) fn mountpoint(&self) -> &Path {
         self.paths.last().expect("clap demands a path")
     }
 
-    /// Returns the directory of the cluster, given as `/a/b` or `gabion:/a/b`. Fails if that is no path.
-    pub(crate) fn directory(&self) -> Result<FsPath, Failure> {
+    /// Returns the directory of the cluster, given as `/a/b` or `gabion:/a/b`. Fails if that is not a valid path.
+    fn directory(&self) -> Result<FsPath, Failure> {
         let help = "specify the cluster directory and then the mount point, as in `gabion mount /photos ~/photos`";
         let directory = match self.paths.as_slice() {
             [_] => return Ok(FsPath::root()),
@@ -127,9 +119,24 @@ impl Arguments {
         FsPath::parse(text.strip_prefix("gabion:").unwrap_or(text)).map_err(|error| wrong(&error.to_string()))
     }
 
-    /// Returns whether changes may be queued. The flag `sync` asks for the opposite, and wins.
-    pub(crate) fn queues_changes(&self) -> bool {
-        self.write_back && !self.flags.contains(&KernelFlag::Sync)
+    /// Returns the options of the mount. Fails if the directory is invalid, or the masters or the key are not configured.
+    pub(crate) fn options(&self) -> Result<MountOptions, Failure> {
+        let directory = self.directory()?;
+        Ok(MountOptions {
+            config: self.config()?,
+            directory,
+            mountpoint: self.mountpoint().to_owned(),
+            read_only: self.read_only,
+            allow_other: self.allow_other,
+            cache: self.cache.0,
+            memory_bytes: self.memory,
+            bypass_trash: self.now,
+            local_locks: self.local_locks,
+            write_back: self.write_back,
+            uid: self.uid,
+            gid: self.gid,
+            flags: self.flags.clone(),
+        })
     }
 
     /// Returns how long unmounting waits for the queue of `--write-back`.
@@ -140,7 +147,7 @@ impl Arguments {
     }
 
     /// Returns how to reach the cluster. Fails as [`Config::with_settings`] does.
-    pub(crate) fn config(&self) -> Result<Config, Failure> {
+    fn config(&self) -> Result<Config, Failure> {
         let is_unset = std::env::var_os("GABION_WAIT").is_none_or(|value| value.is_empty());
         Ok(Config::with_settings(Settings {
             masters: (!self.masters.is_empty()).then(|| self.masters.clone()),

@@ -1,5 +1,5 @@
-//! Going into the background. The program starts itself again, which unlike `fork` is safe, and ends when that child
-//! says on its standard output that the mount answers. Until then the child's errors reach the terminal.
+//! Going into the background. `fork` is not safe here, so the program starts itself again. The parent exits when the child reports
+//! on its standard output that it has mounted. Until then the child's errors reach the terminal.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use gabion_client::terminal::Failure;
 use nix::unistd::{dup2_stderr, setsid};
 
-/// The variable by which the child knows its part.
+/// This variable is set in the child.
 const CHILD: &str = "GABION_MOUNT_CHILD";
 
 /// Whether [`start`] has started this process.

@@ -1,5 +1,102 @@
 //! The program `gabion-mount`. It parses its arguments, handles signals, and leaves the rest to the library.
 
-pub(crate) mod args;
-pub(crate) mod background;
-pub(crate) mod helper;
+mod args;
+mod background;
+mod helper;
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io;
+use std::process::ExitCode;
+
+use clap::{CommandFactory as _, Parser as _};
+use futures_util::{Stream, stream};
+use gabion_client::terminal::{Failure, text};
+use gabion_protocol::output::note;
+use gabion_protocol::{process, service};
+use tokio::runtime::Runtime;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::mount_table::{remount, unmount};
+use crate::serve::{Connected, Stop};
+use args::Arguments;
+
+/// The systemd unit sets this variable to say that `SIGINT` announces a restart.
+const RESTART_ON_SIGINT: &str = "GABION_MOUNT_RESTART_ON_SIGINT";
+
+/// Does what the arguments of this process ask for, and returns the exit code of the process.
+pub fn main() -> ExitCode {
+    let words: Vec<OsString> = std::env::args_os().collect();
+    let is_helper = helper::is_called(&words);
+    let ended = match is_helper {
+        true => helper::translate(&words).and_then(|words| words.map_or(Ok(0), |words| run(&words))),
+        false => run(&words),
+    };
+    let code = ended.unwrap_or_else(Failure::print);
+    ExitCode::from(if is_helper && code != 0 { helper::FAILED } else { code })
+}
+
+/// Returns the description of the command line, from which its manual page is generated.
+#[must_use]
+pub fn command() -> clap::Command {
+    Arguments::command()
+}
+
+fn run(words: &[OsString]) -> Result<u8, Failure> {
+    let arguments = Arguments::parse_from(words);
+    if arguments.unmount {
+        unmount(arguments.mountpoint(), arguments.lazy, arguments.wait_for_queue()).map(|()| 0)
+    } else if arguments.remount {
+        remount(arguments.mountpoint(), arguments.read_only, &arguments.flags).map(|()| 0)
+    } else if arguments.foreground || background::is_child() {
+        serve(&arguments).map(|()| 0)
+    } else {
+        background::start(&words[1..])
+    }
+}
+
+/// Mounts, and returns when the mount has ended.
+fn serve(arguments: &Arguments) -> Result<(), Failure> {
+    process::abort_on_panic();
+    process::raise_file_limit();
+    let options = arguments.options()?;
+    let log = arguments.log.as_ref().map(|path| {
+        let opened = File::options().append(true).create(true).open(path);
+        opened.map_err(|error| Failure::local("open", path.display(), &error))
+    });
+    let (log, directory) = (log.transpose()?, options.directory.clone());
+    // A signal kills the process while it waits for the cluster. Once it mounts, that would leave a dead mount behind.
+    let connected = Connected::new(options)?;
+    let stops = signals(&connected.runtime).map_err(|error| Failure::local("listen for", "signals", &error))?;
+    let mount = connected.mount()?;
+    if !arguments.quiet {
+        let (directory, shown) = (text::printable(directory.as_str()), mount.path().display());
+        let how = if mount.is_read_only() { ", read-only" } else { "" };
+        note(format_args!("mounted {directory} at {shown}{how}"));
+        if mount.hides_files() {
+            note(format_args!(
+                "warning: the local directory {shown} is not empty; its files are hidden until you unmount"
+            ));
+        }
+    }
+    background::detach(log).map_err(|error| Failure::local("leave", "the terminal", &error))?;
+    process::init_logging();
+    service::notify_ready();
+    mount.serve(stops)
+}
+
+/// Catches `SIGTERM` and `SIGINT` from now on, and returns them as requests to stop.
+fn signals(runtime: &Runtime) -> io::Result<impl Stream<Item = Stop> + use<>> {
+    let _entered = runtime.enter();
+    let on = |kind, stop| {
+        let mut signal = signal(kind)?;
+        io::Result::Ok(stream::poll_fn(move |context| {
+            signal.poll_recv(context).map(|received| received.map(|()| stop))
+        }))
+    };
+    let on_interrupt = std::env::var_os(RESTART_ON_SIGINT).map_or(Stop::Unmount, |_| Stop::Restart);
+    Ok(stream::select(
+        on(SignalKind::terminate(), Stop::Unmount)?,
+        on(SignalKind::interrupt(), on_interrupt)?,
+    ))
+}

@@ -7,7 +7,6 @@ mod readers;
 use std::borrow::Cow;
 use std::ffi::OsStr;
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
 use fuser::asynchronous::{EntryResponse, LockResponse, OpenResponse, RequestContext as Request, Result};
@@ -31,7 +30,7 @@ use crate::file::Handle;
 use crate::filesystem::{Filesystem, Found, Made, NewEntry};
 use crate::locks::{LockCall, Locker, wal};
 use crate::nodes::Node;
-use crate::program::args::{Arguments, KernelFlag};
+use crate::options::{KernelFlag, MountOptions};
 use crate::times::to_system_time;
 use crate::{errors, name_encoding, waiting};
 use dispatch::{Dispatcher, IN_PLACE_MAX};
@@ -41,15 +40,14 @@ const BLOCK_BYTES: u64 = 4096;
 /// Inode numbers are never used twice, so they need no generation.
 const GENERATION: Generation = Generation(0);
 
-/// Mounts at `mountpoint`, unless `device` is the FUSE device of a mount that is there already. Returns the function that
+/// Mounts, unless `device` is the FUSE device of a mount that is there already. Returns the function that
 /// serves requests until the mount ends, and a duplicate of the device.
 ///
 /// If `fuser` has mounted, it unmounts the path when the function is dropped, unless the connection has ended. So call
 /// the function without delay: it returns when the connection ends.
 pub(crate) fn mount(
     filesystem: &Arc<Filesystem>,
-    arguments: &Arguments,
-    mountpoint: &Path,
+    options: &MountOptions,
     device: Option<std::os::fd::OwnedFd>,
     runtime: &tokio::runtime::Handle,
 ) -> io::Result<(impl FnOnce() -> io::Result<()> + use<>, std::os::fd::OwnedFd)> {
@@ -67,14 +65,12 @@ pub(crate) fn mount(
             MountOption::RW
         },
     ];
-    config
-        .mount_options
-        .extend(arguments.flags.iter().map(|flag| match flag {
-            KernelFlag::Noexec => MountOption::NoExec,
-            KernelFlag::Suid => MountOption::Suid,
-            KernelFlag::Sync => MountOption::Sync,
-        }));
-    config.acl = if arguments.allow_other {
+    config.mount_options.extend(options.flags.iter().map(|flag| match flag {
+        KernelFlag::Noexec => MountOption::NoExec,
+        KernelFlag::Suid => MountOption::Suid,
+        KernelFlag::Sync => MountOption::Sync,
+    }));
+    config.acl = if options.allow_other {
         SessionACL::All
     } else {
         SessionACL::Owner
@@ -83,12 +79,12 @@ pub(crate) fn mount(
     config.n_threads = Some(threads);
     let requests = Requests {
         fs: Arc::clone(filesystem),
-        is_sync: arguments.flags.contains(&KernelFlag::Sync),
+        is_sync: options.is_sync(),
     };
     let adapter = Dispatcher::new(requests, runtime, threads);
     let session = match device {
         Some(device) => Session::from_fd(adapter, device, config.acl, config)?,
-        None => Session::new(adapter, mountpoint, &config)?,
+        None => Session::new(adapter, &options.mountpoint, &config)?,
     };
     let device = std::os::fd::AsFd::as_fd(&session).try_clone_to_owned()?;
     context.kernel.connect(session.notifier());
