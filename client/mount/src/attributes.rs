@@ -83,7 +83,8 @@ impl Update {
             AttributeChange::Set { .. }
             | AttributeChange::Create { .. }
             | AttributeChange::Replace { .. }
-            | AttributeChange::Remove { .. } => false,
+            | AttributeChange::Remove { .. }
+            | AttributeChange::InheritGroup => false,
         };
         self.mode.is_none_or(|mode| mode == file.entry.mode) && self.changes.iter().all(changes_nothing)
     }

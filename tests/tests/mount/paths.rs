@@ -49,6 +49,16 @@ fn a_directory_that_was_moved_elsewhere_can_be_moved_again() {
     );
 }
 
+#[test]
+fn a_new_entry_takes_the_group_that_its_directory_has_now() {
+    needs!();
+    run_on_two_machines(
+        r#"mkdir d; cd d; stat .; chgrp 1234 $OTHER/d; chmod g+s $OTHER/d
+        python3 -Ic 'import os; os.mkdir("a", 0o700); os.chmod(os.environ["OTHER"] + "/d", 0o755); os.mkdir("b", 0o700)'
+        [ "$(stat -c '%g %a' a b | xargs)" = "1234 2700 $(id -g) 700" ]"#,
+    );
+}
+
 /// Each change leaves the directory's size and modification time as they were.
 #[test]
 fn a_listing_shows_the_names_that_the_directory_has_now() {

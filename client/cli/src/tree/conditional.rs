@@ -75,7 +75,8 @@ impl<'a> Current<'a> {
                 | AttributeChange::Create { .. }
                 | AttributeChange::Replace { .. }
                 | AttributeChange::Remove { .. }
-                | AttributeChange::DropPrivileges => None,
+                | AttributeChange::DropPrivileges
+                | AttributeChange::InheritGroup => None,
             });
             let (owner, group) = owners.unwrap_or_default();
             let attributes = LinkAttributes {

@@ -275,7 +275,7 @@ async fn store(
     // One at a time, so that an attribute that the cluster refuses does not keep the others from being stored.
     for change in attribute_changes(here.attributes_beside(&there.attributes), &there.attributes) {
         let what = match &change {
-            AttributeChange::Owner { .. } => "owner".to_owned(),
+            AttributeChange::Owner { .. } | AttributeChange::InheritGroup => "owner".to_owned(),
             AttributeChange::DropPrivileges => "mode".to_owned(),
             AttributeChange::Set { name, .. }
             | AttributeChange::Create { name, .. }

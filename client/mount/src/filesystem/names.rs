@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use gabion_client::{AttributeFilter, CreateOptions, Metadata};
+use gabion_client::{AttributeChange, AttributeFilter, CreateOptions, Metadata};
 use gabion_protocol::messages::master::{EditAction, Mutated, SpecialFile};
 
 use super::lookup::Found;
@@ -13,7 +13,7 @@ use crate::errors::{Errno, Result, by_name};
 use crate::locks::Author;
 use crate::nodes::{Node, Place};
 
-/// What is to be made.
+/// An entry to create.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum NewEntry<'a> {
     File { mode: u32 },
@@ -80,13 +80,20 @@ impl Filesystem {
         }
     }
 
-    /// Returns the attributes of a new file in `directory` for the user and group `owner`, and the directory's setgid bit.
-    async fn inherited(&self, directory: Node, owner: (u32, u32)) -> Result<(Update, u32)> {
+    /// Returns the attributes of a new entry of `directory` with `mode` for the user and group `owner`. Also returns the bits that
+    /// a new subdirectory must add to its mode.
+    async fn inherited(&self, directory: Node, mode: u32, owner: (u32, u32)) -> Result<(Update, u32)> {
+        let (owners, mut update) = (&self.context.owners, Update::default());
+        // The kernel has allowed a setgid file for the group that it has seen. The masters must not choose another one.
+        if self.context.has_atomic_calls() && mode & SETGID == 0 {
+            update.changes = vec![
+                owners.change(Some(owner.0), Some(owner.1)),
+                AttributeChange::InheritGroup,
+            ];
+            return Ok((update, 0));
+        }
         let above = self.stat(directory).await?.metadata;
-        let update = Update {
-            changes: vec![self.context.owners.for_new(owner, &above)],
-            ..Update::default()
-        };
+        update.changes = vec![owners.for_new(owner, &above)];
         Ok((update, above.entry.mode & SETGID))
     }
 
@@ -101,7 +108,11 @@ impl Filesystem {
     ) -> Result<Made> {
         let author = self.context.locks.admit(user).await?;
         let place = self.child(directory, name)?.writable()?;
-        let (update, setgid) = self.inherited(directory, owner).await?;
+        let mode = match new {
+            NewEntry::File { mode } | NewEntry::Directory { mode } | NewEntry::Special { mode, .. } => mode,
+            NewEntry::Symlink { .. } => 0,
+        };
+        let (update, setgid) = self.inherited(directory, mode, owner).await?;
         let action = match new {
             NewEntry::File { mode } => EditAction::CreateFile {
                 options: CreateOptions::default().mode(mode).into(),
@@ -138,7 +149,7 @@ impl Filesystem {
         }
         let author = self.context.locks.admit(user).await?;
         let place = self.context.nodes.place(directory)?.writable()?;
-        let (update, _) = self.inherited(directory, owner).await?;
+        let (update, _) = self.inherited(directory, mode, owner).await?;
         let (change, sent) = (
             Change::new(EditAction::CreateUnnamed { mode }).with(update),
             Instant::now(),

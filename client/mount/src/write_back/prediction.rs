@@ -18,6 +18,7 @@ use gabion_protocol::messages::master::{
 };
 
 use super::tree::{Directory, Inode, Slot, Tree, entries_of};
+use crate::attributes::SETGID;
 
 /// A file with more names or extents is changed directly. One command then stays far below the masters' limits.
 const NAMES_MAX: usize = 4;
@@ -160,7 +161,7 @@ impl Tree {
         let is_storable = |name: &Option<String>| name.as_ref().is_none_or(|name| name.len() <= NAME_BYTES_MAX);
         require(edit.options.attributes.changes.iter().all(|change| match change {
             AttributeChange::Owner { owner, group } => is_storable(owner) && is_storable(group),
-            AttributeChange::DropPrivileges => true,
+            AttributeChange::DropPrivileges | AttributeChange::InheritGroup => true,
             AttributeChange::Set { .. }
             | AttributeChange::Create { .. }
             | AttributeChange::Replace { .. }
@@ -311,12 +312,23 @@ impl Tree {
             }
             _ => Some(edit.base),
         };
+        let inherited_group = match edit.options.attributes.changes.contains(&AttributeChange::InheritGroup) {
+            true => Some(&self.inodes[&edit.base].metadata).filter(|above| above.entry.mode & SETGID != 0),
+            false => None,
+        };
+        let inherited_group = inherited_group.map(|above| above.attributes.group.clone());
         let entry = subject.map(|ino| {
             let inode = self.inodes.get_mut(&ino).expect("the check has found the inode");
             if let EditAction::Write(write) = &edit.action {
                 change_content(&mut inode.metadata, write, now);
             }
             set_attributes(&mut inode.metadata, &edit.options.attributes, *times);
+            if let Some(group) = inherited_group {
+                inode.metadata.attributes.group = group;
+                if inode.metadata.entry.is_directory() {
+                    inode.metadata.entry.mode |= SETGID;
+                }
+            }
             touched.extend(inode.names.iter().map(|(directory, _)| *directory).chain([ino]));
             inode.metadata.clone()
         });

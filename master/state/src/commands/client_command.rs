@@ -165,7 +165,7 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         Is::SetAttributes { path, .. } => on("change ", path).writes(path),
         Is::ChangeAttributes { path, change } => match change {
             AttributeChange::Owner { .. } | AttributeChange::Set { .. } | AttributeChange::Create { .. }
-            | AttributeChange::Replace { .. } => on("change ", path).writes(path).needs_space(),
+            | AttributeChange::Replace { .. } | AttributeChange::InheritGroup => on("change ", path).writes(path).needs_space(),
             AttributeChange::Remove { .. } | AttributeChange::DropPrivileges => on("change ", path).writes(path),
         }
         .needs_level(attribute_level(change)),
@@ -278,8 +278,9 @@ fn edit_rules(edit: &Edit) -> Rules<'_> {
 fn attribute_level(change: &AttributeChange) -> u32 {
     match change {
         AttributeChange::Owner { .. } | AttributeChange::Set { .. } | AttributeChange::Remove { .. } => LEVEL_FIRST,
-        AttributeChange::Create { .. } | AttributeChange::Replace { .. } | AttributeChange::DropPrivileges => {
-            LEVEL_ATOMIC_CALLS
-        }
+        AttributeChange::Create { .. }
+        | AttributeChange::Replace { .. }
+        | AttributeChange::DropPrivileges
+        | AttributeChange::InheritGroup => LEVEL_ATOMIC_CALLS,
     }
 }

@@ -14,6 +14,8 @@ use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{Attributes, AttributesKey, InodeKey};
 use crate::tx::{ApplyError, Tx};
 
+const SETGID: u32 = 0o2000;
+
 /// Changes the attributes of what a path leads to. Symlinks are followed.
 pub(crate) fn change(tx: &mut Tx<'_>, path: &FsPath, change: &AttributeChange) -> Result<Outcome, ApplyError> {
     let path = symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, Need::WRITE)?;
@@ -22,7 +24,7 @@ pub(crate) fn change(tx: &mut Tx<'_>, path: &FsPath, change: &AttributeChange) -
     names::answer(tx, &path, ino)
 }
 
-/// Changes the attributes of the inode `ino`. `path` is only for refusals.
+/// Changes the attributes of the inode `ino`. `path` is its path, or for a new file without a name, that of its directory.
 pub(crate) fn change_of(
     tx: &mut Tx<'_>,
     path: &FsPath,
@@ -41,6 +43,9 @@ pub(crate) fn change_of(
         let mode = without_privileges(tx.require(&InodeKey(ino))?.mode);
         names::set_mode_and_time(tx, ino, Some(mode), None)?;
     }
+    if changes.contains(&AttributeChange::InheritGroup) {
+        inherit_group(tx, path, ino, &mut attributes)?;
+    }
     let bytes = attributes.bytes();
     if bytes > limits::ATTRIBUTES_BYTES_MAX {
         return Err(Refusal::AttributesTooLarge { bytes: bytes as u64 }.into());
@@ -54,6 +59,25 @@ pub(crate) fn change_of(
     if tx.change_ms.is_some() {
         let mut inode = tx.require(&InodeKey(ino))?;
         tx.put_changed(ino, &mut inode);
+    }
+    Ok(())
+}
+
+/// Applies [`AttributeChange::InheritGroup`] to the inode `ino` and its `attributes`.
+fn inherit_group(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, attributes: &mut Attributes) -> Result<(), ApplyError> {
+    let inode = tx.require(&InodeKey(ino))?;
+    let directory = match inode.has_name() {
+        true => inode.parent.ino,
+        false => names::find(tx.rows(), path)?.ino,
+    };
+    if tx
+        .get(&InodeKey(directory))?
+        .is_some_and(|above| above.mode & SETGID != 0)
+    {
+        attributes.group = tx.get(&AttributesKey(directory))?.unwrap_or_default().group;
+        if inode.is_directory() {
+            names::set_mode_and_time(tx, ino, Some(inode.mode | SETGID), None)?;
+        }
     }
     Ok(())
 }
@@ -77,8 +101,8 @@ fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange, l
         AttributeChange::Replace { name, .. } if !attributes.extended.contains_key(name) => {
             return Err(Refusal::NoAttribute { path: path.clone() }.into());
         }
-        // The mode is stored in the inode.
-        AttributeChange::DropPrivileges => {}
+        // These need the inode, so the caller applies them.
+        AttributeChange::DropPrivileges | AttributeChange::InheritGroup => {}
         AttributeChange::Set { name, value }
         | AttributeChange::Create { name, value }
         | AttributeChange::Replace { name, value } => {

@@ -305,7 +305,7 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
     })
 }
 
-/// Sets the attributes of the inode `ino`. `path` is only for refusals.
+/// Sets the attributes of the inode `ino`, which an edit of `path` has left or created.
 fn update(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, update: &AttributeUpdate) -> Result<(), ApplyError> {
     names::check_mode(update.mode)?;
     at_most(update.changes.len(), BATCH_ROWS_MAX)?;

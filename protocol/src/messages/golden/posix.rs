@@ -40,6 +40,7 @@ pub(super) fn atomic_calls() -> Vec<String> {
         AttributeChange::Create { name: "n".to_owned(), value: vec![7] },
         AttributeChange::Replace { name: "n".to_owned(), value: vec![7] },
         AttributeChange::DropPrivileges,
+        AttributeChange::InheritGroup,
     ];
     [lines("edit action", &allocations.map(EditAction::Allocate)), lines("attribute change", &changes)].concat()
 }

@@ -53,4 +53,7 @@ pub enum AttributeChange {
     },
     /// Clears the setuid bit, and the setgid bit if the group may execute the file. The other permission bits stay as they are.
     DropPrivileges,
+    /// If the directory that contains the entry has the setgid bit, gives the entry that directory's group. A subdirectory gets
+    /// the bit too. This applies after all other changes.
+    InheritGroup,
 }

@@ -89,13 +89,41 @@ fn dropping_privileges_keeps_the_other_bits() {
 }
 
 #[test]
+fn a_new_entry_inherits_the_group_only_from_a_setgid_directory() {
+    let group = |name: &str| AttributeChange::Owner {
+        owner: None,
+        group: Some(name.to_owned()),
+    };
+    let mkdir = |mode| EditAction::Mkdir { parents: false, mode };
+    for (above, expected, setgid) in [(0o755, "own", 0), (0o2755, "team", 0o2000)] {
+        let mut world = World::at_level(LEVEL_ATOMIC_CALLS);
+        let mut create = |at, action, changes: &[AttributeChange]| {
+            let mut new = mutation(Ino::ROOT, at, action);
+            new.edit.options.attributes.changes = changes.to_vec();
+            let made = world.mutate(vec![new]).unwrap().entry.unwrap();
+            (made.attributes.group, made.entry.mode & 0o2000)
+        };
+        create("/d", mkdir(above), &[group("team")]);
+        for (at, action, bit) in [
+            ("/d/f", create_file(), 0),
+            ("/d", EditAction::CreateUnnamed { mode: 0o600 }, 0),
+            ("/d/d", mkdir(0o700), setgid),
+        ] {
+            let made = create(at, action, &[group("own"), AttributeChange::InheritGroup]);
+            assert_eq!(made, (expected.to_owned(), bit), "{at}");
+        }
+        world.machine.check();
+    }
+}
+
+#[test]
 fn no_command_carries_them_below_level_4() {
     let (mut world, file) = with_file(LEVEL_POSIX);
     let allocation = mutation(file, "/", EditAction::Allocate(Allocation::Extend { length: 9 }));
     let (mut mutations, mut commands) = (vec![allocation], Vec::new());
     for change in create_and_replace()
         .into_iter()
-        .chain([AttributeChange::DropPrivileges])
+        .chain([AttributeChange::DropPrivileges, AttributeChange::InheritGroup])
     {
         mutations.push(changing(file, change.clone()));
         commands.push(ClientCommand::ChangeAttributes {
