@@ -67,6 +67,28 @@ fn no_open_fails_while_another_machine_replaces_or_recreates_its_file() {
     );
 }
 
+/// The mount cannot open these rivals itself, so each lost race costs the kernel's only retry.
+#[test]
+fn no_creation_fails_while_another_machine_keeps_taking_the_name() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mounts = [(); 2].map(|()| Mount::start(&cluster, &[]));
+    let [mut creator, mut rival] = mounts.each_ref().map(Mount::program);
+    rival.run("from contextlib import suppress; Path('target').touch(); mkfifo('fifo')");
+    for take in ["symlink('target', 'name')", "link('fifo', 'name')"] {
+        let step =
+            format!(r"with suppress(FileExistsError): {take}\n with suppress(FileNotFoundError): unlink('name')");
+        rival.begin(&format!(r#"exec("while not path.exists('done'):\n {step}")"#));
+        creator.run(&format!(
+            "for _ in range({}): close(open('name', O_CREAT | O_RDWR))",
+            scaled(150, 5000)
+        ));
+        creator.run("mkdir('done')");
+        rival.finish().unwrap();
+        creator.run("rmdir('done')");
+    }
+}
+
 #[test]
 fn an_open_file_can_be_reopened_and_changed_while_the_trash_has_it() {
     needs!();

@@ -69,6 +69,11 @@ impl Filesystem {
 
     /// Looks a name up.
     pub(crate) async fn look_up(&self, directory: Node, name: &str, caller: Caller) -> Result<Found> {
+        let result = self.resolve(directory, name, caller).await;
+        self.or_rival(caller.thread, (directory, name), result).await
+    }
+
+    async fn resolve(&self, directory: Node, name: &str, caller: Caller) -> Result<Found> {
         let (earlier, previous) = (self.walks.take(caller.thread), self.last_lookups.take(caller.thread));
         if let Some(write_back) = &self.context.write_back {
             let (place, asked) = (self.child(directory, name)?, Instant::now());

@@ -9,7 +9,7 @@
 //! | [`removal`] | removing |
 //! | [`renaming`] | renaming and exchanging |
 //! | [`listing`] | reading directories |
-//! | [`opening`] | opening files |
+//! | [`opening`] | opening files, with or without `O_CREAT` |
 //! | [`content`] | reading and changing files |
 //! | [`fetching`] | none: small files that will probably be read next |
 //! | [`copying`] | copying a range by sharing its chunks |
@@ -39,5 +39,5 @@ pub(crate) use copying::RangeCopy;
 pub(crate) use lookup::Found;
 pub(crate) use metadata::{NewAttributes, XattrMode};
 pub(crate) use names::{Made, NewEntry};
-pub(crate) use removal::ATTEMPTS;
+pub(crate) use opening::Creation;
 pub(crate) use tables::Filesystem;

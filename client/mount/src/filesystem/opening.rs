@@ -1,16 +1,22 @@
 //! Opening files.
 //!
-//! The kernel looks a file up and opens it with separate requests, and another client can remove or replace it in between. The call
-//! then gets the file that it has looked up, as if it had been a moment earlier. Writes to that file would fail, so an open for writing
-//! first uses the one further attempt that the kernel makes after `ESTALE`.
+//! The kernel opens a path with several requests, and another client can remove, replace or create the file in between. After `ESTALE`
+//! the kernel starts again, but only once, so the second attempt must not fail in that way.
+//!
+//! * If the file is removed after its lookup, the call gets it anyway, as if it had been a moment earlier. Writes to that file would
+//!   fail, so an open for writing uses the second attempt first.
+//! * If the name is taken between the lookup and the creation, the mount opens that *rival* itself. Only the kernel can follow a
+//!   symlink, open a FIFO or check all permissions. For those, the second attempt's lookup finds the rival even if it has gone again.
 
 use std::time::{Duration, Instant};
 
-use gabion_client::{AttributeFilter, Right};
+use gabion_client::{AttributeFilter, Metadata, Right};
 use nix::fcntl::OFlag;
 
 use super::content::EditOptions;
 use super::lookup::Found;
+use super::names::NewEntry;
+use super::removal::ATTEMPTS;
 use super::tables::Filesystem;
 use super::walking::Answer;
 use crate::attributes::{STICKY, Stat};
@@ -18,6 +24,28 @@ use crate::caller::Caller;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Edit, Handle};
 use crate::nodes::Node;
+
+/// The entry that another client has created under the name that a thread wanted to create.
+#[derive(Debug)]
+pub(super) struct Rival {
+    directory: Node,
+    found: Metadata,
+    asked: Instant,
+}
+
+/// A request to open a file, and to create it if it is missing.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Creation<'a> {
+    pub(crate) directory: Node,
+    pub(crate) name: &'a str,
+    pub(crate) mode: u32,
+    pub(crate) flags: OFlag,
+    pub(crate) caller: Caller,
+    /// The caller's user and group.
+    pub(crate) owner: (u32, u32),
+    /// Whether a truncation clears setuid and setgid.
+    pub(crate) drops_privileges: bool,
+}
 
 impl Filesystem {
     /// Opens a file. Afterwards the kernel has nothing older of it than what the masters have at the call.
@@ -28,19 +56,30 @@ impl Filesystem {
         caller: Caller,
         drops_privileges: bool,
     ) -> Result<Handle> {
-        let is_repeated = self.repeated_opens.take(caller.thread).is_some();
+        let is_repeated = self.end_attempt(caller.thread);
         let looked_up = self.last_answer_of_call(caller).await;
         let handle = self
             .handle(node, flags, caller.user.unwrap_or_default(), looked_up)
             .await?;
-        if handle.may_write && !is_repeated && handle.file.location().0.is_none() && !handle.file.is_kept() {
+        if would_lose_writes(&handle) && !is_repeated {
             self.repeated_opens.keep(caller.thread, ());
             return Err(Errno::ESTALE);
         }
+        self.prepare(handle, flags, drops_privileges).await
+    }
+
+    /// Forgets the earlier attempt of `thread` to open a path, and returns whether there was one.
+    fn end_attempt(&self, thread: u32) -> bool {
+        self.rivals.take(thread);
+        self.repeated_opens.take(thread).is_some()
+    }
+
+    /// Brings the kernel's pages of a file that has just been opened up to date, and applies `O_TRUNC`.
+    async fn prepare(&self, handle: Handle, flags: OFlag, drops_privileges: bool) -> Result<Handle> {
         if handle.file.is_length_uncertain() {
             // A failure is reported to the writers.
             let _ = handle.file.flush().await;
-            self.stat(node).await?;
+            self.stat(handle.file.node).await?;
         }
         handle.file.drop_stale_pages().await;
         if flags.contains(OFlag::O_TRUNC) {
@@ -149,39 +188,116 @@ impl Filesystem {
         Ok(Handle::new(file, flags, user))
     }
 
-    /// Opens what another client has created as `name` while `caller` was about to. `ids` are the caller's user and group. Returns
-    /// `None` if the name is free again.
+    /// Creates and opens a file that the kernel has not found. Without `O_EXCL`, this opens a rival instead.
+    pub(crate) async fn create(&self, call: Creation<'_>) -> Result<(Found, Handle)> {
+        let (is_repeated, user) = (
+            self.end_attempt(call.caller.thread),
+            call.caller.user.unwrap_or_default(),
+        );
+        for _ in 0..ATTEMPTS {
+            let new = NewEntry::File { mode: call.mode };
+            match self.make(call.directory, call.name, new, call.owner, user).await {
+                Ok(made) => {
+                    let handle = self.open_new(&made.found.stat, call.flags, user)?;
+                    if let Some(asked) = made.without_quota_at {
+                        self.context.space.found_no_quota(&handle.file.quota, asked).await;
+                    }
+                    return Ok((made.found, handle));
+                }
+                Err(Errno::EEXIST) if !call.flags.contains(OFlag::O_EXCL) => {}
+                Err(errno) => return Err(errno),
+            }
+            if let Some(opened) = Box::pin(self.open_rival(call, is_repeated)).await? {
+                return Ok(opened);
+            }
+        }
+        Err(Errno::EBUSY)
+    }
+
+    /// Opens the rival of `call`. Returns `None` if the caller should try to create the file again.
     ///
-    /// The kernel takes the result for a new file, and checks no permissions. In any doubt this fails with `ESTALE`, upon which the
-    /// kernel looks the name up again.
-    pub(crate) async fn open_instead_of_creating(
-        &self,
-        (directory, name): (Node, &str),
-        flags: OFlag,
-        (caller, ids): (Caller, (u32, u32)),
-        drops_privileges: bool,
-    ) -> Result<Option<(Found, Handle)>> {
-        let is_sticky = self.stat(directory).await?.metadata.entry.mode & STICKY != 0;
-        let (place, asked) = (self.child(directory, name)?, Instant::now());
-        let metadata = match self.find(&place).await {
+    /// The kernel takes the result for a new file, and checks no permissions. In any doubt this therefore asks for the kernel's
+    /// second attempt, unless this `is_repeated` already.
+    async fn open_rival(&self, call: Creation<'_>, is_repeated: bool) -> Result<Option<(Found, Handle)>> {
+        let Creation { directory, flags, .. } = call;
+        let (place, asked) = (self.child(directory, call.name)?, Instant::now());
+        let found = match self.find(&place).await {
             Err(Errno::ENOENT) => return Ok(None),
             found => found?,
         };
-        let owners = self.context.owners.of(&metadata);
-        let is_regular = metadata.entry.is_file() && metadata.posix().is_none_or(|posix| posix.special.is_none());
+        if found.entry.is_directory() {
+            return Err(Errno::EISDIR);
+        }
+        let owners = self.context.owners.of(&found);
+        let is_regular = found.entry.is_file() && found.posix().is_none_or(|posix| posix.special.is_none());
         // `fs.protected_regular` may forbid another user's file in a sticky directory.
-        if !is_regular || (is_sticky && owners.0 != ids.0) || !surely_permits(metadata.entry.mode, owners, ids, flags) {
+        let is_plain = |above: Stat| above.metadata.entry.mode & STICKY == 0;
+        let may_open = is_regular
+            && surely_permits(found.entry.mode, owners, call.owner, flags)
+            && (owners.0 == call.owner.0 || self.stat(directory).await.is_ok_and(is_plain));
+        if !may_open {
+            if is_repeated {
+                return Ok(None);
+            }
+            self.rivals.keep(
+                call.caller.thread,
+                Rival {
+                    directory,
+                    found,
+                    asked,
+                },
+            );
+            self.repeated_opens.keep(call.caller.thread, ());
             return Err(Errno::ESTALE);
         }
-        let mut found = self.found(directory, &place, metadata, asked).await;
+        let mut found = self.found(directory, &place, found, asked).await;
         self.context.recent_lookups.keep(&found.stat);
-        let handle = self.open(found.stat.node, flags, caller, drops_privileges).await?;
+        let user = call.caller.user.unwrap_or_default();
+        let handle = self.handle(found.stat.node, flags, user, None).await?;
+        if would_lose_writes(&handle) {
+            return Ok(None);
+        }
+        let handle = self.prepare(handle, flags, call.drops_privileges).await?;
         found.stat = Stat {
             lifetime: Duration::ZERO,
             ..handle.file.stat()
         };
         Ok(Some((found, handle)))
     }
+
+    /// Returns the result of a lookup by `thread`. If the name is missing, but has just had a rival, this returns the rival.
+    pub(super) async fn or_rival(
+        &self,
+        thread: u32,
+        (directory, name): (Node, &str),
+        result: Result<Found>,
+    ) -> Result<Found> {
+        let Some(rival) = self.rivals.take(thread) else {
+            return result;
+        };
+        if rival.directory != directory || rival.found.entry.name != name {
+            self.rivals.keep(thread, rival);
+            return result;
+        }
+        let found = match result {
+            Err(Errno::ENOENT) => {
+                let place = self.child(directory, name)?;
+                self.found(directory, &place, rival.found, rival.asked).await
+            }
+            found => found?,
+        };
+        self.context.recent_lookups.keep(&found.stat);
+        if found.stat.special.is_some() || found.stat.metadata.entry.is_directory() {
+            // The kernel finishes the call without another request.
+            self.end_attempt(thread);
+        }
+        Ok(found)
+    }
+}
+
+/// Returns whether `handle` is for writing, although another client has removed its file.
+fn would_lose_writes(handle: &Handle) -> bool {
+    handle.may_write && handle.file.location().0.is_none() && !handle.file.is_kept()
 }
 
 /// Returns whether `user` may open a file with `flags`, whatever further groups and capabilities the user has.

@@ -15,7 +15,7 @@ use crate::locks::Author;
 use crate::nodes::{Node, Place};
 
 /// How often a call begins again because other clients have put something else under its name.
-pub(crate) const ATTEMPTS: usize = 64;
+pub(super) const ATTEMPTS: usize = 64;
 
 /// The bits of a directory's mode that allow its owner to remove entries.
 const OWNER_REMOVES: u32 = 0o300;

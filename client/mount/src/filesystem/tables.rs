@@ -10,6 +10,7 @@ use gabion_client::{Ino, MetadataPage};
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, watch};
 
+use super::opening::Rival;
 use super::renaming::LookedUp;
 use super::walking::Answer;
 use crate::caller::{Callers, ThreadNotes, Walk};
@@ -42,6 +43,8 @@ pub(crate) struct Filesystem {
     pub(super) closing_owners: ThreadNotes<u64>,
     /// The threads whose latest `open` has failed with `ESTALE`, so that the kernel tries it once more.
     pub(super) repeated_opens: ThreadNotes<()>,
+    /// The entries that have made a creation by these threads fail with `ESTALE`.
+    pub(super) rivals: ThreadNotes<Rival>,
     /// How many names of moved directories the kernel is about to drop.
     pub(super) dropping_names: watch::Sender<usize>,
     removals: Vec<RwLock<()>>,
@@ -102,6 +105,7 @@ impl Filesystem {
             last_lookups: ThreadNotes::default(),
             closing_owners: ThreadNotes::default(),
             repeated_opens: ThreadNotes::default(),
+            rivals: ThreadNotes::default(),
             dropping_names: watch::Sender::default(),
             removals: (0..STRIPES).map(|_| RwLock::new(())).collect(),
         }

@@ -25,7 +25,7 @@ use super::{
     BLOCK_BYTES, LockArguments, Requests, caller, errno, killable, lock_response, open_flags, stored, text, user,
 };
 use crate::file::Edit;
-use crate::filesystem::{ATTEMPTS, EditOptions, Found, NewAttributes, NewEntry, RangeCopy, XattrMode};
+use crate::filesystem::{Creation, EditOptions, Found, NewAttributes, NewEntry, RangeCopy, XattrMode};
 use crate::nodes::Node;
 use crate::write_back::WriteBack;
 use crate::{errors, kernel, name_encoding};
@@ -223,31 +223,18 @@ impl AsyncFilesystem for Requests {
         drops_privileges: bool,
         owner: Owner,
     ) -> Result<(EntryResponse, OpenResponse)> {
-        let (mode, flags) = (mode.bits().into(), open_flags(flags));
-        let mut attempts = 0..ATTEMPTS;
-        let made = loop {
-            match self.make(request, parent, name, NewEntry::File { mode }, owner).await {
-                // Another client was faster.
-                Err(error) if error == Errno::EEXIST && !flags.contains(OFlag::O_EXCL) && attempts.next().is_some() => {
-                }
-                made => break made?,
-            }
-            let (name, by) = (stored(name)?, (caller(request), (owner.uid, owner.gid)));
-            let opening = self
-                .fs
-                .open_instead_of_creating((Node(parent.0), &*name), flags, by, drops_privileges);
-            if let Some((found, handle)) = self.serve(request, opening).await? {
-                return Ok((self.entry(&found), self.opened(handle)));
-            }
+        let name = stored(name)?;
+        let call = Creation {
+            directory: Node(parent.0),
+            name: &name,
+            mode: mode.bits().into(),
+            flags: open_flags(flags),
+            caller: caller(request),
+            owner: (owner.uid, owner.gid),
+            drops_privileges,
         };
-        let handle = self
-            .fs
-            .open_new(&made.found.stat, flags, user(request))
-            .map_err(errno)?;
-        if let Some(asked) = made.without_quota_at {
-            self.fs.context.space.found_no_quota(&handle.file.quota, asked).await;
-        }
-        Ok((self.entry(&made.found), self.opened(handle)))
+        let (found, handle) = self.serve(request, self.fs.create(call)).await?;
+        Ok((self.entry(&found), self.opened(handle)))
     }
 
     async fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<()> {
