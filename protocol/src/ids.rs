@@ -261,13 +261,31 @@ random_id!(
 pub struct SessionId {
     /// State time when the session was opened.
     pub opened: StateTime,
-    /// A random number.
+    /// A random number. Since release 0.3.0, all sessions of a client share its top bits: see [`Self::client`].
     pub random: u64,
 }
 
 impl SessionId {
     /// Number of bytes that [`Self::to_bytes`] returns.
     pub const BYTES: usize = 16;
+
+    /// The number of low bits in [`Self::random`] that differ between the sessions of one client **[format]**.
+    const OWN_BITS: u32 = 40;
+
+    /// Returns the id of a session that `client` has opened at `opened`.
+    #[must_use]
+    pub fn of_client(client: Incarnation, opened: StateTime, random: u64) -> Self {
+        let [a, b, c, ..] = client.0;
+        let random = u64::from_be_bytes([a, b, c, 0, 0, 0, 0, 0]) | (random >> (u64::BITS - Self::OWN_BITS));
+        Self { opened, random }
+    }
+
+    /// Returns a number that is the same for all sessions of one client, and almost certainly differs between clients. Anyone can
+    /// choose it, so it must not decide about access. Each session of a client of 0.2.0 or older has a number of its own.
+    #[must_use]
+    pub fn client(self) -> u32 {
+        (self.random >> Self::OWN_BITS) as u32
+    }
 
     /// Returns the id as big-endian bytes, which sort the oldest session first.
     #[must_use]

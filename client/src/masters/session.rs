@@ -199,10 +199,7 @@ impl Masters {
         self.learn(&masters);
         Box::pin(self.check_one_cluster()).await?;
         let session = Arc::new(Session {
-            id: SessionId {
-                opened: now,
-                random: random(),
-            },
+            id: SessionId::of_client(self.dialer().incarnation, now, random()),
             defaults,
             lifetime: Duration::from_millis(lifetime_ms),
             renewed: Mutex::new(Some(asked)),

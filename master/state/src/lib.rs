@@ -274,6 +274,7 @@ fn begun(tx: &Tx<'_>, again: &Bootstrap) -> Result<Outcome, ApplyError> {
 
 /// Runs a client's command, with the checks that apply to all of them.
 fn client(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyError> {
+    tx.session = Some(request.request.session);
     tx.change_ms = (tx.world.level > LEVEL_FIRST).then_some(request.wall_ms);
     locks::holders::check_fence(tx, request)?;
     snapshots::check_written(&request.op)?;

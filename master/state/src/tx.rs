@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use gabion_protocol::ids::{ChunkId, Ino, MasterId, ReplicaNumber, ServerId, StateTime, VolumeId};
+use gabion_protocol::ids::{ChunkId, Ino, MasterId, ReplicaNumber, ServerId, SessionId, StateTime, VolumeId};
 use gabion_protocol::messages::master::FileTime;
 
 use super::commands::client_command::Sender;
@@ -86,6 +86,8 @@ pub struct Tx<'b> {
     pub(super) chosen_ino: Option<Ino>,
     /// The sender of a client's command, from the feature level at which senders are logged.
     pub(super) sender: Option<&'b Sender>,
+    /// The session of a client's command.
+    pub(super) session: Option<SessionId>,
     batch: Batch<'b>,
 }
 
@@ -98,6 +100,7 @@ impl<'b> Tx<'b> {
             mutation_time: None,
             chosen_ino: None,
             sender: None,
+            session: None,
             batch: Batch::new(base),
         }
     }

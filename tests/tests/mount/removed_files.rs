@@ -104,3 +104,24 @@ fn an_open_file_can_be_reopened_and_changed_while_the_trash_has_it() {
         );
     }
 }
+
+#[test]
+fn only_the_machine_that_has_removed_an_open_file_can_still_write_to_it() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mounts = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
+    let [mut remover, mut writer] = mounts.each_ref().map(Mount::program);
+    // Only the first of these removals goes to the trash.
+    for (flags, removal) in [
+        ("O_RDONLY", "unlink('f')"),
+        ("O_RDWR", "unlink('f')"),
+        ("O_RDONLY", "Path('new').touch(); rename('new', 'f')"),
+    ] {
+        writer.run("Path('f').write_bytes(b'old'); files = [open('f', O_RDWR), open('f', O_WRONLY | O_APPEND)]");
+        remover.run(&format!("f = open('f', {flags}); {removal}"));
+        remover.run("log = open(f'/dev/fd/{f}', O_WRONLY | O_APPEND); write(log, b'+own'); fsync(log)");
+        writer.fails("write(files[1], b'lost'); fsync(files[1])", "ESTALE");
+        writer.fails("write(files[0], b'lost'); fsync(files[0])", "ESTALE");
+        assert_eq!(remover.run("pread(f, 99, 0)"), "b'old+own'", "{flags} {removal}");
+    }
+}

@@ -124,14 +124,11 @@ impl Filesystem {
                 EditAction::MoveToTrash
             })
         };
-        if self
-            .change_entries(author, &[directory], place, change)
-            .await?
-            .is_kept_open
-        {
-            file.inspect(|file| file.keep());
-        }
+        let removed = self.change_entries(author, &[directory], place, change).await?;
         self.changed(node);
+        if let Some(file) = file.filter(|_| removed.is_kept_open) {
+            file.keep_removed().await;
+        }
         Ok(())
     }
 }

@@ -147,8 +147,10 @@ impl Filesystem {
             };
             match self.change_entries(author, directories, target, change).await {
                 Ok(moved) => {
-                    file.filter(|_| moved.is_kept_open).inspect(|file| file.keep());
                     node.inspect(|node| self.changed(*node));
+                    if let Some(file) = file.filter(|_| moved.is_kept_open) {
+                        file.keep_removed().await;
+                    }
                     return Ok(moved.entry);
                 }
                 Err(Errno::ESTALE) => {}

@@ -88,7 +88,7 @@ fn query_rule(query: &Query) -> Rule {
 pub(crate) fn edit_need(action: &EditAction) -> Need {
     use EditAction as Is;
     match action {
-        Is::Update | Is::Write(_) | Is::KeepOpen | Is::Release | Is::Share(_) | Is::Allocate(_)
+        Is::Update | Is::Write(_) | Is::KeepOpen | Is::Release | Is::Claim | Is::Share(_) | Is::Allocate(_)
         | Is::CreateUnnamed { .. } => Need::WRITE,
         Is::Mkdir { .. } | Is::Symlink { .. } | Is::CreateFile { .. } | Is::Commit { .. } | Is::Compose { .. }
         | Is::CopyRange(_) | Is::Rename { .. } | Is::Remove | Is::MoveToTrash

@@ -89,6 +89,7 @@ macro_rules! value {
     (Inode) => {};
     (Total) => {};
     (Compaction) => {};
+    (KeptOpen) => {};
     ($value:ident) => {
         impl Value for $value {}
     };

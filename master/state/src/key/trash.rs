@@ -4,7 +4,7 @@ use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
-use super::Revision;
+use super::{Revision, Value, decode_postcard, unknown_version, versioned};
 
 /// A removal that can be undone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,4 +52,29 @@ pub struct Readers {
 pub struct KeptOpen {
     /// State time from which it is an unlinked file like any other, unless the client renews this.
     pub until: StateTime,
+    /// The only [client](gabion_protocol::ids::SessionId::client) that may change the file, if one has claimed it.
+    #[serde(skip)]
+    pub claimed_by: Option<u32>,
+}
+
+impl Value for KeptOpen {
+    const VERSION: u8 = 2;
+
+    fn encode(&self) -> Vec<u8> {
+        match self.claimed_by {
+            Some(client) => versioned(Self::VERSION, &(self, client)),
+            None => versioned(1, self),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        match bytes.split_first() {
+            Some((2, rest)) => decode_postcard(rest).map(|(until, client)| Self {
+                until,
+                claimed_by: Some(client),
+            }),
+            Some((1, rest)) => decode_postcard(rest),
+            _ => Err(unknown_version(bytes)),
+        }
+    }
 }

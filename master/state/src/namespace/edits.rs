@@ -124,9 +124,7 @@ fn target(tx: &Tx<'_>, session: SessionId, edit: &Edit) -> Result<Target, ApplyE
         }
         action => {
             let path = match names::absolute(tx.rows(), edit.base, &edit.path) {
-                Err(ApplyError::Refused(_))
-                    if edit.path.is_root() && unlinked::is_kept_open(tx.rows(), edit.base, tx.now())? =>
-                {
+                Err(ApplyError::Refused(_)) if edit.path.is_root() && unlinked::is_open_to_sender(tx, edit.base)? => {
                     inodes::require(tx.rows(), edit.base, Right::Write)?;
                     return Ok(Target {
                         path: None,
@@ -271,7 +269,11 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
             names::answer(tx, &edit.path, file)
         }
         // A file that has a name needs no keeping.
-        EditAction::KeepOpen | EditAction::Release if path.is_ok() => Ok(Outcome::Done),
+        EditAction::KeepOpen | EditAction::Release | EditAction::Claim if path.is_ok() => Ok(Outcome::Done),
+        EditAction::Claim => {
+            unlinked::claim(tx, edit.base, session)?;
+            Ok(Outcome::Done)
+        }
         EditAction::KeepOpen => {
             unlinked::renew(tx, edit.base, KEEP_OPEN_MS)?;
             Ok(Outcome::Done)

@@ -361,12 +361,12 @@ fn check_removal(rows: &dyn Rows, path: &FsPath, ino: Ino) -> Result<(), ApplyEr
     Ok(())
 }
 
-/// Returns the content of a file that has a name or is kept open. A file in the trash, or below a directory there, is
+/// Returns the content of a file that has a name or is kept open for the sender. A file in the trash, or below a directory there, is
 /// refused: it stays as it was when it was removed.
 pub(crate) fn reachable(tx: &Tx<'_>, file: Ino) -> Result<Content, ApplyError> {
     if let Some(inode) = tx.get(&InodeKey(file))?
         && let Body::File(content) = inode.body
-        && (hangs_under_root(tx.rows(), &inode)? || unlinked::is_kept_open(tx.rows(), file, tx.now())?)
+        && (hangs_under_root(tx.rows(), &inode)? || unlinked::is_open_to_sender(tx, file)?)
     {
         return Ok(content);
     }

@@ -10,7 +10,8 @@
 //! no number of a chunk or replica is used twice.
 //!
 //! A client that removes a file which it has open may keep it open ([`keep_open`]): then the file can be written, too, and
-//! is never freed early, because its bytes may be all that a running program has.
+//! is never freed early, because its bytes may be all that a running program has. A mount also [`claim`]s it, because
+//! other clients' writes would be deleted with the file, and must therefore fail.
 //!
 //! A file with hard links can lose its last path while removed directories still have entries for it. It is then kept open in the
 //! same way, but becomes an unlinked inode only when `reclaim` removes the last of those entries.
@@ -21,7 +22,7 @@
 //! Invariant: an unlinked inode is whole, unless it is in the index of `reclaim` and due.
 
 use gabion_protocol::access::Right;
-use gabion_protocol::ids::{Ino, StateTime};
+use gabion_protocol::ids::{Ino, SessionId, StateTime};
 use gabion_protocol::limits::{DEPTH_MAX, KEEP_OPEN_MS, READ_GRACE_MS, SNAPSHOTS_MAX};
 use gabion_protocol::messages::master::LEVEL_POSIX;
 use gabion_protocol::path::FsPath;
@@ -93,7 +94,13 @@ pub(crate) fn keep(tx: &mut Tx<'_>, ino: Ino, inode: &Inode, path: Option<&FsPat
 /// Keeps a file that this command unlinks open from this moment on.
 pub(crate) fn keep_open(tx: &mut Tx<'_>, file: Ino) {
     let until = tx.now().plus(KEEP_OPEN_MS);
-    tx.put(&KeptOpenKey(file), &KeptOpen { until });
+    tx.put(
+        &KeptOpenKey(file),
+        &KeptOpen {
+            until,
+            claimed_by: None,
+        },
+    );
 }
 
 /// Keeps a new file open that has no name. It counts as being at `path`.
@@ -118,7 +125,7 @@ pub(crate) fn take_unnamed(tx: &mut Tx<'_>, ino: Ino) -> Result<bool, RowsError>
 /// Deletes the index row of a file from [`keep_unnamed`], and returns whether there was one.
 fn remove_unnamed_row(tx: &mut Tx<'_>, ino: Ino) -> Result<bool, RowsError> {
     match tx.get(&KeptOpenKey(ino))?.filter(|_| tx.world.level >= LEVEL_POSIX) {
-        Some(KeptOpen { until: deadline }) => tx.remove(&UnlinkedKey { deadline, ino }),
+        Some(KeptOpen { until: deadline, .. }) => tx.remove(&UnlinkedKey { deadline, ino }),
         None => Ok(false),
     }
 }
@@ -134,8 +141,23 @@ pub(crate) fn renew(tx: &mut Tx<'_>, ino: Ino, ms: u64) -> Result<(), RowsError>
         };
         tx.put(&UnlinkedKey { deadline, ino }, &Unlinked { bytes: 0 });
     }
-    tx.put(&KeptOpenKey(ino), &KeptOpen { until });
+    let kept = tx.require(&KeptOpenKey(ino))?;
+    tx.put(&KeptOpenKey(ino), &KeptOpen { until, ..kept });
     Ok(())
+}
+
+/// Reserves a file that is kept open for the client of `session`.
+pub(crate) fn claim(tx: &mut Tx<'_>, file: Ino, session: SessionId) -> Result<(), RowsError> {
+    let (kept, claimed_by) = (tx.require(&KeptOpenKey(file))?, Some(session.client()));
+    tx.put(&KeptOpenKey(file), &KeptOpen { claimed_by, ..kept });
+    Ok(())
+}
+
+/// Returns whether `file` is kept open, and no other client than the sender of the command has claimed it.
+pub(crate) fn is_open_to_sender(tx: &Tx<'_>, file: Ino) -> Result<bool, RowsError> {
+    let is_sender = |client| tx.session.is_none_or(|session| session.client() == client);
+    let kept = tx.get(&KeptOpenKey(file))?;
+    Ok(kept.is_some_and(|kept| kept.until > tx.now() && kept.claimed_by.is_none_or(is_sender)))
 }
 
 /// Deletes the rows that keep an inode for the clients that use it.

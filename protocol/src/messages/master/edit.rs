@@ -116,6 +116,9 @@ pub enum EditAction {
     Share(SharedRange),
     /// Extends a file, or punches a hole into it. This needs [`super::LEVEL_ATOMIC_CALLS`].
     Allocate(Allocation),
+    /// Reserves a file that is kept open for the sender's [client](crate::ids::SessionId::client). Changes by any other client then
+    /// fail as they do for every removed file. This needs [`super::LEVEL_ATOMIC_CALLS`]. Answer: `Response::Done`.
+    Claim,
 }
 
 /// A range of a file that is copied. The masters see no bytes, so they can give each extent of the copy a CRC only if the range

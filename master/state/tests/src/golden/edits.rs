@@ -30,7 +30,22 @@ pub(super) fn all(golden: &mut Golden) {
         ..Total::default()
     };
     golden.row("total.modified", &TotalKey(Ino(2)), &total);
-    golden.row("kept_open", &KeptOpenKey(Ino(2)), &KeptOpen { until: StateTime(300) });
+    golden.row(
+        "kept_open",
+        &KeptOpenKey(Ino(2)),
+        &KeptOpen {
+            until: StateTime(300),
+            claimed_by: None,
+        },
+    );
+    golden.row(
+        "kept_open.claimed",
+        &KeptOpenKey(Ino(2)),
+        &KeptOpen {
+            until: StateTime(300),
+            claimed_by: Some(7),
+        },
+    );
     let edit = Edit {
         base: Ino(300),
         path: path("/a"),

@@ -1,7 +1,9 @@
 //! Changes whose effect depends on the state that the masters find.
 
 use gabion_protocol::limits::KEEP_OPEN_MS;
-use gabion_protocol::messages::master::{Allocation, AttributeChange, LEVEL_ATOMIC_CALLS, LinkChange, TrashRef};
+use gabion_protocol::messages::master::{
+    Allocation, AttributeChange, Change, FileChange, LEVEL_ATOMIC_CALLS, LinkChange, TrashRef,
+};
 
 use super::*;
 
@@ -120,7 +122,7 @@ fn a_new_entry_inherits_the_group_only_from_a_setgid_directory() {
 fn no_command_carries_them_below_level_4() {
     let (mut world, file) = with_file(LEVEL_POSIX);
     let allocation = mutation(file, "/", EditAction::Allocate(Allocation::Extend { length: 9 }));
-    let (mut mutations, mut commands) = (vec![allocation], Vec::new());
+    let (mut mutations, mut commands) = (vec![allocation, mutation(file, "/", EditAction::Claim)], Vec::new());
     for change in create_and_replace()
         .into_iter()
         .chain([AttributeChange::DropPrivileges, AttributeChange::InheritGroup])
@@ -159,6 +161,34 @@ fn the_trash_restores_an_open_file_as_it_was_when_it_was_removed() {
         world.machine.settle();
         assert_eq!(world.stat(file, "/").is_none(), stays_open);
         assert_eq!(world.read(Ino::ROOT, "/f"), b"abcdef");
+        world.machine.check();
+    }
+}
+
+#[test]
+fn only_the_client_that_has_claimed_a_removed_file_can_change_it() {
+    for action in [EditAction::Remove, EditAction::MoveToTrash] {
+        let (mut world, file) = with_file(LEVEL_ATOMIC_CALLS);
+        let [mut keeper, mut sibling, mut other] = [(1, 1), (1, 2), (2, 3)].map(|(process, random)| {
+            let mut client = Client::new(&world.machine, 0);
+            client.session = SessionId::of_client(Incarnation([process; 16]), client.session.opened, random << 60);
+            client
+        });
+        let mut removal = mutation(Ino::ROOT, "/f", action);
+        removal.edit.options.keep_open = true;
+        let [claim, renewal] = [EditAction::Claim, EditAction::KeepOpen].map(|action| mutation(file, "/", action));
+        let keeping = ClientCommand::Mutate(vec![removal, claim, renewal]);
+        keeper.run(&mut world.machine, keeping).unwrap();
+        let (lease, what) = (None, Change::Truncate { length: 1 });
+        for op in [
+            ClientCommand::Mutate(vec![mutation(file, "/", truncate(2))]),
+            ClientCommand::Mutate(vec![changing(file, AttributeChange::DropPrivileges)]),
+            ClientCommand::ChangeFile(FileChange { file, lease, what }),
+        ] {
+            let refused = other.run(&mut world.machine, op.clone());
+            assert_eq!(refused, Err(Refusal::FileGone { file }));
+            sibling.run(&mut world.machine, op).unwrap();
+        }
         world.machine.check();
     }
 }

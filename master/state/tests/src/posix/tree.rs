@@ -249,7 +249,8 @@ impl Tree {
             EditAction::Commit { .. }
             | EditAction::Compose { .. }
             | EditAction::CopyRange(_)
-            | EditAction::Allocate(_) => return None,
+            | EditAction::Allocate(_)
+            | EditAction::Claim => return None,
         }
         if let Some(file) =
             found.filter(|ino| options.keep_open && matches!(self.nodes[ino].kind, Kind::File(_) | Kind::Fifo))
