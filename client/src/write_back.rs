@@ -84,6 +84,16 @@ impl WriteBackSession {
         Ok(())
     }
 
+    /// Reports that the queue waits for free space, and will change only `inodes` and the entries of `directories`.
+    pub async fn stall(&mut self, inodes: Vec<Ino>, directories: Vec<Ino>) -> Result<(), Error> {
+        let step = |version| WriteBack::Stall {
+            version,
+            inodes,
+            directories,
+        };
+        Ok(self.step(step).await.map(drop)?)
+    }
+
     async fn step(&mut self, step: impl FnOnce(u64) -> WriteBack) -> Result<Response, WireError> {
         self.version += 1;
         self.client

@@ -224,6 +224,8 @@ pub const HOLDER_SILENCE_MS: u64 = 2 * HOLDER_TRUST_MS;
 pub const DELEGATIONS_MAX: usize = 10_000;
 /// Directories that are delegated to one holder **[format]**.
 pub const HOLDER_DELEGATIONS_MAX: usize = 64;
+/// Inodes that a holder can name when its queue stalls **[format]**: four for each change in a full queue.
+pub const BACKLOG_INODES_MAX: usize = 16_384;
 /// Inode numbers that a holder reserves at once **[format]**. Those that it does not use are never used.
 pub const RESERVED_INODES: u64 = 16_384;
 /// Milliseconds for which the leader keeps a mount's request waiting for notices.

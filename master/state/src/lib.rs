@@ -228,7 +228,7 @@ fn once(
     tx.sender = sender;
     let mut result = client(&mut tx, request);
     if let Some(observed) = &observed {
-        result = conflicts::check_command(batch, &tx, request, observed.take(), result);
+        result = conflicts::check_command(batch, &mut tx, request, observed.take(), result);
     }
     let (reply, changes) = finish(result, tx)?;
     batch.absorb(changes);

@@ -121,9 +121,11 @@ fn write_back_fills_the_cluster_without_a_loss_and_every_client_can_remove() {
     cluster.gabion().args(["rm", "-r", "--now", "/d"]).run().ok();
 }
 
-/// Queues the file `d/queued` in a mount that last saw ample space, although `fill` has used all of it up.
-fn queue_into_full_cluster(cluster: &Cluster, mount: &Mount, fill: impl FnOnce()) -> Program {
+/// Queues the file `d/queued` in a mount that last saw ample space, although `fill` has used all of it up. The program runs
+/// `prepare` first.
+fn queue_into_full_cluster(cluster: &Cluster, mount: &Mount, prepare: &str, fill: impl FnOnce()) -> Program {
     let mut program = program_in_delegation(cluster, mount, "d");
+    program.run(prepare);
     // The write is acknowledged now, and is queued when the file is closed.
     program.run("Path('direct').write_bytes(bytes(200000))");
     program.run("Path('old').write_bytes(b'old'); fsync(open('.', O_RDONLY))");
@@ -155,7 +157,7 @@ fn a_queue_is_stored_although_the_masters_place_no_more_chunks() {
         return;
     };
     let mount = Mount::start(&cluster, &["--write-back"]);
-    let mut program = queue_into_full_cluster(&cluster, &mount, || {
+    let mut program = queue_into_full_cluster(&cluster, &mount, "pass", || {
         disk.fill();
         disk.spare(6 * MIB);
     });
@@ -163,17 +165,61 @@ fn a_queue_is_stored_although_the_masters_place_no_more_chunks() {
     cluster.gabion().args(["rm", "-r", "--now", "/d"]).run().ok();
 }
 
+/// Returns a cluster on a small disk. Removing the file `/large` frees enough space for a queue.
+fn with_large_file() -> Option<(SmallDisk, Cluster)> {
+    let tables = "[cluster]\nchunk_size = \"4MiB\"\n[timing]\ntoken = \"5s\"";
+    let (disk, cluster) = on_small_disk(320 * MIB, "8MiB", tables)?;
+    let upload = cluster.gabion().args(["upload", "-", "/large"]);
+    upload.run_with(&content::bytes(1, 40 * MIB)).ok();
+    Some((disk, cluster))
+}
+
+/// Waits until the queue of the mount is stored. `directory` is an expression for a descriptor in that mount.
+fn await_queue(program: &mut Program, directory: &str) {
+    until("the queue is stored in the space that was freed", DEADLINE, || {
+        program.begin(&format!("fsync({directory})"));
+        program.finish().inspect_err(|errno| assert_eq!(errno, "ENOSPC")).ok()
+    });
+}
+
+#[test]
+fn other_clients_remove_files_in_a_directory_whose_queue_waits_for_space() {
+    needs!();
+    for removes_all in [false, true] {
+        let Some((disk, cluster)) = with_large_file() else {
+            return;
+        };
+        let (mount, other) = (
+            Mount::start(&cluster, &["--write-back"]),
+            Mount::start(&cluster, &["--now"]),
+        );
+        let mut program = queue_into_full_cluster(&cluster, &mount, "rename('../large', 'large')", || disk.fill());
+        program.run(&format!("top = open({:?}, O_RDONLY)", mount.path()));
+        other.run("[ $(cat d/old) = old ]; rm d/old");
+        assert_eq!(
+            program.run("path.exists('old'), path.exists('queued')"),
+            "(False, True)"
+        );
+        if removes_all {
+            cluster.gabion().args(["rm", "-r", "--now", "/d"]).run().ok();
+            await_queue(&mut program, "top");
+            mount.run("[ ! -e d ]; mkdir d");
+        } else {
+            cluster.gabion().args(["rm", "--now", "/d/large"]).run().ok();
+            await_queue(&mut program, "top");
+            assert_stored_if_closed(&cluster, &mut program);
+        }
+    }
+}
+
 #[test]
 fn removals_overtake_a_queue_that_waits_for_space() {
     needs!();
-    let tables = "[cluster]\nchunk_size = \"4MiB\"\n[timing]\ntoken = \"5s\"";
-    let Some((disk, cluster)) = on_small_disk(320 * MIB, "8MiB", tables) else {
+    let Some((disk, cluster)) = with_large_file() else {
         return;
     };
-    let upload = cluster.gabion().args(["upload", "-", "/large"]);
-    upload.run_with(&content::bytes(1, 40 * MIB)).ok();
     let mount = Mount::start(&cluster, &["--write-back", "--now"]);
-    let mut program = queue_into_full_cluster(&cluster, &mount, || disk.fill());
+    let mut program = queue_into_full_cluster(&cluster, &mount, "pass", || disk.fill());
     if program.run("is_closed") == "1" {
         program.fails("fsync(open('.', O_RDONLY))", "ENOSPC");
         program.fails("mkdir('new')", "ENOSPC");
@@ -188,10 +234,7 @@ fn removals_overtake_a_queue_that_waits_for_space() {
         "(False, True)"
     );
     program.run("unlink('../large')");
-    until("the queue is stored in the space of the removed file", DEADLINE, || {
-        program.begin("fsync(open('.', O_RDONLY))");
-        program.finish().inspect_err(|errno| assert_eq!(errno, "ENOSPC")).ok()
-    });
+    await_queue(&mut program, "open('.', O_RDONLY)");
     assert_stored_if_closed(&cluster, &mut program);
     assert_eq!(cluster.names("/d"), ["direct", "queued"]);
 }

@@ -17,6 +17,7 @@
 //! * The cluster holds a prefix of the changes. A direct change is sent only after those that were queued before it are stored.
 //!   The only exception is a removal while the queue waits for space, because it may be the only way to free some.
 //! * The tree contains everything that a queued change has touched. Nothing is forgotten while such a change is pending.
+//! * While the queue waits for space, other clients may remove whatever it has not touched, so the tree forgets that.
 //! * A delegation is returned only after its changes are stored and its part of the tree is forgotten.
 //! * Once a queued change is lost, every call fails.
 

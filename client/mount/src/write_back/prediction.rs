@@ -253,6 +253,7 @@ impl Tree {
             return require(inode.names.len() == 1 || entry.children <= EXTENTS_MAX);
         }
         match self.directory(entry.ino).ok_or(Obstacle::Direct)? {
+            directory if directory.has_entries() && self.is_stalled() => Err(Obstacle::Direct),
             directory if directory.has_entries() => Err(Obstacle::NotEmpty),
             directory if directory.is_complete => Ok(()),
             _ => Err(Obstacle::Unlisted(entry.ino)),

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use gabion_client::{Ino, QueuedChange};
 use gabion_protocol::limits::{MESSAGE_BYTES_MAX, MUTATIONS_MAX};
 use gabion_protocol::messages::encode;
+use gabion_protocol::messages::master::EditAction;
 
 /// How long a change waits for others to share its log entry.
 const DELAY: Duration = Duration::from_millis(20);
@@ -59,6 +60,19 @@ impl Queue {
     /// Returns the number of the last change that has touched `ino`, or 0 if that is stored.
     pub(super) fn last_of(&self, ino: Ino) -> u64 {
         self.pending.get(&ino).copied().unwrap_or(0)
+    }
+
+    /// Returns the inodes that the queued changes have touched.
+    pub(super) fn pending(&self) -> impl Iterator<Item = Ino> + '_ {
+        self.pending.keys().copied()
+    }
+
+    /// Returns the inodes whose attributes the queued changes set.
+    pub(super) fn updated(&self) -> impl Iterator<Item = Ino> + '_ {
+        let edits = self.items.iter().map(|item| &item.change.mutation.mutation.edit);
+        edits
+            .filter(|edit| edit.action == EditAction::Update)
+            .map(|edit| edit.base)
     }
 
     pub(super) fn has_stored(&self, number: u64) -> bool {
@@ -131,7 +145,7 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use gabion_client::{ChangeOptions, FsPath};
-    use gabion_protocol::messages::master::{Edit, EditAction, FileTime, MutationTimes};
+    use gabion_protocol::messages::master::{Edit, FileTime, MutationTimes};
 
     use super::*;
     use crate::write_back::prediction::plain;

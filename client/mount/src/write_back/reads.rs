@@ -32,7 +32,9 @@ impl WriteBack {
     pub(crate) fn fixed_since(&self, base: Ino, path: &FsPath) -> Option<Instant> {
         let state = self.state.lock();
         state.tree.roots_through(base, only_name(path)?).next()?;
-        state.granted.filter(|_| state.is_trusted() && !state.has_failed)
+        state
+            .granted
+            .filter(|_| state.is_trusted() && !state.has_failed && !state.tree.is_stalled())
     }
 
     /// Returns a directory that the masters know, and that is under the same quotas as `directory`.

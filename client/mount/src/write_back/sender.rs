@@ -1,10 +1,12 @@
 //! The task that stores the queue, and takes and returns delegations. It takes one step at a time.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gabion_client::{Error, ErrorCode, Ino, QueuedChange, WriteBackSession, on_behalf_of};
-use gabion_protocol::limits::HOLDER_DELEGATIONS_MAX;
+use gabion_protocol::limits::{BACKLOG_INODES_MAX, HOLDER_DELEGATIONS_MAX};
+use gabion_protocol::messages::master::LEVEL_STALL;
 use tokio::time::{sleep, sleep_until};
 
 use super::state::{State, WriteBack};
@@ -38,6 +40,8 @@ struct Sender<'a> {
     /// The most changes in the next batch. It is halved after a refusal, which finds the change that causes it.
     limit: usize,
     refusals: u32,
+    /// Whether the masters know that the queue has stalled during the current delegations.
+    has_reported_stall: bool,
 }
 
 impl WriteBack {
@@ -59,6 +63,7 @@ impl WriteBack {
                 session: self.client.write_back(&registration.holder),
                 limit: usize::MAX,
                 refusals: 0,
+                has_reported_stall: false,
             };
             tokio::select! {
                 biased;
@@ -109,6 +114,16 @@ impl State {
         (self.registration, self.numbers) = (None, 0..0);
     }
 
+    /// Ends all queueing because the queue waits for space. Returns the inodes that the queue changes, and the directories whose
+    /// entries it changes.
+    fn stall(&mut self) -> (Vec<Ino>, Vec<Ino>) {
+        self.give_back_all();
+        self.tree.stall(self.queue.pending());
+        let updated: HashSet<_> = self.queue.updated().collect();
+        let is_changed = |ino: &Ino| updated.contains(ino) || !self.tree.directories.contains_key(ino);
+        self.queue.pending().partition(is_changed)
+    }
+
     /// Gives up the queued changes, if there are any.
     pub(super) fn lose_queue(&mut self, why: &str) {
         let lost = self.queue.discard();
@@ -150,6 +165,10 @@ impl Sender<'_> {
                 }
             };
             write_back.progress.notify_waiters();
+            let done = match done {
+                Err(error) if write_back.state.lock().lacks_space() => self.report_stall().await.and(Err(error)),
+                done => done,
+            };
             match done {
                 Ok(()) => {}
                 Err(error) if error.code() == ErrorCode::HolderEnded => return,
@@ -250,6 +269,20 @@ impl Sender<'_> {
         Ok(())
     }
 
+    /// Lets other clients remove what the queue does not change, because that may be the only way to free space for it.
+    async fn report_stall(&mut self) -> Result<(), Error> {
+        if self.has_reported_stall || !self.write_back.client.is_known_at_level(LEVEL_STALL) {
+            return Ok(());
+        }
+        let (inodes, directories) = self.write_back.state.lock().stall();
+        if inodes.len() + directories.len() <= BACKLOG_INODES_MAX {
+            (self.on_end)();
+            self.session.stall(inodes, directories).await?;
+            self.has_reported_stall = true;
+        }
+        Ok(())
+    }
+
     async fn give_back(&mut self, directories: Vec<Ino>) -> Result<(), Error> {
         (self.on_end)();
         self.session.give_back(directories.clone()).await?;
@@ -277,6 +310,7 @@ impl Sender<'_> {
             Ok(delegated) => {
                 tracing::debug!(path = %delegated.path, "got a delegation");
                 state.tree.add_root(directory, delegated);
+                self.has_reported_stall = false;
                 state.in_use.insert(directory, now);
                 // A quota may have changed before the grant.
                 state.rooms.clear();

@@ -1,9 +1,9 @@
-//! What is known below the delegated directories. Nobody else can change it, so it does not expire.
+//! What is known below the delegated directories. Nobody else can change it unless the queue stalls, so it does not expire.
 //!
 //! The tree learns from the masters' answers, but only what it does not know yet: an answer may lack the queued changes. It also
 //! ignores an answer that a direct change may have overtaken.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Bound;
 
 use gabion_client::{FsPath, Ino, Metadata, MetadataPage};
@@ -34,6 +34,8 @@ pub(super) struct Tree {
     changed: Vec<Moment>,
     /// When the set of delegations has last changed, or everything was forgotten.
     reset: Moment,
+    /// Set once the queue has stalled. Other clients may then remove every inode but these, so the tree holds no others.
+    protected: Option<HashSet<Ino>>,
     /// The memory of all that has been added since everything was last forgotten.
     pub(super) bytes: usize,
 }
@@ -161,6 +163,7 @@ impl Default for Tree {
             now: Moment::default(),
             changed: vec![Moment::default(); STRIPES],
             reset: Moment::default(),
+            protected: None,
             bytes: 0,
         }
     }
@@ -172,7 +175,26 @@ impl Tree {
         self.directories
             .insert(root, Directory::new(root, delegated.path.clone(), root));
         self.roots.insert(root, delegated);
-        self.reset = self.advance();
+        // All delegations from before a stall have been returned by now.
+        (self.protected, self.reset) = (None, self.advance());
+    }
+
+    /// Forgets the inodes that other clients may remove during a stall: all but the `pending` ones, and the directories above those.
+    pub(super) fn stall(&mut self, pending: impl Iterator<Item = Ino>) {
+        let (mut protected, mut paths) = (pending.collect::<HashSet<_>>(), HashSet::new());
+        for directory in protected.iter().filter_map(|ino| self.directories.get(ino)) {
+            let parent = |path: &FsPath| Some(path.parent_and_name()?.0);
+            paths.extend(std::iter::successors(parent(&directory.path), parent));
+        }
+        let above = self.directories.iter().filter(|(_, known)| paths.contains(&known.path));
+        protected.extend(above.map(|(ino, _)| *ino));
+        self.inodes.retain(|ino, _| protected.contains(ino));
+        self.protected = Some(protected);
+    }
+
+    /// Returns whether other clients may remove entries, or even a whole delegated directory.
+    pub(super) fn is_stalled(&self) -> bool {
+        self.protected.is_some()
     }
 
     /// Forgets a delegation, and everything below it.
@@ -243,6 +265,7 @@ impl Tree {
             Some(Slot::Present(ino)) => ino,
             Some(Slot::Absent) => return Some(None),
             Some(Slot::Unknown) => return None,
+            None if self.is_stalled() => return None,
             None => self.roots_through(base, name).find(is_named)?,
         };
         self.inode(ino).map(Some)
@@ -336,7 +359,11 @@ impl Tree {
     /// Takes the masters' answer that `found` is in `parent`.
     pub(super) fn learn(&mut self, parent: Ino, found: &Metadata, asked: Moment) {
         let (ino, name) = (found.entry.ino, &found.entry.name);
-        if self.inodes.contains_key(&ino) || !self.is_current(ino, asked) {
+        let may_vanish = self
+            .protected
+            .as_ref()
+            .is_some_and(|protected| !protected.contains(&ino));
+        if may_vanish || self.inodes.contains_key(&ino) || !self.is_current(ino, asked) {
             return;
         }
         let root = if self.roots.contains_key(&ino) {

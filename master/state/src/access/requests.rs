@@ -53,7 +53,7 @@ fn command_rule(command: &ClientCommand) -> Rule {
         Is::Holder(HolderCommand::Join(_) | HolderCommand::Close(_)) => Rule::Anybody,
         Is::WriteBack(step) => match step {
             WriteBack::Delegate { directory, .. } => Rule::Inode(*directory, Right::Write),
-            WriteBack::Return { .. } => Rule::Anybody,
+            WriteBack::Return { .. } | WriteBack::Stall { .. } => Rule::Anybody,
             WriteBack::Reserve { .. } => Rule::Somewhere(Right::Write),
             WriteBack::Store { .. } => Rule::Paths,
         },

@@ -6,7 +6,7 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
 
 use super::{Loaded, Report};
-use crate::key::{Delegation, DelegationKey, LockHolderKey};
+use crate::key::{BacklogKey, Delegation, DelegationKey, LockHolderKey};
 
 impl Loaded {
     /// Checks that each delegated directory has a path, that those above it and its holder count it, and that no reserved inode
@@ -47,6 +47,11 @@ impl Loaded {
                 report.find(format!(
                     "inode {ino} exists, but its number is reserved for holder {id}"
                 ));
+            }
+        }
+        for (BacklogKey(id), _) in self.all() {
+            if !self.has(&LockHolderKey(id)) {
+                report.find(format!("holder {id} has a backlog, but is missing"));
             }
         }
         for id in by_holder.keys() {

@@ -7,8 +7,8 @@ use gabion_protocol::ids::RequestId;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{
     AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, Edit, EditAction, FileChange,
-    HolderCommand, LEVEL_ATOMIC_CALLS, LEVEL_LOCKS, LEVEL_POSIX, LEVEL_WRITE_BACK, LinkChange, Logged, QuotaChange,
-    SizeHint, SpliceAt, Stage, TrashRef, TreeCopy, WriteBack,
+    HolderCommand, LEVEL_ATOMIC_CALLS, LEVEL_LOCKS, LEVEL_POSIX, LEVEL_STALL, LEVEL_WRITE_BACK, LinkChange, Logged,
+    QuotaChange, SizeHint, SpliceAt, Stage, TrashRef, TreeCopy, WriteBack,
 };
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
@@ -204,6 +204,7 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             // A mount should not begin to queue changes that the masters have no space for.
             WriteBack::Delegate { directory, .. } => on("delegate directory ", directory).needs_space(),
             WriteBack::Return { .. } => on("return delegated directories", &""),
+            WriteBack::Stall { .. } => on("report a stalled queue", &"").needs_level(LEVEL_STALL),
             WriteBack::Reserve { .. } => on("reserve inode numbers", &""),
             WriteBack::Store { mutations, .. } => {
                 let mut rules = on("store the queued changes", &"");

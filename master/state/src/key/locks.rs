@@ -1,8 +1,9 @@
 //! The rows of holders, and of their file locks and delegations **[format]**.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
-use gabion_protocol::ids::{HolderId, Incarnation};
+use gabion_protocol::ids::{HolderId, Incarnation, Ino};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::locks::{LockRanges, LockScope};
 use serde::{Deserialize, Serialize};
@@ -45,6 +46,19 @@ pub struct WriteBackState {
     pub stored: u64,
     /// The inode numbers that it has reserved and not used yet.
     pub inodes: Range<u64>,
+}
+
+/// Everything that a holder's stalled queue will change.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backlog {
+    /// The delegated directories that the holder has not returned since, even if they have been removed. There is at least one.
+    pub roots: BTreeSet<Ino>,
+    /// The inodes that the queue changes, renames or removes.
+    pub inodes: BTreeSet<Ino>,
+    /// The directories whose entries it changes.
+    pub directories: BTreeSet<Ino>,
+    /// The directories above those.
+    pub above: BTreeSet<Ino>,
 }
 
 /// The part that a directory has in delegations.

@@ -471,6 +471,9 @@ table! {
 
     /// The directories that are delegated to a holder, and all directories above them.
     Delegation = 60: DelegationKey(Ino) => Delegation,
+
+    /// The holders whose queues wait for free space.
+    Backlog = 61: BacklogKey(HolderId) => Backlog,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

@@ -7,12 +7,12 @@ use super::*;
 
 #[test]
 fn kinds_have_distinct_numbers_above_the_adaptors() {
-    let numbers = (1..=32).chain(35..=60);
+    let numbers = (1..=32).chain(35..=61);
     assert!(numbers.eq(Kind::ALL.iter().map(|kind| *kind as u8)));
     for kind in Kind::ALL.iter().copied() {
         assert_eq!(Kind::of(&[kind as u8]), Some(kind));
     }
-    assert_eq!((Kind::of(&[0]), Kind::of(&[61]), Kind::of(&[])), (None, None, None));
+    assert_eq!((Kind::of(&[0]), Kind::of(&[62]), Kind::of(&[])), (None, None, None));
 }
 
 #[test]

@@ -11,8 +11,8 @@ use gabion_protocol::messages::master::{HOLDER_SEQUENCE_FIRST, HolderCommand, LE
 use crate::commands::client_command::{ClientCommand, ClientRequest};
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{
-    self, HolderGrantKey, Key as _, LockGrantKey, LockHolder, LockHolderKey, SessionHolder, SessionHolderKey,
-    WriteBackState,
+    self, BacklogKey, HolderGrantKey, Key as _, LockGrantKey, LockHolder, LockHolderKey, SessionHolder,
+    SessionHolderKey, WriteBackState,
 };
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
@@ -104,6 +104,7 @@ pub(crate) fn end(tx: &mut Tx<'_>, id: HolderId) -> Result<bool, RowsError> {
         });
         tx.delete(&row);
     }
+    tx.remove(&BacklogKey(id))?;
     tx.remove(&LockHolderKey(id))
 }
 

@@ -20,6 +20,7 @@ use crate::namespace::revisions;
 use crate::namespace::snapshots::{self, ResolvedEntry};
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::rows::{Rows, RowsError};
+use crate::write_back::backlogs;
 use crate::{Refusal, history, lookup};
 
 /// The most entries in the answer to a walk. For a confined key, each one is resolved from the root.
@@ -77,8 +78,10 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
         .filter(|content| content.holes > 0 && is_named(HOLES_ATTRIBUTE))
         .map(|content| (HOLES_ATTRIBUTE.to_owned(), content.holes.to_be_bytes().to_vec()));
     let has_stamp = has_posix && inode.is_directory() && at.is_none() && is_named(ENTRIES_ATTRIBUTE);
-    // A mount may have queued changes in a delegated directory, and only a listing recalls those.
+    // A mount may have queued changes in a delegated directory, and only a listing recalls those. While its queue is stalled,
+    // other clients see the directories below it too.
     let has_stamp = has_stamp && !matches!(key::get(rows, &DelegationKey(ino))?, Some(Delegation::Here { .. }));
+    let has_stamp = has_stamp && !backlogs::exist(rows)?;
     let stamp = has_stamp.then(|| rows.entries_stamp(ino)).flatten();
     let stamp = stamp.map(|stamp| (ENTRIES_ATTRIBUTE.to_owned(), stamp.to_be_bytes().to_vec()));
     let has_revision = is_named(REVISION_ATTRIBUTE) && lookup::level(rows)? >= LEVEL_HIDDEN_ATTRIBUTES;

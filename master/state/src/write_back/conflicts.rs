@@ -3,13 +3,15 @@
 //! A request conflicts with another client's delegation if it has read anything below the delegated directory. That includes a
 //! request that was refused, because a missing file may be in the holder's queue. Reading the directory's own inode is no
 //! conflict, so its parent can be listed. Some commands conflict with their sender's own delegations too: see [`of_changes`].
+//! [`backlogs`] has the exceptions for a queue that waits for free space.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::ids::{HolderId, Incarnation, Ino};
 use gabion_protocol::limits::DEPTH_MAX;
-use gabion_protocol::messages::master::{Query, WriteBack};
+use gabion_protocol::messages::master::{Edit, EditAction, Query, WriteBack};
 
+use super::backlogs;
 use super::footprint::Footprint;
 use crate::commands::client_command::{ClientCommand, ClientRequest};
 use crate::commands::reply::{Outcome, Refusal};
@@ -66,20 +68,34 @@ impl<'a> Covers<'a> {
         Ok(cover)
     }
 
-    /// Returns a delegated directory below which `footprint` lies, unless it `is_own`.
-    fn foreign(&mut self, footprint: Footprint, is_own: impl Fn(&Cover) -> bool) -> Result<Option<Ino>, RowsError> {
-        let mut directories = footprint.directories;
-        for ino in footprint.inodes {
+    /// Returns a delegated directory below which `footprint` lies, unless it `is_own`. A request may pass a stalled queue if it
+    /// `removes` nothing but these inodes, and changes nothing else.
+    fn foreign(
+        &mut self,
+        footprint: &Footprint,
+        removes: Option<&[Ino]>,
+        is_own: impl Fn(&Cover) -> bool,
+    ) -> Result<Option<Ino>, RowsError> {
+        let mut directories = footprint.directories.clone();
+        for ino in &footprint.inodes {
             // If its entries were read, the climb from there passes its parent.
-            if !directories.contains(&ino)
-                && let Some(inode) = key::get(self.rows, &InodeKey(ino))?
+            if !directories.contains(ino)
+                && let Some(inode) = key::get(self.rows, &InodeKey(*ino))?
             {
                 directories.extend(inode.names().map(|name| name.ino));
             }
         }
+        let mut passed = BTreeSet::new();
         for directory in directories {
-            if let Some(cover) = self.of(directory)?.filter(|cover| !is_own(cover)) {
-                return Ok(Some(cover.directory));
+            let Some(cover) = self
+                .of(directory)?
+                .filter(|cover| !is_own(cover) && passed.insert(cover.directory))
+            else {
+                continue;
+            };
+            match removes.zip(backlogs::of(self.rows, cover.holder, cover.directory)?) {
+                Some((removed, backlog)) if !backlogs::is_in_the_way(self.rows, &backlog, footprint, removed)? => {}
+                Some(_) | None => return Ok(Some(cover.directory)),
             }
         }
         Ok(None)
@@ -122,13 +138,14 @@ pub fn of_query(
         }
         _ => {}
     }
-    Covers::new(rows).foreign(footprint, |cover| Some(cover.process) == process)
+    let removes: Option<&[Ino]> = (!matches!(query, Query::Keys { .. })).then_some(&[]);
+    Covers::new(rows).foreign(&footprint, removes, |cover| Some(cover.process) == process)
 }
 
 /// Refuses a command that has read `footprint` and ended with `result`, if it conflicts with a delegation in `before`.
 pub(crate) fn check_command(
     before: &dyn Rows,
-    tx: &Tx<'_>,
+    tx: &mut Tx<'_>,
     request: &ClientRequest,
     footprint: Footprint,
     result: Result<Outcome, ApplyError>,
@@ -141,11 +158,34 @@ pub(crate) fn check_command(
     }
     let own = key::get(before, &SessionHolderKey(request.request.session))?.map(|joined| joined.0);
     let mut covers = Covers::new(before);
-    let conflict = match covers.foreign(footprint, |cover| Some(cover.holder) == own)? {
-        None if result.is_ok() => of_changes(&mut covers, tx)?,
+    let removes = (result.is_ok() && only_removes(&request.op)).then(|| changed(tx, Kind::Inode).collect::<Vec<_>>());
+    let removes_tree = matches!(request.op, ClientCommand::Remove { recursive: true, .. });
+    let conflict = match covers.foreign(&footprint, removes.as_deref(), |cover| Some(cover.holder) == own)? {
+        None if result.is_ok() => match of_changes(&mut covers, tx)? {
+            // The removed directory is the only inode that such a command changes.
+            Some(removed) if removes_tree && backlogs::end_removed(before, tx, removed)? => None,
+            conflict => conflict,
+        },
         conflict => conflict,
     };
     conflict.map_or(result, |directory| Err(Refusal::Delegated { directory }.into()))
+}
+
+/// Returns whether `op` does nothing but remove entries.
+fn only_removes(op: &ClientCommand) -> bool {
+    let removes = |edit: &Edit| matches!(edit.action, EditAction::Remove | EditAction::MoveToTrash);
+    match op {
+        ClientCommand::Remove { .. } | ClientCommand::MoveToTrash { .. } => true,
+        ClientCommand::Edit(edit) => removes(edit),
+        ClientCommand::Mutate(mutations) => mutations.iter().all(|mutation| removes(&mutation.edit)),
+        _ => false,
+    }
+}
+
+/// Returns the inodes for which `tx` has written a row of this `kind`.
+fn changed<'a>(tx: &'a Tx<'_>, kind: Kind) -> impl Iterator<Item = Ino> + 'a {
+    let stored = changes_of_kind(tx.changes(), kind as u8).filter(|(_, value)| value.is_some());
+    stored.filter_map(|(key, _)| inode_of(key))
 }
 
 /// Returns a directory whose delegations are in the way of the changes in `tx`, whoever holds them.
@@ -154,12 +194,8 @@ pub(crate) fn check_command(
 /// below. A snapshot or a copy must also include what the holder has queued.
 fn of_changes(covers: &mut Covers<'_>, tx: &Tx<'_>) -> Result<Option<Ino>, RowsError> {
     let before = covers.rows;
-    let changed = |kind: Kind| {
-        let stored = changes_of_kind(tx.changes(), kind as u8).filter(|(_, value)| value.is_some());
-        stored.filter_map(|(key, _)| inode_of(key))
-    };
     // These must not lie below a delegated directory either.
-    let mut trees: Vec<Ino> = changed(Kind::Quota).collect();
+    let mut trees: Vec<Ino> = changed(tx, Kind::Quota).collect();
     if tx.changes().contains_key(&SnapshotRefsKey.row_key()) {
         let old = pins(before)?.live;
         let new = pins(tx.rows())?.live.into_iter().filter(|pin| !old.contains(pin));
@@ -170,11 +206,11 @@ fn of_changes(covers: &mut Covers<'_>, tx: &Tx<'_>) -> Result<Option<Ino>, RowsE
             return Ok(Some(cover.directory));
         }
     }
-    if let Some(directory) = first_with_delegations(before, trees.into_iter().chain(changed(Kind::Inode)))? {
+    if let Some(directory) = first_with_delegations(before, trees.into_iter().chain(changed(tx, Kind::Inode)))? {
         return Ok(Some(directory));
     }
     // A directory that is moved in may bring snapshots along.
-    for ino in changed(Kind::Inode) {
+    for ino in changed(tx, Kind::Inode) {
         if let Some(old) = key::get(before, &InodeKey(ino))?.filter(|old| old.is_directory() && old.has_name())
             && let Some(new) = tx.get(&InodeKey(ino))?
             && let Some(cover) = covers.of(new.parent.ino)?

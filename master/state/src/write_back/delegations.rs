@@ -81,6 +81,12 @@ pub fn all(rows: &dyn Rows) -> Result<Vec<(Ino, HolderId)>, RowsError> {
     Ok(all.into_iter().filter_map(delegated).collect())
 }
 
+/// Returns the directories that are delegated to `holder`.
+pub(super) fn of_holder(rows: &dyn Rows, holder: HolderId) -> Result<Vec<Ino>, RowsError> {
+    let own = all(rows)?.into_iter().filter(|(_, other)| *other == holder);
+    Ok(own.map(|(directory, _)| directory).collect())
+}
+
 /// Returns whether `directory` is delegated to `holder`.
 pub(super) fn is_held(rows: &dyn Rows, directory: Ino, holder: HolderId) -> Result<bool, RowsError> {
     let row = key::get(rows, &DelegationKey(directory))?;
@@ -126,8 +132,14 @@ pub(super) fn describe(tx: &Tx<'_>, directory: Ino) -> Result<Delegated, ApplyEr
 
 /// Ends the delegation of `directory`, which must exist.
 pub(super) fn end(tx: &mut Tx<'_>, directory: Ino) -> Result<(), RowsError> {
+    let ancestors = above(tx.rows(), directory)?;
+    end_below(tx, directory, ancestors)
+}
+
+/// Ends the delegation of `directory`, which was granted below `ancestors`.
+pub(super) fn end_below(tx: &mut Tx<'_>, directory: Ino, ancestors: Vec<Ino>) -> Result<(), RowsError> {
     tx.delete(&DelegationKey(directory));
-    for ancestor in above(tx.rows(), directory)?.into_iter().map(DelegationKey) {
+    for ancestor in ancestors.into_iter().map(DelegationKey) {
         match tx.require(&ancestor)? {
             Delegation::Below(count @ 2..) => tx.put(&ancestor, &Delegation::Below(count - 1)),
             Delegation::Below(_) | Delegation::Here { .. } => tx.delete(&ancestor),
@@ -138,6 +150,7 @@ pub(super) fn end(tx: &mut Tx<'_>, directory: Ino) -> Result<(), RowsError> {
 
 /// Ends all delegations of `holder`.
 pub(crate) fn end_all(tx: &mut Tx<'_>, holder: HolderId) -> Result<(), RowsError> {
-    let mut own = all(tx.rows())?.into_iter().filter(|(_, other)| *other == holder);
-    own.try_for_each(|(directory, _)| end(tx, directory))
+    of_holder(tx.rows(), holder)?
+        .into_iter()
+        .try_for_each(|directory| end(tx, directory))
 }

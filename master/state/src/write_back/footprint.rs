@@ -9,7 +9,7 @@ use gabion_protocol::access::Rights;
 use gabion_protocol::ids::Ino;
 
 use crate::history::preserve::inode_of;
-use crate::key::Kind;
+use crate::key::{DentryKey, Key as _, Kind};
 use crate::rows::{Row, RowKey, Rows, RowsError, Symlinks};
 
 /// The part of the namespace that a request has read.
@@ -19,6 +19,10 @@ pub struct Footprint {
     pub inodes: BTreeSet<Ino>,
     /// The directories in which it has looked for entries, whether it found any or not.
     pub directories: BTreeSet<Ino>,
+    /// The entries that it has looked for by name.
+    pub entries: BTreeSet<DentryKey>,
+    /// The directories that it has listed.
+    pub listed: BTreeSet<Ino>,
     /// The directories whose totals it has read.
     pub totals: BTreeSet<Ino>,
 }
@@ -26,6 +30,13 @@ pub struct Footprint {
 impl Footprint {
     /// Records that the row `key` was read.
     pub fn add(&mut self, key: &[u8]) {
+        self.add_inode(key);
+        if Kind::of(key) == Some(Kind::Dentry) {
+            self.entries.extend(DentryKey::decode(key));
+        }
+    }
+
+    fn add_inode(&mut self, key: &[u8]) {
         let read = match Kind::of(key) {
             Some(Kind::Inode) => &mut self.inodes,
             Some(Kind::Dentry) => &mut self.directories,
@@ -37,8 +48,12 @@ impl Footprint {
 
     /// Records a scan that began at the key `from` and has found `rows`.
     pub fn add_scan(&mut self, from: &[u8], rows: &[Row]) {
-        self.add(from);
-        rows.iter().for_each(|(key, _)| self.add(key));
+        for key in rows.iter().map(|(key, _)| &key[..]).chain([from]) {
+            self.add_inode(key);
+            if Kind::of(key) == Some(Kind::Dentry) {
+                self.listed.extend(inode_of(key));
+            }
+        }
     }
 }
 

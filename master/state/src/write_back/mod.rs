@@ -5,20 +5,23 @@
 //! | [`delegations`] | grants and ends delegations |
 //! | [`footprint`] | records which files and directories a request reads |
 //! | [`conflicts`] | decides whether a request must wait for a delegation |
+//! | [`backlogs`] | lets removals pass a queue that waits for free space |
 //!
 //! Invariants: delegations never nest; a delegated directory keeps its path and contains no snapshot; no other client's request
 //! is answered from rows that a holder's queue may change; each queued mutation runs once, after all earlier ones.
 
+pub(crate) mod backlogs;
 pub mod conflicts;
 pub mod delegations;
 pub mod footprint;
 
 use gabion_protocol::ids::{HolderId, SessionId};
-use gabion_protocol::limits::{HOLDER_DELEGATIONS_MAX, RESERVED_INODES};
+use gabion_protocol::limits::{HOLDER_DELEGATIONS_MAX, MUTATIONS_MAX, RESERVED_INODES};
 use gabion_protocol::messages::master::{QueuedMutation, WriteBack};
 
 use super::commands::reply::{Outcome, Refusal};
-use super::key::{LockHolderKey, SessionHolder, SessionHolderKey, WriteBackState};
+use super::key::{BacklogKey, LockHolderKey, SessionHolder, SessionHolderKey, WriteBackState};
+use super::namespace::unlinked::{self, Top};
 use super::posix::mutations;
 use super::tx::{ApplyError, Tx, at_most};
 
@@ -69,7 +72,17 @@ fn step(
                     state.delegations -= 1;
                 }
             }
+            backlogs::shrink(tx, holder, directories)?;
             Outcome::Returned
+        }
+        WriteBack::Stall {
+            version,
+            ref inodes,
+            ref directories,
+        } => {
+            advance(state, version)?;
+            backlogs::record(tx, holder, inodes, directories)?;
+            Outcome::Done
         }
         WriteBack::Reserve { version } => {
             if advance(state, version)? {
@@ -80,7 +93,7 @@ fn step(
         WriteBack::Store { first, ref mutations } => {
             let known = state.stored.checked_sub(first).ok_or(Refusal::OutOfOrder)?;
             let new = usize::try_from(known).ok().and_then(|known| mutations.get(known..));
-            store(tx, session, state, new.unwrap_or_default(), wall_ms)?;
+            store(tx, (session, holder), state, new.unwrap_or_default(), wall_ms)?;
             Outcome::Done
         }
     })
@@ -96,7 +109,7 @@ fn advance(state: &mut WriteBackState, version: u64) -> Result<bool, Refusal> {
 
 fn store(
     tx: &mut Tx<'_>,
-    session: SessionId,
+    (session, holder): (SessionId, HolderId),
     state: &mut WriteBackState,
     queued: &[QueuedMutation],
     wall_ms: i64,
@@ -109,5 +122,15 @@ fn store(
     }
     state.stored += queued.len() as u64;
     let numbered = queued.iter().map(|queued| (&queued.mutation, queued.new));
-    mutations::apply_all(tx, session, numbered, wall_ms).map(drop)
+    if tx.get(&BacklogKey(holder))?.is_none() {
+        return mutations::apply_all(tx, session, numbered, wall_ms).map(drop);
+    }
+    at_most(queued.len(), MUTATIONS_MAX)?;
+    for (mutation, new) in numbered {
+        // Another client may have removed a delegated tree while the queue was stalled. The changes in it are void.
+        if matches!(unlinked::top_of(tx.rows(), mutation.edit.base)?, Top::Root) {
+            mutations::apply_all(tx, session, [(mutation, new)].into_iter(), wall_ms)?;
+        }
+    }
+    Ok(())
 }

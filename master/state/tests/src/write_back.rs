@@ -5,7 +5,7 @@ use gabion_protocol::access::Right;
 use gabion_protocol::limits::RESERVED_INODES;
 use gabion_protocol::messages::master::{
     AttributeFilter, ChangeOptions, Edit, EditAction, FileTime, HOLDER_SEQUENCE_FIRST, HolderCommand, KeyQuery,
-    LEVEL_WRITE_BACK, Mutation, MutationTimes, Query, QueuedMutation, QuotaChange, QuotaLimits, TreeCopy, WriteBack,
+    LEVEL_STALL, Mutation, MutationTimes, Query, QueuedMutation, QuotaChange, QuotaLimits, TreeCopy, WriteBack,
 };
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -134,7 +134,7 @@ fn store(first: u64, mutations: &[QueuedMutation]) -> WriteBack {
 
 fn machine() -> Machine {
     let mut machine = Machine::new();
-    let level = LEVEL_WRITE_BACK;
+    let level = LEVEL_STALL;
     machine.apply(&Command::SetLevel { level }).0.unwrap();
     let mut peer = Peer::new(&machine, "root");
     let files = ["/up/top/f", "/up/top/g", "/out/f"].map(|at| ClientCommand::Mutate(vec![mutation(at, create_file())]));
@@ -198,6 +198,35 @@ fn queue(machine: &Machine, holder: HolderId, mut next: u64, wishes: &[(u8, &str
         }
     }
     queue
+}
+
+/// Makes the paths in `queue` begin at `top`, which is the inode of [`TOP`]. A mount's paths never begin outside the delegation.
+fn below(top: Ino, mut queue: Vec<QueuedMutation>) -> Vec<QueuedMutation> {
+    for edit in queue.iter_mut().map(|queued| &mut queued.mutation.edit) {
+        (edit.base, edit.path) = (top, path(&edit.path.as_str()[TOP.len()..]));
+    }
+    queue
+}
+
+/// Returns the report that `queue` has stalled, with the inodes that a mount would name.
+fn stall(machine: &Machine, version: u64, queue: &[QueuedMutation]) -> WriteBack {
+    let find = |at: &FsPath| read::stat(&machine.rows, at).ok().map(|found| found.ino);
+    let (mut inodes, mut directories) = (Vec::new(), Vec::new());
+    for Edit { path, action, .. } in queue.iter().map(|queued| &queued.mutation.edit) {
+        let source = match action {
+            EditAction::Rename { from, .. } => Some(from),
+            _ => None,
+        };
+        for at in [path].into_iter().chain(source) {
+            inodes.extend(find(at));
+            directories.extend(at.parent_and_name().and_then(|(parent, _)| find(&parent)));
+        }
+    }
+    WriteBack::Stall {
+        version,
+        inodes,
+        directories,
+    }
 }
 
 fn other_command(machine: &Machine, kind: u8, at: &str, other: &str) -> ClientCommand {
@@ -294,12 +323,18 @@ proptest! {
     fn a_request_that_does_not_wait_commutes_with_the_queue(
         wishes in proptest::collection::vec((0u8..5, select(&INSIDE[..]), select(&INSIDE[..])), 1..12),
         other in select([&INSIDE[..], &OUTSIDE[..]].concat()),
+        is_stalled: bool,
     ) {
         let mut before = machine();
         let (mut mount, holder) = Peer::joining(&mut before, "ann", None);
         let first = mount.reserve(&mut before, 1);
         mount.delegate(&mut before, 2, TOP).unwrap();
-        let stored = mount.command(ClientCommand::WriteBack(store(0, &queue(&before, holder, first, &wishes))));
+        let queue = queue(&before, holder, first, &wishes);
+        if is_stalled {
+            let report = stall(&before, 3, &queue);
+            mount.step(&mut before, report).unwrap();
+        }
+        let stored = mount.command(ClientCommand::WriteBack(store(0, &below(ino(&before, TOP), queue))));
         let mut after = before.fork();
         after.apply(&stored).0.unwrap();
         for at in INSIDE.into_iter().chain(OUTSIDE) {
@@ -351,6 +386,41 @@ fn work_beside_a_delegation_goes_on_and_the_holder_recalls_only_what_changes_its
         assert!(matches!(mount.run(&mut machine, op), Err(Refusal::Delegated { .. })));
     }
     machine.check();
+}
+
+#[test]
+fn only_removals_and_reads_pass_a_stalled_queue() {
+    let mut machine = machine();
+    let (mut mount, holder) = Peer::joining(&mut machine, "ann", None);
+    let first = mount.reserve(&mut machine, 1);
+    mount.delegate(&mut machine, 2, TOP).unwrap();
+    let (top, new) = (ino(&machine, TOP), "/up/top/d/f");
+    let queue = queue(&machine, holder, first, &[(0, new, new)]);
+    let report = stall(&machine, 3, &queue);
+    mount.step(&mut machine, report).unwrap();
+    let mut other = Peer::new(&machine, "root");
+    for op in [
+        mkdir("/up/top/n"),
+        remove("/up/top/d", true),
+        remove(new, false),
+        discard(TOP),
+    ] {
+        assert!(matches!(other.run(&mut machine, op), Err(Refusal::Delegated { .. })));
+    }
+    let lists = |at: &str| answer_at_once(&machine, &queries(at)[3], OTHER_PROCESS).is_some();
+    assert_eq!([lists(TOP), lists("/up/top/d")], [true, false]);
+    other.run(&mut machine, remove("/up/top/f", false)).unwrap();
+    other.run(&mut machine, discard("/up/top/g")).unwrap();
+
+    other.run(&mut machine, remove("/up", true)).unwrap();
+    assert!(!delegations::exist(&machine.rows).unwrap());
+    mount.step(&mut machine, store(0, &below(top, queue))).unwrap();
+    machine.check();
+    let (version, directories) = (4, vec![top]);
+    mount
+        .step(&mut machine, WriteBack::Return { version, directories })
+        .unwrap();
+    assert_eq!(key::get(&machine.rows, &key::BacklogKey(holder)).unwrap(), None);
 }
 
 #[test]

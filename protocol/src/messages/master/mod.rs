@@ -133,7 +133,7 @@ pub use tls::{PlainKey, TlsStatus};
 pub use trash::{TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals};
 pub use tree::{TreeCopy, TreeProgress};
 pub use upgrade::{MasterLevel, UpgradeStatus};
-pub use write_back::{Delegated, LEVEL_WRITE_BACK, QueuedMutation, WriteBack};
+pub use write_back::{Delegated, LEVEL_STALL, LEVEL_WRITE_BACK, QueuedMutation, WriteBack};
 
 /// Deprecated name of [`ChunkProblem`].
 #[deprecated(note = "use `ChunkProblem`")]

@@ -10,6 +10,9 @@ use crate::path::FsPath;
 /// The first feature level at which the masters delegate directories.
 pub const LEVEL_WRITE_BACK: u32 = 3;
 
+/// The first feature level at which the masters accept [`WriteBack::Stall`].
+pub const LEVEL_STALL: u32 = 4;
+
 /// A command about the write-back of the holder that its session has joined **[format]**.
 ///
 /// A holder may repeat any of these in another session. Its mutations are therefore numbered. The other steps carry a version
@@ -44,6 +47,16 @@ pub enum WriteBack {
         first: u64,
         /// The changes.
         mutations: Vec<QueuedMutation>,
+    },
+    /// Reports that the queue waits for free space, and names everything that it will change. Until the holder has returned its
+    /// delegations, other clients may then read and remove the rest without a recall. Answer: `Response::Done`.
+    Stall {
+        /// The version of this step.
+        version: u64,
+        /// The inodes that the queue changes, renames or removes.
+        inodes: Vec<Ino>,
+        /// The directories whose entries it changes. Both lists together have at most [`crate::limits::BACKLOG_INODES_MAX`] items.
+        directories: Vec<Ino>,
     },
 }
 

@@ -1,0 +1,116 @@
+//! Lets other clients free space while a holder's queue waits for it.
+//!
+//! A recall cannot finish before the queue is stored, so a removal that waited for it could wait for ever. The holder therefore
+//! reports its [`Backlog`]. A query or a removal that reads nothing of it gives the same result before and after the queue, and
+//! need not wait. Neither does the permanent removal of a whole delegated tree, after which the queued changes there are void.
+
+use std::collections::BTreeSet;
+
+use gabion_protocol::ids::{HolderId, Ino};
+use gabion_protocol::limits::BACKLOG_INODES_MAX;
+
+use super::delegations;
+use super::footprint::Footprint;
+use crate::key::{self, Backlog, BacklogKey, InodeKey, Key as _, LockHolderKey};
+use crate::rows::{Rows, RowsError};
+use crate::tx::{ApplyError, Tx, at_most};
+
+/// Returns whether any delegation may have a stalled queue.
+pub(crate) fn exist(rows: &dyn Rows) -> Result<bool, RowsError> {
+    Ok(delegations::exist(rows)?
+        && !rows
+            .scan(BacklogKey::ALL, &key::prefix_end(BacklogKey::ALL), 1)?
+            .is_empty())
+}
+
+/// Returns the backlog of `holder`, if its queue has stalled during the delegation of `root`.
+pub(super) fn of(rows: &dyn Rows, holder: HolderId, root: Ino) -> Result<Option<Backlog>, RowsError> {
+    Ok(key::get(rows, &BacklogKey(holder))?.filter(|backlog| backlog.roots.contains(&root)))
+}
+
+/// Stores the backlog that `holder` has reported, for all its delegations.
+pub(super) fn record(tx: &mut Tx<'_>, holder: HolderId, inodes: &[Ino], directories: &[Ino]) -> Result<(), ApplyError> {
+    at_most(inodes.len() + directories.len(), BACKLOG_INODES_MAX)?;
+    // An earlier report may have let a client remove some of the delegated directories.
+    let mut roots = tx.get(&BacklogKey(holder))?.unwrap_or_default().roots;
+    roots.extend(delegations::of_holder(tx.rows(), holder)?);
+    at_most(roots.len(), BACKLOG_INODES_MAX)?;
+    let mut above = BTreeSet::new();
+    for mut at in directories.iter().copied() {
+        while !roots.contains(&at)
+            && let Some(inode) = tx.get(&InodeKey(at))?.filter(|inode| inode.has_name())
+            && above.insert(inode.parent.ino)
+        {
+            at = inode.parent.ino;
+        }
+        at_most(above.len(), BACKLOG_INODES_MAX)?;
+    }
+    let (inodes, directories) = (inodes.iter().copied().collect(), directories.iter().copied().collect());
+    if !roots.is_empty() {
+        tx.put(
+            &BacklogKey(holder),
+            &Backlog {
+                roots,
+                inodes,
+                directories,
+                above,
+            },
+        );
+    }
+    Ok(())
+}
+
+/// Records that `holder` has `returned` these directories. Its backlog ends with the last one.
+pub(super) fn shrink(tx: &mut Tx<'_>, holder: HolderId, returned: &[Ino]) -> Result<(), RowsError> {
+    if let Some(mut backlog) = tx.get(&BacklogKey(holder))? {
+        backlog.roots.retain(|root| !returned.contains(root));
+        match backlog.roots.is_empty() {
+            true => tx.delete(&BacklogKey(holder)),
+            false => tx.put(&BacklogKey(holder), &backlog),
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether a request that has read `footprint` and `changed` these inodes depends on `backlog`.
+pub(super) fn is_in_the_way(
+    rows: &dyn Rows,
+    backlog: &Backlog,
+    footprint: &Footprint,
+    changed: &[Ino],
+) -> Result<bool, RowsError> {
+    for entry in footprint
+        .entries
+        .iter()
+        .filter(|entry| backlog.directories.contains(&entry.parent))
+    {
+        // A missing name may be in the queue.
+        if key::get(rows, entry)?.is_none_or(|found| backlog.inodes.contains(&found.ino)) {
+            return Ok(true);
+        }
+    }
+    Ok(!footprint.inodes.is_disjoint(&backlog.inodes)
+        || !footprint.directories.is_disjoint(&backlog.inodes)
+        || !footprint.listed.is_disjoint(&backlog.directories)
+        || changed
+            .iter()
+            .any(|ino| backlog.directories.contains(ino) || backlog.above.contains(ino)))
+}
+
+/// Ends the delegations at or below `removed`, which `tx` has permanently removed, if all their queues are stalled. Returns whether
+/// they were. `before` has the rows before the removal.
+pub(super) fn end_removed(before: &dyn Rows, tx: &mut Tx<'_>, removed: Ino) -> Result<bool, RowsError> {
+    let ending = delegations::at_or_below(before, removed)?;
+    for (root, holder) in &ending {
+        if of(before, *holder, *root)?.is_none() {
+            return Ok(false);
+        }
+    }
+    for (root, id) in ending {
+        delegations::end_below(tx, root, delegations::above(before, root)?)?;
+        let mut holder = tx.require(&LockHolderKey(id))?;
+        holder.write_back.delegations -= 1;
+        tx.put(&LockHolderKey(id), &holder);
+    }
+    Ok(true)
+}
