@@ -83,23 +83,37 @@ fn a_listing_shows_the_names_that_the_directory_has_now() {
     );
 }
 
+/// POSIX leaves it open whether a listing shows an entry that is added or removed meanwhile. All others must appear exactly once.
 #[test]
 fn a_slow_listing_does_not_undo_a_rename() {
     needs!();
     let cluster = Cluster::borrowed();
     let [mount, other] = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
     // The kernel takes these entries in several requests, and the mount has fetched them all with the first.
-    mount.run("mkdir $L/queue; cd $L/queue; set +x; touch $(seq -f %0200.0f 900); gabion upload -qr $L/queue /queue");
+    mount.run("mkdir $L/queue; cd $L/queue; set +x; touch $(seq -f %0200.0f 300); gabion upload -qr $L/queue /queue");
     let [mut lister, mut worker] = [(); 2].map(|()| mount.program());
     worker.run("top = getcwd(); mkdir('running')");
-    for mover in [&mount, &other] {
-        lister.run("mkdir('queue/job'); listing = scandir('queue'); next(listing)");
-        mover.run("mv queue/job running");
-        worker.run("chdir('running/job')");
-        lister.run("len(list(listing))");
-        assert_eq!(worker.run("getcwd().removeprefix(top)"), "/running/job");
-        worker.run("chdir(top); rmdir('running/job')");
+    let begin = "mkdir('queue/job'); listing = scandir('queue'); first = next(listing)";
+    for (mover, change, job) in [
+        (&mount, "mv queue/job running", "running/job"),
+        (&other, "mv queue/job running", "running/job"),
+        (&mount, "mv queue/job queue/done", "queue/done"),
+        (&mount, "mv queue/job running; mkdir queue/job", "running/job"),
+        (&other, "rmdir queue/job; mkdir queue/job", "queue/job"),
+    ] {
+        lister.run(begin);
+        mover.run(change);
+        worker.run(&format!("chdir('{job}')"));
+        let untouched = "sorted(int(e.name) for e in [first, *listing] if e.name.isdigit()) == list(range(1, 301))";
+        assert_eq!(lister.run(untouched), "True", "{change}");
+        assert_eq!(worker.run("getcwd().removeprefix(top)"), format!("/{job}"), "{change}");
+        worker.run("chdir(top)");
+        mount.run("rm -rf queue/job queue/done running/job");
     }
+    // Nearly all the rest of the listing has gone, but not its end.
+    lister.run(begin);
+    mount.run("set +x; rm queue/0*");
+    assert_eq!(lister.run("list(listing)[-1].name"), "job");
 }
 
 #[test]
