@@ -23,6 +23,7 @@ from concurrent.futures import ThreadPoolExecutor
 KEEP_SIZE, PUNCH_HOLE, ZERO_RANGE = 1, 2, 16
 AT_FDCWD, RENAME_NOREPLACE, RENAME_EXCHANGE = -100, 1, 2
 KERNEL = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
+ON_PATHS = {"names", "claims"}
 RENAMES = {"claim", "claim_if_free", "replace", "exchange"}
 libc = ctypes.CDLL(None, use_errno=True)
 libc.fallocate.argtypes = [ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64]
@@ -109,6 +110,7 @@ GROUPS = {
         "unlink": lambda client, _: os.unlink(client.path("f")),
         "read": lambda client, _: client.read("f"),
     },
+    "claims": {"claim": lambda client, _: client.rename("f", "new")},
 }
 
 
@@ -149,7 +151,7 @@ def state(top):
 def in_order(local, group, calls, order):
     top, results = f"{local}/model", [None, None]
     prepare(top, group)
-    clients = [Client(top, True, group != "names") for _ in calls]
+    clients = [Client(top, True, group not in ON_PATHS) for _ in calls]
     for side in order:
         results[side] = outcome(calls[side], clients[side], b"AB"[side : side + 1])
     for client in clients:
@@ -162,7 +164,7 @@ def in_order(local, group, calls, order):
 def at_once(pool, tops, group, calls, delays):
     """Returns the results with the state afterwards, and how long the slower call took."""
     prepare(tops[0], group)
-    clients, together = [Client(top, False, group != "names") for top in tops], threading.Barrier(2)
+    clients, together = [Client(top, False, group not in ON_PATHS) for top in tops], threading.Barrier(2)
 
     def run(side):
         together.wait()
@@ -187,7 +189,7 @@ def main(one, other, local, seed, rounds, *groups):
             allowed = [in_order(local, group, calls, order) for order in [(0, 1), (1, 0)]]
             for _ in range(int(rounds)):
                 # The delay follows the speed of the machine, so that each call meets every phase of the other.
-                delay, directory = chance.uniform(-took, took) / 2, f"{seed}-{group}-{next(numbers)}"
+                delay, directory = chance.uniform(-took, took), f"{seed}-{group}-{next(numbers)}"
                 tops = [f"{mount}/{directory}" for mount in (one, other)]
                 found, took = at_once(pool, tops, group, calls, [max(delay, 0), max(-delay, 0)])
                 assert found in allowed, f"{names} in {directory}: found {found}, expected one of {allowed}"

@@ -63,20 +63,42 @@ fn all_clients_agree_with_write_back() {
     Clients::start(&cluster, &["--write-back"]).compare(scaled(8, 300), 250);
 }
 
-/// Lets every pair of calls in `groups` meet `rounds` times.
+/// Lets every pair of calls in `groups` meet `rounds` times. Each group has its own deadline.
 fn compare_at_once(cluster: &Cluster, options: &[&str], rounds: u64, groups: &str) {
     let mounts = [&[&["--cache", "1h"], options].concat(), options].map(|options| Mount::start(cluster, options));
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mount/at_once.py");
-    let shell = mounts[0].shell(&format!(
-        r#"python3 -I "$SCRIPT" "$M" "$OTHER" "$L" 1 {rounds} {groups}"#
-    ));
-    shell.env("SCRIPT", script).env("OTHER", mounts[1].path()).run().ok();
+    for group in groups.split(' ') {
+        let shell = mounts[0].shell(&format!(
+            r#"python3 -I "$SCRIPT" "$M" "$OTHER" "$L" 1 {rounds} {group}"#
+        ));
+        shell.env("SCRIPT", script).env("OTHER", mounts[1].path()).run().ok();
+    }
 }
 
 #[test]
 fn changes_of_a_file_at_the_same_moment_happen_one_after_the_other() {
     needs!();
-    compare_at_once(&Cluster::borrowed(), &[], scaled(4, 60), "content xattrs modes");
+    compare_at_once(&Cluster::borrowed(), &[], scaled(3, 60), "content xattrs modes");
+}
+
+#[test]
+fn changes_of_names_at_the_same_moment_happen_one_after_the_other() {
+    needs!();
+    compare_at_once(&Cluster::borrowed(), &[], scaled(2, 60), "names");
+}
+
+/// One rename must be stored between the two lookups of the other, so this pair meets more often than the rest.
+#[test]
+fn only_one_machine_wins_a_rename() {
+    needs!();
+    compare_at_once(&Cluster::borrowed(), &[], scaled(40, 2000), "claims");
+}
+
+#[test]
+fn calls_at_the_same_moment_happen_one_after_the_other_with_write_back() {
+    needs!();
+    let groups = "content xattrs modes names";
+    compare_at_once(&Cluster::borrowed(), &["--write-back"], scaled(1, 20), groups);
 }
 
 #[test]
