@@ -18,7 +18,7 @@ use crate::nodes::{Node, Place};
 pub(super) type LookedUp = (Place, Node);
 
 impl Filesystem {
-    /// Records that a lookup of `caller` has `found` a node at `place`. Fails with `ESTALE` if it is the second lookup of a rename, and
+    /// Records that a lookup of `caller` has `found` a node at `place`. Fails with `ESTALE` if it may be the second lookup of a rename, and
     /// another client has moved the file there since the `previous` one.
     ///
     /// The kernel would take the two names for hard links, and report success without a request. Two machines that claim a file by
@@ -31,8 +31,17 @@ impl Filesystem {
         found: &Stat,
     ) -> Result<()> {
         let has_moved = found.links == 1 && previous.is_some_and(|(other, node)| node == found.node && other != place);
-        if has_moved && self.callers.call(caller).await.is_some_and(|call| call.renames()) {
-            return Err(Errno::ESTALE);
+        // All threads outside the mount's PID namespace have the number 0, so `previous` says nothing about them.
+        if has_moved && caller.thread != 0 {
+            match self.callers.call(caller).await {
+                Some(call) if call.renames() => return Err(Errno::ESTALE),
+                Some(_) => {}
+                // It may be a rename. Any other call starts again too, and an open has then had its only retry.
+                None => {
+                    self.repeated_opens.keep(caller.thread, ());
+                    return Err(Errno::ESTALE);
+                }
+            }
         }
         self.last_lookups.keep(caller.thread, (place, found.node));
         Ok(())
