@@ -39,8 +39,24 @@ pub struct Error(Box<Failure>);
 #[derive(Debug, Clone)]
 struct Failure {
     details: WireError,
+    cause: Cause,
     /// What this machine reported, if the failure is its own.
     source: Option<Arc<io::Error>>,
+}
+
+/// What an error's code does not tell. Codes travel between processes, so they cannot grow as freely.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// A request to the cluster failed.
+    Request,
+    /// A procedure found the problem itself, on this machine or in the cluster's answers.
+    Refusal,
+    /// The caller's options make no sense together.
+    Usage,
+    /// This machine denies access to a local file.
+    LocalAccess,
+    /// The reader of a pipe has closed it.
+    ClosedPipe,
 }
 
 impl Error {
@@ -76,15 +92,17 @@ impl Error {
             ErrorCode::NoSpace => wire.help("free up disk space on this machine, then run the command again"),
             _ => wire,
         };
-        // The error itself cannot be copied. One of the system is its number, of others the text is left.
+        Self::from(details).with_source(error)
+    }
+
+    fn with_source(mut self, error: &io::Error) -> Self {
+        // An `io::Error` cannot be cloned, so it is rebuilt from its number or its text.
         let source = match error.raw_os_error() {
             Some(number) => io::Error::from_raw_os_error(number),
             None => io::Error::new(error.kind(), error.to_string()),
         };
-        Self(Box::new(Failure {
-            details,
-            source: Some(Arc::new(source)),
-        }))
+        self.0.source = Some(Arc::new(source));
+        self
     }
 
     /// Returns this error as the reason why `what` (a verb phrase) failed: the message begins with `what`.
@@ -106,7 +124,7 @@ impl Error {
     /// Returns the exit code of a command that fails with this error.
     #[must_use]
     pub fn exit_code(&self) -> u8 {
-        self.code().exit_code()
+        self.name_and_exit_code().1
     }
 
     /// Returns the whole error as a terminal shows it, on several lines: what failed, what was tried, why, and what to
@@ -127,6 +145,134 @@ impl Error {
     pub fn into_details(self) -> WireError {
         self.0.details
     }
+}
+
+/// The errors of procedures.
+impl Error {
+    fn caused(cause: Cause, code: ErrorCode, message: impl Into<String>, help: Option<String>) -> Self {
+        // These texts never travel, so they are not clipped.
+        let details = WireError {
+            message: message.into(),
+            help,
+            ..WireError::new(code, "")
+        };
+        let source = None;
+        Self(Box::new(Failure { details, cause, source }))
+    }
+
+    /// Creates the error for a problem that a procedure has found itself.
+    pub(crate) fn refused(code: ErrorCode, message: impl Into<String>, help: impl Into<String>) -> Self {
+        Self::caused(Cause::Refusal, code, message, Some(help.into()))
+    }
+
+    /// Creates the error for options that make no sense.
+    pub(crate) fn usage(message: impl Into<String>, help: impl Into<String>) -> Self {
+        Self::caused(Cause::Usage, ErrorCode::InvalidArgument, message, Some(help.into()))
+    }
+
+    /// Creates the error for a procedure that its caller has cancelled.
+    pub(crate) fn cancelled() -> Self {
+        Self::caused(Cause::Refusal, ErrorCode::Interrupted, "interrupted by the user", None)
+    }
+
+    /// Creates the error for a bug, such as a task that has panicked.
+    pub(crate) fn defect(what: impl fmt::Display) -> Self {
+        Self::refused(
+            ErrorCode::Internal,
+            format!("internal error: {what}"),
+            "this is a bug in Gabion; please report it, and include any messages printed above",
+        )
+    }
+
+    /// Creates the error for the pipe `path`, whose reader has closed it.
+    pub(crate) fn closed_pipe(path: impl fmt::Display) -> Self {
+        let mut error = Self::file("write", path, &io::ErrorKind::BrokenPipe.into());
+        error.0.cause = Cause::ClosedPipe;
+        error
+    }
+
+    /// Creates the error for a failed operation on a local file: `cannot {action} {path}: {error}`.
+    pub(crate) fn file(action: &str, path: impl fmt::Display, error: &io::Error) -> Self {
+        use io::ErrorKind;
+        let (cause, code, help) = match error.kind() {
+            ErrorKind::NotFound => (Cause::Refusal, ErrorCode::NotFound, None),
+            ErrorKind::AlreadyExists => (Cause::Refusal, ErrorCode::Exists, None),
+            ErrorKind::NotADirectory => (Cause::Refusal, ErrorCode::NotDirectory, None),
+            ErrorKind::IsADirectory => (Cause::Refusal, ErrorCode::IsDirectory, None),
+            ErrorKind::PermissionDenied => {
+                let help = "check the permissions of the path and its parent directories";
+                (Cause::LocalAccess, ErrorCode::LocalFile, Some(help))
+            }
+            ErrorKind::ReadOnlyFilesystem => {
+                let help = "the file system is mounted read-only";
+                (Cause::LocalAccess, ErrorCode::LocalFile, Some(help))
+            }
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+                let help = "free up disk space on this machine, or choose another destination";
+                (Cause::Refusal, ErrorCode::NoSpace, Some(help))
+            }
+            _ => (Cause::Refusal, ErrorCode::LocalFile, None),
+        };
+        // The text of the system without Rust's "(os error N)".
+        let why = error.to_string();
+        let why = why.split(" (os error").next().unwrap_or_default();
+        let message = format!("cannot {action} {path}: {why}");
+        Self::caused(cause, code, message, help.map(str::to_owned)).with_source(error)
+    }
+
+    pub(crate) fn cause(&self) -> Cause {
+        self.0.cause
+    }
+
+    /// Returns the name that scripts see, and the exit code.
+    pub(crate) fn name_and_exit_code(&self) -> (&'static str, u8) {
+        match self.cause() {
+            Cause::Usage => ("USAGE", 2),
+            Cause::LocalAccess => ("PERMISSION_DENIED", 6),
+            Cause::Request | Cause::Refusal | Cause::ClosedPipe => (self.code().name(), self.code().exit_code()),
+        }
+    }
+
+    /// Returns the error in one line, with its name.
+    pub(crate) fn line(&self) -> String {
+        format!("[{}] {self}", self.name_and_exit_code().0)
+    }
+
+    /// Replaces the advice with `help` if the code is `code`.
+    pub(crate) fn advise(mut self, code: ErrorCode, help: &str) -> Self {
+        if self.code() == code {
+            self.0.details.help = Some(help.to_owned());
+        }
+        self
+    }
+
+    /// Whether every other file would fail too, so that it is useless to continue.
+    pub(crate) fn concerns_all(&self) -> bool {
+        match self.cause() {
+            Cause::Request => concerns_all(self.details()),
+            Cause::ClosedPipe => true,
+            Cause::Refusal | Cause::Usage | Cause::LocalAccess => is_unavailable_or_interrupted(self.exit_code()),
+        }
+    }
+}
+
+/// Whether the error of a request would affect the requests for all other files too.
+pub(crate) fn concerns_all(error: &WireError) -> bool {
+    match error.code {
+        // The problem is with this one file, not with reaching the cluster.
+        _ if error.action == Action::Refresh => false,
+        // No master answers, and the user should check what has been done before more is done.
+        ErrorCode::OutcomeUnknown => true,
+        // The cluster refuses the key altogether. A denial is different, because the key may be granted other paths.
+        ErrorCode::WrongKey | ErrorCode::WrongCluster | ErrorCode::WrongVersion => true,
+        code => is_unavailable_or_interrupted(code.exit_code()),
+    }
+}
+
+pub(crate) fn is_unavailable_or_interrupted(exit_code: u8) -> bool {
+    [ErrorCode::Unreachable, ErrorCode::Interrupted]
+        .map(ErrorCode::exit_code)
+        .contains(&exit_code)
 }
 
 /// What programs tell apart most often.
@@ -194,6 +340,7 @@ impl From<WireError> for Error {
     fn from(wire: WireError) -> Self {
         Self(Box::new(Failure {
             details: wire,
+            cause: Cause::Request,
             source: None,
         }))
     }
@@ -236,7 +383,7 @@ impl From<Error> for io::Error {
             ErrorCode::Timeout => ErrorKind::TimedOut,
             ErrorCode::Unreachable | ErrorCode::NoLeader | ErrorCode::NoQuorum => ErrorKind::HostUnreachable,
             ErrorCode::Busy => ErrorKind::ResourceBusy,
-            _ if error.is_permission_denied() => ErrorKind::PermissionDenied,
+            _ if error.is_permission_denied() || error.cause() == Cause::LocalAccess => ErrorKind::PermissionDenied,
             _ if error.is_corrupt() => ErrorKind::InvalidData,
             // Never `Interrupted`: whoever reads or writes through `std::io` repeats such a call for ever.
             _ => ErrorKind::Other,

@@ -44,6 +44,7 @@
 //! * The **trash** keeps what was removed for a while: [`Client::move_to_trash`], [`Client::restore`].
 //! * A **grant** gives a key a right on a directory. A call outside the key's grants fails with
 //!   [`Error::is_permission_denied`], and [`Client::rights`] lists them.
+//! * A **procedure** is a job of many steps, such as a sync, a recursive transfer or a backup. See [`procedures`].
 //! * [`Client::operator`] has the calls that watch and change the cluster itself.
 //!
 //! # What is promised
@@ -115,7 +116,10 @@ mod memory;
 mod mutations;
 pub mod objects;
 mod options;
+#[cfg_attr(not(feature = "terminal"), allow(unreachable_pub, reason = "`terminal` exports it"))]
+mod people;
 mod policy;
+pub mod procedures;
 mod quota;
 mod read;
 mod servers;

@@ -17,6 +17,30 @@ macro_rules! setters {
 }
 pub(crate) use setters;
 
+/// Declares a struct of options whose fields all default to off or unset, with a builder method for each field.
+macro_rules! options {
+    ($(#[$about:meta])* $options:ident { $($(#[$doc:meta])* $name:ident: $type:ty,)* }) => {
+        $(#[$about])*
+        #[derive(Debug, Clone, Default)]
+        #[non_exhaustive]
+        pub struct $options {
+            $($(#[$doc])* pub $name: $type,)*
+        }
+
+        impl $options {
+            $(
+                #[doc = concat!("Sets the field `", stringify!($name), "`.")]
+                #[must_use]
+                pub fn $name(mut self, $name: impl Into<$type>) -> Self {
+                    self.$name = $name.into();
+                    self
+                }
+            )*
+        }
+    };
+}
+pub(crate) use options;
+
 /// Options for a new directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]

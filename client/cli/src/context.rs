@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use gabion_client::terminal::Failure;
+use gabion_client::procedures::Control;
+pub(crate) use gabion_client::procedures::parts::is_absent;
+use gabion_client::procedures::parts::{find, find_or_nothing};
+use gabion_client::terminal::{Failure, show_events};
 use gabion_client::{Client, Config, Error, Operator, Settings};
+use gabion_protocol::FsPath;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::Entry;
 use gabion_protocol::output::note;
-use gabion_protocol::{ErrorCode, FsPath};
-use tokio_util::sync::CancellationToken;
 
 use crate::args::{Connection, Verb};
 
@@ -21,16 +23,12 @@ pub(crate) struct Context {
     pub(crate) quiet: bool,
     /// How long a request is retried while the cluster is unavailable.
     pub(crate) timeout: Duration,
-    pub(crate) stop: CancellationToken,
+    pub(crate) stop: Control,
 }
 
 impl Context {
     /// Reads the configuration and connects to the cluster as `verb` needs it.
-    pub(crate) async fn connect(
-        connection: &Connection,
-        verb: &Verb,
-        stop: CancellationToken,
-    ) -> Result<Self, Failure> {
+    pub(crate) async fn connect(connection: &Connection, verb: &Verb, stop: Control) -> Result<Self, Failure> {
         let config = Config::with_settings(Settings {
             masters: (!connection.masters.is_empty()).then(|| connection.masters.clone()),
             key_file: connection.key_file.clone(),
@@ -52,7 +50,12 @@ impl Context {
         })
     }
 
-    /// Returns a context whose changes follow no symlinks. See [`crate::tree::remote_root`].
+    /// Returns the control for a procedure: it shows progress and notes, and is cancelled when the user stops the command.
+    pub(crate) fn control(&self) -> Control {
+        show_events(&self.stop, self.quiet, true)
+    }
+
+    /// Returns a context whose changes follow no symlinks.
     pub(crate) fn without_symlinks(&self) -> Self {
         let client = self.client.without_symlinks();
         Self {
@@ -64,21 +67,13 @@ impl Context {
 
     /// Returns the entry that `path` leads to after following all symlinks, or `None` if there is nothing.
     pub(crate) async fn find(&self, path: &FsPath) -> Result<Option<Entry>, Failure> {
-        match self.client.resolve(path).await {
-            Ok((_, entry)) => Ok(Some(entry)),
-            Err(error) if error.code() == ErrorCode::NotFound => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        Ok(find(&self.client, path).await?)
     }
 
     /// Returns the entry at `path`, which may be a symlink. `None` if there is nothing, also if `path` leads over a
     /// file.
     pub(crate) async fn find_or_nothing(&self, path: &FsPath) -> Result<Option<Entry>, Failure> {
-        match self.client.stat(path).await {
-            Ok(entry) => Ok(Some(entry)),
-            Err(error) if is_absent(&error) => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        Ok(find_or_nothing(&self.client, path).await?)
     }
 
     /// Passes the entries of `directory` to `take` in name order, and holds one page of them at a time. Fails if a page
@@ -138,9 +133,4 @@ impl Context {
         self.say("nothing has been changed; to apply this plan, run the same command with --apply");
         Ok(())
     }
-}
-
-/// Whether `error` says that a path leads to nothing, or meets a file where it needs a directory.
-pub(crate) fn is_absent(error: &Error) -> bool {
-    matches!(error.code(), ErrorCode::NotFound | ErrorCode::NotDirectory)
 }

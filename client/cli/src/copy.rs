@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use gabion_client::procedures::parts::RemoteRoot;
 use gabion_client::terminal::{Failure, Progress, Tally, text};
 use gabion_client::{CopyOptions, EntryKind, LinkOptions};
 use gabion_protocol::{ErrorCode, FsPath};
@@ -10,23 +11,25 @@ use crate::args::{Concat, Copy};
 use crate::context::Context;
 use crate::each::{each, finish};
 use crate::names::Target;
-use crate::tree::remote_root::RemoteRoot;
 use crate::tree_size::{self, TreeSize};
 
 pub(crate) async fn copy_all(context: &Context, copy: Copy) -> Result<(), Failure> {
     let (sources, target) = Target::split(context, "cp", &copy.paths, copy.no_target_directory).await?;
     target.refuse_collisions("copy", &sources)?;
     let remote_root = match copy.recursive && target.into {
-        true => RemoteRoot::resolve(context, &target.path).await?,
+        true => RemoteRoot::resolve(&context.client, &target.path).await?,
         false => RemoteRoot::default(),
     };
-    let writing = remote_root.writer(context);
+    let writing = Context {
+        client: remote_root.writer(&context.client),
+        ..context.clone()
+    };
     let mut tally = Tally::default();
     let mut copied = TreeSize::default();
     let began = Instant::now();
     each(&sources, &mut tally, async |source| {
         let (source, to) = (
-            &remote_root.source(context, source).await?,
+            &remote_root.source(&context.client, source).await?,
             remote_root.locate(&target.of(source)?)?,
         );
         tree_size::add(&mut copied, copy_one(&writing, &copy, source, to).await?);

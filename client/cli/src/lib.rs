@@ -16,11 +16,9 @@ mod admin;
 mod args;
 mod attributes;
 mod change;
-mod check;
 mod content;
 mod context;
 mod copy;
-mod download;
 mod each;
 mod erasure;
 mod find;
@@ -36,13 +34,10 @@ mod records;
 mod sibling;
 mod snapshot;
 mod sparse;
-mod sync;
 mod tail;
-mod targets;
+mod transfer;
 mod trash;
-pub mod tree;
 mod tree_size;
-mod upload;
 mod usage;
 mod whoami;
 mod xattr;
@@ -52,13 +47,14 @@ use std::time::Duration;
 
 use clap::FromArgMatches as _;
 use futures_util::future::LocalBoxFuture;
+use gabion_client::procedures::Control;
 use gabion_client::terminal::Failure;
 use gabion_protocol::process;
-use tokio_util::sync::CancellationToken;
 
 use args::{Arguments, Quota, Snapshot, Trash, Verb};
 use context::Context;
 pub use help::command;
+use transfer::{check, download, sync, upload};
 
 /// How long a stopped command may take to clean up.
 const GRACE: Duration = Duration::from_secs(3);
@@ -105,7 +101,7 @@ fn runtime(verb: &Verb) -> std::io::Result<tokio::runtime::Runtime> {
 
 /// Runs the command. If the user stops it, it gets some time to clean up.
 async fn run_until_stopped(arguments: Arguments) -> Result<(), Failure> {
-    let stop = CancellationToken::new();
+    let stop = Control::new();
     let mut work = Box::pin(run(arguments, stop.clone()));
     tokio::select! {
         ended = &mut work => return ended,
@@ -123,7 +119,7 @@ async fn run_until_stopped(arguments: Arguments) -> Result<(), Failure> {
     }
 }
 
-async fn run(arguments: Arguments, stop: CancellationToken) -> Result<(), Failure> {
+async fn run(arguments: Arguments, stop: Control) -> Result<(), Failure> {
     if let Verb::Completions { shell } = arguments.verb {
         return help::print_completions(shell);
     }

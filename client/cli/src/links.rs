@@ -1,6 +1,7 @@
 //! `gabion ln` and `gabion readlink`.
 
 use gabion_client::LinkOptions;
+use gabion_client::procedures::parts::with_advice;
 use gabion_client::terminal::{Failure, Tally, text};
 use gabion_protocol::{ErrorCode, FsPath};
 use rustix::termios::isatty;
@@ -10,7 +11,6 @@ use crate::args::{self, MakeLinks, ReadLinks};
 use crate::context::Context;
 use crate::each::{each, finish};
 use crate::print::{Named, print_list};
-use crate::tree::apply::with_advice;
 
 pub(crate) async fn make(context: &Context, links: MakeLinks) -> Result<(), Failure> {
     const USAGE: &str = "gabion ln -s TARGET… PATH";
@@ -51,7 +51,7 @@ pub(crate) async fn make(context: &Context, links: MakeLinks) -> Result<(), Fail
             false => path.clone(),
         };
         let made = context.client.link(target, &at, options).await;
-        made.map(drop).map_err(with_advice)
+        made.map(drop).map_err(|error| with_advice(error).into())
     })
     .await;
     finish(tally, "symlink", "created")

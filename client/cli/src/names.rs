@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use gabion_client::procedures::parts::Targets;
 use gabion_client::terminal::{Failure, Output, Tally, or_dash, text};
 use gabion_client::{DirOptions, Removed, Trashed, Walk};
 use gabion_protocol::messages::master::{AttributeFilter, Attributes, Entry, EntryKind, FileVersion};
@@ -13,7 +14,6 @@ use crate::context::Context;
 use crate::each::{each, finish};
 use crate::print::{Named, print_list};
 use crate::records::{self, EntryRecord};
-use crate::targets::Targets;
 use crate::{glob, tree_size};
 
 pub(crate) async fn make_directories(context: &Context, mkdir: Mkdir) -> Result<(), Failure> {
@@ -213,7 +213,7 @@ impl Target {
         let mut placed = sources
             .iter()
             .filter_map(|source| Some((source, self.of(source).ok()?)));
-        placed.try_for_each(|(source, to)| targets.take(verb, source, to.as_str()))
+        Ok(placed.try_for_each(|(source, to)| targets.take(verb, source, to.as_str()))?)
     }
 }
 

@@ -1,13 +1,12 @@
 //! `gabion quota`: shows and sets how much directories may hold.
 
-use gabion_client::terminal::{Columns, Failure, Table, Tally, or_dash, text};
+use gabion_client::terminal::{Columns, Failure, Table, Tally, or_dash, print, text};
 use gabion_client::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse};
 use serde::Serialize;
 
 use crate::args::{QuotaClear, QuotaGet, QuotaSet};
 use crate::context::Context;
 use crate::each::{each, finish};
-use crate::tree::print;
 
 /// A limit and its use, as JSON. Fields are renamed only with a new schema number.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+pub(crate) use gabion_client::procedures::parts::kind_name as kind;
 use gabion_client::terminal::failure::PARTIAL;
 use gabion_client::terminal::{Failure, text};
 use gabion_protocol::messages::master::{Entry, EntryKind, Health};
@@ -53,15 +54,6 @@ impl EntryRecord {
             inode: entry.ino.0,
             target: entry.target().map(str::to_owned),
         }
-    }
-}
-
-/// Returns the word for a kind of entry.
-pub(crate) fn kind(kind: &EntryKind) -> &'static str {
-    match kind {
-        EntryKind::File => "file",
-        EntryKind::Directory => "directory",
-        EntryKind::Link { .. } => "link",
     }
 }
 

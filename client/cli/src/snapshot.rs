@@ -1,22 +1,17 @@
 //! `gabion snapshot`: creates, lists, compares, restores and removes snapshots.
 
-use gabion_client::terminal::{Columns, Failure, Table, Tally, text};
+use gabion_client::procedures::parts::kind_name;
+use gabion_client::procedures::snapshot::{self, Change, Difference, RestoreOptions};
+use gabion_client::procedures::transfer::{Act, Step};
+use gabion_client::terminal::{Columns, Failure, Format, Output, Table, Tally, print, text};
 use gabion_client::{SnapshotInfo, snapshot_path};
 use gabion_protocol::ErrorCode;
 use serde::Serialize;
 
-use crate::args::{SnapshotCreate, SnapshotList, SnapshotRemove};
+use crate::args::{SnapshotCreate, SnapshotDiff, SnapshotList, SnapshotRemove, SnapshotRestore, SnapshotState};
 use crate::context::Context;
 use crate::each::{each, finish};
 use crate::print::Named;
-use crate::tree::print;
-
-mod differences;
-mod restore;
-mod same_content;
-
-pub(crate) use differences::diff;
-pub(crate) use restore::restore;
 
 /// A snapshot, as JSON. Fields are renamed only with a new schema number.
 #[derive(Debug, Serialize)]
@@ -87,4 +82,74 @@ fn table(records: &[Record], exact: bool) -> Table {
         .sizes("size", exact, |record| record.bytes)
         .words("snapshot", |record| text::printable(&name(record)).into_owned())
         .table()
+}
+
+/// A difference between two states of a directory, as JSON.
+#[derive(Debug, Serialize)]
+struct DifferenceRecord {
+    change: &'static str,
+    kind: &'static str,
+    path: String,
+}
+
+pub(crate) async fn diff(context: &Context, diff: SnapshotDiff) -> Result<(), Failure> {
+    let older = snapshot_path(&diff.from.directory, &diff.from.name)?;
+    let newer = match &diff.to {
+        None | Some(SnapshotState::Now) => diff.from.directory.clone(),
+        Some(SnapshotState::Then(to)) => snapshot_path(&to.directory, &to.name)?,
+    };
+    let (format, mut output, mut records) = (diff.printing.output, Output::stdout(), Vec::new());
+    let show = |difference: Difference| {
+        let (change, sign) = match difference.change {
+            Change::Added => ("added", '+'),
+            Change::Removed => ("removed", '-'),
+            _ => ("changed", 'M'),
+        };
+        let record = DifferenceRecord {
+            change,
+            kind: kind_name(&difference.entry.kind),
+            path: format!("/{}", difference.name),
+        };
+        match format {
+            Format::Json => records.push(record),
+            Format::Jsonl => output.object(format, &record)?,
+            Format::Table => output.line(&format!("{sign} {}", text::printable(&record.path)))?,
+        }
+        Ok::<_, Failure>(())
+    };
+    snapshot::diff(&context.client, &older, &newer, &context.control(), show).await?;
+    if format == Format::Json {
+        output.object(format, &Named("differences", &records))?;
+    }
+    output.flush()
+}
+
+pub(crate) async fn restore(context: &Context, restore: SnapshotRestore) -> Result<(), Failure> {
+    let (of, control) = (&restore.of, context.control());
+    let options = RestoreOptions::default().to(restore.to.clone()).delete(restore.delete);
+    let plan = snapshot::plan_restore(&context.client, &of.directory, &of.name, &options).await?;
+    if restore.dry_run {
+        let mut output = Output::stdout();
+        plan.preview(&control, |step| show_step(&mut output, step)).await?;
+        return output.flush();
+    }
+    let report = plan.apply(&control).await?;
+    context.say(&format!(
+        "restored {} from {of}: {} and {} recovered, {} moved to the trash",
+        restore.to.as_ref().unwrap_or(&of.directory),
+        text::count(report.files, "file"),
+        text::count(report.directories, "directory"),
+        text::count(report.trashed, "entry"),
+    ));
+    finish(report.outcome.into(), "entry", "restored")
+}
+
+fn show_step(output: &mut Output, step: &Step) -> Result<(), Failure> {
+    let word = match step.act() {
+        Act::Clear | Act::Remove => "remove",
+        Act::Make => "make",
+        Act::Copy | Act::Link => "copy",
+        _ => "change",
+    };
+    output.line(&format!("{word} /{}", text::printable(step.name())))
 }

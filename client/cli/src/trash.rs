@@ -4,7 +4,7 @@ use std::io::{BufRead as _, Write as _};
 use std::time::Duration;
 
 use gabion_client::Removed;
-use gabion_client::terminal::{Columns, Failure, Table, Tally, or_dash, text};
+use gabion_client::terminal::{Columns, Failure, Table, Tally, or_dash, print, text};
 use gabion_protocol::access::Right;
 use gabion_protocol::config::Span;
 use gabion_protocol::messages::master::{EntryKind, TrashEntry, TrashId, TrashPage, TrashRef};
@@ -16,7 +16,6 @@ use serde::Serialize;
 use crate::args::{TrashEmpty, TrashList, TrashRestore};
 use crate::context::Context;
 use crate::each::{each, finish};
-use crate::tree::print;
 use crate::{records, tree_size};
 
 #[derive(Serialize)]

@@ -1,6 +1,6 @@
 //! `gabion du` and `gabion df`: show how space is used. Both read totals that the masters have, without a walk.
 
-use gabion_client::terminal::{Columns, Failure, Table, Tally, text};
+use gabion_client::terminal::{Columns, Failure, Table, Tally, print, text};
 use gabion_protocol::FsPath;
 use gabion_protocol::messages::master::{Entry, ErasureSavings, Health, ServerInfo, Status, TrashTotals};
 use serde::Serialize;
@@ -11,7 +11,6 @@ use crate::each::{each, finish};
 use crate::glob;
 use crate::print::{Named, print_record};
 use crate::records::{self, health_name};
-use crate::tree::print;
 
 /// The size of a file or directory, as JSON.
 #[derive(Debug, Serialize)]

@@ -3,7 +3,7 @@
 use std::os::unix::ffi::OsStringExt as _;
 
 use gabion_client::AttributeChange;
-use gabion_client::terminal::{Columns, Failure, Output, Table};
+use gabion_client::terminal::{Columns, Failure, Output, Table, print};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::limits::ATTRIBUTES_BYTES_MAX;
 use serde::Serialize;
@@ -11,7 +11,6 @@ use tokio::io::AsyncReadExt as _;
 
 use crate::args::ExtendedAttributes;
 use crate::context::Context;
-use crate::tree::print;
 
 /// An extended attribute, as JSON.
 #[derive(Debug, Serialize)]

@@ -4,7 +4,11 @@ use std::fmt::Display;
 use std::io;
 
 use gabion_protocol::output::note;
-use gabion_protocol::{Action, ErrorCode, WireError};
+use gabion_protocol::{ErrorCode, WireError};
+
+use crate::Error;
+use crate::error::{self, Cause};
+use crate::procedures::Outcome;
 
 /// Exit code of a command that did a part of its work, or left something degraded.
 pub const PARTIAL: u8 = 8;
@@ -44,45 +48,19 @@ impl Failure {
     /// Creates the failure for arguments that make no sense.
     #[must_use]
     pub fn usage(message: impl Into<String>, help: impl Into<String>) -> Self {
-        Self::refusal("USAGE", 2, message, Some(help.into()))
+        Error::usage(message, help).into()
     }
 
     /// Creates a failure that this machine found, with a code of the cluster's table.
     #[must_use]
     pub fn code(code: ErrorCode, message: impl Into<String>, help: impl Into<String>) -> Self {
-        Self::refusal(code.name(), code.exit_code(), message, Some(help.into()))
+        Error::refused(code, message, help).into()
     }
 
     /// Creates the failure of a local file operation: `cannot {action} {path}: {error}`.
     #[must_use]
     pub fn local(action: &str, path: impl Display, error: &io::Error) -> Self {
-        let (name, exit_code, help) = match error.kind() {
-            io::ErrorKind::NotFound => ("NOT_FOUND", 3, None),
-            io::ErrorKind::AlreadyExists => ("EXISTS", 4, None),
-            io::ErrorKind::NotADirectory => ("NOT_DIRECTORY", 4, None),
-            io::ErrorKind::IsADirectory => ("IS_DIRECTORY", 4, None),
-            io::ErrorKind::PermissionDenied => (
-                "PERMISSION_DENIED",
-                6,
-                Some("check the permissions of the path and its parent directories"),
-            ),
-            io::ErrorKind::ReadOnlyFilesystem => ("PERMISSION_DENIED", 6, Some("the file system is mounted read-only")),
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => (
-                "NO_SPACE",
-                9,
-                Some("free up disk space on this machine, or choose another destination"),
-            ),
-            _ => ("LOCAL_FILE", 1, None),
-        };
-        // The text of the system without Rust's "(os error N)".
-        let why = error.to_string();
-        let why = why.split(" (os error").next().unwrap_or_default();
-        Self::refusal(
-            name,
-            exit_code,
-            format!("cannot {action} {path}: {why}"),
-            help.map(str::to_owned),
-        )
+        Error::file(action, path, error).into()
     }
 
     /// Converts the error of reading a stream of the cluster: if the library's own error is inside, that is the
@@ -91,7 +69,7 @@ impl Failure {
     pub fn from_reading(error: io::Error) -> Self {
         let kind = error.kind();
         let what = error.to_string();
-        match error.into_inner().map(|inner| inner.downcast::<crate::Error>()) {
+        match error.into_inner().map(|inner| inner.downcast::<Error>()) {
             Some(Ok(inner)) => (*inner).into(),
             _ => Self::local("read from the cluster:", what, &kind.into()),
         }
@@ -109,11 +87,7 @@ impl Failure {
     /// Creates the failure for a task of this program that ended in a panic.
     #[must_use]
     pub fn defect(what: impl Display) -> Self {
-        Self::code(
-            ErrorCode::Internal,
-            format!("internal error: {what}"),
-            "this is a bug in Gabion; please report it, and include any messages printed above",
-        )
+        Error::defect(what).into()
     }
 
     /// Changes this into the failure of something that is done in part: `done` says how far, and `help` how to
@@ -139,7 +113,7 @@ impl Failure {
     /// Creates the failure for a command that the user stopped.
     #[must_use]
     pub fn interrupted() -> Self {
-        Self::refusal("INTERRUPTED", INTERRUPTED, "interrupted by the user", None)
+        Error::cancelled().into()
     }
 
     fn refusal(name: &'static str, exit_code: u8, message: impl Into<String>, help: Option<String>) -> Self {
@@ -229,20 +203,9 @@ impl Failure {
     pub fn concerns_all(&self) -> bool {
         match self {
             Self::ReaderGone => true,
-            // The problem is with this one file, not with reaching the cluster.
-            Self::Cluster(error) if error.action == Action::Refresh => false,
-            // No master answers, and the user should check what may have been done before more is done.
-            Self::Cluster(error) if error.code == ErrorCode::OutcomeUnknown => true,
-            Self::Told { .. } | Self::Cluster(_) | Self::Here(_) => {
-                matches!(self.exit_code(), 5 | INTERRUPTED) || self.is_about_keys()
-            }
+            Self::Cluster(error) => error::concerns_all(error),
+            Self::Told { .. } | Self::Here(_) => error::is_unavailable_or_interrupted(self.exit_code()),
         }
-    }
-
-    /// Whether the cluster refuses the key altogether. A denial is different, because the key may be granted other paths.
-    fn is_about_keys(&self) -> bool {
-        use ErrorCode::{WrongCluster, WrongKey, WrongVersion};
-        matches!(self, Self::Cluster(error) if matches!(error.code, WrongKey | WrongCluster | WrongVersion))
     }
 
     /// Whether the user stopped the command.
@@ -258,9 +221,16 @@ impl From<WireError> for Failure {
     }
 }
 
-impl From<crate::Error> for Failure {
-    fn from(error: crate::Error) -> Self {
-        error.into_details().into()
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        match error.cause() {
+            Cause::Request => error.into_details().into(),
+            Cause::ClosedPipe => Self::ReaderGone,
+            Cause::Refusal | Cause::Usage | Cause::LocalAccess => {
+                let ((name, exit_code), details) = (error.name_and_exit_code(), error.into_details());
+                Self::refusal(name, exit_code, details.message, details.help)
+            }
+        }
     }
 }
 
@@ -271,6 +241,17 @@ pub struct Tally {
     pub done: u64,
     failed: Vec<(String, Failure)>,
     skipped: u64,
+}
+
+impl From<Outcome> for Tally {
+    fn from(outcome: Outcome) -> Self {
+        let failures = outcome.failures.into_iter();
+        Self {
+            done: outcome.succeeded,
+            failed: failures.map(|(what, error)| (what, error.into())).collect(),
+            skipped: outcome.skipped,
+        }
+    }
 }
 
 impl Tally {
@@ -370,6 +351,8 @@ impl Tally {
 
 #[cfg(test)]
 mod tests {
+    use gabion_protocol::Action;
+
     use super::*;
 
     fn finish(tally: Tally) -> (u8, String) {

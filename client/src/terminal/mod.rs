@@ -12,15 +12,24 @@
 //! | [`failure`] | why a command failed, how that is shown, and its exit code |
 
 mod columns;
+mod events;
 pub mod failure;
 pub mod output;
-pub mod people;
 pub mod progress;
 pub mod text;
+
+/// The users and groups of this machine: their names, which the cluster stores, and their numbers.
+pub mod people {
+    pub use crate::people::{Names, UserNames};
+}
 
 // For Gabion's own programs: no part of the stable API.
 #[doc(hidden)]
 pub use columns::{Columns, ago, or_dash};
+#[doc(hidden)]
+pub use events::show_events;
 pub use failure::{Failure, Refusal, Tally};
+#[doc(hidden)]
+pub use output::print;
 pub use output::{Column, Format, Output, Table};
 pub use progress::{FileProgress, Progress};

@@ -177,6 +177,26 @@ impl Output {
     }
 }
 
+/// Prints data: `whole` as one JSON document, `items` as JSON lines, or a table.
+///
+/// # Errors
+/// [`Failure`] if standard output cannot be written.
+#[doc(hidden)]
+pub fn print<T: Serialize>(
+    format: Format,
+    whole: &impl Serialize,
+    items: &[T],
+    table: impl FnOnce() -> Table,
+) -> Result<(), Failure> {
+    let mut output = Output::stdout();
+    match format {
+        Format::Json => output.object(format, whole)?,
+        Format::Jsonl => items.iter().try_for_each(|item| output.object(format, item))?,
+        Format::Table => output.table(&table())?,
+    }
+    output.flush()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

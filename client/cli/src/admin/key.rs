@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use gabion_client::terminal::{Columns, Failure, Format, Table, or_dash, text};
+use gabion_client::terminal::{Columns, Failure, Format, Table, or_dash, print, text};
 use gabion_protocol::access::DirectoryGrant;
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::messages::master::{DefaultAccess, KeyChange, KeyInfo, KeyPlan, KeyUse};
@@ -12,7 +12,6 @@ use serde::Serialize;
 use crate::args::access::{Applying, Key};
 use crate::context::Context;
 use crate::print::print_record;
-use crate::tree::print;
 
 #[derive(Serialize)]
 struct ListRecord<'a> {

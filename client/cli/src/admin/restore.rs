@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use gabion_client::procedures::salvage;
 use gabion_client::terminal::{Failure, Format, Output, text};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::{MissingFile, RestoreStatus};
@@ -206,7 +207,15 @@ pub(crate) async fn finish(context: &Context, arguments: RestoreFinish) -> Resul
         ));
     }
     let stripes = match (status.unclaimed > 0 || !doubts.is_empty()) && !arguments.discard_shards {
-        true => Box::pin(super::salvage::count_lost_stripes(context, arguments.force)).await?,
+        true => {
+            let options = salvage::Options::default().force(arguments.force);
+            Box::pin(salvage::count_lost_stripes(
+                &context.client,
+                &options,
+                &context.control(),
+            ))
+            .await?
+        }
         false => 0,
     };
     if stripes > 0 {

@@ -1,10 +1,8 @@
 //! The patterns that say which files of a tree are taken.
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-
-use crate::tree::Selection;
-use crate::tree::filter::{Filter, Rule};
-use crate::tree::filter_file;
+use gabion_client::Error;
+use gabion_client::procedures::{Filter, Selection};
 
 /// Returns the end of the help of a command that takes patterns: `text`, the rules for patterns, and `examples`.
 pub(crate) fn with_patterns(text: &str, examples: &str) -> String {
@@ -26,47 +24,38 @@ start with `#` or `;` are comments, and a line of the form `+ PATTERN` includes 
 
 /// The patterns of the command line, in their order.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Patterns(Vec<Rule>);
+pub(crate) struct Patterns(Filter);
 
 /// How each of the options is written.
 #[derive(Debug, Args)]
 struct Options {
     /// Exclude files and directories that match PATTERN
     #[arg(long, value_name = "PATTERN", value_parser = excluded)]
-    exclude: Vec<Rules>,
+    exclude: Vec<Filter>,
     /// Include files and directories that match PATTERN, even if a later pattern excludes them
     #[arg(long, value_name = "PATTERN", value_parser = included)]
-    include: Vec<Rules>,
+    include: Vec<Filter>,
     /// Read exclude patterns from FILE, one per line
     #[arg(long, value_name = "FILE", value_parser = excluded_from)]
-    exclude_from: Vec<Rules>,
+    exclude_from: Vec<Filter>,
 }
 
-/// What one option says.
-#[derive(Debug, Clone)]
-struct Rules(Vec<Rule>);
-
-fn excluded(text: &str) -> Result<Rules, String> {
-    Rule::parse(text, true).map(Rules)
+fn excluded(text: &str) -> Result<Filter, Error> {
+    Filter::default().exclude(text)
 }
 
-fn included(text: &str) -> Result<Rules, String> {
-    Rule::parse(text, false).map(Rules)
+fn included(text: &str) -> Result<Filter, Error> {
+    Filter::default().include(text)
 }
 
-fn excluded_from(file: &str) -> Result<Rules, String> {
-    let bytes = std::fs::read(file).map_err(|error| error.to_string())?;
-    filter_file::parse(&bytes).map(Rules)
+fn excluded_from(file: &str) -> std::io::Result<Filter> {
+    Ok(Filter::default().exclude_from(&std::fs::read(file)?)?)
 }
 
 impl Patterns {
     /// Returns which entries of a tree are taken. `dereference` says whether symlinks are followed.
     pub(crate) fn selection(&self, dereference: bool) -> Selection {
-        Selection {
-            dereference,
-            filter: Filter::new(self.0.clone()),
-            is_target: false,
-        }
+        Selection::default().dereference(dereference).filter(self.0.clone())
     }
 }
 
@@ -84,16 +73,17 @@ impl FromArgMatches for Patterns {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let given = Options::from_arg_matches(matches)?;
         let mut all = Vec::new();
-        for (option, rules) in [
+        for (option, filters) in [
             ("exclude", given.exclude),
             ("include", given.include),
             ("exclude_from", given.exclude_from),
         ] {
-            all.extend(matches.indices_of(option).into_iter().flatten().zip(rules));
+            all.extend(matches.indices_of(option).into_iter().flatten().zip(filters));
         }
         // The order between different options counts, too.
         all.sort_by_key(|(place, _)| *place);
-        Ok(Self(all.into_iter().flat_map(|(_, rules)| rules.0).collect()))
+        let filters = all.into_iter().map(|(_, filter)| filter);
+        Ok(Self(filters.fold(Filter::default(), Filter::append)))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

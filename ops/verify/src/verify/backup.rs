@@ -2,8 +2,7 @@
 
 use std::path::PathBuf;
 
-use gabion_cli::tree::print;
-use gabion_client::terminal::{Columns, Failure, Format, or_dash, text};
+use gabion_client::terminal::{Columns, Failure, Format, or_dash, print, text};
 use gabion_master::recovery::verify;
 use gabion_protocol::backup::BackupDirectory;
 use gabion_protocol::{ErrorCode, WireError, output, process};

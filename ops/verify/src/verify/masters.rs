@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use gabion_cli::tree::print;
-use gabion_client::terminal::{Columns, Failure, Format, Table, or_dash, text};
+use gabion_client::terminal::{Columns, Failure, Format, Table, or_dash, print, text};
 use gabion_client::{Client, MasterId};
 use gabion_protocol::keys::hex;
 use gabion_protocol::output::note;

@@ -6,8 +6,7 @@ use std::fs::{File, TryLockError};
 use std::path::Path;
 
 use gabion_chunkserver::storage::DiskError;
-use gabion_cli::tree::print;
-use gabion_client::terminal::{Columns, Failure, Format, Table, text};
+use gabion_client::terminal::{Columns, Failure, Format, Table, print, text};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::output::note;
 use gabion_raft::offline::{self, OfflineError};

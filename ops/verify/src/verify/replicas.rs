@@ -11,8 +11,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
-use gabion_cli::tree::print;
-use gabion_client::terminal::{Columns, Failure, FileProgress, Format, Progress, Table, text};
+use gabion_client::terminal::{Columns, Failure, FileProgress, Format, Progress, Table, print, text};
 use gabion_client::{Client, Entry, Error, Extent, FsPath, Replica, ReplicaCheck, ReplicaState, StoredExtent, Walk};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::output::note;

@@ -3,8 +3,9 @@
 
 use std::path::PathBuf;
 
-use gabion_cli::tree::{Comparing, Counts, Depth, Difference, Selection, compare_trees, print};
-use gabion_client::terminal::{Columns, Failure, Format, Table, text};
+use gabion_client::procedures::Control;
+use gabion_client::procedures::compare::{self, Counts, Depth, Difference};
+use gabion_client::terminal::{Columns, Failure, Format, Table, print, show_events, text};
 use gabion_client::{Client, FsPath};
 use gabion_protocol::ErrorCode;
 use gabion_protocol::output::note;
@@ -55,29 +56,22 @@ pub async fn run(client: &Client, arguments: &Arguments, format: Format, quiet: 
         true => (Depth::Checksums, "by size and crc32"),
         false => (Depth::Bytes, "byte by byte"),
     };
-    let comparing = Comparing {
-        depth,
-        jobs: Some(arguments.jobs),
-        quiet,
-        selection: Selection::default(),
-    };
-    let comparison = compare_trees(client, &arguments.local, &arguments.remote, &comparing).await?;
+    let options = compare::Options::default().depth(depth).jobs(arguments.jobs);
+    let control = show_events(&Control::new(), quiet, true);
+    let comparison = compare::trees(client, &arguments.local, &arguments.remote, &options, &control).await?;
     let (compared, took) = (comparison.counts, comparison.took);
-    let unlisted = comparison
-        .unlisted
-        .into_iter()
-        .map(|(path, failure)| (path, Err(failure)));
+    let failed = comparison.unlisted.into_iter().chain(comparison.unread);
+    let failed = failed.map(|(path, error)| {
+        // A name that is not valid on the cluster can exist only locally.
+        let difference = (error.code() == ErrorCode::InvalidPath).then_some(Difference::OnlyLocal);
+        (path, difference, Failure::from(error).line())
+    });
+    let differing = comparison.findings.into_iter();
+    let differing = differing.map(|found| (found.name, Some(found.difference), found.description));
     let mut worst = Vec::new();
-    let findings = unlisted.chain(comparison.found).map(|(path, found)| {
-        let difference = match &found {
-            Ok((difference, _)) => Some(*difference),
-            // A name that cannot be on the cluster.
-            Err(failure) if failure.name() == ErrorCode::InvalidPath.name() => Some(Difference::OnlyLocal),
-            Err(_) => None,
-        };
+    let findings = failed.chain(differing).map(|(path, difference, what)| {
         let (kind, severity) = classify(difference);
         worst.push(severity);
-        let what = found.map_or_else(|failure| failure.line(), |(_, why)| why);
         Finding { path, kind, what }
     });
     let mut findings: Vec<_> = findings.collect();
@@ -97,12 +91,12 @@ pub async fn run(client: &Client, arguments: &Arguments, format: Format, quiet: 
 /// Returns the name that programs know a difference by, and its severity. `None` stands for what could not be read.
 fn classify(difference: Option<Difference>) -> (&'static str, Severity) {
     match difference {
-        Some(Difference::Content | Difference::Target) => ("content", Severity::Damaged),
         Some(Difference::Length) => ("length", Severity::Damaged),
         Some(Difference::Checksum) => ("checksum", Severity::Damaged),
         Some(Difference::Kind) => ("file_or_directory", Severity::Damaged),
         Some(Difference::OnlyLocal) => ("only_local", Severity::Incomplete),
         Some(Difference::OnlyRemote) => ("only_remote", Severity::Incomplete),
+        Some(_) => ("content", Severity::Damaged),
         None => ("unreadable", Severity::Incomplete),
     }
 }
@@ -157,13 +151,8 @@ kind differs     .     a file here, a directory there
 content differs  a\\n   first at byte 7
 ";
         assert_eq!(table(&findings).to_string(), expected);
-        let compared = Counts {
-            files: 2,
-            directories: 1,
-            links: 0,
-            bytes: 9,
-            fetched: 0,
-        };
+        let mut compared = Counts::default();
+        (compared.files, compared.directories, compared.bytes) = (2, 1, 9);
         assert_eq!(
             summary(compared, &findings, "byte by byte", "1.0 s (9 B/s)"),
             "compared 2 files and 1 directory byte by byte, 9 B in 1.0 s (9 B/s): 2 DIFFERENCES"

@@ -1,0 +1,151 @@
+//! Compares the content of a local file with that of one on the cluster.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use gabion_protocol::FsPath;
+use gabion_protocol::checksum::{RunningCrc, crc};
+use gabion_protocol::messages::master::Entry;
+
+use super::difference::{Depth, Difference};
+use crate::procedures::control::Meter;
+use crate::procedures::tree::listing::Node;
+use crate::procedures::tree::local;
+use crate::{Client, Error, local_crc};
+
+/// Two files to compare.
+pub(super) struct FileDiff {
+    pub(super) client: Client,
+    pub(super) local: PathBuf,
+    pub(super) remote: FsPath,
+    /// The local file as it was listed.
+    pub(super) here: Node,
+    /// The file on the cluster as it was listed.
+    pub(super) there: Node,
+    pub(super) depth: Depth,
+    pub(super) bar: Arc<Meter>,
+}
+
+impl FileDiff {
+    /// Returns what differs, and whether bytes were fetched only because the masters do not know the checksum.
+    pub(super) async fn compare(self) -> Result<(Option<(Difference, String)>, bool), Error> {
+        let (here, there) = (&self.here, &self.there);
+        if here.length != there.length {
+            let why = format!("{} bytes locally, {} on the cluster", here.length, there.length);
+            return Ok((Some((Difference::Length, why)), false));
+        }
+        if self.depth == Depth::Times && here.modified_ms == there.modified_ms {
+            return Ok((None, false));
+        }
+        let known = there.crc.filter(|_| self.depth != Depth::Bytes);
+        let Some(known) = known else {
+            return Ok((self.compare_bytes().await?, self.depth != Depth::Bytes));
+        };
+        let Some(found) = checksum(&self.local, here.length, &self.bar).await? else {
+            let why = format!(
+                "the local file was truncated to less than {} bytes during the comparison",
+                here.length
+            );
+            return Ok((Some((Difference::Length, why)), false));
+        };
+        Ok((differs(found, known), false))
+    }
+
+    /// Compares every byte, and the local checksum with the one that the masters have.
+    async fn compare_bytes(&self) -> Result<Option<(Difference, String)>, Error> {
+        let cannot = |error: std::io::Error| Error::file("read", self.local.display(), &error);
+        let mut local = LocalBytes {
+            file: File::open(&self.local).map_err(cannot)?,
+            crc: RunningCrc::default(),
+        };
+        let reader = self.client.open(&self.remote).await?;
+        let mut stream = reader.stream();
+        let mut at = 0;
+        while let Some(remote) = stream.next().await? {
+            let here = local.next(remote.len()).await.map_err(cannot)?;
+            if here != remote {
+                let same = here.iter().zip(&remote).take_while(|(a, b)| a == b).count();
+                return Ok(Some((
+                    Difference::Content,
+                    format!("first difference at byte {}", at + same as u64),
+                )));
+            }
+            at += remote.len() as u64;
+            self.bar.advance(remote.len() as u64);
+        }
+        if at != self.here.length {
+            let why = format!("{} bytes locally, {at} on the cluster", self.here.length);
+            return Ok(Some((Difference::Length, why)));
+        }
+        Ok(self.there.crc.and_then(|known| differs(local.crc.crc(), known)))
+    }
+}
+
+/// Whether the file `local` has the same content as the file `remote`, whose entry is `entry`. The bytes are compared if
+/// the masters do not know the checksum.
+pub(crate) async fn is_same(client: &Client, (local, remote): (&Path, &FsPath), entry: &Entry) -> Result<bool, Error> {
+    let found = std::fs::metadata(local).map_err(|error| Error::file("read", local.display(), &error))?;
+    let diff = FileDiff {
+        client: client.clone(),
+        local: local.to_owned(),
+        remote: remote.clone(),
+        here: Node::from(&found),
+        there: entry.clone().into(),
+        depth: Depth::Checksums,
+        bar: Arc::default(),
+    };
+    let (difference, _) = Box::pin(diff.compare()).await?;
+    Ok(difference.is_none())
+}
+
+fn differs(here: u32, there: u32) -> Option<(Difference, String)> {
+    let why = format!("crc32 {here:08x} locally, {there:08x} on the cluster");
+    (here != there).then_some((Difference::Checksum, why))
+}
+
+/// Returns the CRC of the first `length` bytes of a local file, or `None` if it has fewer.
+async fn checksum(path: &Path, length: u64, bar: &Arc<Meter>) -> Result<Option<u32>, Error> {
+    let cannot = |error: std::io::Error| Error::file("read", path.display(), &error);
+    let file = File::open(path).map_err(cannot)?;
+    let bar = Arc::clone(bar);
+    let crc = local_crc(Arc::new(file), 0, length, move |bytes| bar.advance(bytes)).await;
+    crc.map_err(cannot)
+}
+
+/// A local file that is read in order, and the CRC of the bytes read so far.
+struct LocalBytes {
+    file: File,
+    crc: RunningCrc,
+}
+
+impl LocalBytes {
+    /// Returns the next `length` bytes; fewer at the end of the file.
+    async fn next(&mut self, length: usize) -> std::io::Result<Bytes> {
+        let mut file = self.file.try_clone()?;
+        let read = tokio::task::spawn_blocking(move || local::read_buffer(&mut file, length));
+        let bytes = read.await.map_err(std::io::Error::other)??;
+        self.crc.append(crc(&bytes), bytes.len() as u64);
+        Ok(bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn local_files_are_read_in_order_with_their_checksum() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "123456789").unwrap();
+        let mut local = LocalBytes {
+            file: File::open(file.path()).unwrap(),
+            crc: RunningCrc::default(),
+        };
+        assert_eq!(local.next(4).await.unwrap(), "1234");
+        assert_eq!(local.next(100).await.unwrap(), "56789");
+        assert!(local.next(1).await.unwrap().is_empty());
+        assert_eq!(local.crc.crc(), 0xcbf4_3926);
+    }
+}

@@ -1,0 +1,329 @@
+//! Finds the differences between a local tree and one on the cluster.
+//!
+//! Invariant: what could not be listed or read is reported, and never counts as absent or equal.
+
+mod difference;
+pub(super) mod file_diff;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use gabion_protocol::text;
+use serde::Serialize;
+
+use super::Control;
+use super::tree::jobs::Jobs;
+use super::tree::listing::{Listing, Node, Selection, kind_name};
+use super::tree::local;
+use super::tree::place::remote_below;
+use crate::options::options;
+use crate::{Client, EntryKind, Error, FsPath};
+pub(super) use difference::Verdict;
+pub use difference::{Depth, Difference};
+use file_diff::FileDiff;
+
+options! {
+    /// How two trees are compared.
+    Options {
+        /// How the content of files is compared.
+        depth: Depth,
+        /// Which entries are compared.
+        selection: Selection,
+        /// The number of files to compare concurrently. The default is 64 small files or 8 large ones.
+        jobs: Option<u8>,
+    }
+}
+
+/// How much was compared.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Counts {
+    /// Number of files on both sides.
+    pub files: u64,
+    /// Number of directories on both sides.
+    pub directories: u64,
+    /// Number of symlinks on both sides.
+    pub links: u64,
+    /// Bytes of those files.
+    pub bytes: u64,
+    /// Files whose bytes were fetched because the masters do not know their checksum.
+    pub fetched: u64,
+}
+
+impl std::fmt::Display for Counts {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}", text::count(self.files, "file"))?;
+        write!(f, " and {}", text::count(self.directories, "directory"))?;
+        match self.links {
+            0 => Ok(()),
+            number => write!(f, " and {}", text::count(number, "link")),
+        }
+    }
+}
+
+/// An entry that differs between the two trees.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Finding {
+    /// The path relative to both trees; empty for the trees themselves.
+    pub name: String,
+    /// What differs.
+    pub difference: Difference,
+    /// A description for people.
+    pub description: String,
+}
+
+/// The result of comparing two trees.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Comparison {
+    /// How much was compared.
+    pub counts: Counts,
+    /// The entries that differ, in name order.
+    pub findings: Vec<Finding>,
+    /// The entries that could not be listed.
+    pub unlisted: Vec<(String, Error)>,
+    /// The files whose content could not be compared, in name order.
+    pub unread: Vec<(String, Error)>,
+    /// How long it took to compare the content.
+    pub took: Duration,
+}
+
+impl Comparison {
+    /// Whether everything could be compared, and nothing differs.
+    #[must_use]
+    pub fn is_equal(&self) -> bool {
+        self.findings.is_empty() && self.unlisted.is_empty() && self.unread.is_empty()
+    }
+}
+
+/// Compares the file or tree `local` with `remote`, which is on the cluster.
+///
+/// # Errors
+/// [`ErrorCode::NotFound`](crate::ErrorCode::NotFound) if one of the two paths does not exist. Errors of single entries
+/// are in the result.
+pub async fn trees(
+    client: &Client,
+    local: &Path,
+    remote: &FsPath,
+    options: &Options,
+    control: &Control,
+) -> Result<Comparison, Error> {
+    let comparing = async {
+        // A wrong remote path is reported before the local tree is listed.
+        client.resolve(remote).await?;
+        let here = Listing::local(local, &options.selection, false)?;
+        let there = Listing::remote(client, remote, &options.selection).await?;
+        here.notes.iter().for_each(|note| control.note(note));
+        let mut pairs = pair_up(here.nodes, there.nodes);
+        let mut comparison = Comparison::default();
+        let how = (options.depth, &Jobs::new(options.jobs));
+        (comparison.counts.fetched, comparison.took) =
+            compare_files(client, (local, remote), &mut pairs, how, control).await;
+        comparison
+            .unlisted
+            .extend(here.failures.into_iter().chain(there.failures));
+        for pair in pairs {
+            comparison.counts.add(&pair);
+            match pair.verdict {
+                Ok(None) => {}
+                Ok(Some((difference, description))) => comparison.findings.push(Finding {
+                    name: pair.name,
+                    difference,
+                    description,
+                }),
+                Err(error) => comparison.unread.push((pair.name, error)),
+            }
+        }
+        Ok(comparison)
+    };
+    control.until_cancelled(comparing).await
+}
+
+impl Counts {
+    fn add(&mut self, pair: &Pair) {
+        let kinds = [&pair.local, &pair.remote].map(|node| node.as_ref().map(|node| &node.kind));
+        match kinds {
+            [Some(EntryKind::File), Some(EntryKind::File)] => {
+                self.files += 1;
+                self.bytes += pair.remote.as_ref().map_or(0, |remote| remote.length);
+            }
+            [Some(EntryKind::Directory), Some(EntryKind::Directory)] => self.directories += 1,
+            [Some(EntryKind::Link { .. }), Some(EntryKind::Link { .. })] => self.links += 1,
+            _ => {}
+        }
+    }
+}
+
+/// What two trees have under one name.
+#[derive(Debug)]
+pub(crate) struct Pair {
+    pub(crate) name: String,
+    pub(crate) local: Option<Node>,
+    pub(crate) remote: Option<Node>,
+    pub(crate) verdict: Verdict,
+}
+
+impl Pair {
+    /// Returns both entries if both are files, so that their content has to be compared.
+    fn files(&self) -> Option<(&Node, &Node)> {
+        let both = self.local.as_ref().zip(self.remote.as_ref());
+        both.filter(|(local, remote)| local.kind == EntryKind::File && remote.kind == EntryKind::File)
+    }
+}
+
+/// Matches the entries of both trees by name, and returns them in name order. Files that both have count as equal until
+/// [`compare_files`] has looked at them.
+pub(crate) fn pair_up(local: BTreeMap<String, Node>, remote: BTreeMap<String, Node>) -> Vec<Pair> {
+    let here = local.into_iter().map(|(name, node)| (name, (Some(node), None)));
+    let mut all: BTreeMap<String, (Option<Node>, Option<Node>)> = here.collect();
+    for (name, node) in remote {
+        all.entry(name).or_default().1 = Some(node);
+    }
+    let pairs = all.into_iter().map(|(name, (local, remote))| Pair {
+        verdict: Ok(difference(local.as_ref(), remote.as_ref())),
+        name,
+        local,
+        remote,
+    });
+    pairs.collect()
+}
+
+/// Returns what differs between two entries, as far as it is known without their content.
+fn difference(local: Option<&Node>, remote: Option<&Node>) -> Option<(Difference, String)> {
+    let word = |node: &Node| kind_name(&node.kind);
+    Some(match (local, remote) {
+        (None, None) => return None,
+        (Some(local), None) => (
+            Difference::OnlyLocal,
+            format!("a {} that exists only locally", word(local)),
+        ),
+        (None, Some(remote)) => (
+            Difference::OnlyRemote,
+            format!("a {} that exists only on the cluster", word(remote)),
+        ),
+        (Some(local), Some(remote)) if local.kind == remote.kind => return None,
+        (Some(local), Some(remote)) => match (local.target(), remote.target()) {
+            (Some(here), Some(there)) => {
+                let why = format!("a symlink to {here:?} locally, but to {there:?} on the cluster");
+                (Difference::Target, why)
+            }
+            _ => {
+                let why = format!("a {} locally, but a {} on the cluster", word(local), word(remote));
+                (Difference::Kind, why)
+            }
+        },
+    })
+}
+
+/// Compares the content of the files that both trees have, several at the same time. Returns for how many of them bytes
+/// were fetched although that was not asked for, and how long it has taken.
+pub(crate) async fn compare_files(
+    client: &Client,
+    (local, remote): (&Path, &FsPath),
+    pairs: &mut [Pair],
+    (depth, jobs): (Depth, &Jobs),
+    control: &Control,
+) -> (u64, Duration) {
+    let (files, bytes) = pairs
+        .iter()
+        .filter_map(Pair::files)
+        .fold((0, 0), |(files, bytes), (_, remote)| (files + 1, bytes + remote.length));
+    let progress = control.phase(files, bytes);
+    let both = pairs
+        .iter()
+        .enumerate()
+        .filter_map(|(at, pair)| Some((at, &pair.name, pair.files()?)));
+    let running = futures_util::stream::iter(both)
+        .map(|(at, name, (here, there))| {
+            let progress = &progress;
+            async move {
+                let _place = jobs.begin(Some(there.length)).await;
+                let diff = local::join(local, name).and_then(|path| {
+                    Ok(FileDiff {
+                        client: client.clone(),
+                        local: path,
+                        remote: remote_below(remote, name)?,
+                        here: here.clone(),
+                        there: there.clone(),
+                        depth,
+                        bar: progress.file(name, there.length).into(),
+                    })
+                });
+                let compared = match diff {
+                    // With a task of its own, the checksums of a file are computed on another thread than those of other
+                    // files.
+                    Ok(diff) => tokio::spawn(diff.compare()).await.map_err(Error::defect).flatten(),
+                    Err(failure) => Err(failure),
+                };
+                (at, compared)
+            }
+        })
+        .buffer_unordered(jobs.most())
+        .boxed();
+    let compared: Vec<_> = running.collect().await;
+    let mut fetched = 0;
+    for (at, one) in compared {
+        pairs[at].verdict = one.map(|(difference, was_fetched)| {
+            fetched += u64::from(was_fetched);
+            difference
+        });
+    }
+    (fetched, progress.finish())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_put_together() {
+        use EntryKind::{Directory, File};
+        let here = [("", Directory), ("a", File), ("b", File), ("c", Directory), ("d", File)];
+        let there = [
+            ("", Directory),
+            ("a", File),
+            ("b", Directory),
+            ("c", File),
+            ("e", Directory),
+        ];
+        let nodes = |all: [(&str, EntryKind); 5]| {
+            let nodes = all.map(|(name, kind)| {
+                (
+                    name.to_owned(),
+                    Node {
+                        length: 9,
+                        ..Node::of(kind)
+                    },
+                )
+            });
+            BTreeMap::from(nodes)
+        };
+        let pairs = pair_up(nodes(here), nodes(there));
+        let files: Vec<_> = pairs.iter().filter(|pair| pair.files().is_some()).collect();
+        assert_eq!((files.len(), files[0].name.as_str()), (1, "a"));
+        let mut counts = Counts::default();
+        pairs.iter().for_each(|pair| counts.add(pair));
+        assert_eq!((counts.files, counts.directories, counts.bytes), (1, 1, 9));
+        let found = pairs
+            .into_iter()
+            .filter_map(|pair| Some((pair.name, pair.verdict.unwrap()?)));
+        let found: Vec<_> = found.map(|(name, (difference, why))| (name, difference, why)).collect();
+        let expected = [
+            ("b", Difference::Kind, "a file locally, but a directory on the cluster"),
+            ("c", Difference::Kind, "a directory locally, but a file on the cluster"),
+            ("d", Difference::OnlyLocal, "a file that exists only locally"),
+            (
+                "e",
+                Difference::OnlyRemote,
+                "a directory that exists only on the cluster",
+            ),
+        ];
+        assert_eq!(
+            found,
+            expected.map(|(name, difference, why)| (name.to_owned(), difference, why.to_owned()))
+        );
+    }
+}

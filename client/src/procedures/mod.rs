@@ -1,0 +1,97 @@
+//! Jobs that take many steps. The `gabion` command runs the same functions.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`upload`], [`download`] | copy files and trees between this machine and the cluster |
+//! | [`sync`] | make one tree like another, and transfer only the differences |
+//! | [`compare`] | find the differences between a local tree and one on the cluster |
+//! | [`snapshot`] | list the changes since a snapshot, or restore it |
+//! | [`backup`] | back up the masters' metadata |
+//! | [`salvage`] | rebuild files from chunks that the masters have lost |
+//! | [`upgrade`] | find the next safe step of a rolling upgrade |
+//!
+//! A procedure that changes files has two parts. Planning changes nothing, and returns a plan that you can inspect.
+//! Applying the plan makes the changes, continues when single files fail, and reports those in an [`Outcome`].
+//!
+//! ```no_run
+//! use gabion_client::procedures::{Control, Event, sync};
+//!
+//! # async fn example(client: gabion_client::Client) -> Result<(), gabion_client::Error> {
+//! let control = Control::new().on_event(|event| {
+//!     if let Event::FileStarted { name, .. } = event {
+//!         eprintln!("{name}");
+//!     }
+//! });
+//! let options = sync::Options::default().delete(true);
+//! let plan = sync::plan_upload(&client, "photos".as_ref(), &"/photos".parse()?, &options, &control).await?;
+//! eprintln!("{} changes", plan.steps().count());
+//! plan.apply(&control).await?.outcome.into_result()
+//! # }
+//! ```
+//!
+//! Procedures print nothing and handle no signals. A [`Control`] receives their progress and cancels them. To stop a
+//! procedure, cancel it and wait for it to return: if you only drop its future, transfers in flight run to their end.
+//!
+//! All futures are `Send`. The advice in errors names the flags of the `gabion` command.
+
+pub mod backup;
+pub mod compare;
+mod control;
+pub mod download;
+mod filter;
+mod outcome;
+pub mod salvage;
+pub mod snapshot;
+pub mod sync;
+pub mod transfer;
+mod tree;
+pub mod upgrade;
+pub mod upload;
+
+pub use control::{Control, Event};
+pub use filter::Filter;
+pub use outcome::Outcome;
+pub use tree::listing::Selection;
+pub use tree::place::{Place, Route};
+
+/// Parts that the `gabion` command also uses for its other verbs. They are no part of the stable API.
+#[doc(hidden)]
+pub mod parts {
+    pub use super::transfer::apply::with_advice;
+    pub use super::transfer::fetch::not_resumable;
+    pub use super::transfer::targets::Targets;
+    pub use super::tree::listing::kind_name;
+    pub use super::tree::lookup::{find, find_or_nothing, is_absent};
+    pub use super::tree::remote_root::RemoteRoot;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Client, Error, FsPath};
+
+    /// Fails to compile if the future of any procedure is not `Send`.
+    #[expect(dead_code, reason = "it only has to compile")]
+    fn every_future_is_send(client: &Client, path: &FsPath, control: &Control) -> impl Future + Send {
+        async move {
+            let (local, operator) = (std::path::Path::new(""), client.operator());
+            upload::plan(client, &[], path, &Default::default(), control).await?;
+            download::plan(client, &[], local, &Default::default(), control).await?;
+            sync::plan_upload(client, local, path, &Default::default(), control).await?;
+            let transfer = sync::plan_download(client, path, local, &Default::default(), control).await?;
+            drop(transfer.apply(control).await?);
+            compare::trees(client, local, path, &Default::default(), control).await?;
+            snapshot::diff(client, path, path, control, |_| Ok::<_, Error>(())).await?;
+            let restore = snapshot::plan_restore(client, path, "", &Default::default()).await?;
+            restore.preview(control, |_| Ok::<_, Error>(())).await?;
+            drop(restore.apply(control).await?);
+            drop(backup::create(client, local, &Default::default(), control).await?);
+            let salvage = salvage::plan(client, path, &Default::default()).await?;
+            drop(salvage.preview(control, |_| Ok::<_, Error>(())).await?);
+            drop(salvage.apply(control, |_| Ok::<_, Error>(())).await?);
+            salvage::count_lost_stripes(client, &Default::default(), control).await?;
+            upgrade::status(&operator).await?;
+            upgrade::next(&operator, Default::default(), control).await
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! Returns a directory to the state of a snapshot, without copying data.
+
+use futures_util::StreamExt as _;
+
+use super::states::{States, name_of};
+use crate::options::options;
+use crate::procedures::compare::Difference;
+use crate::procedures::control::Meter;
+use crate::procedures::transfer::apply::change_remote;
+use crate::procedures::transfer::conditional::Current;
+use crate::procedures::transfer::plan::{Act, Plan, Policy, Step};
+use crate::procedures::transfer::preserve::attribute_changes;
+use crate::procedures::tree::lookup::find;
+use crate::procedures::tree::place::{Place, remote_below};
+use crate::procedures::tree::remote_root::RemoteRoot;
+use crate::procedures::{Control, Outcome};
+use crate::{
+    AttributeUpdate, Attributes, Client, CopyOptions, Entry, Error, ErrorCode, FsPath, LinkOptions, snapshot_path,
+};
+
+/// Files that are processed at the same time: each takes a few round trips to the masters.
+const AT_ONCE: usize = 64;
+
+options! {
+    /// Options for restoring a snapshot.
+    RestoreOptions {
+        /// The directory to restore into. The default is the snapshot's own directory.
+        to: Option<FsPath>,
+        /// Move entries that the snapshot does not have to the trash.
+        delete: bool,
+    }
+}
+
+/// A restore that is ready to start. It compares one directory at a time, so its memory does not grow with the tree.
+#[derive(Debug)]
+pub struct Restore {
+    states: States,
+    policy: Policy,
+    /// The snapshot as `PATH@NAME`.
+    label: String,
+    files: u64,
+    bytes: u64,
+    target_exists: bool,
+}
+
+/// The result of a restore.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+#[must_use = "single entries may have failed; check `outcome`"]
+pub struct RestoreReport {
+    /// Which entries succeeded.
+    pub outcome: Outcome,
+    /// The number of files and symlinks that were recovered.
+    pub files: u64,
+    /// The number of directories that were recovered.
+    pub directories: u64,
+    /// The number of entries that were moved to the trash.
+    pub trashed: u64,
+}
+
+/// Prepares to restore the snapshot `name` of `directory`.
+///
+/// # Errors
+/// [`ErrorCode::NotFound`] if there is no such snapshot, and any error of reaching the masters.
+pub async fn plan_restore(
+    client: &Client,
+    directory: &FsPath,
+    name: &str,
+    options: &RestoreOptions,
+) -> Result<Restore, Error> {
+    let label = format!("{directory}@{name}");
+    let older = snapshot_path(&resolve(client, directory).await?, name)?;
+    let newer = resolve(client, options.to.as_ref().unwrap_or(directory)).await?;
+    let root = match client.stat(&older).await {
+        Err(error) if error.is_not_found() => {
+            let (why, help) = match find(client, directory).await? {
+                Some(_) => (
+                    format!("{directory} has no snapshot named {name}"),
+                    format!("list its snapshots with `gabion snapshot list {directory}`"),
+                ),
+                None => (
+                    format!("{directory} does not exist"),
+                    "list all snapshots with `gabion snapshot list`".to_owned(),
+                ),
+            };
+            let message = format!("cannot restore {label}: {why}");
+            return Err(Error::refused(ErrorCode::NotFound, message, help));
+        }
+        root => root?,
+    };
+    let all = client.snapshots(Some(directory)).await?;
+    let target_exists = find(client, &newer).await?.is_some();
+    let policy = Policy {
+        deletes: options.delete,
+        clears: true,
+        touches_all: true,
+        ..Policy::new(Place::Cluster(older.clone()), Place::Cluster(newer.clone()))
+    };
+    let client = client.without_symlinks();
+    Ok(Restore {
+        states: States { client, older, newer },
+        policy,
+        label,
+        files: all.iter().find(|info| info.name == name).map_or(0, |info| info.files),
+        bytes: root.length,
+        target_exists,
+    })
+}
+
+async fn resolve(client: &Client, path: &FsPath) -> Result<FsPath, Error> {
+    RemoteRoot::resolve(client, path).await?.locate(path)
+}
+
+/// The directories that are still to be restored, each with whether it exists in the target.
+type Pending = Vec<(String, bool)>;
+
+impl Restore {
+    /// Calls `each` for every step that [`Self::apply`] would take, and changes nothing. Changes of owners and extended
+    /// attributes are not listed.
+    ///
+    /// # Errors
+    /// The first error of `each` or of listing a directory.
+    pub async fn preview<E: From<Error>>(
+        &self,
+        control: &Control,
+        mut each: impl FnMut(&Step) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut pending = vec![(String::new(), self.target_exists)];
+        while let Some(plan) = control.until_cancelled(self.plan_next(&mut pending)).await? {
+            plan.steps
+                .iter()
+                .filter(|step| !step.only_checks())
+                .try_for_each(&mut each)?;
+        }
+        Ok(())
+    }
+
+    /// Restores the files, each of them atomically. Entries that are in the way go to the trash, and so does the newer
+    /// content of restored files. If a restore is interrupted, run it again to do the rest.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Interrupted`], or the error of listing a directory. Errors of single entries are in the report.
+    pub async fn apply(self, control: &Control) -> Result<RestoreReport, Error> {
+        if !self.target_exists {
+            self.states.client.create_dir(&self.states.newer).await?;
+        }
+        let states = &self.states;
+        let phase = control.phase(self.files, self.bytes);
+        let meter = phase.file(&self.label, self.bytes);
+        let (mut pending, mut report) = (vec![(String::new(), self.target_exists)], RestoreReport::default());
+        while let Some(plan) = control.until_cancelled(self.plan_next(&mut pending)).await? {
+            // Removals come first, because they make room within quotas.
+            for acts in [
+                &[Act::Clear, Act::Remove][..],
+                &[Act::Make],
+                &[Act::Copy, Act::Link],
+                &[Act::Touch],
+            ] {
+                let mut running = futures_util::stream::iter(plan.steps.iter().filter(|step| acts.contains(&step.act)))
+                    .map(|step| async move { (step, carry_out(states, step).await) })
+                    .buffer_unordered(AT_ONCE)
+                    .boxed();
+                while let Some((step, result)) = running.next().await {
+                    report.count(step, result, &meter);
+                    if report.outcome.is_hopeless() || control.is_cancelled() {
+                        break;
+                    }
+                }
+            }
+            control.check()?;
+        }
+        Ok(report)
+    }
+
+    /// Plans the entries of the next pending directory, and adds its subdirectories to `pending`.
+    async fn plan_next(&self, pending: &mut Pending) -> Result<Option<Plan>, Error> {
+        let Some((below, exists)) = pending.pop() else {
+            return Ok(None);
+        };
+        let mut plan = Plan::default();
+        let each = |old: Option<Entry>, new: Option<Entry>, is_same: bool| {
+            let Some(name) = old.as_ref().or(new.as_ref()).map(|entry| name_of(&below, entry)) else {
+                return;
+            };
+            if old.as_ref().is_some_and(Entry::is_directory) {
+                pending.push((name.clone(), new.as_ref().is_some_and(Entry::is_directory)));
+            }
+            let difference = (!is_same).then(|| (Difference::Content, "changed".to_owned()));
+            plan.add(
+                &self.policy,
+                name,
+                (old.map(Into::into), new.map(Into::into)),
+                Ok(difference),
+            );
+        };
+        self.states.names(&below, exists, each).await?;
+        Ok(Some(plan))
+    }
+}
+
+impl RestoreReport {
+    fn count(&mut self, step: &Step, result: Result<(), Error>, meter: &Meter) {
+        if let Err(error) = result {
+            return self.outcome.failures.push((step.name.clone(), error));
+        }
+        self.outcome.succeeded += 1;
+        match step.act {
+            Act::Clear | Act::Remove => self.trashed += 1,
+            Act::Make => self.directories += 1,
+            Act::Copy | Act::Link => {
+                self.files += 1;
+                self.trashed += u64::from(step.found.is_some());
+            }
+            Act::Touch => {}
+        }
+        if !step.node.is_directory() && !matches!(step.act, Act::Clear | Act::Remove) {
+            meter.advance(step.node.length);
+        }
+    }
+}
+
+async fn carry_out(states: &States, step: &Step) -> Result<(), Error> {
+    let client = &states.client;
+    let (from, to) = (
+        remote_below(&states.older, &step.name)?,
+        remote_below(&states.newer, &step.name)?,
+    );
+    let creates = matches!(step.act, Act::Copy | Act::Link);
+    if creates && step.found.is_some() {
+        // The present content exists nowhere else. If the command is killed after this, the next run finds the file
+        // missing.
+        client.move_to_trash(&to).await?;
+    }
+    let expected = match step.act {
+        Act::Clear | Act::Remove => return change_remote(client, &to, step, false, LinkOptions::default()).await,
+        Act::Make | Act::Link => {
+            change_remote(client, &to, step, false, LinkOptions::default()).await?;
+            step.node.clone()
+        }
+        Act::Copy => {
+            let options = CopyOptions::default().keep_time(true);
+            client.copy(std::slice::from_ref(&from), &to, options).await?.into()
+        }
+        Act::Touch => step.found.as_ref().unwrap_or(&step.node).clone(),
+    };
+    let wanted = client.attributes(&from).await?;
+    // A new file or symlink has its mode and its time already, and no other attributes.
+    if creates && wanted == Attributes::default() {
+        return Ok(());
+    }
+    let current = Current::read(client, &to, &expected).await?;
+    let is_touched = step.act == Act::Make || step.act == Act::Touch && !step.only_checks();
+    let update = AttributeUpdate {
+        mode: (is_touched && step.node.target().is_none()).then_some(step.node.mode),
+        modified_ms: step.node.modified_ms.filter(|_| is_touched),
+        changes: attribute_changes(wanted, &current.attributes),
+    };
+    current.update(update).await
+}

@@ -1,0 +1,72 @@
+//! The plan of an upload, download or sync, and the report on applying it.
+//!
+//! Every file appears atomically and is verified by its checksum. Nothing is written through a symlink below the target.
+
+// `sources` and `plan` decide what is done, and `run` does it for all entries. The other modules change one entry.
+pub(super) mod apply;
+mod changed;
+pub(super) mod conditional;
+pub(super) mod context;
+mod destination;
+mod exact_time;
+pub(super) mod fetch;
+pub(super) mod plan;
+pub(super) mod preserve;
+mod read_only;
+mod run;
+pub(super) mod send;
+pub(super) mod sources;
+pub(super) mod targets;
+
+use super::{Control, Outcome};
+use crate::{Client, Error};
+use context::{Context, Options};
+use plan::Plan;
+pub use plan::{Act, Step};
+pub use run::{Report, TransferredFile};
+
+/// The planned changes of an [upload](super::upload), [download](super::download) or [sync](super::sync).
+#[derive(Debug)]
+pub struct Transfer {
+    pub(super) client: Client,
+    pub(super) options: Options,
+    pub(super) plan: Plan,
+}
+
+impl Transfer {
+    /// Returns the steps, grouped by what they do and in the order in which the groups are applied.
+    pub fn steps(&self) -> impl Iterator<Item = &Step> {
+        let acts = [Act::Clear, Act::Make, Act::Copy, Act::Link, Act::Touch, Act::Remove];
+        acts.into_iter().flat_map(|act| self.plan.of(act))
+    }
+
+    /// Returns the number of files and symlinks that are already equal.
+    #[must_use]
+    pub fn unchanged(&self) -> u64 {
+        self.plan.equal
+    }
+
+    /// Returns the outcome that applying the plan will have if no step fails. It lists the entries that could not be planned.
+    #[must_use]
+    pub fn expected_outcome(&self) -> Outcome {
+        let created = self.plan.of(Act::Copy).chain(self.plan.of(Act::Link));
+        Outcome {
+            succeeded: self.plan.equal + created.count() as u64,
+            failures: self.plan.failures.clone(),
+            skipped: 0,
+        }
+    }
+
+    /// Makes the changes. If any entry fails, the [`Act::Remove`] steps are skipped.
+    ///
+    /// # Errors
+    /// Errors of single entries are in [`Report::outcome`]. The call itself fails only if it is cancelled, or the cluster
+    /// becomes unavailable, while it preserves metadata.
+    pub async fn apply(self, control: &Control) -> Result<Report, Error> {
+        let context = Context {
+            client: self.options.remote_root.writer(&self.client),
+            control: control.clone(),
+        };
+        Box::pin(run::run(&context, &self.options, self.plan)).await
+    }
+}

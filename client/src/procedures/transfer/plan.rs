@@ -1,0 +1,523 @@
+//! Decides what is done to make one tree like another, before anything is changed, so that a dry run shows the truth.
+//!
+//! Invariants:
+//! * Nothing is removed that was not listed.
+//! * What was skipped, such as a pipe or a name that is excluded, is left alone: neither it nor what lies above or below
+//!   it is removed or replaced.
+//! * Nothing is written below an entry of another kind that stays in the target, above all not through a symlink.
+//! * If anything could not be listed or compared, nothing is removed.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::Error;
+use gabion_protocol::ErrorCode;
+use gabion_protocol::messages::master::EntryKind;
+
+use crate::procedures::compare::Verdict;
+use crate::procedures::tree::listing::{Node, kind_name};
+use crate::procedures::tree::place::{Place, Route};
+
+/// What a step does to an entry of the target. The order is that in which a plan is carried out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Act {
+    /// Removes an entry that has another kind than in the source.
+    Clear,
+    /// Creates a directory.
+    Make,
+    /// Writes a file.
+    Copy,
+    /// Creates a symlink. That comes after all files, so that none is written through it.
+    Link,
+    /// Sets time and mode of an entry whose content is right.
+    Touch,
+    /// Removes an entry that only the target has.
+    Remove,
+}
+
+/// One change of the target.
+#[derive(Debug, Clone)]
+pub struct Step {
+    pub(crate) act: Act,
+    /// The path below the two trees; empty for the trees themselves.
+    pub(crate) name: String,
+    pub(crate) roots: Arc<Route>,
+    /// What the source has; for what is removed, what the target has.
+    pub(crate) node: Node,
+    /// What the target has, if that is of the same kind.
+    pub(crate) found: Option<Node>,
+    /// The reason, for the user.
+    pub(crate) why: Cow<'static, str>,
+}
+
+impl Step {
+    /// Returns what the step does.
+    #[must_use]
+    pub fn act(&self) -> Act {
+        self.act
+    }
+
+    /// Returns the entry's path relative to the source and target trees; it is empty for the trees themselves.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the places of the entry in both trees.
+    ///
+    /// # Errors
+    /// [`ErrorCode::InvalidPath`] if the name is too long for the target, or could lead out of it.
+    pub fn places(&self) -> Result<Route, Error> {
+        self.roots.join(&self.name)
+    }
+
+    /// Returns the length of the entry; `None` for a pipe.
+    #[must_use]
+    pub fn bytes(&self) -> Option<u64> {
+        (!self.node.is_pipe).then_some(self.node.length)
+    }
+
+    /// Returns the symlink's target, if the entry is a symlink.
+    #[must_use]
+    pub fn link_target(&self) -> Option<&str> {
+        self.node.target()
+    }
+
+    /// Returns the reason for the step, for people.
+    #[must_use]
+    pub fn reason(&self) -> &str {
+        &self.why
+    }
+
+    /// Whether this is an [`Act::Touch`] of an entry whose time and mode are right. It only checks the other attributes.
+    pub(crate) fn only_checks(&self) -> bool {
+        let is_right = |found| !differs_in_time_or_mode(&self.roots, &self.node, found);
+        self.act == Act::Touch && self.found.as_ref().is_some_and(is_right)
+    }
+
+    /// Returns the path by which a failure names the entry.
+    pub(crate) fn label(&self) -> String {
+        match self.act {
+            Act::Clear | Act::Remove => label(&self.roots.target, &self.name),
+            Act::Make | Act::Copy | Act::Link | Act::Touch => label(&self.roots.source, &self.name),
+        }
+    }
+}
+
+/// Whether `target` needs the time or mode of `source`. The mode of a local file does not count: bits that the umask has
+/// removed would be set again with every sync.
+fn differs_in_time_or_mode(roots: &Route, source: &Node, target: &Node) -> bool {
+    source.modified_ms.is_some() && source.modified_ms != target.modified_ms
+        || matches!(roots.target, Place::Cluster(_)) && source.mode != target.mode
+}
+
+/// An entry whose metadata is transferred.
+#[derive(Debug)]
+pub(crate) struct Preserved {
+    pub(crate) roots: Arc<Route>,
+    /// The path below the two trees.
+    pub(crate) name: String,
+    /// What the target has by then; `None` for a file that is copied first.
+    pub(crate) expected: Option<Node>,
+}
+
+/// Returns the path of `name` below `root`, for the user.
+pub(crate) fn label(root: &Place, name: &str) -> String {
+    match name {
+        "" => root.to_string(),
+        _ => format!("{}/{name}", root.to_string().trim_end_matches('/')),
+    }
+}
+
+/// What a plan may do.
+#[derive(Debug)]
+pub(crate) struct Policy {
+    pub(crate) roots: Arc<Route>,
+    /// Whether entries that only the target has are removed.
+    pub(crate) deletes: bool,
+    /// Whether entries of the target that are of another kind than in the source are replaced.
+    pub(crate) clears: bool,
+    /// Whether entries that seem to be equal are touched as well, because their attributes are not known.
+    pub(crate) touches_all: bool,
+    /// Whether all metadata is transferred with the entries.
+    pub(crate) preserves: bool,
+    /// Names that were skipped on either side, with the reason.
+    pub(crate) skipped: BTreeMap<String, &'static str>,
+}
+
+impl Policy {
+    /// Returns the policy that only adds to the target.
+    pub(crate) fn new(source: Place, target: Place) -> Self {
+        Self {
+            roots: Arc::new(Route { source, target }),
+            deletes: false,
+            clears: false,
+            touches_all: false,
+            preserves: false,
+            skipped: BTreeMap::new(),
+        }
+    }
+
+    /// Returns why `name`, or something above it, was skipped.
+    fn skipped_at(&self, name: &str) -> Option<&'static str> {
+        above(name)
+            .chain([name])
+            .find_map(|name| self.skipped.get(name).copied())
+    }
+
+    /// Returns something below `name` that was skipped, and why.
+    fn skipped_below(&self, name: &str) -> Option<(&str, &'static str)> {
+        let below = format!("{name}/");
+        let (next, why) = self.skipped.range(below.clone()..).next()?;
+        next.starts_with(&below).then_some((next, *why))
+    }
+
+    fn is_for_cluster(&self) -> bool {
+        matches!(self.roots.target, Place::Cluster(_))
+    }
+}
+
+/// Returns the names of the directories above `name`, without that of the root.
+fn above(name: &str) -> impl Iterator<Item = &str> {
+    name.match_indices('/').map(|(at, _)| &name[..at])
+}
+
+/// What was decided about an entry of the target, and so about all below it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Decision {
+    /// It stays, although the source has something else.
+    Kept,
+    /// It is removed first, to make room.
+    Cleared,
+    /// It is removed at the end.
+    Removed,
+}
+
+/// Everything that is done to a target.
+#[derive(Debug, Default)]
+pub(crate) struct Plan {
+    /// The steps in the order of their names, each directory before what it holds.
+    pub(crate) steps: Vec<Step>,
+    /// Number of files and symlinks that are equal.
+    pub(crate) equal: u64,
+    /// Entries whose metadata is transferred at the end.
+    pub(crate) preserved: Vec<Preserved>,
+    pub(crate) failures: Vec<(String, Error)>,
+    /// Notes for the user.
+    pub(crate) notes: Vec<String>,
+    decided: BTreeMap<String, Decision>,
+}
+
+impl Plan {
+    /// Returns the steps of one kind.
+    pub(crate) fn of(&self, act: Act) -> impl DoubleEndedIterator<Item = &Step> {
+        self.steps.iter().filter(move |step| step.act == act)
+    }
+
+    /// Adds what has to be done for one name, of which `source` and `target` are the entries and `verdict` the
+    /// difference. Names come in their order, so that each directory comes before what it holds.
+    pub(crate) fn add(
+        &mut self,
+        policy: &Policy,
+        name: String,
+        (source, target): (Option<Node>, Option<Node>),
+        verdict: Verdict,
+    ) {
+        match (source, target) {
+            (Some(source), None) => self.create(policy, name, source, None, "new".into()),
+            (None, Some(target)) if policy.deletes => self.remove(policy, name, target),
+            (None, _) => {}
+            (Some(source), Some(target)) if !source.is_same_kind(&target) => {
+                self.replace(policy, name, source, target);
+            }
+            (Some(source), Some(target)) => match verdict {
+                Err(failure) => self.failures.push((name, failure)),
+                Ok(Some((_, why))) => self.create(policy, name, source, Some(target), why.into()),
+                Ok(None) => self.keep(policy, name, source, target),
+            },
+        }
+    }
+
+    fn push(
+        &mut self,
+        policy: &Policy,
+        act: Act,
+        name: String,
+        node: Node,
+        found: Option<Node>,
+        why: Cow<'static, str>,
+    ) {
+        self.steps.push(Step {
+            act,
+            name,
+            roots: Arc::clone(&policy.roots),
+            node,
+            found,
+            why,
+        });
+    }
+
+    fn preserve(&mut self, policy: &Policy, name: &str, expected: Option<Node>) {
+        if policy.preserves {
+            let (roots, name) = (Arc::clone(&policy.roots), name.to_owned());
+            self.preserved.push(Preserved { roots, name, expected });
+        }
+    }
+
+    fn create(&mut self, policy: &Policy, name: String, source: Node, found: Option<Node>, why: Cow<'static, str>) {
+        // The failure of the entry above was reported. If that is a symlink, this one would be written through it.
+        if self.decision_above(&name) == Some(Decision::Kept) {
+            return;
+        }
+        if let Some(what) = policy.skipped_at(&name) {
+            let failure = Error::refused(
+                ErrorCode::Exists,
+                format!("cannot write {name}: the existing entry cannot be replaced ({what})"),
+                "move the existing entry out of the way",
+            );
+            self.failures.push((name, failure));
+            return;
+        }
+        if !source.is_pipe {
+            self.preserve(policy, &name, (!source.is_file()).then(|| source.clone()));
+        }
+        let act = match source.kind {
+            EntryKind::Directory => Act::Make,
+            EntryKind::File => Act::Copy,
+            EntryKind::Link { .. } => Act::Link,
+        };
+        self.push(policy, act, name, source, found, why);
+    }
+
+    /// Adds an entry that is of one kind in the source and of another in the target.
+    fn replace(&mut self, policy: &Policy, name: String, source: Node, target: Node) {
+        let blocked = policy.skipped_below(&name).filter(|_| target.is_directory());
+        let blocked = blocked
+            .map(|(inner, what)| format!("move {inner} out of the way, because sync does not delete it ({what})"));
+        if !policy.clears || blocked.is_some() {
+            let failure = Error::refused(
+                ErrorCode::Exists,
+                format!(
+                    "{name} is a {} in the source but a {} in the destination",
+                    kind_name(&source.kind),
+                    kind_name(&target.kind)
+                ),
+                blocked
+                    .unwrap_or_else(|| "remove it from the destination, or run `gabion sync` with --delete".to_owned()),
+            );
+            self.decided.insert(name.clone(), Decision::Kept);
+            self.failures.push((name, failure));
+            return;
+        }
+        self.decided.insert(name.clone(), Decision::Cleared);
+        self.push(policy, Act::Clear, name.clone(), target, None, "in the way".into());
+        self.create(policy, name, source, None, "new".into());
+    }
+
+    /// Adds an entry with the same content on both sides.
+    fn keep(&mut self, policy: &Policy, name: String, source: Node, target: Node) {
+        self.equal += u64::from(!source.is_directory());
+        let touched = Node {
+            modified_ms: source.modified_ms.or(target.modified_ms),
+            ..target.clone()
+        };
+        self.preserve(policy, &name, Some(touched));
+        let is_touched = differs_in_time_or_mode(&policy.roots, &source, &target);
+        if policy.touches_all || is_touched && source.kind == EntryKind::File {
+            let why = if is_touched { "time or mode" } else { "" };
+            self.push(policy, Act::Touch, name, source, Some(target), why.into());
+        }
+    }
+
+    fn remove(&mut self, policy: &Policy, name: String, target: Node) {
+        let in_source = policy.skipped_at(&name).map(|what| format!("{what} in the source"));
+        let below = || {
+            policy
+                .skipped_below(&name)
+                .map(|(inner, what)| format!("it contains {inner} ({what})"))
+        };
+        if let Some(why) = in_source.or_else(below) {
+            self.notes.push(format!("not removing {name}: {why}"));
+            return;
+        }
+        let (act, why) = match self.decision_above(&name) {
+            // On the cluster, a directory is removed with all it holds.
+            Some(decision) if decision == Decision::Kept || policy.is_for_cluster() => return,
+            // Locally, its entries are removed before it.
+            Some(Decision::Cleared) => (Act::Clear, "in the way"),
+            _ => (Act::Remove, "only there"),
+        };
+        self.decided.insert(name.clone(), Decision::Removed);
+        self.push(policy, act, name, target, None, why.into());
+    }
+
+    /// Returns what was decided about a directory above `name`.
+    fn decision_above(&self, name: &str) -> Option<Decision> {
+        above(name).find_map(|name| self.decided.get(name).copied())
+    }
+
+    /// Cancels all removals, and the changes that need them, because something has failed.
+    pub(crate) fn remove_nothing(&mut self) {
+        let decided = &self.decided;
+        let is_possible = |name: &str| {
+            !above(name)
+                .chain([name])
+                .any(|name| decided.get(name) == Some(&Decision::Cleared))
+        };
+        self.steps
+            .retain(|step| step.act != Act::Remove && is_possible(&step.name));
+        self.preserved.retain(|entry| is_possible(&entry.name));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::procedures::compare::{Difference, pair_up};
+    use EntryKind::{Directory, File};
+
+    fn node(kind: EntryKind) -> Node {
+        Node {
+            kind,
+            length: 9,
+            modified_ms: Some(0),
+            mode: 0o644,
+            crc: None,
+            is_pipe: false,
+        }
+    }
+
+    /// What may be done when the cluster or, if `is_down`, the local tree is made like the other one.
+    fn policy(is_down: bool, deletes: bool, skipped: &[&str]) -> Policy {
+        let (local, remote) = (Place::Local("t".into()), Place::Cluster("/t".parse().unwrap()));
+        let (source, target) = if is_down { (remote, local) } else { (local, remote) };
+        Policy {
+            deletes,
+            clears: deletes,
+            skipped: skipped.iter().map(|name| ((*name).to_owned(), "a pipe")).collect(),
+            ..Policy::new(source, target)
+        }
+    }
+
+    /// Files named `=…` are equal, `x…` cannot be compared, others differ.
+    fn plan(policy: &Policy, source: &[(&str, EntryKind)], target: &[(&str, EntryKind)]) -> Plan {
+        let nodes = |all: &[(&str, EntryKind)]| {
+            let nodes = all.iter().map(|(name, kind)| ((*name).to_owned(), node(kind.clone())));
+            nodes.collect()
+        };
+        let mut plan = Plan::default();
+        for pair in pair_up(nodes(source), nodes(target)) {
+            let verdict = match pair.name.as_bytes().first() {
+                None | Some(b'=') => Ok(None),
+                Some(b'x') => Err(Error::cancelled()),
+                _ => Ok(Some((Difference::Checksum, "other".to_owned()))),
+            };
+            plan.add(policy, pair.name, (pair.local, pair.remote), verdict);
+        }
+        plan
+    }
+
+    fn names(plan: &Plan, act: Act) -> Vec<&str> {
+        plan.of(act).map(|step| step.name.as_str()).collect()
+    }
+
+    fn failed(plan: &Plan) -> Vec<&str> {
+        plan.failures.iter().map(|(name, _)| name.as_str()).collect()
+    }
+
+    const ONE: &[(&str, EntryKind)] = &[
+        ("", Directory),
+        ("=same", File),
+        ("changed", File),
+        ("new", Directory),
+        ("new/file", File),
+        ("turned", File),
+    ];
+    const OTHER: &[(&str, EntryKind)] = &[
+        ("", Directory),
+        ("=same", File),
+        ("changed", File),
+        ("old", Directory),
+        ("old/file", File),
+        ("turned", Directory),
+        ("turned/file", File),
+    ];
+
+    #[test]
+    fn the_cluster_is_made_like_the_local_tree() {
+        let made = plan(&policy(false, true, &[]), ONE, OTHER);
+        assert_eq!(made.equal, 1);
+        assert_eq!(names(&made, Act::Make), ["new"]);
+        assert_eq!(names(&made, Act::Copy), ["changed", "new/file", "turned"]);
+        // What lies in a directory goes with it.
+        assert_eq!(names(&made, Act::Clear), ["turned"]);
+        assert_eq!(names(&made, Act::Remove), ["old"]);
+        let careful = plan(&policy(false, false, &[]), ONE, OTHER);
+        assert!(names(&careful, Act::Remove).is_empty() && names(&careful, Act::Clear).is_empty());
+        assert_eq!(careful.failures[0].0, "turned");
+        assert_eq!(names(&careful, Act::Copy).len(), 2, "what is in the way stays");
+    }
+
+    #[test]
+    fn a_local_tree_is_made_like_the_clusters() {
+        let source: Vec<_> = ONE.iter().cloned().chain([("l", Directory), ("l/a", File)]).collect();
+        let made = plan(&policy(true, true, &["old/link", "l"]), &source, OTHER);
+        // Files and directories one by one, as nothing local goes that was not listed; a directory with a pipe stays.
+        assert_eq!(names(&made, Act::Clear), ["turned", "turned/file"]);
+        assert_eq!(names(&made, Act::Remove), ["old/file"]);
+        assert_eq!(failed(&made), ["l", "l/a"], "nothing is written through a link");
+    }
+
+    #[test]
+    fn what_the_source_passes_over_protects_the_target() {
+        let made = plan(&policy(false, true, &["old"]), ONE, OTHER);
+        assert!(names(&made, Act::Remove).is_empty());
+    }
+
+    #[test]
+    fn after_a_failure_nothing_is_removed_nor_written_in_its_place() {
+        let mut made = plan(&policy(false, true, &[]), ONE, OTHER);
+        made.remove_nothing();
+        assert!(names(&made, Act::Remove).is_empty() && names(&made, Act::Clear).is_empty());
+        assert_eq!(names(&made, Act::Copy), ["changed", "new/file"]);
+    }
+
+    #[test]
+    fn topmost_names_stand_for_what_is_below_them() {
+        let there = ["a", "a/b", "a.c", "d/e/f", "d/e", "d/g"].map(|name| (name, File));
+        let made = plan(&policy(false, true, &[]), &[], &there);
+        assert_eq!(names(&made, Act::Remove), ["a", "a.c", "d/e", "d/g"]);
+    }
+
+    /// With a directory that is removed, all it holds would go.
+    #[test]
+    fn what_is_excluded_keeps_the_directories_above_it() {
+        for is_down in [false, true] {
+            let made = plan(&policy(is_down, true, &["old/sub/kept", "turned/kept"]), ONE, OTHER);
+            assert_eq!(names(&made, Act::Remove), ["old/file"]);
+            assert_eq!(failed(&made), ["turned"]);
+        }
+    }
+
+    #[test]
+    fn times_and_bits_follow_the_source() {
+        let touched = |is_down: bool, source: &Node, target: &Node| {
+            let mut plan = Plan::default();
+            let both = (Some(source.clone()), Some(target.clone()));
+            plan.add(&policy(is_down, false, &[]), "a".to_owned(), both, Ok(None));
+            let touch = plan.of(Act::Touch).next();
+            touch.map(|step| (step.node.mode, step.node.modified_ms))
+        };
+        let (here, mut there) = (node(File), node(File));
+        assert_eq!(touched(false, &here, &there), None);
+        there.modified_ms = Some(5);
+        assert_eq!(touched(false, &here, &there), Some((0o644, Some(0))));
+        assert_eq!(touched(true, &there, &here), Some((0o644, Some(5))));
+        there.modified_ms = Some(0);
+        there.mode = 0o600;
+        assert_eq!(touched(false, &here, &there), Some((0o644, Some(0))));
+        assert_eq!(touched(true, &there, &here), None);
+    }
+}

@@ -1,0 +1,433 @@
+//! `--preserve`: transfers mode, owner, group, times and extended attributes with the files, as `cp -p` does.
+//!
+//! The cluster stores owners and groups by name, and a machine that fetches files looks up its own numbers for them.
+//! Users without a name are stored by number. Only extended attributes of users (`user.…`) are transferred: the others
+//! belong to a machine.
+//!
+//! Invariants: whatever could not be preserved is reported by name. A set-user-id bit is restored only together with
+//! the owner.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use crate::Error;
+use crate::people::UserNames;
+use crate::{AttributeChange, Attributes, Client};
+use futures_util::StreamExt as _;
+use gabion_protocol::limits::ATTRIBUTES_BYTES_MAX;
+use gabion_protocol::messages::master::{AttributeUpdate, Entry};
+use gabion_protocol::{ErrorCode, FsPath};
+use rustix::fs::{AtFlags, CWD, Gid, Mode, Uid, XattrFlags, chownat};
+
+use super::conditional::Current;
+use super::context::{Context, Options};
+use super::destination::Destination;
+use super::exact_time;
+use crate::procedures::tree::listing::Node;
+use crate::procedures::tree::local;
+use crate::procedures::tree::place::{Place, Route};
+
+/// Files that are processed at the same time: each takes a few round trips to the masters.
+const AT_ONCE: usize = 32;
+/// Prefix of extended attributes that belong to users, and not to a machine.
+const OF_USERS: &str = "user.";
+/// Most warnings that are kept.
+const WARNINGS_MAX: usize = 20;
+/// All permission bits.
+const BITS: u32 = 0o7777;
+/// Those of them that give the rights of the owner or group.
+const SET_ID_BITS: u32 = 0o6000;
+
+/// Warnings about metadata that could not be preserved.
+#[derive(Debug, Default)]
+pub(crate) struct SkippedMetadata {
+    pub(super) warnings: Vec<String>,
+    pub(super) more: usize,
+}
+
+impl SkippedMetadata {
+    fn add(&mut self, what: String) {
+        if self.warnings.len() < WARNINGS_MAX {
+            self.warnings.push(what);
+        } else {
+            self.more += 1;
+        }
+    }
+
+    fn append(&mut self, other: Self) {
+        other.warnings.into_iter().for_each(|warning| self.add(warning));
+        self.more += other.more;
+    }
+}
+
+/// The metadata of a file, directory or symlink, on either side.
+#[derive(Debug, Clone)]
+struct FileMetadata {
+    is_link: bool,
+    mode: u32,
+    /// Nanoseconds since 1970.
+    modified: i128,
+    /// Owner, group and extended attributes; of a local file only those that are transferred.
+    attributes: Attributes,
+}
+
+impl FileMetadata {
+    fn of_remote(entry: &Entry, attributes: Attributes) -> Self {
+        Self {
+            is_link: entry.target().is_some(),
+            mode: entry.mode,
+            modified: exact_time::known(entry.modified_ms, &attributes),
+            attributes,
+        }
+    }
+
+    fn of_local(path: &Path, is_link: bool, people: &UserNames, losses: &mut SkippedMetadata) -> Result<Self, Error> {
+        let found = match is_link {
+            true => std::fs::symlink_metadata(path),
+            false => std::fs::metadata(path),
+        };
+        let found = found.map_err(|error| Error::file("read", path.display(), &error))?;
+        let extended = match found.is_symlink() {
+            true => Vec::new(),
+            false => local_attributes(path, losses),
+        };
+        Ok(Self {
+            is_link: found.is_symlink(),
+            mode: found.mode() & BITS,
+            modified: i128::from(found.mtime()) * 1_000_000_000 + i128::from(found.mtime_nsec()),
+            attributes: Attributes {
+                owner: people.users.name(found.uid()),
+                group: people.groups.name(found.gid()),
+                extended,
+            },
+        })
+    }
+
+    /// Returns the attributes that a file on the cluster gets which has the attributes `there`. Those that are not
+    /// transferred stay, but for the exact time: that of an earlier content could belong to the same millisecond.
+    fn attributes_beside(&self, there: &Attributes) -> Attributes {
+        let stays = |name: &str| !name.starts_with(OF_USERS) && name != exact_time::ATTRIBUTE;
+        let staying = there.extended.iter().filter(|(name, _)| stays(name)).cloned();
+        let mut wanted = self.attributes.clone();
+        wanted.extended.extend(staying);
+        if exact_time::cut_to_millis(self.modified) != self.modified {
+            let exact = (exact_time::ATTRIBUTE.to_owned(), self.modified.to_string().into_bytes());
+            wanted.extended.push(exact);
+        }
+        wanted
+    }
+}
+
+/// Returns the changes that turn the attributes `found` into `wanted`.
+pub(crate) fn attribute_changes(wanted: Attributes, found: &Attributes) -> Vec<AttributeChange> {
+    let mut changes = Vec::new();
+    if (&wanted.owner, &wanted.group) != (&found.owner, &found.group) {
+        changes.push(AttributeChange::Owner {
+            owner: Some(wanted.owner),
+            group: Some(wanted.group),
+        });
+    }
+    for (name, _) in &found.extended {
+        if !wanted.extended.iter().any(|(kept, _)| kept == name) {
+            changes.push(AttributeChange::Remove { name: name.clone() });
+        }
+    }
+    for attribute in wanted.extended {
+        if !found.extended.contains(&attribute) {
+            let (name, value) = attribute;
+            changes.push(AttributeChange::Set { name, value });
+        }
+    }
+    changes
+}
+
+/// Returns the extended attributes of users that a local file has. There are none if the file system does not support
+/// them.
+fn local_attributes(path: &Path, losses: &mut SkippedMetadata) -> Vec<(String, Vec<u8>)> {
+    let mut attributes = Vec::new();
+    let mut names = vec![0; ATTRIBUTES_BYTES_MAX];
+    let length = rustix::fs::listxattr(path, &mut *names).unwrap_or_else(|error| {
+        if error != rustix::io::Errno::NOTSUP {
+            losses.add(format!("cannot list the attributes of {}: {error}", path.display()));
+        }
+        0
+    });
+    let names = names[..length].split(|byte| *byte == 0);
+    for name in names.filter(|name| name.starts_with(OF_USERS.as_bytes())) {
+        let Ok(text) = std::str::from_utf8(name) else {
+            losses.add(format!(
+                "skipped an attribute of {}, because its name is not valid UTF-8",
+                path.display()
+            ));
+            continue;
+        };
+        let mut value = vec![0; ATTRIBUTES_BYTES_MAX];
+        match rustix::fs::getxattr(path, OsStr::from_bytes(name), &mut *value) {
+            Ok(length) => {
+                value.truncate(length);
+                attributes.push((text.to_owned(), value));
+            }
+            Err(error) => losses.add(format!(
+                "cannot read the attribute {text} of {}: {error}",
+                path.display()
+            )),
+        }
+    }
+    attributes
+}
+
+/// Gives the targets of `routes` the metadata of their sources. Each route comes with what its target should be.
+///
+/// # Errors
+/// [`Error`] if the user has stopped the command, or if the cluster is not available.
+pub(super) async fn preserve(
+    context: &Context,
+    options: &Options,
+    routes: impl Iterator<Item = (Route, Node)> + Send,
+    losses: &mut SkippedMetadata,
+) -> Result<(), Error> {
+    let (client, people, root) = (&context.client, &UserNames::here(), options.root());
+    let mut running = futures_util::stream::iter(routes)
+        .map(|(route, expected)| async move {
+            let mut losses = SkippedMetadata::default();
+            let done = match (&route.source, &route.target) {
+                (Place::Local(local), Place::Cluster(remote)) => {
+                    store(client, local, (remote, &expected), options, people, &mut losses)
+                        .await
+                        .map(|()| None)
+                }
+                (Place::Cluster(remote), Place::Local(local)) => match restored_path(root, local) {
+                    Some(path) => read_remote(client, remote, path).await.map(Some),
+                    None => Ok(None),
+                },
+                _ => Ok(None),
+            };
+            (route, done, losses)
+        })
+        .buffer_unordered(AT_ONCE)
+        .boxed();
+    let mut fetched = Vec::new();
+    while let Some((route, done, found)) = running.next().await {
+        losses.append(found);
+        match done {
+            Ok(found) => fetched.extend(found),
+            Err(failure) if failure.concerns_all() => return Err(failure),
+            Err(failure) => losses.add(format!(
+                "cannot preserve the attributes of {}: {}",
+                route.target,
+                failure.line()
+            )),
+        }
+        context.control.check()?;
+    }
+    // Entries of a directory come before it, so that its own time and mode are set last.
+    fetched.sort_by(|(one, _), (other, _)| other.cmp(one));
+    for (path, wanted) in fetched {
+        match local::refuse_links_between(root, &path) {
+            Ok(()) => restore(&path, &wanted, people, losses),
+            Err(failure) => losses.add(failure.line()),
+        }
+    }
+    Ok(())
+}
+
+/// Stores the metadata of the file, directory or symlink `local` on the cluster.
+async fn store(
+    client: &Client,
+    local: &Path,
+    (remote, expected): (&FsPath, &Node),
+    options: &Options,
+    people: &UserNames,
+    losses: &mut SkippedMetadata,
+) -> Result<(), Error> {
+    let remote = options.remote_root.locate(remote)?;
+    let resolved;
+    let mut current = Current::read(client, &remote, expected).await?;
+    // A single file may have been stored through a symlink.
+    if expected.is_file() && current.entry.target().is_some() && options.remote_root.follows_symlinks() {
+        resolved = client.resolve(&remote).await?.0;
+        current = Current::read(client, &resolved, expected).await?;
+    }
+    let there = FileMetadata::of_remote(&current.entry, current.attributes.clone());
+    let here = FileMetadata::of_local(local, expected.target().is_some(), people, losses)?;
+    // One at a time, so that an attribute that the cluster refuses does not keep the others from being stored.
+    for change in attribute_changes(here.attributes_beside(&there.attributes), &there.attributes) {
+        let what = match &change {
+            AttributeChange::Owner { .. } | AttributeChange::InheritGroup => "owner".to_owned(),
+            AttributeChange::DropPrivileges => "mode".to_owned(),
+            AttributeChange::Set { name, .. }
+            | AttributeChange::Create { name, .. }
+            | AttributeChange::Replace { name, .. }
+            | AttributeChange::Remove { name } => format!("attribute {name}"),
+        };
+        let update = AttributeUpdate {
+            changes: vec![change],
+            ..AttributeUpdate::default()
+        };
+        match current.update(update).await {
+            Ok(()) => {}
+            Err(failure) if failure.concerns_all() || failure.code() == ErrorCode::Conflict => {
+                return Err(failure);
+            }
+            Err(failure) => losses.add(format!("cannot preserve the {what} of {remote}: {}", failure.line())),
+        }
+    }
+    let update = AttributeUpdate {
+        mode: (!here.is_link && here.mode != there.mode).then_some(here.mode),
+        modified_ms: (here.modified != there.modified).then(|| exact_time::millis(here.modified)),
+        changes: Vec::new(),
+    };
+    current.update(update).await
+}
+
+/// Returns the path that gets the metadata of what was fetched to `target`. Devices and pipes get none: the mode of
+/// `/dev/null` must not become that of a file. A symlink to a directory that the user has named is left as it is.
+fn restored_path(root: &Path, target: &Path) -> Option<PathBuf> {
+    if target != root || root.is_dir() {
+        return (target != root || !root.is_symlink()).then(|| target.to_owned());
+    }
+    match Destination::of(root) {
+        Ok(Destination::File(path)) => Some(path),
+        // A target that cannot be written was reported when it was tried.
+        Ok(Destination::Stream(_)) | Err(_) => None,
+    }
+}
+
+/// Returns `local` with the metadata that it is to have: of a symlink itself if `local` is one, else of what `remote`
+/// leads to.
+async fn read_remote(client: &Client, remote: &FsPath, local: PathBuf) -> Result<(PathBuf, FileMetadata), Error> {
+    let (path, entry) = match local.is_symlink() {
+        true => (remote.clone(), client.stat(remote).await?),
+        false => client.resolve(remote).await?,
+    };
+    let wanted = FileMetadata::of_remote(&entry, client.attributes(&path).await?);
+    Ok((local, wanted))
+}
+
+/// Gives a local file, directory or symlink the metadata `wanted`.
+fn restore(path: &Path, wanted: &FileMetadata, people: &UserNames, losses: &mut SkippedMetadata) {
+    let shown = path.display();
+    let found = match std::fs::symlink_metadata(path) {
+        Ok(found) => found,
+        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
+            return losses.add(format!("cannot preserve the attributes of {shown}: {error}"));
+        }
+        // The file could not be fetched, which was reported already.
+        Err(_) => return,
+    };
+    // Another program has put something else there meanwhile. Its metadata is not changed, and no symlink is followed.
+    if found.is_symlink() != wanted.is_link {
+        losses.add(format!(
+            "cannot preserve the attributes of {shown}: another program replaced it during the download"
+        ));
+        return;
+    }
+    let is_owned = set_owner(path, &found, &wanted.attributes, people, losses);
+    if !wanted.is_link {
+        let extended = wanted.attributes.extended.iter();
+        let mut extended = extended.filter(|(name, _)| name.starts_with(OF_USERS)).peekable();
+        if extended.peek().is_some() && found.mode() & Mode::WUSR.bits() == 0 {
+            // Even the owner needs write permission to set an attribute. If this fails, that failure is reported.
+            let _ = rustix::fs::chmod(path, Mode::from_raw_mode(found.mode() & !SET_ID_BITS) | Mode::WUSR);
+        }
+        for (name, value) in extended {
+            if let Err(error) = rustix::fs::lsetxattr(path, name, value, XattrFlags::empty()) {
+                losses.add(format!("cannot preserve the attribute {name} of {shown}: {error}"));
+            }
+        }
+        let refused = if is_owned { 0 } else { SET_ID_BITS };
+        if let Err(error) = rustix::fs::chmod(path, Mode::from_raw_mode(wanted.mode & BITS & !refused)) {
+            losses.add(format!("cannot preserve the mode of {shown}: {error}"));
+        }
+    }
+    local::set_modified_exactly(path, wanted.modified);
+}
+
+/// Sets owner and group of a local file, if the cluster knows them. Returns whether the file has the right ones.
+fn set_owner(
+    path: &Path,
+    found: &std::fs::Metadata,
+    wanted: &Attributes,
+    people: &UserNames,
+    losses: &mut SkippedMetadata,
+) -> bool {
+    let shown = path.display();
+    let mut is_owned = true;
+    // One after the other: a user who may not give a file away can often still choose among his own groups.
+    for (what, name, names, present) in [
+        ("group", &wanted.group, &people.groups, found.gid()),
+        ("owner", &wanted.owner, &people.users, found.uid()),
+    ] {
+        let set = match names.number(name) {
+            _ if name.is_empty() => continue,
+            None => Err("that name does not exist on this machine".to_owned()),
+            Some(number) if number == present => continue,
+            Some(number) => {
+                let uid = (what == "owner").then(|| Uid::from_raw(number));
+                let gid = (what == "group").then(|| Gid::from_raw(number));
+                chownat(CWD, path, uid, gid, AtFlags::SYMLINK_NOFOLLOW).map_err(|error| error.to_string())
+            }
+        };
+        if let Err(why) = set {
+            losses.add(format!("cannot preserve the {what} {name} of {shown}: {why}"));
+            is_owned = false;
+        }
+    }
+    is_owned
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn wanted(mode: u32, owner: &str) -> FileMetadata {
+        FileMetadata {
+            is_link: false,
+            mode,
+            modified: 1_500_000_001,
+            attributes: Attributes {
+                owner: owner.to_owned(),
+                ..Attributes::default()
+            },
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_kept_is_reported_and_gives_no_rights() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let people = UserNames::default();
+        let mut losses = SkippedMetadata::default();
+        restore(
+            file.path(),
+            &wanted(0o4755, "nobody of that name"),
+            &people,
+            &mut losses,
+        );
+        let found = file.path().metadata().unwrap();
+        assert_eq!(found.mode() & BITS, 0o755, "no set-user-id bit for another owner");
+        assert_eq!((found.mtime(), found.mtime_nsec()), (1, 500_000_001));
+        assert_eq!(losses.warnings.len(), 1, "{losses:?}");
+        // An owner that was never recorded is not reported as lost.
+        let mut losses = SkippedMetadata::default();
+        restore(file.path(), &wanted(0o4700, ""), &people, &mut losses);
+        assert_eq!(file.path().metadata().unwrap().mode() & BITS, 0o4700);
+        assert!(losses.warnings.is_empty(), "{losses:?}");
+    }
+
+    #[test]
+    fn nothing_is_set_through_a_link_that_came_between() {
+        let root = tempfile::tempdir().unwrap();
+        let victim = root.path().join("victim");
+        std::fs::write(&victim, "1").unwrap();
+        local::set_modified(&victim, 9_000);
+        let link = root.path().join("link");
+        std::os::unix::fs::symlink(&victim, &link).unwrap();
+        let mut losses = SkippedMetadata::default();
+        restore(&link, &wanted(0o777, ""), &UserNames::default(), &mut losses);
+        let found = victim.metadata().unwrap();
+        assert!(found.mode() & BITS != 0o777 && local::modified_ms(&found) == Some(9_000));
+        assert_eq!(losses.warnings.len(), 1);
+    }
+}

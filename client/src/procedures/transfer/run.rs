@@ -1,0 +1,297 @@
+//! Carries out a plan: changes names, moves files in parallel, and counts what has failed.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use tokio_util::sync::CancellationToken;
+
+use super::apply::{change_local, change_remote};
+use super::context::{Context, Options};
+use super::plan::{Act, Plan, Step};
+use super::preserve::{self, SkippedMetadata};
+use super::read_only::Unlocked;
+use super::{fetch, send};
+use crate::procedures::Outcome;
+use crate::procedures::control::Phase;
+use crate::procedures::tree::listing::Node;
+use crate::procedures::tree::place::{Place, Route};
+use crate::{CreateOptions, Entry, Error, ErrorCode, FsPath, LinkOptions};
+
+/// Names of the cluster that are changed at the same time: the commands that one session may have in flight.
+const NAMES_AT_ONCE: usize = 64;
+
+/// A file that was uploaded or downloaded.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct TransferredFile {
+    /// Its path on this machine.
+    pub local: PathBuf,
+    /// Its path on the cluster.
+    pub remote: FsPath,
+    /// Its entry on the cluster.
+    pub entry: Entry,
+    /// The number of bytes that an earlier run had already transferred.
+    pub kept_bytes: u64,
+    /// The lowest and highest number of replicas of its chunks, if it was uploaded with too few and they could be counted.
+    pub degraded_replicas: Option<(u8, u8)>,
+}
+
+/// The result of a transfer.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+#[must_use = "single files may have failed; check `outcome`"]
+pub struct Report {
+    /// Which files and symlinks succeeded, and which entries failed.
+    pub outcome: Outcome,
+    /// The files that were transferred, in the order of their local paths.
+    pub files: Vec<TransferredFile>,
+    /// The number of directories that were created.
+    pub directories: u64,
+    /// The number of symlinks that were created.
+    pub links: u64,
+    /// The number of entries that were removed.
+    pub removed: u64,
+    /// The first warnings about metadata that could not be preserved.
+    pub warnings: Vec<String>,
+    /// The number of further warnings.
+    pub omitted_warnings: u64,
+    /// How long the transfer took.
+    pub took: Duration,
+}
+
+/// A plan that is being carried out.
+struct Runner<'a> {
+    context: &'a Context,
+    options: &'a Options,
+    report: Report,
+    /// Local directories that could not be created: nothing is written below them.
+    barred: Vec<PathBuf>,
+    /// The files that were copied, by their targets, if their metadata is transferred too.
+    copied: Option<HashMap<String, Node>>,
+}
+
+/// Carries out `plan`. What fails is in the result.
+///
+/// # Errors
+/// [`Error`] if the user has stopped the command, or the cluster went away, while metadata was transferred.
+pub(super) async fn run(context: &Context, options: &Options, mut plan: Plan) -> Result<Report, Error> {
+    let bytes = plan.of(Act::Copy).filter_map(Step::bytes).sum();
+    let progress = context.control.phase(plan.of(Act::Copy).count() as u64, bytes);
+    let mut runner = Runner {
+        context,
+        options,
+        report: Report::default(),
+        barred: Vec::new(),
+        copied: (!plan.preserved.is_empty()).then(HashMap::new),
+    };
+    runner.report.outcome.succeeded = plan.equal;
+    runner.report.outcome.failures = std::mem::take(&mut plan.failures);
+    let unlocked = Unlocked::for_plan(options.root(), &plan, &context.control);
+    let mut removed = runner.change(&plan, Act::Clear).await;
+    runner.report.directories = runner.change(&plan, Act::Make).await;
+    runner.transfer(&plan, &progress).await;
+    runner.report.links = runner.change(&plan, Act::Link).await;
+    runner.report.outcome.succeeded += runner.report.links;
+    runner.change(&plan, Act::Touch).await;
+    if runner.report.outcome.is_complete() {
+        removed += runner.change(&plan, Act::Remove).await;
+    } else if plan.of(Act::Remove).next().is_some() {
+        context.control.note("skipped all deletions because of earlier errors");
+    }
+    runner.report.removed = removed;
+    drop(unlocked);
+    // Metadata comes last, because every change in a directory moves its time, and its mode may forbid changes.
+    if !runner.report.outcome.is_hopeless() {
+        let mut copied = runner.copied.take().unwrap_or_default();
+        // A file that could not be copied is left alone.
+        let routes = plan.preserved.into_iter().filter_map(|entry| {
+            let route = entry.roots.join(&entry.name).ok()?;
+            let expected = entry.expected.or_else(|| copied.remove(&route.target.to_string()))?;
+            Some((route, expected))
+        });
+        let mut losses = SkippedMetadata::default();
+        preserve::preserve(context, options, routes, &mut losses).await?;
+        (runner.report.warnings, runner.report.omitted_warnings) = (losses.warnings, losses.more as u64);
+    }
+    runner.report.took = progress.finish();
+    Ok(runner.report)
+}
+
+impl Runner<'_> {
+    /// Carries out the steps of one kind that move no bytes, on the cluster concurrently. Returns how many were done.
+    async fn change(&mut self, plan: &Plan, act: Act) -> u64 {
+        if self.report.outcome.is_hopeless() {
+            return 0;
+        }
+        let at_once = match self.options.named {
+            Place::Local(_) => 1,
+            Place::Cluster(_) => NAMES_AT_ONCE,
+        };
+        let (context, options) = (self.context, self.options);
+        let mut steps: Vec<_> = plan.of(act).collect();
+        if matches!(act, Act::Clear | Act::Remove) {
+            // Locally, the entries of a directory are removed before it.
+            steps.reverse();
+        }
+        let mut running = futures_util::stream::iter(steps)
+            .map(|step| async move { (step, change(context, options, step).await) })
+            .buffer_unordered(at_once)
+            .boxed();
+        let mut done = 0;
+        while let Some((step, changed)) = running.next().await {
+            let Err(failure) = changed else {
+                done += 1;
+                continue;
+            };
+            if let (Act::Make, Ok(Place::Local(path))) = (step.act, step.places().map(|route| route.target)) {
+                // The failure of the directory above was reported.
+                if is_barred(&path, &self.barred) {
+                    continue;
+                }
+                self.barred.push(path);
+            }
+            self.report.outcome.failures.push((step.label(), failure));
+            if self.report.outcome.is_hopeless() {
+                break;
+            }
+        }
+        done
+    }
+
+    /// Moves files, several at the same time.
+    async fn transfer(&mut self, plan: &Plan, progress: &Phase<'_>) {
+        // Cancelled by the first failure that would affect every other file too.
+        let hopeless = CancellationToken::new();
+        if self.report.outcome.is_hopeless() {
+            hopeless.cancel();
+        }
+        let (context, options) = (self.context, self.options);
+        let (barred, is_hopeless) = (&self.barred, &hopeless);
+        let mut running = futures_util::stream::iter(plan.of(Act::Copy))
+            .map(|step| async move {
+                let _place = options.jobs.begin(step.bytes()).await;
+                if is_hopeless.is_cancelled() || context.control.is_cancelled() {
+                    return (step, None);
+                }
+                (step, Some(transfer(context, options, step, barred, progress).await))
+            })
+            .buffer_unordered(options.jobs.most())
+            .boxed();
+        let Report { files, outcome, .. } = &mut self.report;
+        while let Some((step, result)) = running.next().await {
+            match result {
+                None => outcome.skipped += 1,
+                Some(Ok(file)) => {
+                    outcome.succeeded += 1;
+                    if let (Some(copied), Ok(route)) = (&mut self.copied, step.places()) {
+                        copied.insert(route.target.to_string(), file.entry.clone().into());
+                    }
+                    files.push(file);
+                }
+                Some(Err(failure)) => {
+                    // If there is no space for one file, there is none for the others.
+                    if failure.concerns_all() || failure.is_out_of_space() {
+                        hopeless.cancel();
+                    }
+                    outcome.failures.push((step.label(), failure));
+                }
+            }
+        }
+        files.sort_by(|a, b| a.local.as_os_str().cmp(b.local.as_os_str()));
+    }
+}
+
+async fn change(context: &Context, options: &Options, step: &Step) -> Result<(), Error> {
+    context.control.check()?;
+    let CreateOptions { replace, parents, .. } = options.create;
+    match step.places()?.target {
+        Place::Local(path) => change_local(options.root(), &path, step, replace),
+        Place::Cluster(path) => {
+            let links = LinkOptions {
+                replace,
+                parents,
+                modified_ms: None,
+            };
+            let path = options.remote_root.locate(&path)?;
+            change_remote(&context.client, &path, step, options.parents, links).await
+        }
+    }
+}
+
+/// Uploads or downloads one file.
+async fn transfer(
+    context: &Context,
+    options: &Options,
+    step: &Step,
+    barred: &[PathBuf],
+    progress: &Phase<'_>,
+) -> Result<TransferredFile, Error> {
+    let bar = |remote: &FsPath| progress.file(remote.as_str(), step.bytes().unwrap_or_default());
+    let Route { source, target } = step.places()?;
+    let is_stored = matches!(target, Place::Cluster(_));
+    // With a task of its own, the checksums of a file are computed on another thread than those of other files.
+    let (local, remote, moving) = match (source, target) {
+        (Place::Local(local), Place::Cluster(remote)) => {
+            let route = (local.clone(), options.remote_root.locate(&remote)?);
+            let sending = send::send(context.clone(), route, options.clone(), bar(&remote));
+            (local, remote, tokio::spawn(sending))
+        }
+        (Place::Cluster(remote), Place::Local(local)) => {
+            if is_barred(&local, barred) {
+                return Err(Error::refused(
+                    ErrorCode::NotDirectory,
+                    format!(
+                        "cannot write {}: one of its parent directories could not be created",
+                        local.display()
+                    ),
+                    "fix the error that was reported for that directory",
+                ));
+            }
+            let route = (remote.clone(), local.clone());
+            let fetching = fetch::fetch(context.clone(), route, options.clone(), bar(&remote));
+            (local, remote, tokio::spawn(fetching))
+        }
+        (source, target) => {
+            return Err(Error::defect(format!("cannot transfer data from {source} to {target}")));
+        }
+    };
+    let (entry, kept_bytes) = moving.await.map_err(Error::defect)??;
+    let degraded_replicas = match entry.degraded && is_stored {
+        true => send::count_replicas(context, &remote, &entry).await,
+        false => None,
+    };
+    Ok(TransferredFile {
+        local,
+        remote,
+        entry,
+        kept_bytes,
+        degraded_replicas,
+    })
+}
+
+/// Whether `path` is one of `barred`, or lies below one of them.
+fn is_barred(path: &Path, barred: &[PathBuf]) -> bool {
+    barred.iter().any(|barred| path.starts_with(barred))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_directory_bars_all_below_it_and_nothing_else() {
+        let barred = ["out/link".into()];
+        for (path, is) in [
+            ("out/link", true),
+            ("out/link/a", true),
+            ("out/link/b/c", true),
+            ("out/linked", false),
+            ("out/other/link", false),
+            ("out", false),
+        ] {
+            assert_eq!(is_barred(Path::new(path), &barred), is, "{path}");
+        }
+    }
+}

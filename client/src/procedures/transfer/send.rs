@@ -1,0 +1,205 @@
+//! Uploads one file atomically, and resumes an earlier upload on request.
+
+use std::fs::{File, Metadata};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::Error;
+use crate::procedures::control::Meter;
+use crate::{CreateOptions, Precondition};
+use gabion_protocol::messages::master::Entry;
+use gabion_protocol::{ErrorCode, FsPath};
+
+use super::apply::with_advice;
+use super::changed;
+use super::context::{Context, Options};
+use crate::procedures::compare::file_diff::is_same;
+use crate::procedures::tree::local;
+use crate::procedures::tree::lookup::find_or_nothing;
+
+/// Permission bits of a file that comes from a pipe.
+const FILE_MODE: u32 = 0o644;
+/// Longest wait for aborting an upload; its lease ends it anyway.
+const ABORT_WAIT: Duration = Duration::from_secs(2);
+/// Longest wait for counting replicas for the summary.
+const COUNT_WAIT: Duration = Duration::from_secs(2);
+
+/// Whether `source` is `-`, which can stand for standard input.
+pub(crate) fn is_dash(source: &Path) -> bool {
+    source == Path::new("-")
+}
+
+/// Stores the local file or pipe `source` as `target`. Returns its entry, and how many of its bytes were stored already.
+///
+/// # Errors
+/// [`Error`] if the file cannot be read or stored, has changed meanwhile, or if the user has stopped the command.
+pub(super) async fn send(
+    context: Context,
+    (source, target): (PathBuf, FsPath),
+    options: Options,
+    bar: Meter,
+) -> Result<(Entry, u64), Error> {
+    let (context, source, target) = (&context, source.as_path(), &target);
+    let mut create = options.create;
+    let (path, from_stdin) = (source.to_owned(), options.dash_is_stdin && is_dash(source));
+    // On a thread that may block, because a disk that does not answer must not delay the other uploads.
+    let opened = tokio::task::spawn_blocking(move || open(&path, from_stdin)).await;
+    let (file, before) = opened.map_err(Error::defect)??;
+    let Some(before) = before.filter(Metadata::is_file) else {
+        if options.is_resumed {
+            return Err(Error::usage(
+                format!(
+                    "cannot resume an upload of {}: it can be read only once",
+                    source.display()
+                ),
+                "run the command without --resume, or upload a regular file",
+            ));
+        }
+        create.mode = FILE_MODE;
+        return Ok((
+            send_stream(context, (source, target), (create, options.precondition), file, &bar).await?,
+            0,
+        ));
+    };
+    let length = before.len();
+    create.mode = local::mode_of(&before);
+    create.modified_ms = local::modified_ms(&before);
+    create.length_hint = Some(length);
+    let same_file = file
+        .try_clone()
+        .map_err(|error| Error::file("read", source.display(), &error))?;
+    if options.precondition.is_some() {
+        let entry = send_stream(context, (source, target), (create, options.precondition), file, &bar).await?;
+        changed::require_unchanged(context, (source, target), &before, same_file, entry.crc).await?;
+        return Ok((entry, 0));
+    }
+    if options.is_resumed
+        && let Some(entry) = stored_before(context, (source, target), length).await?
+    {
+        bar.reach(length);
+        return Ok((entry, length));
+    }
+    let bar = Arc::new(bar);
+    let reached = Arc::clone(&bar);
+    let progress = move |done| reached.reach(done);
+    let sent = send_bytes(
+        context,
+        (source, target),
+        options.is_resumed,
+        create,
+        (file, length),
+        progress,
+    );
+    let stored = match context.control.until_cancelled(sent).await {
+        // The commit of an earlier upload that was killed may have arrived only now.
+        Err(failure) if options.is_resumed && failure.code() == ErrorCode::Exists => {
+            let entry = stored_before(context, (source, target), length).await?;
+            entry.map(|entry| (entry, length)).ok_or(failure)?
+        }
+        Err(failure) if failure.code() == ErrorCode::Conflict => {
+            return Err(changed::became_shorter(source, length, &same_file).unwrap_or(failure));
+        }
+        stored => stored?,
+    };
+    changed::require_unchanged(context, (source, target), &before, same_file, stored.0.crc).await?;
+    Ok(stored)
+}
+
+/// Returns the entry at the target if it has the same bytes as the source: then an earlier run has stored the file.
+async fn stored_before(
+    context: &Context,
+    (source, target): (&Path, &FsPath),
+    length: u64,
+) -> Result<Option<Entry>, Error> {
+    let there = find_or_nothing(&context.client, target).await?;
+    let Some(entry) = there.filter(|entry| entry.is_file() && entry.length == length) else {
+        return Ok(None);
+    };
+    let compared = is_same(&context.client, (source, target), &entry);
+    Ok(context.control.until_cancelled(compared).await?.then_some(entry))
+}
+
+async fn send_bytes(
+    context: &Context,
+    (source, target): (&Path, &FsPath),
+    is_resumed: bool,
+    options: CreateOptions,
+    (file, length): (File, u64),
+    progress: impl Fn(u64) + Send + Sync + 'static,
+) -> Result<(Entry, u64), Error> {
+    let client = &context.client;
+    if !is_resumed {
+        let stored = client.upload_file(target, options, file, length, progress).await;
+        return Ok((stored.map_err(with_advice)?, 0));
+    }
+    let stored = client.resume_upload(target, options, file, length, progress).await;
+    let (entry, resumed) = stored.map_err(with_advice)?;
+    if resumed.source_changed {
+        context.control.note(&format!(
+            "{} has changed since the earlier upload was interrupted, so it was uploaded again from the beginning",
+            source.display()
+        ));
+    }
+    Ok((entry, resumed.kept))
+}
+
+/// Stores what a pipe or file returns when it is read once, under a precondition if there is one.
+async fn send_stream(
+    context: &Context,
+    (source, target): (&Path, &FsPath),
+    (options, precondition): (CreateOptions, Option<Precondition>),
+    file: File,
+    bar: &Meter,
+) -> Result<Entry, Error> {
+    let created = async { context.client.create(target, options).await.map_err(with_advice) };
+    let mut writer = context.control.until_cancelled(created).await?;
+    let copied = async {
+        let mut parts = local::read_ahead(file);
+        while let Some(part) = parts.recv().await {
+            let part = part.map_err(|error| Error::file("read", source.display(), &error))?;
+            writer.write(&part).await?;
+            bar.advance(part.len() as u64);
+        }
+        Ok(())
+    };
+    match context.control.until_cancelled(copied).await {
+        // From here on the masters decide, so that an interrupt waits for their answer.
+        Ok(()) => match precondition {
+            Some(precondition) => writer.finish_with(precondition.into()).await.map(|stored| stored.entry),
+            None => writer.finish().await,
+        }
+        .map_err(with_advice),
+        Err(failure) => {
+            // If the masters cannot be reached, the upload ends with its lease.
+            let _ = tokio::time::timeout(ABORT_WAIT, writer.abort()).await;
+            Err(failure)
+        }
+    }
+}
+
+/// Opens a file. Returns no metadata for standard input, which is always read from where it is.
+fn open(source: &Path, from_stdin: bool) -> Result<(File, Option<Metadata>), Error> {
+    let wrong = |error: std::io::Error| Error::file("read", source.display(), &error);
+    if from_stdin {
+        let stdin = rustix::io::dup(std::io::stdin());
+        let stdin = stdin.map_err(|error| Error::file("read", "standard input", &error.into()))?;
+        return Ok((stdin.into(), None));
+    }
+    let file = File::open(source).map_err(wrong)?;
+    let found = file.metadata().map_err(wrong)?;
+    if found.is_dir() {
+        return Err(wrong(std::io::ErrorKind::IsADirectory.into()));
+    }
+    Ok((file, Some(found)))
+}
+
+/// Returns the lowest and highest number of replicas of a stored file's chunks, or `None` if they cannot be counted.
+pub(super) async fn count_replicas(context: &Context, target: &FsPath, stored: &Entry) -> Option<(u8, u8)> {
+    let located = tokio::time::timeout(COUNT_WAIT, context.client.locate(target)).await;
+    let (found, extents) = located.ok()?.ok()?;
+    let counts = extents.iter().map(|extent| extent.replicas.len());
+    let (least, most) = (counts.clone().min()?, counts.max()?);
+    let small = |count: usize| u8::try_from(count).ok();
+    (found.ino == stored.ino).then_some((small(least)?, small(most)?))
+}

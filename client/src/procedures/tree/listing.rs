@@ -1,0 +1,161 @@
+//! What a tree consists of, whether it is on this machine or on the cluster.
+//!
+//! Names below the root of a tree are text with slashes; that of the root is empty.
+//!
+//! Invariant: what could not be listed is reported, and never counts as absent.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use crate::Error;
+use gabion_protocol::ErrorCode;
+use gabion_protocol::messages::master::{Entry, EntryKind};
+
+use super::local;
+use crate::options::options;
+use crate::procedures::filter::Filter;
+
+/// A file, directory or symlink.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Node {
+    pub(crate) kind: EntryKind,
+    /// Length in bytes; that of its target for a symlink.
+    pub(crate) length: u64,
+    /// Milliseconds since 1970, if they are known.
+    pub(crate) modified_ms: Option<i64>,
+    pub(crate) mode: u32,
+    /// The CRC of a file, if it is known without reading it.
+    pub(crate) crc: Option<u32>,
+    /// Whether it is a pipe: its length is not known, and it can be read only once.
+    pub(crate) is_pipe: bool,
+}
+
+impl Node {
+    pub(crate) fn is_directory(&self) -> bool {
+        self.kind == EntryKind::Directory
+    }
+
+    pub(crate) fn is_file(&self) -> bool {
+        self.kind == EntryKind::File
+    }
+
+    pub(crate) fn is_same_kind(&self, other: &Self) -> bool {
+        std::mem::discriminant(&self.kind) == std::mem::discriminant(&other.kind)
+    }
+
+    /// Returns the target of a symlink.
+    pub(crate) fn target(&self) -> Option<&str> {
+        match &self.kind {
+            EntryKind::Link { target } => Some(target),
+            EntryKind::File | EntryKind::Directory => None,
+        }
+    }
+
+    /// Returns an entry of which only the kind is known.
+    pub(crate) fn of(kind: EntryKind) -> Self {
+        Self {
+            kind,
+            length: 0,
+            modified_ms: None,
+            mode: 0,
+            crc: None,
+            is_pipe: false,
+        }
+    }
+}
+
+impl From<&std::fs::Metadata> for Node {
+    fn from(found: &std::fs::Metadata) -> Self {
+        let (kind, length) = match found.is_dir() {
+            true => (EntryKind::Directory, 0),
+            false => (EntryKind::File, found.len()),
+        };
+        Self {
+            length,
+            modified_ms: local::modified_ms(found),
+            mode: local::mode_of(found),
+            ..Self::of(kind)
+        }
+    }
+}
+
+impl From<Entry> for Node {
+    fn from(entry: Entry) -> Self {
+        Self {
+            length: entry.length,
+            modified_ms: Some(entry.modified_ms),
+            mode: entry.mode,
+            crc: entry.known_crc(),
+            ..Self::of(entry.kind)
+        }
+    }
+}
+
+options! {
+    /// Which entries of a tree take part in a procedure.
+    Selection {
+        /// Follow symlinks, and use their targets in their place.
+        dereference: bool,
+        /// The patterns that exclude entries.
+        filter: Filter,
+    }
+}
+
+/// Returns the word for a kind of entry.
+#[must_use]
+pub fn kind_name(kind: &EntryKind) -> &'static str {
+    match kind {
+        EntryKind::File => "file",
+        EntryKind::Directory => "directory",
+        EntryKind::Link { .. } => "link",
+    }
+}
+
+/// The listing of a tree.
+#[derive(Debug, Default)]
+pub(crate) struct Listing {
+    /// The entries, including the root.
+    pub(crate) nodes: BTreeMap<String, Node>,
+    /// What could not be listed.
+    pub(crate) failures: Vec<(String, Error)>,
+    /// What is left alone, with the reason: devices, pipes and the like, and what is excluded.
+    pub(crate) skipped: BTreeMap<String, &'static str>,
+    /// The skipped names that a pattern excludes, and whether each is a directory.
+    excluded: Vec<(String, bool)>,
+    /// Notes for the user.
+    pub(crate) notes: Vec<String>,
+}
+
+impl Listing {
+    /// Returns the listing of something that consists of `node` alone.
+    pub(crate) fn single(node: Node) -> Self {
+        Self {
+            nodes: BTreeMap::from([(String::new(), node)]),
+            ..Self::default()
+        }
+    }
+
+    /// Fails if a pattern begins with `root`, the name of the directory `source` that was listed, and so selects other
+    /// files than it does in `rsync -r SOURCE TARGET`. Patterns start above that directory there, and inside it here.
+    pub(crate) fn require_same_start(&self, filter: &Filter, root: &str, source: &impl Display) -> Result<(), Error> {
+        let listed = self.nodes.iter().map(|(name, node)| (name, node.is_directory()));
+        let excluded = self.excluded.iter().map(|(name, is_directory)| (name, *is_directory));
+        let Some((pattern, name)) = filter.starts_above(root, listed.chain(excluded)) else {
+            return Ok(());
+        };
+        Err(Error::refused(
+            ErrorCode::InvalidArgument,
+            format!(
+                "the pattern {pattern} does not match {name} in {source}, because patterns are relative to the source \
+                 directory"
+            ),
+            format!("leave the source directory's name out of the pattern, as in /{name}"),
+        ))
+    }
+
+    /// Records that `name` is excluded.
+    pub(super) fn exclude(&mut self, name: String, is_directory: bool) {
+        self.skipped.insert(name.clone(), "excluded");
+        self.excluded.push((name, is_directory));
+    }
+}

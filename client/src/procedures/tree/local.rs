@@ -1,0 +1,342 @@
+//! Local files: names that come from the cluster, modification times, and reading in the background.
+//!
+//! Invariants: no name from the cluster leads out of the directory that the user has named. Nothing is written through
+//! a symlink below that directory, whoever has created it.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+
+use crate::Error;
+use bytes::{Bytes, BytesMut};
+use gabion_protocol::ErrorCode;
+use gabion_protocol::limits::{PACKET_BYTES, SNAPSHOT_DIRECTORY};
+use gabion_protocol::path::check_name;
+use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT, renameat, utimensat};
+use tokio::sync::mpsc;
+
+/// Buffers that are read ahead of the network: enough to hide a pause of the disk, 4 MiB for each file.
+const READ_AHEAD: usize = 4;
+
+/// Returns the path of `name`, which came from the cluster, in the local directory `directory`.
+pub(crate) fn below(directory: &Path, name: &str) -> Result<PathBuf, Error> {
+    if name.is_empty() || name.contains('/') || check_name(name).is_err() {
+        return Err(Error::refused(
+            ErrorCode::InvalidPath,
+            format!(
+                "the cluster returned the name {name:?}, which could refer to a path outside {}",
+                directory.display()
+            ),
+            "rename it on the cluster, or download it separately under another name",
+        ));
+    }
+    Ok(directory.join(name))
+}
+
+/// Returns the path of `name`, which came from the cluster, below the local directory `root`. An empty name stands for
+/// the directory itself.
+pub(crate) fn join(root: &Path, name: &str) -> Result<PathBuf, Error> {
+    let mut names = name.split('/').skip_while(|_| name.is_empty());
+    names.try_fold(root.to_owned(), |path, name| below(&path, name))
+}
+
+/// Returns a local name or path as text, as it has to be to be on the cluster.
+pub(crate) fn text(path: &Path) -> Result<&str, Error> {
+    path.to_str().ok_or_else(|| {
+        Error::refused(
+            ErrorCode::InvalidPath,
+            format!("cannot store {path:?} on the cluster: its name is not valid UTF-8"),
+            "rename it, for example with `convmv -t utf8`",
+        )
+    })
+}
+
+/// Returns the failure for a local entry with the name under which the cluster shows snapshots.
+pub(crate) fn reserved(path: &impl std::fmt::Display) -> Error {
+    Error::refused(
+        ErrorCode::InvalidPath,
+        // A list of failures shows only the message, so that names the option.
+        format!(
+            "cannot store {path} on the cluster: the name is reserved; skip it with --exclude {SNAPSHOT_DIRECTORY}"
+        ),
+        "to keep its contents, upload it under another name",
+    )
+}
+
+/// Creates the directory `path`, or uses an existing one. A symlink is an error: what is fetched through it would end
+/// up outside of the target.
+pub(crate) fn make_directory(path: &Path) -> Result<(), Error> {
+    match std::fs::create_dir(path) {
+        Ok(()) => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => refuse_link(path),
+        Err(error) => Err(Error::file("create the directory", path.display(), &error)),
+    }
+}
+
+fn refuse_link(path: &Path) -> Result<(), Error> {
+    let found = std::fs::symlink_metadata(path).map_err(|error| Error::file("stat", path.display(), &error))?;
+    if found.is_dir() {
+        return Ok(());
+    }
+    let what = if found.is_symlink() {
+        "a symlink, and following it could place files outside the destination"
+    } else {
+        "not a directory"
+    };
+    Err(Error::refused(
+        ErrorCode::NotDirectory,
+        format!("cannot download into {}: it is {what}", path.display()),
+        "move it out of the way, or choose another destination",
+    ))
+}
+
+/// Returns an error if there is a symlink or a file on the way from `root` to `path`. The root itself, and what is
+/// above it, were named by the user.
+pub(crate) fn refuse_links_between(root: &Path, path: &Path) -> Result<(), Error> {
+    let Ok(inside) = path.strip_prefix(root) else {
+        return Ok(());
+    };
+    let mut at = root.to_owned();
+    for part in inside.parent().into_iter().flatten() {
+        at.push(part);
+        refuse_link(&at)?;
+    }
+    Ok(())
+}
+
+/// Creates the symlink `path`. With `replace`, an existing file or symlink is replaced, but never a directory. If a
+/// symlink with the same target exists, nothing is done.
+pub(crate) fn make_link(path: &Path, target: &str, replace: bool) -> Result<(), Error> {
+    let cannot = |error: io::Error| Error::file("create the symlink", path.display(), &error);
+    match std::os::unix::fs::symlink(target, path) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+        made => return made.map_err(cannot),
+    }
+    let found = std::fs::symlink_metadata(path).map_err(cannot)?;
+    if found.is_symlink() && std::fs::read_link(path).is_ok_and(|there| there == Path::new(target)) {
+        return Ok(());
+    }
+    if found.is_dir() {
+        return Err(Error::refused(
+            ErrorCode::IsDirectory,
+            format!(
+                "cannot create the symlink {}: a directory with that name exists",
+                path.display()
+            ),
+            "move the directory out of the way, or choose another destination",
+        ));
+    }
+    if !replace {
+        return Err(exists(path));
+    }
+    // Created beside it and then renamed, so that there is something at `path` at any time.
+    let mut name = std::ffi::OsString::from(".");
+    name.push(path.file_name().unwrap_or_default());
+    name.push(format!(".gabion-link-{}", std::process::id()));
+    let beside = path.with_file_name(name);
+    std::os::unix::fs::symlink(target, &beside).map_err(cannot)?;
+    renameat(CWD, &beside, CWD, path).map_err(|error| {
+        let _ = std::fs::remove_file(&beside);
+        cannot(error.into())
+    })
+}
+
+/// Returns the target of a local symlink, if it is text.
+pub(crate) fn link_target(path: &Path) -> Result<String, Error> {
+    let target = std::fs::read_link(path).map_err(|error| Error::file("read", path.display(), &error))?;
+    target.into_os_string().into_string().map_err(|target| {
+        Error::refused(
+            ErrorCode::InvalidPath,
+            format!(
+                "cannot store the symlink {} on the cluster: its target {target:?} is not valid UTF-8",
+                path.display()
+            ),
+            "give the target a UTF-8 name, then recreate the symlink",
+        )
+    })
+}
+
+/// Returns the failure for a `target` that exists and may not be replaced.
+pub(crate) fn exists(target: &Path) -> Error {
+    Error::refused(
+        ErrorCode::Exists,
+        format!("cannot write {}: it already exists", target.display()),
+        "use --force to replace it, or choose another name",
+    )
+}
+
+/// Sets the modification time of a fetched file to that on the cluster.
+pub(crate) fn set_modified(path: &Path, millis: i64) {
+    set_modified_exactly(path, i128::from(millis) * 1_000_000);
+}
+
+/// Sets the modification time of a file in nanoseconds since 1970.
+pub(crate) fn set_modified_exactly(path: &Path, nanos: i128) {
+    const SECOND: i128 = 1_000_000_000;
+    // Both conversions succeed: times on the cluster came from a file system or from milliseconds.
+    let modified = Timespec {
+        tv_sec: i64::try_from(nanos.div_euclid(SECOND)).unwrap_or_default(),
+        tv_nsec: i64::try_from(nanos.rem_euclid(SECOND)).unwrap_or_default(),
+    };
+    let times = Timestamps {
+        last_access: Timespec {
+            tv_sec: 0,
+            tv_nsec: UTIME_OMIT,
+        },
+        last_modification: modified,
+    };
+    // If the file system does not store such a time, that is no failure: the user has asked for the bytes.
+    let _ = utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW);
+}
+
+/// Returns the modification time of a file in milliseconds since 1970, if its file system has one.
+pub(crate) fn modified_ms(metadata: &std::fs::Metadata) -> Option<i64> {
+    let modified = metadata.modified().ok()?;
+    match modified.duration_since(std::time::UNIX_EPOCH) {
+        Ok(after) => i64::try_from(after.as_millis()).ok(),
+        Err(before) => i64::try_from(before.duration().as_millis()).ok().map(|millis| -millis),
+    }
+}
+
+/// Returns the permission bits of a local file that the cluster stores.
+pub(crate) fn mode_of(found: &std::fs::Metadata) -> u32 {
+    use std::os::unix::fs::PermissionsExt as _;
+    found.permissions().mode() & 0o777
+}
+
+/// Reads `file` to its end on a thread of its own, a few buffers ahead. Dropping the receiver ends that.
+pub(crate) fn read_ahead(mut file: File) -> mpsc::Receiver<io::Result<Bytes>> {
+    let (sender, receiver) = mpsc::channel(READ_AHEAD);
+    tokio::task::spawn_blocking(move || {
+        loop {
+            match read_buffer(&mut file, PACKET_BYTES) {
+                Ok(bytes) if bytes.is_empty() => return,
+                result => {
+                    let failed = result.is_err();
+                    if sender.blocking_send(result).is_err() || failed {
+                        return;
+                    }
+                }
+            }
+        }
+    });
+    receiver
+}
+
+/// Reads the next `length` bytes of `file`, or fewer at its end.
+pub(crate) fn read_buffer(file: &mut File, length: usize) -> io::Result<Bytes> {
+    let mut buffer = BytesMut::zeroed(length);
+    let mut filled = 0;
+    while filled < buffer.len() {
+        match file.read(&mut buffer[filled..]) {
+            Ok(0) => break,
+            Ok(read) => filled += read,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    buffer.truncate(filled);
+    Ok(buffer.freeze())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Component;
+
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn no_name_leaves_the_target(name in prop_oneof![any::<String>(), "[./\0a]{0,6}"]) {
+            let target = Path::new("/target");
+            if let Ok(path) = below(target, &name) {
+                let inside: Vec<_> = path.strip_prefix(target).unwrap().components().collect();
+                prop_assert_eq!(inside, vec![Component::Normal(name.as_ref())]);
+            }
+        }
+    }
+
+    #[test]
+    fn treacherous_names_are_refused() {
+        for name in ["", ".", "..", "../x", "a/b", "/etc/passwd", "a\0"] {
+            assert_eq!(below(Path::new("t"), name).unwrap_err().exit_code(), 2, "{name:?}");
+        }
+    }
+
+    #[test]
+    fn times_are_kept_to_the_millisecond() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for millis in [1_500, 0, -1, 1_700_000_000_123] {
+            set_modified(file.path(), millis);
+            assert_eq!(modified_ms(&file.path().metadata().unwrap()), Some(millis));
+        }
+    }
+
+    #[test]
+    fn links_inside_the_target_are_not_followed() {
+        let directory = tempfile::tempdir().unwrap();
+        let link = directory.path().join("link");
+        std::os::unix::fs::symlink("/tmp", &link).unwrap();
+        assert_eq!(make_directory(&link).unwrap_err().exit_code(), 4);
+        let plain = directory.path().join("plain");
+        make_directory(&plain).unwrap();
+        make_directory(&plain).unwrap();
+    }
+
+    #[test]
+    fn nothing_is_written_through_a_link_on_the_way() {
+        let root = tempfile::tempdir().unwrap();
+        let outside = tempfile::tempdir().unwrap();
+        let at = |name: &str| root.path().join(name);
+        make_directory(&at("d")).unwrap();
+        make_link(&at("d/l"), outside.path().to_str().unwrap(), false).unwrap();
+        refuse_links_between(root.path(), &at("d/f")).unwrap();
+        // At the end it is replaced, not followed.
+        refuse_links_between(root.path(), &at("d/l")).unwrap();
+        for through in ["d/l/f", "d/l/x/f"] {
+            assert_eq!(
+                refuse_links_between(root.path(), &at(through)).unwrap_err().exit_code(),
+                4
+            );
+        }
+        // What the user named may be one.
+        refuse_links_between(&at("d/l"), &at("d/l/f")).unwrap();
+    }
+
+    #[test]
+    fn links_replace_files_and_links_only() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |name: &str| root.path().join(name);
+        make_link(&at("l"), "one", false).unwrap();
+        make_link(&at("l"), "one", false).unwrap();
+        assert_eq!(make_link(&at("l"), "two", false).unwrap_err().exit_code(), 4);
+        make_link(&at("l"), "two", true).unwrap();
+        assert_eq!(link_target(&at("l")).unwrap(), "two");
+        std::fs::write(at("f"), "1").unwrap();
+        make_link(&at("f"), "nowhere", true).unwrap();
+        assert_eq!(link_target(&at("f")).unwrap(), "nowhere");
+        make_directory(&at("d")).unwrap();
+        assert_eq!(make_link(&at("d"), "x", true).unwrap_err().exit_code(), 4);
+        assert_eq!(
+            std::fs::read_dir(root.path()).unwrap().count(),
+            3,
+            "nothing is left beside"
+        );
+    }
+
+    #[tokio::test]
+    async fn reading_ahead_brings_every_byte_in_order() {
+        use std::io::{Seek as _, Write as _};
+        let mut file = tempfile::tempfile().unwrap();
+        let bytes: Vec<u8> = (0..PACKET_BYTES * 2 + 77).map(|i| (i % 251) as u8).collect();
+        file.write_all(&bytes).unwrap();
+        file.rewind().unwrap();
+        let mut receiver = read_ahead(file);
+        let mut read = Vec::new();
+        while let Some(part) = receiver.recv().await {
+            read.extend_from_slice(&part.unwrap());
+        }
+        assert!(read == bytes);
+    }
+}

@@ -1,0 +1,11 @@
+//! Guides a rolling upgrade. It needs an operator's key, and changes nothing.
+//!
+//! Call [`next()`] and do what it says, until it says that the upgrade can be finished. Then raise the feature level to
+//! [`Status::newest_level`] with [`Operator::finish_upgrade`](crate::Operator::finish_upgrade).
+
+mod next;
+mod status;
+mod step;
+
+pub use next::{Action, NextStep, next};
+pub use status::{Chunkserver, Master, Readiness, State, Status, status};

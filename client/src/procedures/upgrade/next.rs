@@ -1,0 +1,355 @@
+//! Asks the cluster what [`step::next`] needs to know, and explains the result.
+
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use gabion_protocol::health::Overview;
+use gabion_protocol::health::checks::{ADDRESS_UNREACHABLE, DISK_FAILED, STRIPES_CROWDED};
+use gabion_protocol::messages::master::{Health, MasterInfo, Program, Programs, ServerInfo, ServerProgram, Status};
+use gabion_protocol::{ErrorCode, MasterId, text};
+
+use super::step::{self, Cluster, Obstacle, Release, Server, State, Step};
+use crate::procedures::Control;
+use crate::{Error, Operator};
+
+/// Time between two requests while [`next`] waits.
+const POLL: Duration = Duration::from_millis(250);
+/// How long a master may take to answer, and to apply the log entries that the leader has applied. A chunkserver gets as long
+/// to send a heartbeat.
+const CATCH_UP_MAX: Duration = Duration::from_secs(3);
+
+/// What the operator does next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Action {
+    /// Restart a master with the new release.
+    RestartMaster,
+    /// Restart a chunkserver with the new release.
+    RestartChunkserver,
+    /// Raise the feature level. Afterwards, no server can be rolled back.
+    Finish,
+    /// Nothing: the upgrade is complete.
+    Done,
+    /// Wait, because no step is safe now.
+    Wait,
+}
+
+/// The next step of an upgrade.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct NextStep {
+    /// What to do.
+    pub action: Action,
+    /// The server to restart, or to wait for.
+    pub server: Option<String>,
+    /// The machine of that server.
+    pub host: Option<String>,
+    /// The command to type; for a restart, on that machine.
+    pub command: Option<&'static str>,
+    /// The step, or the reason to wait, in words.
+    pub message: String,
+    /// What may end the wait.
+    pub help: Option<String>,
+    /// What clients will notice of the restart.
+    pub warning: Option<&'static str>,
+}
+
+/// Returns the next safe step towards the release of this library, or towards a later one if a server already runs that.
+/// While no step is safe, it waits for up to `wait`.
+///
+/// # Errors
+/// [`ErrorCode::WrongRole`] without the key of an operator, and any error of reaching the masters.
+pub async fn next(operator: &Operator, wait: Duration, control: &Control) -> Result<NextStep, Error> {
+    let began = Instant::now();
+    let own = Release::of(&Program::own(Duration::ZERO)).expect("this program has a version");
+    let asking = async {
+        loop {
+            let (cluster, overview) = observe(operator, began).await?;
+            let step = step::next(&cluster, own);
+            if !matches!(step, Step::Wait(_)) || began.elapsed() >= wait {
+                return Ok(NextStep {
+                    warning: warning(step, &overview),
+                    ..NextStep::new(step, &cluster)
+                });
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    control.until_cancelled(asking).await
+}
+
+/// Collects the state of the cluster, with requests that the masters of every release can answer or refuse. The caller
+/// started at `began`.
+async fn observe(operator: &Operator, began: Instant) -> Result<(Cluster, Overview), Error> {
+    let status = status_with_heartbeats_since(operator, began).await?;
+    let states = status
+        .masters
+        .iter()
+        .map(|master| master_state(operator, master.id, &status));
+    let states = join_all(states).await;
+    // After the states: a master that was found ready has answered this request too, if its release knows it.
+    let programs = match operator.programs().await {
+        Ok(programs) => Some(programs),
+        Err(error) if error.code() == ErrorCode::Protocol => None,
+        Err(error) => return Err(error),
+    };
+    let overview = operator.overview().await?;
+
+    let master = |(info, state): (&MasterInfo, State)| Server {
+        name: format!("m{}", info.id),
+        host: host(&info.client_address),
+        release: match &programs {
+            Some(programs) => programs.of_master(info.id).and_then(Release::of),
+            None => Some(Release::UNREPORTED),
+        },
+        state,
+    };
+    let mut followers: Vec<_> = status.masters.iter().zip(states).map(master).collect();
+    let position = status.masters.iter().position(|info| info.id == status.answered_by);
+    let leader = match position {
+        Some(position) => followers.remove(position),
+        // The leader has just removed itself, and is about to step down.
+        None => Server {
+            name: format!("m{}", status.answered_by),
+            host: String::new(),
+            release: None,
+            state: State::Down,
+        },
+    };
+    let Programs { servers, .. } = programs.unwrap_or_default();
+    let chunks = &overview.chunks;
+    let is_counted = overview.is_from_leader() && is_counted_since_restarts(&overview, &servers);
+    let cluster = Cluster {
+        level: status.level,
+        leader,
+        followers,
+        chunkservers: servers
+            .iter()
+            .map(|server| chunkserver(server, &status, &overview))
+            .collect(),
+        degraded_chunks: is_counted.then_some(chunks.under_replicated.max(chunks.damaged)),
+    };
+    Ok((cluster, overview))
+}
+
+/// Returns the status, in which only chunkservers that have sent a heartbeat since `began` have a heartbeat age. The leader
+/// still lists a server as alive if it stopped a moment ago, for example because the operator has just restarted it.
+async fn status_with_heartbeats_since(operator: &Operator, began: Instant) -> Result<Status, Error> {
+    loop {
+        let waited = began.elapsed();
+        let mut status = operator.status().await?;
+        let is_heard = |server: &ServerInfo| {
+            server
+                .beat_age_ms
+                .is_some_and(|age| Duration::from_millis(age) < waited)
+        };
+        let is_awaited = |server: &ServerInfo| server.health == Health::Alive && !is_heard(server);
+        if waited >= CATCH_UP_MAX || !status.servers.iter().any(is_awaited) {
+            for server in status.servers.iter_mut().filter(|server| !is_heard(server)) {
+                server.beat_age_ms = None;
+            }
+            return Ok(status);
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// Returns whether the leader has counted the replicas since the last chunkserver started. In a large cluster it reuses a count
+/// for minutes, and an older one would miss the chunks that were written while that server was down.
+fn is_counted_since_restarts(overview: &Overview, servers: &[ServerProgram]) -> bool {
+    let uptimes = servers.iter().filter_map(|server| server.program.as_ref()?.uptime_ms);
+    let shortest = uptimes.min().unwrap_or(u64::MAX);
+    let last_start_ms = overview.made_at_ms.saturating_sub_unsigned(shortest);
+    overview
+        .chunks
+        .counted_at_ms
+        .is_some_and(|counted_at_ms| counted_at_ms >= last_start_ms)
+}
+
+/// Returns whether the master `id` follows the leader that gave `status`, and has applied as much of the log.
+async fn master_state(operator: &Operator, id: MasterId, status: &Status) -> State {
+    let mut state = State::Down;
+    let asking = async {
+        while let Ok(own) = operator.status_of(id).await {
+            if own.leader == Some(status.answered_by) && own.applied >= status.applied {
+                return State::Ready;
+            }
+            state = State::CatchingUp;
+            tokio::time::sleep(POLL).await;
+        }
+        State::Down
+    };
+    let answer = tokio::time::timeout(CATCH_UP_MAX, asking).await;
+    answer.unwrap_or(state)
+}
+
+fn chunkserver(server: &ServerProgram, status: &Status, overview: &Overview) -> Server {
+    let info = status.servers.iter().find(|info| info.server == server.server);
+    let mut findings = overview.findings.iter();
+    let ignores_disks = findings.any(|finding| finding.code == DISK_FAILED.code && finding.is_muted());
+    let subject = format!("{} at ", server.name);
+    let unreachable = overview
+        .findings
+        .iter()
+        .filter(|finding| finding.code == ADDRESS_UNREACHABLE.code && !finding.is_muted());
+    let is_unreachable = unreachable
+        .flat_map(|finding| &finding.subjects)
+        .any(|named| named.starts_with(&subject));
+    Server {
+        name: text::printable(&server.name).into_owned(),
+        host: info.map(|info| host(&info.address)).unwrap_or_default(),
+        release: server.program.as_ref().and_then(Release::of),
+        state: match info.filter(|info| !server.is_silent && info.beat_age_ms.is_some()) {
+            None => State::Down,
+            Some(_) if is_unreachable => State::Unreachable,
+            Some(info) if info.load.disks_failed > 0 && !ignores_disks => State::DiskFailed,
+            Some(_) => State::Ready,
+        },
+    }
+}
+
+fn host(address: &str) -> String {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    text::printable(host.trim_matches(['[', ']'])).into_owned()
+}
+
+impl NextStep {
+    fn new(step: Step<'_>, cluster: &Cluster) -> Self {
+        let new = |action, server: Option<&Server>, command, message| Self {
+            action,
+            server: server.map(|server| server.name.clone()),
+            host: server.map(|server| server.host.clone()),
+            command,
+            message,
+            help: None,
+            warning: None,
+        };
+        let restart = |action, server: &Server, role: &str, command| {
+            let message = format!(
+                "restart {role} {}. Install the new release on {}, then run this command on that machine",
+                server.name, server.host
+            );
+            new(action, Some(server), Some(command), message)
+        };
+        match step {
+            Step::RestartMaster(master) => {
+                let role = if *master == cluster.leader {
+                    "the leader"
+                } else {
+                    "master"
+                };
+                restart(Action::RestartMaster, master, role, "systemctl restart gabion-master")
+            }
+            Step::RestartChunkserver(server) => {
+                let command = "systemctl restart gabion-chunkserver";
+                restart(Action::RestartChunkserver, server, "chunkserver", command)
+            }
+            Step::Finish => {
+                let message = "all servers run the new release. Once you are sure that you will not need to roll back, \
+                               finish the upgrade";
+                new(
+                    Action::Finish,
+                    None,
+                    Some("gabion admin upgrade finish --apply"),
+                    message.to_owned(),
+                )
+            }
+            Step::Done => {
+                let message = format!(
+                    "nothing to upgrade: all servers run version {} or later, at feature level {}",
+                    env!("CARGO_PKG_VERSION"),
+                    cluster.level
+                );
+                new(Action::Done, None, None, message)
+            }
+            Step::Wait(obstacle) => {
+                let server = match obstacle {
+                    Obstacle::Server(server) => Some(server),
+                    Obstacle::Counting | Obstacle::Repair(_) => None,
+                };
+                let message = format!("the upgrade cannot continue yet: {}", reason(obstacle));
+                Self {
+                    help: Some(advice(obstacle)),
+                    ..new(Action::Wait, server, None, message)
+                }
+            }
+        }
+    }
+}
+
+fn reason(obstacle: Obstacle<'_>) -> String {
+    match obstacle {
+        Obstacle::Server(Server { name, host, state, .. }) => match state {
+            State::Down => format!("{name} on {host} is not responding"),
+            State::Unreachable => format!("the leader cannot connect to {name} on {host}"),
+            State::CatchingUp => format!("{name} is still catching up with the leader"),
+            State::DiskFailed => format!("{name} has a failed or missing disk"),
+            State::Ready => format!("{name} has not reported its version yet"),
+        },
+        Obstacle::Counting => "the leader has not counted the replicas yet".to_owned(),
+        Obstacle::Repair(chunks) => format!("replicas of {} are missing or damaged", text::count(chunks, "chunk")),
+    }
+}
+
+fn advice(obstacle: Obstacle<'_>) -> String {
+    const WAIT: &str = "gabion admin upgrade next --wait 10m";
+    match obstacle {
+        Obstacle::Server(Server { state: State::Down, .. }) => format!(
+            "if the server is starting, run `{WAIT}` to wait for it. Otherwise start it, or remove it if it is \
+             permanently gone ({})",
+            super::status::REMOVE
+        ),
+        Obstacle::Server(Server {
+            state: State::DiskFailed,
+            ..
+        }) => "mount or replace the disk (see `gabion admin disk list`); to continue without it, run `gabion admin \
+               health mute DISK_FAILED --for 1d`"
+            .to_owned(),
+        Obstacle::Server(Server {
+            state: State::Unreachable,
+            ..
+        }) => "allow the masters to connect to the chunkserver's port, or \
+               correct its `advertise` setting (see `gabion admin health --detail`). If your network does not allow \
+               these connections, set `health.probe_addresses = false` on the masters"
+            .to_owned(),
+        Obstacle::Repair(_) => {
+            format!("run `{WAIT}` to wait for the repair. If it does not finish, check `gabion admin health`")
+        }
+        Obstacle::Server(_) | Obstacle::Counting => format!("run `{WAIT}` to wait until the cluster is ready"),
+    }
+}
+
+/// Returns what clients will notice of a restart, however long the operator waits.
+fn warning(step: Step<'_>, overview: &Overview) -> Option<&'static str> {
+    let voters = overview.masters.iter().filter(|master| master.info.voter).count();
+    let has_single_replicas = overview.chunks.groups.iter().any(|group| group.wanted == 1);
+    let has_crowded_stripes = overview
+        .findings
+        .iter()
+        .any(|finding| finding.code == STRIPES_CROWDED.code);
+    let is_other_in_maintenance = |restarted: &Server| {
+        let mut others = overview
+            .servers
+            .iter()
+            .filter(|other| other.info.name != restarted.name);
+        others.any(|other| other.is_in_maintenance())
+    };
+    match step {
+        Step::RestartMaster(_) if voters < 3 => {
+            Some("with fewer than three masters, clients have to wait until this master has restarted")
+        }
+        Step::RestartChunkserver(_) if has_single_replicas => {
+            Some("files with a single replica cannot be read while their chunkserver restarts")
+        }
+        Step::RestartChunkserver(_) if has_crowded_stripes => {
+            Some("some stripes are crowded, so their files may be unreadable while this chunkserver restarts")
+        }
+        Step::RestartChunkserver(server) if is_other_in_maintenance(server) => {
+            Some("another chunkserver is in maintenance; keep it running until this chunkserver has restarted")
+        }
+        Step::RestartChunkserver(_) if overview.fleet.alive < 3 => {
+            Some("with fewer than three chunkservers, writes have to wait until this chunkserver has restarted")
+        }
+        _ => None,
+    }
+}

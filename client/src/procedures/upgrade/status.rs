@@ -1,0 +1,266 @@
+//! Which servers keep the cluster's feature level from rising.
+
+use gabion_protocol::hello::LEVEL_MAX;
+use gabion_protocol::text;
+use serde::Serialize;
+
+use crate::{Error, ErrorCode, MasterLevel, Operator, Programs, ServerProgram, UpgradeStatus};
+
+/// The commands that remove a chunkserver and a master.
+pub(super) const REMOVE: &str = "`gabion admin server remove` or `gabion admin raft remove`";
+
+/// The cluster's feature level, and whether it can be raised.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Status {
+    /// The cluster's feature level.
+    pub level: u32,
+    /// The highest level that any master supports.
+    pub newest_level: u32,
+    /// Whether the level can be raised to `newest_level` now.
+    pub can_finish: bool,
+    /// The masters.
+    pub masters: Vec<Master>,
+    /// The chunkservers; none if all masters are too old to list them.
+    pub servers: Vec<Chunkserver>,
+}
+
+/// A master in a [`Status`].
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Master {
+    /// Its id.
+    pub id: u64,
+    /// Whether it allows the level to rise.
+    #[serde(flatten)]
+    pub readiness: Readiness,
+}
+
+/// A chunkserver in a [`Status`].
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Chunkserver {
+    /// Its number.
+    pub id: u32,
+    /// Its name.
+    pub name: String,
+    /// Whether it allows the level to rise.
+    #[serde(flatten)]
+    pub readiness: Readiness,
+}
+
+/// Whether a master or chunkserver allows the level to rise.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Readiness {
+    /// The highest level that it supports; `None` if the leader cannot tell.
+    pub level: Option<u32>,
+    /// Whether it is ready, and if not, why.
+    pub state: State,
+    /// Why it does not respond.
+    pub error: Option<String>,
+}
+
+/// The state of a server during an upgrade.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum State {
+    /// It supports the newest level.
+    Ready,
+    /// It runs an older release.
+    Old,
+    /// It does not respond.
+    Silent,
+    /// The leader is too old to tell.
+    Unknown,
+}
+
+impl Status {
+    /// Combines the masters' answers. It is public only for the tests of the `gabion` command.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(status: &UpgradeStatus, servers: &[ServerProgram]) -> Self {
+        let master = |master: &MasterLevel| Master {
+            id: master.id.0,
+            readiness: Readiness::of_master(master, status.newest),
+        };
+        let server = |server: &ServerProgram| Chunkserver {
+            id: server.server.0,
+            name: server.name.clone(),
+            readiness: Readiness::of_server(server, status.newest),
+        };
+        let is_ready = status.in_the_way(status.newest).next().is_none()
+            && servers.iter().all(|server| server.is_ready(status.newest));
+        Self {
+            level: status.level,
+            newest_level: status.newest,
+            can_finish: is_ready && status.level < status.newest,
+            masters: status.masters.iter().map(master).collect(),
+            servers: servers.iter().map(server).collect(),
+        }
+    }
+
+    /// Returns all masters and chunkservers with their printable names.
+    fn all(&self) -> impl Iterator<Item = (String, &Readiness)> {
+        let masters = self.masters.iter();
+        let masters = masters.map(|master| (format!("m{}", master.id), &master.readiness));
+        let servers = self.servers.iter();
+        masters.chain(servers.map(|server| (text::printable(&server.name).into_owned(), &server.readiness)))
+    }
+
+    /// Returns the names of the masters and chunkservers that keep the level from rising and for which `matches` holds.
+    fn named(&self, matches: impl Fn(&Readiness) -> bool) -> Option<String> {
+        let matching = self
+            .all()
+            .filter(|(_, readiness)| readiness.state != State::Ready && matches(readiness));
+        let names: Vec<_> = matching.map(|(name, _)| name).collect();
+        (!names.is_empty()).then(|| names.join(", "))
+    }
+
+    /// Returns what has to be done before the level can rise.
+    fn missing(&self) -> Vec<String> {
+        let old = self.named(|server| server.state == State::Old);
+        let old = old.map(|names| format!("install the newer release on {names}"));
+        let silent = self.named(|server| server.error.is_some());
+        let silent = silent.map(|names| {
+            format!("bring {names} back online, or remove any server that is permanently gone ({REMOVE})")
+        });
+        old.into_iter().chain(silent).collect()
+    }
+
+    /// Checks that no server keeps the level from rising to `newest_level`.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Conflict`], which names those servers.
+    pub fn check_ready(&self) -> Result<(), Error> {
+        let (level, newest) = (self.level, self.newest_level);
+        if self.can_finish || level >= newest {
+            return Ok(());
+        }
+        let why = self.all().filter(|(_, readiness)| readiness.state != State::Ready);
+        let why: Vec<_> = why.map(|(name, readiness)| readiness.why(&name)).collect();
+        let why = why.join("; ");
+        let message = format!("cannot raise the feature level from {level} to {newest}: {why}");
+        Err(Error::refused(ErrorCode::Conflict, message, self.missing().join("; ")))
+    }
+
+    /// Returns what the operator should do next, in words.
+    #[must_use]
+    pub fn advice(&self) -> String {
+        let missing = self.missing();
+        if !missing.is_empty() {
+            return format!("next: {}", missing.join("; "));
+        }
+        if self.can_finish {
+            return "next: run `gabion admin upgrade finish --apply`; until you do, you can roll servers back to the \
+                    previous release"
+                .to_owned();
+        }
+        if self.newest_level < LEVEL_MAX {
+            return format!(
+                "nothing to do until the masters run a newer release; this program supports feature level {LEVEL_MAX}"
+            );
+        }
+        "nothing to do".to_owned()
+    }
+}
+
+impl Readiness {
+    fn of_master(master: &MasterLevel, newest: u32) -> Self {
+        let state = if master.is_ready(newest) {
+            State::Ready
+        } else if master.known.is_some_and(|known| known < newest) {
+            State::Old
+        } else if master.silent.is_some() {
+            State::Silent
+        } else {
+            State::Unknown
+        };
+        Self {
+            level: master.known,
+            state,
+            error: master.silent.clone(),
+        }
+    }
+
+    fn of_server(server: &ServerProgram, newest: u32) -> Self {
+        let state = if server.is_ready(newest) {
+            State::Ready
+        } else if server.is_too_old(newest) {
+            State::Old
+        } else if server.is_silent {
+            State::Silent
+        } else {
+            State::Unknown
+        };
+        Self {
+            level: server.program.as_ref().map(|program| program.level),
+            state,
+            error: server.is_silent.then(|| "no heartbeats".to_owned()),
+        }
+    }
+
+    /// Returns why the server `name` keeps the level from rising.
+    fn why(&self, name: &str) -> String {
+        match (self.level, &self.error) {
+            (Some(level), None) if self.state == State::Old => {
+                format!("{name} only supports feature levels up to {level}")
+            }
+            (_, Some(error)) => format!("{name} is not responding ({error})"),
+            (_, None) => format!("the leader cannot determine which feature level {name} supports"),
+        }
+    }
+}
+
+/// Returns the cluster's feature level, and the levels that its servers support.
+///
+/// # Errors
+/// [`ErrorCode::WrongRole`] without the key of an operator, and any error of reaching the masters.
+pub async fn status(operator: &Operator) -> Result<Status, Error> {
+    let status = operator.upgrade_status().await?;
+    let servers = match operator.programs().await {
+        Ok(programs) => chunkservers(programs),
+        // The masters are too old to tell.
+        Err(error) if error.code() == ErrorCode::Protocol => Vec::new(),
+        Err(error) => return Err(error),
+    };
+    Ok(Status::new(&status, &servers))
+}
+
+/// Returns the chunkservers of `programs`. While the leader is old, a follower answers, and it may have just started. If it has not
+/// heard from a chunkserver yet, that does not mean that the server is silent.
+fn chunkservers(programs: Programs) -> Vec<ServerProgram> {
+    let mut servers = programs.servers;
+    for server in &mut servers {
+        server.is_silent &= programs.is_from_leader || server.program.is_some();
+    }
+    servers
+}
+
+#[cfg(test)]
+mod tests {
+    use gabion_protocol::ServerId;
+
+    use super::*;
+
+    #[test]
+    fn only_the_leader_calls_a_chunkserver_silent_that_it_has_never_heard_from() {
+        let state = |is_from_leader| {
+            let servers = chunkservers(Programs {
+                is_from_leader,
+                masters: Vec::new(),
+                servers: vec![ServerProgram {
+                    server: ServerId(1),
+                    name: "c1".to_owned(),
+                    program: None,
+                    is_silent: true,
+                }],
+            });
+            let readiness = Readiness::of_server(&servers[0], 3);
+            (readiness.state, readiness.error)
+        };
+        assert_eq!(state(true), (State::Silent, Some("no heartbeats".to_owned())));
+        assert_eq!(state(false), (State::Unknown, None));
+    }
+}
