@@ -86,22 +86,17 @@
 //! `terminal`, on by default, adds the module `terminal`, with which command-line tools print. Programs that only store
 //! files save its dependencies with `default-features = false`.
 
-// For readers of the code: `client` has the calls on the namespace, `masters` finds the leader and sends requests to
+// For readers of the code: `client` and `namespace` have the calls on names, `masters` finds the leader and sends requests to
 // it, `write` sends bytes down a chain of chunkservers, `read` brings them back. `policy` holds the decisions as
 // functions without input or output, `inner` what all clones of a client and its open files share.
 
-mod access;
 mod admin;
-mod at;
-mod attributes;
 mod bandwidth;
 mod builder;
-mod capacity;
 mod client;
 mod clock;
 mod config;
 mod connection;
-mod copy;
 mod deprecated;
 mod edit;
 mod error;
@@ -109,38 +104,30 @@ mod file;
 mod holder;
 mod inner;
 mod kept_open;
-mod key_listing;
 mod local;
 mod masters;
 mod memory;
 mod mutations;
+mod namespace;
 pub mod objects;
 mod options;
 #[cfg_attr(not(feature = "terminal"), allow(unreachable_pub, reason = "`terminal` exports it"))]
 mod people;
 mod policy;
 pub mod procedures;
-mod quota;
 mod read;
 mod servers;
-mod snapshots;
-mod symlinks;
 #[cfg(feature = "terminal")]
 pub mod terminal;
 #[cfg(test)]
 mod tests;
-mod trash;
-mod tree;
-mod walk;
 mod write;
 mod write_back;
 
 pub use admin::{CompactionStatus, Operator, ScrubStarted, StateExport, StoredExtent};
-pub use at::At;
 pub use builder::ClientBuilder;
 pub use client::{Client, Removed};
 pub use config::{ClientTls, Config, Settings};
-pub use copy::CopyOptions;
 #[allow(deprecated, reason = "programs that use them get the warning")]
 pub use deprecated::{LinkTold, Merges, Resumed, Verdict};
 pub use error::Error;
@@ -183,13 +170,9 @@ pub use holder::Holder;
 pub use kept_open::KeptOpen;
 pub use local::local_crc;
 pub use masters::on_behalf_of;
+pub use namespace::{At, CopyOptions, LinkAttributes, LinkOptions, Trashed, TreeCopier, Walk, snapshot_path};
 pub use options::DirOptions;
 pub use read::{DownloadOptions, FilePart, FileReader, FileStream, ResumedDownload};
-pub use snapshots::snapshot_path;
-pub use symlinks::{LinkAttributes, LinkOptions};
-pub use trash::Trashed;
-pub use tree::TreeCopier;
-pub use walk::Walk;
 #[doc(hidden)]
 pub use write::QueuedChange;
 pub use write::{Appender, CreateOptions, FileWriter, RangeWrite, ResumedUpload, WriteStream};

@@ -14,33 +14,17 @@
 
 mod admin;
 mod args;
-mod attributes;
-mod change;
-mod content;
 mod context;
-mod copy;
+mod data;
 mod each;
 mod erasure;
-mod find;
-mod glob;
-mod head;
 mod help;
-mod links;
-mod list;
-mod names;
+mod namespace;
 mod print;
-mod quota;
 mod records;
 mod sibling;
-mod snapshot;
-mod sparse;
-mod tail;
 mod transfer;
-mod trash;
-mod tree_size;
-mod usage;
 mod whoami;
-mod xattr;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -53,7 +37,9 @@ use gabion_protocol::process;
 
 use args::{Arguments, Quota, Snapshot, Trash, Verb};
 use context::Context;
+use data::{change, content, head, tail};
 pub use help::command;
+use namespace::{attributes, copy, find, links, list, names, quota, snapshot, trash, usage, xattr};
 use transfer::{check, download, sync, upload};
 
 /// How long a stopped command may take to clean up.

@@ -8,7 +8,7 @@ use gabion_protocol::config::Size;
 use gabion_protocol::limits::REPLICAS_MAX;
 
 use super::common::remote_path;
-use crate::tail::Start;
+use crate::data::tail::Start;
 
 #[derive(Debug, Args)]
 #[command(override_usage = "gabion append [OPTIONS] <SRC>... <PATH>")]

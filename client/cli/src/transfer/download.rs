@@ -8,9 +8,9 @@ use gabion_client::terminal::{Failure, Progress, show_events, text};
 
 use super::report::{self, Direction};
 use crate::args::{self, Download};
-use crate::content;
 use crate::context::Context;
-use crate::glob;
+use crate::data::content;
+use crate::namespace::glob;
 use crate::records::{self, Totals};
 
 pub(crate) async fn run(context: &Context, download: Download) -> Result<(), Failure> {

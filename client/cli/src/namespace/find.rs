@@ -15,7 +15,7 @@ use rustix::termios::isatty;
 use crate::args::{EntryType, Find, Tree};
 use crate::context::{Context, is_absent};
 use crate::each::{each, finish};
-use crate::glob;
+use crate::namespace::glob;
 use crate::print::Named;
 use crate::records::{self, EntryRecord};
 

@@ -10,11 +10,11 @@ use tokio::io::AsyncWriteExt as _;
 
 use crate::args::{Cat, Checksum, Chunks};
 use crate::context::Context;
+use crate::data::sparse::Holes;
 use crate::each::{each, finish};
-use crate::glob;
+use crate::namespace::glob;
 use crate::print::Named;
 use crate::records::{self, Totals};
-use crate::sparse::Holes;
 
 pub(crate) async fn cat(context: &Context, cat: Cat) -> Result<(), Failure> {
     let mut tally = Tally::default();

@@ -7,7 +7,7 @@ use tokio::io::AsyncWriteExt as _;
 use crate::args::Head;
 use crate::context::Context;
 use crate::each::{each, finish};
-use crate::glob;
+use crate::namespace::glob;
 
 /// Bytes read at a time until the last line is found.
 const PIECE_BYTES: u64 = 64 << 10;

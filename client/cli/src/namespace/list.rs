@@ -11,7 +11,7 @@ use rustix::termios::isatty;
 use crate::args::List;
 use crate::context::Context;
 use crate::each::finish;
-use crate::glob;
+use crate::namespace::glob;
 use crate::print::Named;
 use crate::records::{self, EntryRecord};
 

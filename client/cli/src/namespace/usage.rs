@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::args::{Space, Usage};
 use crate::context::{Context, is_absent};
 use crate::each::{each, finish};
-use crate::glob;
+use crate::namespace::glob;
 use crate::print::{Named, print_record};
 use crate::records::{self, health_name};
 

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use crate::args::{Append, SetReplicas, Truncate, remote_path};
 use crate::context::Context;
 use crate::each::{each, finish};
-use crate::glob;
+use crate::namespace::glob;
 
 const USAGE: &str = "usage: gabion append LOCAL_FILE REMOTE_FILE";
 /// Longest time for which bytes of a pipe are buffered.

@@ -9,7 +9,7 @@ use gabion_protocol::{ErrorCode, FsPath};
 use crate::args::{ChangeMode, ChangeOwner, Ownership, Touch};
 use crate::context::Context;
 use crate::each::{each, finish};
-use crate::glob;
+use crate::namespace::glob;
 
 /// A change that is made to many files.
 enum Change {

@@ -10,8 +10,8 @@ use gabion_protocol::{ErrorCode, FsPath};
 use crate::args::{Concat, Copy};
 use crate::context::Context;
 use crate::each::{each, finish};
-use crate::names::Target;
-use crate::tree_size::{self, TreeSize};
+use crate::namespace::names::Target;
+use crate::namespace::tree_size::{self, TreeSize};
 
 pub(crate) async fn copy_all(context: &Context, copy: Copy) -> Result<(), Failure> {
     let (sources, target) = Target::split(context, "cp", &copy.paths, copy.no_target_directory).await?;

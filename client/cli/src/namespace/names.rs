@@ -12,9 +12,9 @@ use serde::Serialize;
 use crate::args::{self, Mkdir, Move, Remove, Stat};
 use crate::context::Context;
 use crate::each::{each, finish};
+use crate::namespace::{glob, tree_size};
 use crate::print::{Named, print_list};
 use crate::records::{self, EntryRecord};
-use crate::{glob, tree_size};
 
 pub(crate) async fn make_directories(context: &Context, mkdir: Mkdir) -> Result<(), Failure> {
     let mut tally = Tally::default();

@@ -16,7 +16,8 @@ use serde::Serialize;
 use crate::args::{TrashEmpty, TrashList, TrashRestore};
 use crate::context::Context;
 use crate::each::{each, finish};
-use crate::{records, tree_size};
+use crate::namespace::tree_size;
+use crate::records;
 
 #[derive(Serialize)]
 struct Listing<'a> {

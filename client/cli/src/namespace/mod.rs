@@ -1,0 +1,15 @@
+//! The verbs that list or change names, attributes and directories.
+
+pub(crate) mod attributes;
+pub(crate) mod copy;
+pub(crate) mod find;
+pub(crate) mod glob;
+pub(crate) mod links;
+pub(crate) mod list;
+pub(crate) mod names;
+pub(crate) mod quota;
+pub(crate) mod snapshot;
+pub(crate) mod trash;
+mod tree_size;
+pub(crate) mod usage;
+pub(crate) mod xattr;
