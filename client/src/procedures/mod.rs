@@ -30,9 +30,10 @@
 //! ```
 //!
 //! Procedures print nothing and handle no signals. A [`Control`] receives their progress and cancels them. To stop a
-//! procedure, cancel it and wait for it to return: if you only drop its future, transfers in flight run to their end.
+//! procedure, cancel it and wait for it to return: if you only drop its future, work in progress may continue.
 //!
-//! All futures are `Send`. The advice in errors names the flags of the `gabion` command.
+//! All futures are `Send`. Long work on local disks runs on threads that may block, but short calls for single files, such
+//! as `stat`, do not. The advice in errors names the flags of the `gabion` command.
 
 pub mod backup;
 pub mod compare;

@@ -14,6 +14,7 @@ use gabion_protocol::{mounts, text};
 use self::writer::BackupWriter;
 use super::Control;
 use super::tree::lookup::find_or_nothing;
+use crate::local::on_disk_thread;
 use crate::options::options;
 use crate::{Client, Error, ErrorCode, FsPath, MasterId, Operator, StateExport, Status};
 
@@ -58,6 +59,19 @@ pub struct Backup {
 /// cluster, [`ErrorCode::Conflict`] if the masters' metadata may be older than the last backup, and any error of writing
 /// to the directory or of reaching the masters. Earlier backups stay intact.
 pub async fn create(client: &Client, directory: &Path, options: &Options, control: &Control) -> Result<Backup, Error> {
+    // Most of the work is hashing, writing and syncing files, so the whole backup runs on a thread that may block.
+    let (client, directory, options, control) =
+        (client.clone(), directory.to_owned(), options.clone(), control.clone());
+    let runtime = tokio::runtime::Handle::current();
+    on_disk_thread(move || runtime.block_on(create_blocking(&client, &directory, &options, &control))).await
+}
+
+async fn create_blocking(
+    client: &Client,
+    directory: &Path,
+    options: &Options,
+    control: &Control,
+) -> Result<Backup, Error> {
     let operator = &client.operator();
     let status = operator.status().await?;
     check_outside_cluster(client, directory).await?;

@@ -114,7 +114,7 @@ pub async fn trees(
     let comparing = async {
         // A wrong remote path is reported before the local tree is listed.
         client.resolve(remote).await?;
-        let here = Listing::local(local, &options.selection, false)?;
+        let here = Listing::local_in_background(local, &options.selection, false).await?;
         let there = Listing::remote(client, remote, &options.selection).await?;
         here.notes.iter().for_each(|note| control.note(note));
         let mut pairs = pair_up(here.nodes, there.nodes);

@@ -147,7 +147,7 @@ async fn decide(
     // Only a target may be absent.
     let has_remote = !trees.is_up || find(client, remote).await?.is_some();
     let mut here = match trees.is_up || local.symlink_metadata().is_ok() {
-        true => Listing::local(local, of_local, !trees.is_up)?,
+        true => Listing::local_in_background(local, of_local, !trees.is_up).await?,
         false => Listing::default(),
     };
     let mut there = match has_remote {

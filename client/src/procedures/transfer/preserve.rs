@@ -13,6 +13,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::Error;
+use crate::local::on_disk_thread;
 use crate::people::UserNames;
 use crate::{AttributeChange, Attributes, Client};
 use futures_util::StreamExt as _;
@@ -188,7 +189,8 @@ pub(super) async fn preserve(
     routes: impl Iterator<Item = (Route, Node)> + Send,
     losses: &mut SkippedMetadata,
 ) -> Result<(), Error> {
-    let (client, people, root) = (&context.client, &UserNames::here(), options.root());
+    let user_names = UserNames::here();
+    let (client, people, root) = (&context.client, &user_names, options.root());
     let mut running = futures_util::stream::iter(routes)
         .map(|(route, expected)| async move {
             let mut losses = SkippedMetadata::default();
@@ -224,12 +226,19 @@ pub(super) async fn preserve(
     }
     // Entries of a directory come before it, so that its own time and mode are set last.
     fetched.sort_by(|(one, _), (other, _)| other.cmp(one));
-    for (path, wanted) in fetched {
-        match local::refuse_links_between(root, &path) {
-            Ok(()) => restore(&path, &wanted, people, losses),
-            Err(failure) => losses.add(failure.line()),
+    drop(running);
+    let root = root.to_owned();
+    let restoring = on_disk_thread(move || {
+        let mut losses = SkippedMetadata::default();
+        for (path, wanted) in fetched {
+            match local::refuse_links_between(&root, &path) {
+                Ok(()) => restore(&path, &wanted, &user_names, &mut losses),
+                Err(failure) => losses.add(failure.line()),
+            }
         }
-    }
+        Ok(losses)
+    });
+    losses.append(restoring.await?);
     Ok(())
 }
 

@@ -13,6 +13,7 @@ use super::plan::{Act, Plan, Step};
 use super::preserve::{self, SkippedMetadata};
 use super::read_only::Unlocked;
 use super::{fetch, send};
+use crate::local::on_disk_thread;
 use crate::procedures::Outcome;
 use crate::procedures::control::Phase;
 use crate::procedures::tree::listing::Node;
@@ -207,7 +208,10 @@ async fn change(context: &Context, options: &Options, step: &Step) -> Result<(),
     context.control.check()?;
     let CreateOptions { replace, parents, .. } = options.create;
     match step.places()?.target {
-        Place::Local(path) => change_local(options.root(), &path, step, replace),
+        Place::Local(path) => {
+            let (root, step) = (options.root().to_owned(), step.clone());
+            on_disk_thread(move || change_local(&root, &path, &step, replace)).await
+        }
         Place::Cluster(path) => {
             let links = LinkOptions {
                 replace,

@@ -10,11 +10,18 @@ use walkdir::{DirEntry, WalkDir};
 
 use super::listing::{Listing, Node, Selection};
 use super::local;
+use crate::local::on_disk_thread;
 
 /// Why devices, pipes and sockets are skipped.
 const NO_FILE: &str = "not a regular file";
 
 impl Listing {
+    /// Lists a tree as [`Self::local`] does, on a thread that may block.
+    pub(crate) async fn local_in_background(root: &Path, what: &Selection, is_target: bool) -> Result<Self, Error> {
+        let (root, what) = (root.to_owned(), what.clone());
+        on_disk_thread(move || Self::local(&root, &what, is_target)).await
+    }
+
     /// Lists the local file or tree `root`. If it `is_target` of a transfer, its names need not be valid on the cluster.
     ///
     /// # Errors

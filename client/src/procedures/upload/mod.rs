@@ -15,6 +15,7 @@ use super::tree::local;
 use super::tree::lookup::find;
 use super::tree::place::Place;
 use super::tree::remote_root::RemoteRoot;
+use crate::local::on_disk_thread;
 use crate::options::options;
 use crate::{Client, CreateOptions, EntryKind, Error, ErrorCode, FsPath, Precondition};
 
@@ -84,7 +85,9 @@ pub async fn plan(
         selection: options.selection.clone(),
     };
     let is_directory = find(client, target).await?.map(|entry| entry.is_directory());
-    let plan = place(sources, target, is_directory, options.into_directory, taking)?;
+    let (paths, to, into) = (sources.to_vec(), target.clone(), options.into_directory);
+    let placing = on_disk_thread(move || place(&paths, &to, is_directory, into, taking));
+    let plan = control.until_cancelled(placing).await?;
     plan.notes.iter().for_each(|note| control.note(note));
     let is_one_file =
         matches!(sources, [source] if !source.is_dir()) && is_directory != Some(true) && !options.into_directory;
