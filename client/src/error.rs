@@ -392,28 +392,39 @@ impl From<Error> for io::Error {
     }
 }
 
-/// Returns what cannot be done according to `message`, and why. The first is `None` if the message says only why.
-///
-/// An error comes from its server with one text for both. They are told apart here and nowhere else.
-fn parts(message: &str) -> (Option<&str>, &str) {
-    match message.split_once(": ") {
-        _ if !message.starts_with("cannot ") => (None, message),
-        Some((what, why)) => (Some(what), why),
-        None => (Some(message), ""),
+/// The step that an error's message names as failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum FailedStep<'a> {
+    /// The message gives only a reason.
+    Unnamed,
+    /// The message names a step and gives no reason.
+    Alone,
+    /// The message names a step, possibly with a path, and gives a reason.
+    WithReason { step: &'a str, reason: &'a str },
+}
+
+impl<'a> FailedStep<'a> {
+    /// FALLBACK for the released format of [`WireError`], which has one field for `cannot STEP: REASON`. This is the only
+    /// place that reads a message. It decides only how a text is worded, never what is done.
+    fn of(error: &'a Error) -> Self {
+        let message = error.details().message.as_str();
+        match message.split_once(": ") {
+            _ if !message.starts_with("cannot ") => Self::Unnamed,
+            Some((step, reason)) if !reason.is_empty() => Self::WithReason { step, reason },
+            _ => Self::Alone,
+        }
     }
 }
 
-/// Returns an error as the reason why `what`, done with `path`, failed. What a server said about a single step is left
-/// out, unless the step is about another path, or the reason would seem to be about `path` without it.
+/// Returns `error` as the reason why `what`, done with `path`, failed. `what` replaces the step that a server has named,
+/// unless that step is about something else: another path, or a token.
 pub(crate) fn retold(what: String, path: &FsPath, error: impl Into<Error>) -> Error {
     let mut error: Error = error.into();
-    let is_of_path = |step: &str| !step.contains('/') || step.ends_with(path.as_str());
-    if let (Some(step), why) = parts(&error.0.details.message)
-        && !why.is_empty()
-        && is_of_path(step)
-        && !(step.contains("chunk") && matches!(why.split(' ').next(), Some("it" | "its")))
+    if let FailedStep::WithReason { step, reason } = FailedStep::of(&error)
+        && (!step.contains('/') || step.ends_with(path.as_str()))
+        && error.code() != ErrorCode::BadToken
     {
-        error.0.details.message = why.to_owned();
+        error.0.details.message = reason.to_owned();
     }
     error.context(what)
 }
@@ -460,9 +471,9 @@ impl<T, E: Into<Error>> Context<T> for Result<T, E> {
     fn context<D: fmt::Display>(self, what: impl FnOnce() -> D) -> Result<T, Error> {
         self.map_err(|error| {
             let error: Error = error.into();
-            match parts(&error.0.details.message).0.is_some() {
-                true => error,
-                false => error.context(what()),
+            match FailedStep::of(&error) {
+                FailedStep::Unnamed => error.context(what()),
+                FailedStep::Alone | FailedStep::WithReason { .. } => error,
             }
         })
     }
@@ -505,7 +516,12 @@ mod tests {
         assert_eq!(write("/a exists"), "cannot write /a: /a exists");
         assert_eq!(write("cannot find /b: gone"), "cannot write /a: cannot find /b: gone");
         let expired = "cannot use the token for chunk 0-1-2: it has expired";
-        assert_eq!(write(expired), format!("cannot write /a: {expired}"));
+        let error = retold(
+            "cannot write /a".to_owned(),
+            &path,
+            WireError::new(ErrorCode::BadToken, expired),
+        );
+        assert_eq!(error.to_string(), format!("cannot write /a: {expired}"));
         let list = |message: &str| Err::<(), _>(refused(message)).context(|| "cannot list /a").unwrap_err();
         assert_eq!(list("cannot list /a: gone").to_string(), "cannot list /a: gone");
         assert_eq!(

@@ -214,6 +214,9 @@ pub struct WireError {
 }
 
 impl WireError {
+    /// No other [`ErrorCode::NoLeader`] has this action, in any release.
+    const AFTER_OUTDATED_LEADER: Action = Action::Retry { after_ms: 100 };
+
     /// Returns an error with `code`, its default action and `message`.
     #[must_use]
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
@@ -235,6 +238,18 @@ impl WireError {
         error.action = Action::Redirect;
         error.leader = Some(leader.into());
         error
+    }
+
+    /// Returns the refusal of a leader whose metadata is outdated. Its code makes clients try other masters.
+    #[must_use]
+    pub fn outdated_leader(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::NoLeader, message).action(Self::AFTER_OUTDATED_LEADER)
+    }
+
+    /// Returns whether this is the refusal of [`Self::outdated_leader`].
+    #[must_use]
+    pub fn is_outdated_leader(&self) -> bool {
+        (self.code, self.action) == (ErrorCode::NoLeader, Self::AFTER_OUTDATED_LEADER)
     }
 
     /// Returns the error with another action.
@@ -341,6 +356,13 @@ mod tests {
         let bytes = postcard::to_stdvec(&error).unwrap();
         assert_eq!(bytes[..2], [9, 1], "code NotLeader, action Redirect");
         assert_eq!(postcard::to_stdvec(&ErrorCode::Interrupted).unwrap(), [31]);
+    }
+
+    #[test]
+    fn an_outdated_leader_is_recognised_as_released_masters_report_it() {
+        let no_leader = WireError::new(ErrorCode::NoLeader, "");
+        assert!(!no_leader.is_outdated_leader());
+        assert!(no_leader.action(Action::Retry { after_ms: 100 }).is_outdated_leader());
     }
 
     #[test]

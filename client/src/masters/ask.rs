@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use gabion_protocol::health::checks::MASTERS_BEHIND;
 use gabion_protocol::messages::master::{Request, Response};
 use gabion_protocol::{Action, ErrorCode, WireError};
 
@@ -316,13 +315,7 @@ impl<'a> PendingRequest<'a> {
         }
         // A leader with outdated metadata answers as if there were no leader, so that clients try other masters. It
         // may have been asked again a moment ago, which does not make it silent.
-        let is_behind = |error: &&WireError| {
-            error
-                .help
-                .as_ref()
-                .is_some_and(|help| help.contains(MASTERS_BEHIND.code))
-        };
-        if let Some(error) = last_words.find(is_behind) {
+        if let Some(error) = last_words.find(|error| error.is_outdated_leader()) {
             return self.with_tried(error.clone(), &endpoints);
         }
         if let Some(leader) = self.silent_leader(&endpoints) {

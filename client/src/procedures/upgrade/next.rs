@@ -187,6 +187,7 @@ fn chunkserver(server: &ServerProgram, status: &Status, overview: &Overview) -> 
     let info = status.servers.iter().find(|info| info.server == server.server);
     let mut findings = overview.findings.iter();
     let ignores_disks = findings.any(|finding| finding.code == DISK_FAILED.code && finding.is_muted());
+    // FALLBACK for released masters, which report this only as a finding whose subjects read `NAME at ADDRESS`.
     let subject = format!("{} at ", server.name);
     let unreachable = overview
         .findings

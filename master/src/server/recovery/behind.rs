@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use gabion_protocol::error::{Action, ErrorCode, WireError};
+use gabion_protocol::error::WireError;
 use gabion_protocol::health::checks::MASTERS_BEHIND;
 use gabion_protocol::health::{RecoveryFacts, describe_overruled};
 use gabion_protocol::ids::Timeline;
@@ -26,7 +26,7 @@ impl Master {
     /// which still list it go on to the restored masters.
     ///
     /// # Errors
-    /// [`ErrorCode::NoLeader`], after which clients try other masters.
+    /// [`WireError::outdated_leader`], after which clients try other masters.
     pub(in crate::server) fn check_not_behind(&self, request: &Request) -> Result<(), WireError> {
         let Some((own, theirs)) = self.overruled() else {
             return Ok(());
@@ -49,8 +49,8 @@ impl Master {
         if !is_refused {
             return Ok(());
         }
-        let error = WireError::new(ErrorCode::NoLeader, describe_overruled(own, theirs));
-        Err(error.action(Action::Retry { after_ms: 100 }).help(format!(
+        let error = WireError::outdated_leader(describe_overruled(own, theirs));
+        Err(error.help(format!(
             "run `gabion admin health --detail`, and follow the advice for {}",
             MASTERS_BEHIND.code
         )))
