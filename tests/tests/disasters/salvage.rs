@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_client::{ChangeOptions, CreateOptions, RangeWrite};
+use gabion_protocol::limits::BLOCK_BYTES;
 use gabion_protocol::messages::master::{Query, Response};
 use gabion_tests::cluster::fs_path;
 use gabion_tests::command::Tool;
@@ -11,7 +12,7 @@ use gabion_tests::ledger::{Answer, Deed, Found};
 use gabion_tests::load::{Load, connect, survey};
 use gabion_tests::mount::{self, Mount};
 use gabion_tests::s3::Gateway;
-use gabion_tests::{Cluster, DEADLINE, MIB, content, released, until};
+use gabion_tests::{Cluster, DEADLINE, MIB, content, damage, released, until};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -318,6 +319,26 @@ fn a_file_of_many_extents_appears_only_when_it_is_whole() {
     assert!(cluster.names("/salvaged/.unfinished").is_empty());
     assert!(listed(salvage(&cluster).arg("--apply")).is_empty());
     cluster.assert_clean();
+}
+
+#[test]
+fn a_chunk_comes_back_from_the_intact_blocks_of_its_quarantined_replicas() {
+    // At this level no replica is repaired in place, and there is no server for a new one.
+    let plan = Cluster::plan().masters(1).master_tables("[cluster]\nlevel = 3\n");
+    let mut cluster = plan.start();
+    let (path, bytes) = upload(&cluster, "/damaged", MIB - 1);
+    let chunk = cluster.locate(&path).extents[0].chunk;
+    for (block, server) in (0..).zip(["c1", "c2", "c3"]) {
+        damage::flip_bit(&cluster.chunk_file(server, chunk).unwrap(), block * BLOCK_BYTES as u64);
+    }
+    assert_eq!(cluster.verify().arg("replicas").run().code(), 7);
+    until("all replicas are quarantined", DEADLINE, || {
+        (cluster.await_finding("REPLICAS_DAMAGED", 7)["count"] == 3).then_some(())
+    });
+    restore(&mut cluster, false);
+
+    let found = listed(salvage(&cluster).arg("--apply"));
+    assert_salvaged(&cluster, &found, &path, &bytes, &["quarantined", "end-unknown"]);
 }
 
 #[test]

@@ -33,8 +33,10 @@ pub(super) struct FoundFile {
     pub(super) pieces: Vec<Piece>,
     /// The recorded offsets of chunks that were never sealed.
     pub(super) unsealed: Vec<u64>,
-    /// Whether a chunk has only damaged replicas.
+    /// Whether a chunk is left out because its replicas are damaged.
     pub(super) has_damage: bool,
+    /// Whether a piece has only quarantined replicas.
+    pub(super) has_quarantined: bool,
     /// Whether the sealed replicas of a chunk differ.
     pub(super) has_disagreement: bool,
     /// Whether the masters still know the file.
@@ -95,25 +97,46 @@ fn agree(one: &ReplicaRecord, other: &ReplicaRecord) -> bool {
     facts(one) == facts(other)
 }
 
-/// Returns the record to believe: a sealed one that most replicas agree with, and of those the oldest replica.
+/// Returns how many replicas agree with `record`.
+fn votes(replicas: &Replicas, record: &ReplicaRecord) -> usize {
+    replicas.iter().filter(|(_, other)| agree(record, other)).count()
+}
+
+/// Returns whether a file can use the replicas that agree with `record`.
+///
+/// Reads and repair combine the intact blocks of quarantined replicas. A single one certainly lacks a block, though, and
+/// would make every read of the whole file fail. One that was quarantined before it was sealed has no length.
+pub(super) fn is_usable(replicas: &Replicas, record: &ReplicaRecord) -> bool {
+    match record.state {
+        Stored::Sealed => true,
+        Stored::Damaged => record.length > 0 && votes(replicas, record) > 1,
+        Stored::Unsealed => false,
+    }
+}
+
+/// Returns the record to believe: a sealed one, or else a usable one, that most replicas agree with. The oldest replica
+/// wins a tie.
 pub(super) fn majority(replicas: &Replicas) -> Option<&ReplicaRecord> {
-    let records = || replicas.iter().map(|(_, record)| record);
-    records().max_by_key(|record| {
-        let votes = records().filter(|other| agree(record, other)).count();
-        (record.state == Stored::Sealed, votes, std::cmp::Reverse(record.replica))
+    replicas.iter().map(|(_, record)| record).max_by_key(|record| {
+        let quality = (record.state == Stored::Sealed, is_usable(replicas, record));
+        (quality, votes(replicas, record), std::cmp::Reverse(record.replica))
     })
 }
 
 impl FoundFile {
     /// Adds a chunk, and returns how much memory it takes.
     fn add(&mut self, replicas: &Replicas, majority: &ReplicaRecord, standing: ChunkStanding) -> u64 {
-        let sealed = || replicas.iter().filter(|(_, record)| record.state == Stored::Sealed);
+        // The masters take adopted replicas for intact, and could drop a sealed one as surplus. So the two kinds are not mixed.
+        let usable = || {
+            let alike = replicas.iter().filter(|(_, record)| record.state == majority.state);
+            alike.filter(|(_, record)| is_usable(replicas, record))
+        };
         let chosen = match standing {
             // The masters have agreed on its bytes already.
-            ChunkStanding::Detached { length, crc } => sealed()
+            ChunkStanding::Detached { length, crc } => usable()
                 .map(|(_, record)| record)
                 .find(|record| (record.length, record.crc) == (length, crc)),
-            _ => Some(majority).filter(|record| record.state == Stored::Sealed),
+            _ => Some(majority).filter(|record| is_usable(replicas, record)),
         };
         let Some(chosen) = chosen else {
             if replicas.iter().all(|(_, record)| record.state == Stored::Unsealed) {
@@ -124,8 +147,9 @@ impl FoundFile {
             return size_of::<u64>() as u64;
         };
         self.is_open |= standing == ChunkStanding::Open;
-        self.has_disagreement |= sealed().any(|(_, record)| !agree(record, chosen));
-        let same = sealed().filter(|(_, record)| agree(record, chosen));
+        self.has_quarantined |= chosen.state == Stored::Damaged;
+        self.has_disagreement |= usable().any(|(_, record)| !agree(record, chosen));
+        let same = usable().filter(|(_, record)| agree(record, chosen));
         let found = FoundChunk {
             chunk: chosen.chunk,
             generation: chosen.generation,
@@ -332,6 +356,24 @@ pub(super) mod tests {
         let file = &found.files[&Ino(5)];
         assert_eq!((file.pieces.len(), file.unsealed.len()), (1, 1));
         assert_eq!((file.has_damage, file.has_disagreement), (true, false));
+    }
+
+    #[test]
+    fn quarantined_replicas_are_adopted_if_they_can_complete_each_other() {
+        use Stored::{Damaged, Sealed, Unsealed};
+        let adopted = |each: &[(Stored, u32)]| {
+            let mut found = FoundFiles::new(u64::MAX);
+            found.add(&replicas(1, 5, each), LOST);
+            let file = &found.files[&Ino(5)];
+            let replicas = file.pieces.iter().flat_map(|piece| &piece.found.replicas);
+            (replicas.map(|(server, _)| server.0).collect(), file.has_quarantined)
+        };
+        assert_eq!(
+            adopted(&[(Unsealed, 0), (Unsealed, 0), (Damaged, 2), (Damaged, 2)]),
+            (vec![3, 4], true)
+        );
+        assert_eq!(adopted(&[(Damaged, 2), (Damaged, 2), (Sealed, 2)]), (vec![3], false));
+        assert_eq!(adopted(&[(Damaged, 1), (Damaged, 2)]), (vec![], false));
     }
 
     #[test]

@@ -284,10 +284,12 @@ fn replay(content: &mut Content, writes: &[(Origin, &Piece)]) {
 }
 
 fn notes_on_replicas(file: &FoundFile) -> impl Iterator<Item = Note> {
-    let damaged = file.has_damage.then_some(Note::Damaged);
-    damaged
-        .into_iter()
-        .chain(file.has_disagreement.then_some(Note::ReplicasDiffer))
+    let notes = [
+        (file.has_damage, Note::Damaged),
+        (file.has_quarantined, Note::Quarantined),
+        (file.has_disagreement, Note::ReplicasDiffer),
+    ];
+    notes.into_iter().filter_map(|(applies, note)| applies.then_some(note))
 }
 
 /// Notes what may be missing. `announced` is the length that the file must have, if that is known.

@@ -12,6 +12,8 @@ pub enum Note {
     Incomplete,
     /// A chunk was left out because its replicas are damaged.
     Damaged,
+    /// A chunk has only damaged replicas, whose intact blocks are combined.
+    Quarantined,
     /// Some ranges read as zeros.
     Gaps,
     /// The positions of some chunks were guessed.
@@ -56,6 +58,10 @@ impl Note {
                 "the file's end was not found: it was a hole, the write did not finish, or the last chunks are missing",
             ),
             Self::Damaged => ("damaged", "a chunk was left out because all its replicas are damaged"),
+            Self::Quarantined => (
+                "quarantined",
+                "all replicas of a chunk are damaged, so reads combine their intact blocks, and fail if a block is lost in all",
+            ),
             Self::Gaps => (
                 "gaps",
                 "some ranges read as zeros, because they were holes or their data is lost",

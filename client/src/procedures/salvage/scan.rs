@@ -9,7 +9,7 @@ use gabion_protocol::messages::data::{ReplicaRecord, Stored};
 use gabion_protocol::text;
 use gabion_protocol::{ChunkId, Ino, ServerId};
 
-use super::found::{ChunkSet, FoundFiles, Replicas, majority};
+use super::found::{ChunkSet, FoundFiles, Replicas, is_usable, majority};
 use super::stripes::{ShardGroup, ShardGroups};
 
 /// Records that wait to be merged, from all servers together.
@@ -23,7 +23,7 @@ pub(super) struct Scanner<'a> {
     pub(super) servers: BTreeMap<ServerId, String>,
     /// The servers whose list of replicas is incomplete or missing, by name, each with the reason.
     pub(super) problems: BTreeMap<String, String>,
-    /// The chunks that have a sealed replica, or enough shards.
+    /// The chunks that have usable replicas, or enough shards.
     pub(super) sealed: ChunkSet,
     /// The chunks that have a sealed replica.
     replicated: ChunkSet,
@@ -118,9 +118,14 @@ impl<'a> Scanner<'a> {
     /// Asks the masters about `chunks`, and adds them to `found`.
     async fn look_up(&mut self, chunks: Vec<Replicas>, found: &mut FoundFiles) -> Result<(), Error> {
         let mut asked = Vec::with_capacity(chunks.len());
-        for record in chunks.iter().filter_map(majority) {
-            if record.state == Stored::Sealed {
+        for (replicas, record) in chunks
+            .iter()
+            .filter_map(|replicas| Some((replicas, majority(replicas)?)))
+        {
+            if is_usable(replicas, record) {
                 self.sealed.insert(record.chunk);
+            }
+            if record.state == Stored::Sealed {
                 self.replicated.insert(record.chunk);
             }
             asked.push((record.chunk, record.owner));
