@@ -3,6 +3,8 @@
 # need_build_tools: a C++ compiler and libclang, which the bindings of RocksDB are made with.
 # need_check_tools: shellcheck, which reads the scripts.
 # need_https_tools: openssl, which creates certificates, and curl.
+# need_manual_tools DIR: mdBook, which builds the manual's site, and lychee, which checks its links.
+#   It sets `mdbook` and `lychee` to their paths, and fails if one is missing.
 # need_mount_tools DIR: the programs that tests run in a mount; for the full sizes, it installs fsx, pjdfstest and uv in DIR.
 # need_fault_tools: what the fault tests use (network namespaces, packet filter, small file systems, failing system
 # calls, wrong clocks); they skip loudly without it.
@@ -80,6 +82,15 @@ install_once() {
   then printf '%s\n' "$*" >"$dir/installed"
   else rm -rf "$dir"; say "note: these packages could not be installed; the tests that need them will be skipped"
   fi
+}
+
+# Debian has neither, and compiling them takes many minutes.
+# shellcheck disable=SC2034 # used by those who source this
+need_manual_tools() {
+  ! have micromamba || install_once "$1/manual" conda mdbook=0.5.2 lychee=0.23.0
+  local bin=$1/manual/conda/bin
+  # Not through PATH, where the other programs in that directory would hide the machine's.
+  mdbook=$(command -v "$bin/mdbook" || command -v mdbook) && lychee=$(command -v "$bin/lychee" || command -v lychee)
 }
 
 need_mount_tools() {
