@@ -372,27 +372,8 @@ fn the_largest_cluster_fits_a_message() {
 }
 
 #[test]
-fn the_manual_has_the_table_and_a_true_example() {
+fn the_manual_shows_a_true_example() {
     let page = std::fs::read_to_string("../docs/reference/health.md").unwrap();
-    let row = |check: &Check| {
-        let Check {
-            code,
-            exit_code,
-            when,
-            meaning,
-            advice,
-            ..
-        } = check;
-        format!(
-            "| `{code}` | {} | {exit_code} | {when} | {meaning} | {advice} |\n",
-            check.severity_text()
-        )
-    };
-    let table = format!("---|\n{}\n", CHECKS.iter().map(row).collect::<String>());
-    assert!(
-        page.contains(&table),
-        "docs/reference/health.md must have these rows:\n{table}"
-    );
     let lost = after(40, |overview| {
         overview.servers[2].info.health = Health::Lost;
         with_replicas(overview, 2);

@@ -2,6 +2,7 @@
 
 pub(crate) mod checkouts;
 pub(crate) mod examples;
+pub(crate) mod generated;
 pub(crate) mod identifiers;
 pub(crate) mod imports;
 pub(crate) mod manual;

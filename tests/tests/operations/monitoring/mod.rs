@@ -4,6 +4,7 @@
 
 mod alerts;
 mod certificates;
+mod generated;
 pub(crate) mod http;
 mod https;
 
