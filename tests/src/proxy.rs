@@ -36,7 +36,7 @@ pub enum Loss {
     Cut,
     /// It never comes; the connection stays.
     Silence,
-    /// The connection breaks in its place, all others to masters do, too, and there is none until [`Proxies::mend`].
+    /// The connection breaks in its place, all others to masters do, too, and there is none until [`Proxies::heal`].
     Outage,
 }
 
@@ -127,7 +127,7 @@ impl Proxies {
     }
 
     /// Masters can be reached again.
-    pub fn mend(&self) {
+    pub fn heal(&self) {
         self.is_out.send_replace(false);
     }
 

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::context::{PacketSource, RepairContext};
 use crate::sources::{Failure, background_read, each_block, read_blocks};
-use crate::storage::{Mending, Packet};
+use crate::storage::{BlockRepair, Packet};
 use crate::throttle::Priority;
 
 /// Reads a chunk from all the replicas that an order names.
@@ -43,7 +43,7 @@ impl<'a> AnySource<'a> {
     }
 
     /// Rewrites the bad blocks of this server's own replica.
-    pub(super) async fn mend(&mut self, mut replica: Mending) -> Result<(), Failure> {
+    pub(super) async fn repair_in_place(&mut self, mut replica: BlockRepair) -> Result<(), Failure> {
         for block in each_block(&(0..self.known.0)) {
             if replica.is_cancelled() {
                 return Err(Failure::Dropped);

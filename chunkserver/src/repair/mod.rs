@@ -2,7 +2,7 @@
 //!
 //! * [`orders`] has the orders that wait or are in progress, and the results to report; it has no side effects;
 //! * [`pull`] creates one replica from another one;
-//! * [`blocks`] does so from several damaged replicas, and mends a damaged replica in place;
+//! * [`blocks`] does so from several damaged replicas, and repairs a damaged replica in place;
 //! * [`build`] creates one from parts of other chunks, for a compaction;
 //! * [`encode`] creates a shard of a new stripe, and [`check`] proves such a stripe;
 //! * [`rebuild`] creates a shard or a whole replica by decoding a stripe;

@@ -43,9 +43,9 @@ pub(super) async fn run(
         // Created before a restart, which may also have lost the report.
         return Ok(known);
     }
-    if let Some(damaged) = context.store.begin_mending(chunk, replica, known).await? {
-        Box::pin(AnySource::new(context, latest).mend(damaged)).await?;
-        tracing::info!(%chunk, %replica, "damaged replica mended");
+    if let Some(damaged) = context.store.begin_block_repair(chunk, replica, known).await? {
+        Box::pin(AnySource::new(context, latest).repair_in_place(damaged)).await?;
+        tracing::info!(%chunk, %replica, "damaged replica repaired in place");
         return Ok(known);
     }
     let mut attempts = Attempts::new(&context.peers, chunk, known, suspects);

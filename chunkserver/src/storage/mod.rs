@@ -61,8 +61,8 @@ pub use store::Store;
 
 pub(crate) use checks::reread::{check_blob, check_file};
 pub(crate) use checks::scrub::Next;
+pub(crate) use chunks::block_repair::BlockRepair;
 pub(crate) use chunks::data_dirs::{chunk_path, for_each_file};
-pub(crate) use chunks::mend::Mending;
 pub(crate) use disks::disk::Disk;
 pub(crate) use disks::lock::DirLock;
 pub(crate) use index::Index;

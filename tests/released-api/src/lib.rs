@@ -14,7 +14,7 @@
 //! | [`fba1805`] | everything that the second release added |
 //! | [`afcdb17`] | everything that release 0.2.0 added |
 //!
-//! **If this does not compile, programs do not either.** The library is what to mend then: it gets the better name beside the
+//! **If this does not compile, programs do not either.** Fix the library in that case: it gets the better name beside the
 //! old one, the new argument in a new function. Nothing here is changed or removed; a later release adds what it exports.
 //!
 //! From that follows what may grow. Structs that programs can build with all their fields, and enums that they can match

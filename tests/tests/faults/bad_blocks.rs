@@ -67,7 +67,7 @@ fn await_intact(cluster: &Cluster) {
 
 #[test]
 fn quarantined_replicas_serve_their_intact_blocks_to_readers_and_to_repair() {
-    // At this level nothing is mended in place, so repair waits for the servers that could take a new replica.
+    // At this level nothing is repaired in place, so repair waits for the servers that could take a new replica.
     let plan = Cluster::plan().masters(1).chunkservers(5);
     let cluster = plan.master_tables("[cluster]\nlevel = 3\n").start();
     cluster.begin_maintenance(&["c4", "c5"]);
@@ -89,7 +89,7 @@ fn quarantined_replicas_serve_their_intact_blocks_to_readers_and_to_repair() {
 }
 
 #[test]
-fn without_a_spare_server_the_replicas_are_mended_in_place() {
+fn without_a_spare_server_the_replicas_are_repaired_in_place() {
     let mut cluster = Cluster::plan().masters(1).start();
     let files = [
         upload(&cluster, "/large", MIB + 5 * BLOCK + 77),
@@ -113,14 +113,14 @@ fn without_a_spare_server_the_replicas_are_mended_in_place() {
 }
 
 #[test]
-fn replicas_are_mended_in_place_while_the_spare_server_is_in_maintenance() {
+fn replicas_are_repaired_in_place_while_the_spare_server_is_in_maintenance() {
     let cluster = Cluster::plan().masters(1).chunkservers(4).start();
     cluster.begin_maintenance(&["c4"]);
     let files = [upload(&cluster, "/large", MIB + 5 * BLOCK + 77)];
     damage_large(&cluster, &files[0]);
     await_intact(&cluster);
     assert_right(&cluster, &files);
-    // A single damaged replica does not wait either. The report of one may arrive after the others have been mended.
+    // A single damaged replica does not wait either. The report of one may arrive after the others have been repaired.
     let chunk = cluster.locate("/large").extents[0].chunk;
     damage::flip_bit(&cluster.chunk_file("c1", chunk).unwrap(), 7);
     await_intact(&cluster);
@@ -195,7 +195,7 @@ fn a_block_that_is_bad_in_every_replica_is_never_served() {
         damage::flip_bit(&cluster.chunk_file(server, chunk).unwrap(), MIB + byte);
     }
     assert_eq!(cluster.verify().arg("replicas").run().code(), 7);
-    until("a server has tried to mend its replica", DEADLINE, || {
+    until("a server has tried to repair its replica", DEADLINE, || {
         cluster
             .node("m1")
             .process()

@@ -34,9 +34,9 @@ fn assert_named(cluster: &Cluster, victim: &str, codes: &[i32]) {
     let was_quicker = ["replica quarantined", "found damaged replica at startup"]
         .iter()
         .any(|what| log.contains(what));
-    let is_mended = was_quicker && outcome.code() == 0;
+    let is_repaired = was_quicker && outcome.code() == 0;
     assert!(
-        codes.contains(&outcome.code()) || is_mended,
+        codes.contains(&outcome.code()) || is_repaired,
         "exit code {codes:?} expected: {outcome}"
     );
     let said = outcome.text() + &outcome.stderr;

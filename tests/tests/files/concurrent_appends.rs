@@ -368,7 +368,7 @@ fn a_record_of_unknown_outcome_is_there_once_at_most() {
         until("every writer has given up an append", DEADLINE, || {
             failed().zip(&before).all(|(now, before)| now > *before).then_some(())
         });
-        proxies.mend();
+        proxies.heal();
         load.progress();
     }
     assert!(

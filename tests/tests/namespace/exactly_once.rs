@@ -179,7 +179,7 @@ fn a_command_runs_once_across_a_failover() {
         });
         let leader = cluster.wait_leader();
         cluster.kill(&leader);
-        proxies.mend();
+        proxies.heal();
         let done = cluster
             .runtime()
             .block_on(async { tokio::time::timeout(DEADLINE, task).await });

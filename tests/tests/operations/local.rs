@@ -143,7 +143,7 @@ fn what_dies_is_started_again_and_what_was_stopped_is_not() {
 }
 
 #[test]
-fn what_a_restart_cannot_mend_stays_down_and_says_why() {
+fn a_server_that_a_restart_cannot_fix_stays_down_and_says_why() {
     let local = Local::new();
     let _ = local.run("up").ok();
     std::fs::write(local.dir.join("c1/data/disk.id"), "gabion disk 1\nwhat?\n").unwrap();

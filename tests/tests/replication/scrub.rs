@@ -158,7 +158,7 @@ fn every_flipped_bit_is_found_within_one_pass_and_nothing_else() {
 /// Bits flip in many replicas, each of another chunk, spread over all servers: one pass finds every one of them, and good
 /// replicas take their places. A scrub that finds and does not tell, or a repair that copies what is damaged, would break it.
 #[test]
-fn one_pass_finds_and_mends_a_bit_in_each_of_many_copies() {
+fn one_pass_finds_and_repairs_a_bit_in_each_of_many_copies() {
     let cluster = Cluster::plan().chunkservers(4).start();
     let count = scaled(40, 200);
     let mut files = Files::new();

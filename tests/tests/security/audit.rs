@@ -138,7 +138,7 @@ fn a_removal_that_is_retried_after_a_failover_has_one_record() {
     until("the answer is lost", DEADLINE, || proxies.lost().pop());
     let leader = cluster.wait_leader();
     cluster.kill(&leader);
-    proxies.mend();
+    proxies.heal();
     cluster.runtime().block_on(task).unwrap().unwrap();
     assert!(proxies.lost()[0].1 >= 2, "the removal was not sent again");
     assert_eq!(trail(&cluster, ""), ["tester remove /f for ann"]);

@@ -154,7 +154,7 @@ fn a_command_that_ran_before_the_revocation_has_an_unknown_outcome() {
         });
         let line = format!("admin key revoke {name} --role client --apply --masters {direct}");
         operate(&cluster, &line);
-        proxies.mend();
+        proxies.heal();
         let done = cluster.runtime().block_on(task).unwrap();
         // A chunkserver may still get the stored answer.
         let is_honest = done

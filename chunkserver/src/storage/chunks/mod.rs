@@ -7,18 +7,18 @@
 //! | `file`, `data_dirs` | the file of a large chunk; the directories of these files |
 //! | `lookup` | finds a chunk on the disks of a server |
 //! | `read` | reads sealed chunks with their stored CRCs |
-//! | `checked`, `mend` | reads the intact blocks of a damaged replica; rewrites its bad blocks |
+//! | `checked`, `block_repair` | reads the intact blocks of a damaged replica; rewrites its bad blocks |
 //! | `moves` | moves replicas to another disk of the same server |
 //! | `handle_cache`, `page_cache`, `open_files` | cached records and handles; the kernel's cache; files that async code uses |
 //! | `removal`, `dropped` | drops replicas on the masters' order; remembers recent drops |
 
+pub(super) mod block_repair;
 mod checked;
 pub(super) mod data_dirs;
 pub(super) mod dropped;
 pub(super) mod file;
 pub(super) mod handle_cache;
 pub(super) mod lookup;
-pub(super) mod mend;
 pub(super) mod moves;
 pub(super) mod open_files;
 pub(super) mod page_cache;

@@ -1,5 +1,5 @@
 //! A real Prometheus watches a cluster over HTTPS with the files of `gabion admin monitoring`: each alert fires when its fault
-//! is made, and ends when it is mended. Only the durations are shortened.
+//! is made, and ends when it is repaired. Only the durations are shortened.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -91,14 +91,14 @@ impl Prometheus {
         });
     }
 
-    /// Checks that nothing is pending, that `alerts` fire after `make`, and that all alerts end after `mend`, which gets what
+    /// Checks that nothing is pending, that `alerts` fire after `make`, and that all alerts end after `repair`, which gets what
     /// `make` returned.
     fn sees<T>(
         &mut self,
         alerts: &[&str],
         cluster: &mut Cluster,
         make: impl FnOnce(&mut Cluster) -> T,
-        mend: impl FnOnce(&mut Cluster, T),
+        repair: impl FnOnce(&mut Cluster, T),
     ) {
         // A busy machine has slow syncs and elections of its own.
         let of_the_machine = ["LogSlow", "LeaderChanges"]
@@ -116,7 +116,7 @@ impl Prometheus {
             ));
             self.untried.remove(*alert);
         }
-        mend(cluster, fault);
+        repair(cluster, fault);
         self.finds(&quiet);
         eprintln!("fired and ended: {alerts:?}");
     }

@@ -20,36 +20,36 @@ use crate::storage::index::change::{Change, put};
 use crate::storage::index::record::{Place, Record, State};
 use crate::storage::store::{ChunkLock, Store};
 
-/// A quarantined replica that is being mended. The caller passes over all its blocks in order.
+/// A quarantined replica that is being repaired. The caller passes over all its blocks in order.
 #[derive(Debug)]
-pub(crate) struct Mending {
+pub(crate) struct BlockRepair {
     store: Store,
     chunk: ChunkId,
     found: Found,
     claim: Arc<ChunkLock>,
     /// The file of a large chunk.
     file: Option<Arc<File>>,
-    /// The blocks of a small chunk so far. It is stored anew as a whole.
+    /// The blocks of a small chunk so far. It is rewritten as a whole.
     blocks: Vec<Packet>,
     /// The offset up to which all blocks are intact.
     intact_to: u64,
 }
 
 impl Store {
-    /// Begins to mend a replica. Returns `None` unless it is quarantined, and has the length and CRC that the masters know.
+    /// Begins to repair a replica. Returns `None` unless it is quarantined, and has the length and CRC that the masters know.
     ///
     /// # Errors
     /// [`DiskError::InUse`] if another operation has locked the chunk; any error of the disk.
-    pub(crate) async fn begin_mending(
+    pub(crate) async fn begin_block_repair(
         &self,
         chunk: ChunkId,
         replica: ReplicaNumber,
         known: (u64, u32),
-    ) -> Result<Option<Mending>, DiskError> {
-        let is_mendable = |Found { record, .. }: &Found| {
+    ) -> Result<Option<BlockRepair>, DiskError> {
+        let is_repairable = |Found { record, .. }: &Found| {
             record.state == State::SetAside && (record.length, record.crc) == known && has_sound_checksums(record)
         };
-        let Some(found) = self.find(chunk, replica).await?.filter(is_mendable) else {
+        let Some(found) = self.find(chunk, replica).await?.filter(is_repairable) else {
             return Ok(None);
         };
         let claim = self.claim_to_write(chunk, replica)?;
@@ -65,7 +65,7 @@ impl Store {
             };
             file = Some(found.disk.writes.run(open).await?);
         }
-        Ok(Some(Mending {
+        Ok(Some(BlockRepair {
             store: self.clone(),
             chunk,
             found,
@@ -77,7 +77,7 @@ impl Store {
     }
 }
 
-impl Mending {
+impl BlockRepair {
     /// Returns whether the masters have ordered the replica dropped.
     pub(crate) fn is_cancelled(&self) -> bool {
         self.claim.cancelled.is_cancelled()
@@ -137,7 +137,7 @@ impl Mending {
     /// [`DiskError::Mismatch`] if a block was left out; any error of the disk.
     pub(crate) async fn finish(self) -> Result<(), DiskError> {
         if self.intact_to != self.found.record.length {
-            let what = format!("the block at offset {} was not mended", self.intact_to);
+            let what = format!("the block at offset {} was not repaired", self.intact_to);
             return Err(DiskError::Mismatch {
                 chunk: self.chunk,
                 what,
@@ -193,7 +193,7 @@ mod tests {
     use crate::storage::{DISK_TIMEOUT, StoreOptions};
 
     #[tokio::test]
-    async fn a_replica_is_mended_on_a_disk_without_room() {
+    async fn a_replica_is_repaired_on_a_full_disk() {
         const LENGTH: usize = 200_001;
         let (base, replica) = (tempfile::tempdir().unwrap(), ReplicaNumber(1));
         let dir = base.path().join("disk");
@@ -221,9 +221,13 @@ mod tests {
         let check = store.verify(chunk(1), replica).await.unwrap();
         assert!(matches!(check, ReplicaCheck::Damaged { .. }), "{check:?}");
 
-        let mut mending = store.begin_mending(chunk(1), replica, known).await.unwrap().unwrap();
-        mending.replace(packet(1, LENGTH)).await.unwrap();
-        mending.finish().await.unwrap();
+        let mut repair = store
+            .begin_block_repair(chunk(1), replica, known)
+            .await
+            .unwrap()
+            .unwrap();
+        repair.replace(packet(1, LENGTH)).await.unwrap();
+        repair.finish().await.unwrap();
         let check = store.verify(chunk(1), replica).await.unwrap();
         assert!(matches!(check, ReplicaCheck::Good { .. }), "{check:?}");
     }
