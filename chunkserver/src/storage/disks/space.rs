@@ -129,12 +129,12 @@ mod tests {
     use super::*;
     use crate::storage::testing::{HANG_TIMEOUT, until};
 
-    /// What the disk of this test says; it hangs while somebody holds it.
+    /// The free space of the test's disk. A measurement hangs while the test holds this lock.
     static FREE: Mutex<u64> = Mutex::new(7);
-    static ASKED: AtomicU64 = AtomicU64::new(0);
+    static MEASUREMENTS: AtomicU64 = AtomicU64::new(0);
 
     fn free(_: &Path) -> Result<Space, DiskError> {
-        ASKED.fetch_add(1, Ordering::Relaxed);
+        MEASUREMENTS.fetch_add(1, Ordering::Relaxed);
         let free = *FREE.lock();
         Ok(Space {
             total: 9,
@@ -144,25 +144,25 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_does_not_tell_its_room_hangs_and_keeps_nobody_waiting() {
+    fn a_measurement_that_hangs_is_noticed_and_blocks_no_caller() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
         let runtime = runtime.unwrap();
         let gauge = Gauge::asking(Path::new("/"), Duration::from_millis(500), free).unwrap();
-        assert_eq!(gauge.last().free, 7);
+        // The lock is taken before the first call of `last`, which may start a measurement.
         let mut held = FREE.lock();
         *held = 3;
-        // Were it this thread that asks, it would wait for itself.
-        until("it hangs", || {
-            assert_eq!(gauge.last().free, 7, "the last answer");
-            gauge.hangs()
+        // A thread that is only waiting for a core counts as hanging too, so wait until it has reached the disk.
+        until("the measurement hangs", || {
+            assert_eq!(gauge.last().free, 7, "the previous result is returned");
+            MEASUREMENTS.load(Ordering::Relaxed) > 1 && gauge.hangs()
         });
-        assert_eq!(ASKED.load(Ordering::Relaxed), 2, "it is asked again and again");
+        assert_eq!(MEASUREMENTS.load(Ordering::Relaxed), 2, "measurements do not pile up");
         assert!(matches!(runtime.block_on(gauge.now()), Err(DiskError::Timeout)));
         drop(held);
-        until("it answers again", || gauge.last().free == 3 && !gauge.hangs());
+        until("the disk responds again", || gauge.last().free == 3 && !gauge.hangs());
         // The next measurement must succeed, so it gets a gauge with a long timeout.
         let gauge = Gauge::asking(Path::new("/"), HANG_TIMEOUT, free).unwrap();
         *FREE.lock() = 4;
-        assert_eq!(runtime.block_on(gauge.now()).unwrap().free, 4, "who waits gets what is");
+        assert_eq!(runtime.block_on(gauge.now()).unwrap().free, 4, "`now` measures again");
     }
 }
