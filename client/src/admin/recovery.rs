@@ -1,5 +1,7 @@
 //! Calls for operators about backups of the masters' state, and about the work that follows a restore.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use gabion_protocol::backup::Manifest;
 use gabion_protocol::ids::MasterId;
@@ -138,6 +140,28 @@ impl Operator {
             .await;
         unpack!(answer, Response::Recovery(RecoveryAnswer::Missing { files, next }) => (files, next))
             .context(|| "cannot list the files with missing chunks")
+    }
+
+    /// Returns every path of the files that lack a chunk, sorted. That includes hard links, snapshots and the trash. A chunk counts
+    /// as missing once the chunkservers with its intact replicas are lost.
+    ///
+    /// # Errors
+    /// As [`Self::missing_files`].
+    pub async fn all_missing_files(&self) -> Result<Vec<MissingFile>, Error> {
+        let (mut all, mut after) = (BTreeMap::<_, u64>::new(), Some(Vec::new()));
+        while let Some(cursor) = after {
+            let page;
+            (page, after) = self.missing_files(cursor).await?;
+            for file in page {
+                *all.entry((file.path, file.is_in_trash)).or_default() += file.missing_bytes;
+            }
+        }
+        let file = |((path, is_in_trash), missing_bytes)| MissingFile {
+            path,
+            is_in_trash,
+            missing_bytes,
+        };
+        Ok(all.into_iter().map(file).collect())
     }
 
     /// Finishes the last restore. From then on the cluster deletes chunks that belong to no file, so they cannot be salvaged.

@@ -13,6 +13,40 @@ use gabion_tests::files::Files;
 use gabion_tests::wait::try_until;
 use gabion_tests::{DEADLINE, Detect, KIB, MIB, content, damage, scaled, seconds, until};
 
+#[test]
+fn missing_chunks_are_listed_with_all_their_files() {
+    let plan = Cluster::plan().masters(1).chunkservers(1);
+    let mut cluster = plan.short_timeouts(Detect::Chunkservers).start();
+    let upload = cluster.gabion().args(["upload", "--replicas", "1", "-", "/f"]);
+    upload.run_with(b"lost").ok();
+    for line in ["cp /f /copy", "snapshot create /@s", "rm /f"] {
+        cluster.gabion().args(line.split(' ')).run().ok();
+    }
+    cluster.kill("c1");
+    cluster.wait_lost("c1");
+    let list = |tool: gabion_tests::command::Tool, options: &str| {
+        let line = format!("admin chunk list --state missing {options}");
+        tool.args(line.split(' ')).run().ok()
+    };
+    let table = list(cluster.operator(), "-o table").text();
+    assert!(
+        table.contains("CHUNK") && table.ends_with("/f  (4 B missing, in the trash)\n"),
+        "{table}"
+    );
+    let json = list(cluster.operator(), "-o json").json();
+    let files = json["files"].as_array().unwrap();
+    let paths: Vec<_> = files.iter().map(|file| file["path"].as_str().unwrap()).collect();
+    assert_eq!(paths, ["/.snapshot/s/copy", "/.snapshot/s/f", "/copy", "/f"]);
+    assert_eq!(
+        list(cluster.operator(), "-o jsonl").json()["id"],
+        json["chunks"][0]["id"]
+    );
+    assert_eq!(list(cluster.operator(), "--files -o jsonl").text().lines().count(), 4);
+    // A client key can list the chunks, but must not see the paths of others.
+    let without_files = list(cluster.gabion(), "-o json").json();
+    assert!(without_files["chunks"] == json["chunks"] && without_files["files"].is_null());
+}
+
 /// One of four servers dies with all it holds: every chunk has three replicas again, each read and compared, and when the
 /// server comes back what is too much goes, and never more.
 #[test]

@@ -6,14 +6,15 @@ use std::time::{Duration, Instant};
 use gabion_client::terminal::{Columns, Failure, Format, Output, Table, text};
 use gabion_protocol::ChunkId;
 use gabion_protocol::messages::master::{
-    ChunkReport, ChunkState, Health, ReplicaRepairState, ReplicaReport, ReplicaState, UnhealthyChunk,
+    ChunkProblem, ChunkReport, ChunkState, Health, ReplicaRepairState, ReplicaReport, ReplicaState, UnhealthyChunk,
 };
 use serde::Serialize;
 
+use super::missing_files::{self, MissingRecord};
 use super::stripe::StripeRecord;
 use crate::args::{ChunkList, ChunkRepair, ChunkShow};
 use crate::context::Context;
-use crate::print::{Named, print_record};
+use crate::print::{Named, print_list, print_record};
 use crate::records::health_name;
 
 /// Longest wait for the result of a repair.
@@ -66,35 +67,81 @@ impl ChunkRecord {
     }
 }
 
+/// The result of `chunk list`, as JSON.
+#[derive(Serialize)]
+struct ListRecord {
+    chunks: Vec<ChunkRecord>,
+    /// The files that lack a chunk. They are listed only with the missing chunks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    files: Option<Vec<MissingRecord>>,
+}
+
 pub(super) async fn list(context: &Context, list: ChunkList) -> Result<(), Failure> {
-    let mut output = Output::stdout();
-    let mut kept = Vec::new();
-    let mut after = None;
+    if list.files {
+        return list_files(context, &list).await;
+    }
+    let (format, mut output) = (list.printing.output, Output::stdout());
+    let (mut chunks, mut after) = (Vec::new(), None);
     loop {
-        let (chunks, next) = context.operator.unhealthy_chunks(list.state, after).await?;
-        for chunk in chunks.iter().map(ChunkRecord::new) {
-            match list.printing.output {
-                // Printed as they come: there may be millions.
-                Format::Jsonl => output.object(Format::Jsonl, &chunk)?,
-                Format::Json | Format::Table => kept.push(chunk),
+        let page;
+        (page, after) = context.operator.unhealthy_chunks(list.state, after).await?;
+        for chunk in page.iter().map(ChunkRecord::new) {
+            match format {
+                // There may be millions, so they are not collected.
+                Format::Jsonl => output.object(format, &chunk)?,
+                Format::Json | Format::Table => chunks.push(chunk),
             }
         }
-        after = next;
         if after.is_none() {
             break;
         }
         context.check_stopped()?;
     }
-    match list.printing.output {
-        Format::Json => output.object(Format::Json, &Named("chunks", &kept))?,
-        Format::Jsonl => {}
-        Format::Table => {
-            let servers = context.operator.status().await?.servers;
-            let names = servers.into_iter().map(|server| (server.server.0, server.name));
-            output.table(&table(&kept, &names.collect(), list.printing.bytes))?;
-        }
+    if format == Format::Jsonl {
+        return output.flush();
+    }
+    let files = match list.state {
+        ChunkProblem::Missing if chunks.is_empty() => Some(Vec::new()),
+        ChunkProblem::Missing => affected_files(context).await?,
+        _ => None,
+    };
+    if format == Format::Json {
+        output.object(format, &ListRecord { chunks, files })?;
+        return output.flush();
+    }
+    let servers = context.operator.status().await?.servers;
+    let names = servers.into_iter().map(|server| (server.server.0, server.name));
+    output.table(&table(&chunks, &names.collect(), list.printing.bytes))?;
+    if let Some(files) = files.filter(|_| !chunks.is_empty()) {
+        output.line("\nAffected files (listed once their chunkservers are lost, not while they are only suspect):")?;
+        missing_files::print(&mut output, format, &files)?;
     }
     output.flush()
+}
+
+/// Returns the files that lack a chunk. Chunks can also be listed with a client key and from older masters, but files cannot, so
+/// that is only a warning.
+async fn affected_files(context: &Context) -> Result<Option<Vec<MissingRecord>>, Failure> {
+    match missing_files::find(context).await {
+        Err(failure) if !failure.is_interrupt() => {
+            context.say(&format!("warning: {}", failure.line()));
+            Ok(None)
+        }
+        found => found.map(Some),
+    }
+}
+
+async fn list_files(context: &Context, list: &ChunkList) -> Result<(), Failure> {
+    if list.state != ChunkProblem::Missing {
+        return Err(Failure::usage(
+            "--files works only for missing chunks",
+            "use --state missing",
+        ));
+    }
+    let files = missing_files::find(context).await?;
+    print_list(list.printing.output, Named("files", &files), &|output| {
+        missing_files::print(output, Format::Table, &files)
+    })
 }
 
 fn table(chunks: &[ChunkRecord], names: &BTreeMap<u32, String>, exact: bool) -> Table {

@@ -13,6 +13,7 @@ mod holder;
 mod inventory;
 mod key;
 mod lookup;
+mod missing_files;
 mod monitoring;
 mod raft;
 mod report;

@@ -5,9 +5,10 @@ use std::time::Duration;
 use gabion_client::procedures::salvage;
 use gabion_client::terminal::{Failure, Format, Output, text};
 use gabion_protocol::ErrorCode;
-use gabion_protocol::messages::master::{MissingFile, RestoreStatus};
+use gabion_protocol::messages::master::RestoreStatus;
 use serde::Serialize;
 
+use super::missing_files::{self, MissingRecord};
 use crate::args::recovery::{self, RestoreFinish};
 use crate::context::Context;
 
@@ -24,13 +25,6 @@ struct StatusRecord<'a> {
     comparing_servers: &'a [String],
     unclaimed_replicas: u64,
     missing: Vec<MissingRecord>,
-}
-
-#[derive(Serialize)]
-struct MissingRecord {
-    path: String,
-    in_trash: bool,
-    missing_bytes: u64,
 }
 
 async fn last_restore(context: &Context) -> Result<RestoreStatus, Failure> {
@@ -86,21 +80,8 @@ pub(crate) async fn status(context: &Context, arguments: recovery::RestoreStatus
         }
     }
     let (format, mut output) = (arguments.printing.output, Output::stdout());
-    let (mut missing, mut count) = (Vec::new(), 0);
-    each_missing(context, &mut |file| {
-        count += 1;
-        match format {
-            Format::Json => missing.push(file),
-            Format::Jsonl => output.object(format, &file)?,
-            Format::Table => {
-                let place = if file.in_trash { ", in the trash" } else { "" };
-                let bytes = text::size(file.missing_bytes);
-                output.line(&format!("{}  ({bytes} missing{place})", text::printable(&file.path)))?;
-            }
-        }
-        Ok(())
-    })
-    .await?;
+    let missing = missing_files::find(context).await?;
+    let count = missing.len() as u64;
     if format == Format::Json {
         let record = StatusRecord {
             timeline: status.timeline.0,
@@ -113,6 +94,8 @@ pub(crate) async fn status(context: &Context, arguments: recovery::RestoreStatus
             missing,
         };
         output.object(format, &record)?;
+    } else {
+        missing_files::print(&mut output, format, &missing)?;
     }
     output.flush()?;
     context.say(&summary(&status, count).join("\n"));
@@ -125,37 +108,6 @@ pub(crate) async fn status(context: &Context, arguments: recovery::RestoreStatus
     Err(Failure::Told {
         exit_code: code.exit_code(),
     })
-}
-
-/// Passes each file that lacks a chunk to `take`, once, although it may continue on the next page.
-async fn each_missing(
-    context: &Context,
-    take: &mut dyn FnMut(MissingRecord) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let (mut after, mut held) = (Some(Vec::new()), None::<MissingRecord>);
-    while let Some(cursor) = after {
-        context.check_stopped()?;
-        let files;
-        (files, after) = context.operator.missing_files(cursor).await?;
-        for MissingFile {
-            path,
-            is_in_trash: in_trash,
-            missing_bytes,
-        } in files
-        {
-            match &mut held {
-                Some(last) if (&last.path, last.in_trash) == (&path, in_trash) => last.missing_bytes += missing_bytes,
-                _ => held
-                    .replace(MissingRecord {
-                        path,
-                        in_trash,
-                        missing_bytes,
-                    })
-                    .map_or(Ok(()), &mut *take)?,
-            }
-        }
-    }
-    held.map_or(Ok(()), take)
 }
 
 fn summary(status: &RestoreStatus, missing: u64) -> Vec<String> {

@@ -23,15 +23,22 @@ States:
   damaged   one of its replicas was reported as damaged
   missing   no responsive chunkserver has an intact replica
 
+Missing chunks are followed by all paths of the affected files, including hard links, snapshots
+and the trash. With -o jsonl, you get either the chunks or, with --files, the files. A file
+is listed once its chunkservers are lost, not while they are only suspect.
+
 Examples:
   # List the under-replicated chunks
   gabion admin chunk list --state under
-  # List the unreadable chunks as JSON
-  gabion admin chunk list --state missing -o jsonl")]
+  # List the files that have unreadable chunks, as JSON
+  gabion admin chunk list --state missing --files -o jsonl")]
 pub(crate) struct ChunkList {
     /// Which chunks to list: `under` (under-replicated), `damaged` or `missing`
     #[arg(long, value_name = "STATE", value_parser = trouble)]
     pub(crate) state: ChunkProblem,
+    /// List only the files that have missing chunks
+    #[arg(long)]
+    pub(crate) files: bool,
     #[command(flatten)]
     pub(crate) printing: PrintingSizes,
 }

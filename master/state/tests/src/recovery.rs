@@ -2,8 +2,8 @@
 
 use gabion_protocol::health::EventsFrom;
 use gabion_protocol::ids::{ChunkId, ReplicaNumber};
-use gabion_protocol::limits::EVENT_KEEP_MS;
-use gabion_protocol::messages::master::{AdminStateChange, Damage};
+use gabion_protocol::limits::{EVENT_KEEP_MS, MESSAGE_BYTES_MAX};
+use gabion_protocol::messages::master::{AdminStateChange, ChangeOptions, Damage, EditAction, MissingFile};
 
 use super::*;
 use gabion_state::access::keys::are_clients_suspended;
@@ -187,30 +187,85 @@ fn a_replica_that_was_being_made_is_adopted_and_verified_before_another_one_goes
     assert_eq!(drop_first(&mut machine), 1);
 }
 
+/// Returns the files that lack a chunk, from all pages. `answers` says whether the chunkservers respond.
+fn listed(machine: &Machine, answers: bool) -> Vec<String> {
+    let (mut all, mut after) = (Vec::new(), Some(Vec::new()));
+    while let Some(cursor) = after {
+        let files;
+        (files, after) = missing_files(&machine.rows, &|_| answers, &cursor).unwrap();
+        assert!(gabion_protocol::messages::encode(&files).len() < MESSAGE_BYTES_MAX);
+        let line = |file: MissingFile| format!("{} {} {}", file.path, file.is_in_trash, file.missing_bytes);
+        all.extend(files.into_iter().map(line));
+    }
+    all
+}
+
+fn link(file: Ino, at: &str) -> ClientCommand {
+    access::edit(
+        (Ino::ROOT, path(at)),
+        EditAction::HardLink { file },
+        ChangeOptions::default(),
+    )
+}
+
+fn snapshot(directory: &str, name: &str) -> ClientCommand {
+    let (path, name) = (path(directory), name.to_owned());
+    ClientCommand::CreateSnapshot { path, name }
+}
+
+#[test]
+fn every_path_to_a_missing_chunk_is_listed() {
+    let (mut machine, mut client) = at_newest_level();
+    client.run(&mut machine, mkdir("/d")).unwrap();
+    client.run(&mut machine, mkdir("/old")).unwrap();
+    let file = client.put(&mut machine, "/d/f", 2).ino;
+    let (path, recursive) = (path("/old"), true);
+    for command in [
+        snapshot("/", "before-link"),
+        link(file, "/d/link"),
+        link(file, "/old/link"),
+        snapshot("/d", "s"),
+        ClientCommand::MoveToTrash { path, recursive },
+    ] {
+        client.run(&mut machine, command).unwrap();
+    }
+    let all = [
+        "/.snapshot/before-link/d/f false 20",
+        "/d/.snapshot/s/f false 20",
+        "/d/.snapshot/s/link false 20",
+        "/d/f false 20",
+        "/d/link false 20",
+        "/old/link true 20",
+    ];
+    assert_eq!(listed(&machine, false), all);
+}
+
+#[test]
+fn the_paths_of_one_extent_continue_on_the_next_page() {
+    let (mut machine, mut client) = at_newest_level();
+    let file = client.put(&mut machine, "/f", 1).ino;
+    for number in 1..40 {
+        client
+            .run(&mut machine, link(file, &format!("/{number:0200}")))
+            .unwrap();
+    }
+    for number in 1..40 {
+        client.run(&mut machine, snapshot("/", &format!("s{number}"))).unwrap();
+    }
+    let all = listed(&machine, false);
+    assert!(all.iter().all(|line| line.ends_with(" false 10")));
+    let distinct = BTreeSet::from_iter(&all).len();
+    assert_eq!((all.len(), distinct), (1600, 1600));
+}
+
 #[test]
 fn files_that_lack_chunks_are_listed_wherever_they_are() {
     let (mut machine, mut client) = at_newest_level();
     client.run(&mut machine, mkdir("/d")).unwrap();
     client.run(&mut machine, mkdir("/trashed")).unwrap();
     client.put(&mut machine, "/d/in-snapshot", 1);
-    let (path, name) = (path("/d"), "s".to_owned());
-    client
-        .run(&mut machine, ClientCommand::CreateSnapshot { path, name })
-        .unwrap();
+    client.run(&mut machine, snapshot("/d", "s")).unwrap();
     client.run(&mut machine, remove("/d/in-snapshot", false)).unwrap();
-    let listed = |machine: &Machine, answers: bool| {
-        let (mut all, mut after) = (Vec::new(), Some(Vec::new()));
-        while let Some(cursor) = after {
-            let files;
-            (files, after) = missing_files(&machine.rows, &|_| answers, &cursor).unwrap();
-            all.extend(
-                files
-                    .into_iter()
-                    .map(|file| format!("{} {} {}", file.path, file.is_in_trash, file.missing_bytes)),
-            );
-        }
-        all
-    };
     assert_eq!(listed(&machine, false), ["/d/.snapshot/s/in-snapshot false 10"]);
     pass_a_day(&mut machine);
     let mut client = Client::new(&machine, 2);

@@ -136,6 +136,6 @@ pub struct MissingFile {
     pub path: String,
     /// Whether the file is in the trash; the path is its former one then.
     pub is_in_trash: bool,
-    /// The bytes that cannot be read. A file may continue on the next page, which then counts the rest.
+    /// The bytes that cannot be read. A path may appear on several pages, each of which counts a part.
     pub missing_bytes: u64,
 }

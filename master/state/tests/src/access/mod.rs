@@ -336,7 +336,7 @@ fn byte_quota(bytes: u64) -> QuotaChange {
     })
 }
 
-fn edit((base, path): (Ino, FsPath), action: EditAction, options: ChangeOptions) -> ClientCommand {
+pub(super) fn edit((base, path): (Ino, FsPath), action: EditAction, options: ChangeOptions) -> ClientCommand {
     ClientCommand::Edit(Box::new(Edit {
         base,
         path,
