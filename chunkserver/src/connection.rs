@@ -38,6 +38,7 @@ pub(crate) async fn serve(
 ) {
     let masters = pipeline.masters.clone();
     let mut retired = std::pin::pin!(masters.wait_until_retired(&connection.peer().introduction.identity));
+    let mut restored = std::pin::pin!(masters.wait_until_restored());
     let mut session = ConnectionHandler {
         share: pipeline.share(),
         proxy: Arc::new(Proxy::new(pipeline.stripes.clone())),
@@ -59,6 +60,10 @@ pub(crate) async fn serve(
             }
             () = &mut retired => {
                 tracing::info!(peer = %connection.peer(), "closing a connection, because its root key has been retired");
+                break;
+            }
+            () = &mut restored => {
+                tracing::info!(peer = %connection.peer(), "closing a connection, because its ticket predates a restore");
                 break;
             }
             // Running streams may end; new requests are refused, so that clients go to other servers.
@@ -395,7 +400,7 @@ async fn describe(pipeline: &Pipeline, token: &Token) -> Answer<ReplicaRecord> {
 /// Checks the right to read, before any IO.
 fn reading(pipeline: &Pipeline, token: &Token) -> Result<Grant, WireError> {
     let (own, now) = pipeline.masters.standing_for_readers()?;
-    token.check(own, &pipeline.masters.dialer().key, Mode::Read, now)
+    token.check(own, &pipeline.masters.token_key(), Mode::Read, now)
 }
 
 /// Sends a reply without payload.

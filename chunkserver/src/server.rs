@@ -277,5 +277,5 @@ fn admit(masters: &Masters, hello: &Hello) -> Result<Key, WireError> {
     if ticket.expires <= now {
         return refuse("its access ticket has expired");
     }
-    Ok(connection_key(&masters.dialer().key, ticket))
+    Ok(connection_key(&masters.token_key(), ticket))
 }

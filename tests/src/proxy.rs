@@ -360,6 +360,7 @@ impl LateOrders {
                 | Order::CompactWithHint(..)
                 | Order::Verify { .. }
                 | Order::RetireRoots { .. }
+                | Order::TokenTimeline(_)
                 | Order::BalanceDisks { .. }
                 | Order::Encode(_)
                 | Order::CheckStripe(_) => None,

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use gabion_protocol::frame::Kind;
-use gabion_protocol::keys::{FIRST_ROOT, Identity};
+use gabion_protocol::keys::{FIRST_ROOT, Identity, Key};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{AppendBatch, RecordPosition, Request, Response, ServerAccess};
 use gabion_protocol::net::{Connection, Dialer};
-use gabion_protocol::{Action, Epoch, ErrorCode, ServerId, StateTime, WireError};
+use gabion_protocol::{Action, Epoch, ErrorCode, ServerId, StateTime, Timeline, WireError};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -60,6 +60,8 @@ pub(super) struct Inner {
     pub(super) discovered_masters: watch::Sender<BTreeSet<String>>,
     /// The number of the oldest root key that is not retired. Every heartbeat reply repeats it, so it is not stored.
     pub(super) oldest_root: watch::Sender<u32>,
+    /// The newest timeline that a master signs tokens and tickets for, and their key. Every heartbeat reply repeats the timeline.
+    pub(super) token_key: watch::Sender<(Timeline, Key)>,
     /// Live connections by address.
     pub(super) connections: Mutex<BTreeMap<String, Connection>>,
     /// The master that appended records last: the leader, as far as is known.
@@ -103,6 +105,7 @@ impl Masters {
     pub async fn new(options: MastersOptions, store: Store, streams: Arc<AtomicU32>) -> Result<Self, WireError> {
         let epoch = store.epoch().await?;
         Ok(Self(Arc::new(Inner {
+            token_key: watch::Sender::new((Timeline::FIRST, options.dialer.key.clone())),
             options,
             store,
             clock: StateClock::default(),

@@ -227,7 +227,7 @@ impl Masters {
             return Err(unexpected(connection));
         };
         // Before the clock is set, because this server admits peers from then on.
-        self.note_retired_roots(&ordered);
+        self.note_invalid_keys(&ordered);
         let Some(epoch) = epoch else {
             inner.clock.update(now, false);
             self.update_masters(masters, false);
@@ -252,15 +252,19 @@ impl Masters {
         Ok(true)
     }
 
-    /// Records which root keys are retired. A retirement is permanent, so any master's report of it counts.
-    fn note_retired_roots(&self, orders: &[Order]) {
+    /// Records which root keys and timelines are no longer valid. Neither is ever undone, so any master's report counts.
+    fn note_invalid_keys(&self, orders: &[Order]) {
         for order in orders {
-            if let Order::RetireRoots { oldest } = *order {
-                self.0.oldest_root.send_if_modified(|known| {
-                    let is_news = oldest > *known;
-                    *known = oldest.max(*known);
-                    is_news
-                });
+            match *order {
+                Order::RetireRoots { oldest } => {
+                    self.0.oldest_root.send_if_modified(|known| {
+                        let is_news = oldest > *known;
+                        *known = oldest.max(*known);
+                        is_news
+                    });
+                }
+                Order::TokenTimeline(timeline) => self.advance_token_timeline(timeline),
+                _ => {}
             }
         }
     }
@@ -274,7 +278,7 @@ impl Masters {
             match order {
                 Order::BalanceDisks { threshold_ppm } => disk_balance = Some((threshold_ppm, Instant::now())),
                 Order::Drop { chunk, replica } if drops.len() < BATCH_ROWS_MAX => drops.push((chunk, replica)),
-                Order::Drop { .. } | Order::RetireRoots { .. } => {}
+                Order::Drop { .. } | Order::RetireRoots { .. } | Order::TokenTimeline(_) => {}
                 Order::Replicate(order) => replications.push(order),
                 Order::Compact(order) => compactions.push(order),
                 Order::CompactWithHint(order, hint) => compactions.push(CompactOrder { hint, ..order }),

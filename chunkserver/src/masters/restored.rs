@@ -2,7 +2,8 @@
 //!
 //! The epoch that the server has stored tells the newest timeline that it knows.
 
-use gabion_protocol::{Action, ChunkId, Epoch, ErrorCode, WireError};
+use gabion_protocol::keys::Key;
+use gabion_protocol::{Action, ChunkId, Epoch, ErrorCode, Timeline, WireError};
 
 use super::handle::Masters;
 
@@ -28,6 +29,28 @@ impl Masters {
             );
         }
         Ok(())
+    }
+
+    /// Returns the key with which the masters sign tokens and tickets for this server.
+    pub(crate) fn token_key(&self) -> Key {
+        self.0.token_key.borrow().1.clone()
+    }
+
+    /// Stops accepting the tokens and tickets of the timelines before `timeline`.
+    pub(super) fn advance_token_timeline(&self, timeline: Timeline) {
+        self.0.token_key.send_if_modified(|known| {
+            let is_newer = timeline > known.0;
+            if is_newer {
+                *known = (timeline, self.dialer().key.for_timeline(timeline));
+            }
+            is_newer
+        });
+    }
+
+    /// Waits until a restore invalidates the tickets that are valid now.
+    pub(crate) async fn wait_until_restored(&self) {
+        // The sender lives in self, so waiting cannot fail.
+        let _ = self.0.token_key.subscribe().changed().await;
     }
 
     /// Refuses a client's write of a chunk that was allocated before the last restore. Otherwise former masters that still run

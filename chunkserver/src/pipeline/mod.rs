@@ -168,7 +168,7 @@ impl Pipeline {
         if spec.chain.iter().skip(1).any(|hop| hop.server == own) {
             return Err(malformed("the replication chain contains this chunkserver twice"));
         }
-        let grant = head.token.check(own, &self.masters.dialer().key, Mode::Write, now)?;
+        let grant = head.token.check(own, &self.masters.token_key(), Mode::Write, now)?;
         if (grant.chunk, grant.generation) != (spec.chunk, spec.generation) {
             return Err(WireError::new(
                 ErrorCode::BadToken,

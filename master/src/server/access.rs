@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::config::Span;
-use gabion_protocol::ids::{ChunkId, ClusterId, ReplicaNumber, ServerId, SessionId, StateTime};
+use gabion_protocol::ids::{ChunkId, ClusterId, ReplicaNumber, ServerId, SessionId, StateTime, Timeline};
 use gabion_protocol::keys::{Identity, Key, Role, Ticket, wrap_connection_key};
 use gabion_protocol::limits::TICKET_MS;
 use gabion_protocol::messages::master::{ChunkGrant, Entry, Located, Replica, ServerAccess, ServerInfo};
@@ -31,6 +31,7 @@ use gabion_state::key::Server;
 use gabion_state::key::{Chunk, Phase, ReplicaState};
 use gabion_state::read;
 use gabion_state::reply::GrantedChunk;
+use gabion_state::restored;
 use gabion_state::roots;
 use gabion_state::rows::{Rows, RowsError};
 use gabion_state::unlinked;
@@ -44,11 +45,22 @@ pub(super) struct Keys {
 }
 
 impl Keys {
-    /// Derives the key that the chunkserver `id`, whose row is `server`, has registered with.
+    /// Derives the key that signs tokens and tickets for the chunkserver `id`, whose row is `server`.
     ///
     /// # Errors
     /// [`RowsError`] if the rows cannot be read.
     pub(super) fn of_server(&self, rows: &dyn Rows, id: ServerId, server: &Server) -> Result<Key, RowsError> {
+        self.of_server_in(restored::token_timeline(rows)?, rows, id, server)
+    }
+
+    /// As [`Self::of_server`], but `rows` need to contain only the chunkservers.
+    fn of_server_in(
+        &self,
+        timeline: Timeline,
+        rows: &dyn Rows,
+        id: ServerId,
+        server: &Server,
+    ) -> Result<Key, RowsError> {
         let holder = Identity {
             role: Role::Chunkserver,
             id: server.name.clone(),
@@ -59,7 +71,7 @@ impl Keys {
             // There is no choice, so the row need not be read.
             None => files.current.number,
         };
-        Ok(self.ring.signing_key(&holder, root))
+        Ok(self.ring.signing_key(&holder, root).for_timeline(timeline))
     }
 
     /// Returns how `asker` reaches the chunkserver `id`, which has the key `server_key`: its address, a ticket that is valid
@@ -103,6 +115,7 @@ pub(super) struct Signer<'a> {
     pub(super) token_ms: u64,
     /// How long a token to read is valid, in milliseconds.
     read_ms: u64,
+    timeline: Timeline,
     /// The shared table of chunkservers, unless it is outdated. It is at least as new as `rows`, and cheaper to search.
     table: Option<Arc<ServerRows>>,
     servers: BTreeMap<ServerId, (Server, Key)>,
@@ -134,6 +147,7 @@ impl<'a> Signer<'a> {
             now: read::now(rows)?,
             token_ms,
             read_ms: read_ms.unwrap_or(token_ms),
+            timeline: restored::token_timeline(rows)?,
             table: keys.grant_rows.current_servers(),
             servers: BTreeMap::new(),
         })
@@ -145,7 +159,7 @@ impl<'a> Signer<'a> {
         if !self.servers.contains_key(&id)
             && let Some(server) = read::server(rows, id)?
         {
-            let key = self.keys.of_server(rows, id, &server)?;
+            let key = self.keys.of_server_in(self.timeline, rows, id, &server)?;
             self.servers.insert(id, (server, key));
         }
         Ok(self.servers.get(&id))

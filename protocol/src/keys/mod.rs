@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::error::{ErrorCode, WireError};
-use crate::ids::{ClusterId, ServerId, StateTime};
+use crate::ids::{ClusterId, ServerId, StateTime, Timeline};
 use crate::messages::encode;
 
 pub use file::{KeyFile, KeyFileError, KeyOwner, RootKey};
@@ -129,6 +129,8 @@ pub enum Purpose {
     Fingerprint,
     /// Signing the list of revoked keys that chunkservers store for the masters.
     Revocations,
+    /// Deriving the key for one timeline's tokens and tickets from a chunkserver's key.
+    Timeline,
 }
 
 impl Purpose {
@@ -143,6 +145,7 @@ impl Purpose {
             Self::Record => b"gabion record v1",
             Self::Fingerprint => b"gabion fingerprint v1",
             Self::Revocations => b"gabion revocations v1",
+            Self::Timeline => b"gabion timeline v1",
         }
     }
 }
@@ -224,6 +227,16 @@ impl Key {
     #[must_use]
     pub fn identity_key(&self, cluster: ClusterId, identity: &Identity) -> Self {
         self.derive(Purpose::Identity, &encode(&(cluster, identity)))
+    }
+
+    /// Returns the key that signs tokens and tickets in `timeline`, derived from this chunkserver key. A restore turns state
+    /// time back, so with a single key it would make expired tokens valid again.
+    #[must_use]
+    pub fn for_timeline(&self, timeline: Timeline) -> Self {
+        match timeline {
+            Timeline::FIRST => self.clone(),
+            later => self.derive(Purpose::Timeline, &encode(&later)),
+        }
     }
 }
 

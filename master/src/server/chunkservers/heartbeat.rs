@@ -277,6 +277,8 @@ impl Master {
         let now = read::now(rows)?;
         let oldest = self.keys.ring.oldest();
         orders.extend((oldest > FIRST_ROOT).then_some(Order::RetireRoots { oldest }));
+        let timeline = gabion_state::restored::token_timeline(rows)?;
+        orders.extend((timeline != gabion_protocol::Timeline::FIRST).then_some(Order::TokenTimeline(timeline)));
         Ok(Response::HeartbeatReply {
             epoch,
             now,

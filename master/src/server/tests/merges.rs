@@ -20,6 +20,7 @@ fn build_order(orders: &[Order]) -> Option<CompactOrder> {
         | Order::Drop { .. }
         | Order::Verify { .. }
         | Order::RetireRoots { .. }
+        | Order::TokenTimeline(_)
         | Order::BalanceDisks { .. }
         | Order::Encode(_)
         | Order::CheckStripe(_) => None,

@@ -70,3 +70,16 @@ pub(super) fn recovery() -> Vec<String> {
     all.extend(lines("master response", &answers.map(Response::Recovery)));
     all
 }
+
+#[test]
+fn golden_token_timeline() {
+    use crate::keys::{Key, Purpose, hex};
+    let (key, timeline) = (Key::from_bytes([9; 32]), crate::Timeline(300));
+    assert_eq!(
+        lines("order", &[master::Order::TokenTimeline(timeline)]),
+        ["order 09ac02"]
+    );
+    assert_eq!(key.for_timeline(crate::Timeline::FIRST), key);
+    let mac = key.for_timeline(timeline).mac(Purpose::Token, &[]);
+    assert_eq!(hex(&mac), "732ac7d30faff6982e26304c11dcc53d");
+}

@@ -110,6 +110,9 @@ pub enum Order {
         /// How far a disk's utilisation may be from the server's mean, in millionths of the disk's space.
         threshold_ppm: u32,
     },
+    /// Accept only tokens and tickets that are signed for this timeline; see [`crate::keys::Key::for_timeline`]. Every master of a
+    /// restored cluster repeats this with each heartbeat. Needs [`super::LEVEL_SUSPENSION`].
+    TokenTimeline(crate::ids::Timeline),
 }
 
 /// An order to make a replica of a sealed chunk from others.

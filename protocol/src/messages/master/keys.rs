@@ -9,7 +9,7 @@ use crate::path::FsPath;
 
 /// The first feature level at which keys can be confined and revoked, and at which the masters keep an audit trail.
 pub const LEVEL_ACCESS: u32 = 3;
-/// The first feature level at which a restore suspends all client keys.
+/// The first feature level at which a restore suspends all client keys, and invalidates all earlier tokens and tickets.
 pub const LEVEL_SUSPENSION: u32 = 4;
 
 /// An operator's request about keys.

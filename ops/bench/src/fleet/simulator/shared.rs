@@ -118,7 +118,7 @@ impl Shared {
             Order::Verify { chunk, replica } => server.state.lock().done.push(OrderResult::Intact { chunk, replica }),
             Order::Encode(order) => self.encode(server, &order),
             Order::CheckStripe(stripe) => self.check(server, &stripe),
-            Order::RetireRoots { .. } | Order::BalanceDisks { .. } => {}
+            Order::RetireRoots { .. } | Order::TokenTimeline(_) | Order::BalanceDisks { .. } => {}
         }
     }
 
