@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 #[cfg(doc)]
 use gabion_protocol::ErrorCode;
-use gabion_protocol::hello::Target;
+use gabion_protocol::hello::{BOOT_OF_RECOVERY_TOOL, Target};
 use gabion_protocol::ids::{Incarnation, MasterId, ServerId};
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::LIST_PAGE_MAX;
@@ -66,7 +66,11 @@ impl Client {
         let dialer = Dialer {
             cluster: config.key.cluster,
             identity,
-            boot: 0,
+            boot: if config.is_recovery_tool {
+                BOOT_OF_RECOVERY_TOOL
+            } else {
+                0
+            },
             incarnation: Incarnation::random(),
             key: config.key.key.clone(),
             ticket: None,

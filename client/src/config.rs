@@ -63,6 +63,9 @@ pub struct Config {
     pub bandwidth: u64,
     /// Whether the client insists on TLS.
     pub tls: ClientTls,
+    /// Whether an operator key can access files while a restore of the masters has suspended all other access. Never set this
+    /// in a program that serves files to others, because the restore may have undone changes that closed access.
+    pub is_recovery_tool: bool,
 }
 
 /// When a client encrypts its connections.
@@ -153,7 +156,15 @@ impl Config {
             memory_bytes_max: MEMORY_BYTES_MAX,
             bandwidth: 0,
             tls: ClientTls::Auto,
+            is_recovery_tool: false,
         }
+    }
+
+    /// Sets [`Self::is_recovery_tool`].
+    #[must_use]
+    pub fn for_recovery_tool(mut self) -> Self {
+        self.is_recovery_tool = true;
+        self
     }
 
     /// Sets whether the client insists on TLS. `None` keeps what the environment or the file says.

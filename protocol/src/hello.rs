@@ -73,6 +73,10 @@ pub const LEVEL_LARGE_FLEETS: u32 = 3;
 /// The feature level from which on chunkservers take several small chunks in one request, and masters several commands.
 pub const LEVEL_BATCHES: u32 = 2;
 
+/// The [`PeerInfo::boot`] of a program with which operators recover a cluster. After a restore, an operator key can access files
+/// only through such a program until the keys are resumed. This keeps mounts and gateways from serving with outdated settings.
+pub const BOOT_OF_RECOVERY_TOOL: u64 = 1;
+
 /// Returns the highest cluster level at which a chunkserver may serve, if its program supports `supported`.
 #[must_use]
 pub fn cluster_level_for_chunkserver(supported: u32) -> u32 {
@@ -93,7 +97,8 @@ pub struct Target {
 pub struct PeerInfo {
     /// Its identity, which the handshake proves.
     pub identity: Identity,
-    /// Number of its starts, synced to disk before it connects to any peer; 0 for programs without a directory.
+    /// Number of its starts, synced to disk before it connects to any peer. Programs without a directory send 0 or
+    /// [`BOOT_OF_RECOVERY_TOOL`].
     pub boot: u64,
     /// Identifies this run of the process: two processes with one boot counter use copies of one directory.
     pub incarnation: Incarnation,

@@ -34,6 +34,7 @@ impl Context {
             key_file: connection.key_file.clone(),
             wait: connection.wait.map(|wait| wait.0),
         })?
+        .for_recovery_tool()
         .with_tls(connection.tls)
         .with_bandwidth(verb.bandwidth());
         let timeout = config.wait;

@@ -42,8 +42,10 @@ impl AccessPlan {
                 .to_owned(),
             false => format!(
                 "To keep closed access closed, the restored cluster will require TLS, and will suspend all client keys until \
-                 you run `gabion admin key resume`.{default} Operator keys are not suspended, so stop any mount or S3 \
-                 gateway that uses one before you start the master."
+                 you run `gabion admin key resume`.{default} Mounts and S3 gateways are suspended even if they use \
+                 an operator key.\n\
+                 Operator keys work for the recovery as soon as one chunkserver has reported the revoked keys. A key whose \
+                 revocation that chunkserver has missed works too, until another one reports it or you revoke it again."
             ),
         };
         format!(
@@ -51,7 +53,7 @@ impl AccessPlan {
              - the grants of client keys, and the default for keys without a grant\n  \
              - revoked keys, unless a chunkserver has stored the revocation, which it does from feature level 4 on\n  \
              - the TLS mode\n  \
-             - S3 access keys, bucket policies, ACLs and public access blocks\n  \
+             - S3 access keys (a removed one comes back), bucket policies, ACLs and public access blocks\n  \
              - the owners and permissions of files\n  \
              - the records of the audit trail\n\
              {action}"

@@ -191,6 +191,7 @@ async fn ask(common: Common, check: Check) -> Result<(), Failure> {
         key_file: common.key_file,
         wait: common.wait.map(|wait| wait.0),
     })?
+    .for_recovery_tool()
     .with_tls(common.tls);
     let wait = config.wait;
     let client = Client::connect(config).await?;

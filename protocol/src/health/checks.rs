@@ -83,7 +83,7 @@ checks! {
          empty directories, unused ids and `join = true`, and add them to this cluster with `gabion admin raft add`.";
     CLIENTS_SUSPENDED: Error, exit 5, grace 0,
         "The masters were restored, and `gabion admin key resume` has not been run yet.",
-        "Only operator keys can use the cluster, because the restore may have undone changes that closed access.",
+        "Only the commands of operators work, because the restore may have undone changes that closed access.",
         "Repeat any changes to grants, revocations and S3 access that the restore has undone. Then run `gabion \
          admin key resume`.";
     MASTERS_FULL: Error, exit 9, grace 0,

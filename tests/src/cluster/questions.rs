@@ -31,7 +31,7 @@ impl Cluster {
         Dialer {
             cluster: self.root.cluster,
             identity,
-            boot: 0,
+            boot: gabion_protocol::hello::BOOT_OF_RECOVERY_TOOL,
             incarnation: Incarnation::random(),
             key: self.operator.key.clone(),
             ticket: None,

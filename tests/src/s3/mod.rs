@@ -87,13 +87,19 @@ impl Gateway {
     /// As [`Self::start`], with another build of the gateway.
     #[must_use]
     pub fn start_program(cluster: &Cluster, program: &Path, arguments: &[&str]) -> Self {
+        Self::start_with(cluster, cluster.access(), program, arguments)
+    }
+
+    /// As [`Self::start_program`], with another key or other masters.
+    #[must_use]
+    pub fn start_with(cluster: &Cluster, access: Access, program: &Path, arguments: &[&str]) -> Self {
         // Tests choose lower numbers for their own spare addresses.
         static NEXT: AtomicU16 = AtomicU16::new(1000);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let address = cluster.spare_address(number);
         let launcher = Launcher {
             program: program.to_owned(),
-            access: cluster.access(),
+            access,
             arguments: [&["--listen", &address], arguments]
                 .concat()
                 .into_iter()

@@ -4,11 +4,16 @@ use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
 use std::sync::mpsc;
 
+use gabion_protocol::frame::Kind;
 use gabion_protocol::keys::{Identity, Key, Role};
-use gabion_protocol::messages::master::RevocationList;
+use gabion_protocol::messages::data;
+use gabion_protocol::messages::master::{Located, RevocationList};
+use gabion_protocol::net::Connection;
 use gabion_protocol::tls::TlsMode;
+use gabion_protocol::{ErrorCode, WireError};
 use gabion_tests::cluster::Access;
 use gabion_tests::command::{Outcome, Running, Tool};
+use gabion_tests::s3::Gateway;
 use gabion_tests::{Cluster, DEADLINE, until};
 use serde_json::Value;
 
@@ -159,6 +164,91 @@ fn a_survivor_that_has_missed_changes_opens_nothing() {
         cluster.wait_ready();
         Some(cluster.scratch("survivor"))
     });
+}
+
+#[test]
+fn a_revoked_operator_key_does_not_work_before_a_chunkserver_has_reported() {
+    let mut cluster = plan().masters(1).chunkservers(1).start();
+    issue(&cluster, "operator", "eve");
+    back_up(&cluster).run().ok();
+    operate(&cluster, "admin key revoke eve --role operator --apply");
+    await_stored(&cluster, "c1", 1);
+    cluster.kill("c1");
+    let source = backups(&cluster);
+    restore(&mut cluster, Some(source), &[]);
+    operate(&cluster, "admin raft status");
+    for line in ["ls /", "admin key resume --apply"] {
+        until("the key is told to wait for a chunkserver", DEADLINE, || {
+            let outcome = run_as(&cluster, "eve", &format!("--wait 1s {line}"));
+            assert_ne!(outcome.code(), 0, "{outcome}");
+            outcome.stderr.contains("no chunkserver has reported").then_some(())
+        });
+    }
+    cluster.start("c1");
+    run_as(&cluster, "eve", "ls /").fails(DENIED, &["revoked"]);
+    operate(&cluster, "ls /");
+}
+
+#[test]
+fn tokens_and_tickets_from_before_a_restore_are_refused() {
+    let mut cluster = Cluster::plan().masters(1).chunkservers(1).start();
+    let upload = cluster.gabion().args(["upload", "--replicas", "1", "-", "/f"]);
+    upload.run_with(b"secret").ok();
+    back_up(&cluster).run().ok();
+    let dial = |cluster: &Cluster, file: &Located| cluster.dial_server(&file.servers[0], &file.servers[0].address);
+    let read = |cluster: &Cluster, connection: &Connection, file: &Located| -> Result<_, WireError> {
+        let (token, offset, length) = (file.extents[0].replicas[0].token, 0, 6);
+        let request = data::Request::Read { token, offset, length };
+        let call = connection.call::<_, data::Response>(Kind::DataRequest, &request, bytes::Bytes::new(), DEADLINE);
+        Ok(cluster.runtime().block_on(call)?.1)
+    };
+    // The second restore invalidates what the first restored master has issued.
+    for _ in 0..2 {
+        let saved = cluster.locate("/f");
+        let open = dial(&cluster, &saved).unwrap();
+        assert_eq!(read(&cluster, &open, &saved).unwrap(), "secret");
+        let source = backups(&cluster);
+        restore(&mut cluster, Some(source), &[]);
+        cluster.wait_ready();
+        assert_eq!(operate(&cluster, "cat /f").text(), "secret");
+
+        assert_eq!(read(&cluster, &open, &saved).unwrap_err().code, ErrorCode::Unreachable);
+        assert_eq!(dial(&cluster, &saved).unwrap_err().code, ErrorCode::WrongKey);
+        let fresh = dial(&cluster, &cluster.locate("/f")).unwrap();
+        let refusal = read(&cluster, &fresh, &saved).unwrap_err();
+        assert!(refusal.message.contains("signature"), "{refusal}");
+    }
+}
+
+#[test]
+fn a_gateway_with_an_operator_key_is_suspended_until_its_access_keys_are_reviewed() {
+    let mut cluster = plan().masters(1).start();
+    let access = Access {
+        key_file: cluster.path().join("operator.key"),
+        ..cluster.access()
+    };
+    let program = cluster.program("gabion-s3");
+    let mut s3 = Gateway::start_with(&cluster, access.clone(), &program, &[]);
+    let [removed, kept] = ["removed", "kept"].map(|name| s3.add_key(&[name]));
+    back_up(&cluster).run().ok();
+    s3.keys().args(["remove", "removed"]).run().ok();
+    s3.kill();
+    let source = backups(&cluster);
+    restore(&mut cluster, Some(source), &[]);
+    cluster.wait_ready();
+
+    // The restore has brought the key back, but no gateway can read it.
+    assert!(s3.keys().arg("list").run().ok().text().contains("removed"));
+    until("the gateway is told that it is suspended", DEADLINE, || {
+        let serve = access.tool(&program).env("GABION_WAIT", "1s");
+        let serve = serve.args(["--listen", &cluster.spare_address(1)]);
+        serve.run().unlike(5, &["suspended"]).is_none().then_some(())
+    });
+    s3.keys().args(["remove", "removed"]).run().ok();
+    operate(&cluster, "admin key resume --apply");
+    s3.restart();
+    s3.request("GET", "/").key(&kept).ok();
+    s3.request("GET", "/").key(&removed).fails(403, "InvalidAccessKeyId");
 }
 
 #[test]

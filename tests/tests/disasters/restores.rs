@@ -182,9 +182,10 @@ fn a_restore_that_is_killed_at_any_step_can_be_completed() {
     for nth in 1.. {
         copy(&original, &dir);
         let killed = Tool::new(Path::new("/usr/bin/strace")).args(killing_strace("rename", nth));
-        let killed = killed
-            .arg(cluster.program("gabion-master"))
-            .args(["restore", "--apply", "--config"]);
+        let killed =
+            killed
+                .arg(cluster.program("gabion-master"))
+                .args(["restore", "--keep-access", "--apply", "--config"]);
         let outcome = killed
             .arg(&cluster.node(&survivor).config)
             .arg("--from")

@@ -25,7 +25,7 @@ pub(crate) struct KeyMemory {
     pub(crate) uses: Mutex<KeysInUse>,
     /// Whether this master has seen rows in which the client keys are not suspended.
     pub(crate) admits_clients: AtomicBool,
-    /// Whether a chunkserver's list of revoked keys has had nothing to add to this master's.
+    /// Whether this master has revoked all keys on some chunkserver's list.
     pub(crate) is_list_compared: AtomicBool,
     /// Whether a chunkserver has sent a list whose signature this master cannot verify.
     pub(crate) has_unverified_list: AtomicBool,

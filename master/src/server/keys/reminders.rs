@@ -55,6 +55,7 @@ impl Master {
             RevocationReport::Check(_) => {}
             RevocationReport::Remind(list) if self.signing_keys().iter().any(|key| list.is_signed_with(key)) => {
                 self.revoke_again(list).await?;
+                memory.is_list_compared.store(true, Ordering::Release);
             }
             RevocationReport::Remind(_) => {
                 if !memory.has_unverified_list.swap(true, Ordering::Relaxed) {

@@ -168,7 +168,7 @@ async fn handle(
     master.check_root(&peer.identity).await?;
     roles::check(&peer.identity, &request)?;
     master.check_not_behind(&request)?;
-    master.check_not_suspended(&peer.identity).await?;
+    master.check_not_suspended(peer, &request).await?;
     if matches!(request, Request::Locks(_) | Request::Watch { .. }) {
         let limit = Arc::clone(&master.memory.requests.locks);
         *permit = limit.try_acquire_owned().map_err(|_| busy(master))?;
