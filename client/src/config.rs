@@ -66,6 +66,8 @@ pub struct Config {
     /// Whether an operator key can access files while a restore of the masters has suspended all other access. Never set this
     /// in a program that serves files to others, because the restore may have undone changes that closed access.
     pub is_recovery_tool: bool,
+    /// The file that [`Self::key`] was read from, if that is known.
+    pub(crate) key_file: Option<PathBuf>,
 }
 
 /// When a client encrypts its connections.
@@ -157,6 +159,7 @@ impl Config {
             bandwidth: 0,
             tls: ClientTls::Auto,
             is_recovery_tool: false,
+            key_file: None,
         }
     }
 
@@ -249,8 +252,8 @@ impl Config {
             .key_file
             .or_else(|| variable("GABION_KEY_FILE").map(PathBuf::from))
             .or(file.key_file);
-        let key = match key_file {
-            Some(path) => load_key(&path)?,
+        let key = match &key_file {
+            Some(path) => load_key(path)?,
             None if file.insecure || variable("GABION_INSECURE").is_some_and(|value| value == "1") => insecure_key(),
             None => {
                 return Err(missing(
@@ -281,6 +284,7 @@ impl Config {
             stall_timeout,
             tls: tls.or(file.tls).unwrap_or_default(),
             memory_bytes_max: file.memory.map_or(MEMORY_BYTES_MAX, |size| size.0),
+            key_file,
             ..Self::new(masters, key)
         })
     }

@@ -23,7 +23,8 @@ Example:
     },
     /// Create the next root key for an existing cluster, to replace its current one.
     #[command(after_help = "\
-Run this command once, and copy the new key to every master. See the manual's page on the root key for all the steps.
+Run this command once, and copy the new key to every master. `gabion admin root rotate` does this for you, and guides
+you through all the other steps.
 
 Example:
   gabion-master keys next --root previous-root.key --out root.key")]

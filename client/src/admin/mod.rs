@@ -86,6 +86,11 @@ impl Client {
 }
 
 impl Operator {
+    /// Returns the configuration of its client.
+    pub(crate) fn config(&self) -> &crate::Config {
+        &self.inner.config
+    }
+
     /// Returns the status of the cluster, as the leader sees it.
     ///
     /// # Errors

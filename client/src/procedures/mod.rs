@@ -9,6 +9,7 @@
 //! | [`backup`] | back up the masters' metadata |
 //! | [`salvage`] | rebuild files from chunks that the masters have lost |
 //! | [`upgrade`] | find the next safe step of a rolling upgrade |
+//! | [`root_rotation`] | replace the root key, step by step |
 //!
 //! A procedure that changes files has two parts. Planning changes nothing, and returns a plan that you can inspect.
 //! Applying the plan makes the changes, continues when single files fail, and reports those in an [`Outcome`].
@@ -41,6 +42,7 @@ mod control;
 pub mod download;
 mod filter;
 mod outcome;
+pub mod root_rotation;
 pub mod salvage;
 pub mod snapshot;
 pub mod sync;
@@ -91,6 +93,7 @@ mod tests {
             drop(salvage.preview(control, |_| Ok::<_, Error>(())).await?);
             drop(salvage.apply(control, |_| Ok::<_, Error>(())).await?);
             salvage::count_lost_stripes(client, &Default::default(), control).await?;
+            root_rotation::advance(&operator, local, &Default::default(), control).await?;
             upgrade::status(&operator).await?;
             upgrade::next(&operator, Default::default(), control).await
         }

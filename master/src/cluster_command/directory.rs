@@ -1,4 +1,4 @@
-//! The directory with a cluster's keys and settings. No file in it is ever overwritten or deleted.
+//! The directory with a cluster's keys and settings. Only a rotation of the root key overwrites or deletes files in it.
 //!
 //! | path | content |
 //! |---|---|

@@ -1,14 +1,15 @@
-//! `gabion admin root`: shows the progress of a rotation of the root key, and retires the old root key.
+//! `gabion admin root`: guides a rotation of the root key, shows its progress, and retires the old root key.
 
 use std::time::Duration;
 
+use gabion_client::procedures::root_rotation::{self, Action};
 use gabion_client::terminal::{Columns, Failure, Format};
-use gabion_client::{MasterRoots, OldKey, RootStatus};
+use gabion_client::{ErrorCode, MasterRoots, OldKey, RootStatus};
 use gabion_protocol::keys::hex;
 use gabion_protocol::text::{printable, rough_span};
 use serde::Serialize;
 
-use crate::args::root::{Root, RootRetire};
+use crate::args::root::{Root, RootRetire, RootRotate};
 use crate::context::Context;
 use crate::print::print_record;
 
@@ -55,6 +56,18 @@ struct RetireRecord {
     changed: bool,
     #[serde(flatten)]
     status: StatusRecord,
+}
+
+#[derive(Serialize)]
+struct StepRecord<'a> {
+    action: Action,
+    /// The server to install keys on, or to wait for.
+    server: Option<&'a str>,
+    /// The command to run on this machine.
+    command: Option<&'a str>,
+    message: &'a str,
+    /// What to check before running the command.
+    warning: Option<&'a str>,
 }
 
 impl From<MasterRoots> for MasterRecord {
@@ -112,8 +125,41 @@ impl MasterRecord {
 
 pub(crate) async fn run(context: &Context, command: Root) -> Result<(), Failure> {
     match command {
+        Root::Rotate(args) => rotate(context, args).await,
         Root::Status(args) => status(context, args.printing.output).await,
         Root::Retire(args) => retire(context, args).await,
+    }
+}
+
+async fn rotate(context: &Context, args: RootRotate) -> Result<(), Failure> {
+    let wait = args.wait.map_or(Duration::ZERO, |wait| wait.0);
+    let options = root_rotation::Options::default().start(args.start).wait(wait);
+    let step = root_rotation::advance(&context.operator, &args.dir, &options, &context.control()).await?;
+    for change in &step.changes {
+        context.say(change);
+    }
+    if let Some(warning) = &step.warning {
+        context.say(&format!("warning: {warning}"));
+    }
+    let record = StepRecord {
+        action: step.action,
+        server: step.server.as_deref(),
+        command: step.command.as_deref(),
+        message: &step.message,
+        warning: step.warning.as_deref(),
+    };
+    print_record(args.printing.output, &record, &|output| match record.command {
+        _ if step.action == Action::Wait => Ok(()),
+        Some(command) => output.line(&format!("{}:\n    {command}", step.message)),
+        None => output.line(&step.message),
+    })?;
+    match step.action {
+        Action::Wait => Err(Failure::code(
+            ErrorCode::Busy,
+            step.message,
+            step.help.unwrap_or_default(),
+        )),
+        _ => Ok(()),
     }
 }
 

@@ -1,11 +1,28 @@
 //! The arguments of `gabion admin root`.
 
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand};
+use gabion_protocol::config::Span;
 
 use super::Printing;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Root {
+    /// Replace the root key: do the next steps, and show the next command to run
+    #[command(after_help = "\
+Run this command, follow the instructions that it prints, and repeat until it says that no rotation
+is in progress. You can interrupt it at any time. It changes only the files in --dir.
+
+It exits with code 5 while no server can be restarted safely. With --wait TIME, it first waits up
+to that long.
+
+Examples:
+  # Start a rotation
+  gabion admin root rotate --dir cluster --start
+  # Continue it
+  gabion admin root rotate --dir cluster --wait 10m")]
+    Rotate(RootRotate),
     /// Show which root keys the masters hold, and who still uses the old one
     #[command(after_help = "\
 Examples:
@@ -21,6 +38,20 @@ Examples:
   # Check whether the old root key can be retired; add --apply to retire it
   gabion admin root retire")]
     Retire(RootRetire),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RootRotate {
+    /// The directory that `gabion-master cluster new` created
+    #[arg(long, value_name = "DIR")]
+    pub(crate) dir: PathBuf,
+    /// Create the next root key, unless a rotation is already in progress
+    #[arg(long)]
+    pub(crate) start: bool,
+    #[arg(from_global)]
+    pub(crate) wait: Option<Span>,
+    #[command(flatten)]
+    pub(crate) printing: Printing,
 }
 
 #[derive(Debug, Args)]

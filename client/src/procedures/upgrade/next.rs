@@ -80,7 +80,7 @@ pub async fn next(operator: &Operator, wait: Duration, control: &Control) -> Res
 
 /// Collects the state of the cluster, with requests that the masters of every release can answer or refuse. The caller
 /// started at `began`.
-async fn observe(operator: &Operator, began: Instant) -> Result<(Cluster, Overview), Error> {
+pub(crate) async fn observe(operator: &Operator, began: Instant) -> Result<(Cluster, Overview), Error> {
     let status = status_with_heartbeats_since(operator, began).await?;
     let states = status
         .masters
@@ -270,7 +270,7 @@ impl NextStep {
                 };
                 let message = format!("the upgrade cannot continue yet: {}", reason(obstacle));
                 Self {
-                    help: Some(advice(obstacle)),
+                    help: Some(advice(obstacle, "gabion admin upgrade next --wait 10m")),
                     ..new(Action::Wait, server, None, message)
                 }
             }
@@ -278,7 +278,7 @@ impl NextStep {
     }
 }
 
-fn reason(obstacle: Obstacle<'_>) -> String {
+pub(crate) fn reason(obstacle: Obstacle<'_>) -> String {
     match obstacle {
         Obstacle::Server(Server { name, host, state, .. }) => match state {
             State::Down => format!("{name} on {host} is not responding"),
@@ -292,11 +292,11 @@ fn reason(obstacle: Obstacle<'_>) -> String {
     }
 }
 
-fn advice(obstacle: Obstacle<'_>) -> String {
-    const WAIT: &str = "gabion admin upgrade next --wait 10m";
+/// Returns what may remove `obstacle`. `waiting` is the command that waits for that.
+pub(crate) fn advice(obstacle: Obstacle<'_>, waiting: &str) -> String {
     match obstacle {
         Obstacle::Server(Server { state: State::Down, .. }) => format!(
-            "if the server is starting, run `{WAIT}` to wait for it. Otherwise start it, or remove it if it is \
+            "if the server is starting, run `{waiting}` to wait for it. Otherwise start it, or remove it if it is \
              permanently gone ({})",
             super::status::REMOVE
         ),
@@ -314,9 +314,9 @@ fn advice(obstacle: Obstacle<'_>) -> String {
                these connections, set `health.probe_addresses = false` on the masters"
             .to_owned(),
         Obstacle::Repair(_) => {
-            format!("run `{WAIT}` to wait for the repair. If it does not finish, check `gabion admin health`")
+            format!("run `{waiting}` to wait for the repair. If it does not finish, check `gabion admin health`")
         }
-        Obstacle::Server(_) | Obstacle::Counting => format!("run `{WAIT}` to wait until the cluster is ready"),
+        Obstacle::Server(_) | Obstacle::Counting => format!("run `{waiting}` to wait until the cluster is ready"),
     }
 }
 
@@ -352,5 +352,105 @@ fn warning(step: Step<'_>, overview: &Overview) -> Option<&'static str> {
             Some("with fewer than three chunkservers, writes have to wait until this chunkserver has restarted")
         }
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gabion_protocol::health::{Finding, Severity};
+    use gabion_protocol::messages::master::{AdminState, ChunkGroup, Load};
+    use gabion_protocol::{ClusterId, ServerId, StateTime};
+
+    use super::*;
+
+    fn healthy(masters: u64, chunkservers: u32) -> Overview {
+        let master = |id| MasterInfo {
+            id: MasterId(id),
+            raft_address: String::new(),
+            client_address: String::new(),
+            voter: true,
+            matched: None,
+        };
+        let chunkserver = |number| ServerInfo {
+            server: ServerId(number),
+            name: format!("c{number}"),
+            address: String::new(),
+            rack: String::new(),
+            health: Health::Alive,
+            beat_age_ms: Some(0),
+            load: Load::default(),
+        };
+        let status = Status {
+            cluster: ClusterId([0; 16]),
+            answered_by: MasterId(1),
+            leader: Some(MasterId(1)),
+            term: 1,
+            last_log: 1,
+            applied: 1,
+            snapshot: None,
+            now: StateTime::default(),
+            level: 3,
+            masters: (1..=masters).map(master).collect(),
+            servers: (1..=chunkservers).map(chunkserver).collect(),
+            files: 0,
+            directories: 0,
+            bytes: 0,
+            copies: Vec::new(),
+            under_replicated: 0,
+            damaged: 0,
+        };
+        Overview::from_status(status, 0)
+    }
+
+    /// Asserts that the restarts of a master and of c1 get warnings that contain `expected`, or none where that is empty.
+    #[track_caller]
+    fn assert_warnings(overview: &Overview, expected: [&str; 2]) {
+        let server = Server {
+            name: "c1".to_owned(),
+            host: String::new(),
+            release: None,
+            state: State::Ready,
+        };
+        let steps = [Step::RestartMaster(&server), Step::RestartChunkserver(&server)];
+        for (step, words) in steps.into_iter().zip(expected) {
+            let found = warning(step, overview).unwrap_or_default();
+            assert!(
+                found.contains(words) && found.is_empty() == words.is_empty(),
+                "{step:?}: {found:?}"
+            );
+        }
+        assert_eq!(warning(Step::Finish, overview), None);
+    }
+
+    #[test]
+    fn a_restart_that_clients_will_notice_gets_a_warning() {
+        assert_warnings(&healthy(3, 3), ["", ""]);
+        assert_warnings(&healthy(3, 2), ["", "fewer than three chunkservers"]);
+        let mut overview = healthy(3, 3);
+        overview.masters[2].info.voter = false;
+        assert_warnings(&overview, ["fewer than three masters", ""]);
+
+        let mut overview = healthy(3, 3);
+        let maintenance = AdminState::Maintenance { until: StateTime(1) };
+        for (name, expected) in [("c1", ""), ("c2", "in maintenance")] {
+            let server = overview.servers.iter_mut().find(|server| server.info.name == name);
+            server.unwrap().admin_state = maintenance;
+            assert_warnings(&overview, ["", expected]);
+        }
+        overview.findings.push(Finding {
+            code: STRIPES_CROWDED.code.to_owned(),
+            severity: Severity::Warning,
+            summary: String::new(),
+            count: 1,
+            subjects: Vec::new(),
+            details: Vec::new(),
+            command: String::new(),
+            age_ms: 0,
+            muted_for_ms: None,
+        });
+        assert_warnings(&overview, ["", "stripes are crowded"]);
+        let (wanted, good, chunks) = (1, 1, 1);
+        overview.chunks.groups.push(ChunkGroup { wanted, good, chunks });
+        assert_warnings(&overview, ["", "single replica"]);
     }
 }

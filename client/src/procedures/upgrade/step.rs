@@ -8,21 +8,21 @@ use gabion_protocol::messages::master::Program;
 
 /// A release of Gabion. Later ones compare as greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Release {
-    pub(super) level: u32,
+pub(crate) struct Release {
+    pub(crate) level: u32,
     /// Major, minor and patch number.
-    pub(super) version: [u64; 3],
+    pub(crate) version: [u64; 3],
 }
 
 impl Release {
     /// Stands for the releases that cannot report their version.
-    pub(super) const UNREPORTED: Self = Self {
+    pub(crate) const UNREPORTED: Self = Self {
         level: LEVEL_PROGRAMS - 1,
         version: [0, 1, 0],
     };
 
     /// Returns the release of `program`; `None` if it has not reported its version yet.
-    pub(super) fn of(program: &Program) -> Option<Self> {
+    pub(crate) fn of(program: &Program) -> Option<Self> {
         let mut numbers = program.version.as_ref()?.split(['.', '-', '+']);
         Some(Self {
             level: program.level,
@@ -33,17 +33,17 @@ impl Release {
 
 /// A master or chunkserver.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Server {
-    pub(super) name: String,
-    pub(super) host: String,
+pub(crate) struct Server {
+    pub(crate) name: String,
+    pub(crate) host: String,
     /// `None` if it is not known.
-    pub(super) release: Option<Release>,
-    pub(super) state: State,
+    pub(crate) release: Option<Release>,
+    pub(crate) state: State,
 }
 
 /// Whether the cluster can rely on a server while another one restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum State {
+pub(crate) enum State {
     Ready,
     Down,
     /// A chunkserver sends heartbeats, but the leader cannot connect to its advertised address.
@@ -56,19 +56,19 @@ pub(super) enum State {
 
 /// What the decision is based on.
 #[derive(Debug, Clone)]
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     /// The cluster's feature level.
-    pub(super) level: u32,
-    pub(super) leader: Server,
-    pub(super) followers: Vec<Server>,
-    pub(super) chunkservers: Vec<Server>,
+    pub(crate) level: u32,
+    pub(crate) leader: Server,
+    pub(crate) followers: Vec<Server>,
+    pub(crate) chunkservers: Vec<Server>,
     /// The number of chunks that lack a replica or have a damaged one; `None` until the leader has counted them.
-    pub(super) degraded_chunks: Option<u64>,
+    pub(crate) degraded_chunks: Option<u64>,
 }
 
 /// What the operator does next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Step<'a> {
+pub(crate) enum Step<'a> {
     RestartMaster(&'a Server),
     RestartChunkserver(&'a Server),
     /// Raise the feature level.
@@ -80,7 +80,7 @@ pub(super) enum Step<'a> {
 
 /// Why no step is safe now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Obstacle<'a> {
+pub(crate) enum Obstacle<'a> {
     /// The server is not ready, or its release is not known.
     Server(&'a Server),
     /// The leader has not counted the replicas yet.
@@ -90,7 +90,7 @@ pub(super) enum Obstacle<'a> {
 }
 
 /// Returns the next step towards the release `own`, or towards a later one if a server runs that already.
-pub(super) fn next(cluster: &Cluster, own: Release) -> Step<'_> {
+pub(crate) fn next(cluster: &Cluster, own: Release) -> Step<'_> {
     let masters = || cluster.followers.iter().chain([&cluster.leader]);
     let chunkservers = || cluster.chunkservers.iter();
     let releases = masters().chain(chunkservers()).filter_map(|server| server.release);

@@ -1,7 +1,7 @@
 //! The root key is replaced while the cluster runs. No operation fails, and afterwards the old root key opens nothing.
 
-mod manual;
 mod mistakes;
+mod names;
 mod retirement;
 mod rotation;
 

@@ -4,6 +4,8 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
+mod keys;
+
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -17,14 +19,20 @@ const SSH: &str = r#"#!/bin/bash
 set -euo pipefail
 export ROOT=$HOME/machines/${1#root@}
 sent=$(mktemp -d -p "$HOME")
+shopt -s nullglob
 tar -xf - -C "$sent"
-sed -i -E "s#([\"=])/(etc|var|disk)#\1$ROOT/\2#g; s/^owner=gabion$/owner=$(id -u)/" "$sent"/install.sh "$sent"/machines/*/*.toml
-grep -qxF "config=$ROOT/etc/gabion" "$sent/install.sh"
+sed -i -E "s#([\"=])/(etc|var|disk)#\1$ROOT/\2#g; s/^owner=gabion$/owner=$(id -u)/" "$sent"/*.sh "$sent"/machines/*/*.toml
+grep -qxF "config=$ROOT/etc/gabion" "$sent"/*.sh
 tar -cf - -C "$sent" . | sh -c "$2"
 "#;
-/// Notes which unit is to run. The test starts it.
+/// Notes which unit is to run or to restart. The test does that.
 const SYSTEMCTL: &str = r#"#!/bin/bash
-[ "$1 $2" = "enable --now" ] && touch "$ROOT/enabled/$3"
+case "$1 $2" in
+  "enable --now") touch "$ROOT/enabled/$3" ;;
+  "is-active --quiet") test -e "$ROOT/enabled/$3" ;;
+  restart\ *) touch "$ROOT/restart/$2" ;;
+  *) exit 1 ;;
+esac
 "#;
 
 /// Returns the commands of a page of the manual, from `heading` to the next one of its rank. They are the indented lines.
@@ -58,7 +66,7 @@ impl Site {
             std::fs::set_permissions(bin.join(name), std::fs::Permissions::from_mode(0o755)).unwrap();
         }
         for number in 1..=site.hosts.len() {
-            for dir in ["etc", "var/lib", "disk1", "enabled"] {
+            for dir in ["etc", "var/lib", "disk1", "enabled", "restart"] {
                 std::fs::create_dir_all(site.root(number).join(dir)).unwrap();
             }
         }

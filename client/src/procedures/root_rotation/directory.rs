@@ -1,0 +1,194 @@
+//! The files of a rotation, in the directory that `gabion-master cluster new` has created.
+//!
+//! | path | content |
+//! |---|---|
+//! | `root.key` | the newest root key |
+//! | `previous-root.key` | the root key that is being replaced, until it is retired |
+//! | `keys/ROLE-NAME.key` | the keys that have been issued from the new root key |
+//! | `cleanup-pending` | exists from the retirement until `rotate.sh finish` has succeeded |
+//! | `rotate.sh` | the script that installs keys on the machines |
+//!
+//! Every change is atomic and can be repeated, so these files always say where an interrupted rotation stands.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use gabion_protocol::keys::{KeyOwner, RootKey, is_key_name};
+use gabion_protocol::{ErrorCode, durable};
+
+use super::step::Files;
+use crate::{Error, Identity, KeyFile, KeyFileError, RootId};
+
+const ROOT: &str = "root.key";
+const PREVIOUS: &str = "previous-root.key";
+const CLEANUP_PENDING: &str = "cleanup-pending";
+const SCRIPT: &str = "rotate.sh";
+
+/// A cluster's directory, locked against other rotations.
+#[derive(Debug)]
+pub(super) struct Directory {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl Directory {
+    /// Opens and locks the directory at `path`.
+    pub(super) fn open(path: &Path) -> Result<Self, Error> {
+        let lock = File::open(path).map_err(cannot("open", path))?;
+        if let Err(fs::TryLockError::WouldBlock) = lock.try_lock() {
+            let message = format!("another rotation is using {}", path.display());
+            return Err(Error::new(ErrorCode::Busy, message));
+        }
+        let path = path.to_owned();
+        Ok(Self { path, _lock: lock })
+    }
+
+    /// Returns the directory with the keys that have been issued from the new root key.
+    pub(super) fn keys(&self) -> PathBuf {
+        self.path.join("keys")
+    }
+
+    /// Returns the path of the new key for `holder`.
+    pub(super) fn key_of(&self, holder: &Identity) -> PathBuf {
+        self.keys().join(format!("{}-{}.key", holder.role, holder.id))
+    }
+
+    /// Returns whether this directory has set up a master on `host`.
+    pub(super) fn has_master(&self, host: &str) -> bool {
+        self.machine(host).is_some_and(|machine| machine.join(ROOT).exists())
+    }
+
+    /// Returns whether this directory has set up a chunkserver on `host`.
+    pub(super) fn has_chunkserver(&self, host: &str) -> bool {
+        let machine = self.machine(host);
+        machine.is_some_and(|machine| machine.join("chunkserver.key").exists())
+    }
+
+    /// Returns the directory of the machine `host`. Servers report their own addresses, so `host` may contain anything.
+    fn machine(&self, host: &str) -> Option<PathBuf> {
+        let is_name = !host.starts_with('.') && !host.contains('/');
+        is_name.then(|| self.path.join("machines").join(host))
+    }
+
+    pub(super) fn files(&self) -> Result<Files, Error> {
+        let id = |name| match RootKey::load(&self.path.join(name)) {
+            Ok(key) => Ok(Some(id_of(&key))),
+            Err(KeyFileError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(unusable(error)),
+        };
+        Ok(Files {
+            previous: id(PREVIOUS)?,
+            current: id(ROOT)?,
+            is_cleanup_pending: self.path.join(CLEANUP_PENDING).exists(),
+        })
+    }
+
+    /// Sets the root key aside, unless an interrupted run has done that, and creates its successor.
+    pub(super) fn create_next_root(&self) -> Result<RootId, Error> {
+        let (root, previous) = (self.path.join(ROOT), self.path.join(PREVIOUS));
+        if !previous.exists() {
+            self.rename(&root, &previous)?;
+        }
+        let next = RootKey::load(&previous).map_err(unusable)?.next();
+        let next =
+            next.ok_or_else(|| Error::new(ErrorCode::Conflict, "the root key has the highest possible number"))?;
+        self.replace(&root, |path| next.create(path))?;
+        Ok(id_of(&next))
+    }
+
+    /// Writes the script that installs keys on the machines, and returns its path.
+    pub(super) fn write_script(&self) -> Result<PathBuf, Error> {
+        let script = self.path.join(SCRIPT);
+        durable::replace_file(&script, include_bytes!("rotate.sh"), 0o755).map_err(cannot("write", &script))?;
+        Ok(script)
+    }
+
+    /// Issues keys from the new root key into [`Self::keys`].
+    pub(super) fn issue(&self, holders: &[Identity]) -> Result<(), Error> {
+        let (root, keys) = (self.root()?, self.keys());
+        durable::create_dir(&keys, 0o700).map_err(cannot("create", &keys))?;
+        for holder in holders.iter().filter(|holder| is_key_name(&holder.id)) {
+            self.store(&root.issue(holder), &self.key_of(holder))?;
+        }
+        Ok(())
+    }
+
+    /// Makes the directory deploy only the new root key and keys from it, and deletes the retired one. Only the machines of the
+    /// current `masters` get the root key.
+    pub(super) fn drop_previous_root(&self, masters: &[String]) -> Result<(), Error> {
+        let root = self.root()?;
+        let known = masters.iter().filter(|host| self.has_master(host));
+        for machine in known.filter_map(|host| self.machine(host)) {
+            self.replace(&machine.join(ROOT), |path| root.create(path))?;
+        }
+        let mut issued = vec![self.path.join("operator/admin.key")];
+        let machines = self.path.join("machines");
+        if machines.exists() {
+            for machine in machines.read_dir().map_err(cannot("read", &machines))? {
+                issued.push(
+                    machine
+                        .map_err(cannot("read", &machines))?
+                        .path()
+                        .join("chunkserver.key"),
+                );
+            }
+        }
+        for path in issued.iter().filter(|path| path.exists()) {
+            if let KeyOwner::One(identity) = KeyFile::load(path).map_err(unusable)?.holder {
+                self.store(&root.issue(&identity.holder()), path)?;
+            }
+        }
+        let (marker, previous) = (self.path.join(CLEANUP_PENDING), self.path.join(PREVIOUS));
+        durable::replace_file(&marker, b"", 0o644).map_err(cannot("write", &marker))?;
+        remove(&previous)
+    }
+
+    fn root(&self) -> Result<RootKey, Error> {
+        RootKey::load(&self.path.join(ROOT)).map_err(unusable)
+    }
+
+    /// Writes `key` to `path`, unless that file contains it already.
+    fn store(&self, key: &KeyFile, path: &Path) -> Result<(), Error> {
+        if KeyFile::load(path).is_ok_and(|stored| stored.key == key.key) {
+            return Ok(());
+        }
+        self.replace(path, |path| key.create(path))
+    }
+
+    /// Replaces `path` atomically with the key file that `create` writes.
+    fn replace(&self, path: &Path, create: impl Fn(&Path) -> Result<(), KeyFileError>) -> Result<(), Error> {
+        // It is not next to `path`, because deploy.sh would send a leftover file to a machine.
+        let temporary = self.path.join("key.tmp");
+        remove(&temporary)?;
+        create(&temporary).map_err(unusable)?;
+        self.rename(&temporary, path)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> Result<(), Error> {
+        let synced = fs::rename(from, to).and_then(|()| durable::sync_dir(to.parent().unwrap_or(&self.path)));
+        synced.map_err(cannot("write", to))
+    }
+}
+
+fn id_of(key: &RootKey) -> RootId {
+    RootId {
+        number: key.number,
+        fingerprint: key.fingerprint(),
+    }
+}
+
+fn remove(path: &Path) -> Result<(), Error> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(cannot("remove", path)(error)),
+        _ => Ok(()),
+    }
+}
+
+fn cannot<'a>(action: &'a str, path: &'a Path) -> impl Fn(io::Error) -> Error + 'a {
+    move |error| Error::file(action, path.display(), &error)
+}
+
+fn unusable(error: KeyFileError) -> Error {
+    Error::new(ErrorCode::WrongKey, error.to_string())
+}
