@@ -49,7 +49,6 @@ pub use leadership::timings::Timings;
 pub use log::chain::LogError;
 pub use log::codec;
 pub use log::codec::CodecError;
-pub use log::journal::LEVEL_JOURNAL;
 pub use machine::Machine;
 pub use network::addresses::book::{OwnAddress, Profile};
 pub use network::addresses::record::AddressReport;

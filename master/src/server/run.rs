@@ -40,7 +40,7 @@ use gabion_raft::{
     self, Machine, MasterNode, OwnAddress, Profile, RaftHandle, RaftOptions, STALE_HELP, STALE_WHY, Timings, Tuning,
 };
 use gabion_state::rows::{Batch, Changes, Rows, RowsError, says_newer};
-use gabion_state::{LogAt, Reply, apply_bytes, level, read};
+use gabion_state::{LogAt, Reply, apply_bytes, level};
 
 /// The reason why a master does not start.
 #[derive(Debug, thiserror::Error)]
@@ -133,10 +133,6 @@ impl Machine for Applier {
 
     fn check(&self, rows: &dyn Rows) -> Result<(), RowsError> {
         level::check_rows(rows)
-    }
-
-    fn allows_journal(&self, rows: &dyn Rows) -> Result<bool, RowsError> {
-        Ok(read::level(rows)? >= gabion_raft::LEVEL_JOURNAL)
     }
 
     fn before_write(&self, write: &StagedWrite<'_>, index: u64) -> Result<(), RowsError> {

@@ -1,9 +1,12 @@
 //! The key space of the Raft log's database **[format]**: one byte of kind, then the index big-endian.
 
+/// A key of the log's database with its value.
+pub(crate) type Row = (Vec<u8>, Vec<u8>);
+
 pub(crate) const VOTE: [u8; 1] = [0x01];
 pub(crate) const COMMITTED: [u8; 1] = [0x02];
 pub(crate) const PURGED: [u8; 1] = [0x03];
-/// The number of the last record of the journal that the database has, big-endian. It is missing in a log without a journal.
+/// The number of the last record of the journal that the database has, big-endian. Only release 0.2.0 writes this key.
 pub(crate) const JOURNAL: [u8; 1] = [0x04];
 const ENTRY: u8 = 0x10;
 

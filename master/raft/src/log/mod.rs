@@ -2,7 +2,7 @@
 
 pub(crate) mod chain;
 pub mod codec;
-pub(crate) mod journal;
+mod journal;
 pub(crate) mod keys;
 pub(crate) mod old_entries;
 pub(crate) mod queue;

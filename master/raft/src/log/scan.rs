@@ -1,5 +1,5 @@
-//! Reads a log on disk up to its last entry and finds every gap and every damaged entry. Tools read all of it, and
-//! a start the part that the master may need itself.
+//! Reads a log on disk up to its last entry and finds every gap and every damaged entry. Tools read the whole log. A
+//! master that starts reads only the part that it may need itself.
 
 use std::path::{Path, PathBuf};
 
@@ -7,8 +7,8 @@ use rocksdb::{DB, IteratorMode, ReadOptions};
 
 use crate::log::chain::{Chain, LogError};
 use crate::log::codec;
-use crate::log::journal::{Content, Row};
-use crate::log::keys;
+use crate::log::journal::Journal;
+use crate::log::keys::{self, Row};
 use crate::log::tail::Tail;
 use crate::types::Entry;
 
@@ -17,7 +17,7 @@ use crate::types::Entry;
 pub(crate) struct ReadOnlyLog {
     db: DB,
     path: PathBuf,
-    /// The rows that only the journal has.
+    /// The rows that only the journal of release 0.2.0 has.
     journalled: Vec<Row>,
 }
 
@@ -27,7 +27,7 @@ impl ReadOnlyLog {
     /// # Errors
     /// [`LogError`] if its database or its journal cannot be used.
     pub(crate) fn open(path: &Path) -> Result<Self, LogError> {
-        let journal = Content::read(path);
+        let journal = Journal::read(path);
         let mut options = rocksdb::Options::default();
         options.set_paranoid_checks(true);
         // The same as when a master opens the log: with the default a flipped bit in the WAL would count as its end, and
@@ -35,7 +35,7 @@ impl ReadOnlyLog {
         options.set_wal_recovery_mode(rocksdb::DBRecoveryMode::TolerateCorruptedTailRecords);
         let db = DB::open_for_read_only(&options, path, false).map_err(LogError::database(path))?;
         Ok(Self {
-            journalled: journal.rows_after(&db, path)?,
+            journalled: journal.rows_after(&db)?.unwrap_or_default(),
             path: path.to_owned(),
             db,
         })

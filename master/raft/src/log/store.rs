@@ -19,12 +19,12 @@ use tokio::sync::{oneshot, watch};
 
 use crate::log::chain::LogError;
 use crate::log::codec::{self};
-use crate::log::journal::Journal;
+use crate::log::journal;
 use crate::log::queue::LogQueue;
 use crate::log::scan::scan;
 use crate::log::sizes::LogSizes;
 use crate::log::tail::Shared;
-use crate::log::writer::{self, Disk, Operation, WriterStats};
+use crate::log::writer::{self, Operation, WriterStats};
 use crate::space::Space;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
@@ -89,9 +89,7 @@ impl LogStore {
             opened => opened,
         };
         let db = db.map_err(&database)?;
-        let journal = Journal::recover(&db, path)?;
-        let mut disk = Disk::new(journal, space);
-        disk.empty_journal(&db).map_err(database)?;
+        journal::import(&db, space.as_deref())?;
         let tail = scan(&db, &[], path, verify_from, &mut |_| Ok(()))?;
         let stats = Arc::new(WriterStats::default());
         let shared = Arc::new(Shared {
@@ -102,14 +100,13 @@ impl LogStore {
             cache_bytes_max,
             readable: watch::Sender::new(0),
             is_damaged: Arc::default(),
-            may_use_journal: Arc::default(),
         });
         let (queue, operations) = LogQueue::new(writer::QUEUE_MAX);
         let owned = Arc::clone(&shared);
         let thread = std::thread::Builder::new()
             .name("raft-log".to_owned())
             .spawn(move || {
-                writer::run(&owned.db, disk, operations, &owned.stats);
+                writer::run(&owned.db, space.as_deref(), operations, &owned.stats);
                 owned.store_committed();
             })
             .map_err(LogError::Thread)?;
@@ -132,11 +129,6 @@ impl LogStore {
     /// Returns the flag that is set once a read has found the log damaged.
     pub(crate) fn damage_flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.shared.is_damaged)
-    }
-
-    /// Returns the flag that allows the log to use a journal.
-    pub(crate) fn journal_permit(&self) -> Arc<AtomicBool> {
-        Arc::clone(&self.shared.may_use_journal)
     }
 
     /// Returns whether this master has never voted or logged anything.

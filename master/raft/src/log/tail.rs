@@ -84,8 +84,6 @@ pub(crate) struct Shared {
     pub(crate) readable: watch::Sender<u64>,
     /// Set once a read has found the log damaged: openraft passes the error on as text alone.
     pub(crate) is_damaged: Arc<AtomicBool>,
-    /// Set once the state machine has applied an entry that allows a journal.
-    pub(crate) may_use_journal: Arc<AtomicBool>,
 }
 
 /// Returns how many bytes a cached entry takes, about.
@@ -213,9 +211,6 @@ impl Shared {
             rows,
             last_index,
             number: append,
-            // This is read under the lock, so the database learns that the permitting entry is committed before the journal is used.
-            // An older release then stops at that entry when it starts.
-            may_use_journal: self.may_use_journal.load(Ordering::Acquire),
         })
     }
 

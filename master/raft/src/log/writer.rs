@@ -1,8 +1,7 @@
 //! The one thread that writes the Raft log's database.
 //!
-//! All writes go through one queue and become durable in its order, so a vote is never reordered with entries. Small appends go
-//! to the [journal](crate::log::journal) first. Operations that arrive during a sync become the next batch and share one sync, so there is
-//! no timer.
+//! All writes go through one queue and become durable in its order, so a vote is never reordered with entries. Operations that
+//! arrive during a sync become the next batch and share one sync, so there is no timer.
 //!
 //! Invariants: an entry's callback and a vote's answer fire only after the sync that covers them. After a failed write or
 //! sync the state of the disk is unknown, so the process aborts. The one exception is a full disk: RocksDB then refuses every
@@ -10,8 +9,6 @@
 //! batch again.
 
 use std::io;
-use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -23,8 +20,7 @@ use parking_lot::Mutex;
 use rocksdb::{DB, WriteBatch, WriteOptions};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::log::journal::{Journal, Row};
-use crate::log::keys;
+use crate::log::keys::{self, Row};
 use crate::space::Space;
 use crate::types::TypeConfig;
 
@@ -40,8 +36,6 @@ pub(crate) struct Appended {
     pub(crate) rows: Vec<Row>,
     /// The index of the last of these entries.
     pub(crate) last_index: Option<u64>,
-    /// Whether the log may use a journal from now on.
-    pub(crate) may_use_journal: bool,
     /// Number of the append, by which the cache knows which entries the database has.
     pub(crate) number: u64,
 }
@@ -71,7 +65,7 @@ pub(crate) enum Operation {
 pub(crate) struct WriterStats {
     /// How long each synced write took.
     pub(crate) sync_durations: Durations,
-    /// Microseconds from which on a synced write is too slow for Raft's time settings; 0 to count no slow writes.
+    /// The duration in microseconds at which a synced write is too slow for Raft's time settings; 0 disables the count.
     pub(crate) slow_from: AtomicU64,
     /// Number of writes that were too slow since [`Self::take_slow`] was last called, and microseconds of the slowest.
     slow: Mutex<(u64, u64)>,
@@ -112,117 +106,34 @@ impl WriterStats {
     }
 }
 
-/// Writes what comes through `queue`, until the queue is closed and empty.
-pub(crate) fn run(db: &DB, mut disk: Disk, mut queue: mpsc::Receiver<Operation>, stats: &WriterStats) {
+/// Writes the operations in `queue`, until the queue is closed and empty.
+pub(super) fn run(db: &DB, space: Option<&Space>, mut queue: mpsc::Receiver<Operation>, stats: &WriterStats) {
     while let Some(first) = queue.blocking_recv() {
         #[cfg(test)]
         drop(stats.gate.blocking_lock());
         let mut pending = Pending::default();
         pending.add(first);
-        while pending.bytes < BATCH_BYTES_MAX
+        while pending.batch.size_in_bytes() < BATCH_BYTES_MAX
             && let Ok(operation) = queue.try_recv()
         {
             pending.add(operation);
         }
-        pending.write(db, &mut disk, stats);
-    }
-    if let Err(error) = disk.empty_journal(db) {
-        tracing::warn!(%error, path = %db.path().display(), "cannot empty the raft log's journal; the next start will do so");
+        pending.write(db, space, stats);
     }
 }
 
-/// What one write changes.
-#[derive(Default)]
-struct Changes {
-    /// Rows to store, each followed by the removal of a range of keys.
-    with_removals: Vec<(Vec<Row>, Range<[u8; 9]>)>,
-    /// Rows to store after those.
-    rows: Vec<Row>,
-    needs_sync: bool,
-    /// Whether there are other operations than appends. Those always go to the database.
-    has_others: bool,
-    may_use_journal: bool,
+/// Writes and syncs `batch`. If the disk is full, `space` releases its reserve and the write is repeated.
+pub(super) fn write_synced(db: &DB, batch: &WriteBatch, space: Option<&Space>) -> Result<(), rocksdb::Error> {
+    let mut options = WriteOptions::default();
+    options.set_sync(true);
+    let write = || db.write_opt(WriteBatch::from_data(batch.data()), &options);
+    space.map_or_else(write, |space| space.retry_when_full(write))
 }
 
-impl Changes {
-    fn remove(&mut self, keys: Range<[u8; 9]>) {
-        self.with_removals.push((std::mem::take(&mut self.rows), keys));
-    }
-}
-
-/// Where a write has gone.
-#[derive(PartialEq, Eq)]
-enum Target {
-    Journal,
-    Database,
-}
-
-/// Writes changes to the journal or the database.
-pub(crate) struct Disk {
-    journal: Option<Journal>,
-    has_tried_to_create_journal: bool,
-    space: Option<Arc<Space>>,
-}
-
-impl Disk {
-    pub(crate) fn new(journal: Option<Journal>, space: Option<Arc<Space>>) -> Self {
-        Self {
-            has_tried_to_create_journal: journal.is_some(),
-            journal,
-            space,
-        }
-    }
-
-    /// Moves the rows of the journal to the database. After an error, nothing else may be written.
-    pub(crate) fn empty_journal(&mut self, db: &DB) -> Result<(), rocksdb::Error> {
-        self.write_to_database(db, Changes::default())
-    }
-
-    fn write(&mut self, db: &DB, mut changes: Changes) -> io::Result<Target> {
-        if changes.may_use_journal && !std::mem::replace(&mut self.has_tried_to_create_journal, true) {
-            let warn = |error: &io::Error| {
-                tracing::warn!(%error, "cannot create the raft log's journal; changes will be slower until the next start");
-            };
-            self.journal = Journal::create(db.path()).inspect_err(warn).ok();
-        }
-        if let Some(journal) = self.journal.as_mut().filter(|_| !changes.has_others)
-            && journal.append(&mut changes.rows)?
-        {
-            return Ok(Target::Journal);
-        }
-        self.write_to_database(db, changes).map_err(io::Error::other)?;
-        Ok(Target::Database)
-    }
-
-    fn write_to_database(&mut self, db: &DB, changes: Changes) -> Result<(), rocksdb::Error> {
-        let mut batch = WriteBatch::default();
-        if let Some(journal) = &mut self.journal {
-            journal.hand_over(&mut batch);
-        }
-        for (rows, keys) in changes.with_removals {
-            rows.into_iter().for_each(|(key, value)| batch.put(key, value));
-            batch.delete_range(keys.start, keys.end);
-        }
-        changes.rows.into_iter().for_each(|(key, value)| batch.put(key, value));
-        if batch.is_empty() && !changes.needs_sync {
-            return Ok(());
-        }
-        let mut options = WriteOptions::default();
-        // A sync of the journal would not cover an earlier purge, and the log would have a gap after a power cut.
-        options.set_sync(changes.needs_sync || self.journal.is_some());
-        let bytes = batch.data();
-        let write = || db.write_opt(WriteBatch::from_data(bytes), &options);
-        self.space
-            .as_ref()
-            .map_or_else(write, |space| space.retry_when_full(write))
-    }
-}
-
+/// Operations that share one write and one sync.
 #[derive(Default)]
 struct Pending {
-    changes: Changes,
-    /// The bytes of the appended rows.
-    bytes: usize,
+    batch: WriteBatch,
     written_append: Option<u64>,
     last_index: Option<u64>,
     flushed: Vec<IOFlushed<TypeConfig>>,
@@ -231,64 +142,49 @@ struct Pending {
 
 impl Pending {
     fn add(&mut self, operation: Operation) {
-        let changes = &mut self.changes;
-        changes.needs_sync |= !matches!(operation, Operation::Purge { .. });
-        changes.has_others |= !matches!(operation, Operation::Append { .. });
+        let batch = &mut self.batch;
         match operation {
             Operation::Append { appended, flushed } => {
                 self.last_index = appended.last_index;
-                self.bytes += appended
-                    .rows
-                    .iter()
-                    .map(|(key, value)| key.len() + value.len())
-                    .sum::<usize>();
-                changes.rows.extend(appended.rows);
-                changes.may_use_journal |= appended.may_use_journal;
+                appended.rows.iter().for_each(|(key, value)| batch.put(key, value));
                 self.written_append = Some(appended.number);
                 self.flushed.push(flushed);
             }
             Operation::Vote { value, durable } => {
-                changes.rows.push((keys::VOTE.to_vec(), value));
+                batch.put(keys::VOTE, value);
                 self.durable.push(durable);
             }
             Operation::TruncateFrom { from, durable } => {
-                changes.remove(keys::entry(from)..keys::entry_end());
+                batch.delete_range(keys::entry(from), keys::entry_end());
                 self.durable.push(durable);
             }
             Operation::Purge { from, upto, value } => {
-                changes.rows.push((keys::PURGED.to_vec(), value));
-                changes.remove(keys::entry(from)..keys::entry(upto.saturating_add(1)));
+                batch.put(keys::PURGED, value);
+                batch.delete_range(keys::entry(from), keys::entry(upto.saturating_add(1)));
             }
             Operation::Barrier { done } => self.durable.push(done),
         }
     }
 
-    /// Writes the changes, synced if any of them needs that, and then answers all that wait for them. Aborts the process if
-    /// that fails.
-    fn write(self, db: &DB, disk: &mut Disk, stats: &WriterStats) {
+    /// Writes and syncs the batch, and then answers its operations. Aborts the process if that fails.
+    fn write(self, db: &DB, space: Option<&Space>, stats: &WriterStats) {
         let started = Instant::now();
         let since = Span(monotonic()).millis();
         stats.writing_since.store(since.max(1), Ordering::Relaxed);
-        let needs_sync = self.changes.needs_sync;
-        let target = match disk.write(db, self.changes) {
-            Ok(target) => target,
-            Err(error) => {
-                let why = format!("cannot write the raft log in {}: {error}", db.path().display());
-                for flushed in self.flushed {
-                    flushed.io_completed(Err(io::Error::other(why.clone())));
-                }
-                tracing::error!(%error, path = %db.path().display(), "cannot write the raft log; aborting the process");
-                std::process::abort();
+        if let Err(error) = write_synced(db, &self.batch, space) {
+            let why = format!("cannot write the raft log in {}: {error}", db.path().display());
+            for flushed in self.flushed {
+                flushed.io_completed(Err(io::Error::other(why.clone())));
             }
-        };
-        if needs_sync {
-            stats.sync(started.elapsed());
+            tracing::error!(%error, path = %db.path().display(), "cannot write the raft log; aborting the process");
+            std::process::abort();
         }
+        stats.sync(started.elapsed());
         stats.writing_since.store(0, Ordering::Relaxed);
         if let Some(index) = self.last_index {
             stats.durable_index.store(index, Ordering::Relaxed);
         }
-        if let Some(number) = self.written_append.filter(|_| target == Target::Database) {
+        if let Some(number) = self.written_append {
             // Release order: a thread that reads the number also finds the entries in the database.
             stats.written_append.store(number, Ordering::Release);
         }

@@ -71,15 +71,6 @@ pub trait Machine: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Returns whether `rows` show that no older program will run this master again, so that its log may use a journal.
-    ///
-    /// # Errors
-    /// As for [`Self::apply`].
-    fn allows_journal(&self, rows: &dyn Rows) -> Result<bool, RowsError> {
-        let _ = rows;
-        Ok(true)
-    }
-
     /// Is called before `write`, which has the changes of entries up to log index `index`, is stored. It is meant for data about
     /// the rows that is kept in memory; if the write then fails, the process ends.
     ///
@@ -136,8 +127,6 @@ pub(crate) struct Inner {
     prompt_batches: AtomicU16,
     /// Frees the disk's reserve when the disk is full.
     space: Option<Arc<Space>>,
-    /// Set once the rows allow the log to use a journal.
-    journal_permit: Arc<AtomicBool>,
     /// The effect of an entry that may be committed next. It changes only during a [`StagedWrite`].
     prepared: Mutex<Option<(LogId, Effect)>>,
 }
@@ -241,12 +230,6 @@ impl Inner {
 
     /// Ends the apply thread's work on `write`. Its rows are stored if a reader `is_expected` or memory is short.
     fn finish(&self, mut write: StagedWrite<'_>, is_expected: bool) -> io::Result<()> {
-        if !self.journal_permit.load(Ordering::Relaxed) {
-            let is_allowed = self.machine.allows_journal(&Batch::new(&write));
-            let is_allowed =
-                is_allowed.map_err(|error| io::Error::other(format!("cannot read the feature level: {error}")))?;
-            self.journal_permit.store(is_allowed, Ordering::Release);
-        }
         if is_expected || !write.may_be_put_off() {
             return self.store(&mut write);
         }
@@ -396,7 +379,6 @@ impl StateMachine {
         snapshots: Snapshots,
         gapless: bool,
         space: Option<Arc<Space>>,
-        journal_permit: Arc<AtomicBool>,
     ) -> io::Result<Self> {
         let applied = states.current().applied()?;
         let (jobs, queued) = mpsc::channel();
@@ -413,7 +395,6 @@ impl StateMachine {
             is_write_requested: AtomicBool::new(false),
             prompt_batches: AtomicU16::new(0),
             space,
-            journal_permit,
             prepared: Mutex::default(),
         });
         let weak = Arc::downgrade(&inner);

@@ -111,7 +111,7 @@ mod tests {
         let (dir, memory) = (tempfile::tempdir().unwrap(), Memory::new(MemoryLimits::default()));
         let states = States::open(&dir.path().join("state"), &memory).unwrap();
         let snapshots = Snapshots::open(&dir.path().join("snapshots"), &memory).unwrap();
-        let mut machine = StateMachine::new(Arc::new(History), states, snapshots, true, None, Arc::default()).unwrap();
+        let mut machine = StateMachine::new(Arc::new(History), states, snapshots, true, None).unwrap();
         let (inner, mut random) = (Arc::clone(&machine.inner), fastrand::Rng::with_seed(1));
         let text = |term, index| format!("{term}.{index} ");
         let entry = |term, index| Entry {

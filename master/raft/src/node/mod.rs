@@ -286,14 +286,7 @@ fn open(options: &RaftOptions) -> Result<Opened, StartError> {
     let log_dir = directory.join(LOG_DIR);
     let (log, writer) = LogStore::open(&log_dir, &memory.log_options(), verify_from, cache, space.clone())?;
     directory.mark_complete()?;
-    let machine = StateMachine::new(
-        Arc::clone(&options.machine),
-        states,
-        snapshots,
-        true,
-        space,
-        log.journal_permit(),
-    )?;
+    let machine = StateMachine::new(Arc::clone(&options.machine), states, snapshots, true, space)?;
     let peers = Arc::new(Peers::open(directory.join("peers"))?);
     if !log.is_pristine() {
         peers.enforce()?;

@@ -271,17 +271,11 @@ fn nothing_above_the_level_is_logged_and_the_same_command_runs_when_it_has_risen
             refused.report()
         );
         assert_eq!(quiet_log(&masters[0]).await, before);
-        let journal = cluster.configs[0].dir.join("raft/journal");
-        assert!(!journal.exists(), "an older release would not read it");
         assert_eq!(finish(&mut operator, LEVEL_KNOWN).await.unwrap(), Response::Done);
         let Response::Entry(made) = client.peer.ask(&command).await.unwrap() else {
             panic!("no entry");
         };
         assert_eq!(made.name, "b");
-        for at in ["/c", "/d"] {
-            client.run(mkdir(at)).await.unwrap();
-        }
-        assert!(journal.exists());
         stop(masters).await;
     });
 }

@@ -100,7 +100,7 @@ fn assert_crash_lost_nothing(cluster: &Cluster) {
         level3::mounts::has_holder(cluster),
         "the dead mount's locks or delegation are gone"
     );
-    // No master has this command in its log's database. Two have it in their journals.
+    // In the data of 0.2.0, no master has this command in its log's database. Two have it in their journals.
     let keys = cluster.operator().args(["admin", "key", "list"]).run().ok();
     assert!(keys.text().contains("in-the-journal"), "{keys}");
 }

@@ -21,8 +21,8 @@ use rustix::process::Signal;
 
 /// Is removed before the end, as an operator does it.
 const LEAVES: &str = "c5";
-/// The key of the last grant, which the crash leaves only in the journals of two masters.
-const JOURNALLED: &str = "in-the-journal";
+/// The key of the last grant, which the crash leaves only in the logs of two masters. Release 0.2.0 had it only in their journals.
+const LAST_GRANT: &str = "in-the-journal";
 /// What is removed leaves the disks soon, and a removed server the masters' rows.
 const SHORT: &str = "[timing]\ntoken = \"10s\"\nupload_lease = \"10s\"\n";
 
@@ -89,21 +89,13 @@ fn write_sample(plan: Plan, to: &Path) {
     // What a crash leaves has to be read, too.
     mount.end(Signal::KILL);
     cluster.stop("m1");
-    let grant = ["admin", "key", "grant", JOURNALLED, "/docs", "--read", "--apply"];
+    let grant = ["admin", "key", "grant", LAST_GRANT, "/docs", "--read", "--apply"];
     cluster.operator().args(grant).run().ok();
     for name in ["m2", "m3", "c3"] {
         cluster.kill(name);
     }
     for name in ["c1", "c2", "c4"] {
         cluster.stop(name);
-    }
-    for name in ["m2", "m3"] {
-        let search = Tool::new(Path::new("grep")).args(["-rl", JOURNALLED, "raft"]);
-        let found = search.directory(&cluster.node(name).dir).run().text();
-        assert_eq!(
-            found, "raft/journal\n",
-            "{name} has emptied its journal; run this again"
-        );
     }
     let servers = ["m1", "m2", "m3", "c1", "c2", "c3", "c4", "backups"];
     let keys = ["root", "client", "operator", "c1", "c2", "c3", "c4"];

@@ -1,6 +1,5 @@
 use std::io::Write;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use openraft::EntryPayload;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine as _};
@@ -37,15 +36,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
         let (log, _writer) = LogStore::open(&dir.path().join("raft"), &options(), 0, 4096, None).unwrap();
         let states = States::open(&dir.path().join("state"), &memory).unwrap();
         let snapshots = Snapshots::open(&dir.path().join("snapshots"), &memory).unwrap();
-        let machine = StateMachine::new(
-            Arc::new(NoCommands),
-            states,
-            snapshots,
-            false,
-            None,
-            log.journal_permit(),
-        )
-        .unwrap();
+        let machine = StateMachine::new(Arc::new(NoCommands), states, snapshots, false, None).unwrap();
         Ok((dir, log, machine))
     }
 }
@@ -144,10 +135,9 @@ fn crashed(dir: &TempDir) -> TempDir {
 }
 
 #[tokio::test]
-async fn a_log_with_a_journal_holds_what_was_acknowledged_after_a_crash() {
+async fn a_log_holds_what_was_acknowledged_after_a_crash() {
     let (dir, mut random) = (TempDir::new().unwrap(), fastrand::Rng::with_seed(1));
     let (mut log, _writer) = open(&dir).unwrap();
-    log.journal_permit().store(true, Ordering::Relaxed);
     let (mut model, mut term) = (vec![command(1, 0)], 1);
     log.blocking_append(model.clone()).await.unwrap();
     for round in 0..24 {
@@ -165,9 +155,8 @@ async fn a_log_with_a_journal_holds_what_was_acknowledged_after_a_crash() {
         }
         let committed = model.first().map(|first| first.log_id);
         log.save_committed(committed).await.unwrap();
-        for _ in 0..[1, 9, 20, 300][random.usize(..4)] {
-            // Twenty entries are too large for the journal.
-            let (next, count) = (log.last_index() + 1, if random.u32(..200) == 0 { 20 } else { 1 });
+        for _ in 0..[1, 9, 20][random.usize(..3)] {
+            let (next, count) = (log.last_index() + 1, random.u64(1..4));
             let entries = Vec::from_iter((next..next + count).map(|index| command(term, index)));
             log.blocking_append(entries.clone()).await.unwrap();
             model.extend(entries);
@@ -187,57 +176,6 @@ async fn a_log_with_a_journal_holds_what_was_acknowledged_after_a_crash() {
         assert_eq!(reopened.read_committed().await.unwrap(), committed);
         drop(reopened);
         writer.join();
-    }
-}
-
-/// A snapshot replaces the whole log. If a power cut undid that purge and kept the next entry, the log would have a gap.
-#[tokio::test]
-async fn a_purge_is_synced_before_the_journal_takes_the_next_entry() {
-    let (dir, mut options) = (TempDir::new().unwrap(), options());
-    options.enable_statistics();
-    let (mut log, _writer) = LogStore::open(dir.path(), &options, 0, 4096, None).unwrap();
-    log.journal_permit().store(true, Ordering::Relaxed);
-    log.blocking_append([command(1, 0)]).await.unwrap();
-    let syncs = || options.get_ticker_count(rocksdb::statistics::Ticker::WalFileSynced);
-    let before = syncs();
-    log.purge(log_id(1, 1, 1000)).await.unwrap();
-    // Otherwise the append could share a write with the purge.
-    while log.shared.db.get(keys::PURGED).unwrap().is_none() {
-        tokio::task::yield_now().await;
-    }
-    log.blocking_append([command(1, 1001)]).await.unwrap();
-    assert_eq!(log.shared.db.get(keys::entry(1001)).unwrap(), None);
-    assert!(syncs() > before);
-}
-
-#[tokio::test]
-async fn a_log_does_not_open_without_the_entries_in_its_journal() {
-    let dir = TempDir::new().unwrap();
-    let (mut log, _writer) = open(&dir).unwrap();
-    log.journal_permit().store(true, Ordering::Relaxed);
-    for index in 0..3 {
-        log.blocking_append([command(1, index)]).await.unwrap();
-    }
-    assert_eq!(log.shared.db.get(keys::entry(2)).unwrap(), None);
-    let harms: [fn(&Path, Vec<u8>); 4] = [
-        |path, _| std::fs::remove_file(path).unwrap(),
-        |path, bytes| std::fs::write(path, &bytes[..8192]).unwrap(),
-        |path, bytes| std::fs::write(path, vec![0; bytes.len()]).unwrap(),
-        |path, mut bytes| {
-            bytes[8192 + 40] ^= 1;
-            std::fs::write(path, bytes).unwrap();
-        },
-    ];
-    for harm in harms {
-        let copy = crashed(&dir);
-        let path = copy.path().join("journal");
-        harm(&path, std::fs::read(&path).unwrap());
-        for refused in [ReadOnlyLog::open(copy.path()).err(), open(&copy).err()] {
-            assert!(
-                matches!(&refused, Some(error @ LogError::Journal { .. }) if error.is_damage()),
-                "{refused:?}"
-            );
-        }
     }
 }
 
