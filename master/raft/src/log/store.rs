@@ -210,16 +210,6 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
 }
 
 impl LogReader {
-    /// Returns the last entry if it is in memory.
-    pub(crate) fn last_cached(&self) -> Option<Entry> {
-        self.0
-            .tail
-            .lock()
-            .cached
-            .back()
-            .map(|cached| cached.stored.entry.clone())
-    }
-
     /// Returns as many of the entries with `start <= index < end` as fit into a message, and at least one if the log has any.
     ///
     /// # Errors

@@ -2,15 +2,14 @@
 //!
 //! A command sees the rows as the entries before it left them. Its changes are *staged* in memory, and written to RocksDB together
 //! with those of many others, in one atomic write that includes the log id up to which the log is applied. While no client reads,
-//! that write is put off: most rows of a busy master are soon changed again or removed. Nothing is risked by it, because it is the
-//! log that makes an entry durable.
+//! that write is put off: most rows of a busy master are soon changed again or removed. This is safe, because the log
+//! already makes each entry durable.
 //!
-//! Invariants: entries are applied once each, in order, without gaps; a view contains all that was answered before it was
-//! requested; an error of the store below stops Raft on this master, because a skipped entry would make its state differ from
-//! the others'.
+//! Invariants: entries are applied once each, in order, without gaps; a view contains every command that was answered
+//! before the view was requested; an error of the store stops Raft on this master, because a skipped entry would make its state
+//! differ from the others'.
 
 pub(crate) mod applied;
-mod preparation;
 pub(crate) mod replay;
 pub(crate) mod state_hashes;
 
@@ -38,26 +37,24 @@ use crate::store::states::States;
 use crate::types::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use gabion_state::rows::{Batch, Changes, Rows, RowsError};
 use gabion_state::{LogAt, Outcome, Reply};
-pub(crate) use preparation::prepare_lone_entries;
 
 /// Most entries that are applied before they are answered.
 const BATCH_ENTRIES: usize = 1024;
-/// How many batches after a client's read are written at once: those of about a second, on a busy leader. Only a client that reads
-/// less often has to wait for many rows, some milliseconds.
+/// The number of batches after a client's read whose rows are written immediately. A busy leader applies them in about a second. A
+/// client that reads less often may wait a few milliseconds for the staged rows.
 const BATCHES_AFTER_READ: u16 = 256;
 
 /// A deterministic state machine.
 pub trait Machine: Send + Sync + 'static {
     /// Applies one command and returns its reply, for the proposer. A bad command must not be an error but a reply that says
-    /// so, and the result must depend on nothing but the arguments. It must change nothing but `batch`, because it may be
-    /// called for a command that is never committed.
+    /// so, and the result must depend on nothing but the arguments.
     ///
     /// # Errors
     /// [`RowsError`] if the rows cannot be read; this master then stops.
     fn apply(&self, batch: &mut Batch<'_>, at: LogAt, command: &[u8]) -> Result<Reply, RowsError>;
 
-    /// Is called with the `changes` of the committed command at log index `index`, before it is answered. It may run on Raft's
-    /// runtime, so it must be quick.
+    /// Is called with the `changes` of the committed command at log index `index`, before it is answered. Later commands wait
+    /// for it, so it must be quick.
     fn observe(&self, changes: &Changes, index: u64) {
         let _ = (changes, index);
     }
@@ -87,18 +84,12 @@ pub trait Machine: Send + Sync + 'static {
 
 type Item = (Entry, Option<ApplyResponder<TypeConfig>>);
 
-/// What an entry changes, and its reply.
-struct Effect {
-    changes: Changes,
-    reply: Reply,
-}
-
 /// Numbers of batches of entries since the start.
 #[derive(Default)]
 struct Writes {
-    /// Those that may have been answered.
+    /// The batches that may have been answered.
     answered: u64,
-    /// Those whose rows are written.
+    /// The batches whose rows are written.
     stored: u64,
 }
 
@@ -107,15 +98,15 @@ pub(crate) struct Inner {
     machine: Arc<dyn Machine>,
     pub(crate) states: States,
     pub(crate) snapshots: Snapshots,
-    /// Never held during work: tasks ask for it on threads that must not wait.
+    /// Locked only briefly, because async tasks read it.
     applied: Mutex<AppliedState>,
-    /// What is answered is in a majority's logs, so that only readers have to wait for its rows. This is no lock, because the
-    /// writer must not wait for readers whose threads are busy.
+    /// Readers wait here until the rows of all answered batches are written. A lock would make the apply thread wait for
+    /// readers whose threads are busy.
     writes: watch::Sender<Writes>,
     /// Whether an entry must directly follow the one before; only openraft's own storage tests leave gaps.
     gapless: bool,
     pub(crate) hashes: StateHashes,
-    /// To the one thread that applies entries. It is always the same thread, because a batch reuses memory that the batch
+    /// The queue of the thread that applies entries. It is always the same thread, because a batch reuses memory that the batch
     /// before has freed and that is still in the CPU's cache; a thread pool would alternate between threads. The queue is short:
     /// Raft waits for each of its jobs, and readers share one.
     jobs: mpsc::Sender<Job>,
@@ -127,8 +118,6 @@ pub(crate) struct Inner {
     prompt_batches: AtomicU16,
     /// Frees the disk's reserve when the disk is full.
     space: Option<Arc<Space>>,
-    /// The effect of an entry that may be committed next. It changes only during a [`StagedWrite`].
-    prepared: Mutex<Option<(LogId, Effect)>>,
 }
 
 impl Inner {
@@ -137,7 +126,9 @@ impl Inner {
     pub(crate) async fn view(&self) -> View {
         let Writes { answered, stored } = *self.writes.borrow();
         if stored < answered {
-            self.request_write();
+            if !self.is_write_requested.swap(true, Ordering::SeqCst) {
+                drop(self.queue(Work::Write));
+            }
             // It cannot fail while the sender exists.
             let _ = self
                 .writes
@@ -148,14 +139,7 @@ impl Inner {
         self.states.current().view()
     }
 
-    /// Has the apply thread write the staged rows, without waiting for that.
-    fn request_write(&self) {
-        if !self.is_write_requested.swap(true, Ordering::SeqCst) {
-            drop(self.queue(Work::Write));
-        }
-    }
-
-    /// Has the next batches written at once, because a client reads and is likely to read again.
+    /// Makes the apply thread write the next batches immediately, because a client is likely to read again.
     pub(crate) fn expect_reads(&self) {
         self.prompt_batches.store(BATCHES_AFTER_READ, Ordering::Relaxed);
     }
@@ -216,21 +200,12 @@ impl Inner {
                 self.hashes.request(index, db.view());
             }
         }
-        self.finish(write, self.count_batch() > 0)
-    }
-
-    /// Counts a batch, and returns how many were still to be written at once.
-    fn count_batch(&self) -> u16 {
         let count_down = |left: u16| left.checked_sub(1);
-        let counted = self
-            .prompt_batches
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, count_down);
-        counted.unwrap_or(0)
-    }
-
-    /// Ends the apply thread's work on `write`. Its rows are stored if a reader `is_expected` or memory is short.
-    fn finish(&self, mut write: StagedWrite<'_>, is_expected: bool) -> io::Result<()> {
-        if is_expected || !write.may_be_put_off() {
+        let prompt = &self.prompt_batches;
+        let is_read_expected = prompt
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, count_down)
+            .is_ok();
+        if is_read_expected || !write.may_be_put_off() {
             return self.store(&mut write);
         }
         write.put_off();
@@ -255,15 +230,7 @@ impl Inner {
                 applied.seen.extend(membership.nodes().map(|(id, _)| *id));
                 applied.membership = StoredMembership::new(Some(id), membership.clone());
             }
-            let prepared = self.prepared.lock().take().filter(|(other, _)| *other == id);
-            let Effect { changes, reply } = match prepared {
-                Some((_, effect)) => effect,
-                None => self.effect_of(write, &entry)?,
-            };
-            if let EntryPayload::Normal(_) = entry.payload {
-                self.machine.observe(&changes, id.index);
-            }
-            write.stage(changes);
+            let reply = self.apply_entry(write, &entry)?;
             mark = reply.marks_hash().then_some(id.index);
             applied.last = Some(id);
             if let Some(responder) = responder {
@@ -282,23 +249,23 @@ impl Inner {
         Ok(mark)
     }
 
-    /// Returns what `entry` does to the rows of `write`, without changing them.
-    fn effect_of(&self, write: &StagedWrite<'_>, entry: &Entry) -> io::Result<Effect> {
+    /// Stages the changes of `entry` in `write`, and returns its reply.
+    fn apply_entry(&self, write: &mut StagedWrite<'_>, entry: &Entry) -> io::Result<Reply> {
+        let EntryPayload::Normal(command) = &entry.payload else {
+            return Ok(Reply(Ok(Outcome::Done)));
+        };
         let (id, mut batch) = (entry.log_id, Batch::new(write));
         let at = LogAt {
             index: id.index,
             term: id.leader_id.term,
             leader: MasterId(id.leader_id.node_id),
         };
-        let reply = match &entry.payload {
-            EntryPayload::Normal(command) => self.machine.apply(&mut batch, at, &command.0),
-            // An entry without a command is done when its turn has come.
-            EntryPayload::Blank | EntryPayload::Membership(_) => Ok(Reply(Ok(Outcome::Done))),
-        };
-        Ok(Effect {
-            reply: reply.map_err(|error| io::Error::other(format!("cannot apply entry {id}: {error}")))?,
-            changes: batch.into_changes(),
-        })
+        let reply = self.machine.apply(&mut batch, at, &command.0);
+        let reply = reply.map_err(|error| io::Error::other(format!("cannot apply entry {id}: {error}")))?;
+        let changes = batch.into_changes();
+        self.machine.observe(&changes, id.index);
+        write.stage(changes);
+        Ok(reply)
     }
 
     /// Writes the rows that are staged in `write`, unless all that was answered is written.
@@ -329,8 +296,6 @@ impl Inner {
 /// What the apply thread is to do.
 enum Work {
     Apply(VecDeque<Item>),
-    /// Work out the effect of an entry that is not committed yet.
-    Prepare(Entry),
     /// Write the staged rows.
     Write,
     End,
@@ -342,8 +307,8 @@ struct Job {
     done: oneshot::Sender<io::Result<()>>,
 }
 
-/// Carries out jobs until it is told to end, or `inner` is gone. After one has failed all do: rows that were answered are
-/// missing then.
+/// Carries out jobs until it is told to end, or `inner` is gone. After a failure, all later jobs fail too, because
+/// the rows of answered commands are missing.
 fn run_jobs(inner: &Weak<Inner>, jobs: mpsc::Receiver<Job>) {
     for Job { work, done } in jobs {
         let Some(inner) = inner.upgrade() else { return };
@@ -352,7 +317,6 @@ fn run_jobs(inner: &Weak<Inner>, jobs: mpsc::Receiver<Job>) {
             (Work::End, _) => return,
             (_, Some(failure)) => Err(io::Error::other(failure)),
             (Work::Apply(items), None) => inner.apply_all(items),
-            (Work::Prepare(entry), None) => inner.prepare(&entry),
             (Work::Write, None) => inner.write_now(),
         };
         if let Err(error) = &result {
@@ -395,7 +359,6 @@ impl StateMachine {
             is_write_requested: AtomicBool::new(false),
             prompt_batches: AtomicU16::new(0),
             space,
-            prepared: Mutex::default(),
         });
         let weak = Arc::downgrade(&inner);
         let thread = std::thread::Builder::new().name("apply".to_owned());
@@ -424,10 +387,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let mut chunks = entries.ready_chunks(BATCH_ENTRIES);
         while let Some(chunk) = chunks.next().await {
-            let mut items = chunk.into_iter().collect::<Result<VecDeque<Item>, io::Error>>()?;
-            if !self.inner.apply_prepared(&mut items)? {
-                self.inner.queue(Work::Apply(items)).await?;
-            }
+            let items = chunk.into_iter().collect::<Result<VecDeque<Item>, io::Error>>()?;
+            self.inner.queue(Work::Apply(items)).await?;
         }
         Ok(())
     }

@@ -37,7 +37,7 @@ use crate::log::old_entries;
 use crate::log::retention::{self, Retention};
 use crate::log::store::{LogStore, Writer};
 use crate::machine::replay::replay_committed;
-use crate::machine::{Machine, StateMachine, prepare_lone_entries};
+use crate::machine::{Machine, StateMachine};
 use crate::network::Network;
 use crate::network::addresses::book::{AddressBook, Profile};
 use crate::network::addresses::exchange;
@@ -357,12 +357,6 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         receiver: Arc::new(Mutex::new(SnapshotReceiver::new(directory.join(INCOMING_DIR)))),
     };
     tokio::spawn(Arc::new(service).run(listener));
-    tokio::spawn(prepare_lone_entries(
-        options.id,
-        Arc::clone(&inner),
-        log.reader(),
-        log.readable(),
-    ));
     tokio::spawn(exchange::run(raft.clone(), Arc::clone(&links)));
     tokio::spawn(Arc::clone(&links).close_retired());
     let (told, watched) = watch::channel(Leadership::default());

@@ -32,15 +32,6 @@ impl<'a> StagedWrite<'a> {
         }
     }
 
-    /// Begins or continues a write without waiting. Returns `None` if another write is in progress.
-    pub(crate) fn try_begin(db: &'a StateDb) -> Option<Self> {
-        Some(Self {
-            db,
-            memory: RefCell::new(db.try_writer_memory()?),
-            is_put_off: false,
-        })
-    }
-
     /// Leaves the changes to the next write.
     pub(crate) fn put_off(mut self) {
         self.is_put_off = true;

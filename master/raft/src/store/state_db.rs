@@ -133,14 +133,9 @@ impl StateDb {
         self.db.get(APPLIED).map_err(StoreError::database("read", self.path()))
     }
 
-    /// Returns the writer's memory; who holds it is the only writer.
+    /// Locks the writer's memory. The lock also keeps other writers out.
     pub(super) fn writer_memory(&self) -> MutexGuard<'_, WriterMemory> {
         self.writer_memory.lock()
-    }
-
-    /// Returns the writer's memory unless someone holds it.
-    pub(super) fn try_writer_memory(&self) -> Option<MutexGuard<'_, WriterMemory>> {
-        self.writer_memory.try_lock()
     }
 
     /// Stores the changed rows together with `position`, which says how far the log is applied. A row without a value is deleted.

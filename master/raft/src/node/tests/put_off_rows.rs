@@ -59,11 +59,9 @@ async fn rows_are_written_for_a_reader_and_promptly_while_more_are_expected() {
     tokio::join!(assert_has_all_rows(&cluster), assert_has_all_rows(&cluster));
     assert_eq!(watched.writes.load(Ordering::Relaxed), 1);
     cluster.leader().await.expect_reads();
-    for commands in [1, 1, 1, 10, 10] {
+    for _ in 0..20 {
         let before = watched.writes.load(Ordering::Relaxed);
-        for _ in 0..commands {
-            cluster.propose("k0=again").await;
-        }
+        cluster.propose("k0=again").await;
         until("the rows are written", || {
             watched.writes.load(Ordering::Relaxed) > before
         })
@@ -73,15 +71,16 @@ async fn rows_are_written_for_a_reader_and_promptly_while_more_are_expected() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lone_command_runs_during_its_sync_and_takes_effect_after_it() {
+async fn a_command_runs_once_and_only_after_its_sync() {
     let (cluster, watched, _) = with_staged_rows().await;
     let calls = || [&watched.applied, &watched.observed].map(|count| count.load(Ordering::Relaxed));
     let (leader, [applied, observed]) = (cluster.leader().await, calls());
+    let logged = leader.metrics().last_log;
     let stalled_disk = leader.0.stats.gate.lock().await;
     let check = async {
-        until("the command has run", || calls()[0] > applied).await;
+        until("the command is logged", || leader.metrics().last_log > logged).await;
         assert_eq!(row(&leader.stale_view().await, "new"), None);
-        assert_eq!(calls(), [applied + 1, observed]);
+        assert_eq!(calls(), [applied, observed]);
         drop(stalled_disk);
     };
     tokio::join!(cluster.propose("new=1"), check);
