@@ -5,7 +5,6 @@ pub mod codec;
 mod journal;
 pub(crate) mod keys;
 pub(crate) mod old_entries;
-pub(crate) mod queue;
 pub(crate) mod retention;
 pub(crate) mod scan;
 pub(crate) mod sizes;

@@ -15,12 +15,11 @@ use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 use rocksdb::{DB, Options};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::log::chain::LogError;
 use crate::log::codec::{self};
 use crate::log::journal;
-use crate::log::queue::LogQueue;
 use crate::log::scan::scan;
 use crate::log::sizes::LogSizes;
 use crate::log::tail::Shared;
@@ -35,9 +34,7 @@ const READ_BYTES_MAX: usize = gabion_protocol::limits::RAFT_BATCH_BYTES_MAX;
 #[derive(Clone)]
 pub(crate) struct LogStore {
     shared: Arc<Shared>,
-    queue: LogQueue<Operation>,
-    /// The id of this master, if its own entries are sent before they are written.
-    own_id: Option<u64>,
+    queue: mpsc::Sender<Operation>,
 }
 
 /// Reads the log. It does not keep the writer thread alive.
@@ -101,7 +98,7 @@ impl LogStore {
             readable: watch::Sender::new(0),
             is_damaged: Arc::default(),
         });
-        let (queue, operations) = LogQueue::new(writer::QUEUE_MAX);
+        let (queue, operations) = mpsc::channel(writer::QUEUE_MAX);
         let owned = Arc::clone(&shared);
         let thread = std::thread::Builder::new()
             .name("raft-log".to_owned())
@@ -110,16 +107,13 @@ impl LogStore {
                 owned.store_committed();
             })
             .map_err(LogError::Thread)?;
-        let own_id = None;
-        Ok((Self { shared, queue, own_id }, Writer(thread)))
+        Ok((Self { shared, queue }, Writer(thread)))
     }
 
-    /// Returns a clone through which master `id` appends. As the leader, it sends its entries to the followers before it writes them.
-    pub(crate) fn for_master(&self, id: u64) -> Self {
-        Self {
-            own_id: Some(id),
-            ..self.clone()
-        }
+    /// Queues `operation` for the writer thread. Waits while the queue is full.
+    async fn push(&self, operation: Operation) -> io::Result<()> {
+        let sent = self.queue.send(operation).await;
+        sent.map_err(|_| io::Error::other("the raft log writer has stopped"))
     }
 
     pub(crate) fn stats(&self) -> &Arc<WriterStats> {
@@ -190,7 +184,7 @@ impl LogStore {
     /// Returns when everything that was queued before is durable.
     pub(crate) async fn barrier(&self) -> io::Result<()> {
         let (done, wait) = oneshot::channel();
-        self.queue.push(Operation::Barrier { done }).await?;
+        self.push(Operation::Barrier { done }).await?;
         wait.await.map_err(io::Error::other)
     }
 }
@@ -281,7 +275,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let (durable, wait) = oneshot::channel();
         let value = codec::encode_vote(vote);
-        self.queue.push(Operation::Vote { value, durable }).await?;
+        self.push(Operation::Vote { value, durable }).await?;
         wait.await.map_err(io::Error::other)?;
         self.shared.tail.lock().vote = Some(*vote);
         Ok(())
@@ -298,21 +292,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(self.shared.tail.lock().committed)
     }
 
-    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
+    async fn append<I>(&mut self, entries: I, flushed: IOFlushed<TypeConfig>) -> Result<(), io::Error>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let appended = self.shared.extend(entries)?;
-        let flushed = callback;
-        let append = Operation::Append { appended, flushed };
-        match self
-            .last()
-            .is_some_and(|last| Some(last.leader_id.node_id) == self.own_id)
-        {
-            true => self.queue.push_postponed(append).await?,
-            false => self.queue.push(append).await?,
-        }
+        self.push(Operation::Append { appended, flushed }).await?;
         self.shared.readable.send_replace(self.last_index());
         Ok(())
     }
@@ -350,7 +336,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // Durable before openraft goes on to install a snapshot that contradicts the truncated entries: a crash between the
         // two must not bring them back.
         let (durable, wait) = oneshot::channel();
-        self.queue.push(Operation::TruncateFrom { from, durable }).await?;
+        self.push(Operation::TruncateFrom { from, durable }).await?;
         wait.await.map_err(io::Error::other)
     }
 
@@ -381,13 +367,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             }
             from
         };
-        self.queue
-            .push(Operation::Purge {
-                from,
-                upto: log_id.index,
-                value: codec::encode_log_id(Some(&log_id)),
-            })
-            .await
+        self.push(Operation::Purge {
+            from,
+            upto: log_id.index,
+            value: codec::encode_log_id(Some(&log_id)),
+        })
+        .await
     }
 }
 

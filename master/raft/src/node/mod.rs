@@ -333,7 +333,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         links: Arc::clone(&links),
         readable: log.readable(),
     };
-    let raft = match Raft::new(options.id, config, network, log.for_master(options.id), machine).await {
+    let raft = match Raft::new(options.id, config, network, log.clone(), machine).await {
         Ok(raft) => raft,
         Err(fatal) => {
             // openraft looks at some old entries, and does not say whether it has failed for their damage.
