@@ -15,8 +15,6 @@ use crate::config::{self, Config, SettingsError};
 use crate::keys_command::{self, KeysCommand, KeysError};
 use crate::recovery::command::RestoreArguments;
 use crate::{check_directory, recovery, server};
-use gabion_raft::{REPLACED_HELP, says_replaced};
-use gabion_state::rows::says_newer;
 
 const EXAMPLES: &str = "\
 Without a subcommand, this runs a master. Use `gabion-master COMMAND --help` for more examples.
@@ -224,27 +222,8 @@ async fn serve(config: &Config) -> anyhow::Result<()> {
             tracing::info!("stopped");
             Ok(())
         }
-        why = running.failed() => {
-            let is_log_damaged = running.is_log_damaged();
+        error = running.failed() => {
             running.abort().await;
-            let message = format!("master m{} cannot continue: {why}", config.id);
-            let error = if process::is_disk_full_message(&why) {
-                let dir = config.dir.display();
-                WireError::new(ErrorCode::NoSpace, message)
-                    .help(format!("free up space on the disk that holds {dir}, then restart this master"))
-            } else if is_log_damaged {
-                WireError::new(ErrorCode::Corrupt, message)
-            } else if says_replaced(&why) {
-                WireError::new(ErrorCode::StaleDirectory, message).help(REPLACED_HELP)
-            } else if says_newer(&why) {
-                WireError::new(ErrorCode::WrongVersion, message)
-                    .help("run the same release on this master as on the others; its directory has not been modified")
-            } else {
-                WireError::new(ErrorCode::Internal, message).help(
-                    "if the disk is healthy, restart this master; otherwise replace it with a new master that has an \
-                     empty directory and a new id (see `gabion admin raft add --help`)",
-                )
-            };
             Err(error.into())
         }
     }

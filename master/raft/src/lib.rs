@@ -20,10 +20,11 @@
 //! | [`space`] | watches the free space on the master's own disk |
 //! | [`root_keys`] | the root keys that this master holds |
 //! | [`fleet`] | tracks the chunkservers' heartbeats |
-//! | [`types`] | the types that Raft is instantiated with, and its errors |
+//! | [`types`], `failure` | the types that Raft is instantiated with, its errors, and the reasons why it stops |
 
 pub mod blocking;
 pub mod directory;
+mod failure;
 pub mod fleet;
 mod handle;
 mod leadership;
@@ -41,6 +42,7 @@ pub mod types;
 
 pub use directory::peers::{STALE_HELP, STALE_WHY};
 pub use directory::{inspect, offline};
+pub use failure::Failure;
 pub use handle::levels::PeerLevel;
 pub use handle::membership::MembershipError;
 pub use handle::metrics::Metrics;
@@ -53,7 +55,7 @@ pub use machine::Machine;
 pub use network::addresses::book::{OwnAddress, Profile};
 pub use network::addresses::record::AddressReport;
 pub use node::{RaftOptions, StartError, Tuning, start};
-pub use restore::replaced::{REPLACED_HELP, says_replaced};
+pub use restore::replaced::REPLACED_HELP;
 pub use restore::restart;
 pub use types::{MasterNode, ProposeError};
 

@@ -7,7 +7,7 @@ use gabion_raft::StartError;
 use gabion_raft::directory::DirectoryError;
 use gabion_raft::space::is_full;
 use gabion_raft::store::StoreError;
-use gabion_state::rows::{RowsError, says_newer};
+use gabion_state::rows::RowsError;
 
 /// Why a restore or a verification has failed.
 #[derive(Debug)]
@@ -15,13 +15,6 @@ pub(super) struct Failed(pub(super) WireError);
 
 impl From<StartError> for Failed {
     fn from(error: StartError) -> Self {
-        // The advice for a running cluster does not apply here.
-        let text = error.to_string().replace("if the disk is healthy, ", "");
-        let text = text.replace(
-            "; replace this master with a new one that has an empty directory and a new id (see `gabion admin raft \
-             add --help`)",
-            "",
-        );
         let (code, help) = match &error {
             StartError::Directory(DirectoryError::InUse { path, pid }) => {
                 let message = format!("a master is running (process {pid}) and has locked {}", path.display());
@@ -31,7 +24,7 @@ impl From<StartError> for Failed {
                 ErrorCode::NoSpace,
                 "free up space on that disk, then run the command again",
             ),
-            _ if says_newer(&text) => (ErrorCode::WrongVersion, "use the release that the cluster last ran"),
+            _ if error.needs_newer_release() => (ErrorCode::WrongVersion, "use the release that the cluster last ran"),
             _ if error.is_damage() => (
                 ErrorCode::Corrupt,
                 "restore from another master or from a backup; as a last resort, move the damaged `raft` or `state` \
@@ -42,7 +35,7 @@ impl From<StartError> for Failed {
                 "check the path, its permissions and its disk, then run the command again",
             ),
         };
-        Self(WireError::new(code, text).help(help))
+        Self(WireError::new(code, error.to_string()).help(help))
     }
 }
 

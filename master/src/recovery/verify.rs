@@ -80,17 +80,9 @@ pub(super) fn rows(view: &View) -> Result<Contents, RowsError> {
     level::check_rows(view)?;
     let servers: BTreeSet<ServerId> = read::servers(view)?.into_iter().map(|(id, _)| id).collect();
     let mut rows = 0;
-    let checked = view.for_each(|key, value| {
+    view.for_each(|key, value| {
         rows += 1;
         check_row(view, &servers, key, value).map_err(|why| RowsError::Corrupt { key: hex(key), why })
-    });
-    checked.map_err(|error| match error {
-        // RocksDB has found a block whose checksum does not match.
-        RowsError::Read(why) if why.starts_with("Corruption") => RowsError::Corrupt {
-            key: format!("number {rows}"),
-            why,
-        },
-        other => other,
     })?;
     let total = read::totals(view)?;
     Ok(Contents {

@@ -37,10 +37,13 @@ use gabion_raft::space::is_full;
 use gabion_raft::store::memory::MemoryLimits;
 use gabion_raft::store::staged_write::StagedWrite;
 use gabion_raft::{
-    self, Machine, MasterNode, OwnAddress, Profile, RaftHandle, RaftOptions, STALE_HELP, STALE_WHY, Timings, Tuning,
+    self, Failure, Machine, MasterNode, OwnAddress, Profile, RaftHandle, RaftOptions, STALE_HELP, STALE_WHY, Timings,
+    Tuning,
 };
-use gabion_state::rows::{Batch, Changes, Rows, RowsError, says_newer};
+use gabion_state::rows::{Batch, Changes, REPLACE_MASTER_HELP, Rows, RowsError};
 use gabion_state::{LogAt, Reply, apply_bytes, level};
+
+const NEWER_HELP: &str = "run the same release on this master as on the others; its directory has not been modified";
 
 /// The reason why a master does not start.
 #[derive(Debug, thiserror::Error)]
@@ -90,7 +93,7 @@ impl StartError {
             Self::Raft(gabion_raft::StartError::Forgotten { .. }) => {
                 error(ErrorCode::StaleDirectory).why(STALE_WHY).help(STALE_HELP)
             }
-            Self::Raft(gabion_raft::StartError::Replaced(_)) => {
+            Self::Raft(gabion_raft::StartError::Stopped(Failure::Replaced { .. })) => {
                 error(ErrorCode::StaleDirectory).help(gabion_raft::REPLACED_HELP)
             }
             Self::Raft(gabion_raft::StartError::Directory(DirectoryError::InUse { .. })) => error(ErrorCode::Conflict),
@@ -98,12 +101,16 @@ impl StartError {
                 error(ErrorCode::WrongCluster)
             }
             Self::Raft(gabion_raft::StartError::Directory(DirectoryError::Incomplete { .. })) => {
-                error(ErrorCode::StaleDirectory)
+                error(ErrorCode::StaleDirectory).help(REPLACE_MASTER_HELP)
             }
-            Self::Raft(cause) if says_newer(&cause.to_string()) => error(ErrorCode::WrongVersion)
-                .help("run the same release on this master as on the others; its directory has not been modified"),
-            Self::Raft(cause) if cause.is_damage() => error(ErrorCode::Corrupt),
+            Self::Raft(cause) if cause.needs_newer_release() => error(ErrorCode::WrongVersion).help(NEWER_HELP),
+            Self::Raft(cause) if cause.is_damage() => error(ErrorCode::Corrupt).help(REPLACE_MASTER_HELP),
             Self::Raft(gabion_raft::StartError::Tuning(_)) => error(ErrorCode::InvalidArgument),
+            Self::Raft(
+                gabion_raft::StartError::Log(_)
+                | gabion_raft::StartError::Stopped(_)
+                | gabion_raft::StartError::Raft(_),
+            ) => error(ErrorCode::DiskFailed).help(format!("if the disk is healthy, {REPLACE_MASTER_HELP}")),
             Self::Raft(_) => error(ErrorCode::DiskFailed),
         }
     }
@@ -355,15 +362,25 @@ impl Running {
         &self.master.raft
     }
 
-    /// Waits until Raft has failed, and returns the reason: the process must end then.
-    pub async fn failed(&self) -> String {
-        self.master.raft.failed().await
-    }
-
-    /// Returns whether the log was found damaged, so that another start would fail, too.
-    #[must_use]
-    pub fn is_log_damaged(&self) -> bool {
-        self.master.raft.is_log_damaged()
+    /// Waits until Raft has failed, and returns the error for the operator. The process must then end.
+    pub async fn failed(&self) -> WireError {
+        let failure = self.master.raft.failed().await;
+        let error = |code| WireError::new(code, format!("master {} cannot continue: {failure}", self.master.id));
+        match &failure {
+            _ if is_full(&failure) => {
+                let dir = self.master.config.dir.display();
+                error(ErrorCode::NoSpace).help(format!(
+                    "free up space on the disk that holds {dir}, then restart this master"
+                ))
+            }
+            Failure::DamagedLog(_) => error(ErrorCode::Corrupt).help(REPLACE_MASTER_HELP),
+            Failure::Replaced { .. } => error(ErrorCode::StaleDirectory).help(gabion_raft::REPLACED_HELP),
+            Failure::Newer(_) => error(ErrorCode::WrongVersion).help(NEWER_HELP),
+            Failure::Other(_) => {
+                let help = format!("if the disk is healthy, restart this master; otherwise {REPLACE_MASTER_HELP}");
+                error(ErrorCode::Internal).help(help)
+            }
+        }
     }
 
     /// Stops the master gracefully: another master becomes the leader first, requests under way end, and everything is made

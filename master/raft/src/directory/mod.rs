@@ -54,10 +54,7 @@ pub enum DirectoryError {
         expected: String,
     },
     /// A part of it is missing.
-    #[error(
-        "{path} is incomplete: {missing} is missing; replace this master with a new one that has an empty directory \
-         and a new id (see `gabion admin raft add --help`)"
-    )]
+    #[error("{path} is incomplete: {missing} is missing")]
     Incomplete {
         /// The directory.
         path: PathBuf,

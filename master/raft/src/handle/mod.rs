@@ -14,7 +14,7 @@ pub(crate) mod propose;
 pub(crate) mod roots;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -34,6 +34,7 @@ use tokio::time::timeout;
 
 use crate::blocking::blocking;
 use crate::directory::Directory;
+use crate::failure::Failure;
 use crate::fleet::HeartbeatView;
 use crate::handle::metrics::Metrics;
 use crate::handle::proposal::Proposal;
@@ -80,9 +81,7 @@ pub(crate) struct Node {
     pub(crate) stats: Arc<WriterStats>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     /// Why Raft has ended; `None` while it runs.
-    pub(crate) ended: watch::Receiver<Option<String>>,
-    /// Whether the log was found damaged.
-    pub(crate) is_log_damaged: Arc<AtomicBool>,
+    pub(crate) ended: watch::Receiver<Option<Failure>>,
     pub(crate) sleep: SuspendDetector,
     pub(crate) timings: Timings,
     /// How long after a majority was asked reads are answered without asking again; never longer than [`Timings::TRUSTED`].
@@ -324,7 +323,7 @@ impl RaftHandle {
     #[must_use]
     pub fn established_term(&self) -> Option<u64> {
         // Raft stops a moment after the apply thread, or only with its next entry.
-        if self.0.machine.has_failed() {
+        if self.0.machine.failure().is_some() {
             return None;
         }
         let now = leadership(&self.0.raft.metrics().borrow_watched(), self.0.timings.lease());
@@ -519,21 +518,15 @@ impl RaftHandle {
     }
 
     /// Waits until Raft or the applying of its log has stopped on this master, and returns the reason. The process must then end.
-    pub async fn failed(&self) -> String {
+    pub async fn failed(&self) -> Failure {
         let mut ended = self.0.ended.clone();
         tokio::select! {
-            biased;
-            why = ended.wait_for(Option::is_some) => {
-                why.ok().and_then(|why| why.clone()).unwrap_or_else(|| "raft has stopped".to_owned())
-            }
-            why = self.0.machine.failed() => why,
+            _ = ended.wait_for(Option::is_some) => {}
+            () = self.0.machine.failed() => {}
         }
-    }
-
-    /// Returns whether the log was found damaged while this master ran, so that another start would fail, too.
-    #[must_use]
-    pub fn is_log_damaged(&self) -> bool {
-        self.0.is_log_damaged.load(Ordering::Relaxed)
+        // A failure of the state machine also ends Raft, which knows only its text.
+        let failure = self.0.machine.failure().or_else(|| ended.borrow().clone());
+        failure.unwrap_or_else(|| Failure::Other("raft has stopped".to_owned()))
     }
 
     /// Stops Raft: hands leadership over, makes everything durable, and unlocks the directory. Later calls do nothing.

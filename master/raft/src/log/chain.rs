@@ -13,10 +13,7 @@ use crate::types::LogId;
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// RocksDB failed.
-    #[error(
-        "cannot use the raft log in {path}: {source}; if the disk is healthy, replace this master with a new one \
-         that has an empty directory and a new id (see `gabion admin raft add --help`)"
-    )]
+    #[error("cannot use the raft log in {path}: {source}")]
     Database {
         /// The log's directory.
         path: PathBuf,
@@ -24,10 +21,7 @@ pub enum LogError {
         source: rocksdb::Error,
     },
     /// A stored value does not decode.
-    #[error(
-        "the raft log in {path} is damaged at {place}: {source}; replace this master with a new one that has an \
-         empty directory and a new id (see `gabion admin raft add --help`)"
-    )]
+    #[error("the raft log in {path} is damaged at {place}: {source}")]
     Damaged {
         /// The log's directory.
         path: PathBuf,
@@ -37,10 +31,7 @@ pub enum LogError {
         source: CodecError,
     },
     /// Entries are missing, or do not follow each other.
-    #[error(
-        "the raft log in {path} has a gap: {why}; replace this master with a new one that has an empty directory and \
-         a new id (see `gabion admin raft add --help`)"
-    )]
+    #[error("the raft log in {path} has a gap: {why}")]
     Hole {
         /// The log's directory.
         path: PathBuf,
@@ -48,10 +39,7 @@ pub enum LogError {
         why: String,
     },
     /// The journal is missing, unreadable or damaged.
-    #[error(
-        "cannot use the raft log's journal {path}: {source}; if the disk is healthy, replace this master with a new \
-         one that has an empty directory and a new id (see `gabion admin raft add --help`)"
-    )]
+    #[error("cannot use the raft log's journal {path}: {source}")]
     Journal {
         /// The journal's file.
         path: PathBuf,

@@ -6,7 +6,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 
 use futures_util::Stream;
@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use rocksdb::{DB, Options};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::failure::Failure;
 use crate::log::chain::LogError;
 use crate::log::codec::{self};
 use crate::log::journal;
@@ -96,7 +97,7 @@ impl LogStore {
             stats,
             cache_bytes_max,
             readable: watch::Sender::new(0),
-            is_damaged: Arc::default(),
+            is_damaged: false.into(),
         });
         let (queue, operations) = mpsc::channel(writer::QUEUE_MAX);
         let owned = Arc::clone(&shared);
@@ -120,9 +121,12 @@ impl LogStore {
         &self.shared.stats
     }
 
-    /// Returns the flag that is set once a read has found the log damaged.
-    pub(crate) fn damage_flag(&self) -> Arc<AtomicBool> {
-        Arc::clone(&self.shared.is_damaged)
+    /// Returns the failure for an error with this `message`. Its cause is the log if a read has found that damaged.
+    pub(crate) fn failure(&self, message: String) -> Failure {
+        match self.shared.is_damaged.load(Ordering::Relaxed) {
+            true => Failure::DamagedLog(message),
+            false => Failure::Other(message),
+        }
     }
 
     /// Returns whether this master has never voted or logged anything.

@@ -82,8 +82,8 @@ pub(crate) struct Shared {
     pub(crate) cache_bytes_max: usize,
     /// Index of the last entry as of the latest append.
     pub(crate) readable: watch::Sender<u64>,
-    /// Set once a read has found the log damaged: openraft passes the error on as text alone.
-    pub(crate) is_damaged: Arc<AtomicBool>,
+    /// Whether a read has found the log damaged.
+    pub(crate) is_damaged: AtomicBool,
 }
 
 /// Returns how many bytes a cached entry takes, about.

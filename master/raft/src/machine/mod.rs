@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use crate::blocking::blocking;
+use crate::failure::Failure;
 use crate::log::codec::AppliedState;
 use crate::machine::state_hashes::StateHashes;
 use crate::snapshots::{SnapshotDir, Snapshots};
@@ -110,8 +111,8 @@ pub(crate) struct Inner {
     /// before has freed and that is still in the CPU's cache; a thread pool would alternate between threads. The queue is short:
     /// Raft waits for each of its jobs, and readers share one.
     jobs: mpsc::Sender<Job>,
-    /// Why a job of that thread has failed.
-    failure: watch::Sender<Option<String>>,
+    /// Why a job of that thread, or the check of a snapshot, has failed.
+    failure: watch::Sender<Option<Failure>>,
     /// Whether a job that readers have queued is still to begin.
     is_write_requested: AtomicBool,
     /// Number of batches that are still to be written at once.
@@ -145,22 +146,25 @@ impl Inner {
     }
 
     /// Writes the staged rows. Fails if they cannot be written, or if applying has failed before.
-    pub(crate) async fn write_staged(&self) -> io::Result<()> {
+    pub(crate) async fn write_staged(&self) -> Result<(), Failure> {
         self.queue(Work::Write).await
     }
 
-    /// Waits until the apply thread has failed, and returns the reason. Raft alone would not learn of a write that fails for a
-    /// reader before its own next entry, and a master without a leader has none.
-    pub(crate) async fn failed(&self) -> String {
-        let mut failure = self.failure.subscribe();
+    /// Waits until the state machine has failed. If a write for a reader fails, Raft learns of that only with its next entry, and a
+    /// master without a leader gets none.
+    pub(crate) async fn failed(&self) {
         // It cannot fail while the sender exists.
-        let failed = failure.wait_for(Option::is_some).await;
-        failed.ok().and_then(|why| why.clone()).unwrap_or_default()
+        let _ = self.failure.subscribe().wait_for(Option::is_some).await;
     }
 
-    /// Returns whether the apply thread has failed.
-    pub(crate) fn has_failed(&self) -> bool {
-        self.failure.borrow().is_some()
+    /// Returns why the state machine has failed, if it has.
+    pub(crate) fn failure(&self) -> Option<Failure> {
+        self.failure.borrow().clone()
+    }
+
+    /// Records `failure`, after which no job is carried out.
+    fn fail(&self, failure: &Failure) {
+        self.failure.send_replace(Some(failure.clone()));
     }
 
     /// Ends the apply thread, and blocks until it has let go of the rows. Those that are staged are lost.
@@ -171,11 +175,11 @@ impl Inner {
     }
 
     /// Hands `work` to the apply thread, and returns a future for the result that need not be polled.
-    fn queue(&self, work: Work) -> impl Future<Output = io::Result<()>> + use<> {
+    fn queue(&self, work: Work) -> impl Future<Output = Result<(), Failure>> + use<> {
         let (done, result) = oneshot::channel();
         // A job that cannot be sent is dropped, which the future reports.
         let _ = self.jobs.send(Job { work, done });
-        let ended = |_| io::Error::other("the thread that applies log entries has stopped");
+        let ended = |_| Failure::Other("the thread that applies log entries has stopped".to_owned());
         async move { result.await.map_err(ended)? }
     }
 
@@ -185,13 +189,13 @@ impl Inner {
     }
 
     /// Writes the staged rows.
-    fn write_now(&self) -> io::Result<()> {
+    fn write_now(&self) -> Result<(), Failure> {
         self.is_write_requested.store(false, Ordering::SeqCst);
         self.store(&mut StagedWrite::begin(&self.states.current()))
     }
 
     /// Applies all items, and writes their rows or puts that off.
-    fn apply_all(&self, mut items: VecDeque<Item>) -> io::Result<()> {
+    fn apply_all(&self, mut items: VecDeque<Item>) -> Result<(), Failure> {
         let db = self.states.current();
         let mut write = StagedWrite::begin(&db);
         while !items.is_empty() {
@@ -213,7 +217,7 @@ impl Inner {
     }
 
     /// Applies and answers items up to the next one whose state is to be hashed, and returns its index; or all of them.
-    fn apply_batch(&self, write: &mut StagedWrite<'_>, items: &mut VecDeque<Item>) -> io::Result<Option<u64>> {
+    fn apply_batch(&self, write: &mut StagedWrite<'_>, items: &mut VecDeque<Item>) -> Result<Option<u64>, Failure> {
         let mut applied = self.applied();
         let mut replies = Vec::with_capacity(items.len());
         let mut mark = None;
@@ -250,7 +254,7 @@ impl Inner {
     }
 
     /// Stages the changes of `entry` in `write`, and returns its reply.
-    fn apply_entry(&self, write: &mut StagedWrite<'_>, entry: &Entry) -> io::Result<Reply> {
+    fn apply_entry(&self, write: &mut StagedWrite<'_>, entry: &Entry) -> Result<Reply, Failure> {
         let EntryPayload::Normal(command) = &entry.payload else {
             return Ok(Reply(Ok(Outcome::Done)));
         };
@@ -261,7 +265,7 @@ impl Inner {
             leader: MasterId(id.leader_id.node_id),
         };
         let reply = self.machine.apply(&mut batch, at, &command.0);
-        let reply = reply.map_err(|error| io::Error::other(format!("cannot apply entry {id}: {error}")))?;
+        let reply = reply.map_err(|error| Failure::of_rows(format_args!("apply entry {id}"), &error))?;
         let changes = batch.into_changes();
         self.machine.observe(&changes, id.index);
         write.stage(changes);
@@ -269,14 +273,14 @@ impl Inner {
     }
 
     /// Writes the rows that are staged in `write`, unless all that was answered is written.
-    fn store(&self, write: &mut StagedWrite<'_>) -> io::Result<()> {
+    fn store(&self, write: &mut StagedWrite<'_>) -> Result<(), Failure> {
         let Writes { answered, stored } = *self.writes.borrow();
         if stored == answered {
             return Ok(());
         }
         let applied = self.applied();
         let watched = self.machine.before_write(write, applied.last.map_or(0, |id| id.index));
-        watched.map_err(|error| io::Error::other(format!("cannot update the replica digests: {error}")))?;
+        watched.map_err(|error| Failure::of_rows("update the replica digests", &error))?;
         let position = applied.encode_for(&self.states.current())?;
         self.with_relief(|| write.store(&position))?;
         self.writes.send_modify(|writes| writes.stored = answered);
@@ -304,7 +308,7 @@ enum Work {
 /// Work for the apply thread, and the channel on which it reports the result.
 struct Job {
     work: Work,
-    done: oneshot::Sender<io::Result<()>>,
+    done: oneshot::Sender<Result<(), Failure>>,
 }
 
 /// Carries out jobs until it is told to end, or `inner` is gone. After a failure, all later jobs fail too, because
@@ -312,15 +316,14 @@ struct Job {
 fn run_jobs(inner: &Weak<Inner>, jobs: mpsc::Receiver<Job>) {
     for Job { work, done } in jobs {
         let Some(inner) = inner.upgrade() else { return };
-        let failure = inner.failure.borrow().clone();
-        let result = match (work, failure) {
+        let result = match (work, inner.failure()) {
             (Work::End, _) => return,
-            (_, Some(failure)) => Err(io::Error::other(failure)),
+            (_, Some(failure)) => Err(failure),
             (Work::Apply(items), None) => inner.apply_all(items),
             (Work::Write, None) => inner.write_now(),
         };
-        if let Err(error) = &result {
-            inner.failure.send_replace(Some(error.to_string()));
+        if let Err(failure) = &result {
+            inner.fail(failure);
         }
         // The directory of the rows may be used by others once Raft has ended, so nothing may keep it open after the answer.
         drop(inner);
@@ -412,7 +415,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         disk_work(move || {
             // Checked before anything is replaced: a newer program must be able to continue from the old rows.
             let checked = inner.machine.check(&inner.snapshots.rows(&snapshot)?);
-            checked.map_err(|error| io::Error::other(format!("cannot install a snapshot: {error}")))?;
+            let checked = checked.map_err(|error| Failure::of_rows("install a snapshot", &error));
+            checked.inspect_err(|failure| inner.fail(failure))?;
             // The snapshot first: after a crash in between, rows behind a snapshot are replaced by it at the start,
             // but rows ahead of the newest snapshot, with the log purged between, would leave a gap for followers.
             inner.snapshots.keep(&snapshot)?;

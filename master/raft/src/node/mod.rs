@@ -27,6 +27,7 @@ use crate::blocking::blocking;
 use crate::directory::peers::Peers;
 use crate::directory::stale;
 use crate::directory::{Directory, DirectoryError};
+use crate::failure::Failure;
 use crate::fleet::FleetMonitor;
 use crate::handle::{Leadership, Node, Parts, RaftHandle, leadership, quorum_age};
 use crate::leadership::succession::Succession;
@@ -205,14 +206,11 @@ pub enum StartError {
         /// What the directory lacks.
         what: String,
     },
-    /// A restore has replaced this master.
-    #[error("{0}")]
-    Replaced(String),
+    /// A restore has replaced this master, or its log cannot be applied.
+    #[error(transparent)]
+    Stopped(Failure),
     /// openraft does not accept what is on disk.
-    #[error(
-        "raft cannot start from the data on disk: {0}; replace this master with a new one that has an empty \
-         directory and a new id (see `gabion admin raft add --help`)"
-    )]
+    #[error("raft cannot start from the data on disk: {0}")]
     Raft(String),
 }
 
@@ -229,8 +227,17 @@ impl StartError {
                 let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<StoreError>());
                 inner.is_some_and(StoreError::is_damage)
             }
-            Self::Directory(_) | Self::Tuning(_) | Self::Forgotten { .. } | Self::Replaced(_) | Self::Raft(_) => false,
+            Self::Directory(_) | Self::Tuning(_) | Self::Forgotten { .. } | Self::Stopped(_) | Self::Raft(_) => false,
         }
+    }
+
+    /// Returns whether only a newer release can use the data on disk.
+    #[must_use]
+    pub fn needs_newer_release(&self) -> bool {
+        matches!(
+            self,
+            Self::Rows(RowsError::Newer { .. }) | Self::Stopped(Failure::Newer(_))
+        )
     }
 }
 
@@ -316,6 +323,8 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
     };
     let book = AddressBook::new(options.profile, options.listed);
     let links = Arc::new(PeerConnections::new(local, Arc::clone(&peers), book));
+    let inner = Arc::clone(&machine.inner);
+    let cannot_start = |message| inner.failure().map_or(StartError::Raft(message), StartError::Stopped);
     // A directory that is used for the first time cannot have lost anything.
     if !log.is_pristine() || directory.boot() > 1 {
         // A vote given before the restart promised its leader this much time, and openraft does not store when that was.
@@ -323,12 +332,11 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         let checked = stale::check(&links, &log, &machine.inner, &options.members);
         let replayed = replay_committed(log.clone(), machine.clone());
         let (forgotten, replayed, ()) = tokio::join!(checked, replayed, promised);
-        let forgotten = replaced::reason(&links, &log).map(StartError::Replaced).or(forgotten);
-        if let Some(error) = forgotten.or_else(|| replayed.err().map(|error| StartError::Raft(error.to_string()))) {
+        let forgotten = replaced::reason(&links, &log).map(StartError::Stopped).or(forgotten);
+        if let Some(error) = forgotten.or_else(|| replayed.err().map(|error| cannot_start(error.to_string()))) {
             return Err(close(log, writer, error).await);
         }
     }
-    let inner = Arc::clone(&machine.inner);
     let network = Network {
         links: Arc::clone(&links),
         readable: log.readable(),
@@ -338,7 +346,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         Err(fatal) => {
             // openraft looks at some old entries, and does not say whether it has failed for their damage.
             let damage = old_entries::verify(&log).await.err();
-            let error = damage.map_or_else(|| StartError::Raft(fatal.to_string()), StartError::Log);
+            let error = damage.map_or_else(|| cannot_start(fatal.to_string()), StartError::Log);
             return Err(close(log, writer, error).await);
         }
     };
@@ -368,7 +376,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
     tokio::spawn(async move { ends.send_replace(Some(watching.await)) });
     tokio::spawn(async move {
         if let Err(error) = old_entries::verify(&unverified).await {
-            ends_too.send_replace(Some(error.to_string()));
+            ends_too.send_replace(Some(unverified.failure(error.to_string())));
         }
     });
     let space = Arc::clone(directory.space());
@@ -393,7 +401,6 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         links,
         leadership: watched,
         ended,
-        is_log_damaged: log.damage_flag(),
         sleep: SuspendDetector::new(),
         timings,
         trusted: match options.tuning.lease_reads {
@@ -427,7 +434,7 @@ async fn watch_leadership(
     peers: Arc<Peers>,
     lease: Duration,
     leadership_sender: watch::Sender<Leadership>,
-) -> String {
+) -> Failure {
     let mut metrics = raft.metrics();
     let mut roles = raft.server_metrics();
     let id = raft.node_id();
@@ -437,7 +444,7 @@ async fn watch_leadership(
             let metrics = metrics.borrow_and_update();
             if let Err(fatal) = &metrics.running_state {
                 leadership_sender.send_modify(|now| now.established = false);
-                return fatal.to_string();
+                return log.failure(fatal.to_string());
             }
             (leadership(&metrics, lease), quorum_age(&metrics))
         };
@@ -470,7 +477,7 @@ async fn watch_leadership(
             }
         };
         if timeout(wait, heard).await == Ok(false) && metrics.borrow_and_update().running_state.is_ok() {
-            return "raft has stopped".to_owned();
+            return Failure::Other("raft has stopped".to_owned());
         }
     }
 }

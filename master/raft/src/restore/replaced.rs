@@ -10,21 +10,14 @@ use std::sync::Arc;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::Timeline;
 
+use crate::failure::Failure;
 use crate::log::store::LogStore;
 use crate::network::connections::PeerConnections;
 use crate::types::Vote;
 
-/// The words by which an error that has become text is recognised.
-const REPLACED: &str = "a restore has replaced this master";
-
 /// What an operator should do about a replaced master.
 pub const REPLACED_HELP: &str = "leave the replaced master stopped; to reuse the machine, start a new master on \
     it with an empty directory, an unused id and `join = true`, then run `gabion admin raft add`";
-
-/// Returns whether `text` says that a restore has replaced this master.
-pub fn says_replaced(text: &str) -> bool {
-    text.contains(REPLACED)
-}
 
 /// Returns the timeline of this master; `None` if it belongs to no group yet.
 fn own_timeline(log: &LogStore) -> Option<Timeline> {
@@ -47,13 +40,13 @@ pub(crate) fn check_vote(log: &LogStore, vote: &Vote) -> Result<(), WireError> {
 }
 
 /// Returns the reason to stop if this master has met a peer of a later timeline.
-pub(crate) fn reason(links: &PeerConnections, log: &LogStore) -> Option<String> {
+pub(crate) fn reason(links: &PeerConnections, log: &LogStore) -> Option<Failure> {
     let (timeline, peer) = (*links.newest_timeline.borrow())?;
-    (timeline > own_timeline(log)?).then(|| format!("{REPLACED}: master {peer} belongs to the restored cluster"))
+    (timeline > own_timeline(log)?).then_some(Failure::Replaced { peer })
 }
 
 /// Waits until this master meets a peer of a later timeline, and returns the reason to stop.
-pub(crate) async fn watch(links: Arc<PeerConnections>, log: LogStore) -> String {
+pub(crate) async fn watch(links: Arc<PeerConnections>, log: LogStore) -> Failure {
     let mut met = links.newest_timeline.subscribe();
     loop {
         if let Some(reason) = reason(&links, &log) {

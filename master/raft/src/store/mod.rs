@@ -49,10 +49,7 @@ pub enum StoreError {
         source: rocksdb::Error,
     },
     /// The content is not what was written.
-    #[error(
-        "{path} is damaged: {why}; replace this master with a new one that has an empty directory and a new id (see \
-         `gabion admin raft add --help`)"
-    )]
+    #[error("{path} is damaged: {why}")]
     Damaged {
         /// The damaged file or directory.
         path: PathBuf,

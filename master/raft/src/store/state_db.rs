@@ -390,8 +390,19 @@ impl View {
         mut each: impl FnMut(&[u8], &[u8]) -> Result<(), RowsError>,
     ) -> Result<(), RowsError> {
         options.fill_cache(false);
-        for row in self.rows.borrow_dependent().iterator_opt(forward(from), options) {
-            let (key, value) = row.map_err(|error| read_error(&error))?;
+        for (number, row) in self
+            .rows
+            .borrow_dependent()
+            .iterator_opt(forward(from), options)
+            .enumerate()
+        {
+            let (key, value) = row.map_err(|error| match error.kind() {
+                ErrorKind::Corruption => RowsError::Corrupt {
+                    key: format!("number {number}"),
+                    why: error.into_string(),
+                },
+                _ => read_error(&error),
+            })?;
             each(&key, &value)?;
         }
         Ok(())

@@ -18,15 +18,9 @@ use gabion_protocol::ids::Ino;
 
 pub use row_key::RowKey;
 
-/// Text that only the message of [`RowsError::Newer`] contains.
-const NEWER_HELP: &str = "install the newer release";
-
-/// Returns whether `text` is, or contains, the message of [`RowsError::Newer`]. Raft passes errors on as text alone,
-/// and this error does not mean that the directory is damaged.
-#[must_use]
-pub fn says_newer(text: &str) -> bool {
-    text.contains(NEWER_HELP)
-}
+/// What an operator should do about a master whose directory cannot be used any more.
+pub const REPLACE_MASTER_HELP: &str =
+    "replace this master with a new one that has an empty directory and a new id (see `gabion admin raft add --help`)";
 
 /// A failure of the store below the state machine. It is final: the process that meets it must stop.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +40,9 @@ pub enum RowsError {
     #[error("the row is not in memory")]
     NotCached,
     /// A newer release has written the rows.
-    #[error("the cluster is at feature level {level}, but this release supports only level {known}: {NEWER_HELP}")]
+    #[error(
+        "the cluster is at feature level {level}, but this release supports only level {known}: install the newer release"
+    )]
     Newer {
         /// The cluster's feature level.
         level: u32,
@@ -62,10 +58,7 @@ impl From<RowsError> for WireError {
             tracing::error!(%error, "cannot read the metadata");
         }
         let message = format!("this master cannot read its metadata: {error}");
-        Self::new(ErrorCode::DiskFailed, message).help(
-            "replace this master with a new one that has an empty directory and a new id (see `gabion admin raft \
-                 add --help`)",
-        )
+        Self::new(ErrorCode::DiskFailed, message).help(REPLACE_MASTER_HELP)
     }
 }
 

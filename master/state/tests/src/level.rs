@@ -3,7 +3,6 @@
 use super::*;
 use gabion_state::key::{Level, LevelKey, Value as _};
 use gabion_state::level::check_rows;
-use gabion_state::rows::says_newer;
 
 /// A machine of a cluster at this level.
 fn at_level(level: u32) -> Machine {
@@ -42,7 +41,7 @@ fn a_program_that_does_not_know_the_level_stops() {
     for command in [&tick[..], &rise, &[1, 200]] {
         let mut batch = Batch::new(&machine.rows);
         let error = apply_bytes(&mut batch, at, command).unwrap_err();
-        assert!(says_newer(&error.to_string()), "{error}");
+        assert!(matches!(error, RowsError::Newer { .. }), "{error}");
     }
     assert!(matches!(check_rows(&machine.rows), Err(RowsError::Newer { .. })));
     check_rows(&at_level(LEVEL_KNOWN).rows).unwrap();

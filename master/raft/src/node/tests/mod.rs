@@ -25,9 +25,9 @@ use crate::handle::membership::MembershipError;
 use crate::root_keys::RootFiles;
 use crate::store::staged_write::StagedWrite;
 use crate::types::Membership;
-use crate::{Machine, ProposeError};
+use crate::{Failure, Machine, ProposeError};
 use gabion_protocol::keys::RootKey;
-use gabion_state::rows::{Batch, Rows, RowsError, says_newer};
+use gabion_state::rows::{Batch, Rows, RowsError};
 use gabion_state::{LEVEL_FIRST, LogAt, Outcome, Reply};
 
 /// A state machine for tests: `key=value` sets a row, `#` marks a hash, `?` cannot be applied. The reply says whether the row
@@ -484,7 +484,10 @@ async fn a_master_that_cannot_apply_an_entry_says_so_and_ends() {
     // The followers apply the entry when they learn that it is committed, which a leader that stops first does not tell them.
     let why = timeout(HANG_TIMEOUT, leader.failed()).await;
     let why = why.expect("the leader has ended and says why");
-    assert!(why.contains("a disk that failed"), "{why}");
+    assert!(
+        matches!(&why, Failure::Other(why) if why.contains("a disk that failed")),
+        "{why}"
+    );
     assert!(!leader.is_established_leader());
     for handle in cluster.running.into_values() {
         handle.abort().await;
@@ -572,7 +575,10 @@ async fn damage_anywhere_in_the_log_ends_the_master() {
     cluster.run(1).await.unwrap();
     let master = &cluster.running[&1];
     let why = timeout(HANG_TIMEOUT, master.failed()).await.unwrap();
-    assert!(master.is_log_damaged() && why.contains("entry 157"), "{why}");
+    assert!(
+        matches!(&why, Failure::DamagedLog(why) if why.contains("entry 157")),
+        "{why}"
+    );
     cluster.kill(1).await;
 }
 
@@ -589,7 +595,7 @@ async fn an_older_program_stops_at_a_newer_snapshot_and_a_newer_one_goes_on() {
     cluster.run_program(behind, Arc::new(Older)).await.unwrap();
     let older = cluster.running[&behind].clone();
     let why = timeout(HANG_TIMEOUT, older.failed()).await.unwrap();
-    assert!(says_newer(&why), "{why}");
+    assert!(matches!(why, Failure::Newer(_)), "{why}");
     let view = older.stale_view().await;
     assert_eq!(
         (row(&view, "before").as_deref(), row(&view, "newer")),

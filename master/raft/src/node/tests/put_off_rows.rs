@@ -127,7 +127,7 @@ async fn a_master_that_has_failed_to_write_for_a_reader_stops() {
     watched.fails_once.store(true, Ordering::Relaxed);
     assert!(master.stale_view().now_or_never().is_none());
     let why = timeout(HANG_TIMEOUT, master.failed()).await.unwrap();
-    assert!(why.contains("a disk that failed once"), "{why}");
+    assert!(why.to_string().contains("a disk that failed once"), "{why}");
     assert!(!master.is_established_leader());
     assert!(try_propose(&master, None, HANG_TIMEOUT).await.is_err());
     assert!(master.stale_view().now_or_never().is_none());
