@@ -36,7 +36,7 @@ pub(crate) struct SnapshotFile {
 
 /// A complete snapshot on disk. Its directory is removed on drop if another snapshot has replaced it.
 #[derive(Debug)]
-pub struct SnapshotDir {
+pub(crate) struct SnapshotDir {
     path: PathBuf,
     applied: AppliedState,
     files: OnceLock<Vec<SnapshotFile>>,
@@ -91,7 +91,7 @@ impl SnapshotDir {
 
     /// Returns the snapshot's directory.
     #[must_use]
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 

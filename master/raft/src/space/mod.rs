@@ -151,11 +151,10 @@ impl Space {
     #[must_use]
     pub fn room(&self) -> DiskSpace {
         let room = self.room.lock().clone();
-        let room = DiskSpace {
+        DiskSpace {
             level: self.pretended.lock().unwrap_or(room.level),
             ..room
-        };
-        room
+        }
     }
 
     /// Returns how many bytes of old log entries suit the size of the disk.
