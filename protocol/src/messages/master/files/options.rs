@@ -1,4 +1,4 @@
-//! Options of a query, which [`super::Request::QueryWithOptions`] carries.
+//! Options of a query, which [`crate::messages::master::Request::QueryWithOptions`] carries.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,7 @@ pub struct QueryOptions {
     /// The inode at which the query's path begins; the root if `None`.
     ///
     /// If no path leads to that inode any more, the answer is [`crate::ErrorCode::NotFound`]. With the path `/`,
-    /// [`super::Query::Stat`] and [`super::Query::Locate`] read the inode itself, also while it can be restored from
+    /// [`crate::messages::master::Query::Stat`] and [`crate::messages::master::Query::Locate`] read the inode itself, also while it can be restored from
     /// the trash.
     pub base: Option<Ino>,
 }

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Replica, ServerAccess, TrashAfter, TrashRef};
 use crate::ids::{ChunkId, Generation, Ino, ServerId};
+use crate::messages::master::{Replica, ServerAccess, TrashAfter, TrashRef};
 use crate::path::FsPath;
 
 /// How an upload and the file it becomes are stored.
@@ -141,7 +141,7 @@ pub enum Query {
     /// Reads a page of the unhealthy chunks, in the order of ids. Answer: `Response::ChunkPage`.
     Troubled {
         /// The problem that the chunks have.
-        trouble: super::ChunkProblem,
+        trouble: crate::messages::master::ChunkProblem,
         /// The chunk after which the page begins; from the first if `None`.
         after: Option<ChunkId>,
     },
@@ -168,7 +168,7 @@ pub enum Query {
         /// The path of the directory; all directories if `None`.
         path: Option<FsPath>,
         /// The snapshot after which the page begins; from the first if `None`.
-        after: Option<super::SnapshotAfter>,
+        after: Option<crate::messages::master::SnapshotAfter>,
         /// The most snapshots to return; [`crate::limits::LIST_PAGE_MAX`] at most.
         limit: u32,
     },
@@ -192,19 +192,19 @@ pub enum Query {
     },
     /// Reads how much space on chunkservers will be free without any request. Answer: `Response::Reclaimable`.
     Reclaimable,
-    /// Reads entries together with their versions and attributes. Answer: see each [`super::MetadataRead`].
-    Metadata(super::MetadataQuery),
+    /// Reads entries together with their versions and attributes. Answer: see each [`crate::messages::master::MetadataRead`].
+    Metadata(crate::messages::master::MetadataQuery),
     /// Lists the files below a directory in the order of their keys. Answer: `Response::Keys`.
     Keys {
         /// The directory at which keys begin.
         path: FsPath,
         /// Which keys are listed.
-        keys: super::KeyQuery,
+        keys: crate::messages::master::KeyQuery,
     },
-    /// Reads what the key that asks may do. Masters know it from [`super::LEVEL_ACCESS`] on. Answer: `Response::Rights`.
+    /// Reads what the key that asks may do. Masters know it from [`crate::messages::master::LEVEL_ACCESS`] on. Answer: `Response::Rights`.
     Rights,
     /// Checks that the key that asks has a right on a path, so that a mount can refuse to open a file whose writes would be
-    /// denied. Symlinks are followed. Masters know it from [`super::LEVEL_ACCESS`] on. Answer: `Response::Done`, or the
+    /// denied. Symlinks are followed. Masters know it from [`crate::messages::master::LEVEL_ACCESS`] on. Answer: `Response::Done`, or the
     /// denial.
     CheckRight {
         /// The path.

@@ -1,21 +1,21 @@
 //! What a mount needs beyond [`Metadata`] and [`Edit`]: link counts, special files and exact times.
 //!
-//! Released clients decode [`Metadata`] and [`super::EntryKind`], so neither can grow. A [`PosixStat`] therefore travels as a
+//! Released clients decode [`Metadata`] and [`crate::messages::master::EntryKind`], so neither can grow. A [`PosixStat`] therefore travels as a
 //! computed attribute, which older masters simply do not return. Its presence also tells a client that the cluster has reached
 //! [`LEVEL_POSIX`].
 
 use serde::{Deserialize, Serialize};
 
-use super::{
-    AttributeFilter, ChangedRange, ENTRIES_ATTRIBUTE, Edit, FileHandle, HOLES_ATTRIBUTE, Metadata, RangeChanges,
-};
 use crate::ids::Ino;
 use crate::messages::decode;
+use crate::messages::master::{
+    AttributeFilter, ChangedRange, ENTRIES_ATTRIBUTE, Edit, FileHandle, HOLES_ATTRIBUTE, Metadata, RangeChanges,
+};
 
 /// The feature level from which the masters accept a [`Mutation`] and return a [`PosixStat`].
 pub const LEVEL_POSIX: u32 = 3;
 
-/// The feature level from which the masters accept an [`Allocation`] and the conditional kinds of [`super::AttributeChange`], and can
+/// The feature level from which the masters accept an [`Allocation`] and the conditional kinds of [`crate::messages::master::AttributeChange`], and can
 /// keep a file open that is moved to the trash.
 pub const LEVEL_ATOMIC_CALLS: u32 = 4;
 
@@ -162,7 +162,7 @@ pub struct Mutated {
     pub directories: Vec<Metadata>,
     /// Whether the file that was removed or replaced has no path left, and is kept open as the edit asked.
     pub is_kept_open: bool,
-    /// How many bytes [`super::EditAction::Share`] has shared.
+    /// How many bytes [`crate::messages::master::EditAction::Share`] has shared.
     pub shared_bytes: u64,
     /// Whether the edit has created a file, and no directory above it has a quota. A mount then need not ask before it buffers a write.
     pub is_without_quota: bool,

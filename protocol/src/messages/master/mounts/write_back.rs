@@ -3,8 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Defaults, Mutation};
 use crate::ids::{Incarnation, Ino};
+use crate::messages::master::{Defaults, Mutation};
 use crate::path::FsPath;
 
 /// The first feature level at which the masters delegate directories.

@@ -1,4 +1,4 @@
-//! The audit trail: who removed, replaced or renamed what. It needs [`super::LEVEL_ACCESS`].
+//! The audit trail: who removed, replaced or renamed what. It needs [`crate::messages::master::LEVEL_ACCESS`].
 
 use serde::{Deserialize, Serialize};
 

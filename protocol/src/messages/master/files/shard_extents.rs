@@ -1,6 +1,6 @@
 //! Relates the extents of files to the shards of stripes.
 
-use super::{Extent, Replica, SHARD_GENERATION, StripeInfo};
+use crate::messages::master::{Extent, Replica, SHARD_GENERATION, StripeInfo};
 
 impl StripeInfo {
     /// Returns the whole shard `index` as an extent, for code that verifies or lists replicas. It has no offset in a file.

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Seal;
 use crate::ids::{Ino, UploadGeneration};
+use crate::messages::master::Seal;
 
 /// A change of an existing file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

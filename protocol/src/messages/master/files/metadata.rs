@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Attributes, Entry, FileVersion};
 use crate::ids::{Ino, SessionId};
+use crate::messages::master::{Attributes, Entry, FileVersion};
 use crate::path::FsPath;
 
 /// The name of a computed attribute: how many bytes of a file are in holes, as a big-endian `u64`. Only
@@ -96,7 +96,7 @@ pub struct MetadataQuery {
     pub path: FsPath,
     /// The extended attributes to return.
     pub filter: AttributeFilter,
-    /// As [`super::ChangeOptions::no_symlinks`].
+    /// As [`crate::messages::master::ChangeOptions::no_symlinks`].
     pub no_symlinks: bool,
     /// What to read there.
     pub read: MetadataRead,

@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Health, ServerInfo};
 use crate::error::{Action, ErrorCode, WireError};
 use crate::ids::{ChunkId, ServerId, StateTime};
 use crate::limits::PLAN_EXAMPLES_MAX;
+use crate::messages::master::{Health, ServerInfo};
 
 /// The admin state of a chunkserver. It is logged: neither heartbeats nor a change of the leader alter it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -22,7 +22,7 @@ pub struct RevocationList {
     pub mac: [u8; MAC_BYTES],
 }
 
-/// What a chunkserver tells the leader about its list. The answer is [`super::RecoveryAnswer::Revocations`] with the list to
+/// What a chunkserver tells the leader about its list. The answer is [`crate::messages::master::RecoveryAnswer::Revocations`] with the list to
 /// store, or `Response::Done` if there is nothing to do.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RevocationReport {
@@ -81,10 +81,10 @@ impl RevocationList {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{KeyRequest, RecoveryAnswer, Request};
     use super::*;
     use crate::keys::{Role, hex};
     use crate::limits::{KEY_NAME_BYTES_MAX, MESSAGE_BYTES_MAX};
+    use crate::messages::master::{KeyRequest, RecoveryAnswer, Request};
 
     fn list(names: &[&str]) -> RevocationList {
         let identity = |name: &&str| Identity {

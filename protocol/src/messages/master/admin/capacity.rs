@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::fleet::Load;
+use crate::messages::master::Load;
 
-/// The first feature level at which the leader answers [`super::Request::Capacity`].
+/// The first feature level at which the leader answers [`crate::messages::master::Request::Capacity`].
 pub const LEVEL_CAPACITY: u32 = 4;
 
 /// The space for files with a certain number of replicas. Each byte of a file counts once.

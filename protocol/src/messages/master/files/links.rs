@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::AttributeChange;
+use crate::messages::master::AttributeChange;
 use crate::path::FsPath;
 
 /// The first feature level at which a client can forbid its commands to follow symlinks.

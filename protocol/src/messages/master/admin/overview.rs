@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::{Defaults, Health, MasterInfo, ServerInfo, Status};
 use super::condition::AdminState;
-use super::disk::{DiskInfo, DiskState};
 use super::finding::{Finding, Severity};
 use crate::ids::{ClusterId, MasterId, StateTime};
 use crate::limits::MESSAGE_BYTES_MAX;
+use crate::messages::master::{DiskInfo, DiskState};
 
 /// The state of a cluster at one moment, and what is wrong with it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

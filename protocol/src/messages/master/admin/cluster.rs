@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{BackupRequest, EventsFrom, Freshness, Load, RestoreRequest};
 use crate::ids::{ChunkId, Generation, Ino, MasterId, ReplicaNumber, ServerId, StateTime};
+use crate::messages::master::{BackupRequest, EventsFrom, Freshness, Load, RestoreRequest};
 
 /// A request of an operator to the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,9 +141,9 @@ pub enum Admin {
         apply: bool,
     },
     /// A request about keys. Each says what it is answered with.
-    Keys(super::KeyRequest),
+    Keys(crate::messages::master::KeyRequest),
     /// Reads a page of the audit trail. Answer: `Response::Audit`.
-    Audit(super::AuditQuery),
+    Audit(crate::messages::master::AuditQuery),
     /// Reads the TLS mode. Masters know it from [`crate::hello::LEVEL_TLS`] on. Answer: `Response::Tls`.
     TlsStatus,
     /// Changes the TLS mode. It needs [`crate::hello::LEVEL_TLS`]. Answer: `Response::Tls`, from before the change.
@@ -156,11 +156,11 @@ pub enum Admin {
         apply: bool,
     },
     /// A request about root keys. Answer: `Response::Roots`.
-    Roots(super::RootRequest),
+    Roots(crate::messages::master::RootRequest),
     /// A request about the holders of file locks. Answer: `Response::Holders`.
-    Holders(super::HolderRequest),
+    Holders(crate::messages::master::HolderRequest),
     /// A request about erasure coding. It needs [`crate::erasure::LEVEL_ERASURE`]. Answer: `Response::Erasure`.
-    Erasure(super::ErasureRequest),
+    Erasure(crate::messages::master::ErasureRequest),
     /// Reads a page of what [`Self::DiskStatus`] reads. Masters know it from [`crate::hello::LEVEL_LARGE_FLEETS`] on.
     /// Answer: `Response::DiskPage`.
     DiskPage {
@@ -176,15 +176,23 @@ impl Admin {
         match self {
             Self::Backup(request) => *request != BackupRequest::Record,
             Self::Restore(request) => *request != RestoreRequest::Finish,
-            Self::Roots(request) => !matches!(request, super::RootRequest::Retire { apply: true, .. }),
-            Self::Holders(request) => !matches!(request, super::HolderRequest::Evict { apply: true, .. }),
+            Self::Roots(request) => !matches!(
+                request,
+                crate::messages::master::RootRequest::Retire { apply: true, .. }
+            ),
+            Self::Holders(request) => !matches!(
+                request,
+                crate::messages::master::HolderRequest::Evict { apply: true, .. }
+            ),
             Self::Keys(request) => !matches!(
                 request,
-                super::KeyRequest::Change { apply: true, .. } | super::KeyRequest::Resume { apply: true }
+                crate::messages::master::KeyRequest::Change { apply: true, .. }
+                    | crate::messages::master::KeyRequest::Resume { apply: true }
             ),
             Self::Erasure(request) => matches!(
                 request,
-                super::ErasureRequest::List { .. } | super::ErasureRequest::Survey { .. }
+                crate::messages::master::ErasureRequest::List { .. }
+                    | crate::messages::master::ErasureRequest::Survey { .. }
             ),
             Self::Audit(_)
             | Self::ScrubStatus

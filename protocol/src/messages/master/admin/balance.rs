@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::ServerInfo;
 use crate::ids::ServerId;
+use crate::messages::master::ServerInfo;
 
 /// How full the chunkservers are, and which replicas balance would move. Fields in `ppm` are shares of usable space, in
 /// millionths.

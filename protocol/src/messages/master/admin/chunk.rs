@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ChunkInfo, Health};
 use crate::ids::{Ino, ServerId};
+use crate::messages::master::{ChunkInfo, Health};
 
 /// A chunk with all that is known of its replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -51,7 +51,7 @@ pub enum RestoreRequest {
     Finish,
 }
 
-/// The answer to a [`BackupRequest`], a [`RestoreRequest`] or a [`super::RevocationReport`].
+/// The answer to a [`BackupRequest`], a [`RestoreRequest`] or a [`crate::messages::master::RevocationReport`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RecoveryAnswer {
     /// A page of the copy's files; `None` if the copy is not ready yet.
@@ -68,7 +68,7 @@ pub enum RecoveryAnswer {
         next: Option<Vec<u8>>,
     },
     /// The revoked keys, for a chunkserver to store.
-    Revocations(super::RevocationList),
+    Revocations(crate::messages::master::RevocationList),
 }
 
 /// A page of the files of a copy of the state.

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Replica, ReplicaSource, ServerAccess};
 use crate::erasure::{Layout, Scheme};
 use crate::ids::{ChunkId, Generation, Ino, ReplicaNumber, ServerId};
+use crate::messages::master::{Replica, ReplicaSource, ServerAccess};
 use crate::path::FsPath;
 
 /// The generation of every shard. A shard is written only once, and a second attempt gets new ids.
@@ -75,7 +75,7 @@ impl StripeInfo {
 }
 
 /// An order to build one shard from a replica of its chunk. Its result is reported like that of a
-/// [`ReplicateOrder`](super::ReplicateOrder).
+/// [`ReplicateOrder`](crate::messages::master::ReplicateOrder).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EncodeOrder {
     /// The id of the shard.

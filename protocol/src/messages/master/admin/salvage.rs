@@ -68,7 +68,7 @@ pub struct FoundChunk {
     /// The sealed replicas that have this length and CRC.
     pub replicas: Vec<(ServerId, ReplicaNumber)>,
     /// The chunk's stripe, if it has been encoded. There may then be no replicas.
-    pub stripe: Option<super::FoundStripe>,
+    pub stripe: Option<crate::messages::master::FoundStripe>,
 }
 
 /// A range of a salvaged file, and the chunk that holds it.

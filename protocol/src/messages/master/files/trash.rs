@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Entry;
 use crate::ids::{Ino, StateTime};
+use crate::messages::master::Entry;
 use crate::path::FsPath;
 
 /// Identifies one removal. A file that was removed, restored and removed again has the same inode, but another removal.

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Entry;
 use crate::ids::{Ino, UploadGeneration};
+use crate::messages::master::Entry;
 use crate::path::FsPath;
 
 /// A step of a directory's copy. The copy is built without a name, from what the directory held when the copy began,

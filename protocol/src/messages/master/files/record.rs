@@ -7,11 +7,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::SharedChunk;
 use crate::error::ErrorCode;
 use crate::ids::{Ino, RequestId};
 use crate::keys::{Identity, Key, MAC_BYTES, Purpose};
 use crate::messages::encode;
+use crate::messages::master::SharedChunk;
 
 /// A writer's command to append one record to a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,7 +20,7 @@ pub struct AppendCommand {
     pub writer: Identity,
     /// The writer's session, and the number of this command in it.
     pub request: RequestId,
-    /// As `answered_below` of [`super::Request::Command`].
+    /// As `answered_below` of [`crate::messages::master::Request::Command`].
     pub answered_below: u64,
     /// The inode of the file.
     pub file: Ino,

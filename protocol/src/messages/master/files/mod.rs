@@ -1,0 +1,18 @@
+//! Files and directories: how clients read and change them.
+
+pub(super) mod attributes;
+pub(super) mod change;
+pub(super) mod edit;
+pub(super) mod key_listing;
+pub(super) mod links;
+pub(super) mod metadata;
+pub(super) mod namespace;
+pub(super) mod options;
+pub(super) mod posix;
+pub(super) mod quota;
+pub(super) mod record;
+pub(super) mod replica;
+pub(super) mod shard_extents;
+pub(super) mod snapshots;
+pub(super) mod trash;
+pub(super) mod tree;

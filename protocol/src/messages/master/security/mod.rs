@@ -1,0 +1,6 @@
+//! Keys, root keys, TLS and the audit trail.
+
+pub(super) mod audit;
+pub(super) mod keys;
+pub(super) mod roots;
+pub(super) mod tls;
