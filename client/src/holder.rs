@@ -10,7 +10,7 @@ use gabion_protocol::ids::HolderId;
 use gabion_protocol::limits::{HOLDER_DESCRIPTION_BYTES_MAX, HOLDER_SILENCE_MS, HOLDER_TRUST_MS};
 use gabion_protocol::locks::{LockRange, LockRanges, LockScope, LockTarget};
 use gabion_protocol::messages::master::{
-    GrantChange, HolderCommand, LockProbe, LockRequest, Op, Recall, Recalls, Request, Response,
+    Call, GrantChange, HolderCommand, LockProbe, LockRequest, Op, Recall, Recalls, Response,
 };
 use gabion_protocol::text::cut;
 use gabion_protocol::{ErrorCode, WireError};
@@ -53,7 +53,7 @@ impl Client {
     /// Any error of reaching the masters ([`Error`]).
     #[doc(hidden)]
     pub async fn lock_scope(&self) -> Result<LockScope, Error> {
-        match self.inner.masters.ask(Request::Locks(LockRequest::Scope)).await {
+        match self.inner.masters.ask(Call::Locks(LockRequest::Scope)).await {
             // Masters that do not know the request keep no locks.
             Err(error) if error.code == ErrorCode::Protocol => Ok(LockScope::Local),
             answer => unpack!(answer, Response::LockScope(scope) => scope).context(|| "cannot read `cluster.locks`"),
@@ -124,7 +124,7 @@ impl Holder {
         let waits = self.confirmed.lock().elapsed() < TRUST / 2;
         let answer = self
             .masters
-            .ask(Request::Locks(LockRequest::Listen { holder, waits }))
+            .ask(Call::Locks(LockRequest::Listen { holder, waits }))
             .await;
         let recalls = unpack!(answer, Response::Recalls(recalls) => recalls)?;
         *self.confirmed.lock() = sent;
@@ -176,6 +176,6 @@ impl Holder {
 
     async fn ask(&self, limit: &Semaphore, request: LockRequest) -> Result<Response, WireError> {
         let _permit = limit.acquire().await;
-        self.masters.ask(Request::Locks(request)).await
+        self.masters.ask(Call::Locks(request)).await
     }
 }

@@ -11,7 +11,7 @@ use gabion_protocol::hello::Target;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::keys::{Role, unwrap_connection_key};
 use gabion_protocol::messages::data;
-use gabion_protocol::messages::master::{Request, Response, ServerAccess};
+use gabion_protocol::messages::master::{Call, Response, ServerAccess};
 use gabion_protocol::net::{Connection, Dialer};
 use gabion_protocol::{ErrorCode, WireError};
 use parking_lot::Mutex;
@@ -173,7 +173,7 @@ impl Servers {
     }
 
     async fn fetch(&self, masters: &Masters, id: ServerId) -> Result<Arc<Server>, WireError> {
-        let Response::Access(access) = masters.ask(Request::Access { server: id }).await? else {
+        let Response::Access(access) = masters.ask(Call::Access { server: id }).await? else {
             return Err(unexpected_from_master());
         };
         self.learn(vec![access]);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use gabion_protocol::config::Span;
 use gabion_protocol::limits::NOTICE_POLL_MS;
-use gabion_protocol::messages::master::{Delegated, Notices, Op, Request, Response, WriteBack};
+use gabion_protocol::messages::master::{Call, Delegated, Notices, Op, Response, WriteBack};
 use gabion_protocol::{Ino, WireError};
 
 use crate::error::unpack;
@@ -47,7 +47,7 @@ impl Client {
     pub async fn notices(&self, cache_time: Duration) -> Result<Notices, Error> {
         let cache_ms = Span(cache_time).millis();
         let (masters, poll) = (&self.inner.masters, Duration::from_millis(NOTICE_POLL_MS));
-        let answer = masters.ask_patiently(Request::Watch { cache_ms }, poll).await;
+        let answer = masters.ask_patiently(Call::Watch { cache_ms }, poll).await;
         Ok(unpack!(answer, Response::Notices(notices) => notices)?)
     }
 }

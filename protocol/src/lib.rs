@@ -12,6 +12,7 @@
 //! | [`error`] | errors that tell the caller what to do, and the exit-code table |
 //! | [`frame`] | the one frame on every connection, as a codec |
 //! | [`hello`], [`keys`], [`token`] | how peers prove their identity, and what each may do |
+//! | [`features`] | what each feature level adds |
 //! | [`access`] | the directories that a client key is granted |
 //! | [`locks`] | locked ranges of files |
 //! | [`messages`] | the messages to masters and to chunkservers |
@@ -35,6 +36,7 @@ pub mod buffer;
 pub mod checksum;
 pub mod erasure;
 pub mod error;
+pub mod features;
 pub mod frame;
 pub mod health;
 pub mod hello;
@@ -55,6 +57,7 @@ pub mod tls;
 pub mod token;
 
 pub use error::{Action, ErrorCode, WireError};
+pub use features::Feature;
 #[cfg(feature = "https")]
 #[doc(hidden)]
 pub use host::https;

@@ -14,7 +14,9 @@ use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
 use gabion_protocol::frame::{Frame, FrameCodec, FrameLimits, Kind};
 use gabion_protocol::ids::RequestId;
-use gabion_protocol::messages::master::{Admin, Op, Order, Request, Response};
+use gabion_protocol::messages::master::{
+    Admin, Call, ChunkserverCall, CommandCall, Op, Order, Request, Response, compat,
+};
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::{ChunkId, ReplicaNumber, ServerId};
 use parking_lot::Mutex;
@@ -61,19 +63,18 @@ struct Asked {
 
 impl Asked {
     fn of(request: Request) -> Option<Self> {
-        match request {
-            Request::Command { request, op, .. } => Some(Self {
-                kind: kind_of(&op),
-                text: format!("{op:?}"),
-                requests: vec![request],
+        match compat::upgrade_request(request).0.call {
+            Call::Command(CommandCall { command, .. }) => Some(Self {
+                kind: kind_of(&command.op),
+                text: format!("{:?}", command.op),
+                requests: vec![command.request],
             }),
-            Request::CommandFor { command, .. } => Self::of((*command).into()),
-            Request::Append(carried) => Some(Self {
+            Call::Chunkserver(ChunkserverCall::Append(carried)) => Some(Self {
                 kind: CARRIED.to_owned(),
                 text: format!("{carried:?}"),
                 requests: carried.records.iter().map(|order| order.unverified().request).collect(),
             }),
-            Request::Admin(admin @ Admin::TransferLeader { .. }) => Some(Self {
+            Call::Admin(admin @ Admin::TransferLeader { .. }) => Some(Self {
                 kind: "TransferLeader".to_owned(),
                 text: format!("{admin:?}"),
                 requests: Vec::new(),
@@ -230,9 +231,7 @@ fn loss_of(frame: &Frame, commands: &Commands, journal: &Mutex<Journal>) -> Opti
         return None;
     }
     let asked = commands.lock().remove(&frame.stream)?;
-    let Ok(Ok(_)) = decode::<Answer<Response>>(&frame.message) else {
-        return None;
-    };
+    compat::upgrade_answer(decode(&frame.message).ok()?).answer.ok()?;
     let mut journal = journal.lock();
     let (kind, loss) = journal.plan.clone()?;
     if asked.kind != kind {

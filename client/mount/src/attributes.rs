@@ -84,7 +84,8 @@ impl Update {
             | AttributeChange::Create { .. }
             | AttributeChange::Replace { .. }
             | AttributeChange::Remove { .. }
-            | AttributeChange::InheritGroup => false,
+            | AttributeChange::InheritGroup
+            | AttributeChange::RequireRevision(_) => false,
         };
         self.mode.is_none_or(|mode| mode == file.entry.mode) && self.changes.iter().all(changes_nothing)
     }

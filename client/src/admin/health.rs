@@ -6,7 +6,7 @@ use futures_util::StreamExt as _;
 use gabion_protocol::ErrorCode;
 use gabion_protocol::config::Span;
 use gabion_protocol::health::{EventPage, EventsFrom, Overview, assess_status};
-use gabion_protocol::messages::master::{Admin, Freshness, Query, Request, Response};
+use gabion_protocol::messages::master::{Admin, Call, Freshness, Query, Response};
 use gabion_protocol::process::wall_ms;
 
 use crate::error::{Context as _, unexpected_from_master, unpack};
@@ -33,7 +33,7 @@ impl Operator {
 
     async fn best_overview(&self) -> Result<Overview, Error> {
         let what = || "cannot read the cluster's health";
-        let (masters, request) = (&self.inner.masters, Request::Admin(Admin::Overview));
+        let (masters, request) = (&self.inner.masters, Call::Admin(Admin::Overview));
         // All are asked: the first to answer may be cut off from a leader that the others have.
         let mut answers = masters.ask_each(&request, LEADER_MAX);
         let mut others = Vec::new();
@@ -54,10 +54,7 @@ impl Operator {
         // This waits for a master to come back, or says of each why it gave no answer.
         let answer = match masters.ask(request.clone()).await {
             Err(error) if error.code == ErrorCode::Protocol => {
-                let status = |freshness| Request::Query {
-                    query: Query::Status,
-                    freshness,
-                };
+                let status = |freshness| Call::query(Query::Status, freshness);
                 masters.ask_leader_or_any(status, LEADER_MAX).await
             }
             answer => answer,
@@ -76,7 +73,7 @@ impl Operator {
     /// [`ErrorCode::WrongVersion`] or [`ErrorCode::Protocol`] until the upgrade from the first release is finished;
     /// [`ErrorCode::WrongRole`] without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn events(&self, from: EventsFrom) -> Result<EventPage, Error> {
-        let request = |freshness: Freshness| Request::Admin(Admin::Events { from, freshness });
+        let request = |freshness: Freshness| Call::Admin(Admin::Events { from, freshness });
         let answer = self.inner.masters.ask_leader_or_any(request, LEADER_MAX).await;
         unpack!(answer, Response::Events(page) => page).context(|| "cannot list events")
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use gabion_protocol::backup::Manifest;
 use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::{
-    Admin, BackupRequest, MissingFile, RecoveryAnswer, Request, Response, RestoreRequest, RestoreStatus,
+    Admin, BackupRequest, Call, MissingFile, RecoveryAnswer, Response, RestoreRequest, RestoreStatus,
 };
 use gabion_protocol::{ErrorCode, WireError};
 use tokio::time::{Duration, Instant};
@@ -100,7 +100,7 @@ impl Operator {
     async fn ask_about_export(&self, master: MasterId, request: BackupRequest) -> Result<Response, WireError> {
         self.inner
             .masters
-            .ask_one(master, Request::Admin(Admin::Backup(request)))
+            .ask_one(master, Call::Admin(Admin::Backup(request)))
             .await
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use gabion_protocol::hello::{LEVEL_FIRST, LEVEL_MAX};
-use gabion_protocol::messages::master::{Admin, MasterLevel, Programs, Request, Response, Status, UpgradeStatus};
+use gabion_protocol::messages::master::{Admin, Call, MasterLevel, Programs, Response, Status, UpgradeStatus};
 use gabion_protocol::{ErrorCode, WireError};
 
 use crate::error::{Context as _, unpack};
@@ -21,7 +21,7 @@ impl Operator {
     /// [`ErrorCode::Protocol`] if a master is older than version 0.2.0 and no newer one answers; [`ErrorCode::WrongRole`]
     /// without the key of an operator, and any error of reaching the masters ([`Error`]).
     pub async fn programs(&self) -> Result<Programs, Error> {
-        let request = Request::Admin(Admin::Programs);
+        let request = Call::Admin(Admin::Programs);
         let mut answers = self.inner.masters.ask_each(&request, PROGRAMS_MAX);
         let mut best = Err(WireError::new(ErrorCode::Unreachable, "no master address is known"));
         while let Some((_, answer)) = answers.next().await {
@@ -52,7 +52,7 @@ impl Operator {
             // either.
             let status = self.status().await?;
             if let Some(leader) = status.leader {
-                let request = Request::Admin(Admin::UpgradeStatus);
+                let request = Call::Admin(Admin::UpgradeStatus);
                 answer = self.inner.masters.ask_one(leader, request).await;
             }
             if is_not_understood(&answer) {

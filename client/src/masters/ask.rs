@@ -6,12 +6,11 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use gabion_protocol::messages::master::{Request, Response};
+use gabion_protocol::messages::master::{Call, CallRules, Response};
 use gabion_protocol::{Action, ErrorCode, WireError};
 
 use super::endpoint::Endpoint;
 use super::in_doubt::InDoubt;
-use super::request::{intended_delay, may_be_repeated, needs_leader};
 use super::{Masters, SILENT, can_retry_elsewhere};
 use crate::policy::route::{Route, repeat_after};
 
@@ -22,11 +21,11 @@ impl Masters {
     /// awaits it.
     pub(super) fn ask_within(
         &self,
-        request: Request,
+        call: Call,
         wait: Duration,
         doubts: InDoubt,
     ) -> BoxFuture<'_, Result<Response, WireError>> {
-        Box::pin(self.ask_until_answered(PendingRequest::new(self, request, wait, doubts)))
+        Box::pin(self.ask_until_answered(PendingRequest::new(self, call, wait, doubts)))
     }
 
     async fn ask_until_answered(&self, mut asking: PendingRequest<'_>) -> Result<Response, WireError> {
@@ -72,7 +71,8 @@ fn is_connection_refusal(code: ErrorCode) -> bool {
 /// One request that is in progress.
 struct PendingRequest<'a> {
     masters: &'a Masters,
-    request: Arc<Request>,
+    call: Arc<Call>,
+    rules: CallRules,
     started: Instant,
     wait: Duration,
     /// Counts masters that may have carried it out without answering.
@@ -109,14 +109,15 @@ struct Attempt {
 }
 
 impl<'a> PendingRequest<'a> {
-    fn new(masters: &'a Masters, request: Request, wait: Duration, doubts: InDoubt) -> Self {
+    fn new(masters: &'a Masters, call: Call, wait: Duration, doubts: InDoubt) -> Self {
         let (count, route) = {
             let fleet = masters.fleet.lock();
             (fleet.endpoints.len(), fleet.route())
         };
         Self {
             masters,
-            request: Arc::new(request),
+            rules: call.rules(),
+            call: Arc::new(call),
             started: Instant::now(),
             wait,
             doubts,
@@ -137,7 +138,7 @@ impl<'a> PendingRequest<'a> {
 
     /// Returns a master that has not answered for so long that it is asked again. Its answer may be lost, not late.
     fn overdue(&mut self) -> Option<usize> {
-        if !may_be_repeated(&self.request) {
+        if !self.rules.is_repeatable {
             return None;
         }
         let is_overdue = |tried: &MasterAttempts| {
@@ -162,11 +163,11 @@ impl<'a> PendingRequest<'a> {
             number: tried.attempts,
         };
         let endpoint = Arc::clone(&self.masters.fleet.lock().endpoints[position]);
-        let request = Arc::clone(&self.request);
-        let (dialer, doubts) = (&self.masters.dialer, self.doubts.clone());
+        let call = Arc::clone(&self.call);
+        let (masters, doubts) = (self.masters, self.doubts.clone());
         // Longer than the timeout of the request, so that only one of the two ends it.
         let left = self.left() + SILENT;
-        async move { (attempt, endpoint.ask(dialer, &request, &doubts, left).await) }
+        async move { (attempt, masters.send(&endpoint, &call, &doubts, left).await) }
     }
 
     fn left(&self) -> Duration {
@@ -182,7 +183,7 @@ impl<'a> PendingRequest<'a> {
             Some(moment) => moment.saturating_duration_since(Instant::now()),
             None => {
                 let last_asked = self.tried.iter().filter_map(|tried| tried.asked).max();
-                let delay = last_asked.map(|asked| intended_delay(&self.request).saturating_sub(asked.elapsed()));
+                let delay = last_asked.map(|asked| self.rules.delay.saturating_sub(asked.elapsed()));
                 self.route.pause(fastrand::u64(..)) + delay.unwrap_or_default()
             }
         };
@@ -232,7 +233,7 @@ impl<'a> PendingRequest<'a> {
 
     fn answered_by(&self, position: usize) {
         let mut fleet = self.masters.fleet.lock();
-        if needs_leader(&self.request) {
+        if self.rules.needs_leader {
             fleet.leader = Some(position);
         }
         for (silent, tried) in fleet.endpoints.iter().zip(&self.tried) {

@@ -1,7 +1,7 @@
 //! Asks for the capacity of the cluster, or derives it from the status if the feature level is too low for that.
 
 use gabion_protocol::WireError;
-use gabion_protocol::messages::master::{Capacity, Defaults, Health, LEVEL_CAPACITY, Query, Request, Response};
+use gabion_protocol::messages::master::{Call, Capacity, Defaults, Health, LEVEL_CAPACITY, Query, Response};
 
 use super::Masters;
 use crate::error::unpack;
@@ -10,7 +10,7 @@ impl Masters {
     /// Returns the space for files with `layout`.
     pub(crate) async fn capacity(&self, layout: Defaults) -> Result<Capacity, WireError> {
         if self.has_reached(LEVEL_CAPACITY) {
-            let answer = self.ask(Request::Capacity(layout)).await;
+            let answer = self.ask(Call::Capacity(layout)).await;
             return unpack!(answer, Response::Capacity(capacity) => capacity);
         }
         // The status does not show which chunkservers are being drained, so this figure can be too high.

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use gabion_protocol::hello::LEVEL_HINTS;
-use gabion_protocol::messages::master::{Request, Response};
+use gabion_protocol::messages::master::{Call, Response};
 use parking_lot::Mutex;
 
 use super::Masters;
@@ -55,7 +55,7 @@ impl Masters {
             && let Some(masters) = self.me.upgrade()
         {
             tokio::spawn(async move {
-                if let Ok(Response::TimedSession { level, .. }) = masters.ask(Request::OpenTimedSession).await {
+                if let Ok(Response::TimedSession { level, .. }) = masters.ask(Call::OpenSession).await {
                     masters.level.learn(level);
                 }
             });

@@ -11,7 +11,7 @@ use gabion_protocol::batcher::{BatchItem, Batcher, SendBatch};
 use gabion_protocol::hello::LEVEL_BATCHES;
 use gabion_protocol::limits::{MESSAGE_BYTES_MAX, REPLY_SLOTS};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{Response, UserCommand};
+use gabion_protocol::messages::master::{Call, CommandCall, Response};
 use gabion_protocol::{Action, ErrorCode, WireError};
 use tokio::sync::oneshot;
 
@@ -24,7 +24,7 @@ pub(super) type CommandBatches = Batcher<(), WaitingCommand>;
 /// A command that waits to be sent.
 #[derive(Debug)]
 pub(super) struct WaitingCommand {
-    command: UserCommand,
+    command: CommandCall,
     /// Length of the encoded command, bytes.
     bytes: u64,
     doubts: InDoubt,
@@ -53,7 +53,7 @@ impl Masters {
     /// to be sent by itself, because it cannot travel with others or has got no final answer within `wait`.
     pub(super) async fn answer_in_batch(
         &self,
-        command: &UserCommand,
+        command: &CommandCall,
         doubts: &InDoubt,
         wait: Duration,
     ) -> Option<Result<Response, WireError>> {
@@ -84,7 +84,7 @@ impl Masters {
 
     async fn send_batch(self: Arc<Self>, mut batch: Vec<WaitingCommand>) {
         if batch.len() == 1 {
-            // As masters of every release know it.
+            // Masters of every release accept a single command.
             if let Some(WaitingCommand {
                 command,
                 doubts,
@@ -93,7 +93,7 @@ impl Masters {
                 ..
             }) = batch.pop()
             {
-                let _ = reply.send(Some(self.ask_within(self.request_for(command), wait, doubts).await));
+                let _ = reply.send(Some(self.ask_within(Call::Command(command), wait, doubts).await));
             }
             return;
         }
@@ -107,7 +107,7 @@ impl Masters {
             writers.push((doubts, reply));
         }
         let in_doubt = InDoubt::default();
-        let asked = self.ask_within(self.request_for_batch(commands), wait, in_doubt.clone());
+        let asked = self.ask_within(Call::Commands(commands), wait, in_doubt.clone());
         let asked = asked.await;
         if in_doubt.any() {
             writers.iter().for_each(|(doubts, _)| doubts.add());

@@ -6,13 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use gabion_protocol::frame::Kind;
 use gabion_protocol::ids::MasterId;
-use gabion_protocol::messages::master::{Request, Response};
+use gabion_protocol::messages::master::{Call, Reply, RequestFields, compat};
 use gabion_protocol::net::Dialer;
 use gabion_protocol::{ErrorCode, WireError};
 use parking_lot::Mutex;
 
 use super::in_doubt::InDoubt;
-use super::request::is_too_new;
 use crate::connection::{CachedConnection, LinkState};
 
 /// After a failed attempt, this many requests for a spare connection are ignored.
@@ -91,14 +90,16 @@ impl Endpoint {
         self.link.close();
     }
 
-    /// Sends one request and waits for its answer.
+    /// Sends one request in the form that the master understands, and returns its reply in the newest form. Fails if the request
+    /// cannot be sent.
     pub(super) async fn ask(
         &self,
         dialer: &Dialer,
-        request: &Request,
+        call: &Call,
+        fields: RequestFields,
         doubts: &InDoubt,
         deadline: Duration,
-    ) -> Result<Response, WireError> {
+    ) -> Result<Reply, WireError> {
         let connection = self.link.connection(&self.address, || dialer.clone()).await;
         self.connected.store(connection.is_ok(), Ordering::Relaxed);
         let connection = connection?;
@@ -107,15 +108,19 @@ impl Endpoint {
         if let Ok(id) = peer.identity.id.parse() {
             self.learn_id(id);
         }
-        if is_too_new(request, peer.level) {
+        let Some(request) = compat::request_for(peer.level, call, fields) else {
             let message = format!(
                 "{} runs an older release that does not support this request",
                 self.label()
             );
             return Err(WireError::new(ErrorCode::Protocol, message));
-        }
-        let call = connection.call(Kind::MasterRequest, request, Bytes::new(), deadline);
-        let (answer, _) = doubts.track(call).await?;
-        Ok(answer)
+        };
+        let reply = async {
+            let answer = connection
+                .call(Kind::MasterRequest, &request, Bytes::new(), deadline)
+                .await;
+            compat::upgrade_answer(answer.map(|(response, _)| response))
+        };
+        Ok(doubts.track(reply).await)
     }
 }

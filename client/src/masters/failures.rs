@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gabion_protocol::messages::master::{FailureReport, LEVEL_FAILURE_REPORTS, Request};
+use gabion_protocol::messages::master::{Call, FailureReport, LEVEL_FAILURE_REPORTS};
 
 use super::Masters;
 use super::in_doubt::InDoubt;
@@ -31,7 +31,7 @@ impl Masters {
         if !self.has_reached(LEVEL_FAILURE_REPORTS) || !self.last_report.is_older_than(pause) {
             return;
         }
-        let asking = self.ask_within(Request::ReportFailure(report), TIMEOUT, InDoubt::default());
+        let asking = self.ask_within(Call::ReportFailure(report), TIMEOUT, InDoubt::default());
         if let Err(error) = asking.await {
             tracing::debug!(%error, "cannot report a failed read or write to the masters");
         }

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use gabion_protocol::messages::master::{Change, FileChange, Op, Reply, TreeCopy};
 use gabion_protocol::{Action, ErrorCode, WireError};
 
 /// Counts the peers that received a request and have not answered that they did nothing about it.
@@ -23,13 +24,13 @@ impl InDoubt {
     }
 
     /// Sends the request to one master with `asking`, and counts it unless it answers.
-    pub(super) async fn track<T>(&self, asking: impl Future<Output = Result<T, WireError>>) -> Result<T, WireError> {
+    pub(super) async fn track(&self, asking: impl Future<Output = Reply>) -> Reply {
         self.add();
-        let answer = asking.await;
-        if !answer.as_ref().is_err_and(|error| says_nothing(error.code)) {
+        let reply = asking.await;
+        if !reply.answer.as_ref().is_err_and(|error| says_nothing(error.code)) {
             self.0.fetch_sub(1, Ordering::Relaxed);
         }
-        answer
+        reply
     }
 }
 
@@ -47,5 +48,32 @@ pub(crate) fn outcome_unknown(error: WireError) -> WireError {
         tried: error.tried,
         why: error.why,
         ..told.help("check whether the operation took effect before you retry it")
+    }
+}
+
+/// Returns whether other clients can see the effect of `op`. If they cannot, the effect expires unless this client continues, so
+/// the command is safe to repeat.
+pub(super) fn is_seen(op: &Op) -> bool {
+    match op {
+        Op::OpenUpload { .. }
+        | Op::OpenSized { .. }
+        | Op::OpenChunkPool { .. }
+        | Op::ResumeUpload { .. }
+        | Op::ResumeSized { .. }
+        | Op::GrantChunks { .. }
+        | Op::SealChunks { .. }
+        | Op::SealSparse { .. }
+        | Op::CopyExtents { .. }
+        | Op::AbortUpload { .. }
+        | Op::Renew { .. }
+        | Op::ReportDamage { .. }
+        | Op::Holder(_)
+        | Op::CopyTree(TreeCopy::Begin { .. })
+        | Op::ChangeFile(FileChange {
+            what: Change::TakeLease { .. } | Change::EndLease,
+            ..
+        }) => false,
+        // This is the safe answer, so a new command needs no line here.
+        _ => true,
     }
 }

@@ -10,13 +10,11 @@ mod capacity;
 mod cluster_level;
 mod command_batcher;
 mod endpoint;
-mod envelope;
 mod failures;
 mod in_doubt;
 mod last_report;
 mod on_behalf;
 mod one_cluster;
-mod request;
 mod session;
 mod spares;
 
@@ -28,21 +26,20 @@ use futures_util::stream::FuturesUnordered;
 use gabion_protocol::ids::{HolderId, Ino, MasterId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{
-    Admin, AppendCommand, Freshness, LEVEL_ACCESS, Op, Query, QueryOptions, Request, Response, SessionCommand,
-    SignedAppend, UserCommand,
+    Admin, AppendCommand, Call, CommandCall, CommandFields, Freshness, Op, Query, QueryFields, RequestFields, Response,
+    SessionCommand, SignedAppend,
 };
 use gabion_protocol::net::Dialer;
-use gabion_protocol::{ErrorCode, WireError};
+use gabion_protocol::{ErrorCode, Feature, WireError};
 use parking_lot::Mutex;
 
 use crate::policy::route::Route;
 use cluster_level::ClusterLevel;
 use command_batcher::CommandBatches;
 use endpoint::Endpoint;
-use in_doubt::InDoubt;
 pub(crate) use in_doubt::outcome_unknown;
+use in_doubt::{InDoubt, is_seen};
 pub use on_behalf::on_behalf_of;
-use request::is_seen;
 use session::Sessions;
 pub(crate) use session::{CommandPermit, Session};
 
@@ -206,9 +203,13 @@ impl Masters {
         &self.dialer.identity
     }
 
-    /// Returns the user that `op` must name for the audit trail, if there is one.
-    fn user_for(&self, op: &Op) -> Option<String> {
-        on_behalf::user_for(op).filter(|_| self.has_reached(LEVEL_ACCESS))
+    /// Adds the user and the fields that apply to `command`, as far as the cluster's feature level allows. That level is known,
+    /// because the masters report it when a session is opened.
+    fn with_fields(&self, command: SessionCommand) -> CommandCall {
+        let user = on_behalf::user_for(&command.op).filter(|_| self.has_reached(Feature::Access.level()));
+        let no_symlinks = self.refuses_symlinks && self.has_reached(Feature::WithoutSymlinks.level());
+        let fields = CommandFields::default().no_symlinks(no_symlinks);
+        CommandCall { command, user, fields }
     }
 
     /// Returns the highest feature level that the leader supports, if it is known which master leads.
@@ -283,19 +284,19 @@ impl Masters {
     /// A command that was not answered may have run anyway. If the time is then up or the key is refused, and others could
     /// see the command's effect, the error is [`ErrorCode::OutcomeUnknown`].
     pub(crate) async fn command_as(&self, turn: &CommandPermit, op: Op, wait: Duration) -> Result<Response, WireError> {
-        let (is_seen, user) = (is_seen(&op), self.user_for(&op));
+        let is_seen = is_seen(&op);
         let command = SessionCommand {
             request: turn.request(),
             answered_below: turn.answered_below(),
             op,
         };
-        let command = UserCommand { user, command };
+        let command = self.with_fields(command);
         let (doubts, until) = (turn.doubts(), Instant::now() + wait);
         let answer = match self.answer_in_batch(&command, doubts, wait).await {
             Some(answer) => answer,
             None => {
                 let left = until.saturating_duration_since(Instant::now());
-                self.ask_within(self.request_for(command), left, doubts.clone()).await
+                self.ask_within(Call::Command(command), left, doubts.clone()).await
             }
         };
         match &answer {
@@ -339,11 +340,7 @@ impl Masters {
 
     /// Sends a linearizable read.
     pub(crate) async fn query(&self, query: Query) -> Result<Response, WireError> {
-        self.ask(Request::Query {
-            query,
-            freshness: Freshness::Linearizable,
-        })
-        .await
+        self.query_from(None, query).await
     }
 
     /// Sends a linearizable read of a path that begins at the inode `base`, or at the root if that is `None`.
@@ -352,27 +349,27 @@ impl Masters {
     /// [`ErrorCode::Protocol`] from masters of a release that does not know such queries; [`ErrorCode::NotFound`] also
     /// if the inode has no path any more.
     pub(crate) async fn query_from(&self, base: Option<Ino>, query: Query) -> Result<Response, WireError> {
-        self.ask(Request::QueryWithOptions {
+        let (freshness, fields) = (Freshness::Linearizable, QueryFields::default().base(base));
+        self.ask(Call::Query {
             query,
-            freshness: Freshness::Linearizable,
-            options: QueryOptions { base },
+            freshness,
+            fields,
         })
         .await
     }
 
     /// Sends a request for operators.
     pub(crate) async fn admin(&self, admin: Admin) -> Result<Response, WireError> {
-        self.ask(Request::Admin(admin)).await
+        self.ask(Call::Admin(admin)).await
     }
 
     /// Sends a read to one master, whether it leads or not. Its answer may be stale.
     pub(crate) async fn query_one(&self, master: MasterId, query: Query) -> Result<Response, WireError> {
-        let freshness = Freshness::Stale;
-        self.ask_one(master, Request::Query { query, freshness }).await
+        self.ask_one(master, Call::query(query, Freshness::Stale)).await
     }
 
     /// Sends a request to one master, whether it leads or not.
-    pub(crate) async fn ask_one(&self, master: MasterId, request: Request) -> Result<Response, WireError> {
+    pub(crate) async fn ask_one(&self, master: MasterId, call: Call) -> Result<Response, WireError> {
         let endpoint = {
             let fleet = self.fleet.lock();
             // A master that has moved is known at several addresses. Of those that are equally promising, the newest is taken.
@@ -383,66 +380,65 @@ impl Masters {
             WireError::new(ErrorCode::NotFound, format!("there is no master m{master}"))
                 .help("list the masters with `gabion admin status`")
         })?;
-        let doubts = InDoubt::default();
-        let answer = tokio::time::timeout(self.wait, endpoint.ask(&self.dialer, &request, &doubts, self.wait)).await;
-        answer.unwrap_or_else(|_| {
-            Err(WireError::new(
-                ErrorCode::Timeout,
-                format!("no response from {} within {} s", endpoint.label(), self.wait.as_secs()),
-            ))
-        })
+        self.ask_endpoint(&endpoint, &call, self.wait).await
     }
 
-    /// Sends `request` once to each known master, and yields the answers as they come, for at most `wait`. Each comes with
+    /// Sends `call` once to each known master, and yields the answers as they come, for at most `wait`. Each comes with
     /// the id of its master, if that is known.
     pub(crate) fn ask_each<'a>(
         &'a self,
-        request: &'a Request,
+        call: &'a Call,
         wait: Duration,
     ) -> impl Stream<Item = (Option<MasterId>, Result<Response, WireError>)> + Unpin + use<'a> {
-        let answers = FuturesUnordered::new();
         let endpoints = self.fleet.lock().endpoints.clone();
-        for endpoint in endpoints {
-            answers.push(async move {
-                let doubts = InDoubt::default();
-                let answer = tokio::time::timeout(wait, endpoint.ask(&self.dialer, request, &doubts, wait)).await;
-                let silent = |_| {
-                    Err(WireError::new(
-                        ErrorCode::Timeout,
-                        format!("no response from {}", endpoint.label()),
-                    ))
-                };
-                (endpoint.id(), answer.unwrap_or_else(silent))
-            });
-        }
-        answers
+        FuturesUnordered::from_iter(endpoints.into_iter().map(|endpoint| async move {
+            let answer = self.ask_endpoint(&endpoint, call, wait).await;
+            (endpoint.id(), answer)
+        }))
+    }
+
+    /// Sends `call` once to one master, and waits at most `wait` for the answer.
+    async fn ask_endpoint(&self, endpoint: &Endpoint, call: &Call, wait: Duration) -> Result<Response, WireError> {
+        let answer = tokio::time::timeout(wait, self.send(endpoint, call, &InDoubt::default(), wait)).await;
+        answer.unwrap_or_else(|_| {
+            let message = format!("no response from {} within {} s", endpoint.label(), wait.as_secs());
+            Err(WireError::new(ErrorCode::Timeout, message))
+        })
+    }
+
+    /// Makes one attempt to get an answer from one master.
+    async fn send(
+        &self,
+        endpoint: &Endpoint,
+        call: &Call,
+        doubts: &InDoubt,
+        deadline: Duration,
+    ) -> Result<Response, WireError> {
+        let fields = RequestFields::default();
+        endpoint.ask(&self.dialer, call, fields, doubts, deadline).await?.answer
     }
 
     /// Sends a read to the leader; if none answers within `wait`, to any master, whose answer may be stale.
     pub(crate) async fn ask_leader_or_any(
         &self,
-        request: impl Fn(Freshness) -> Request,
+        call: impl Fn(Freshness) -> Call,
         wait: Duration,
     ) -> Result<Response, WireError> {
-        let fresh = self.ask_within(
-            request(Freshness::Linearizable),
-            wait.min(self.wait),
-            InDoubt::default(),
-        );
+        let fresh = self.ask_within(call(Freshness::Linearizable), wait.min(self.wait), InDoubt::default());
         match fresh.await {
-            Err(error) if can_retry_elsewhere(error.code) => self.ask(request(Freshness::Stale)).await,
+            Err(error) if can_retry_elsewhere(error.code) => self.ask(call(Freshness::Stale)).await,
             answer => answer,
         }
     }
 
-    /// Sends `request` to masters until one of them answers it or the time is up.
-    pub(crate) async fn ask(&self, request: Request) -> Result<Response, WireError> {
-        self.ask_patiently(request, Duration::ZERO).await
+    /// Sends `call` to masters until one of them answers it or the time is up.
+    pub(crate) async fn ask(&self, call: Call) -> Result<Response, WireError> {
+        self.ask_patiently(call, Duration::ZERO).await
     }
 
     /// Does what [`Self::ask`] does for a request that the leader may keep waiting for `delay`.
-    pub(crate) async fn ask_patiently(&self, request: Request, delay: Duration) -> Result<Response, WireError> {
-        self.ask_within(request, self.wait.saturating_add(delay), InDoubt::default())
+    pub(crate) async fn ask_patiently(&self, call: Call, delay: Duration) -> Result<Response, WireError> {
+        self.ask_within(call, self.wait.saturating_add(delay), InDoubt::default())
             .await
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use gabion_protocol::ids::Timeline;
-use gabion_protocol::messages::master::{Freshness, Query, Request, Response, Status};
+use gabion_protocol::messages::master::{Call, Freshness, Query, Response, Status};
 use gabion_protocol::{Action, ErrorCode, WireError};
 
 use super::{MasterList, Masters};
@@ -39,10 +39,7 @@ impl Masters {
         if !is_needed {
             return Ok(());
         }
-        let request = Request::Query {
-            query: Query::Status,
-            freshness: Freshness::Stale,
-        };
+        let request = Call::query(Query::Status, Freshness::Stale);
         let mut answers = self.ask_each(&request, WAIT_MIN.max(self.wait / WAIT_DIVISOR));
         let (mut seen, mut is_complete) = (Vec::<Status>::new(), true);
         while let Some((_, answer)) = answers.next().await {

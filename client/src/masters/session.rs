@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::ids::{RequestId, SessionId};
-use gabion_protocol::limits::{REPLY_SLOTS, SESSION_MS};
-use gabion_protocol::messages::master::{Defaults, HOLDER_SEQUENCE_FIRST, HolderCommand, Op, Request, Response};
+use gabion_protocol::limits::REPLY_SLOTS;
+use gabion_protocol::messages::master::{Call, Defaults, HOLDER_SEQUENCE_FIRST, HolderCommand, Op, Response};
 use gabion_protocol::{ErrorCode, WireError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -177,25 +177,18 @@ impl Masters {
             return Ok(session);
         }
         let asked = Timestamp::now();
-        let answer = match self.ask(Request::OpenTimedSession).await {
-            Err(error) if error.code == ErrorCode::Protocol => self.ask(Request::OpenSession).await,
-            answer => answer,
+        let answer = self.ask(Call::OpenSession).await?;
+        let Response::TimedSession {
+            now,
+            defaults,
+            masters,
+            lifetime_ms,
+            level,
+        } = answer
+        else {
+            return Err(unexpected_from_master());
         };
-        let (now, defaults, masters, lifetime_ms) = match answer? {
-            Response::TimedSession {
-                now,
-                defaults,
-                masters,
-                lifetime_ms,
-                level,
-            } => {
-                self.level.learn(level);
-                (now, defaults, masters, lifetime_ms)
-            }
-            // Older masters do not report the lifetime. Most of them use the default.
-            Response::Session { now, defaults, masters } => (now, defaults, masters, SESSION_MS),
-            _ => return Err(unexpected_from_master()),
-        };
+        self.level.learn(level);
         self.learn(&masters);
         Box::pin(self.check_one_cluster()).await?;
         let session = Arc::new(Session {

@@ -112,33 +112,33 @@ pub(super) async fn ask(
         Some(handle) => (Some(handle.base), &handle.path),
         None => (None, path),
     };
-    let mut is_last = handle.is_none();
+    let located = |response| match response {
+        Response::LocatedFile { located, handle } => Ok((located, Some(handle))),
+        Response::Located(located) => Ok((located, None)),
+        _ => Err(unexpected_from_master()),
+    };
+    let mut is_last = false;
     loop {
         let error = match inner.masters.query_from(base, locate(below)).await {
-            Ok(Response::LocatedFile { located, handle }) => return Ok((located, Some(handle))),
-            Ok(_) => return Err(unexpected_from_master()),
+            Ok(response) => return located(response),
             Err(error) => error,
         };
         let is_old = error.code == ErrorCode::Protocol;
-        let is_gone = error.code == ErrorCode::NotFound && handle.is_some();
+        let is_gone = error.code == ErrorCode::NotFound;
         // A file that was opened by its inode has no path to ask for.
-        if (!is_old && !is_gone) || (handle.is_some() && path.is_root()) {
+        if !(is_old || is_gone) || handle.is_none() || path.is_root() {
             return Err(error);
         }
-        // What is at its path shows best what has become of a file: whether it was replaced or removed.
+        // A query for the path shows whether the file was replaced or removed.
         let by_path = inner.masters.query(locate(path)).await;
         if is_old && !std::mem::replace(&mut is_last, true) {
-            // While masters are being updated, the one that did not understand may not be the leader. The leader has
-            // answered this query, is known after that, and may understand handles.
+            // During an upgrade, the master that did not understand may be a follower. The leader has just answered, so it is
+            // asked first next time, and it may understand handles.
             continue;
         }
-        return match by_path {
-            Ok(Response::Located(located)) if is_old => Ok((located, None)),
-            // The same inode, but of another moment than that of the handle: other bytes.
-            Ok(Response::Located(_)) => Err(error),
-            Ok(_) => Err(unexpected_from_master()),
-            Err(by_path) => Err(by_path),
-        };
+        let (by_path, _) = located(by_path?)?;
+        // If the handle is gone, the path leads to the same inode at another time, which has other bytes.
+        return if is_old { Ok((by_path, None)) } else { Err(error) };
     }
 }
 

@@ -327,17 +327,20 @@ fn server_key(root: &KeyFile, server: ServerId) -> keys::Key {
 
 async fn run_master(me: usize, state: &Mutex<State>, root: &KeyFile, connection: Connection, mut incoming: Incoming) {
     while let Some(frame) = incoming.recv().await {
-        let request: Request = decode(&frame.message).unwrap();
+        let (Envelope { call, .. }, form) = compat::upgrade_request(decode(&frame.message).unwrap());
         let asker = connection.peer().introduction.identity.clone();
         let (answer, is_lost, is_swallowed) = {
             let mut state = state.lock();
             state.asked.push(me);
             if state.masters[me] == Mood::Hung {
-                state.ignored.extend(request.ops().cloned());
+                state
+                    .ignored
+                    .extend(call.commands().iter().map(|call| call.command.op.clone()));
                 continue;
             }
-            let is_run = request.ops().next().is_some() && state.leader == me;
-            let answer = state.answer(me, root, &asker, request);
+            let is_run = !call.commands().is_empty() && state.leader == me;
+            let reply = Reply::from(state.answer(me, root, &asker, call));
+            let answer = form.answer(hello::LEVEL_MAX, reply);
             let is_lost = is_run && state.lose_answers > 0;
             state.lose_answers -= u32::from(is_lost);
             let is_swallowed = is_run && state.swallow_answers > 0;
@@ -358,14 +361,20 @@ async fn run_master(me: usize, state: &Mutex<State>, root: &KeyFile, connection:
 }
 
 impl State {
-    fn answer(&mut self, me: usize, root: &KeyFile, asker: &Identity, request: Request) -> Result<Response, WireError> {
-        match request {
-            Request::QueryWithOptions { .. } | Request::Commands(_) if self.old_masters.contains(&me) => {
+    fn answer(&mut self, me: usize, root: &KeyFile, asker: &Identity, call: Call) -> Result<Response, WireError> {
+        let is_old = self.old_masters.contains(&me);
+        match call {
+            Call::Query {
+                fields: QueryFields { base: Some(_), .. },
+                ..
+            }
+            | Call::Commands(_)
+                if is_old =>
+            {
                 return Err(WireError::new(ErrorCode::Protocol, "cannot read the request"));
             }
             // These masters do not report the lifetime of sessions.
-            Request::OpenTimedSession => return Err(WireError::new(ErrorCode::Protocol, "cannot read the request")),
-            Request::OpenSession => {
+            Call::OpenSession => {
                 return Ok(Response::Session {
                     now: StateTime(1000),
                     defaults: Defaults {
@@ -375,7 +384,7 @@ impl State {
                     masters: Vec::new(),
                 });
             }
-            Request::Access { server } => return Ok(Response::Access(self.access(root, asker, server))),
+            Call::Access { server } => return Ok(Response::Access(self.access(root, asker, server))),
             _ => {}
         }
         if self.leader != me {
@@ -384,12 +393,13 @@ impl State {
                 None => WireError::new(ErrorCode::NoLeader, "no leader is known"),
             });
         }
-        match request {
-            Request::Command { .. } if self.leader_is_busy => {
+        match call {
+            Call::Command(_) if self.leader_is_busy => {
                 let after_ms = self.busy_retry_ms;
                 Err(WireError::new(ErrorCode::Busy, "too much to do").action(Action::Retry { after_ms }))
             }
-            Request::Command { request, op, .. } => {
+            Call::Command(call) => {
+                let SessionCommand { request, op, .. } = call.command;
                 self.received += 1;
                 let id = (request.session, request.sequence);
                 if let Some(reply) = self.replies.get(&id) {
@@ -400,15 +410,15 @@ impl State {
                 self.replies.insert(id, reply.clone());
                 reply
             }
-            Request::Commands(commands) => {
+            Call::Commands(commands) => {
                 self.batches.0.push(commands.len());
                 let answers = commands
                     .into_iter()
-                    .map(|command| self.answer(me, root, asker, command.into()));
+                    .map(|command| self.answer(me, root, asker, Call::Command(command)));
                 Ok(Response::Answers(answers.collect()))
             }
-            Request::Query { query, .. } => self.query(root, asker, query),
-            Request::QueryWithOptions { query, options, .. } => self.query_from(root, asker, options.base, query),
+            Call::Query { query, .. } if is_old => self.query(root, asker, query),
+            Call::Query { query, fields, .. } => self.query_from(root, asker, fields.base, query),
             other => panic!("not expected: {other:?}"),
         }
     }

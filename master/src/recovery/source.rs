@@ -115,7 +115,7 @@ impl Source {
             Ok(
                 Command::Client(request)
                 | Command::ClientAs { request, .. }
-                | Command::ClientWithoutSymlinks { request, .. },
+                | Command::ClientWithFields { request, .. },
             ) => state_of_ms = state_of_ms.max(Some(request.wall_ms)),
             Ok(Command::RecordEvent { event, .. }) => state_of_ms = state_of_ms.max(Some(event.time_ms)),
             Ok(Command::RetireRoots { oldest, .. }) => oldest_root = oldest_root.max(oldest),

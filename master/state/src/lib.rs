@@ -76,7 +76,7 @@ use cluster::{clock, servers};
 use files::{changes, chunk_pools, file_copies, holes, resumable, upload_end, uploads};
 use gabion_protocol::ids::{Ino, UploadGeneration};
 use gabion_protocol::keys::FIRST_ROOT;
-use gabion_protocol::messages::master::SizeHint;
+use gabion_protocol::messages::master::{CommandFields, SizeHint};
 use key::{
     Body, Clock, ClockKey, Cluster, ClusterKey, Counters, CountersKey, INO_FIRST, Inode, InodeKey, Key, Level,
     LevelKey, Total, TotalKey,
@@ -127,11 +127,13 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
         })));
     }
     match command {
-        Command::Client(request) => once(batch, world, None, Symlinks::Follow, request),
-        Command::ClientAs { sender, request } => once(batch, world, Some(sender), Symlinks::Follow, request),
-        Command::ClientWithoutSymlinks { sender, request } => {
-            once(batch, world, Some(sender), Symlinks::Refuse, request)
-        }
+        Command::Client(request) => once(batch, world, None, &CommandFields::default(), request),
+        Command::ClientAs { sender, request } => once(batch, world, Some(sender), &CommandFields::default(), request),
+        Command::ClientWithFields {
+            sender,
+            request,
+            fields,
+        } => once(batch, world, Some(sender), fields, request),
         Command::ChangeKeys { by, change, event } => {
             run(batch, world, |tx| access::changes::apply(tx, by, change, event))
         }
@@ -194,7 +196,7 @@ fn once(
     batch: &mut Batch<'_>,
     world: ApplyContext,
     sender: Option<&Sender>,
-    symlinks: Symlinks,
+    fields: &CommandFields,
     request: &ClientRequest,
 ) -> Result<Reply, RowsError> {
     let key = sender.map(|sender| &sender.key);
@@ -215,6 +217,11 @@ fn once(
             Standing::Revoked => return Ok(Reply(Err(Refusal::KeyRevoked { key: key.clone() }))),
         },
         None => None,
+    };
+    let symlinks = if fields.no_symlinks {
+        Symlinks::Refuse
+    } else {
+        Symlinks::Follow
     };
     let confined = Confined {
         rows: &*batch,

@@ -2,7 +2,7 @@
 //! family; the message is one postcard value of the family's enum.
 //!
 //! **Append only**: postcard numbers variants and fields by position. So a new variant goes last, and a struct never
-//! changes: a changed struct is a new variant. Golden bytes pin every family.
+//! changes, unless it has tagged `fields`. Golden bytes pin every family.
 //!
 //! | family | request | response | sender → receiver |
 //! |---|---|---|---|
@@ -11,6 +11,7 @@
 //! | Raft | bytes owned by the masters' Raft module | | master → master |
 
 pub mod data;
+mod fields;
 pub mod master;
 
 #[cfg(test)]

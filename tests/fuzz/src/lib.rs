@@ -1,4 +1,4 @@
-//! Fuzz targets for the decoders that face the network before authentication. `ops/fuzz` runs them with libFuzzer.
+//! Fuzz targets for the decoders that face the network. `ops/fuzz` runs them with libFuzzer.
 //!
 //! Each target is an ordinary function, so the unit test below keeps it compiling and runs it on its seeds. To add one, write a
 //! module with a [`Target`], list it in that test, and add a program to `fuzz_targets` and to `Cargo.toml`.
@@ -6,6 +6,7 @@
 pub mod frames;
 mod golden;
 pub mod handshake;
+pub mod master_request;
 pub mod s3_gateway;
 pub mod status_port;
 
@@ -81,6 +82,7 @@ mod tests {
     const TARGETS: &[Target] = &[
         frames::TARGET,
         handshake::TARGET,
+        master_request::TARGET,
         s3_gateway::TARGET,
         status_port::TARGET,
     ];

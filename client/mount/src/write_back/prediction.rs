@@ -11,10 +11,9 @@ use gabion_client::{
 use gabion_protocol::checksum::{self, RunningCrc};
 use gabion_protocol::hint::{FileName, Origin, Position, WrittenRange};
 use gabion_protocol::limits::{NAME_BYTES_MAX, PATH_BYTES_MAX, SMALL_CHUNK_BYTES};
-use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
-    ChangedRange, Edit, EditAction, FileTime, Mutated, Mutation, MutationTimes, POSIX_ATTRIBUTE, PosixStat,
-    QueuedMutation, RangeChanges, without_privileges,
+    ChangedRange, Edit, EditAction, FileTime, Mutated, Mutation, MutationTimes, PosixStat, QueuedMutation,
+    RangeChanges, without_privileges,
 };
 
 use super::tree::{Directory, Inode, Slot, Tree, entries_of};
@@ -165,7 +164,8 @@ impl Tree {
             AttributeChange::Set { .. }
             | AttributeChange::Create { .. }
             | AttributeChange::Replace { .. }
-            | AttributeChange::Remove { .. } => false,
+            | AttributeChange::Remove { .. }
+            | AttributeChange::RequireRevision(_) => false,
         }))?;
         require(edit.options.attributes.mode.is_none_or(|mode| mode <= 0o7777))?;
         let mut entries = entries_of(edit);
@@ -389,16 +389,14 @@ impl Tree {
             modified: now,
             changed: now,
         };
-        let metadata = Metadata {
+        let mut metadata = Metadata {
             entry,
             generation: 0,
             changed_ms: now.ms(),
             parent: None,
-            attributes: Attributes {
-                extended: vec![(POSIX_ATTRIBUTE.to_owned(), encode(&stat))],
-                ..Attributes::default()
-            },
+            attributes: Attributes::default(),
         };
+        metadata.set_posix(&stat);
         self.add_inode(Inode {
             root,
             metadata,
@@ -509,8 +507,5 @@ fn change_stat(metadata: &mut Metadata, now: FileTime, change: impl FnOnce(&mut 
     change(&mut stat);
     stat.changed = now;
     (metadata.entry.modified_ms, metadata.changed_ms) = (stat.modified.ms(), now.ms());
-    let mut extended = metadata.attributes.extended.iter_mut();
-    if let Some((_, value)) = extended.find(|(name, _)| name == POSIX_ATTRIBUTE) {
-        *value = encode(&stat);
-    }
+    metadata.set_posix(&stat);
 }

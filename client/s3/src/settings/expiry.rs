@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gabion_client::objects::{self, TAGS, UPLOAD_KEY};
 use gabion_client::{AttributeFilter, FsPath, KeyQuery, Metadata, Precondition, on_behalf_of};
-use gabion_protocol::messages::master::POSIX_ATTRIBUTE;
+use gabion_protocol::messages::master::Computed;
 use gabion_protocol::process::wall_ms;
 use s3s::S3Result;
 
@@ -150,8 +150,8 @@ impl Expiry {
         // The path starts at the directory that has these rules, and so cannot lead into a new bucket of the same name.
         let names = bucket.client.at(directory).no_symlinks();
         // The tags or the modification time may have changed since the page was read.
-        let wanted = [TAGS, POSIX_ATTRIBUTE].map(str::to_owned).into_iter();
-        let filter = AttributeFilter::with_revision(wanted.chain(records::names(acl::ATTRIBUTE)));
+        let wanted = [TAGS.to_owned()].into_iter().chain(records::names(acl::ATTRIBUTE));
+        let filter = AttributeFilter::computed(&[Computed::Posix, Computed::Revision], wanted);
         let found = store::optional(names.stat(&relative, filter).await).map_err(from_cluster)?;
         let Some(found) = found.filter(|found| has_expired(&settings.lifecycle, &key, found)) else {
             return Ok(false);

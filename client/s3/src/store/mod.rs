@@ -16,7 +16,7 @@ use gabion_client::{
     FileReader, FsPath, Ino, Metadata, Precondition,
 };
 use gabion_protocol::limits::LIST_PAGE_MAX;
-use gabion_protocol::messages::master::POSIX_ATTRIBUTE;
+use gabion_protocol::messages::master::Computed;
 use gabion_protocol::process::monotonic;
 use parking_lot::Mutex;
 use s3s::{S3Error, S3Result, s3_error};
@@ -136,7 +136,10 @@ impl Bucket {
     /// As [`Self::lookup`], and adds the revision, the link count and the record of the ACL. The revision is read first, so a change
     /// that requires it fails if anything in the result is outdated.
     pub(crate) async fn inspect(&self, path: &FsPath) -> S3Result<Option<Metadata>> {
-        let filter = AttributeFilter::with_revision([POSIX_ATTRIBUTE.to_owned(), records::hidden(acl::ATTRIBUTE)]);
+        let filter = AttributeFilter::computed(
+            &[Computed::Posix, Computed::Revision],
+            [records::hidden(acl::ATTRIBUTE)],
+        );
         for _ in 0..ATTEMPTS_MAX {
             let Some(status) = optional(self.names().stat(path, filter.clone()).await).map_err(from_cluster)? else {
                 return Ok(None);

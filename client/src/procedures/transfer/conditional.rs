@@ -75,7 +75,8 @@ impl<'a> Current<'a> {
                 | AttributeChange::Replace { .. }
                 | AttributeChange::Remove { .. }
                 | AttributeChange::DropPrivileges
-                | AttributeChange::InheritGroup => None,
+                | AttributeChange::InheritGroup
+                | AttributeChange::RequireRevision(_) => None,
             });
             let (owner, group) = owners.unwrap_or_default();
             let attributes = LinkAttributes {

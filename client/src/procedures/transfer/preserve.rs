@@ -266,6 +266,7 @@ async fn store(
         let what = match &change {
             AttributeChange::Owner { .. } | AttributeChange::InheritGroup => "owner".to_owned(),
             AttributeChange::DropPrivileges => "mode".to_owned(),
+            AttributeChange::RequireRevision(_) => "revision".to_owned(),
             AttributeChange::Set { name, .. }
             | AttributeChange::Create { name, .. }
             | AttributeChange::Replace { name, .. }

@@ -5,33 +5,37 @@ use std::sync::atomic::Ordering;
 use gabion_protocol::error::WireError;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::AUDIT_USER_BYTES_MAX;
-use gabion_protocol::messages::master::LEVEL_ACCESS;
+use gabion_protocol::messages::master::{CommandFields, LEVEL_ACCESS};
 use gabion_protocol::text::cut;
 
 use super::revocation::revoked;
 use crate::server::shared::{Master, read_with};
 use gabion_raft::store::state_db::View;
 use gabion_state::access::keys::{self, Standing};
-use gabion_state::rows::{RowsError, Symlinks};
+use gabion_state::rows::RowsError;
 use gabion_state::{ClientRequest, Command, Sender, read};
 
 /// Turns the requests of one client into commands for the log.
 pub(in crate::server) enum CommandSource {
     /// The cluster's feature level is too low to log a sender.
     Anonymous,
-    Known(Sender, Symlinks),
+    Known(Sender, CommandFields),
 }
 
 impl CommandSource {
     /// Returns the command that carries `request`.
     pub(in crate::server) fn command(&self, request: ClientRequest) -> Command {
-        let Self::Known(sender, symlinks) = self else {
+        let Self::Known(sender, fields) = self else {
             return Command::Client(request);
         };
-        let sender = sender.clone();
-        match symlinks {
-            Symlinks::Follow => Command::ClientAs { sender, request },
-            Symlinks::Refuse => Command::ClientWithoutSymlinks { sender, request },
+        let (sender, fields) = (sender.clone(), fields.clone());
+        match fields.level() {
+            None => Command::ClientAs { sender, request },
+            Some(_) => Command::ClientWithFields {
+                sender,
+                request,
+                fields,
+            },
         }
     }
 }
@@ -45,16 +49,16 @@ impl Master {
         &self,
         asker: &Identity,
         user: Option<&str>,
-        symlinks: Symlinks,
+        fields: CommandFields,
     ) -> Result<CommandSource, WireError> {
-        if symlinks == Symlinks::Follow && !self.has_seen_level(LEVEL_ACCESS).await? {
+        if fields.level().is_none() && !self.has_seen_level(LEVEL_ACCESS).await? {
             return Ok(CommandSource::Anonymous);
         }
         let sender = Sender {
             key: asker.holder(),
             user: user.map(|user| cut(user, AUDIT_USER_BYTES_MAX).to_owned()),
         };
-        Ok(CommandSource::Known(sender, symlinks))
+        Ok(CommandSource::Known(sender, fields))
     }
 
     /// Returns whether this master's rows have reached the feature level `level`. Once they have, this reads no row.

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::hello::{BOOT_OF_RECOVERY_TOOL, PeerInfo};
 use gabion_protocol::keys::{Identity, Role};
-use gabion_protocol::messages::master::{Admin, Query, Request, Response};
+use gabion_protocol::messages::master::{Admin, Call, Query, Response};
 
 use super::plan;
 use crate::server::operators::events::note_event;
@@ -52,15 +52,11 @@ impl Master {
     ///
     /// # Errors
     /// [`ErrorCode::Busy`].
-    pub(in crate::server) async fn check_not_suspended(
-        &self,
-        peer: &PeerInfo,
-        request: &Request,
-    ) -> Result<(), WireError> {
+    pub(in crate::server) async fn check_not_suspended(&self, peer: &PeerInfo, call: &Call) -> Result<(), WireError> {
         let identity = &peer.identity;
         let is_exempt = match identity.role {
             Role::Client => is_probe(identity),
-            Role::Operator => only_reads_status(request),
+            Role::Operator => only_reads_status(call),
             Role::Master | Role::Chunkserver => true,
         };
         if is_exempt || !self.is_suspended().await? {
@@ -70,7 +66,7 @@ impl Master {
             let error = WireError::new(ErrorCode::Busy, format!("the masters were restored, and {message}"));
             Err(error.action(Action::Retry { after_ms: 500 }).help(help))
         };
-        let is_recovering = peer.boot == BOOT_OF_RECOVERY_TOOL || matches!(request, Request::Admin(_));
+        let is_recovering = peer.boot == BOOT_OF_RECOVERY_TOOL || matches!(call, Call::Admin(_));
         if identity.role == Role::Client || !is_recovering {
             return refuse(
                 "access is suspended until an operator has reviewed it",
@@ -104,10 +100,15 @@ impl Master {
     }
 }
 
-/// Returns whether `request` is needed to connect, or to find out why the chunkservers do not report.
-fn only_reads_status(request: &Request) -> bool {
+/// Returns whether `call` is needed to connect, or to find out why the chunkservers do not report.
+fn only_reads_status(call: &Call) -> bool {
     matches!(
-        request,
-        Request::OpenSession | Request::OpenTimedSession | Request::Admin(Admin::Overview | Admin::Programs)
-    ) || matches!(request.query(), Some((Query::Status, _)))
+        call,
+        Call::OpenSession
+            | Call::Admin(Admin::Overview | Admin::Programs)
+            | Call::Query {
+                query: Query::Status,
+                ..
+            }
+    )
 }

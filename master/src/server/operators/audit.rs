@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use gabion_protocol::ids::{ServerId, StateTime};
 use gabion_protocol::keys::{Identity, hex};
-use gabion_protocol::messages::master::{Admin, ErasureRequest, Op, Request};
+use gabion_protocol::messages::master::{Admin, Call, ErasureRequest, Op};
 use gabion_protocol::text::rough_span;
 
 use crate::server::shared::Master;
@@ -65,24 +65,22 @@ pub(in crate::server) struct Audit {
 }
 
 impl Master {
-    /// Returns what `request` is about to change; `None` if it changes nothing of the cluster itself.
-    pub(in crate::server) async fn begin_audit(&self, operator: &Identity, request: &Request) -> Option<Audit> {
-        let settings = request.ops().filter_map(|op| match op {
+    /// Returns what `call` is about to change; `None` if it changes nothing of the cluster itself.
+    pub(in crate::server) async fn begin_audit(&self, operator: &Identity, call: &Call) -> Option<Audit> {
+        let settings = call.commands().iter().filter_map(|call| match &call.command.op {
             Op::SetCondition { server, .. } => Some(Setting::AdminState(*server)),
             Op::SetBalance { .. } => Some(Setting::Balance),
             _ => None,
         });
         let (mut settings, mut action): (Vec<_>, _) = (settings.collect(), None);
-        match request {
-            Request::Admin(Admin::FinishUpgrade { .. }) => settings.push(Setting::Level),
+        match call {
+            Call::Admin(Admin::FinishUpgrade { .. }) => settings.push(Setting::Level),
             // After these two, this master can log nothing any more.
-            Request::Admin(Admin::TransferLeader { to }) if *to != Some(self.id) => {
+            Call::Admin(Admin::TransferLeader { to }) if *to != Some(self.id) => {
                 let text = format!("asked m{} to transfer leadership", self.id);
                 self.log_note(CODE, &text, Some(operator)).await;
             }
-            Request::Admin(Admin::RemoveMaster { id } | Admin::AddMaster { replaces: Some(id), .. })
-                if *id == self.id =>
-            {
+            Call::Admin(Admin::RemoveMaster { id } | Admin::AddMaster { replaces: Some(id), .. }) if *id == self.id => {
                 self.log_note(
                     CODE,
                     &format!("asked the leader (m{id}) to leave the cluster"),
@@ -90,7 +88,7 @@ impl Master {
                 )
                 .await;
             }
-            Request::Admin(admin) if !admin.is_read_only() => {
+            Call::Admin(admin) if !admin.is_read_only() => {
                 let names = self.serving().await.ok()?.into_iter().map(|(id, row)| (id, row.name));
                 action = describe(admin, &names.collect());
             }

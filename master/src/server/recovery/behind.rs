@@ -7,7 +7,7 @@ use gabion_protocol::error::WireError;
 use gabion_protocol::health::checks::MASTERS_BEHIND;
 use gabion_protocol::health::{RecoveryFacts, describe_overruled};
 use gabion_protocol::ids::Timeline;
-use gabion_protocol::messages::master::{Query, Request};
+use gabion_protocol::messages::master::{Call, ChunkserverCall, Query};
 
 use crate::server::shared::Master;
 use gabion_state::key::{self, LastBackupKey};
@@ -27,24 +27,18 @@ impl Master {
     ///
     /// # Errors
     /// [`WireError::outdated_leader`], after which clients try other masters.
-    pub(in crate::server) fn check_not_behind(&self, request: &Request) -> Result<(), WireError> {
+    pub(in crate::server) fn check_not_behind(&self, call: &Call) -> Result<(), WireError> {
         let Some((own, theirs)) = self.overruled() else {
             return Ok(());
         };
         let is_replaced = Timeline::of_number(theirs) > Timeline::of_number(own);
-        let is_refused = match request {
-            Request::Command { .. }
-            | Request::CommandFor { .. }
-            | Request::Commands(_)
-            | Request::CommandsFor(_)
-            | Request::CommandWithoutSymlinks(_)
-            | Request::CommandsWithoutSymlinks(_)
-            | Request::Append(_)
-            | Request::Locks(_) => true,
-            Request::OpenSession | Request::OpenTimedSession | Request::Register(_) | Request::Watch { .. } => {
-                is_replaced
+        let is_refused = match call {
+            Call::Command(_) | Call::Commands(_) | Call::Locks(_) | Call::Chunkserver(ChunkserverCall::Append(_)) => {
+                true
             }
-            _ => is_replaced && request.query().is_some_and(|(query, _)| *query != Query::Status),
+            Call::OpenSession | Call::Watch { .. } | Call::Chunkserver(ChunkserverCall::Register(_)) => is_replaced,
+            Call::Query { query, .. } => is_replaced && *query != Query::Status,
+            _ => false,
         };
         if !is_refused {
             return Ok(());

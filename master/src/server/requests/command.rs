@@ -6,7 +6,7 @@ use gabion_protocol::ids::{RequestId, ServerId, SessionId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, GRANT_CHUNKS_MAX, REPLY_SLOTS};
 use gabion_protocol::messages::master::{
-    ChunkGrant, Op, PlacementRequest, Response, ServerAccess, SessionCommand, UserCommand,
+    ChunkGrant, CommandCall, Op, PlacementRequest, Response, ServerAccess, SessionCommand,
 };
 use gabion_protocol::process::wall_ms;
 
@@ -18,7 +18,7 @@ use gabion_plan::placement::Placement;
 use gabion_state::client_command::rules;
 use gabion_state::command::{ClientCommand, ClientRequest};
 use gabion_state::reply::{GrantedChunk, Outcome};
-use gabion_state::rows::{Batch, Symlinks};
+use gabion_state::rows::Batch;
 use gabion_state::{Command, LogAt, Reply, read};
 
 /// The chunks that a client command allocates, with their size and number of replicas.
@@ -40,9 +40,7 @@ macro_rules! same_answer {
 }
 
 impl Master {
-    /// Carries a client's command out and returns its answer. A command that ran before under the same `request` is not run
-    /// again: the client gets the stored answer. Answers to requests below `answered_below` are not needed any more. `user` is
-    /// for the audit trail.
+    /// Carries a client's command out and returns its answer. If the command has run before, the client gets the stored answer.
     ///
     /// # Errors
     /// The refusal of the command; or an error whose action tells the client how to have the same command carried
@@ -50,8 +48,7 @@ impl Master {
     pub(in crate::server) async fn command(
         &self,
         asker: &Identity,
-        UserCommand { user, command }: UserCommand,
-        symlinks: Symlinks,
+        CommandCall { command, user, fields }: CommandCall,
     ) -> Result<Response, WireError> {
         let SessionCommand {
             request,
@@ -60,7 +57,7 @@ impl Master {
         } = command;
         let _admin_states = self.lock_admin_states(changes_admin_state(&op)).await;
         self.admit(request, &op).await?;
-        let source = self.command_source(asker, user.as_deref(), symlinks).await?;
+        let source = self.command_source(asker, user.as_deref(), fields).await?;
         let logged = |op| {
             source.command(ClientRequest {
                 request,
@@ -85,8 +82,7 @@ impl Master {
     pub(in crate::server) async fn commands(
         &self,
         asker: &Identity,
-        commands: Vec<UserCommand>,
-        symlinks: Symlinks,
+        commands: Vec<CommandCall>,
     ) -> Result<Response, WireError> {
         let allocates = commands
             .iter()
@@ -102,13 +98,13 @@ impl Master {
         let needs_lock = commands.iter().any(|named| changes_admin_state(&named.command.op));
         let (_admin_states, mut has_changed_state) = (self.lock_admin_states(needs_lock).await, false);
         let (mut logged, mut refused) = (Vec::new(), Vec::new());
-        for UserCommand { user, command } in commands {
+        for CommandCall { command, user, fields } in commands {
             let SessionCommand {
                 request,
                 answered_below,
                 op,
             } = command;
-            let source = self.command_source(asker, user.as_deref(), symlinks).await?;
+            let source = self.command_source(asker, user.as_deref(), fields).await?;
             let admitted = match changes_admin_state(&op) && std::mem::replace(&mut has_changed_state, true) {
                 true => Err(one_change_at_a_time()),
                 false => self.admit(request, &op).await,

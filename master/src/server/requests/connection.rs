@@ -11,10 +11,10 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::{Frame, Kind};
-use gabion_protocol::health::checks::LOCKS_LOCAL;
 use gabion_protocol::hello::PeerInfo;
 use gabion_protocol::keys::Role;
-use gabion_protocol::messages::master::{LEVEL_LOCKS, Request, Response, SessionCommand, UserCommand};
+use gabion_protocol::messages::master::compat::{self, ReplyForm};
+use gabion_protocol::messages::master::{Call, ChunkserverCall, Envelope, Reply, Response};
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::{Connection, Incoming};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -23,7 +23,6 @@ use super::{failures, roles};
 use crate::server::keys::uses::InUse;
 use crate::server::shared::Master;
 use gabion_raft::root_keys::is_probe;
-use gabion_state::rows::Symlinks;
 
 /// Most requests of one connection under way at one time: twice the window of a session, and its reads.
 const REQUESTS_PER_CONNECTION_MAX: usize = 256;
@@ -117,18 +116,19 @@ async fn carry_out(
 ) {
     let peer = &connection.peer().introduction;
     let handled = async {
-        let mut answer = Box::pin(handle(&master, peer, &frame, &mut permits.1)).await;
+        let (mut reply, form) = Box::pin(handle(&master, peer, &frame, &mut permits.1)).await;
         // This spares clients from polling. Chunkservers talk to all masters anyway, and their heartbeats must not wait.
-        if answer.as_ref().is_err_and(lacks_leader)
+        if reply.answer.as_ref().is_err_and(lacks_leader)
             && peer.identity.role != Role::Chunkserver
             && Box::pin(master.raft.await_successor()).await
         {
-            answer = Box::pin(handle(&master, peer, &frame, &mut permits.1)).await;
+            (reply, _) = Box::pin(handle(&master, peer, &frame, &mut permits.1)).await;
         }
-        if let Err(error) = &answer {
+        if let Err(error) = &reply.answer {
             master.memory.counters.failures.record(error.code);
             tracing::debug!(peer = %connection.peer(), %error, "request failed");
         }
+        let answer = form.answer(peer.level, reply);
         connection
             .answer(Kind::MasterResponse, frame.stream, &answer, Bytes::new())
             .await
@@ -152,24 +152,48 @@ fn lacks_leader(error: &WireError) -> bool {
     )
 }
 
-/// Decodes a request, checks that the role of `peer` allows it, and carries it out within [`REQUEST_MAX`]. `permit` counts
-/// the request among those of all connections.
+/// Decodes a request and carries it out if `peer` may send it. Returns the reply, and the form in which `peer` expects it.
 async fn handle(
     master: &Arc<Master>,
     peer: &PeerInfo,
     frame: &Frame,
     permit: &mut OwnedSemaphorePermit,
-) -> Answer<Response> {
-    let request: Request = decode(&frame.message).map_err(|error| {
-        WireError::new(ErrorCode::Protocol, format!("cannot decode the request: {error}"))
-            .help("the client may be newer than this master; upgrade the masters first")
-    })?;
+) -> (Reply, ReplyForm) {
+    let (Envelope { call, fields }, form) = match decode(&frame.message) {
+        Ok(request) => compat::upgrade_request(request),
+        Err(error) => {
+            let error = WireError::new(ErrorCode::Protocol, format!("cannot decode the request: {error}"))
+                .help("the client may be newer than this master; upgrade the masters first");
+            return (Err(error).into(), ReplyForm::Bare);
+        }
+    };
+    if let Err(error) = admit(master, peer, &call).await {
+        return (Err(error).into(), form);
+    }
+    let mut reply = Reply::from(answer_in_time(master, peer, call, permit).await);
+    if fields.wants_members {
+        reply.fields.members = master.members().into_iter().map(|(_, address)| address).collect();
+    }
+    (reply, form)
+}
+
+/// Refuses a request that `peer` may not send, or that this master must not answer.
+async fn admit(master: &Arc<Master>, peer: &PeerInfo, call: &Call) -> Result<(), WireError> {
     master.check_not_revoked(&peer.identity)?;
     master.check_root(&peer.identity).await?;
-    roles::check(&peer.identity, &request)?;
-    master.check_not_behind(&request)?;
-    master.check_not_suspended(peer, &request).await?;
-    if matches!(request, Request::Locks(_) | Request::Watch { .. }) {
+    roles::check(&peer.identity, call)?;
+    master.check_not_behind(call)?;
+    master.check_not_suspended(peer, call).await
+}
+
+/// Answers `call` within [`REQUEST_MAX`]. `permit` counts the request among those of all connections.
+async fn answer_in_time(
+    master: &Arc<Master>,
+    peer: &PeerInfo,
+    call: Call,
+    permit: &mut OwnedSemaphorePermit,
+) -> Answer<Response> {
+    if matches!(call, Call::Locks(_) | Call::Watch { .. }) {
         let limit = Arc::clone(&master.memory.requests.locks);
         *permit = limit.try_acquire_owned().map_err(|_| busy(master))?;
     }
@@ -183,9 +207,9 @@ async fn handle(
             ),
         )
     };
-    let direction = failures::direction(&request);
-    let (durations, began) = (master.memory.counters.count(&request), Instant::now());
-    let done = tokio::time::timeout(REQUEST_MAX, dispatch(master, peer, request)).await;
+    let direction = failures::direction(&call);
+    let (durations, began) = (master.memory.counters.count(&call), Instant::now());
+    let done = tokio::time::timeout(REQUEST_MAX, dispatch(master, peer, call)).await;
     durations.record(began.elapsed());
     let answer = done.unwrap_or_else(|_| Err(timeout()));
     if let (Some(direction), Err(error)) = (direction, &answer) {
@@ -195,63 +219,41 @@ async fn handle(
 }
 
 /// Passes a request to the function that answers it.
-async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> Answer<Response> {
+async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, call: Call) -> Answer<Response> {
     let identity = &peer.identity;
     let audit = match identity.role {
-        Role::Operator => Box::pin(master.begin_audit(identity, &request)).await,
+        Role::Operator => Box::pin(master.begin_audit(identity, &call)).await,
         _ => None,
     };
-    let watched = master.before_answer(peer.incarnation, &request);
-    // Each in a box of its own: as one future, every task that holds it would be as large as all of them together,
-    // also for the compiler.
-    let answering: BoxFuture<'_, Answer<Response>> = match request {
-        Request::OpenSession => Box::pin(master.open_session(false)),
-        Request::OpenTimedSession => Box::pin(master.open_session(true)),
-        Request::Command {
-            request,
-            answered_below,
-            op,
-        } => {
-            let command = SessionCommand {
-                request,
-                answered_below,
-                op,
-            };
-            Box::pin(master.command(identity, command.into(), Symlinks::Follow))
-        }
-        Request::CommandFor { user, command } => {
-            let (user, command) = (Some(user), *command);
-            Box::pin(master.command(identity, UserCommand { user, command }, Symlinks::Follow))
-        }
-        Request::CommandWithoutSymlinks(command) => Box::pin(master.command(identity, *command, Symlinks::Refuse)),
-        Request::Commands(commands) => {
-            let commands = commands.into_iter().map(Into::into).collect();
-            Box::pin(master.commands(identity, commands, Symlinks::Follow))
-        }
-        Request::CommandsFor(commands) => Box::pin(master.commands(identity, commands, Symlinks::Follow)),
-        Request::CommandsWithoutSymlinks(commands) => Box::pin(master.commands(identity, commands, Symlinks::Refuse)),
-        Request::Query { query, freshness } => Box::pin(master.query(peer, query, freshness)),
-        Request::QueryWithOptions {
+    let watched = master.before_answer(peer.incarnation, &call);
+    // Each future is boxed separately. A single future would be as large as the largest, and slow to compile.
+    let answering: BoxFuture<'_, Answer<Response>> = match call {
+        Call::OpenSession => Box::pin(master.open_session()),
+        Call::Command(command) => Box::pin(master.command(identity, command)),
+        Call::Commands(commands) => Box::pin(master.commands(identity, commands)),
+        Call::Query {
             query,
             freshness,
-            options,
-        } => Box::pin(master.query_with_options(peer, query, freshness, options)),
-        Request::Access { server } => Box::pin(master.access(identity, server)),
-        Request::Register(registration) => Box::pin(master.register(peer, registration)),
-        Request::Beat(heartbeat) => Box::pin(master.heartbeat(peer, heartbeat)),
-        Request::ScrubReport(report) => Box::pin(master.scrub_report(identity, report)),
-        Request::Inventory(report) => Box::pin(master.inventory(identity, *report)),
-        Request::Disks(report) => Box::pin(master.disk_report(identity, *report)),
-        Request::Traffic(report) => Box::pin(master.traffic_report(identity, report)),
-        Request::Program(report) => Box::pin(master.program_report(peer, report)),
-        Request::Addresses(report) => Box::pin(master.address_report(peer, *report)),
-        Request::Revocations(report) => Box::pin(master.revocation_report(report)),
-        Request::Append(records) => Box::pin(master.append(identity, *records)),
-        Request::Locks(request) => Box::pin(master.lock_request(identity, request)),
-        Request::Watch { cache_ms } => Box::pin(master.watch(peer.incarnation, cache_ms)),
-        Request::Capacity(layout) => Box::pin(master.answer_capacity(identity, layout)),
-        Request::ReportFailure(report) => Box::pin(master.failure_report(identity, report)),
-        Request::Admin(admin) => {
+            fields,
+        } => Box::pin(master.query(peer, query, freshness, fields)),
+        Call::Access { server } => Box::pin(master.access(identity, server)),
+        Call::Chunkserver(call) => match call {
+            ChunkserverCall::Register(registration) => Box::pin(master.register(peer, registration)),
+            ChunkserverCall::Beat(heartbeat) => Box::pin(master.heartbeat(peer, heartbeat)),
+            ChunkserverCall::ScrubReport(report) => Box::pin(master.scrub_report(identity, report)),
+            ChunkserverCall::Inventory(report) => Box::pin(master.inventory(identity, *report)),
+            ChunkserverCall::Disks(report) => Box::pin(master.disk_report(identity, *report)),
+            ChunkserverCall::Append(records) => Box::pin(master.append(identity, *records)),
+            ChunkserverCall::Traffic(report) => Box::pin(master.traffic_report(identity, report)),
+            ChunkserverCall::Program(report) => Box::pin(master.program_report(peer, report)),
+            ChunkserverCall::Addresses(report) => Box::pin(master.address_report(peer, *report)),
+            ChunkserverCall::Revocations(report) => Box::pin(master.revocation_report(report)),
+        },
+        Call::Locks(request) => Box::pin(master.lock_request(identity, request)),
+        Call::Watch { cache_ms } => Box::pin(master.watch(peer.incarnation, cache_ms)),
+        Call::Capacity(layout) => Box::pin(master.answer_capacity(identity, layout)),
+        Call::ReportFailure(report) => Box::pin(master.failure_report(identity, report)),
+        Call::Admin(admin) => {
             // Requests that only read are repeated often, and change nothing that an operator would search the log for.
             if admin.is_read_only() {
                 tracing::debug!(by = %identity, ?admin, "admin request");
@@ -261,15 +263,9 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, request: Request) -> An
             Box::pin(master.admin(identity, admin))
         }
     };
-    let mut response = answering.await?;
+    let response = answering.await?;
     if let Some(index) = watched {
         master.after_answer(peer.incarnation, index, &response);
-    }
-    if let Response::Overview(overview) = &mut response
-        && peer.level < LEVEL_LOCKS
-    {
-        // An older `gabion admin health --wait` would wait for this note to clear.
-        overview.findings.retain(|finding| finding.code != LOCKS_LOCAL.code);
     }
     if let Some(audit) = audit {
         Box::pin(master.finish_audit(identity, audit)).await;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use gabion_protocol::messages::master::Request;
+use gabion_protocol::messages::master::{Call, ChunkserverCall};
 use gabion_status::metrics::{Durations, Failures};
 
 /// The counts since the start of the process.
@@ -22,26 +22,18 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    /// Counts the commands of `request`, and returns the histogram in which its duration counts.
-    pub(crate) fn count(&self, request: &Request) -> &Durations {
-        let commands = match request {
-            Request::Append(batch) => batch.records.len(),
-            other => other.ops().count(),
+    /// Counts the commands of `call`, and returns the histogram in which its duration counts.
+    pub(crate) fn count(&self, call: &Call) -> &Durations {
+        let commands = match call {
+            Call::Command(_) | Call::Commands(_) => call.commands().len(),
+            Call::Chunkserver(ChunkserverCall::Append(batch)) => batch.records.len(),
+            Call::Query { .. } => return &self.queries,
+            Call::Chunkserver(ChunkserverCall::Beat(_)) => return &self.heartbeats,
+            Call::Locks(_) | Call::Watch { .. } => return &self.locks,
+            _ => return &self.others,
         };
         self.command_count.fetch_add(commands as u64, Ordering::Relaxed);
-        match request {
-            Request::Command { .. }
-            | Request::CommandFor { .. }
-            | Request::Commands(_)
-            | Request::CommandsFor(_)
-            | Request::CommandWithoutSymlinks(_)
-            | Request::CommandsWithoutSymlinks(_)
-            | Request::Append(_) => &self.commands,
-            Request::Query { .. } | Request::QueryWithOptions { .. } => &self.queries,
-            Request::Beat(_) => &self.heartbeats,
-            Request::Locks(_) | Request::Watch { .. } => &self.locks,
-            _ => &self.others,
-        }
+        &self.commands
     }
 
     /// Returns the histograms with their values of the label `operation`.

@@ -2,16 +2,17 @@
 
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::keys::Identity;
-use gabion_protocol::messages::master::{Direction, FailureReport, Request, Response};
+use gabion_protocol::messages::master::{Call, Direction, FailureReport, Response};
 use gabion_protocol::process::monotonic;
 
 use crate::server::shared::Master;
 
-/// Returns whether `request` reads or changes files, if it does either.
-pub(super) fn direction(request: &Request) -> Option<Direction> {
-    match request.ops().next() {
-        Some(_) => Some(Direction::Write),
-        None => request.query().map(|_| Direction::Read),
+/// Returns whether `call` reads or changes files, if it does either.
+pub(super) fn direction(call: &Call) -> Option<Direction> {
+    match call {
+        Call::Command(_) | Call::Commands(_) => Some(Direction::Write),
+        Call::Query { .. } => Some(Direction::Read),
+        _ => None,
     }
 }
 

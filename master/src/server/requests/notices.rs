@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use gabion_protocol::error::{ErrorCode, WireError};
-use gabion_protocol::ids::{Incarnation, Ino, SessionId};
+use gabion_protocol::ids::{Incarnation, Ino};
 use gabion_protocol::limits::{NOTICE_CACHE_MS_MAX, NOTICE_POLL_MS};
-use gabion_protocol::messages::master::{Metadata, Request, Response};
+use gabion_protocol::messages::master::{Call, Metadata, Response};
 use gabion_protocol::process::monotonic;
 use tokio::time::timeout;
 
@@ -31,9 +31,11 @@ impl Master {
     }
 
     /// Prepares for a request of `process`. If that wants notices, returns a log index that the answer will include.
-    pub(super) fn before_answer(&self, process: Incarnation, request: &Request) -> Option<u64> {
+    pub(super) fn before_answer(&self, process: Incarnation, call: &Call) -> Option<u64> {
         let watchers = &self.memory.watchers;
-        (watchers.is_active() && watchers.expect(process, session_of(request))).then(|| self.raft.applied_index())
+        // Commands that travel together nearly always have the same session.
+        let session = call.commands().first().map(|call| call.command.request.session);
+        (watchers.is_active() && watchers.expect(process, session)).then(|| self.raft.applied_index())
     }
 
     /// Records what `process` may cache from `response`, which includes the log up to `index`.
@@ -44,21 +46,6 @@ impl Master {
             self.memory.watchers.answered(process, &directories, index, monotonic());
         }
     }
-}
-
-/// Returns the session of the commands in `request`. Commands that travel together nearly always have the same one.
-fn session_of(request: &Request) -> Option<SessionId> {
-    let id = match request {
-        Request::Command { request, .. } => request,
-        Request::CommandFor { command, .. } => &command.request,
-        Request::Commands(commands) => &commands.first()?.request,
-        Request::CommandWithoutSymlinks(named) => &named.command.request,
-        Request::CommandsFor(commands) | Request::CommandsWithoutSymlinks(commands) => {
-            &commands.first()?.command.request
-        }
-        _ => return None,
-    };
-    Some(id.session)
 }
 
 /// Adds the directories in which a change would outdate `response`.

@@ -9,7 +9,7 @@ use gabion_protocol::ids::{Ino, MasterId, ServerId};
 use gabion_protocol::keys::{Identity, Role, unhex};
 use gabion_protocol::limits::MESSAGE_BYTES_MAX;
 use gabion_protocol::messages::encode_onto;
-use gabion_protocol::messages::master::{Freshness, MasterInfo, Page, Query, QueryOptions, Response, Status};
+use gabion_protocol::messages::master::{Freshness, MasterInfo, Page, Query, QueryFields, Response, Status};
 use gabion_protocol::path::FsPath;
 
 use super::open_files::FilePart;
@@ -40,34 +40,17 @@ pub(super) const CANNOT_ASK: &str = "cannot find the file";
 pub(in crate::server) type Read = Box<dyn Fn(&View) -> Result<Response, WireError> + Send>;
 
 impl Master {
-    /// Answers `query`. An open file is found also after its name is gone.
+    /// Answers `query`. With a `base`, its path begins at that inode instead of the root. An open file is found even after its
+    /// name is gone.
     ///
     /// # Errors
-    /// The refusal, or a redirect to the leader.
-    pub(in crate::server) async fn query(
+    /// The refusal, or a redirect to the leader; [`ErrorCode::InvalidArgument`] for a base inode with a query that has no path.
+    pub(super) async fn query(
         &self,
         peer: &PeerInfo,
         query: Query,
         freshness: Freshness,
-    ) -> Result<Response, WireError> {
-        let answer = self.query_with_options(peer, query, freshness, QueryOptions { base: None });
-        Ok(match answer.await? {
-            Response::LocatedFile { located, .. } => Response::Located(located),
-            answer => answer,
-        })
-    }
-
-    /// Answers a query that has options. With a `base`, its path begins at that inode instead of the root. An open
-    /// file is found also after its name is gone.
-    ///
-    /// # Errors
-    /// As [`Self::query`]; [`ErrorCode::InvalidArgument`] for a base inode with a query that has no path.
-    pub(super) async fn query_with_options(
-        &self,
-        peer: &PeerInfo,
-        query: Query,
-        freshness: Freshness,
-        QueryOptions { base }: QueryOptions,
+        QueryFields { base, .. }: QueryFields,
     ) -> Result<Response, WireError> {
         // The hash is that of this master's own state, whichever master leads.
         let is_local = matches!(query, Query::StateHash { .. });
@@ -234,10 +217,9 @@ impl Master {
         .await
     }
 
-    /// Returns state time for a new session, the cluster's defaults, and the masters' addresses. Only the leader
-    /// answers: a master that lags could name a time so old that the session is refused. With `is_timed`, the answer
-    /// includes the lifetime of sessions and the feature level.
-    pub(in crate::server) async fn open_session(&self, is_timed: bool) -> Result<Response, WireError> {
+    /// Returns what a client needs to open a session. Only the leader answers, because a master that lags could name a state time
+    /// so old that the session is refused.
+    pub(in crate::server) async fn open_session(&self) -> Result<Response, WireError> {
         let read = |view: &View| {
             // The last of a cluster's first commands. A client that came before it would find no trash and a low feature level.
             read::trash_terms(view)?.ok_or_else(just_beginning)?;
@@ -251,15 +233,12 @@ impl Master {
         };
         let (now, defaults, lifetime_ms, level) = read_view(self.view().await?, read).await?;
         let masters = self.members();
-        Ok(match is_timed {
-            true => Response::TimedSession {
-                now,
-                defaults,
-                masters,
-                lifetime_ms,
-                level,
-            },
-            false => Response::Session { now, defaults, masters },
+        Ok(Response::TimedSession {
+            now,
+            defaults,
+            masters,
+            lifetime_ms,
+            level,
         })
     }
 

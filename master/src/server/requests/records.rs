@@ -7,7 +7,8 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::limits::BATCH_RECORDS_MAX;
 use gabion_protocol::messages::master::{
-    AppendBatch, AppendCommand, Change, FileChange, Op, RecordPosition, Response, SharedChunk, SignedAppend,
+    AppendBatch, AppendCommand, Change, CommandFields, FileChange, Op, RecordPosition, Response, SharedChunk,
+    SignedAppend,
 };
 use gabion_protocol::process::wall_ms;
 
@@ -16,7 +17,6 @@ use crate::server::shared::Master;
 use gabion_state::Command;
 use gabion_state::command::ClientRequest;
 use gabion_state::reply::Outcome;
-use gabion_state::rows::Symlinks;
 
 impl Master {
     /// Logs the records of `carried`, which the chunkserver `carrier` has collected in one chunk, and returns the
@@ -88,7 +88,7 @@ impl Master {
         };
         let op = Op::ChangeFile(FileChange { file, lease, what });
         self.check_space(request, &op).await?;
-        let source = self.command_source(&writer, None, Symlinks::Follow).await?;
+        let source = self.command_source(&writer, None, CommandFields::default()).await?;
         Ok(source.command(ClientRequest {
             request,
             answered_below,

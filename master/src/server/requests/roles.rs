@@ -2,7 +2,7 @@
 
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::keys::{Identity, Role};
-use gabion_protocol::messages::master::{Query, Request};
+use gabion_protocol::messages::master::{Call, Purpose, Query};
 
 use gabion_state::client_command::rules;
 
@@ -10,28 +10,37 @@ use gabion_state::client_command::rules;
 ///
 /// # Errors
 /// [`ErrorCode::WrongRole`] names the identity and what it may not do.
-pub(in crate::server) fn check(identity: &Identity, request: &Request) -> Result<(), WireError> {
-    let operators_only = request.ops().find_map(|op| rules(op).operators_only);
-    let is_chunk_query = matches!(request.query(), Some((Query::Chunk { .. } | Query::Stripe { .. }, _)));
-    let kind = kind(request);
-    let (allowed, what) = match (identity.role, kind, operators_only) {
+pub(in crate::server) fn check(identity: &Identity, call: &Call) -> Result<(), WireError> {
+    let operators_only = call
+        .commands()
+        .iter()
+        .find_map(|call| rules(&call.command.op).operators_only);
+    let is_chunk_query = matches!(
+        call,
+        Call::Query {
+            query: Query::Chunk { .. } | Query::Stripe { .. },
+            ..
+        }
+    );
+    let purpose = call.rules().purpose;
+    let (allowed, what) = match (identity.role, purpose, operators_only) {
         (Role::Client, _, Some(what)) => (false, what),
-        (Role::Operator, Kind::Files | Kind::Access | Kind::Admin, _)
-        | (Role::Client, Kind::Files | Kind::Access, None)
-        | (Role::Chunkserver, Kind::Server | Kind::Access, _) => (true, ""),
+        (Role::Operator, Purpose::Files | Purpose::Access | Purpose::Admin, _)
+        | (Role::Client, Purpose::Files | Purpose::Access, None)
+        | (Role::Chunkserver, Purpose::Chunkserver | Purpose::Access, _) => (true, ""),
         // A chunkserver compares what its scrub finds with the masters' row of the chunk, and needs a stripe's shards to decode.
-        (Role::Chunkserver, Kind::Files, _) if is_chunk_query => (true, ""),
-        (_, Kind::Files, _) => (false, "access files"),
-        (_, Kind::Access, _) => (false, "access chunkservers"),
-        (_, Kind::Server, _) => (false, "act as a chunkserver"),
-        (_, Kind::Admin, _) => (false, "administer the cluster"),
+        (Role::Chunkserver, Purpose::Files, _) if is_chunk_query => (true, ""),
+        (_, Purpose::Files, _) => (false, "access files"),
+        (_, Purpose::Access, _) => (false, "access chunkservers"),
+        (_, Purpose::Chunkserver, _) => (false, "act as a chunkserver"),
+        (_, Purpose::Admin, _) => (false, "administer the cluster"),
     };
     if allowed {
         return Ok(());
     }
     let error = WireError::new(ErrorCode::WrongRole, format!("{identity} is not allowed to {what}"));
-    Err(match (kind, operators_only) {
-        (Kind::Admin, _) | (_, Some(_)) => error.help(
+    Err(match (purpose, operators_only) {
+        (Purpose::Admin, _) | (_, Some(_)) => error.help(
             "use an operator key; you can issue one with `gabion-master keys issue --root ROOT_KEY \
                  --role operator --id NAME --out FILE`",
         ),
@@ -40,47 +49,6 @@ pub(in crate::server) fn check(identity: &Identity, request: &Request) -> Result
              chunkserver",
         ),
     })
-}
-
-/// The purpose of a request, by which it is allowed.
-#[derive(Debug, Clone, Copy)]
-enum Kind {
-    Files,
-    Access,
-    Server,
-    Admin,
-}
-
-/// Returns the purpose of a request.
-fn kind(request: &Request) -> Kind {
-    match request {
-        Request::OpenSession
-        | Request::OpenTimedSession
-        | Request::Command { .. }
-        | Request::CommandFor { .. }
-        | Request::Commands(_)
-        | Request::CommandsFor(_)
-        | Request::CommandWithoutSymlinks(_)
-        | Request::CommandsWithoutSymlinks(_)
-        | Request::Query { .. }
-        | Request::QueryWithOptions { .. }
-        | Request::Locks(_)
-        | Request::Watch { .. }
-        | Request::Capacity(_)
-        | Request::ReportFailure(_) => Kind::Files,
-        Request::Access { .. } => Kind::Access,
-        Request::Register(_)
-        | Request::Beat(_)
-        | Request::ScrubReport(_)
-        | Request::Inventory(_)
-        | Request::Disks(_)
-        | Request::Traffic(_)
-        | Request::Program(_)
-        | Request::Addresses(_)
-        | Request::Revocations(_)
-        | Request::Append(_) => Kind::Server,
-        Request::Admin(_) => Kind::Admin,
-    }
 }
 
 /// Refuses a peer whose role has no business at the client address, before the handshake.
@@ -103,8 +71,8 @@ mod tests {
     use super::*;
     use gabion_protocol::ids::*;
     use gabion_protocol::messages::master::{
-        Admin, DiskReport, Freshness, Heartbeat, InventoryReport, Load, Op, QueryOptions, Registration, ScrubProgress,
-        ScrubReport, SessionCommand,
+        Admin, DiskReport, Freshness, Heartbeat, InventoryReport, Load, Op, QueryOptions, Registration, Request,
+        ScrubProgress, ScrubReport, SessionCommand, compat,
     };
 
     fn requests() -> Vec<(&'static str, Request)> {
@@ -221,7 +189,7 @@ mod tests {
         ] {
             let identity = Identity { role, id: "x".into() };
             for (name, request) in requests() {
-                let checked = check(&identity, &request);
+                let checked = check(&identity, &compat::upgrade_request(request).0.call);
                 assert_eq!(checked.is_ok(), may.contains(&name), "{role} asks for {name}");
                 if let Err(error) = checked {
                     assert_eq!(error.code, ErrorCode::WrongRole);

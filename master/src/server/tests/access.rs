@@ -94,11 +94,10 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
     let mut all = samples! { Request:
         Nothing: OpenSession,
         Nothing: OpenTimedSession,
+        Nothing: Envelope(Envelope { call: Call::OpenSession, fields: RequestFields::default().wants_members(true) }),
         Nothing: Locks(LockRequest::Scope),
         Nothing: Watch { cache_ms: 0 },
         AnyGrant: Access { server },
-        AnyGrant: Capacity(Defaults { replicas: 3, chunk_bytes: 1 }),
-        AnyGrant: ReportFailure(FailureReport { direction: Direction::Read, code: ErrorCode::Timeout, servers: vec![server] }),
         Read: Query { query: query(), freshness },
         Read: QueryWithOptions { query: query(), freshness, options: QueryOptions { base: None } },
         Write: Command { request: request(1), answered_below: 1, op: change() },
@@ -107,10 +106,6 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         Write: CommandFor { user: text(), command: Box::new(command(4, change())) },
         Write: CommandsFor(vec![UserCommand { user: Some(text()), command: command(6, change()) }]),
         OtherRole: CommandsFor(vec![command(5, Op::Salvage(Vec::new())).into()]),
-        Write: CommandWithoutSymlinks(Box::new(command(7, change()).into())),
-        Write: CommandsWithoutSymlinks(vec![command(8, change()).into()]),
-        OtherRole: CommandWithoutSymlinks(Box::new(command(5, Op::Salvage(Vec::new())).into())),
-        OtherRole: CommandsWithoutSymlinks(vec![command(5, Op::Salvage(Vec::new())).into()]),
         OtherRole: Command { request: request(5), answered_below: 1, op: Op::SetBalance { runs: false } },
         OtherRole: Commands(vec![command(5, Op::Salvage(Vec::new()))]),
         OtherRole: CommandFor { user: text(), command: Box::new(command(5, Op::SetQuota { path: path("/t/a/d"), change: QuotaChange::Clear })) },
@@ -129,6 +124,24 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         OtherRole: Addresses(Box::new(AddressReport { server, incarnation, address: text(), masters: vec![] })),
         OtherRole: Revocations(RevocationReport::Remind(RevocationList::default())),
     };
+    let with_fields = |sequence, op| CommandCall { fields: CommandFields::default().no_symlinks(true), ..command(sequence, op).into() };
+    let calls = samples! { Call:
+        Nothing: OpenSession,
+        Nothing: Locks(LockRequest::Scope),
+        Nothing: Watch { cache_ms: 0 },
+        AnyGrant: Access { server },
+        AnyGrant: Capacity(Defaults { replicas: 3, chunk_bytes: 1 }),
+        AnyGrant: ReportFailure(FailureReport { direction: Direction::Read, code: ErrorCode::Timeout, servers: vec![server] }),
+        Read: Query { query: query(), freshness, fields: QueryFields::default() },
+        Write: Command(with_fields(7, change())),
+        Write: Commands(vec![with_fields(8, change())]),
+        OtherRole: Command(with_fields(5, Op::Salvage(Vec::new()))),
+        OtherRole: Commands(vec![with_fields(5, Op::Salvage(Vec::new()))]),
+        OtherRole: Admin(Admin::Overview),
+        OtherRole: Chunkserver(ChunkserverCall::Traffic(TrafficReport { server, incarnation, read_bytes: 0, written_bytes: 0 })),
+    };
+    let fields = || RequestFields::default().wants_members(true);
+    all.extend(calls.into_iter().map(|(needs, call)| (needs, Request::Envelope(Envelope { call, fields: fields() }))));
     let admins = samples! { Admin:
         OtherRole: MarkHash,
         OtherRole: AddMaster { id: MasterId(9), raft_address: String::new(), client_address: String::new(), replaces: None },
@@ -170,7 +183,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
 
 /// Returns the error code of an answer. A list that is empty counts as not found.
 fn code(answer: Result<Response, WireError>) -> Option<ErrorCode> {
-    match answer {
+    match compat::upgrade_answer(answer).answer {
         Ok(Response::Answers(mut answers)) => code(answers.remove(0)),
         Ok(Response::Records(mut records)) => records.remove(0).err().map(|error| error.code),
         Ok(Response::Trash(page)) if page.entries.is_empty() => Some(ErrorCode::NotFound),

@@ -146,7 +146,7 @@ fn the_first_client_finds_all_features() {
         let master = start(&cluster.configs[0]).await.unwrap();
         let began = std::time::Instant::now();
         // Without a pause, so that it comes between the first commands.
-        while master.master.open_session(false).await.is_err() {
+        while master.master.open_session().await.is_err() {
             assert!(began.elapsed() < HANG_TIMEOUT, "the cluster does not begin");
             tokio::task::yield_now().await;
         }

@@ -14,9 +14,8 @@
 //!
 //! A released level is closed: what a later release adds to commands, their outcomes or rows needs the next one.
 
-use gabion_protocol::messages::master::{
-    LEVEL_ACCESS, LEVEL_LOCKS, LEVEL_ROOTS, LEVEL_SUSPENSION, LEVEL_WITHOUT_SYMLINKS,
-};
+use gabion_protocol::Feature;
+use gabion_protocol::messages::master::{LEVEL_ACCESS, LEVEL_LOCKS, LEVEL_ROOTS, LEVEL_SUSPENSION};
 
 use super::{deadlines, events, settings};
 use crate::commands::client_command::rules;
@@ -43,7 +42,10 @@ impl Command {
             Self::Bootstrap(_) | Self::SetLevel { .. } => 0,
             Self::Client(request) => rules(&request.op).level,
             Self::ClientAs { request, .. } => rules(&request.op).level.max(LEVEL_ACCESS),
-            Self::ClientWithoutSymlinks { request, .. } => rules(&request.op).level.max(LEVEL_WITHOUT_SYMLINKS),
+            Self::ClientWithFields { request, fields, .. } => {
+                let level = fields.level().unwrap_or(Feature::Envelope.level());
+                rules(&request.op).level.max(level)
+            }
             Self::ChangeKeys { .. } | Self::KeysUsed(_) => LEVEL_ACCESS,
             Self::RegisterServerWithRoot { .. } | Self::RetireRoots { .. } => LEVEL_ROOTS,
             Self::Locks(_) => LEVEL_LOCKS,

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use gabion_protocol::Feature;
 use gabion_protocol::hello::{LEVEL_FIRST, LEVEL_SALVAGE};
 use gabion_protocol::ids::RequestId;
 use gabion_protocol::keys::Identity;
@@ -166,7 +167,9 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         Is::ChangeAttributes { path, change } => match change {
             AttributeChange::Owner { .. } | AttributeChange::Set { .. } | AttributeChange::Create { .. }
             | AttributeChange::Replace { .. } | AttributeChange::InheritGroup => on("change ", path).writes(path).needs_space(),
-            AttributeChange::Remove { .. } | AttributeChange::DropPrivileges => on("change ", path).writes(path),
+            AttributeChange::Remove { .. } | AttributeChange::DropPrivileges | AttributeChange::RequireRevision(_) => {
+                on("change ", path).writes(path)
+            }
         }
         .needs_level(attribute_level(change)),
         Is::Link(LinkChange::Make { path, .. }) => on("create the symlink ", path).writes(path).needs_space(),
@@ -283,5 +286,6 @@ fn attribute_level(change: &AttributeChange) -> u32 {
         | AttributeChange::Replace { .. }
         | AttributeChange::DropPrivileges
         | AttributeChange::InheritGroup => LEVEL_ATOMIC_CALLS,
+        AttributeChange::RequireRevision(_) => Feature::HiddenAttributes.level(),
     }
 }

@@ -9,7 +9,7 @@ use gabion_protocol::health::Event;
 use gabion_protocol::ids::{ChunkId, ClusterId, Ino, ReplicaNumber, ServerId, Timeline};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::DecodeError;
-use gabion_protocol::messages::master::{Damage, KeyChange, KeyUse, Registration};
+use gabion_protocol::messages::master::{CommandFields, Damage, KeyChange, KeyUse, Registration};
 use serde::{Deserialize, Serialize};
 
 use super::client_command::rules;
@@ -218,12 +218,15 @@ pub enum Command {
     Locks(LockCommand),
     /// A step of erasure coding. Answer: `Done`, unless the step names another.
     Erasure(ErasureStep),
-    /// As [`Self::ClientAs`], for a command that may follow no symlink.
-    ClientWithoutSymlinks {
+    /// A client's command with its sender and its optional fields. A master never skips a field: if it does not know one, it
+    /// cannot decode the command.
+    ClientWithFields {
         /// Who sent the command.
         sender: Sender,
         /// The command.
         request: ClientRequest,
+        /// The fields as the client has sent them.
+        fields: CommandFields,
     },
 }
 
@@ -245,7 +248,7 @@ impl Command {
     #[must_use]
     pub fn client_request(&self) -> Option<&ClientRequest> {
         match self {
-            Self::Client(request) | Self::ClientAs { request, .. } | Self::ClientWithoutSymlinks { request, .. } => {
+            Self::Client(request) | Self::ClientAs { request, .. } | Self::ClientWithFields { request, .. } => {
                 Some(request)
             }
             _ => None,
@@ -275,7 +278,7 @@ impl Command {
     pub fn cannot(&self) -> String {
         match self {
             Self::Bootstrap(_) => "cannot initialise the cluster".to_owned(),
-            Self::Client(request) | Self::ClientAs { request, .. } | Self::ClientWithoutSymlinks { request, .. } => {
+            Self::Client(request) | Self::ClientAs { request, .. } | Self::ClientWithFields { request, .. } => {
                 rules(&request.op).cannot()
             }
             Self::ChangeKeys { change, .. } => match change {

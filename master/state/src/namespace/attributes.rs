@@ -20,6 +20,7 @@ const SETGID: u32 = 0o2000;
 pub(crate) fn change(tx: &mut Tx<'_>, path: &FsPath, change: &AttributeChange) -> Result<Outcome, ApplyError> {
     let path = symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, Need::WRITE)?;
     let ino = names::find(tx.rows(), &path)?.ino;
+    revisions::compare(tx, std::slice::from_ref(change), Some(ino))?;
     change_of(tx, &path, ino, std::slice::from_ref(change))?;
     names::answer(tx, &path, ino)
 }
@@ -35,9 +36,7 @@ pub(crate) fn change_of(
     let mut attributes = tx.get(&row)?.unwrap_or_default();
     let level = tx.world.level;
     for change in changes {
-        if revisions::required_by(change, level).is_none() {
-            apply(&mut attributes, path, change, level)?;
-        }
+        apply(&mut attributes, path, change, level)?;
     }
     if changes.contains(&AttributeChange::DropPrivileges) {
         let mode = without_privileges(tx.require(&InodeKey(ino))?.mode);
@@ -103,6 +102,8 @@ fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange, l
         }
         // These need the inode, so the caller applies them.
         AttributeChange::DropPrivileges | AttributeChange::InheritGroup => {}
+        // This was compared before the command changed anything.
+        AttributeChange::RequireRevision(_) => {}
         AttributeChange::Set { name, value }
         | AttributeChange::Create { name, value }
         | AttributeChange::Replace { name, value } => {

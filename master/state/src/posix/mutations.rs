@@ -7,7 +7,7 @@ use gabion_protocol::access::{Reach, Right};
 use gabion_protocol::ids::{Ino, SessionId};
 use gabion_protocol::limits::{HARD_LINKS_MAX, MUTATED_ROWS_MAX, MUTATIONS_MAX};
 use gabion_protocol::messages::master::{
-    AttributeFilter, Edit, EditAction, HOLES_ATTRIBUTE, Mutated, Mutation, MutationTimes, POSIX_ATTRIBUTE,
+    AttributeFilter, Computed, Edit, EditAction, Mutated, Mutation, MutationTimes,
 };
 
 use crate::access::inodes;
@@ -116,7 +116,7 @@ fn set_times(tx: &mut Tx<'_>, ino: Ino, times: MutationTimes) -> Result<(), Appl
 
 fn answer(tx: &Tx<'_>, edit: &Edit, applied: &Applied) -> Result<Mutated, RowsError> {
     // The reply is stored, so it must be the same on all masters. A stamp of entries would not be.
-    let filter = AttributeFilter::Named(vec![HOLES_ATTRIBUTE.to_owned(), POSIX_ATTRIBUTE.to_owned()]);
+    let filter = AttributeFilter::computed::<&str>(&[Computed::HoleBytes, Computed::Posix], []);
     let other = match &edit.action {
         EditAction::Rename { from_base, from, .. } => Some((*from_base, from)),
         EditAction::Exchange { other_base, other } => Some((*other_base, other)),

@@ -1,12 +1,12 @@
 //! Entries together with their versions, times and attributes.
 
-use gabion_protocol::access::hidden::{HIDDEN_PREFIX, LEVEL_HIDDEN_ATTRIBUTES, REVISION_ATTRIBUTE};
+use gabion_protocol::access::hidden::{HIDDEN_PREFIX, LEVEL_HIDDEN_ATTRIBUTES};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
-    AttributeFilter, Attributes, ENTRIES_ATTRIBUTE, FileTime, HOLES_ATTRIBUTE, LEVEL_POSIX, Metadata, MetadataPage,
-    MetadataQuery, MetadataRead, POSIX_ATTRIBUTE, PosixStat,
+    AttributeFilter, Attributes, Computed, ComputedFields, FileTime, LEVEL_POSIX, Metadata, MetadataPage,
+    MetadataQuery, MetadataRead, PosixStat,
 };
 use gabion_protocol::path::FsPath;
 
@@ -39,9 +39,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     } = *place;
     let mut entry = place.entry(rows, name)?;
     let parent = Some(inode.parent.ino).filter(|parent| ![ino, Parent::NOWHERE].contains(parent));
-    let is_named = |wanted| matches!(filter, AttributeFilter::Named(names) if names.iter().any(|name| name == wanted));
-    let has_posix = is_named(POSIX_ATTRIBUTE) && lookup::level(rows)? >= LEVEL_POSIX;
-    let computed = |stat: PosixStat| has_posix.then(|| (POSIX_ATTRIBUTE.to_owned(), encode(&stat)));
+    let has_posix = filter.wants(Computed::Posix) && lookup::level(rows)? >= LEVEL_POSIX;
     if is_bare {
         let time = FileTime::from_ms(entry.modified_ms);
         let stat = PosixStat {
@@ -51,12 +49,16 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
             modified: time,
             changed: time,
         };
+        let computed = ComputedFields {
+            posix: has_posix.then_some(stat),
+            ..ComputedFields::default()
+        };
         return Ok(Metadata {
             generation: 0,
             changed_ms: entry.modified_ms,
             parent,
             attributes: Attributes {
-                extended: computed(stat).into_iter().collect(),
+                extended: computed.into_attributes().collect(),
                 ..Attributes::default()
             },
             entry,
@@ -73,19 +75,19 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
         AttributeFilter::Named(names) => names.contains(name),
         AttributeFilter::All => !name.starts_with(HIDDEN_PREFIX),
     });
-    let holes = inode
-        .file()
-        .filter(|content| content.holes > 0 && is_named(HOLES_ATTRIBUTE))
-        .map(|content| (HOLES_ATTRIBUTE.to_owned(), content.holes.to_be_bytes().to_vec()));
-    let has_stamp = has_posix && inode.is_directory() && at.is_none() && is_named(ENTRIES_ATTRIBUTE);
+    let holes = inode.file().map(|content| content.holes);
+    let has_stamp = has_posix && inode.is_directory() && at.is_none() && filter.wants(Computed::EntriesStamp);
     // A mount may have queued changes in a delegated directory, and only a listing recalls those. While its queue is stalled,
     // other clients see the directories below it too.
     let has_stamp = has_stamp && !matches!(key::get(rows, &DelegationKey(ino))?, Some(Delegation::Here { .. }));
     let has_stamp = has_stamp && !backlogs::exist(rows)?;
-    let stamp = has_stamp.then(|| rows.entries_stamp(ino)).flatten();
-    let stamp = stamp.map(|stamp| (ENTRIES_ATTRIBUTE.to_owned(), stamp.to_be_bytes().to_vec()));
-    let has_revision = is_named(REVISION_ATTRIBUTE) && lookup::level(rows)? >= LEVEL_HIDDEN_ATTRIBUTES;
-    let revision = has_revision.then(|| revisions::of(rows, ino, inode)).transpose()?;
+    let has_revision = filter.wants(Computed::Revision) && lookup::level(rows)? >= LEVEL_HIDDEN_ATTRIBUTES;
+    let computed = ComputedFields {
+        entries_stamp: has_stamp.then(|| rows.entries_stamp(ino)).flatten(),
+        hole_bytes: holes.filter(|holes| *holes > 0 && filter.wants(Computed::HoleBytes)),
+        posix: has_posix.then_some(stat),
+        revision: has_revision.then(|| revisions::of(rows, ino, inode)).transpose()?,
+    };
     Ok(Metadata {
         generation: inode.generation,
         changed_ms: stat.changed.ms(),
@@ -93,13 +95,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
         attributes: Attributes {
             owner: stored.owner,
             group: stored.group,
-            extended: stamp
-                .into_iter()
-                .chain(holes)
-                .chain(computed(stat))
-                .chain(revision.map(|revision| (REVISION_ATTRIBUTE.to_owned(), revision)))
-                .chain(extended)
-                .collect(),
+            extended: computed.into_attributes().chain(extended).collect(),
         },
         entry,
     })

@@ -231,6 +231,16 @@ fn an_edit_that_requires_a_revision_fails_after_any_change() {
             let refusal = client.refused(&mut machine, if_unchanged(action, &before));
             assert_eq!(refusal, ErrorCode::PreconditionFailed);
         }
+        let change = ChangeOptions::default()
+            .if_unchanged(&before)
+            .attributes
+            .changes
+            .remove(0);
+        let alone = ClientCommand::ChangeAttributes {
+            path: path("/d"),
+            change,
+        };
+        assert_eq!(client.refused(&mut machine, alone), ErrorCode::PreconditionFailed);
         let removal = if_unchanged(EditAction::Remove, &inspect(&machine, "/d"));
         client.run(&mut machine, removal).unwrap();
     }

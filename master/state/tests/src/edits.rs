@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use gabion_protocol::checksum::crc;
 use gabion_protocol::limits::KEEP_OPEN_MS;
 use gabion_protocol::messages::master::{
-    AttributeChange, AttributeFilter, ChangeOptions, ChangedRange, Edit, EditAction, HOLES_ATTRIBUTE, Metadata,
-    MetadataQuery, MetadataRead, Precondition, QuotaChange, QuotaLimits, RangeChanges, SealedChunk, SourceRange,
+    AttributeChange, AttributeFilter, ChangeOptions, ChangedRange, Computed, Edit, EditAction, Metadata, MetadataQuery,
+    MetadataRead, Precondition, QuotaChange, QuotaLimits, RangeChanges, SealedChunk, SourceRange,
 };
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -126,7 +126,7 @@ impl World {
 
     /// Returns how many bytes of a file the masters count as holes, and how many are.
     fn holes(&self, at: &str) -> (u64, u64) {
-        let filter = AttributeFilter::Named(vec![HOLES_ATTRIBUTE.to_owned()]);
+        let filter = AttributeFilter::computed::<&str>(&[Computed::HoleBytes], []);
         let found = read::metadata::stat(&self.machine.rows, ROOT, &path(at), &filter).unwrap();
         // The tests write no zeros.
         let zeros = self.read(ROOT, at).into_iter().filter(|byte| *byte == 0).count();

@@ -1,7 +1,7 @@
 //! Commands that may follow no symlink. None of them may change anything where a symlink leads.
 
 use gabion_protocol::keys::{Identity, Role};
-use gabion_protocol::messages::master::{AttributeChange, CopyFiles};
+use gabion_protocol::messages::master::{AttributeChange, CommandFields, CopyFiles};
 
 use super::links::link;
 use super::*;
@@ -30,7 +30,37 @@ fn run(machine: &mut Machine, client: &mut Client, op: ClientCommand) -> Result<
         key: Identity { role, id },
         user: None,
     };
-    machine.apply(&Command::ClientWithoutSymlinks { sender, request }).0
+    let fields = CommandFields::default().no_symlinks(true);
+    machine
+        .apply(&Command::ClientWithFields {
+            sender,
+            request,
+            fields,
+        })
+        .0
+}
+
+#[test]
+fn a_logged_command_with_an_unknown_field_is_never_decoded() {
+    let machine = Machine::new();
+    let command = Client::new(&machine, 1).command(mkdir("/a"));
+    let (role, id) = (Role::Operator, "root".to_owned());
+    let command = Command::ClientWithFields {
+        sender: Sender {
+            key: Identity { role, id },
+            user: None,
+        },
+        request: command.client_request().unwrap().clone(),
+        fields: CommandFields::default().no_symlinks(true),
+    };
+    let mut bytes = command.encode();
+    assert_eq!(Command::decode(&bytes), Ok(command));
+    // The tag is followed by the length of the value, and the value.
+    let tag = bytes.len() - 3;
+    for unknown in [101, 102] {
+        bytes[tag] = unknown;
+        assert!(Command::decode(&bytes).is_err(), "tag {unknown}");
+    }
 }
 
 fn replacing() -> UploadOptions {

@@ -63,31 +63,3 @@ pub(super) fn place_responses() -> Vec<master::Response> {
         taken: true,
     }]
 }
-
-#[test]
-fn commands_without_symlinks_keep_their_bytes() {
-    use master::{Op, Request, SessionCommand, UserCommand};
-    let session = SessionId {
-        opened: StateTime(1),
-        random: 2,
-    };
-    let request = RequestId { session, sequence: 7 };
-    let op = Op::Renew { uploads: Vec::new() };
-    let command = SessionCommand {
-        request,
-        answered_below: 6,
-        op,
-    };
-    let command = UserCommand {
-        user: Some("u".to_owned()),
-        command,
-    };
-    let requests = [
-        Request::CommandWithoutSymlinks(Box::new(command.clone())),
-        Request::CommandsWithoutSymlinks(vec![command]),
-    ];
-    assert_eq!(
-        lines("request", &requests),
-        ["request 15010175010207060600", "request 1601010175010207060600"]
-    );
-}

@@ -10,7 +10,7 @@ pub(super) fn chunk() -> ChunkId {
     }
 }
 
-pub(super) fn session() -> SessionId {
+pub(in crate::messages) fn session() -> SessionId {
     SessionId {
         opened: StateTime(5),
         random: 6,
@@ -75,7 +75,7 @@ pub(super) fn seal() -> master::Seal {
     }
 }
 
-pub(super) fn entry() -> master::Entry {
+pub(in crate::messages) fn entry() -> master::Entry {
     master::Entry {
         name: "n".into(),
         ino: Ino(2),
@@ -102,7 +102,7 @@ pub(super) fn load() -> master::Load {
     }
 }
 
-pub(super) fn path() -> FsPath {
+pub(in crate::messages) fn path() -> FsPath {
     FsPath::parse("/p").unwrap()
 }
 

@@ -9,7 +9,7 @@ use super::{
     AttributeChange, CopyFiles, FileChange, FileVersion, LinkChange, QuotaChange, Seal, SizeHint, TrashId, TrashRef,
     TreeCopy, UploadOptions,
 };
-use crate::ids::{ChunkId, Ino, ReplicaNumber, ServerId, UploadGeneration};
+use crate::ids::{ChunkId, Ino, ReplicaNumber, RequestId, ServerId, UploadGeneration};
 use crate::keys::Identity;
 use crate::path::FsPath;
 
@@ -47,6 +47,17 @@ impl Stage for Logged {
 
 /// A command as a client sends it.
 pub type Op = ClientCommand<Requested>;
+
+/// A command with the numbers that make it run exactly once.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionCommand {
+    /// The client's session, and the number of this command in it.
+    pub request: RequestId,
+    /// The client has the answers to all commands of its session with a lower sequence number, so the masters may delete them.
+    pub answered_below: u64,
+    /// The change.
+    pub op: Op,
+}
 
 /// How many chunks a client asks for, and where not to place them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

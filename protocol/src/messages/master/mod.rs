@@ -1,12 +1,18 @@
 //! Messages to masters, from clients, operators and chunkservers, and their answers.
 //!
-//! A [`Request::Command`] changes the namespace and goes through the Raft log. It carries a [`RequestId`], and a client
-//! that got no answer sends the same request again. A [`Request::Query`] is linearizable unless it asks for less.
+//! A request is a [`Call`] in an [`Envelope`], and is answered with a [`Reply`]. On the wire these are the last variants of
+//! [`Request`] and [`Response`]; [`compat`] translates the forms that older releases use.
+//!
+//! A [`Call::Command`] changes the namespace and goes through the Raft log. It carries a [`crate::RequestId`], and a client
+//! that got no answer sends the same request again. A [`Call::Query`] is linearizable unless it asks for less.
 //!
 //! The folders hold the types that requests and responses consist of, by subject.
 
 mod admin;
+mod call_rules;
 mod command;
+pub mod compat;
+mod envelope;
 mod files;
 mod freshness;
 mod mounts;
@@ -38,25 +44,30 @@ pub use admin::salvage::{
 };
 pub use admin::settings::{SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource};
 pub use admin::upgrade::{MasterLevel, UpgradeStatus};
-pub use command::{ClientCommand, Logged, Op, PlacementRequest, Requested, Stage};
-pub use files::attributes::{AttributeChange, Attributes};
+pub use call_rules::{CallRules, Purpose};
+pub use command::{ClientCommand, Logged, Op, PlacementRequest, Requested, SessionCommand, Stage};
+pub use compat::computed::{Computed, ComputedFields};
+#[allow(deprecated, reason = "these names are released")]
+pub use compat::computed::{ENTRIES_ATTRIBUTE, HOLES_ATTRIBUTE, POSIX_ATTRIBUTE};
+pub use envelope::{
+    Call, ChunkserverCall, CommandCall, CommandFields, Envelope, QueryFields, ReplyFields, RequestFields,
+};
+pub use files::attributes::{AttributeChange, Attributes, InodeRevision};
 pub use files::change::{Change, FileChange, SharedChunk, SpliceAt};
 pub use files::edit::{
     AttributeUpdate, ChangeOptions, ChangedRange, Edit, EditAction, Precondition, RangeChanges, SealedChunk,
     SourceRange,
 };
 pub use files::key_listing::{KeyPage, KeyQuery, ListedKey};
-pub use files::links::{LEVEL_WITHOUT_SYMLINKS, LinkChange};
-pub use files::metadata::{
-    AttributeFilter, ENTRIES_ATTRIBUTE, HOLES_ATTRIBUTE, Metadata, MetadataPage, MetadataQuery, MetadataRead,
-};
+pub use files::links::LinkChange;
+pub use files::metadata::{AttributeFilter, Metadata, MetadataPage, MetadataQuery, MetadataRead};
 pub use files::namespace::{
     ChunkGrant, CopyFiles, Entry, EntryKind, Extent, FileVersion, Located, Page, Query, Seal, UploadOptions,
 };
 pub use files::options::{FileHandle, QueryOptions};
 pub use files::posix::{
-    Allocation, DeviceNumber, FileTime, LEVEL_ATOMIC_CALLS, LEVEL_POSIX, Mutated, Mutation, MutationTimes,
-    POSIX_ATTRIBUTE, PosixStat, SharedRange, SpecialFile, without_privileges,
+    Allocation, DeviceNumber, FileTime, LEVEL_ATOMIC_CALLS, LEVEL_POSIX, Mutated, Mutation, MutationTimes, PosixStat,
+    SharedRange, SpecialFile, without_privileges,
 };
 pub use files::quota::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse, SizeHint};
 pub use files::record::{AppendBatch, AppendCommand, RecordPosition, SignedAppend};
@@ -71,8 +82,8 @@ pub use mounts::locks::{
 };
 pub use mounts::notices::Notices;
 pub use mounts::write_back::{Delegated, LEVEL_STALL, LEVEL_WRITE_BACK, QueuedMutation, WriteBack};
-pub use request::{Request, SessionCommand, UserCommand};
-pub use response::Response;
+pub use request::{Request, UserCommand};
+pub use response::{Reply, Response};
 pub use security::audit::{AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord};
 pub use security::keys::{
     ConnectionKind, DefaultAccess, KeyChange, KeyInfo, KeyList, KeyPlan, KeyRequest, KeyUse, LEVEL_ACCESS,

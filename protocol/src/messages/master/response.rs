@@ -6,9 +6,10 @@ use super::{
     Attributes, AuditPage, BalancePlan, BucketRequest, ChunkGrant, ChunkInfo, ChunkLookup, ChunkReport, Defaults,
     Delegated, DiskOrder, Entry, ErasureAnswer, ErasureSavings, EventPage, FileHandle, FileVersion, HolderInfo,
     KeyList, KeyPage, KeyPlan, KnownInode, Located, Metadata, MetadataPage, Mutated, Notices, Order, Overview,
-    OwnRights, Page, Programs, QuotaReport, Recalls, RecordPosition, RecoveryAnswer, RootStatus, ServerAccess,
-    ServerDisks, ServerInventory, ServerPlan, ServerScrub, ServerState, SettingChange, SettingList, SnapshotInfo,
-    SnapshotPage, Status, StripeInfo, TlsStatus, TrashEntry, TrashPage, TreeProgress, UnhealthyChunk, UpgradeStatus,
+    OwnRights, Page, Programs, QuotaReport, Recalls, RecordPosition, RecoveryAnswer, ReplyFields, RootStatus,
+    ServerAccess, ServerDisks, ServerInventory, ServerPlan, ServerScrub, ServerState, SettingChange, SettingList,
+    SnapshotInfo, SnapshotPage, Status, StripeInfo, TlsStatus, TrashEntry, TrashPage, TreeProgress, UnhealthyChunk,
+    UpgradeStatus,
 };
 use crate::error::WireError;
 use crate::ids::{Epoch, HolderId, Ino, MasterId, ServerId, StateTime, UploadGeneration};
@@ -267,9 +268,9 @@ pub enum Response {
     Records(Vec<Result<RecordPosition, WireError>>),
     /// The feature levels of the cluster and of its masters.
     UpgradeStatus(UpgradeStatus),
-    /// The extents of a file that was asked for with options.
+    /// The extents of a file, with its handle.
     LocatedFile {
-        /// The same as without options.
+        /// The extents and their replicas.
         located: Located,
         /// The handle by which to ask for this file again, whatever it is renamed to.
         handle: FileHandle,
@@ -279,8 +280,7 @@ pub enum Response {
         /// Approximate bytes of replicas that are being removed, or will be when no client reads them any more.
         bytes: u64,
     },
-    /// The answers to [`Request::Commands`](super::Request::Commands) or
-    /// [`Request::CommandsFor`](super::Request::CommandsFor), in the same order.
+    /// The answers to [`Call::Commands`](super::Call::Commands), in the same order.
     Answers(Vec<Result<Self, WireError>>),
     /// A file, directory or symlink: the one asked for, or as an [`Edit`](super::Edit) left it.
     Metadata(Box<Metadata>),
@@ -386,4 +386,22 @@ pub enum Response {
     Notices(Notices),
     /// How much file data fits.
     Capacity(super::Capacity),
+    /// An answer with optional fields. It is sent only in reply to an [`Envelope`](super::Envelope), and only if a field is set.
+    Envelope(Box<Reply>),
+}
+
+/// A master's answer with its optional fields **[format]**.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reply {
+    /// The response, or why the request has failed.
+    pub answer: Result<Response, WireError>,
+    /// The optional fields.
+    pub fields: ReplyFields,
+}
+
+impl From<Result<Response, WireError>> for Reply {
+    fn from(answer: Result<Response, WireError>) -> Self {
+        let fields = ReplyFields::default();
+        Self { answer, fields }
+    }
 }

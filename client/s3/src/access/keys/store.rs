@@ -15,7 +15,7 @@ use gabion_client::{
     Ino, Metadata, Precondition, WireError, objects,
 };
 use gabion_protocol::access::S3_SECRET_ATTRIBUTE;
-use gabion_protocol::messages::master::{EditAction, POSIX_ATTRIBUTE};
+use gabion_protocol::messages::master::{Computed, EditAction};
 
 use super::AccessKey;
 use crate::access::records;
@@ -58,7 +58,7 @@ impl KeyStore {
         if self.read_directory().await?.is_some() {
             return Ok(());
         }
-        let filter = AttributeFilter::with_revision([POSIX_ATTRIBUTE]);
+        let filter = AttributeFilter::computed::<&str>(&[Computed::Posix, Computed::Revision], []);
         let root = self.names().stat(&self.root, filter).await?;
         let added = if root.posix().is_some() {
             // The directory and its first key appear together, so only one of several gateways creates a key.

@@ -1,7 +1,9 @@
 //! Keys, their grants and the audit trail: rows, commands and refusals.
 
 use gabion_protocol::access::{DirectoryGrant, Right};
-use gabion_protocol::messages::master::{AuditAction, AuditEntry, ConnectionKind, DefaultAccess, KeyChange, KeyUse};
+use gabion_protocol::messages::master::{
+    AuditAction, AuditEntry, CommandFields, ConnectionKind, DefaultAccess, KeyChange, KeyUse,
+};
 
 use super::*;
 use crate::access::identity;
@@ -104,12 +106,13 @@ pub(super) fn all(golden: &mut Golden) {
         key: ann(),
         user: user(),
     };
-    let without_symlinks = Command::ClientWithoutSymlinks {
+    let with_fields = Command::ClientWithFields {
         sender: sender.clone(),
         request: request.clone(),
+        fields: CommandFields::default().no_symlinks(true),
     };
     golden.command("client_as", &Command::ClientAs { sender, request });
-    golden.command("client_without_symlinks", &without_symlinks);
+    golden.command("client_with_fields", &with_fields);
     let (by, change, event) = (identity("root"), KeyChange::Revoke(ann()), note("A", "b", 1));
     golden.command("change_keys", &Command::ChangeKeys { by, change, event });
     golden.command("keys_used", &Command::KeysUsed(vec![(ann(), used)]));

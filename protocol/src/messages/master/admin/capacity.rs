@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::messages::master::Load;
 
-/// The first feature level at which the leader answers [`crate::messages::master::Request::Capacity`].
+/// The first feature level at which the leader answers [`crate::messages::master::Call::Capacity`].
 pub const LEVEL_CAPACITY: u32 = 4;
 
 /// The space for files with a certain number of replicas. Each byte of a file counts once.

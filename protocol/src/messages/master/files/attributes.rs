@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::ids::Ino;
+
 /// Owner, group and extended attributes of a file or directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Attributes {
@@ -56,4 +58,19 @@ pub enum AttributeChange {
     /// If the directory that contains the entry has the setgid bit, gives the entry that directory's group. A subdirectory gets
     /// the bit too. This applies after all other changes.
     InheritGroup,
+    /// Changes nothing, but fails the whole command with [`crate::ErrorCode::PreconditionFailed`] unless the inode had this revision
+    /// when the command began.
+    RequireRevision(InodeRevision),
+}
+
+/// Changes with the content, the attributes, the names and the quota of an inode, but not with the entries of a directory
+/// **[format]**. Compare revisions only for equality.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InodeRevision {
+    /// The inode.
+    pub ino: Ino,
+    /// The position in the masters' log at which the inode was last written.
+    pub changed: u64,
+    /// Whether the inode is a directory with a quota. Quotas are stored separately from their inodes.
+    pub has_quota: bool,
 }

@@ -5,9 +5,6 @@ use serde::{Deserialize, Serialize};
 use crate::messages::master::AttributeChange;
 use crate::path::FsPath;
 
-/// The first feature level at which a client can forbid its commands to follow symlinks.
-pub const LEVEL_WITHOUT_SYMLINKS: u32 = 4;
-
 /// A change of a symlink itself. All other commands follow the symlink to what it leads to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LinkChange {

@@ -6,12 +6,6 @@ use crate::ids::{Ino, SessionId};
 use crate::messages::master::{Attributes, Entry, FileVersion};
 use crate::path::FsPath;
 
-/// The name of a computed attribute: how many bytes of a file are in holes, as a big-endian `u64`. Only
-/// [`AttributeFilter::Named`] returns it. No stored attribute can have this name, because it contains a NUL.
-pub const HOLES_ATTRIBUTE: &str = "\0holes";
-/// The name of the computed attribute that holds [`Metadata::entries_stamp`], as a big-endian `u64`.
-pub const ENTRIES_ATTRIBUTE: &str = "\0entries";
-
 /// An [`Entry`] with its version, its times, its directory and its attributes, all of one moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Metadata {
@@ -46,23 +40,6 @@ impl Metadata {
     pub fn attribute(&self, name: &str) -> Option<&[u8]> {
         let found = self.attributes.extended.iter().find(|(other, _)| other == name);
         found.map(|(_, value)| value.as_slice())
-    }
-
-    /// Returns how many bytes of the file are known to be in holes. That is 0 unless [`HOLES_ATTRIBUTE`] was asked for.
-    /// Holes that were made below feature level 3 are not counted.
-    #[must_use]
-    pub fn hole_bytes(&self) -> u64 {
-        let value = self.attribute(HOLES_ATTRIBUTE).and_then(|value| value.try_into().ok());
-        value.map_or(0, u64::from_be_bytes)
-    }
-
-    /// Returns a number that changes whenever the directory gains or loses an entry, and sometimes without that. If two queries return
-    /// the same one, a listing between them has the names that the directory had at the second.
-    ///
-    /// Only live directories have one, from feature level 3 on, and if [`ENTRIES_ATTRIBUTE`] was asked for.
-    #[must_use]
-    pub fn entries_stamp(&self) -> Option<u64> {
-        Some(u64::from_be_bytes(self.attribute(ENTRIES_ATTRIBUTE)?.try_into().ok()?))
     }
 }
 

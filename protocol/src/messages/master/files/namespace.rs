@@ -101,7 +101,7 @@ pub enum Query {
         /// The most entries to return; [`crate::limits::LIST_PAGE_MAX`] at most.
         limit: u32,
     },
-    /// Reads the extents of a file and the replicas that hold them. Answer: `Response::Located`.
+    /// Reads the extents of a file and the replicas that hold them. Answer: `Response::LocatedFile`.
     Locate {
         /// The path of the file.
         path: FsPath,

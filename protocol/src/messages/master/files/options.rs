@@ -8,11 +8,7 @@ use crate::path::FsPath;
 /// Options of a query.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryOptions {
-    /// The inode at which the query's path begins; the root if `None`.
-    ///
-    /// If no path leads to that inode any more, the answer is [`crate::ErrorCode::NotFound`]. With the path `/`,
-    /// [`crate::messages::master::Query::Stat`] and [`crate::messages::master::Query::Locate`] read the inode itself, also while it can be restored from
-    /// the trash.
+    /// See [`QueryFields::base`](crate::messages::master::QueryFields#structfield.base).
     pub base: Option<Ino>,
 }
 
@@ -22,7 +18,7 @@ pub struct QueryOptions {
 /// directory that the snapshot belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileHandle {
-    /// The inode to pass as [`QueryOptions::base`].
+    /// The inode at which the query begins.
     pub base: Ino,
     /// The path to query, relative to that inode.
     pub path: FsPath,

@@ -1,16 +1,11 @@
 //! What a mount needs beyond [`Metadata`] and [`Edit`]: link counts, special files and exact times.
 //!
-//! Released clients decode [`Metadata`] and [`crate::messages::master::EntryKind`], so neither can grow. A [`PosixStat`] therefore travels as a
-//! computed attribute, which older masters simply do not return. Its presence also tells a client that the cluster has reached
-//! [`LEVEL_POSIX`].
+//! Masters below [`LEVEL_POSIX`] return no [`PosixStat`], so its presence tells a client that the cluster has reached that level.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::Ino;
-use crate::messages::decode;
-use crate::messages::master::{
-    AttributeFilter, ChangedRange, ENTRIES_ATTRIBUTE, Edit, FileHandle, HOLES_ATTRIBUTE, Metadata, RangeChanges,
-};
+use crate::messages::master::{ChangedRange, Edit, FileHandle, Metadata, RangeChanges};
 
 /// The feature level from which the masters accept a [`Mutation`] and return a [`PosixStat`].
 pub const LEVEL_POSIX: u32 = 3;
@@ -18,10 +13,6 @@ pub const LEVEL_POSIX: u32 = 3;
 /// The feature level from which the masters accept an [`Allocation`] and the conditional kinds of [`crate::messages::master::AttributeChange`], and can
 /// keep a file open that is moved to the trash.
 pub const LEVEL_ATOMIC_CALLS: u32 = 4;
-
-/// The name of the computed attribute that holds an encoded [`PosixStat`]. Like [`HOLES_ATTRIBUTE`], it is returned only by
-/// [`AttributeFilter::Named`].
-pub const POSIX_ATTRIBUTE: &str = "\0posix";
 
 const NANOS_PER_MS: u32 = 1_000_000;
 
@@ -109,26 +100,6 @@ pub struct PosixStat {
     pub changed: FileTime,
 }
 
-impl AttributeFilter {
-    /// Returns the filter for the computed attributes that `stat` needs in a mount.
-    #[must_use]
-    pub fn for_stat() -> Self {
-        Self::Named(
-            [HOLES_ATTRIBUTE, POSIX_ATTRIBUTE, ENTRIES_ATTRIBUTE]
-                .map(str::to_owned)
-                .into(),
-        )
-    }
-}
-
-impl Metadata {
-    /// Returns the [`PosixStat`], if [`POSIX_ATTRIBUTE`] was asked for and the cluster has reached [`LEVEL_POSIX`].
-    #[must_use]
-    pub fn posix(&self) -> Option<PosixStat> {
-        decode(self.attribute(POSIX_ATTRIBUTE)?).ok()
-    }
-}
-
 /// An edit that is stamped with its sender's time instead of the leader's **[format]**.
 ///
 /// A mutation changes one place. It may not create missing directories, commit an upload, or create a file from other files.
@@ -153,7 +124,7 @@ pub struct MutationTimes {
 }
 
 /// The result of the last mutation of a command **[format]**. Its metadata has the attributes of
-/// [`AttributeFilter::for_stat`].
+/// [`crate::messages::master::AttributeFilter::for_stat`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Mutated {
     /// What is at the place afterwards; `None` after a removal.
@@ -236,7 +207,7 @@ pub fn without_privileges(mode: u32) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::messages::encode;
+    use crate::messages::{decode, encode};
 
     #[test]
     fn a_time_has_only_one_encoding() {

@@ -98,10 +98,10 @@ mod tests {
     fn golden_revocations() {
         let (list, mac) = (list(&["a"]), "1c82472b80fe6dde58a7c3dec20ebf8e");
         let request = |report| hex(&encode(&Request::Revocations(report)));
-        assert_eq!(request(RevocationReport::Check(list.mac)), format!("1900{mac}"));
+        assert_eq!(request(RevocationReport::Check(list.mac)), format!("1600{mac}"));
         assert_eq!(
             request(RevocationReport::Remind(list.clone())),
-            format!("190101020161{mac}")
+            format!("160101020161{mac}")
         );
         assert_eq!(hex(&list.to_file()), format!("0101020161{mac}92dd845a"));
         assert_eq!(

@@ -1,0 +1,90 @@
+//! The features that were added after the first release, and the feature level at which each becomes available **[format]**.
+//!
+//! A program announces the highest level that it supports in its handshake, and a cluster has one level that all its servers
+//! support. A request may be sent to any peer that supports its level. Whatever is logged, stored or sent to chunkservers as an
+//! instruction must wait until the cluster has reached the level. A released level is closed, so a new feature goes into the last one.
+
+macro_rules! features {
+    ($($level:literal { $($(#[$doc:meta])* $feature:ident,)* })*) => {
+        /// Something that the first release cannot do.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Feature {
+            $($($(#[$doc])* $feature,)*)*
+        }
+
+        impl Feature {
+            /// Returns the first feature level that has this feature.
+            #[must_use]
+            pub const fn level(self) -> u32 {
+                match self {
+                    $($(Self::$feature)|* => $level,)*
+                }
+            }
+        }
+    };
+}
+
+features! {
+    2 {
+        /// One request carries several commands to a master, or several small chunks to a chunkserver.
+        Batches,
+        /// A query can begin at an inode, and a located file comes with its handle.
+        Handles,
+    }
+    3 {
+        /// Keys can be confined and revoked, and the masters keep an audit trail.
+        Access,
+        /// Chunkservers report their configured addresses.
+        Addresses,
+        /// Chunks can be erasure coded.
+        Erasure,
+        /// Hints for salvage are stored beside chunks.
+        Hints,
+        /// Masters list disks in pages, and estimate what a chunkserver holds.
+        LargeFleets,
+        /// File locks apply across machines, and mounts receive notices.
+        Locks,
+        /// Files have hard links, special types and exact times, and mounts change them with mutations.
+        Posix,
+        /// Servers report their version and uptime.
+        Programs,
+        /// Masters make backups and can be restored.
+        Recovery,
+        /// The root key can be rotated.
+        Roots,
+        /// Files can be salvaged from their chunks.
+        Salvage,
+        /// Masters tell clients how long a session lasts.
+        SessionLifetime,
+        /// Operators change settings at run time, and masters report their configuration to each other.
+        Settings,
+        /// Connections can use TLS.
+        Tls,
+        /// Directories can be delegated to a mount.
+        WriteBack,
+    }
+    4 {
+        /// The masters carry out `fallocate` and conditional changes of attributes in one step, and keep an open file that is moved
+        /// to the trash.
+        AtomicCalls,
+        /// The leader computes how much file data still fits.
+        Capacity,
+        /// Chunkservers move replicas between their own disks.
+        DiskBalance,
+        /// Requests, replies and logged commands have optional fields.
+        Envelope,
+        /// Clients report reads and writes that keep failing.
+        FailureReports,
+        /// The masters store hidden attributes, and report the revision of an inode.
+        HiddenAttributes,
+        /// A chunkserver rewrites only the bad blocks of a damaged replica.
+        Mending,
+        /// Chunkservers keep a copy of the revoked keys.
+        Revocations,
+        /// A restore of the masters suspends all client keys.
+        Suspension,
+        /// A client can forbid its commands to follow symlinks.
+        WithoutSymlinks,
+    }
+}

@@ -1,0 +1,45 @@
+//! Requests and replies in an envelope.
+
+use super::*;
+
+#[rustfmt::skip]
+pub(super) fn envelope() -> Vec<String> {
+    use master::{
+        Admin, Call, Capacity, ChunkserverCall, CommandCall, CommandFields, Defaults, Direction, Envelope, FailureReport, Freshness,
+        LockRequest, Op, Query, QueryFields, Reply, ReplyFields, Request, RequestFields, Response, SessionCommand, TrafficReport,
+    };
+    let request = RequestId { session: session(), sequence: 7 };
+    let plain = CommandCall::from(SessionCommand { request, answered_below: 6, op: Op::Renew { uploads: Vec::new() } });
+    let full = CommandCall { user: Some("u".to_owned()), fields: CommandFields::default().no_symlinks(true), ..plain.clone() };
+    let failure = |direction| Call::ReportFailure(FailureReport { direction, code: ErrorCode::NoSpace, servers: vec![ServerId(3)] });
+    let traffic = TrafficReport { server: ServerId(3), incarnation: Incarnation([9; 16]), read_bytes: 1, written_bytes: 2 };
+    let calls = [
+        Call::OpenSession,
+        Call::Command(full.clone()),
+        Call::Commands(vec![plain, full]),
+        Call::query(Query::Status, Freshness::Stale),
+        Call::Query { query: Query::Stat { path: path() }, freshness: Freshness::Linearizable, fields: QueryFields::default().base(Some(Ino(300))) },
+        Call::Access { server: ServerId(3) },
+        Call::Admin(Admin::MarkHash),
+        Call::Chunkserver(ChunkserverCall::Traffic(traffic)),
+        Call::Locks(LockRequest::Scope),
+        Call::Watch { cache_ms: 300 },
+        Call::Capacity(Defaults { replicas: 3, chunk_bytes: 64 << 20 }),
+        failure(Direction::Read),
+        failure(Direction::Write),
+    ];
+    covers(&calls, 10);
+    let request = |call, wants_members| Request::Envelope(Envelope { call, fields: RequestFields::default().wants_members(wants_members) });
+    let mut requests = Vec::from(calls.map(|call| request(call, false)));
+    requests.push(request(Call::OpenSession, true));
+
+    let reply = |answer| Response::Envelope(Box::new(Reply { answer, fields: ReplyFields::default().members(vec!["h:1".to_owned()]) }));
+    let responses = [
+        Response::Capacity(Capacity { bytes_total: 300, bytes_free: 7, servers: 2 }),
+        reply(Ok(Response::Done)),
+        reply(Err(WireError::redirect("h:1"))),
+    ];
+    let revision = master::InodeRevision { ino: Ino(300), changed: 4, has_quota: true };
+    let changes = [master::AttributeChange::RequireRevision(revision)];
+    [lines("master request", &requests), lines("master response", &responses), lines("attribute change", &changes)].concat()
+}

@@ -1,0 +1,158 @@
+//! The fields that [`Metadata`] has gained since its release.
+//!
+//! Programs build and destructure [`Metadata`] and [`AttributeFilter`], and the masters store metadata in their replies, so neither
+//! type can grow. Each further field is therefore kept among the extended attributes, under a name with a NUL, which no ordinary
+//! attribute can have **[format]**. Only this module knows these names and how their values are encoded.
+
+use crate::messages::master::{AttributeChange, AttributeFilter, ChangeOptions, InodeRevision, Metadata, PosixStat};
+use crate::messages::{decode, encode};
+
+/// The name under which [`Metadata`] holds [`Computed::HoleBytes`].
+#[deprecated(note = "use `Computed::HoleBytes`")]
+pub const HOLES_ATTRIBUTE: &str = Computed::HoleBytes.name();
+/// The name under which [`Metadata`] holds [`Computed::EntriesStamp`].
+#[deprecated(note = "use `Computed::EntriesStamp`")]
+pub const ENTRIES_ATTRIBUTE: &str = Computed::EntriesStamp.name();
+/// The name under which [`Metadata`] holds [`Computed::Posix`].
+#[deprecated(note = "use `Computed::Posix`")]
+pub const POSIX_ATTRIBUTE: &str = Computed::Posix.name();
+
+/// A field of [`Metadata`] that the masters compute only if a query asks for it. Masters that do not know it leave it out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Computed {
+    /// See [`Metadata::entries_stamp`].
+    EntriesStamp,
+    /// See [`Metadata::hole_bytes`].
+    HoleBytes,
+    /// See [`Metadata::posix`].
+    Posix,
+    /// See [`ChangeOptions::if_unchanged`].
+    Revision,
+}
+
+impl Computed {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::EntriesStamp => "\0entries",
+            Self::HoleBytes => "\0holes",
+            Self::Posix => "\0posix",
+            Self::Revision => "\0revision",
+        }
+    }
+}
+
+/// The values of the [`Computed`] fields.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ComputedFields {
+    /// The value of [`Computed::EntriesStamp`].
+    pub entries_stamp: Option<u64>,
+    /// The value of [`Computed::HoleBytes`].
+    pub hole_bytes: Option<u64>,
+    /// The value of [`Computed::Posix`].
+    pub posix: Option<PosixStat>,
+    /// The value of [`Computed::Revision`].
+    pub revision: Option<InodeRevision>,
+}
+
+impl ComputedFields {
+    /// Returns the fields as the extended attributes with which those of a [`Metadata`] begin.
+    pub fn into_attributes(self) -> impl Iterator<Item = (String, Vec<u8>)> {
+        let number = |number: u64| number.to_be_bytes().to_vec();
+        let values = [
+            (Computed::EntriesStamp, self.entries_stamp.map(number)),
+            (Computed::HoleBytes, self.hole_bytes.map(number)),
+            (Computed::Posix, self.posix.as_ref().map(encode)),
+            (Computed::Revision, self.revision.as_ref().map(encode)),
+        ];
+        values
+            .into_iter()
+            .filter_map(|(field, value)| value.map(|value| (field.name().to_owned(), value)))
+    }
+}
+
+impl AttributeFilter {
+    /// Returns the filter for the computed `fields` and for the extended attributes `names`.
+    #[must_use]
+    pub fn computed<N: Into<String>>(fields: &[Computed], names: impl IntoIterator<Item = N>) -> Self {
+        let fields = fields.iter().map(|field| field.name().to_owned());
+        Self::Named(names.into_iter().map(Into::into).chain(fields).collect())
+    }
+
+    /// Returns the filter for the computed fields that `stat` needs in a mount.
+    #[must_use]
+    pub fn for_stat() -> Self {
+        Self::computed::<&str>(&[Computed::HoleBytes, Computed::Posix, Computed::EntriesStamp], [])
+    }
+
+    /// Returns the filter for the attributes `names`, and for the revision that [`ChangeOptions::if_unchanged`] needs.
+    #[must_use]
+    pub fn with_revision<N: Into<String>>(names: impl IntoIterator<Item = N>) -> Self {
+        Self::computed(&[Computed::Revision], names)
+    }
+
+    /// Returns whether this filter asks for `field`.
+    #[must_use]
+    pub fn wants(&self, field: Computed) -> bool {
+        matches!(self, Self::Named(names) if names.iter().any(|name| name == field.name()))
+    }
+}
+
+impl Metadata {
+    fn number(&self, field: Computed) -> Option<u64> {
+        Some(u64::from_be_bytes(self.attribute(field.name())?.try_into().ok()?))
+    }
+
+    /// Returns how many bytes of the file are known to be in holes. That is 0 unless [`Computed::HoleBytes`] was asked for.
+    /// Holes that were made below feature level 3 are not counted.
+    #[must_use]
+    pub fn hole_bytes(&self) -> u64 {
+        self.number(Computed::HoleBytes).unwrap_or(0)
+    }
+
+    /// Returns a number that changes whenever the directory gains or loses an entry, and sometimes at other times. If two queries
+    /// return the same number, a listing between them has the names that the directory had at the second query.
+    ///
+    /// Only live directories have one, from feature level 3 on, and only if both [`Computed::EntriesStamp`] and [`Computed::Posix`]
+    /// were asked for.
+    #[must_use]
+    pub fn entries_stamp(&self) -> Option<u64> {
+        self.number(Computed::EntriesStamp)
+    }
+
+    /// Returns the [`PosixStat`], if [`Computed::Posix`] was asked for and the cluster has reached feature level 3.
+    #[must_use]
+    pub fn posix(&self) -> Option<PosixStat> {
+        decode(self.attribute(Computed::Posix.name())?).ok()
+    }
+
+    /// Sets the value that [`Self::posix`] returns.
+    pub fn set_posix(&mut self, stat: &PosixStat) {
+        let (name, extended) = (Computed::Posix.name(), &mut self.attributes.extended);
+        match extended.iter_mut().find(|(other, _)| other == name) {
+            Some((_, value)) => *value = encode(stat),
+            None => extended.push((name.to_owned(), encode(stat))),
+        }
+    }
+
+    /// Returns whether [`Computed::Revision`] was asked for and the cluster has reached feature level 4.
+    #[must_use]
+    pub fn has_revision(&self) -> bool {
+        self.attribute(Computed::Revision.name()).is_some()
+    }
+}
+
+impl ChangeOptions {
+    /// Also requires that the inode `found` is at the place, and has not changed in any way since it was read. Otherwise the change
+    /// fails with [`crate::ErrorCode::PreconditionFailed`]. This adds no condition unless [`Metadata::has_revision`] is true.
+    #[must_use]
+    pub fn if_unchanged(mut self, found: &Metadata) -> Self {
+        let revision = found
+            .attribute(Computed::Revision.name())
+            .and_then(|value| decode(value).ok());
+        self.attributes
+            .changes
+            .extend(revision.map(AttributeChange::RequireRevision));
+        self
+    }
+}

@@ -1,0 +1,182 @@
+//! The envelope: the form that requests and replies have from [`Feature::Envelope`] on **[format]**.
+//!
+//! To let a request, a query, a command or a reply carry something new, add a field to its struct here. The module
+//! `messages::fields` explains how to choose the tag. [`super::compat`] translates the forms of older releases, so that masters and
+//! clients handle only the envelope.
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    AddressReport, Admin, AppendBatch, Defaults, DiskReport, FailureReport, Freshness, Heartbeat, InventoryReport,
+    LockRequest, ProgramReport, Query, Registration, RevocationReport, ScrubReport, SessionCommand, TrafficReport,
+};
+use crate::features::Feature;
+use crate::ids::{Ino, ServerId};
+use crate::messages::fields::tagged_fields;
+
+tagged_fields! {
+    /// The optional fields of any request.
+    pub struct RequestFields skips OddTags {
+        /// Asks for the members of the cluster in the reply.
+        1 => wants_members: bool,
+    }
+}
+
+tagged_fields! {
+    /// The optional fields of a query.
+    pub struct QueryFields skips OddTags {
+        /// The inode at which the query's path begins; the root if `None`.
+        ///
+        /// If no path leads to that inode any more, the answer is [`crate::ErrorCode::NotFound`]. With the path `/`,
+        /// [`Query::Stat`] and [`Query::Locate`] read the inode itself, even if it is in the trash.
+        2 => base: Option<Ino>,
+    }
+}
+
+tagged_fields! {
+    /// The optional fields of a command. The leader logs them unchanged.
+    pub struct CommandFields skips Nothing {
+        /// Refuses the command with [`crate::ErrorCode::NotDirectory`] if it would follow a symlink. A file that may replace
+        /// another one then replaces the symlink itself.
+        2 => no_symlinks: bool,
+    }
+}
+
+tagged_fields! {
+    /// The optional fields of a reply. A field with an even tag may only be sent if the request has asked for it.
+    pub struct ReplyFields skips OddTags {
+        /// The client addresses of the cluster's masters.
+        1 => members: Vec<String>,
+    }
+}
+
+impl CommandFields {
+    /// Returns the feature level that the cluster must have before these fields are logged; `None` if no field is set.
+    #[must_use]
+    pub fn level(&self) -> Option<u32> {
+        // All fields are named, so that a new one does not compile without its feature.
+        let Self { no_symlinks } = self;
+        let used = [no_symlinks.then_some(Feature::WithoutSymlinks)];
+        used.into_iter().flatten().map(Feature::level).max()
+    }
+}
+
+/// A request to a master.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Envelope {
+    /// What the master is asked to do.
+    pub call: Call,
+    /// The optional fields.
+    pub fields: RequestFields,
+}
+
+/// What a master is asked to do. Append only, and give each new variant a row in [`Call::rules`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Call {
+    /// Asks for the state time that a new session id contains, and for the cluster's defaults. Logs nothing. Answer:
+    /// `Response::TimedSession`.
+    OpenSession,
+    /// Changes the namespace, exactly once however often it is sent. Answer: see each [`super::Op`].
+    Command(CommandCall),
+    /// Several commands that allocate no chunks, at most [`crate::limits::REPLY_SLOTS`]. Each one succeeds or fails as if it had
+    /// come alone. Answer: `Response::Answers`.
+    Commands(Vec<CommandCall>),
+    /// Reads the masters' state. Answer: see each [`Query`].
+    Query {
+        /// What to read.
+        query: Query,
+        /// How fresh the answer must be.
+        freshness: Freshness,
+        /// The optional fields.
+        fields: QueryFields,
+    },
+    /// Asks how to reach a chunkserver. Answer: `Response::Access`.
+    Access {
+        /// The chunkserver.
+        server: ServerId,
+    },
+    /// An operator's request. Answer: see each [`Admin`].
+    Admin(Admin),
+    /// A chunkserver's request.
+    Chunkserver(ChunkserverCall),
+    /// A mount's request about file locks. Answer: see each [`LockRequest`].
+    Locks(LockRequest),
+    /// Waits at most [`crate::limits::NOTICE_POLL_MS`] for notices that earlier answers to this mount are outdated. Answer:
+    /// `Response::Notices`.
+    Watch {
+        /// How long the mount keeps an answer, in milliseconds.
+        cache_ms: u64,
+    },
+    /// Asks how much data fits into files with these replicas and chunks. Answer: `Response::Capacity`.
+    Capacity(Defaults),
+    /// Tells the leader that a read or write keeps failing. Answer: `Response::Done`.
+    ReportFailure(FailureReport),
+}
+
+impl Call {
+    /// Returns a query without optional fields.
+    #[must_use]
+    pub fn query(query: Query, freshness: Freshness) -> Self {
+        let fields = QueryFields::default();
+        Self::Query {
+            query,
+            freshness,
+            fields,
+        }
+    }
+
+    /// Returns the commands that this call carries.
+    #[must_use]
+    pub fn commands(&self) -> &[CommandCall] {
+        match self {
+            Self::Command(command) => std::slice::from_ref(command),
+            Self::Commands(commands) => commands,
+            _ => &[],
+        }
+    }
+}
+
+/// A command with everything that travels beside it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CommandCall {
+    /// The command.
+    pub command: SessionCommand,
+    /// The user that the client acts for, at most [`crate::limits::AUDIT_USER_BYTES_MAX`] bytes. Only the audit trail uses it.
+    pub user: Option<String>,
+    /// The optional fields.
+    pub fields: CommandFields,
+}
+
+impl From<SessionCommand> for CommandCall {
+    fn from(command: SessionCommand) -> Self {
+        let (user, fields) = (None, CommandFields::default());
+        Self { command, user, fields }
+    }
+}
+
+/// What a chunkserver asks of a master. Append only.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ChunkserverCall {
+    /// Registers the chunkserver when it starts. Answer: `Response::Registered`.
+    Register(Registration),
+    /// A heartbeat, which also reports the results of orders. It goes to all masters, but only the leader gives orders. Answer:
+    /// `Response::HeartbeatReply`.
+    Beat(Heartbeat),
+    /// Reports the progress of the scrub, and asks whether to begin a pass. Answer: `Response::ScrubAnswer`.
+    ScrubReport(ScrubReport),
+    /// Reports the stored replicas as digests of buckets, and lists the bucket that the previous answer asked for. Answer:
+    /// `Response::InventoryAnswer`.
+    Inventory(Box<InventoryReport>),
+    /// Reports the state of the disks. Answer: `Response::DiskAnswer` if the leader has orders for them, else `Response::Done`.
+    Disks(Box<DiskReport>),
+    /// Forwards a batch of records that writers append to one file. Answer: `Response::Records`.
+    Append(Box<AppendBatch>),
+    /// Reports how much the chunkserver reads and writes. Answer: `Response::Done`.
+    Traffic(TrafficReport),
+    /// Describes the chunkserver's program, once on each connection. Answer: `Response::Done`.
+    Program(ProgramReport),
+    /// Reports the configured addresses. Answer: `Response::Reachability`.
+    Addresses(Box<AddressReport>),
+    /// Compares the chunkserver's copy of the revoked keys with the leader's. Answer: see [`RevocationReport`].
+    Revocations(RevocationReport),
+}

@@ -1,0 +1,2 @@
+#![no_main]
+gabion_fuzz::program!(gabion_fuzz::master_request::TARGET);
