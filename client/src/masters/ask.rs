@@ -11,6 +11,7 @@ use gabion_protocol::{Action, ErrorCode, WireError};
 
 use super::endpoint::Endpoint;
 use super::in_doubt::InDoubt;
+use super::one_cluster::is_change;
 use super::{Masters, SILENT, can_retry_elsewhere};
 use crate::policy::route::{Route, repeat_after};
 
@@ -25,10 +26,11 @@ impl Masters {
         wait: Duration,
         doubts: InDoubt,
     ) -> BoxFuture<'_, Result<Response, WireError>> {
-        Box::pin(self.ask_until_answered(PendingRequest::new(self, call, wait, doubts)))
+        Box::pin(self.in_one_cluster(is_change(&call), self.ask_until_answered(call, wait, doubts)))
     }
 
-    async fn ask_until_answered(&self, mut asking: PendingRequest<'_>) -> Result<Response, WireError> {
+    async fn ask_until_answered(&self, call: Call, wait: Duration, doubts: InDoubt) -> Result<Response, WireError> {
+        let mut asking = PendingRequest::new(self, call, wait, doubts);
         let mut attempts = FuturesUnordered::new();
         loop {
             if let Some(position) = asking.next() {

@@ -40,6 +40,7 @@ use endpoint::Endpoint;
 pub(crate) use in_doubt::outcome_unknown;
 use in_doubt::{InDoubt, is_seen};
 pub use on_behalf::on_behalf_of;
+use one_cluster::{ClusterCheck, is_change};
 use session::Sessions;
 pub(crate) use session::{CommandPermit, Session};
 
@@ -54,6 +55,7 @@ pub(crate) struct Masters {
     dialer: Dialer,
     wait: Duration,
     fleet: Mutex<MasterList>,
+    check: Arc<ClusterCheck>,
     /// The holder of file locks that every session joins before its first command.
     holder: Option<HolderId>,
     /// Whether commands are forbidden to follow symlinks.
@@ -76,10 +78,6 @@ struct MasterList {
     leader: Option<usize>,
     /// The positions of the addresses that the masters have last advertised.
     members: Vec<usize>,
-    /// How many of the endpoints are from the configuration. They come first.
-    configured: usize,
-    /// Whether the configured masters have been asked which cluster they belong to.
-    is_checked: bool,
 }
 
 impl MasterList {
@@ -140,8 +138,7 @@ impl Masters {
         for address in addresses {
             fleet.position(address);
         }
-        fleet.configured = fleet.endpoints.len();
-        Self::with(fleet, dialer, wait, None, false)
+        Self::with(fleet, Arc::new(ClusterCheck::new(addresses)), dialer, wait, None, false)
     }
 
     /// Returns the same masters with new sessions, which join `holder`. The connections are shared.
@@ -149,6 +146,7 @@ impl Masters {
         let fleet = self.fleet.lock().clone();
         Self::with(
             fleet,
+            Arc::clone(&self.check),
             self.dialer.clone(),
             self.wait,
             Some(holder),
@@ -159,7 +157,14 @@ impl Masters {
     /// Returns the same masters with new sessions, whose commands follow no symlinks. The connections are shared.
     pub(crate) fn without_symlinks(&self) -> Arc<Self> {
         let fleet = self.fleet.lock().clone();
-        Self::with(fleet, self.dialer.clone(), self.wait, self.holder, true)
+        Self::with(
+            fleet,
+            Arc::clone(&self.check),
+            self.dialer.clone(),
+            self.wait,
+            self.holder,
+            true,
+        )
     }
 
     /// Returns the same masters with new connections and sessions, and with the timeout `wait`.
@@ -168,11 +173,19 @@ impl Masters {
         for endpoint in &mut fleet.endpoints {
             *endpoint = Arc::new(Endpoint::new(endpoint.address()));
         }
-        Self::with(fleet, self.dialer.clone(), wait, None, self.refuses_symlinks)
+        Self::with(
+            fleet,
+            Arc::clone(&self.check),
+            self.dialer.clone(),
+            wait,
+            None,
+            self.refuses_symlinks,
+        )
     }
 
     fn with(
         fleet: MasterList,
+        check: Arc<ClusterCheck>,
         dialer: Dialer,
         wait: Duration,
         holder: Option<HolderId>,
@@ -184,6 +197,7 @@ impl Masters {
             holder,
             refuses_symlinks,
             fleet: Mutex::new(fleet),
+            check,
             sessions: Sessions::default(),
             records: Sessions::default(),
             level: ClusterLevel::default(),
@@ -399,6 +413,11 @@ impl Masters {
 
     /// Sends `call` once to one master, and waits at most `wait` for the answer.
     async fn ask_endpoint(&self, endpoint: &Endpoint, call: &Call, wait: Duration) -> Result<Response, WireError> {
+        self.in_one_cluster(is_change(call), self.send_once(endpoint, call, wait))
+            .await
+    }
+
+    async fn send_once(&self, endpoint: &Endpoint, call: &Call, wait: Duration) -> Result<Response, WireError> {
         let answer = tokio::time::timeout(wait, self.send(endpoint, call, &InDoubt::default(), wait)).await;
         answer.unwrap_or_else(|_| {
             let message = format!("no response from {} within {} s", endpoint.label(), wait.as_secs());
@@ -414,8 +433,13 @@ impl Masters {
         doubts: &InDoubt,
         deadline: Duration,
     ) -> Result<Response, WireError> {
-        let fields = RequestFields::default();
-        endpoint.ask(&self.dialer, call, fields, doubts, deadline).await?.answer
+        let wants_members = self.check.wants_members(call);
+        let fields = RequestFields::default().wants_members(wants_members);
+        let reply = endpoint.ask(&self.dialer, call, fields, doubts, deadline).await?;
+        if wants_members {
+            self.check.learn(&reply.fields.members);
+        }
+        reply.answer
     }
 
     /// Sends a read to the leader; if none answers within `wait`, to any master, whose answer may be stale.

@@ -1,58 +1,161 @@
-//! Refuses to write if the configured masters belong to separate clusters.
+//! Refuses all requests if the configured masters belong to separate clusters.
 //!
 //! Masters that were first started with different lists of members form separate clusters. These share a cluster id and keys, so
-//! the handshake cannot tell them apart, and each run of a program would write to whichever one it reached first.
+//! the handshake cannot tell them apart, and each run of a program would use whichever one it reached first.
+//!
+//! A client asks for the cluster's members with its first request. If all its addresses are among them, the check is over and has
+//! cost nothing. Otherwise it asks every master for its status. Masters of release 0.2.0 and older name their members only when a
+//! session is opened, so with them a read without a session is not checked.
 
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use gabion_protocol::ids::Timeline;
 use gabion_protocol::messages::master::{Call, Freshness, Query, Response, Status};
 use gabion_protocol::{Action, ErrorCode, WireError};
+use parking_lot::Mutex;
 
-use super::{MasterList, Masters};
+use super::Masters;
 
 /// The masters get this fraction of the client's timeout to answer, and at least [`WAIT_MIN`]. It is short because an address
 /// that is not a member usually belongs to a machine that is gone.
 const WAIT_DIVISOR: u32 = 60;
 const WAIT_MIN: Duration = Duration::from_millis(500);
 
-impl MasterList {
-    /// Returns whether a configured address may belong to a master that is not a member of the cluster.
-    fn may_name_outsider(&self) -> bool {
-        let advertised = (0..self.configured).filter(|position| self.members.contains(position));
-        self.configured > 1 && !self.members.is_empty() && advertised.count() < self.configured
+/// What a client knows about the clusters that its configured masters belong to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    /// No master has named its members yet.
+    Unknown,
+    /// A configured address is not one that the members advertise, so all masters must be asked.
+    Suspect,
+    /// Some masters did not answer when all were asked. They are asked again when the next session is opened.
+    Incomplete,
+    OneCluster,
+}
+
+/// The progress of the check. All clients that are derived from one configuration share it.
+#[derive(Debug)]
+pub(super) struct ClusterCheck {
+    configured: Vec<String>,
+    verdict: Mutex<Verdict>,
+    /// Held while all masters are asked, so that concurrent requests wait for the same result.
+    surveying: tokio::sync::Mutex<()>,
+}
+
+impl ClusterCheck {
+    pub(super) fn new(configured: &[String]) -> Self {
+        let is_single = configured.iter().all(|address| *address == configured[0]);
+        Self {
+            configured: configured.to_vec(),
+            verdict: Mutex::new(if is_single {
+                Verdict::OneCluster
+            } else {
+                Verdict::Unknown
+            }),
+            surveying: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Returns whether `call` should ask for the members of the cluster.
+    pub(super) fn wants_members(&self, call: &Call) -> bool {
+        match *self.verdict.lock() {
+            Verdict::Unknown => true,
+            Verdict::Incomplete => matches!(call, Call::OpenSession),
+            Verdict::Suspect | Verdict::OneCluster => false,
+        }
+    }
+
+    /// Records the addresses of the members that a master has named, if it has named any.
+    pub(super) fn learn(&self, members: &[String]) {
+        let mut verdict = self.verdict.lock();
+        if !members.is_empty() && matches!(*verdict, Verdict::Unknown | Verdict::Incomplete) {
+            *verdict = if self.are_all_among(members) {
+                Verdict::OneCluster
+            } else {
+                Verdict::Suspect
+            };
+        }
+    }
+
+    fn are_all_among(&self, members: &[String]) -> bool {
+        self.configured.iter().all(|address| members.contains(address))
+    }
+
+    fn needs_survey(&self, is_change: bool) -> bool {
+        match *self.verdict.lock() {
+            Verdict::Unknown => is_change,
+            Verdict::Suspect => true,
+            Verdict::Incomplete | Verdict::OneCluster => false,
+        }
+    }
+}
+
+/// Returns whether `call` changes the cluster permanently.
+pub(super) fn is_change(call: &Call) -> bool {
+    match call {
+        Call::Admin(admin) => !admin.is_read_only(),
+        _ => !call.commands().is_empty(),
     }
 }
 
 impl Masters {
-    /// Checks, once the members are known, that no configured master belongs to another cluster. This sends no request if all
-    /// configured addresses are members, or if all masters have answered an earlier check.
+    /// Runs `request`, unless the configured masters belong to separate clusters. A change is checked before it is sent. A read is
+    /// checked before its answer is returned, because the members arrive with that answer.
     ///
     /// # Errors
-    /// [`ErrorCode::WrongCluster`].
-    pub(super) async fn check_one_cluster(&self) -> Result<(), WireError> {
-        let is_needed = {
-            let fleet = self.fleet.lock();
-            !fleet.is_checked && fleet.may_name_outsider()
-        };
-        if !is_needed {
+    /// [`ErrorCode::WrongCluster`], or the error of `request`.
+    pub(super) async fn in_one_cluster(
+        &self,
+        is_change: bool,
+        request: impl Future<Output = Result<Response, WireError>>,
+    ) -> Result<Response, WireError> {
+        if is_change && self.check.needs_survey(is_change) {
+            Box::pin(self.survey(is_change)).await?;
+        }
+        let answer = request.await;
+        if !is_change && self.check.needs_survey(is_change) {
+            Box::pin(self.survey(is_change)).await?;
+        }
+        answer
+    }
+
+    /// Asks all masters for their status, and fails if two of them belong to separate clusters.
+    async fn survey(&self, is_change: bool) -> Result<(), WireError> {
+        let _surveying = self.check.surveying.lock().await;
+        if !self.check.needs_survey(is_change) {
             return Ok(());
         }
-        let request = Call::query(Query::Status, Freshness::Stale);
-        let mut answers = self.ask_each(&request, WAIT_MIN.max(self.wait / WAIT_DIVISOR));
-        let (mut seen, mut is_complete) = (Vec::<Status>::new(), true);
-        while let Some((_, answer)) = answers.next().await {
+        let (call, wait) = (
+            Call::query(Query::Status, Freshness::Stale),
+            WAIT_MIN.max(self.wait / WAIT_DIVISOR),
+        );
+        let endpoints = self.fleet.lock().endpoints.clone();
+        let mut answers =
+            FuturesUnordered::from_iter(endpoints.iter().map(|endpoint| self.send_once(endpoint, &call, wait)));
+        let (mut seen, mut verdict) = (Vec::<Status>::new(), Verdict::OneCluster);
+        while let Some(answer) = answers.next().await {
             let Ok(Response::Status(status)) = answer else {
-                is_complete = false;
+                verdict = Verdict::Incomplete;
                 continue;
             };
             if let Some(other) = seen.iter().find(|other| are_separate(other, &status)) {
+                *self.check.verdict.lock() = Verdict::Suspect;
                 return Err(separate_clusters(other, &status));
+            }
+            let members = Vec::from_iter(status.masters.iter().map(|master| master.client_address.clone()));
+            if self.check.are_all_among(&members) {
+                verdict = Verdict::OneCluster;
+                break;
+            }
+            // A master without a leader may still turn out to be in another cluster.
+            if status.leader.is_none() {
+                verdict = Verdict::Incomplete;
             }
             seen.push(*status);
         }
-        self.fleet.lock().is_checked = is_complete;
+        *self.check.verdict.lock() = verdict;
         Ok(())
     }
 }
@@ -101,20 +204,26 @@ mod tests {
 
     #[test]
     fn a_correct_configuration_costs_no_request() {
-        let needs_check = |configured, members: &[usize]| {
-            let list = MasterList {
-                configured,
-                members: members.to_vec(),
-                ..MasterList::default()
-            };
-            list.may_name_outsider()
+        let needs_survey = |configured: &str, members: &str| {
+            let addresses = |list: &str| Vec::from_iter(list.split(' ').map(str::to_owned));
+            let check = ClusterCheck::new(&addresses(configured));
+            check.learn(&addresses(members));
+            assert!(!check.wants_members(&Call::OpenSession));
+            assert_eq!(check.needs_survey(true), check.needs_survey(false));
+            check.needs_survey(false)
         };
-        assert!(!needs_check(3, &[0, 1, 2]));
-        assert!(!needs_check(1, &[0, 1, 2]), "only one member is configured");
-        assert!(!needs_check(1, &[1, 2, 3]), "one address cannot name two clusters");
-        assert!(needs_check(2, &[2, 3, 4]));
-        assert!(needs_check(3, &[1]));
-        assert!(needs_check(3, &[3]));
-        assert!(needs_check(2, &[0, 2, 3]));
+        assert!(!needs_survey("a b c", "a b c"));
+        assert!(!needs_survey("a b", "a b c"), "only some members are configured");
+        assert!(!needs_survey("a", "b c d"), "one address cannot name two clusters");
+        assert!(needs_survey("a b", "c d e"));
+        assert!(needs_survey("a b c", "b"));
+        assert!(needs_survey("a b", "a c d"));
+    }
+
+    #[test]
+    fn only_a_change_waits_for_the_members() {
+        let check = ClusterCheck::new(&["a".to_owned(), "b".to_owned()]);
+        check.learn(&[]);
+        assert!(check.needs_survey(true) && !check.needs_survey(false));
     }
 }

@@ -190,7 +190,6 @@ impl Masters {
         };
         self.level.learn(level);
         self.learn(&masters);
-        Box::pin(self.check_one_cluster()).await?;
         let session = Arc::new(Session {
             id: SessionId::of_client(self.dialer().incarnation, now, random()),
             defaults,

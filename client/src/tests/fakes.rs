@@ -327,7 +327,7 @@ fn server_key(root: &KeyFile, server: ServerId) -> keys::Key {
 
 async fn run_master(me: usize, state: &Mutex<State>, root: &KeyFile, connection: Connection, mut incoming: Incoming) {
     while let Some(frame) = incoming.recv().await {
-        let (Envelope { call, .. }, form) = compat::upgrade_request(decode(&frame.message).unwrap());
+        let (Envelope { call, fields }, form) = compat::upgrade_request(decode(&frame.message).unwrap());
         let asker = connection.peer().introduction.identity.clone();
         let (answer, is_lost, is_swallowed) = {
             let mut state = state.lock();
@@ -339,7 +339,10 @@ async fn run_master(me: usize, state: &Mutex<State>, root: &KeyFile, connection:
                 continue;
             }
             let is_run = !call.commands().is_empty() && state.leader == me;
-            let reply = Reply::from(state.answer(me, root, &asker, call));
+            let mut reply = Reply::from(state.answer(me, root, &asker, call));
+            if fields.wants_members {
+                reply.fields.members = state.addresses.clone();
+            }
             let answer = form.answer(hello::LEVEL_MAX, reply);
             let is_lost = is_run && state.lose_answers > 0;
             state.lose_answers -= u32::from(is_lost);

@@ -42,7 +42,7 @@ fn masters_that_form_two_clusters_are_reported() {
 }
 
 #[test]
-fn a_client_writes_to_none_of_the_separate_clusters_that_it_is_given() {
+fn a_client_uses_none_of_the_separate_clusters_that_it_is_given() {
     let mut cluster = small_cluster().masters(3).prepare();
     list_only(&cluster, "m1", &[1, 2]);
     list_only(&cluster, "m2", &[1, 2]);
@@ -52,7 +52,7 @@ fn a_client_writes_to_none_of_the_separate_clusters_that_it_is_given() {
     }
     let run = |masters: &[&str], line: &str| {
         let addresses: Vec<_> = masters.iter().map(|name| cluster.node(name).address.as_str()).collect();
-        let client = cluster.gabion().env("GABION_MASTERS", addresses.join(","));
+        let client = cluster.operator().env("GABION_MASTERS", addresses.join(","));
         // The check waits for a fraction of this.
         client.env("GABION_WAIT", "30m").args(line.split(' ')).run()
     };
@@ -60,7 +60,16 @@ fn a_client_writes_to_none_of_the_separate_clusters_that_it_is_given() {
     run(&["m3"], "mkdir /one").ok();
     // Each run begins with a random master.
     for masters in [&["m1", "m2", "m3"][..], &["m3", "m1"], &["m2", "m3"]].repeat(2) {
-        run(masters, "mkdir /lost").fails(6, &["separate clusters", "m1 at", "m3 at"]);
+        // The last two open no session.
+        for line in [
+            "mkdir /lost",
+            "stat /one",
+            "admin status",
+            "admin health",
+            "admin raft snapshot",
+        ] {
+            run(masters, line).fails(6, &["separate clusters", "m1 at", "m3 at"]);
+        }
     }
     assert_eq!(run(&["m1"], "ls -1 /").ok().text(), "two\n");
     assert_eq!(run(&["m3"], "ls -1 /").ok().text(), "one\n");
