@@ -1,68 +1,16 @@
-//! The rule for every command and query of a confined key, as one table. No `match` here has a wildcard, so a new request
-//! does not compile without a rule. `master/state/tests/src/access` then tries each one with every kind of key.
+//! Checks what a confined key needs for a request. The rule of a command is in its row of [`rules`], and that of a query is here.
+//! `master/state/tests/src/access` tries each one with every kind of key.
 
 use gabion_protocol::access::Right;
-use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::{
-    Change, EditAction, HolderCommand, LinkChange, MetadataRead, Query, TreeCopy, WriteBack,
-};
+use gabion_protocol::messages::master::{EditAction, MetadataRead, Query};
 use gabion_protocol::path::FsPath;
 
 use super::inodes;
 use super::paths::Need;
-use crate::commands::client_command::ClientCommand;
+use crate::commands::client_command::{ClientCommand, Rule, rules};
 use crate::commands::reply::Refusal;
 use crate::rows::Rows;
 use crate::tx::ApplyError;
-
-/// What a confined key needs for a request.
-enum Rule {
-    /// Nothing: the request concerns only the key itself or its own session.
-    Anybody,
-    /// This right on any directory.
-    Somewhere(Right),
-    /// This right on `/`.
-    Everywhere(Right),
-    /// This right on an inode.
-    Inode(Ino, Right),
-    /// A right on each path in the request, which is checked where the path is resolved. Lists are filtered.
-    Paths,
-}
-
-#[rustfmt::skip]
-fn command_rule(command: &ClientCommand) -> Rule {
-    use ClientCommand as Is;
-    match command {
-        Is::Mkdir { .. } | Is::CreateFile { .. } | Is::PutFile { .. }
-        | Is::OpenUpload { .. } | Is::OpenSized { .. } | Is::ResumeUpload { .. } | Is::ResumeSized { .. } | Is::Commit { .. }
-        | Is::Rename { .. } | Is::Remove { .. } | Is::MoveToTrash { .. } | Is::Restore { .. } | Is::EmptyTrash { .. }
-        | Is::SetAttributes { .. } | Is::ChangeAttributes { .. }
-        | Is::Link(LinkChange::Make { .. } | LinkChange::SetAttributes { .. } | LinkChange::ChangeAttributes { .. })
-        | Is::Copy(_) | Is::CopyExtents { .. } | Is::CopyTree(TreeCopy::Begin { .. } | TreeCopy::GoOn { .. })
-        | Is::CreateSnapshot { .. } | Is::RemoveSnapshot { .. } => Rule::Paths,
-        // See `edit_need`.
-        Is::Edit(_) | Is::Mutate(_) => Rule::Paths,
-        Is::ChangeFile(change) => match change.what {
-            Change::Splice { .. } | Change::Truncate { .. } | Change::SetReplicas { .. } | Change::AppendShared { .. }
-            | Change::TakeLease { .. } | Change::EndLease => Rule::Inode(change.file, Right::Write),
-        },
-        Is::OpenChunkPool { .. } | Is::GrantChunks { .. } => Rule::Somewhere(Right::Write),
-        Is::SealChunks { .. } | Is::SealSparse { .. } | Is::Renew { .. } | Is::AbortUpload { .. } => Rule::Anybody,
-        // Each lock is checked when it is granted. See `locks::grants`.
-        Is::Holder(HolderCommand::Open { .. }) => Rule::Somewhere(Right::Read),
-        Is::Holder(HolderCommand::Join(_) | HolderCommand::Close(_)) => Rule::Anybody,
-        Is::WriteBack(step) => match step {
-            WriteBack::Delegate { directory, .. } => Rule::Inode(*directory, Right::Write),
-            WriteBack::Return { .. } | WriteBack::Stall { .. } => Rule::Anybody,
-            WriteBack::Reserve { .. } => Rule::Somewhere(Right::Write),
-            WriteBack::Store { .. } => Rule::Paths,
-        },
-        // A report deletes nothing: the chunkserver reads its replica again.
-        Is::ReportDamage { .. } => Rule::Somewhere(Right::Read),
-        // The leader accepts these only from operators. A confined key would not pass here either.
-        Is::SetQuota { .. } | Is::SetCondition { .. } | Is::SetBalance { .. } | Is::Salvage(_) => Rule::Everywhere(Right::Manage),
-    }
-}
 
 #[rustfmt::skip]
 fn query_rule(query: &Query) -> Rule {
@@ -98,7 +46,7 @@ pub(crate) fn edit_need(action: &EditAction) -> Need {
 
 /// Refuses a command that its sender may not send, as far as that is known before its paths are resolved.
 pub(crate) fn check_command(rows: &dyn Rows, command: &ClientCommand) -> Result<(), ApplyError> {
-    check(rows, &command_rule(command))
+    check(rows, &rules(command).access)
 }
 
 /// Does the same for a query.

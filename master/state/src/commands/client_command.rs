@@ -3,8 +3,9 @@
 use std::fmt::Display;
 
 use gabion_protocol::Feature;
+use gabion_protocol::access::Right;
 use gabion_protocol::hello::{LEVEL_FIRST, LEVEL_SALVAGE};
-use gabion_protocol::ids::RequestId;
+use gabion_protocol::ids::{Ino, RequestId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{
     AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, Edit, EditAction, FileChange,
@@ -40,6 +41,20 @@ pub struct Sender {
 /// of its answer.
 pub type ClientCommand = gabion_protocol::messages::master::ClientCommand<Logged>;
 
+/// What a confined key needs for a request.
+pub(crate) enum Rule {
+    /// Nothing: the request concerns only the key itself or its own session.
+    Anybody,
+    /// This right on any directory.
+    Somewhere(Right),
+    /// This right on `/`.
+    Everywhere(Right),
+    /// This right on an inode.
+    Inode(Ino, Right),
+    /// A right on each path in the request, which is checked where the path is resolved. Lists are filtered.
+    Paths,
+}
+
 /// What the masters must know of a client's command besides how it is carried out ([`crate::apply`]).
 #[allow(missing_debug_implementations, reason = "it borrows trait objects")]
 pub struct Rules<'a> {
@@ -47,6 +62,8 @@ pub struct Rules<'a> {
     action: [(&'static str, &'a dyn Display); 2],
     /// The paths at which the command changes something, as opposed to those that it only reads.
     pub(crate) written: [Option<&'a FsPath>; 2],
+    /// What a confined key needs to send the command.
+    pub(crate) access: Rule,
     /// The feature level that the cluster must have before the command is logged.
     pub(crate) level: u32,
     /// Whether the command needs space on the masters' disks for good. Commands that free space, or keep alive what exists, do
@@ -60,11 +77,12 @@ pub struct Rules<'a> {
 
 impl<'a> Rules<'a> {
     /// Returns the rules of a command that does `words` to `object`, that the first release knows, and that neither changes a
-    /// path nor needs space.
+    /// path nor needs space. Until a row allows more, only a key that may manage `/` can send the command.
     fn new(words: &'static str, object: &'a dyn Display) -> Self {
         Self {
             action: [(words, object), ("", &"")],
             written: [None; 2],
+            access: Rule::Everywhere(Right::Manage),
             level: LEVEL_FIRST,
             needs_space: false,
             operators_only: None,
@@ -78,10 +96,16 @@ impl<'a> Rules<'a> {
         self
     }
 
+    fn access(mut self, rule: Rule) -> Self {
+        self.access = rule;
+        self
+    }
+
+    /// Adds a path at which the command changes something. The key's right is checked when that path is resolved.
     fn writes(mut self, path: &'a FsPath) -> Self {
         let [first, second] = &mut self.written;
         *(if first.is_none() { first } else { second }) = Some(path);
-        self
+        self.access(Rule::Paths)
     }
 
     fn needs_level(mut self, level: u32) -> Self {
@@ -94,9 +118,10 @@ impl<'a> Rules<'a> {
         self
     }
 
+    /// Reserves the command for operators. Call this after [`Self::writes`].
     fn for_operators(mut self, what: &'static str) -> Self {
         self.operators_only = Some(what);
-        self
+        self.access(Rule::Everywhere(Right::Manage))
     }
 
     fn list(mut self, what: &'static str, length: usize) -> Self {
@@ -116,6 +141,7 @@ impl<'a> Rules<'a> {
 #[rustfmt::skip]
 pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
     use CommandIn as Is;
+    use Rule::{Anybody, Inode, Paths, Somewhere};
     let on = Rules::new;
     match command {
         Is::Mkdir { path, .. } => on("create the directory ", path).writes(path).needs_space(),
@@ -127,26 +153,30 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         },
         Is::ResumeUpload { path, .. } | Is::ResumeSized { path, .. } => on("upload to ", path).writes(path).needs_space(),
         Is::GrantChunks { upload, abandoned, .. } => {
-            on("allocate chunks for upload ", upload).needs_space().list("chunks to abandon", abandoned.len())
+            on("allocate chunks for upload ", upload).access(Somewhere(Right::Write)).needs_space().list("chunks to abandon", abandoned.len())
         }
-        Is::SealChunks { upload, seals, .. } => on("record chunks of upload ", upload).needs_space().list("seals", seals.len()),
+        Is::SealChunks { upload, seals, .. } => {
+            on("record chunks of upload ", upload).access(Anybody).needs_space().list("seals", seals.len())
+        }
         Is::SealSparse { upload, seals, .. } => {
-            on("record chunks of upload ", upload).needs_space().list("seals", seals.len()).needs_level(2)
+            on("record chunks of upload ", upload).access(Anybody).needs_space().list("seals", seals.len()).needs_level(2)
         }
-        Is::Commit { upload, seals, .. } => on("commit upload ", upload).needs_space().list("seals", seals.len()),
-        Is::AbortUpload { upload, .. } => on("abort upload ", upload),
-        Is::Renew { uploads } => on("renew uploads", &"").list("uploads", uploads.len()),
+        Is::Commit { upload, seals, .. } => {
+            on("commit upload ", upload).access(Paths).needs_space().list("seals", seals.len())
+        }
+        Is::AbortUpload { upload, .. } => on("abort upload ", upload).access(Anybody),
+        Is::Renew { uploads } => on("renew uploads", &"").access(Anybody).list("uploads", uploads.len()),
         Is::CreateFile { path, .. } => on("create ", path).writes(path).needs_space(),
-        Is::OpenChunkPool { .. } => on("allocate chunks for small files", &"").needs_space(),
+        Is::OpenChunkPool { .. } => on("allocate chunks for small files", &"").access(Somewhere(Right::Write)).needs_space(),
         Is::PutFile { path, .. } => on("write ", path).writes(path).needs_space(),
         Is::Copy(CopyFiles { sources, to, .. }) => match sources.as_slice() {
             [source] => on("copy ", source).and(" to ", to),
             _ => on("create ", to).and(" from other files", &""),
         }
         .writes(to).needs_space().list("files", sources.len()),
-        Is::CopyExtents { upload, source, .. } => on("copy ", source).and(" to upload ", upload).needs_space(),
+        Is::CopyExtents { upload, source, .. } => on("copy ", source).and(" to upload ", upload).access(Paths).needs_space(),
         Is::CopyTree(TreeCopy::Begin { source, to, .. }) => on("copy ", source).and(" to ", to).writes(to).needs_space(),
-        Is::CopyTree(TreeCopy::GoOn { copy, .. }) => on("continue copy ", copy).needs_space(),
+        Is::CopyTree(TreeCopy::GoOn { copy, .. }) => on("continue copy ", copy).access(Paths).needs_space(),
 
         Is::Rename { from, to, .. } => on("rename ", from).and(" to ", to).writes(from).writes(to).needs_space(),
         Is::Remove { path, .. } => on("remove ", path).writes(path),
@@ -154,11 +184,11 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         Is::MoveToTrash { path, .. } => on("remove ", path).writes(path).needs_space(),
         Is::Restore { what, to } => match what {
             TrashRef::Ino(_) | TrashRef::Path(_) => {
-                let rules = on("restore ", what).needs_space();
+                let rules = on("restore ", what).access(Paths).needs_space();
                 if let Some(to) = to { rules.writes(to) } else { rules }
             }
         },
-        Is::EmptyTrash { entries } => on("empty the trash", &"").list("trash entries", entries.len()),
+        Is::EmptyTrash { entries } => on("empty the trash", &"").access(Paths).list("trash entries", entries.len()),
         Is::CreateSnapshot { path, name } => on("create the snapshot ", path).and("@", name).writes(path).needs_space(),
         Is::RemoveSnapshot { path, name } => on("remove the snapshot ", path).and("@", name).writes(path),
 
@@ -185,12 +215,13 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
                 on("change file ", file).needs_space()
             }
             Change::Truncate { .. } | Change::EndLease => on("change file ", file),
-        },
+        }
+        .access(Inode(*file, Right::Write)),
         Is::Edit(edit) => edit_rules(edit),
         Is::Mutate(mutations) => {
             let mut rules = match mutations.as_slice() {
                 [only] => edit_rules(&only.edit),
-                _ => on("apply a list of changes", &""),
+                _ => on("apply a list of changes", &"").access(Paths),
             };
             rules.needs_space = mutations.iter().any(|mutation| edit_rules(&mutation.edit).needs_space);
             mutations.iter().map(|mutation| edit_rules(&mutation.edit).level).fold(rules, Rules::needs_level).needs_level(LEVEL_POSIX)
@@ -198,27 +229,29 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
 
         // The rows of holders are limited and temporary, and a program may need a lock before it can delete files.
         Is::Holder(command) => match command {
-            HolderCommand::Open { .. } => on("register a holder of file locks", &""),
-            HolderCommand::Join(holder) => on("open a session for holder ", holder),
-            HolderCommand::Close(holder) => on("end holder ", holder),
+            // Each lock is checked when it is granted. See `locks::grants`.
+            HolderCommand::Open { .. } => on("register a holder of file locks", &"").access(Somewhere(Right::Read)),
+            HolderCommand::Join(holder) => on("open a session for holder ", holder).access(Anybody),
+            HolderCommand::Close(holder) => on("end holder ", holder).access(Anybody),
         }
         .needs_level(LEVEL_LOCKS),
         Is::WriteBack(step) => match step {
             // A mount should not begin to queue changes that the masters have no space for.
-            WriteBack::Delegate { directory, .. } => on("delegate directory ", directory).needs_space(),
-            WriteBack::Return { .. } => on("return delegated directories", &""),
-            WriteBack::Stall { .. } => on("report a stalled queue", &"").needs_level(LEVEL_STALL),
-            WriteBack::Reserve { .. } => on("reserve inode numbers", &""),
+            WriteBack::Delegate { directory, .. } => on("delegate directory ", directory).access(Inode(*directory, Right::Write)).needs_space(),
+            WriteBack::Return { .. } => on("return delegated directories", &"").access(Anybody),
+            WriteBack::Reserve { .. } => on("reserve inode numbers", &"").access(Somewhere(Right::Write)),
+            WriteBack::Stall { .. } => on("report a stalled queue", &"").access(Anybody).needs_level(LEVEL_STALL),
             WriteBack::Store { mutations, .. } => {
-                let mut rules = on("store the queued changes", &"");
+                let mut rules = on("store the queued changes", &"").access(Paths);
                 rules.needs_space = mutations.iter().any(|queued| edit_rules(&queued.mutation.edit).needs_space);
                 mutations.iter().map(|queued| edit_rules(&queued.mutation.edit).level).fold(rules, Rules::needs_level)
             }
         }
         .needs_level(LEVEL_WRITE_BACK),
 
-        // A report adds one row for each damaged replica at most, and integrity must not wait for space.
-        Is::ReportDamage { chunk, .. } => on("report damage to chunk ", chunk),
+        // A report adds one row for each damaged replica at most, and integrity must not wait for space. It deletes nothing,
+        // so any reader may send it.
+        Is::ReportDamage { chunk, .. } => on("report damage to chunk ", chunk).access(Somewhere(Right::Read)),
         // A quota would be useless if the clients that it limits could raise it.
         Is::SetQuota { path, change } => match change {
             QuotaChange::Set(_) => on("change the quota of ", path).writes(path).needs_space(),
