@@ -1,9 +1,8 @@
 //! The commands that initialise a cluster. The first leader logs them, and a restore without a source applies them offline.
 
+use gabion_protocol::Feature;
 use gabion_protocol::health::Event;
-use gabion_protocol::hello::LEVEL_TLS;
 use gabion_protocol::ids::{ClusterId, Timeline};
-use gabion_protocol::messages::master::LEVEL_LOCKS;
 use gabion_protocol::tls::TlsMode;
 
 use crate::config::Config;
@@ -32,7 +31,7 @@ pub(crate) fn initial_settings(config: &Config, rows: &dyn Rows, wall_ms: i64) -
     }
     let (level, cluster) = (read::level(rows)?, &config.cluster);
     let mut commands = Vec::from_iter(initial_tls(config, rows, wall_ms)?);
-    if level >= LEVEL_LOCKS {
+    if level >= Feature::Locks.level() {
         commands.push(Command::Locks(LockCommand::Begin(cluster.locks)));
     }
     // This comes last, because sessions can open after it.
@@ -44,7 +43,7 @@ pub(crate) fn initial_settings(config: &Config, rows: &dyn Rows, wall_ms: i64) -
 /// Returns the command that gives a new cluster the configured TLS mode, if its feature level allows that and it has none yet.
 pub(crate) fn initial_tls(config: &Config, rows: &dyn Rows, wall_ms: i64) -> Result<Option<Command>, RowsError> {
     let (set, mode) = (settings::stored(rows)?, config.cluster.tls);
-    if read::level(rows)? < LEVEL_TLS || mode == TlsMode::Off || set.values.contains_key(TLS_KEY) {
+    if read::level(rows)? < Feature::Tls.level() || mode == TlsMode::Off || set.values.contains_key(TLS_KEY) {
         return Ok(None);
     }
     let text = format!("{TLS_KEY}: {mode} (configured for the new cluster)");

@@ -29,8 +29,20 @@ features! {
     2 {
         /// One request carries several commands to a master, or several small chunks to a chunkserver.
         Batches,
+        /// A command can have a precondition and set attributes, and symlinks have extended attributes.
+        Edits,
+        /// The masters keep a log of events.
+        Events,
         /// A query can begin at an inode, and a located file comes with its handle.
         Handles,
+        /// An upload can leave holes.
+        Holes,
+        /// Chunkservers report how much they read and write.
+        Traffic,
+        /// An unlinked file is kept for its readers.
+        UnlinkedReaders,
+        /// The masters record the directory that each upload goes to.
+        UploadTargets,
     }
     3 {
         /// Keys can be confined and revoked, and the masters keep an audit trail.
@@ -39,8 +51,16 @@ features! {
         Addresses,
         /// Chunks can be erasure coded.
         Erasure,
+        /// A leader counts its lease from the message that a follower has really answered.
+        ExactLease,
+        /// A compaction may take extents that are not adjacent, and survives writes to some of them.
+        Gather,
+        /// A file's generation wraps around instead of stopping at its maximum.
+        GenerationWrap,
         /// Hints for salvage are stored beside chunks.
         Hints,
+        /// Inodes count the bytes in their holes.
+        HoleCounts,
         /// Masters list disks in pages, and estimate what a chunkserver holds.
         LargeFleets,
         /// File locks apply across machines, and mounts receive notices.
@@ -82,9 +102,22 @@ features! {
         Mending,
         /// Chunkservers keep a copy of the revoked keys.
         Revocations,
-        /// A restore of the masters suspends all client keys.
+        /// A mount can report that its queue waits for space, so that others may remove files meanwhile.
+        Stall,
+        /// A restore of the masters suspends all client keys, and invalidates all earlier tokens and tickets.
         Suspension,
         /// A client can forbid its commands to follow symlinks.
         WithoutSymlinks,
     }
 }
+
+/// Declares the constants under which release 0.2.0 has exported the levels of features.
+macro_rules! released_levels {
+    ($($name:ident = $feature:ident,)*) => {$(
+        #[doc(hidden)]
+        #[deprecated(note = "use `Feature`")]
+        pub const $name: u32 = $crate::Feature::$feature.level();
+    )*};
+}
+
+pub(crate) use released_levels;

@@ -43,39 +43,22 @@ pub const LEVEL_MAX: u32 = 4;
 /// The first feature level that chunkservers must support too. The levels below it concern only the masters.
 pub const LEVEL_CHUNKSERVERS: u32 = 3;
 
-/// The first feature level at which servers report their version and uptime.
-pub const LEVEL_PROGRAMS: u32 = 3;
-
-/// The first level at which masters make backups and can be restored.
-pub const LEVEL_RECOVERY: u32 = 3;
-
-/// The first feature level at which masters tell clients how long a session lasts.
-pub const LEVEL_SESSION_LIFETIME: u32 = 3;
-
-/// The first feature level at which files can be salvaged.
-pub const LEVEL_SALVAGE: u32 = 3;
-
-/// The first feature level at which operators change settings, and masters report their configuration to each other.
-pub const LEVEL_SETTINGS: u32 = 3;
-
-/// The first feature level at which chunkservers report their configured addresses.
-pub const LEVEL_ADDRESSES: u32 = 3;
-
-/// The first feature level at which hints are stored beside chunks.
-pub const LEVEL_HINTS: u32 = 3;
-
-/// The first feature level at which connections can use TLS.
-pub const LEVEL_TLS: u32 = 3;
-
-/// The first feature level at which masters list disks in pages, and estimate what a chunkserver holds.
-pub const LEVEL_LARGE_FLEETS: u32 = 3;
-
-/// The feature level from which on chunkservers take several small chunks in one request, and masters several commands.
-pub const LEVEL_BATCHES: u32 = 2;
-
 /// The [`PeerInfo::boot`] of a program with which operators recover a cluster. After a restore, an operator key can access files
 /// only through such a program until the keys are resumed. This keeps mounts and gateways from serving with outdated settings.
 pub const BOOT_OF_RECOVERY_TOOL: u64 = 1;
+
+crate::features::released_levels! {
+    LEVEL_PROGRAMS = Programs,
+    LEVEL_RECOVERY = Recovery,
+    LEVEL_SESSION_LIFETIME = SessionLifetime,
+    LEVEL_SALVAGE = Salvage,
+    LEVEL_SETTINGS = Settings,
+    LEVEL_ADDRESSES = Addresses,
+    LEVEL_HINTS = Hints,
+    LEVEL_TLS = Tls,
+    LEVEL_LARGE_FLEETS = LargeFleets,
+    LEVEL_BATCHES = Batches,
+}
 
 /// Returns the highest cluster level at which a chunkserver may serve, if its program supports `supported`.
 #[must_use]

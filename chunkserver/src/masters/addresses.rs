@@ -1,9 +1,8 @@
 //! Reports this server's configured addresses to the leader, and learns whether the leader can connect to it.
 
-use gabion_protocol::hello::LEVEL_ADDRESSES;
 use gabion_protocol::messages::master::{AddressReport, Request, Response};
 use gabion_protocol::net::Connection;
-use gabion_protocol::{Action, ErrorCode, ServerId, WireError};
+use gabion_protocol::{Action, ErrorCode, Feature, ServerId, WireError};
 use tokio::time::Instant;
 
 use super::handle::{ANSWER, Masters, ask, unexpected};
@@ -17,7 +16,7 @@ impl Masters {
         server: ServerId,
         last: &mut Option<Instant>,
     ) -> Result<(), WireError> {
-        if connection.peer().introduction.level < LEVEL_ADDRESSES {
+        if connection.peer().introduction.level < Feature::Addresses.level() {
             self.record_reachability(None);
             return Ok(());
         }

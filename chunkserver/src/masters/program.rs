@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use gabion_protocol::hello::LEVEL_PROGRAMS;
 use gabion_protocol::messages::master::{Program, ProgramReport, Request};
 use gabion_protocol::net::Connection;
-use gabion_protocol::{ServerId, WireError};
+use gabion_protocol::{Feature, ServerId, WireError};
 
 use super::handle::{ANSWER, Masters, ask};
 
@@ -15,7 +14,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 impl Masters {
     /// Sends the report until the master accepts it. The master counts the uptime from there, so once is enough.
     pub(super) async fn report_program(&self, server: ServerId, connection: &Connection) {
-        if connection.peer().introduction.level < LEVEL_PROGRAMS {
+        if connection.peer().introduction.level < Feature::Programs.level() {
             return;
         }
         while let Err(error) = self.send_program(server, connection).await {

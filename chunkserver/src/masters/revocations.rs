@@ -3,11 +3,9 @@
 //! The list is signed, and this server only stores it.
 
 use gabion_protocol::keys::MAC_BYTES;
-use gabion_protocol::messages::master::{
-    LEVEL_REVOCATIONS, RecoveryAnswer, Request, Response, RevocationList, RevocationReport,
-};
+use gabion_protocol::messages::master::{RecoveryAnswer, Request, Response, RevocationList, RevocationReport};
 use gabion_protocol::net::Connection;
-use gabion_protocol::{ServerId, WireError};
+use gabion_protocol::{Feature, ServerId, WireError};
 use tokio::time::Instant;
 
 use super::handle::{ANSWER, Masters, ask, unexpected};
@@ -33,7 +31,7 @@ impl Masters {
         let is_recent = comparison
             .last
             .is_some_and(|last| last.elapsed() < Pace::of(server).revocations);
-        if is_recent || connection.peer().introduction.level < LEVEL_REVOCATIONS {
+        if is_recent || connection.peer().introduction.level < Feature::Revocations.level() {
             return Ok(());
         }
         comparison.last = Some(Instant::now());

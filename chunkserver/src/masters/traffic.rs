@@ -2,14 +2,12 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use gabion_protocol::Feature;
 use gabion_protocol::messages::master::{Request, TrafficReport};
 use gabion_protocol::net::Connection;
 use gabion_protocol::{ServerId, WireError};
 
 use super::handle::{ANSWER, Masters, ask};
-
-/// The feature level from which on masters know the report.
-const LEVEL: u32 = 2;
 
 impl Masters {
     /// Sends a report unless it equals the `last` one, so that an idle server sends none.
@@ -30,7 +28,7 @@ impl Masters {
                 .map(|disk| disk.counters.written_bytes.load(Relaxed))
                 .sum(),
         };
-        if connection.peer().introduction.level >= LEVEL && last.replace(report) != Some(report) {
+        if connection.peer().introduction.level >= Feature::Traffic.level() && last.replace(report) != Some(report) {
             ask(connection, &Request::Traffic(report), ANSWER).await?;
         }
         Ok(())

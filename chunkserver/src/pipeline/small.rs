@@ -5,11 +5,10 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use gabion_protocol::frame::Kind;
-use gabion_protocol::hello::LEVEL_BATCHES;
 use gabion_protocol::limits::{PUT_CHUNKS_MAX, SMALL_CHUNK_BYTES};
 use gabion_protocol::messages::data::{Request, Response, SmallChunk, WriteSpec};
 use gabion_protocol::token::Grant;
-use gabion_protocol::{ErrorCode, WireError};
+use gabion_protocol::{ErrorCode, Feature, WireError};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{MemoryShare, Pipeline, Reserved, from_below, new_chunk, rest_of};
@@ -229,7 +228,7 @@ impl Pipeline {
             .zip(chunks)
             .map(|((_, spec), chunk)| (spec, &chunk.packet));
         let sealed: Vec<Result<Sealed, WireError>> =
-            if chunks.len() > 1 && connection.peer().introduction.level >= LEVEL_BATCHES {
+            if chunks.len() > 1 && connection.peer().introduction.level >= Feature::Batches.level() {
                 let mut payload = BytesMut::with_capacity(chunks.iter().map(|chunk| chunk.packet.bytes().len()).sum());
                 let each = rests.map(|(spec, packet)| {
                     payload.extend_from_slice(packet.bytes());

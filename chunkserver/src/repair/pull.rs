@@ -6,8 +6,8 @@
 //! is intact, the replica is put together from the intact blocks of all of them.
 
 use futures_util::future::BoxFuture;
+use gabion_protocol::Feature;
 use gabion_protocol::erasure::PROXY;
-use gabion_protocol::hello::LEVEL_HINTS;
 use gabion_protocol::hint::Hint;
 use gabion_protocol::limits::CHUNK_BYTES_MAX;
 use gabion_protocol::messages::data::{Request, Response};
@@ -131,7 +131,7 @@ impl Reader<'_> {
     /// and CRC.
     async fn describe(&self) -> Result<HintedChunk, Failure> {
         let order = self.order;
-        let request = match self.connection.peer().introduction.level >= LEVEL_HINTS {
+        let request = match self.connection.peer().introduction.level >= Feature::Hints.level() {
             true => Request::DescribeReplica { token: self.token() },
             false => Request::Describe { token: self.token() },
         };

@@ -8,9 +8,10 @@ use gabion_client::{
     AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, Metadata, MetadataPage,
     Precondition,
 };
+use gabion_protocol::Feature;
 use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
 use gabion_protocol::locks::LockScope;
-use gabion_protocol::messages::master::{Edit, EditAction, LEVEL_ATOMIC_CALLS, Mutated};
+use gabion_protocol::messages::master::{Edit, EditAction, Mutated};
 use tokio::sync::Semaphore;
 
 use crate::attributes::{Owners, Update};
@@ -178,7 +179,7 @@ impl Context {
 
     /// Returns whether the masters decide the calls that depend on a file's length, mode or extended attributes. That needs level 4.
     pub(crate) fn has_atomic_calls(&self) -> bool {
-        self.client.is_known_at_level(LEVEL_ATOMIC_CALLS)
+        self.client.is_known_at_level(Feature::AtomicCalls.level())
     }
 
     /// Whether the process is about to end, and only stores what is buffered.

@@ -1,9 +1,9 @@
 //! Calls for operators about keys and the audit trail.
 
 use gabion_protocol::messages::master::{
-    Admin, AuditPage, AuditQuery, KeyChange, KeyList, KeyPlan, KeyRequest, LEVEL_ACCESS, LEVEL_SUSPENSION, Response,
+    Admin, AuditPage, AuditQuery, KeyChange, KeyList, KeyPlan, KeyRequest, Response,
 };
-use gabion_protocol::{ErrorCode, WireError};
+use gabion_protocol::{ErrorCode, Feature, WireError};
 
 use crate::error::{Context as _, unpack};
 use crate::{Error, Operator};
@@ -69,12 +69,12 @@ impl Operator {
         unpack!(answer, Response::Audit(page) => page).context(|| "cannot read the audit trail")
     }
 
-    /// Sends a request that needs [`LEVEL_ACCESS`]. A master of an older release causes the same error code as a cluster whose
+    /// Sends a request that needs [`Feature::Access`]. A master of an older release causes the same error code as a cluster whose
     /// upgrade is not finished.
     pub(super) async fn ask_about_access(&self, request: Admin) -> Result<Response, WireError> {
         let level = match &request {
-            Admin::Keys(KeyRequest::Resume { .. }) => LEVEL_SUSPENSION,
-            _ => LEVEL_ACCESS,
+            Admin::Keys(KeyRequest::Resume { .. }) => Feature::Suspension.level(),
+            _ => Feature::Access.level(),
         };
         match self.inner.masters.admin(request).await {
             Err(error) if error.code == ErrorCode::Protocol => {

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use gabion_protocol::hello::LEVEL_HINTS;
+use gabion_protocol::Feature;
 use gabion_protocol::messages::master::{Call, Response};
 use parking_lot::Mutex;
 
@@ -42,7 +42,7 @@ impl ClusterLevel {
 impl Masters {
     /// Returns whether the cluster is known to store hints.
     pub(crate) fn stores_hints(&self) -> bool {
-        self.has_reached(LEVEL_HINTS)
+        self.has_reached(Feature::Hints.level())
     }
 
     /// Returns whether the cluster is known to have reached `level`. It never waits: if the answer may be outdated, the masters

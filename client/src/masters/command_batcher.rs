@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::batcher::{BatchItem, Batcher, SendBatch};
-use gabion_protocol::hello::LEVEL_BATCHES;
 use gabion_protocol::limits::{MESSAGE_BYTES_MAX, REPLY_SLOTS};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{Call, CommandCall, Response};
-use gabion_protocol::{Action, ErrorCode, WireError};
+use gabion_protocol::{Action, ErrorCode, Feature, WireError};
 use tokio::sync::oneshot;
 
 use super::in_doubt::{InDoubt, says_nothing};
@@ -58,7 +57,9 @@ impl Masters {
         wait: Duration,
     ) -> Option<Result<Response, WireError>> {
         let bytes = encode(command).len() as u64;
-        let takes_batches = self.leader_level().is_some_and(|level| level >= LEVEL_BATCHES);
+        let takes_batches = self
+            .leader_level()
+            .is_some_and(|level| level >= Feature::Batches.level());
         if !takes_batches || command.command.op.placement_request().is_some() || bytes > WaitingCommand::BATCH_BYTES_MAX
         {
             return None;

@@ -10,10 +10,9 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use gabion_protocol::batcher::SendBatch;
 use gabion_protocol::frame::Kind;
-use gabion_protocol::hello::LEVEL_BATCHES;
 use gabion_protocol::messages::data::{Request, Response, SmallChunk};
 use gabion_protocol::net::Connection;
-use gabion_protocol::{ErrorCode, WireError};
+use gabion_protocol::{ErrorCode, Feature, WireError};
 use tokio::sync::oneshot;
 
 use super::chain::Chain;
@@ -34,7 +33,7 @@ pub(super) async fn write_chunk(chain: &Chain<'_>, packet: &Packet) -> Result<(u
         length: u32::try_from(packet.bytes.len()).unwrap_or(u32::MAX),
         crcs: packet.crcs.clone(),
     };
-    if connection.peer().introduction.level < LEVEL_BATCHES {
+    if connection.peer().introduction.level < Feature::Batches.level() {
         return write_one(&connection, chunk, packet.bytes.clone(), wait).await;
     }
     let (reply, answer) = oneshot::channel();

@@ -10,10 +10,9 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::{ClusterId, Timeline};
 use gabion_protocol::keys::{FIRST_ROOT, Identity, Role, RootKey, hex};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
-use gabion_protocol::messages::master::LEVEL_SUSPENSION;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::{count, printable, size};
-use gabion_protocol::{mounts, output};
+use gabion_protocol::{Feature, mounts, output};
 
 use super::access::{AccessPlan, describe_restored};
 use super::error::Failed;
@@ -318,7 +317,8 @@ fn plan(config: &Config, source: &Source, aside: &str) -> String {
         config.client_address()
     ));
     lines.push(format!(
-        "The cluster will have feature level {LEVEL_SUSPENSION} or higher, so all chunkservers must run this release."
+        "The cluster will have feature level {} or higher, so all chunkservers must run this release.",
+        Feature::Suspension.level()
     ));
     if Survivor::is_at(&config.dir) {
         lines.push(format!(
@@ -365,7 +365,7 @@ fn begin_timeline(
         None => config.cluster.level.unwrap_or(LEVEL_KNOWN),
     };
     // Masters of a lower level would ignore the suspension of the client keys.
-    let level = level.max(LEVEL_SUSPENSION);
+    let level = level.max(Feature::Suspension.level());
     let bootstrap = first_commands::bootstrap(config, cluster, restored_ms);
     apply_all(staged, [bootstrap, Command::SetLevel { level }])?;
     let settings = first_commands::initial_settings(config, staged.rows(), restored_ms)?;

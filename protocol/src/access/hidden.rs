@@ -1,8 +1,5 @@
 //! Hidden attributes, which no copy or restore can carry.
 
-/// The feature level from which the masters store hidden attributes and report the revision of an inode.
-pub const LEVEL_HIDDEN_ATTRIBUTES: u32 = 4;
-
 /// Begins the name of a hidden attribute **[format]**.
 ///
 /// A hidden attribute is set and removed like any other, but only a query that names it returns it, and the masters never copy

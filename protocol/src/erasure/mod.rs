@@ -21,8 +21,9 @@ pub use layout::{Layout, SHARD_ALIGNMENT, Scheme};
 
 use crate::ids::ReplicaNumber;
 
-/// The feature level from which chunks can be encoded.
-pub const LEVEL_ERASURE: u32 = 3;
+crate::features::released_levels! {
+    LEVEL_ERASURE = Erasure,
+}
 
 /// The replica number in a token for a *proxy*: a chunkserver that does not hold the requested bytes, but computes them from the
 /// shards of their stripe. No real replica has this number.

@@ -112,10 +112,10 @@ pub enum Request {
     },
     /// As [`Self::PutSmall`], for at most [`crate::limits::PUT_CHUNKS_MAX`] chunks of the same chain, whose bytes follow
     /// each other in the payload; answered with [`Response::SealedEach`]. Servers know it from
-    /// [`crate::hello::LEVEL_BATCHES`] on.
+    /// [`crate::Feature::Batches`] on.
     PutEach(Vec<SmallChunk>),
     /// Lists the records of the server's replicas in the order of their chunks; answered with [`Response::Replicas`]. For
-    /// operators only. Servers know it from [`crate::hello::LEVEL_SALVAGE`] on.
+    /// operators only. Servers know it from [`crate::Feature::Salvage`] on.
     ListReplicas {
         /// The chunk after which the page begins; from the first if `None`.
         after: Option<ChunkId>,
@@ -125,16 +125,16 @@ pub enum Request {
         limit: u32,
     },
     /// The hints for the chunks of a write request, which follows in the same message. It is sent only once the cluster has
-    /// [`crate::hello::LEVEL_HINTS`]. See [`Request::with_hints`] and [`Request::decode`].
+    /// [`crate::Feature::Hints`]. See [`Request::with_hints`] and [`Request::decode`].
     Hints(Vec<Hint>),
     /// As [`Self::Describe`], but answered with [`Response::Replica`], which includes the hint. Servers know it from
-    /// [`crate::hello::LEVEL_HINTS`] on.
+    /// [`crate::Feature::Hints`] on.
     DescribeReplica {
         /// The right to read the chunk.
         token: Token,
     },
     /// As [`Self::Read`], from a chunkserver that decodes on behalf of a waiting client. It is not throttled as repair is. Servers
-    /// know it from [`crate::erasure::LEVEL_ERASURE`] on.
+    /// know it from [`crate::Feature::Erasure`] on.
     ReadForClient {
         /// The right to read the shard.
         token: Token,

@@ -15,9 +15,8 @@ mod roots;
 mod tls;
 
 use gabion_protocol::keys::{KeyFile, KeyOwner};
-use gabion_protocol::messages::master::LEVEL_ACCESS;
 use gabion_protocol::net::{Connection, Dialer, dial};
-use gabion_protocol::{ErrorCode, WireError};
+use gabion_protocol::{ErrorCode, Feature, WireError};
 use gabion_tests::cluster::Access;
 use gabion_tests::command::{Outcome, Tool};
 use gabion_tests::{Cluster, DEADLINE, Plan, until};
@@ -34,7 +33,7 @@ fn start(plan: Plan) -> Cluster {
 
 fn wait_for_level(cluster: &Cluster) {
     until("the cluster can confine keys", DEADLINE, || {
-        (cluster.status().level >= LEVEL_ACCESS).then_some(())
+        (cluster.status().level >= Feature::Access.level()).then_some(())
     });
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gabion_client::{Error, ErrorCode, Ino, QueuedChange, WriteBackSession, on_behalf_of};
+use gabion_protocol::Feature;
 use gabion_protocol::limits::{BACKLOG_INODES_MAX, HOLDER_DELEGATIONS_MAX};
-use gabion_protocol::messages::master::LEVEL_STALL;
 use tokio::time::{sleep, sleep_until};
 
 use super::state::{State, WriteBack};
@@ -271,7 +271,7 @@ impl Sender<'_> {
 
     /// Lets other clients remove what the queue does not change, because that may be the only way to free space for it.
     async fn report_stall(&mut self) -> Result<(), Error> {
-        if self.has_reported_stall || !self.write_back.client.is_known_at_level(LEVEL_STALL) {
+        if self.has_reported_stall || !self.write_back.client.is_known_at_level(Feature::Stall.level()) {
             return Ok(());
         }
         let (inodes, directories) = self.write_back.state.lock().stall();

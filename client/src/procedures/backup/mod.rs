@@ -7,9 +7,8 @@ use std::path::Path;
 
 use futures_util::{StreamExt as _, stream};
 use gabion_protocol::health::checks::{MASTERS_BEHIND, RESTORE_OPEN};
-use gabion_protocol::hello::LEVEL_RECOVERY;
 use gabion_protocol::limits::BACKUP_PART_BYTES;
-use gabion_protocol::{mounts, text};
+use gabion_protocol::{Feature, mounts, text};
 
 use self::writer::BackupWriter;
 use super::Control;
@@ -215,7 +214,7 @@ async fn copy_files(export: &StateExport, writer: &BackupWriter) -> Result<u64, 
 
 /// Tells a cluster at the feature level `level` about the new backup.
 async fn record(operator: &Operator, level: u32, control: &Control) -> Result<(), Error> {
-    if level >= LEVEL_RECOVERY {
+    if level >= Feature::Recovery.level() {
         return operator.record_backup().await;
     }
     control.note(

@@ -15,7 +15,7 @@ mod scan;
 mod stripes;
 
 use futures_util::StreamExt as _;
-use gabion_protocol::hello::LEVEL_SALVAGE;
+use gabion_protocol::Feature;
 use gabion_protocol::limits::{REPLY_SLOTS, SALVAGED_STRIPES_MAX};
 
 use super::Control;
@@ -176,8 +176,11 @@ pub async fn count_lost_stripes(client: &Client, options: &Options, control: &Co
 /// Fails if the cluster cannot salvage files, or if they could not be put where they are wanted.
 async fn check_cluster(client: &Client, to: &FsPath) -> Result<(), Error> {
     let level = client.operator().status().await?.level;
-    if level < LEVEL_SALVAGE {
-        let message = format!("salvage requires feature level {LEVEL_SALVAGE}, but the cluster is at level {level}");
+    if level < Feature::Salvage.level() {
+        let message = format!(
+            "salvage requires feature level {}, but the cluster is at level {level}",
+            Feature::Salvage.level()
+        );
         let help = "upgrade all servers, then run `gabion admin upgrade finish --apply`";
         return Err(Error::refused(ErrorCode::WrongVersion, message, help));
     }

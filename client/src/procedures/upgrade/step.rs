@@ -3,7 +3,7 @@
 //! The order is that of etcd and HDFS. Masters come first, because an older master does not know a newer server's requests. The
 //! leader is the last of them, so that leadership changes only once. Chunkservers follow, one at a time.
 
-use gabion_protocol::hello::LEVEL_PROGRAMS;
+use gabion_protocol::Feature;
 use gabion_protocol::messages::master::Program;
 
 /// A release of Gabion. Later ones compare as greater.
@@ -17,7 +17,7 @@ pub(crate) struct Release {
 impl Release {
     /// Stands for the releases that cannot report their version.
     pub(crate) const UNREPORTED: Self = Self {
-        level: LEVEL_PROGRAMS - 1,
+        level: Feature::Programs.level() - 1,
         version: [0, 1, 0],
     };
 

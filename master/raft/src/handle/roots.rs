@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use gabion_protocol::Feature;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::Kind;
 use gabion_protocol::ids::MasterId;
-use gabion_protocol::messages::master::{HeldRoots, LEVEL_ROOTS, MasterRoots};
+use gabion_protocol::messages::master::{HeldRoots, MasterRoots};
 
 use crate::handle::RaftHandle;
 use crate::network::connections::{PeerConnections, Purpose};
@@ -37,7 +38,7 @@ impl RaftHandle {
         let keyring = &self.0.links.local.keyring;
         let exchange = async {
             let connection = self.0.links.connect(id, node, Purpose::Control).await?;
-            if connection.peer().introduction.level < LEVEL_ROOTS {
+            if connection.peer().introduction.level < Feature::Roots.level() {
                 return Err(WireError::new(ErrorCode::WrongVersion, "it runs an older release"));
             }
             let request = Request::Roots(keyring.report());

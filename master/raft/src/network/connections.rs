@@ -13,10 +13,11 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, Shared};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt as _};
+use gabion_protocol::Feature;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::Kind;
 use gabion_protocol::health::Overview;
-use gabion_protocol::hello::{LEVEL_PROGRAMS, PeerInfo, Target};
+use gabion_protocol::hello::{PeerInfo, Target};
 use gabion_protocol::ids::{ClusterId, Incarnation, Timeline};
 use gabion_protocol::keys::{FIRST_ROOT, Identity, Role};
 use gabion_protocol::messages::master::{HeldRoots, Program};
@@ -335,7 +336,7 @@ impl PeerConnections {
     pub(crate) async fn ask_program(self: &Arc<Self>, (id, node): (u64, &MasterNode)) -> Result<Program, WireError> {
         let connection = self.connect(id, node, Purpose::Control).await?;
         let level = connection.peer().introduction.level;
-        if level < LEVEL_PROGRAMS {
+        if level < Feature::Programs.level() {
             return Ok(Program::from_level(level));
         }
         let answer = connection.call(Kind::RaftRequest, &Request::Program, Bytes::new(), Duration::MAX);

@@ -121,13 +121,13 @@ pub(crate) enum Request {
     HeartbeatView,
     /// Asks the leader for its overview of the cluster.
     Overview,
-    /// Asks which program the master runs. Known from [`gabion_protocol::hello::LEVEL_PROGRAMS`] on.
+    /// Asks which program the master runs. Known from [`gabion_protocol::Feature::Programs`] on.
     Program,
     /// Reports the sender's addresses and settings, and asks for those of the receiver. Known from
-    /// [`gabion_protocol::hello::LEVEL_SETTINGS`] on.
+    /// [`gabion_protocol::Feature::Settings`] on.
     Profile(Profile),
     /// Reports the sender's root keys, and asks for those of the receiver. Known from
-    /// [`gabion_protocol::messages::master::LEVEL_ROOTS`] on.
+    /// [`gabion_protocol::Feature::Roots`] on.
     Roots(HeldRoots),
 }
 

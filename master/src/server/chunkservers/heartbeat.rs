@@ -16,15 +16,14 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use gabion_protocol::Feature;
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::hello::{PeerInfo, cluster_level_for_chunkserver};
 use gabion_protocol::ids::{Epoch, Incarnation, ServerId};
 use gabion_protocol::keys::{FIRST_ROOT, Identity};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{
-    Damage, Heartbeat, LEVEL_DISK_BALANCE, Order, OrderResult, Registration, Response,
-};
+use gabion_protocol::messages::master::{Damage, Heartbeat, Order, OrderResult, Registration, Response};
 use gabion_protocol::process::monotonic;
 use tokio::time::{Instant, timeout_at};
 
@@ -215,7 +214,7 @@ impl Master {
                 .into_iter()
                 .take(ORDERS_MAX.saturating_sub(orders.len()));
             orders.extend(rereads.map(|(chunk, replica)| Order::Verify { chunk, replica }));
-            if heartbeat.load.disks_ok > 1 && servers.level >= LEVEL_DISK_BALANCE {
+            if heartbeat.load.disks_ok > 1 && servers.level >= Feature::DiskBalance.level() {
                 orders.extend(self.disk_balance_order(server));
             }
             let others = before(

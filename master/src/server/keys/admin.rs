@@ -1,10 +1,11 @@
 //! Answers operators' requests about keys and the audit trail.
 
+use gabion_protocol::Feature;
 use gabion_protocol::error::WireError;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{LIST_PAGE_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{AuditQuery, KeyChange, KeyList, KeyRequest, LEVEL_ACCESS, Response};
+use gabion_protocol::messages::master::{AuditQuery, KeyChange, KeyList, KeyRequest, Response};
 use gabion_protocol::process::wall_ms;
 
 use super::plan;
@@ -28,7 +29,8 @@ impl Master {
         operator: &Identity,
         request: KeyRequest,
     ) -> Result<Response, WireError> {
-        self.require_level(LEVEL_ACCESS, "cannot manage keys").await?;
+        self.require_level(Feature::Access.level(), "cannot manage keys")
+            .await?;
         // The answer must include the keys that have only just connected.
         self.record_key_uses().await?;
         match request {
@@ -83,9 +85,10 @@ impl Master {
     /// Returns a page of the audit trail.
     ///
     /// # Errors
-    /// A refusal below [`LEVEL_ACCESS`], where an empty page would say that nothing has happened; or a redirect to the leader.
+    /// A refusal below [`Feature::Access`], where an empty page would say that nothing has happened; or a redirect to the leader.
     pub(in crate::server) async fn audit_page(&self, query: AuditQuery) -> Result<Response, WireError> {
-        self.require_level(LEVEL_ACCESS, "cannot read the audit trail").await?;
+        self.require_level(Feature::Access.level(), "cannot read the audit trail")
+            .await?;
         let read = move |view: &View| Ok(Response::Audit(audit::page(view, &query, wall_ms(), PAGE_BYTES)?));
         read_many(self.view().await?, read).await
     }

@@ -5,11 +5,10 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
+use gabion_protocol::Feature;
 use gabion_protocol::error::WireError;
 use gabion_protocol::keys::{Identity, Key, Role};
-use gabion_protocol::messages::master::{
-    KeyChange, LEVEL_REVOCATIONS, RecoveryAnswer, Response, RevocationList, RevocationReport,
-};
+use gabion_protocol::messages::master::{KeyChange, RecoveryAnswer, Response, RevocationList, RevocationReport};
 
 use crate::server::operators::events::note_event;
 use crate::server::shared::Master;
@@ -42,7 +41,7 @@ impl Master {
     /// A redirect to the leader.
     pub(in crate::server) async fn revocation_report(&self, report: RevocationReport) -> Result<Response, WireError> {
         self.leading()?;
-        if !self.has_seen_level(LEVEL_REVOCATIONS).await? {
+        if !self.has_seen_level(Feature::Revocations.level()).await? {
             return Ok(Response::Done);
         }
         let memory = &self.memory.keys;

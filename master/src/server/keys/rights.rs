@@ -2,10 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
+use gabion_protocol::Feature;
 use gabion_protocol::error::WireError;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::AUDIT_USER_BYTES_MAX;
-use gabion_protocol::messages::master::{CommandFields, LEVEL_ACCESS};
+use gabion_protocol::messages::master::CommandFields;
 use gabion_protocol::text::cut;
 
 use super::revocation::revoked;
@@ -51,7 +52,7 @@ impl Master {
         user: Option<&str>,
         fields: CommandFields,
     ) -> Result<CommandSource, WireError> {
-        if fields.level().is_none() && !self.has_seen_level(LEVEL_ACCESS).await? {
+        if fields.level().is_none() && !self.has_seen_level(Feature::Access.level()).await? {
             return Ok(CommandSource::Anonymous);
         }
         let sender = Sender {

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use gabion_protocol::Feature;
 use gabion_protocol::error::WireError;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::BATCH_ROWS_MAX;
-use gabion_protocol::messages::master::{ConnectionKind, LEVEL_ACCESS};
+use gabion_protocol::messages::master::ConnectionKind;
 use gabion_protocol::net::Peer;
 use gabion_protocol::process::{monotonic, wall_ms};
 
@@ -61,13 +62,13 @@ impl Worker for KeyUseLog {
 }
 
 impl Master {
-    /// Logs the uses of keys that are new, or were last logged an hour ago. Does nothing below [`LEVEL_ACCESS`].
+    /// Logs the uses of keys that are new, or were last logged an hour ago. Does nothing below [`Feature::Access`].
     ///
     /// # Errors
     /// A redirect to the leader.
     pub(in crate::server) async fn record_key_uses(&self) -> Result<(), WireError> {
         let due = self.memory.keys.uses.lock().due(monotonic(), wall_ms());
-        if due.is_empty() || read::level(&*self.grant_rows().await?)? < LEVEL_ACCESS {
+        if due.is_empty() || read::level(&*self.grant_rows().await?)? < Feature::Access.level() {
             return Ok(());
         }
         for batch in due.chunks(BATCH_ROWS_MAX) {

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use gabion_protocol::Feature;
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::health::AccessFacts;
-use gabion_protocol::hello::LEVEL_TLS;
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{KeyInfo, PlainKey, Response, TlsStatus};
@@ -66,7 +66,7 @@ impl Master {
         let cluster = &self.config.cluster;
         if self.refresh_settings(self.raft.stale_view().await).await.is_err()
             && cluster.tls != TlsMode::Off
-            && cluster.level.is_none_or(|level| level >= LEVEL_TLS)
+            && cluster.level.is_none_or(|level| level >= Feature::Tls.level())
         {
             self.tls.be_cautious();
         }
@@ -79,7 +79,7 @@ impl Master {
     pub(super) async fn tls_status(&self) -> Result<TlsStatus, WireError> {
         let cluster = self.refresh_settings(self.view().await?).await?;
         let mut servers = self.server_programs().await?;
-        servers.retain(|server| server.is_too_old(LEVEL_TLS));
+        servers.retain(|server| server.is_too_old(Feature::Tls.level()));
         servers.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(TlsStatus {
             mode: cluster.tls().mode,
@@ -133,7 +133,7 @@ impl Master {
         }
         let cannot = format!("cannot set the TLS mode to {mode}");
         check_servers(&cannot, &status)?;
-        self.require_level(LEVEL_TLS, &cannot).await?;
+        self.require_level(Feature::Tls.level(), &cannot).await?;
         if mode == TlsMode::Require && !force {
             check_keys(&cannot, &status)?;
         }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use gabion_protocol::Feature;
 use gabion_protocol::error::WireError;
 use gabion_protocol::keys::{FIRST_ROOT, Identity};
-use gabion_protocol::messages::master::LEVEL_ROOTS;
 
 use super::plan::{Users, is_better_leader};
 use crate::server::shared::{Master, read_many};
@@ -37,7 +37,7 @@ impl Worker for RootReports {
     async fn round(&mut self, master: &Master, round: &mut Round) -> Result<(), WireError> {
         if !master.keys.ring.has_later_root() {
             round.finish();
-        } else if master.has_seen_level(LEVEL_ROOTS).await? {
+        } else if master.has_seen_level(Feature::Roots.level()).await? {
             master.raft.survey_roots().await;
         }
         Ok(())
@@ -66,7 +66,7 @@ impl Master {
     pub(in crate::server) async fn check_root(&self, identity: &Identity) -> Result<(), WireError> {
         self.keys.ring.check_not_retired(identity)?;
         let root = identity.name_and_root().1;
-        if root == FIRST_ROOT || self.has_seen_level(LEVEL_ROOTS).await? {
+        if root == FIRST_ROOT || self.has_seen_level(Feature::Roots.level()).await? {
             return Ok(());
         }
         // A new master does not know the level yet, and has nothing to serve but its own status.
@@ -76,7 +76,7 @@ impl Master {
         // The rows of a follower may be behind.
         self.leading()?;
         let cannot = format!("cannot accept a key that was issued from root key {root}");
-        Box::pin(self.require_level(LEVEL_ROOTS, &cannot)).await
+        Box::pin(self.require_level(Feature::Roots.level(), &cannot)).await
     }
 
     /// A leader can neither admit the users of a root key that it lacks, nor sign tokens for them. This happens to a master that

@@ -4,11 +4,11 @@
 //! the path that gives the key the most rights. An inode that the key cannot see is reported as gone, so that the answer does not
 //! reveal whether it exists.
 
+use gabion_protocol::Feature;
 use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use gabion_protocol::access::{Reach, Right, S3_SECRET_ATTRIBUTE};
 use gabion_protocol::ids::{ChunkId, Ino};
 use gabion_protocol::limits::DEPTH_MAX;
-use gabion_protocol::messages::master::LEVEL_ACCESS;
 use gabion_protocol::path::FsPath;
 
 use super::keys;
@@ -98,7 +98,7 @@ pub(crate) fn allows(rows: &dyn Rows, ino: Ino, right: Right) -> Result<bool, Ro
 /// Stores the last path of an inode that is kept after it was unlinked. Without restricted keys nobody would read the row, so
 /// it is then stored only for a file that `is_kept_open`, which may outlast the first grant.
 pub(crate) fn remember_path(tx: &mut Tx<'_>, ino: Ino, path: &FsPath, is_kept_open: bool) -> Result<(), RowsError> {
-    if tx.world.level >= LEVEL_ACCESS && (is_kept_open || keys::policy(tx.rows())?.is_some()) {
+    if tx.world.level >= Feature::Access.level() && (is_kept_open || keys::policy(tx.rows())?.is_some()) {
         tx.put(&FormerPathKey(ino), &FormerPath(path.clone()));
     }
     Ok(())

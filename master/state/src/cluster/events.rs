@@ -6,6 +6,7 @@
 //!
 //! The numbers of events are consecutive, except that a restore makes them jump to the range of its timeline.
 
+use gabion_protocol::Feature;
 use gabion_protocol::health::{Event, EventPage, EventsFrom, Severity};
 use gabion_protocol::ids::{StateTime, Timeline};
 use gabion_protocol::limits::{EVENT_KEEP_MS, EVENTS_MAX, EVENTS_PAGE, FINDING_DETAILS_MAX, HEALTH_TEXT_BYTES_MAX};
@@ -18,7 +19,7 @@ use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
 
 /// The feature level from which on events are kept.
-pub const LEVEL: u32 = 2;
+pub const LEVEL: u32 = Feature::Events.level();
 /// Most open findings, and most mutes: several times the number of checks.
 const CODES_MAX: usize = 64;
 /// Daily samples of the bytes in use that are kept.

@@ -15,7 +15,6 @@
 //! A released level is closed: what a later release adds to commands, their outcomes or rows needs the next one.
 
 use gabion_protocol::Feature;
-use gabion_protocol::messages::master::{LEVEL_ACCESS, LEVEL_LOCKS, LEVEL_ROOTS, LEVEL_SUSPENSION};
 
 use super::{deadlines, events, settings};
 use crate::commands::client_command::rules;
@@ -41,15 +40,15 @@ impl Command {
             // These two set the level, so they cannot depend on it.
             Self::Bootstrap(_) | Self::SetLevel { .. } => 0,
             Self::Client(request) => rules(&request.op).level,
-            Self::ClientAs { request, .. } => rules(&request.op).level.max(LEVEL_ACCESS),
+            Self::ClientAs { request, .. } => rules(&request.op).level.max(Feature::Access.level()),
             Self::ClientWithFields { request, fields, .. } => {
                 let level = fields.level().unwrap_or(Feature::Envelope.level());
                 rules(&request.op).level.max(level)
             }
-            Self::ChangeKeys { .. } | Self::KeysUsed(_) => LEVEL_ACCESS,
-            Self::RegisterServerWithRoot { .. } | Self::RetireRoots { .. } => LEVEL_ROOTS,
-            Self::Locks(_) => LEVEL_LOCKS,
-            Self::Erasure(_) => gabion_protocol::erasure::LEVEL_ERASURE,
+            Self::ChangeKeys { .. } | Self::KeysUsed(_) => Feature::Access.level(),
+            Self::RegisterServerWithRoot { .. } | Self::RetireRoots { .. } => Feature::Roots.level(),
+            Self::Locks(_) => Feature::Locks.level(),
+            Self::Erasure(_) => Feature::Erasure.level(),
             Self::Tick { .. }
             | Self::RegisterServer { .. }
             | Self::ReplicasDropped { .. }
@@ -76,8 +75,8 @@ impl Command {
             Self::Merge(CompactionStep::Gather { .. }) => GATHER_LEVEL,
             Self::ExtendUnlinked { .. } | Self::ReclaimEarly { .. } => deadlines::READERS_LEVEL,
             Self::RecordEvent { .. } => events::LEVEL,
-            Self::Recovery(RecoveryStep::Resume { .. }) => LEVEL_SUSPENSION,
-            Self::Recovery(_) => gabion_protocol::hello::LEVEL_RECOVERY,
+            Self::Recovery(RecoveryStep::Resume { .. }) => Feature::Suspension.level(),
+            Self::Recovery(_) => Feature::Recovery.level(),
             Self::ChangeSetting { .. } => settings::LEVEL,
         }
     }

@@ -3,8 +3,8 @@
 //! Keys and values are text that only the leader interprets, so a new setting needs no new command. The defaults for files
 //! are the exception, because commands use them: they are stored as numbers, too.
 
+use gabion_protocol::Feature;
 use gabion_protocol::health::Event;
-use gabion_protocol::hello::LEVEL_SETTINGS;
 use gabion_protocol::limits::HEALTH_TEXT_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,7 @@ use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
 
 /// The feature level from which settings can be changed.
-pub const LEVEL: u32 = LEVEL_SETTINGS;
+pub const LEVEL: u32 = Feature::Settings.level();
 /// Most settings that can be stored: several times the number that exist.
 const SETTINGS_MAX: usize = 256;
 

@@ -4,13 +4,12 @@ use std::fmt::Display;
 
 use gabion_protocol::Feature;
 use gabion_protocol::access::Right;
-use gabion_protocol::hello::{LEVEL_FIRST, LEVEL_SALVAGE};
+use gabion_protocol::hello::LEVEL_FIRST;
 use gabion_protocol::ids::{Ino, RequestId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{
     AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, Edit, EditAction, FileChange,
-    HolderCommand, LEVEL_ATOMIC_CALLS, LEVEL_LOCKS, LEVEL_POSIX, LEVEL_STALL, LEVEL_WRITE_BACK, LinkChange, Logged,
-    QuotaChange, SizeHint, SpliceAt, Stage, TrashRef, TreeCopy, WriteBack,
+    HolderCommand, LinkChange, Logged, QuotaChange, SizeHint, SpliceAt, Stage, TrashRef, TreeCopy, WriteBack,
 };
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
@@ -159,7 +158,7 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             on("record chunks of upload ", upload).access(Anybody).needs_space().list("seals", seals.len())
         }
         Is::SealSparse { upload, seals, .. } => {
-            on("record chunks of upload ", upload).access(Anybody).needs_space().list("seals", seals.len()).needs_level(2)
+            on("record chunks of upload ", upload).access(Anybody).needs_space().list("seals", seals.len()).needs_level(Feature::Holes.level())
         }
         Is::Commit { upload, seals, .. } => {
             on("commit upload ", upload).access(Paths).needs_space().list("seals", seals.len())
@@ -205,7 +204,7 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         Is::Link(LinkChange::Make { path, .. }) => on("create the symlink ", path).writes(path).needs_space(),
         Is::Link(LinkChange::SetAttributes { path, .. }) => on("change ", path).writes(path).needs_space(),
         Is::Link(LinkChange::ChangeAttributes { path, change }) => {
-            on("change ", path).writes(path).needs_space().needs_level(2).needs_level(attribute_level(change))
+            on("change ", path).writes(path).needs_space().needs_level(Feature::Edits.level()).needs_level(attribute_level(change))
         }
         Is::ChangeFile(FileChange { file, what, .. }) => match what {
             Change::Splice { at: SpliceAt::End | SpliceAt::Offset(_), seals, .. } => {
@@ -224,7 +223,7 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
                 _ => on("apply a list of changes", &"").access(Paths),
             };
             rules.needs_space = mutations.iter().any(|mutation| edit_rules(&mutation.edit).needs_space);
-            mutations.iter().map(|mutation| edit_rules(&mutation.edit).level).fold(rules, Rules::needs_level).needs_level(LEVEL_POSIX)
+            mutations.iter().map(|mutation| edit_rules(&mutation.edit).level).fold(rules, Rules::needs_level).needs_level(Feature::Posix.level())
         }
 
         // The rows of holders are limited and temporary, and a program may need a lock before it can delete files.
@@ -234,20 +233,20 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             HolderCommand::Join(holder) => on("open a session for holder ", holder).access(Anybody),
             HolderCommand::Close(holder) => on("end holder ", holder).access(Anybody),
         }
-        .needs_level(LEVEL_LOCKS),
+        .needs_level(Feature::Locks.level()),
         Is::WriteBack(step) => match step {
             // A mount should not begin to queue changes that the masters have no space for.
             WriteBack::Delegate { directory, .. } => on("delegate directory ", directory).access(Inode(*directory, Right::Write)).needs_space(),
             WriteBack::Return { .. } => on("return delegated directories", &"").access(Anybody),
             WriteBack::Reserve { .. } => on("reserve inode numbers", &"").access(Somewhere(Right::Write)),
-            WriteBack::Stall { .. } => on("report a stalled queue", &"").access(Anybody).needs_level(LEVEL_STALL),
+            WriteBack::Stall { .. } => on("report a stalled queue", &"").access(Anybody).needs_level(Feature::Stall.level()),
             WriteBack::Store { mutations, .. } => {
                 let mut rules = on("store the queued changes", &"").access(Paths);
                 rules.needs_space = mutations.iter().any(|queued| edit_rules(&queued.mutation.edit).needs_space);
                 mutations.iter().map(|queued| edit_rules(&queued.mutation.edit).level).fold(rules, Rules::needs_level)
             }
         }
-        .needs_level(LEVEL_WRITE_BACK),
+        .needs_level(Feature::WriteBack.level()),
 
         // A report adds one row for each damaged replica at most, and integrity must not wait for space. It deletes nothing,
         // so any reader may send it.
@@ -265,7 +264,7 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             }
             None => on("salvage files", &""),
         }
-        .needs_space().needs_level(LEVEL_SALVAGE).for_operators("salvage files")
+        .needs_space().needs_level(Feature::Salvage.level()).for_operators("salvage files")
         .list("extents", steps.iter().map(|step| step.extents.len()).sum()),
         // Chunkservers are the operator's.
         Is::SetCondition { server, change, .. } => match change {
@@ -283,10 +282,10 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
 #[rustfmt::skip]
 fn edit_rules(edit: &Edit) -> Rules<'_> {
     fn on<'a>(words: &'static str, object: &'a dyn Display) -> Rules<'a> {
-        Rules::new(words, object).needs_level(2)
+        Rules::new(words, object).needs_level(Feature::Edits.level())
     }
     fn posix<'a>(words: &'static str, object: &'a dyn Display) -> Rules<'a> {
-        Rules::new(words, object).needs_level(LEVEL_POSIX).needs_space()
+        Rules::new(words, object).needs_level(Feature::Posix.level()).needs_space()
     }
     match &edit.action {
         EditAction::Mkdir { .. } | EditAction::Symlink { .. } | EditAction::CreateFile { .. } => on("create ", &edit.path).needs_space(),
@@ -305,7 +304,7 @@ fn edit_rules(edit: &Edit) -> Rules<'_> {
         EditAction::CreateUnnamed { .. } => posix("create an unnamed file in directory ", &edit.base),
         EditAction::Exchange { other, .. } => posix("exchange ", other).and(" and ", &edit.path),
         EditAction::Share(_) => posix("copy into file ", &edit.base),
-        EditAction::Allocate(_) | EditAction::Claim => on("change file ", &edit.base).needs_level(LEVEL_ATOMIC_CALLS),
+        EditAction::Allocate(_) | EditAction::Claim => on("change file ", &edit.base).needs_level(Feature::AtomicCalls.level()),
     }
     .writes(&edit.path)
     .needs_level(edit.options.attributes.changes.iter().map(attribute_level).max().unwrap_or(LEVEL_FIRST))
@@ -318,7 +317,7 @@ fn attribute_level(change: &AttributeChange) -> u32 {
         AttributeChange::Create { .. }
         | AttributeChange::Replace { .. }
         | AttributeChange::DropPrivileges
-        | AttributeChange::InheritGroup => LEVEL_ATOMIC_CALLS,
+        | AttributeChange::InheritGroup => Feature::AtomicCalls.level(),
         AttributeChange::RequireRevision(_) => Feature::HiddenAttributes.level(),
     }
 }

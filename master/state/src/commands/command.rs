@@ -180,7 +180,7 @@ pub enum Command {
         event: Event,
     },
     /// A client's command with its sender, whose rights are checked when the command is applied. From
-    /// [`gabion_protocol::messages::master::LEVEL_ACCESS`] on, it is logged in place of [`Self::Client`].
+    /// [`gabion_protocol::Feature::Access`] on, it is logged in place of [`Self::Client`].
     ClientAs {
         /// Who sent the command.
         sender: Sender,

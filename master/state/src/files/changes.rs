@@ -11,6 +11,7 @@
 //! Invariants: a log entry changes a bounded number of extents; only a file that hangs under the root or is kept
 //! open changes; the totals of the directories above count its current length.
 
+use gabion_protocol::Feature;
 use gabion_protocol::checksum::{self, RunningCrc};
 use gabion_protocol::ids::{Ino, SessionId};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, FILE_BYTES_MAX};
@@ -27,9 +28,6 @@ use crate::recovery::restored;
 use crate::replication::{chunks, replicas};
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
-
-/// The feature level from which on a file's generation wraps around. Below it, the generation stops at its maximum.
-const WRAP_LEVEL: u32 = 3;
 
 /// Changes a file, after checking the write lease where the change needs that.
 pub(crate) fn run(
@@ -341,7 +339,7 @@ pub(crate) fn update(
     if cleared > 0 {
         compaction::mark_overwritten(tx, file, content)?;
     }
-    inode.generation = match tx.world.level >= WRAP_LEVEL {
+    inode.generation = match tx.world.level >= Feature::GenerationWrap.level() {
         // Clients take generation 0 for a file that has not changed since its upload.
         true => restored::generation_after(tx, file, inode.generation)
             .checked_add(1)

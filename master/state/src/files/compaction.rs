@@ -18,6 +18,7 @@
 
 mod replacements;
 
+use gabion_protocol::Feature;
 use gabion_protocol::ids::{ChunkId, Ino, ServerId, StateTime};
 use gabion_protocol::limits::{CHUNK_BYTES_MAX, COMPACTION_INPUTS_MAX, COMPACTIONS_MAX};
 use gabion_protocol::messages::master::Seal;
@@ -38,7 +39,7 @@ pub use crate::commands::plans::{CompactionPlan, CompactionStep, GatherPlan};
 /// The fewest adjacent extents that are worth merging. With fewer, reads are fast enough.
 pub const RUN_MIN: usize = 8;
 /// The feature level from which on a compaction may take extents that are not adjacent, and survives writes to some of them.
-pub const GATHER_LEVEL: u32 = 3;
+pub const GATHER_LEVEL: u32 = Feature::Gather.level();
 
 impl GatherPlan {
     /// Returns the step that begins the compaction at the feature level `level`. Below [`GATHER_LEVEL`], the plan must have

@@ -7,6 +7,7 @@
 //!
 //! All this needs feature level 2: below it such an upload fails.
 
+use gabion_protocol::Feature;
 use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::UploadOptions;
@@ -22,12 +23,9 @@ use crate::namespace::targets::Place;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, if_allowed};
 
-/// The first feature level that has these rows.
-const LEVEL: u32 = 2;
-
 /// Records the directory that the upload `ino` to `path` will appear in.
 pub(crate) fn record(tx: &mut Tx<'_>, ino: Ino, path: &FsPath, options: &UploadOptions) -> Result<(), RowsError> {
-    if tx.world.level < LEVEL {
+    if tx.world.level < Feature::UploadTargets.level() {
         return Ok(());
     }
     match find(tx.rows(), path, options.replace)? {

@@ -1,7 +1,8 @@
 //! Owner, group and extended attributes of files, directories and symlinks. They belong to the inode: renames, the
 //! trash and restoring keep them, and a file that replaces another has its own.
 
-use gabion_protocol::access::hidden::{HIDDEN_PREFIX, LEVEL_HIDDEN_ATTRIBUTES};
+use gabion_protocol::Feature;
+use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits;
 use gabion_protocol::messages::master::{AttributeChange, without_privileges};
@@ -108,7 +109,9 @@ fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange, l
         | AttributeChange::Create { name, value }
         | AttributeChange::Replace { name, value } => {
             let hidden = name.strip_prefix(HIDDEN_PREFIX);
-            let chosen = hidden.filter(|_| level >= LEVEL_HIDDEN_ATTRIBUTES).unwrap_or(name);
+            let chosen = hidden
+                .filter(|_| level >= Feature::HiddenAttributes.level())
+                .unwrap_or(name);
             if chosen.is_empty() || name.len() > limits::NAME_BYTES_MAX || chosen.contains('\0') {
                 return Err(Refusal::AttributeName.into());
             }

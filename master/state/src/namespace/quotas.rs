@@ -11,10 +11,11 @@
 //! Invariants: what a directory holds and has reserved grows only up to its quota, and can only shrink if it is above
 //! that already; a reservation lives as long as its upload, and no longer than the upload's lease.
 
+use gabion_protocol::Feature;
 use gabion_protocol::access::{Reach, Right};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
-use gabion_protocol::messages::master::{LEVEL_POSIX, QuotaChange, QuotaReport, QuotaUse, SizeHint};
+use gabion_protocol::messages::master::{QuotaChange, QuotaReport, QuotaUse, SizeHint};
 use gabion_protocol::path::FsPath;
 
 use super::symlinks::{self, FinalSymlink};
@@ -100,7 +101,7 @@ pub(crate) fn check(tx: &Tx<'_>) -> Result<(), ApplyError> {
                 continue;
             };
             // A removed directory grows with a file that it has a hard link to. Its quota must not stop writes to that file.
-            if tx.world.level >= LEVEL_POSIX && way_up(tx.rows(), directory)?.is_none() {
+            if tx.world.level >= Feature::Posix.level() && way_up(tx.rows(), directory)?.is_none() {
                 continue;
             }
             let left = limit.saturating_sub(before);

@@ -11,9 +11,10 @@
 
 use std::cmp::Reverse;
 
+use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits;
-use gabion_protocol::messages::master::{AuditAction, LEVEL_ATOMIC_CALLS, TrashId, TrashRef};
+use gabion_protocol::messages::master::{AuditAction, TrashId, TrashRef};
 use gabion_protocol::path::FsPath;
 
 use super::names;
@@ -102,7 +103,9 @@ fn stays_open(tx: &Tx<'_>, ino: Ino, inode: &Inode) -> Result<bool, RowsError> {
     let can_be_copied = inode
         .file()
         .is_some_and(|file| file.extents <= limits::COPY_EXTENTS_MAX as u64);
-    Ok(tx.world.level >= LEVEL_ATOMIC_CALLS && can_be_copied && unlinked::is_kept_open(tx.rows(), ino, tx.now())?)
+    Ok(tx.world.level >= Feature::AtomicCalls.level()
+        && can_be_copied
+        && unlinked::is_kept_open(tx.rows(), ino, tx.now())?)
 }
 
 /// Returns the key of a removal in the index by path.

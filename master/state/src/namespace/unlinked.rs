@@ -21,10 +21,10 @@
 //!
 //! Invariant: an unlinked inode is whole, unless it is in the index of `reclaim` and due.
 
+use gabion_protocol::Feature;
 use gabion_protocol::access::Right;
 use gabion_protocol::ids::{Ino, SessionId, StateTime};
 use gabion_protocol::limits::{DEPTH_MAX, KEEP_OPEN_MS, READ_GRACE_MS, SNAPSHOTS_MAX};
-use gabion_protocol::messages::master::LEVEL_POSIX;
 use gabion_protocol::path::FsPath;
 
 use super::totals::Weight;
@@ -124,7 +124,10 @@ pub(crate) fn take_unnamed(tx: &mut Tx<'_>, ino: Ino) -> Result<bool, RowsError>
 
 /// Deletes the index row of a file from [`keep_unnamed`], and returns whether there was one.
 fn remove_unnamed_row(tx: &mut Tx<'_>, ino: Ino) -> Result<bool, RowsError> {
-    match tx.get(&KeptOpenKey(ino))?.filter(|_| tx.world.level >= LEVEL_POSIX) {
+    match tx
+        .get(&KeptOpenKey(ino))?
+        .filter(|_| tx.world.level >= Feature::Posix.level())
+    {
         Some(KeptOpen { until: deadline, .. }) => tx.remove(&UnlinkedKey { deadline, ino }),
         None => Ok(false),
     }

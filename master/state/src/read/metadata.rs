@@ -1,12 +1,13 @@
 //! Entries together with their versions, times and attributes.
 
-use gabion_protocol::access::hidden::{HIDDEN_PREFIX, LEVEL_HIDDEN_ATTRIBUTES};
+use gabion_protocol::Feature;
+use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
-    AttributeFilter, Attributes, Computed, ComputedFields, FileTime, LEVEL_POSIX, Metadata, MetadataPage,
-    MetadataQuery, MetadataRead, PosixStat,
+    AttributeFilter, Attributes, Computed, ComputedFields, FileTime, Metadata, MetadataPage, MetadataQuery,
+    MetadataRead, PosixStat,
 };
 use gabion_protocol::path::FsPath;
 
@@ -39,7 +40,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     } = *place;
     let mut entry = place.entry(rows, name)?;
     let parent = Some(inode.parent.ino).filter(|parent| ![ino, Parent::NOWHERE].contains(parent));
-    let has_posix = filter.wants(Computed::Posix) && lookup::level(rows)? >= LEVEL_POSIX;
+    let has_posix = filter.wants(Computed::Posix) && lookup::level(rows)? >= Feature::Posix.level();
     if is_bare {
         let time = FileTime::from_ms(entry.modified_ms);
         let stat = PosixStat {
@@ -81,7 +82,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     // other clients see the directories below it too.
     let has_stamp = has_stamp && !matches!(key::get(rows, &DelegationKey(ino))?, Some(Delegation::Here { .. }));
     let has_stamp = has_stamp && !backlogs::exist(rows)?;
-    let has_revision = filter.wants(Computed::Revision) && lookup::level(rows)? >= LEVEL_HIDDEN_ATTRIBUTES;
+    let has_revision = filter.wants(Computed::Revision) && lookup::level(rows)? >= Feature::HiddenAttributes.level();
     let computed = ComputedFields {
         entries_stamp: has_stamp.then(|| rows.entries_stamp(ino)).flatten(),
         hole_bytes: holes.filter(|holes| *holes > 0 && filter.wants(Computed::HoleBytes)),

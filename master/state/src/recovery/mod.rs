@@ -13,10 +13,10 @@ mod missing;
 pub mod restored;
 pub mod salvage;
 
+use gabion_protocol::Feature;
 use gabion_protocol::health::Event;
 use gabion_protocol::ids::{ReplicaId, ServerId, Timeline};
 use gabion_protocol::keys::Identity;
-use gabion_protocol::messages::master::LEVEL_SUSPENSION;
 use serde::{Deserialize, Serialize};
 
 pub use adoption::is_adoptable;
@@ -141,7 +141,7 @@ fn begin(tx: &mut Tx<'_>, timeline: Timeline, restored_ms: i64, state_of_ms: Opt
         removed_servers,
     };
     tx.put(&RestoreKey, &restore);
-    if tx.world.level >= LEVEL_SUSPENSION {
+    if tx.world.level >= Feature::Suspension.level() {
         // Access may have been closed since the rows were written.
         tx.put(&SuspensionKey, &Suspension);
         // Programs that follow the audit trail or the events ask for the numbers above the last one that they have seen.

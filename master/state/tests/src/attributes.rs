@@ -1,6 +1,6 @@
 //! Owner, group and extended attributes.
 
-use gabion_protocol::access::hidden::LEVEL_HIDDEN_ATTRIBUTES;
+use gabion_protocol::Feature;
 use gabion_protocol::limits::{ATTRIBUTES_BYTES_MAX, NAME_BYTES_MAX};
 use gabion_protocol::messages::master::{
     AttributeChange, AttributeFilter, Attributes, ChangeOptions, Edit, EditAction, Metadata, QuotaChange, QuotaLimits,
@@ -147,14 +147,14 @@ fn edit(at: &str, action: EditAction, options: ChangeOptions) -> ClientCommand {
 #[test]
 fn a_hidden_attribute_is_neither_listed_nor_copied() {
     let mut machine = Machine::new();
-    raise_level(&mut machine, LEVEL_HIDDEN_ATTRIBUTES - 1);
+    raise_level(&mut machine, Feature::HiddenAttributes.level() - 1);
     let mut client = Client::new(&machine, 1);
     let file = client.put(&mut machine, "/d/f", 1).ino;
     let hide = set("/d/f", HIDDEN, &[1; ATTRIBUTES_BYTES_MAX - HIDDEN.len()]);
     assert_eq!(client.refused(&mut machine, hide.clone()), ErrorCode::InvalidArgument);
     assert!(!inspect(&machine, "/d/f").has_revision());
 
-    raise_level(&mut machine, LEVEL_HIDDEN_ATTRIBUTES);
+    raise_level(&mut machine, Feature::HiddenAttributes.level());
     entry(client.run(&mut machine, hide));
     let one_more = set("/d/f", "\0hidden:b", b"");
     assert_eq!(client.refused(&mut machine, one_more), ErrorCode::LimitExceeded);
@@ -199,7 +199,7 @@ fn a_hidden_attribute_is_neither_listed_nor_copied() {
 #[test]
 fn an_edit_that_requires_a_revision_fails_after_any_change() {
     let mut machine = Machine::new();
-    raise_level(&mut machine, LEVEL_HIDDEN_ATTRIBUTES);
+    raise_level(&mut machine, Feature::HiddenAttributes.level());
     let mut client = Client::new(&machine, 1);
     let touch = ClientCommand::SetAttributes {
         path: path("/d"),

@@ -1,8 +1,9 @@
 //! File locks: two holders are never granted conflicting ranges, and a holder that has ended changes nothing.
 
+use gabion_protocol::Feature;
 use gabion_protocol::access::Right;
 use gabion_protocol::locks::{LockClass, LockRange, LockRanges, LockTarget};
-use gabion_protocol::messages::master::{GrantChange, HOLDER_SEQUENCE_FIRST, HolderCommand, KeyChange, LEVEL_LOCKS};
+use gabion_protocol::messages::master::{GrantChange, HOLDER_SEQUENCE_FIRST, HolderCommand, KeyChange};
 use proptest::prelude::*;
 
 use super::access::{grant, identity};
@@ -19,7 +20,12 @@ const SHARED: LockRange = LockRange::whole(false);
 
 fn machine() -> Machine {
     let mut machine = Machine::new();
-    machine.apply(&Command::SetLevel { level: LEVEL_LOCKS }).0.unwrap();
+    machine
+        .apply(&Command::SetLevel {
+            level: Feature::Locks.level(),
+        })
+        .0
+        .unwrap();
     machine
 }
 

@@ -1,11 +1,12 @@
 //! Delegations: whatever another client is answered, it would have got the same answer after the holder's queue, and that queue
 //! still applies afterwards. Each queued mutation runs once.
 
+use gabion_protocol::Feature;
 use gabion_protocol::access::Right;
 use gabion_protocol::limits::RESERVED_INODES;
 use gabion_protocol::messages::master::{
     AttributeFilter, ChangeOptions, Edit, EditAction, FileTime, HOLDER_SEQUENCE_FIRST, HolderCommand, KeyQuery,
-    LEVEL_STALL, Mutation, MutationTimes, Query, QueuedMutation, QuotaChange, QuotaLimits, TreeCopy, WriteBack,
+    Mutation, MutationTimes, Query, QueuedMutation, QuotaChange, QuotaLimits, TreeCopy, WriteBack,
 };
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -134,7 +135,7 @@ fn store(first: u64, mutations: &[QueuedMutation]) -> WriteBack {
 
 fn machine() -> Machine {
     let mut machine = Machine::new();
-    let level = LEVEL_STALL;
+    let level = Feature::Stall.level();
     machine.apply(&Command::SetLevel { level }).0.unwrap();
     let mut peer = Peer::new(&machine, "root");
     let files = ["/up/top/f", "/up/top/g", "/out/f"].map(|at| ClientCommand::Mutate(vec![mutation(at, create_file())]));

@@ -349,15 +349,15 @@ pub enum ClientCommand<S: Stage> {
     /// Answer: see each [`super::EditAction`].
     Edit(Box<super::Edit>),
     /// Creates files from chunks that the masters have lost, with all steps or none. For operators only. Needs
-    /// [`crate::hello::LEVEL_SALVAGE`]. Answer: `Response::Done`.
+    /// [`crate::Feature::Salvage`]. Answer: `Response::Done`.
     Salvage(Vec<super::SalvageStep>),
-    /// Registers, joins or ends a holder of file locks. Needs [`super::LEVEL_LOCKS`]. Answer: see each
+    /// Registers, joins or ends a holder of file locks. Needs [`crate::Feature::Locks`]. Answer: see each
     /// [`super::HolderCommand`].
     Holder(super::HolderCommand),
-    /// Makes up to [`crate::limits::MUTATIONS_MAX`] changes in their order, all or none. Needs [`super::LEVEL_POSIX`]. Answer:
+    /// Makes up to [`crate::limits::MUTATIONS_MAX`] changes in their order, all or none. Needs [`crate::Feature::Posix`]. Answer:
     /// `Response::Mutated`.
     Mutate(Vec<super::Mutation>),
-    /// Takes or returns a delegation, or stores what a mount has queued. Needs [`super::LEVEL_WRITE_BACK`]. Answer: see
+    /// Takes or returns a delegation, or stores what a mount has queued. Needs [`crate::Feature::WriteBack`]. Answer: see
     /// [`super::WriteBack`].
     WriteBack(super::WriteBack),
 }

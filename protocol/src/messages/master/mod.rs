@@ -22,14 +22,14 @@ mod security;
 mod servers;
 
 pub use admin::balance::{BalancePlan, ServerFill, ServerMoves};
-pub use admin::capacity::{Capacity, LEVEL_CAPACITY};
+pub use admin::capacity::Capacity;
 pub use admin::chunk::{ChunkReport, ReplicaRepairState, ReplicaReport};
 pub use admin::cluster::{
     Admin, ChunkInfo, ChunkProblem, ChunkState, Defaults, Health, MasterInfo, ReplicaState, ServerInfo, Status,
     UnhealthyChunk,
 };
 pub use admin::condition::{AdminState, AdminStateChange, ServerPlan, ServerState};
-pub use admin::failure::{Direction, FailureReport, LEVEL_FAILURE_REPORTS};
+pub use admin::failure::{Direction, FailureReport};
 pub use admin::finding::{Event, EventPage, EventsFrom, Finding, Severity};
 pub use admin::overview::{
     Activity, BackgroundWork, ChunkGroup, ChunkSummary, FleetSummary, MasterDisk, MasterOverview, Overview,
@@ -66,8 +66,8 @@ pub use files::namespace::{
 };
 pub use files::options::{FileHandle, QueryOptions};
 pub use files::posix::{
-    Allocation, DeviceNumber, FileTime, LEVEL_ATOMIC_CALLS, LEVEL_POSIX, Mutated, Mutation, MutationTimes, PosixStat,
-    SharedRange, SpecialFile, without_privileges,
+    Allocation, DeviceNumber, FileTime, Mutated, Mutation, MutationTimes, PosixStat, SharedRange, SpecialFile,
+    without_privileges,
 };
 pub use files::quota::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse, SizeHint};
 pub use files::record::{AppendBatch, AppendCommand, RecordPosition, SignedAppend};
@@ -77,22 +77,21 @@ pub use files::trash::{TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, Tra
 pub use files::tree::{TreeCopy, TreeProgress};
 pub use freshness::Freshness;
 pub use mounts::locks::{
-    GrantChange, HOLDER_SEQUENCE_FIRST, HolderCommand, HolderInfo, HolderRequest, LEVEL_LOCKS, LockProbe, LockRequest,
-    Recall, Recalls,
+    GrantChange, HOLDER_SEQUENCE_FIRST, HolderCommand, HolderInfo, HolderRequest, LockProbe, LockRequest, Recall,
+    Recalls,
 };
 pub use mounts::notices::Notices;
-pub use mounts::write_back::{Delegated, LEVEL_STALL, LEVEL_WRITE_BACK, QueuedMutation, WriteBack};
+pub use mounts::write_back::{Delegated, QueuedMutation, WriteBack};
 pub use request::{Request, UserCommand};
 pub use response::{Reply, Response};
 pub use security::audit::{AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord};
 pub use security::keys::{
-    ConnectionKind, DefaultAccess, KeyChange, KeyInfo, KeyList, KeyPlan, KeyRequest, KeyUse, LEVEL_ACCESS,
-    LEVEL_SUSPENSION, OwnRights,
+    ConnectionKind, DefaultAccess, KeyChange, KeyInfo, KeyList, KeyPlan, KeyRequest, KeyUse, OwnRights,
 };
-pub use security::roots::{HeldRoots, LEVEL_ROOTS, MasterRoots, OldKey, RootId, RootRequest, RootStatus};
+pub use security::roots::{HeldRoots, MasterRoots, OldKey, RootId, RootRequest, RootStatus};
 pub use security::tls::{PlainKey, TlsStatus};
 pub use servers::addresses::AddressReport;
-pub use servers::disk::{DiskInfo, DiskOrder, DiskReport, DiskState, LEVEL_DISK_BALANCE, LEVEL_MENDING, ServerDisks};
+pub use servers::disk::{DiskInfo, DiskOrder, DiskReport, DiskState, ServerDisks};
 pub use servers::erasure::{
     DirectoryPolicy, EncodeOrder, ErasureAnswer, ErasurePolicy, ErasureRequest, ErasureSavings, ErasureUsage,
     FoundShard, FoundStripe, LostStripe, SHARD_GENERATION, ShardInfo, StripeInfo, StripeState,
@@ -103,8 +102,16 @@ pub use servers::fleet::{
 };
 pub use servers::inventory::{BucketPage, BucketRequest, InventoryReport, ServerInventory};
 pub use servers::programs::{Program, ProgramReport, Programs, ServerProgram};
-pub use servers::revocations::{LEVEL_REVOCATIONS, RevocationList, RevocationReport};
+pub use servers::revocations::{RevocationList, RevocationReport};
 pub use servers::scrub::{ScrubPass, ScrubProgress, ScrubReport, ServerScrub};
+
+crate::features::released_levels! {
+    LEVEL_ACCESS = Access,
+    LEVEL_LOCKS = Locks,
+    LEVEL_POSIX = Posix,
+    LEVEL_ROOTS = Roots,
+    LEVEL_WRITE_BACK = WriteBack,
+}
 
 /// Deprecated name of [`ChunkProblem`].
 #[deprecated(note = "use `ChunkProblem`")]

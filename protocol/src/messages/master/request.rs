@@ -69,18 +69,18 @@ pub enum Request {
     /// See [`super::ChunkserverCall::Program`].
     Program(ProgramReport),
     /// Does what [`Self::OpenSession`] does. Answer: [`super::Response::TimedSession`]. Masters know it from
-    /// [`crate::hello::LEVEL_SESSION_LIFETIME`] on.
+    /// [`crate::Feature::SessionLifetime`] on.
     OpenTimedSession,
     /// See [`super::ChunkserverCall::Addresses`].
     Addresses(Box<AddressReport>),
-    /// Does what [`Self::Command`] does, and names the user for the audit trail. Masters know it from [`super::LEVEL_ACCESS`] on.
+    /// Does what [`Self::Command`] does, and names the user for the audit trail. Masters know it from [`crate::Feature::Access`] on.
     CommandFor {
         /// The user that the client acts for, at most [`crate::limits::AUDIT_USER_BYTES_MAX`] bytes. It decides nothing.
         user: String,
         /// The command.
         command: Box<SessionCommand>,
     },
-    /// Does what [`Self::Commands`] does, and names users for the audit trail. Masters know it from [`super::LEVEL_ACCESS`] on.
+    /// Does what [`Self::Commands`] does, and names users for the audit trail. Masters know it from [`crate::Feature::Access`] on.
     CommandsFor(Vec<UserCommand>),
     /// See [`Call::Locks`].
     Locks(LockRequest),

@@ -2,7 +2,7 @@
 
 use tokio::sync::watch;
 
-use crate::hello::LEVEL_TLS;
+use crate::Feature;
 use crate::tls::{TlsMode, TlsSetting};
 
 /// The TLS mode as one process knows it. Clones share it, and so do all connections that are made with them.
@@ -37,7 +37,7 @@ impl Knowledge {
 
     /// Returns what to do with a plain peer that supports the feature level `level`.
     pub(in crate::net) fn verdict(self, level: u32) -> Verdict {
-        match (self.setting.mode, level >= LEVEL_TLS) {
+        match (self.setting.mode, level >= Feature::Tls.level()) {
             (TlsMode::Off, true) if self.is_cautious => Verdict::Encrypt,
             (TlsMode::Off, _) | (TlsMode::Prefer, false) => Verdict::Serve,
             (TlsMode::Prefer | TlsMode::Require, true) => Verdict::Encrypt,

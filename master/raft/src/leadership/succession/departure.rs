@@ -11,6 +11,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use gabion_protocol::Feature;
 use gabion_protocol::ids::Incarnation;
 
 use crate::leadership::timings::Timings;
@@ -18,9 +19,6 @@ use crate::types::Vote;
 
 /// How long a master that has promised its vote to a candidate does not stand itself.
 const DEFERENCE: Duration = Duration::from_millis(100);
-
-/// The first feature level whose programs count a lease from the message that a follower has really answered.
-const LEVEL_EXACT_LEASE: u32 = 3;
 
 /// A message from a leader.
 #[derive(Debug, Clone, Copy)]
@@ -68,7 +66,7 @@ impl Departure {
     /// and may be replaced early.
     pub(super) fn departed(&self, vote: Option<Vote>) -> Option<Contact> {
         self.last
-            .filter(|last| last.level >= LEVEL_EXACT_LEASE)
+            .filter(|last| last.level >= Feature::ExactLease.level())
             .filter(|last| Some(last.vote) == vote && !self.connections.contains_key(&last.process))
     }
 

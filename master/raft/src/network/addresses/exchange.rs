@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use gabion_protocol::Feature;
 use gabion_protocol::error::WireError;
 use gabion_protocol::frame::Kind;
-use gabion_protocol::hello::LEVEL_SETTINGS;
 use openraft::async_runtime::WatchReceiver as _;
 
 use crate::handle::RaftHandle;
@@ -40,7 +40,7 @@ async fn exchange(links: &Arc<PeerConnections>, id: u64, node: &MasterNode) {
     let exchanged = async {
         let connection = links.connect(id, node, Purpose::Control).await?;
         let peer = &connection.peer().introduction;
-        if peer.level < LEVEL_SETTINGS {
+        if peer.level < Feature::Settings.level() {
             links.book.forget(id);
             return Ok(());
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use gabion_protocol::hello::LEVEL_HINTS;
+use gabion_protocol::Feature;
 use gabion_protocol::hint::{FileName, Hint, Origin, Position, WrittenRange};
 use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 use gabion_protocol::limits::{COMPACTIONS_PER_SERVER_MAX, MERGE_SOURCES_MAX};
@@ -43,7 +43,7 @@ pub(in crate::server) fn compact_orders(
 
 /// Returns the hint for the large chunk `id` of the compaction `row`; `None` if the cluster stores no hints yet.
 fn hint(rows: &dyn Rows, id: ChunkId, row: &Compaction) -> Result<Option<Hint>, RowsError> {
-    if read::level(rows)? < LEVEL_HINTS {
+    if read::level(rows)? < Feature::Hints.level() {
         return Ok(None);
     }
     let path = read::path_of(rows, row.file)?.and_then(|path| FsPath::parse(&path).ok());

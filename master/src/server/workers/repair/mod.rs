@@ -15,10 +15,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use gabion_protocol::Feature;
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::limits::BATCH_ROWS_MAX;
-use gabion_protocol::messages::master::LEVEL_MENDING;
 use gabion_protocol::process::monotonic;
 use tokio::sync::Notify;
 
@@ -146,7 +146,7 @@ async fn scan(master: &Master, view: View, mut search: Search, fleet: ClusterVie
         let scanned = search.round(view, &fleet, &hints, now).and_then(|mut chunks| {
             let mut progress = state.count_in_progress(&fleet, &chunks, now);
             progress.rereading = rereading;
-            if read::level(view)? >= LEVEL_MENDING {
+            if read::level(view)? >= Feature::Mending.level() {
                 progress.in_place_left = in_place_left;
             }
             let plan = planner::plan(&fleet, &chunks, &progress, seed);

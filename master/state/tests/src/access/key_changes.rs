@@ -1,5 +1,6 @@
 //! Changes to keys, their limits, and commands that are in flight meanwhile.
 
+use gabion_protocol::Feature;
 use gabion_protocol::limits::{GRANT_PATH_BYTES_MAX, GRANTS_MAX, KEY_NAME_BYTES_MAX, KEYS_PER_CHANGE_MAX};
 use gabion_protocol::messages::master::{ConnectionKind, KeyUse};
 
@@ -125,14 +126,14 @@ fn nothing_new_is_stored_below_the_feature_level() {
     let mut machine = Machine::new();
     machine
         .apply(&Command::SetLevel {
-            level: LEVEL_ACCESS - 1,
+            level: Feature::Access.level() - 1,
         })
         .0
         .unwrap();
     let mut ann = KeyClient::new(&machine, "ann", 1);
     let too_low = Err(Refusal::Level {
-        needs: LEVEL_ACCESS,
-        level: LEVEL_ACCESS - 1,
+        needs: Feature::Access.level(),
+        level: Feature::Access.level() - 1,
     });
     assert_eq!(ann.run(&mut machine, mkdir("/a")), too_low);
     assert_eq!(

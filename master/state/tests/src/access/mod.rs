@@ -5,7 +5,7 @@ use gabion_protocol::access::Right;
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::messages::master::{
     AttributeChange, AuditAction, AuditPage, AuditQuery, ChangeOptions, DefaultAccess, Edit, EditAction, KeyChange,
-    LEVEL_ACCESS, LinkChange, QuotaChange, QuotaLimits,
+    LinkChange, QuotaChange, QuotaLimits,
 };
 use gabion_protocol::messages::{DecodeError, decode};
 

@@ -2,8 +2,8 @@
 
 mod model;
 
+use gabion_protocol::Feature;
 use gabion_protocol::checksum;
-use gabion_protocol::erasure::LEVEL_ERASURE;
 use gabion_protocol::messages::master::{Change, FileChange};
 
 use super::*;
@@ -28,7 +28,12 @@ pub fn policy() -> ErasurePolicy {
 /// Returns a machine with five chunkservers and a policy for all files.
 pub fn start() -> (Machine, Client) {
     let mut machine = Machine::new();
-    machine.apply(&Command::SetLevel { level: LEVEL_ERASURE }).0.unwrap();
+    machine
+        .apply(&Command::SetLevel {
+            level: Feature::Erasure.level(),
+        })
+        .0
+        .unwrap();
     machine.register("c5", None, 5, 1).unwrap();
     let (directory, policy) = (Ino::ROOT, Some(policy()));
     step(&mut machine, ErasureStep::SetPolicy { directory, policy }).unwrap();

@@ -1,9 +1,8 @@
 //! Changes whose effect depends on the state that the masters find.
 
+use gabion_protocol::Feature;
 use gabion_protocol::limits::KEEP_OPEN_MS;
-use gabion_protocol::messages::master::{
-    Allocation, AttributeChange, Change, FileChange, LEVEL_ATOMIC_CALLS, LinkChange, TrashRef,
-};
+use gabion_protocol::messages::master::{Allocation, AttributeChange, Change, FileChange, LinkChange, TrashRef};
 
 use super::*;
 
@@ -52,14 +51,14 @@ fn an_allocation_changes_nothing_but_what_it_names() {
         (Allocation::Punch { start: 7, end: 9 }, b"abcdef"),
         (Allocation::Punch { start: 3, end: 1 }, b"abcdef"),
     ] {
-        let (mut world, file) = with_file(LEVEL_ATOMIC_CALLS);
+        let (mut world, file) = with_file(Feature::AtomicCalls.level());
         world
             .mutate(vec![mutation(file, "/", EditAction::Allocate(allocation))])
             .unwrap();
         assert_eq!(world.read(file, "/"), expected, "{allocation:?}");
         world.machine.check();
     }
-    let (mut world, file) = with_file(LEVEL_ATOMIC_CALLS);
+    let (mut world, file) = with_file(Feature::AtomicCalls.level());
     let endless = EditAction::Allocate(Allocation::Extend { length: u64::MAX });
     assert_eq!(
         world.mutate(vec![mutation(file, "/", endless)]),
@@ -69,7 +68,7 @@ fn an_allocation_changes_nothing_but_what_it_names() {
 
 #[test]
 fn an_attribute_is_created_once_and_replaced_only_then() {
-    let ((mut world, file), [create, replace]) = (with_file(LEVEL_ATOMIC_CALLS), create_and_replace());
+    let ((mut world, file), [create, replace]) = (with_file(Feature::AtomicCalls.level()), create_and_replace());
     let mut run = |change: &AttributeChange| world.mutate(vec![changing(file, change.clone())]).map(drop);
     assert_eq!(run(&replace), Err(Refusal::NoAttribute { path: path("/f") }));
     assert_eq!(run(&create), Ok(()));
@@ -79,7 +78,7 @@ fn an_attribute_is_created_once_and_replaced_only_then() {
 
 #[test]
 fn dropping_privileges_keeps_the_other_bits() {
-    let (mut world, file) = with_file(LEVEL_ATOMIC_CALLS);
+    let (mut world, file) = with_file(Feature::AtomicCalls.level());
     for (before, after) in [(0o7750, 0o1750), (0o6640, 0o2640), (0o600, 0o600)] {
         let mut chmod = mutation(file, "/", EditAction::Update);
         chmod.edit.options.attributes.mode = Some(before);
@@ -98,7 +97,7 @@ fn a_new_entry_inherits_the_group_only_from_a_setgid_directory() {
     };
     let mkdir = |mode| EditAction::Mkdir { parents: false, mode };
     for (above, expected, setgid) in [(0o755, "own", 0), (0o2755, "team", 0o2000)] {
-        let mut world = World::at_level(LEVEL_ATOMIC_CALLS);
+        let mut world = World::at_level(Feature::AtomicCalls.level());
         let mut create = |at, action, changes: &[AttributeChange]| {
             let mut new = mutation(Ino::ROOT, at, action);
             new.edit.options.attributes.changes = changes.to_vec();
@@ -120,7 +119,7 @@ fn a_new_entry_inherits_the_group_only_from_a_setgid_directory() {
 
 #[test]
 fn no_command_carries_them_below_level_4() {
-    let (mut world, file) = with_file(LEVEL_POSIX);
+    let (mut world, file) = with_file(Feature::Posix.level());
     let allocation = mutation(file, "/", EditAction::Allocate(Allocation::Extend { length: 9 }));
     let (mut mutations, mut commands) = (vec![allocation, mutation(file, "/", EditAction::Claim)], Vec::new());
     for change in create_and_replace()
@@ -148,7 +147,7 @@ fn no_command_carries_them_below_level_4() {
 
 #[test]
 fn the_trash_restores_an_open_file_as_it_was_when_it_was_removed() {
-    for (level, stays_open) in [(LEVEL_POSIX, false), (LEVEL_ATOMIC_CALLS, true)] {
+    for (level, stays_open) in [(Feature::Posix.level(), false), (Feature::AtomicCalls.level(), true)] {
         let (mut world, file) = with_file(level);
         let mut removal = mutation(Ino::ROOT, "/f", EditAction::MoveToTrash);
         removal.edit.options.keep_open = true;
@@ -168,7 +167,7 @@ fn the_trash_restores_an_open_file_as_it_was_when_it_was_removed() {
 #[test]
 fn only_the_client_that_has_claimed_a_removed_file_can_change_it() {
     for action in [EditAction::Remove, EditAction::MoveToTrash] {
-        let (mut world, file) = with_file(LEVEL_ATOMIC_CALLS);
+        let (mut world, file) = with_file(Feature::AtomicCalls.level());
         let [mut keeper, mut sibling, mut other] = [(1, 1), (1, 2), (2, 3)].map(|(process, random)| {
             let mut client = Client::new(&world.machine, 0);
             client.session = SessionId::of_client(Incarnation([process; 16]), client.session.opened, random << 60);

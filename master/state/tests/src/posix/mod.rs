@@ -9,10 +9,11 @@
 
 use std::collections::BTreeMap;
 
+use gabion_protocol::Feature;
 use gabion_protocol::checksum::crc;
 use gabion_protocol::messages::master::{
-    AttributeFilter, ChangeOptions, ChangedRange, Edit, EditAction, FileHandle, FileTime, LEVEL_POSIX, Metadata,
-    Mutated, Mutation, MutationTimes, PosixStat, RangeChanges, SealedChunk, SharedRange, SpecialFile,
+    AttributeFilter, ChangeOptions, ChangedRange, Edit, EditAction, FileHandle, FileTime, Metadata, Mutated, Mutation,
+    MutationTimes, PosixStat, RangeChanges, SealedChunk, SharedRange, SpecialFile,
 };
 
 use super::*;
@@ -42,7 +43,7 @@ impl World {
     }
 
     fn new() -> Self {
-        Self::at_level(LEVEL_POSIX)
+        Self::at_level(Feature::Posix.level())
     }
 
     fn fork(&self) -> Self {

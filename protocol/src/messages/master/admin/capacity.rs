@@ -4,9 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::messages::master::Load;
 
-/// The first feature level at which the leader answers [`crate::messages::master::Call::Capacity`].
-pub const LEVEL_CAPACITY: u32 = 4;
-
 /// The space for files with a certain number of replicas. Each byte of a file counts once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Capacity {

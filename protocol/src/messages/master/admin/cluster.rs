@@ -104,16 +104,16 @@ pub enum Admin {
         /// Milliseconds of state time, at most [`crate::limits::MUTE_MS_MAX`]; 0 ends the mute.
         for_ms: u64,
     },
-    /// Reads which programs the servers run. Any master answers, from [`crate::hello::LEVEL_PROGRAMS`] on. Answer:
+    /// Reads which programs the servers run. Any master answers, from [`crate::Feature::Programs`] on. Answer:
     /// `Response::Programs`.
     Programs,
-    /// Reads which of these chunks the masters have lost, from [`crate::hello::LEVEL_SALVAGE`] on. Answer:
+    /// Reads which of these chunks the masters have lost, from [`crate::Feature::Salvage`] on. Answer:
     /// `Response::ChunkLookups`.
     LookUpChunks {
         /// At most [`crate::limits::BATCH_ROWS_MAX`] chunks, each with the file that its replicas were written for.
         chunks: Vec<(ChunkId, Ino)>,
     },
-    /// Reads the path and a page of the extents of an inode, from [`crate::hello::LEVEL_SALVAGE`] on. Answer:
+    /// Reads the path and a page of the extents of an inode, from [`crate::Feature::Salvage`] on. Answer:
     /// `Response::KnownInode`.
     LookUpInode {
         /// The inode.
@@ -125,12 +125,12 @@ pub enum Admin {
     Backup(BackupRequest),
     /// A request about the last restore. Each says what it is answered with.
     Restore(RestoreRequest),
-    /// Reads settings. Masters know it from [`crate::hello::LEVEL_SETTINGS`] on. Answer: `Response::Settings`.
+    /// Reads settings. Masters know it from [`crate::Feature::Settings`] on. Answer: `Response::Settings`.
     Settings {
         /// The setting to read; all of them if `None`.
         key: Option<String>,
     },
-    /// Changes a setting for the whole cluster. It needs [`crate::hello::LEVEL_SETTINGS`]. Answer:
+    /// Changes a setting for the whole cluster. It needs [`crate::Feature::Settings`]. Answer:
     /// `Response::SettingChange`.
     ChangeSetting {
         /// The setting.
@@ -144,9 +144,9 @@ pub enum Admin {
     Keys(crate::messages::master::KeyRequest),
     /// Reads a page of the audit trail. Answer: `Response::Audit`.
     Audit(crate::messages::master::AuditQuery),
-    /// Reads the TLS mode. Masters know it from [`crate::hello::LEVEL_TLS`] on. Answer: `Response::Tls`.
+    /// Reads the TLS mode. Masters know it from [`crate::Feature::Tls`] on. Answer: `Response::Tls`.
     TlsStatus,
-    /// Changes the TLS mode. It needs [`crate::hello::LEVEL_TLS`]. Answer: `Response::Tls`, from before the change.
+    /// Changes the TLS mode. It needs [`crate::Feature::Tls`]. Answer: `Response::Tls`, from before the change.
     SetTls {
         /// The new mode.
         mode: crate::tls::TlsMode,
@@ -159,9 +159,9 @@ pub enum Admin {
     Roots(crate::messages::master::RootRequest),
     /// A request about the holders of file locks. Answer: `Response::Holders`.
     Holders(crate::messages::master::HolderRequest),
-    /// A request about erasure coding. It needs [`crate::erasure::LEVEL_ERASURE`]. Answer: `Response::Erasure`.
+    /// A request about erasure coding. It needs [`crate::Feature::Erasure`]. Answer: `Response::Erasure`.
     Erasure(crate::messages::master::ErasureRequest),
-    /// Reads a page of what [`Self::DiskStatus`] reads. Masters know it from [`crate::hello::LEVEL_LARGE_FLEETS`] on.
+    /// Reads a page of what [`Self::DiskStatus`] reads. Masters know it from [`crate::Feature::LargeFleets`] on.
     /// Answer: `Response::DiskPage`.
     DiskPage {
         /// The chunkserver after which the page begins; `None` for the first page.

@@ -5,9 +5,6 @@ use serde::{Deserialize, Serialize};
 use crate::error::ErrorCode;
 use crate::ids::ServerId;
 
-/// The first feature level at which clients send [`crate::messages::master::Call::ReportFailure`].
-pub const LEVEL_FAILURE_REPORTS: u32 = 4;
-
 /// Whether an operation reads or writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Direction {

@@ -1,5 +1,5 @@
 //! Backups of the masters' state, and the work that follows a restore. Masters know these requests from
-//! [`crate::hello::LEVEL_RECOVERY`] on.
+//! [`crate::Feature::Recovery`] on.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

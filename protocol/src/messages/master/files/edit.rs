@@ -89,7 +89,7 @@ pub enum EditAction {
     Release,
     /// Creates a file from a range of another by reference. It replaces a file.
     CopyRange(SourceRange),
-    /// Gives a file or symlink another name, where nothing is. This and the following actions need [`crate::messages::master::LEVEL_POSIX`].
+    /// Gives a file or symlink another name, where nothing is. This and the following actions need [`crate::Feature::Posix`].
     HardLink {
         /// The inode. It must have a path, or come from [`Self::CreateUnnamed`].
         file: Ino,
@@ -116,10 +116,10 @@ pub enum EditAction {
     },
     /// Replaces a range of a file with a range of another, by reference.
     Share(SharedRange),
-    /// Extends a file, or punches a hole into it. This needs [`crate::messages::master::LEVEL_ATOMIC_CALLS`].
+    /// Extends a file, or punches a hole into it. This needs [`crate::Feature::AtomicCalls`].
     Allocate(Allocation),
     /// Reserves a file that is kept open for the sender's [client](crate::ids::SessionId::client). Changes by any other client then
-    /// fail as they do for every removed file. This needs [`crate::messages::master::LEVEL_ATOMIC_CALLS`]. Answer: `Response::Done`.
+    /// fail as they do for every removed file. This needs [`crate::Feature::AtomicCalls`]. Answer: `Response::Done`.
     Claim,
 }
 

@@ -201,10 +201,10 @@ pub enum Query {
         /// Which keys are listed.
         keys: crate::messages::master::KeyQuery,
     },
-    /// Reads what the key that asks may do. Masters know it from [`crate::messages::master::LEVEL_ACCESS`] on. Answer: `Response::Rights`.
+    /// Reads what the key that asks may do. Masters know it from [`crate::Feature::Access`] on. Answer: `Response::Rights`.
     Rights,
     /// Checks that the key that asks has a right on a path, so that a mount can refuse to open a file whose writes would be
-    /// denied. Symlinks are followed. Masters know it from [`crate::messages::master::LEVEL_ACCESS`] on. Answer: `Response::Done`, or the
+    /// denied. Symlinks are followed. Masters know it from [`crate::Feature::Access`] on. Answer: `Response::Done`, or the
     /// denial.
     CheckRight {
         /// The path.
@@ -213,16 +213,16 @@ pub enum Query {
         right: crate::access::Right,
     },
     /// Reads the stripe of an encoded chunk, with tokens for its shards. A chunkserver may ask only about a stripe in which it
-    /// takes part. Masters know it from [`crate::erasure::LEVEL_ERASURE`] on. Answer: `Response::Stripe`.
+    /// takes part. Masters know it from [`crate::Feature::Erasure`] on. Answer: `Response::Stripe`.
     Stripe {
         /// The encoded chunk, or one of its shards.
         chunk: ChunkId,
     },
-    /// Reads how much space erasure coding saves. Masters know it from [`crate::erasure::LEVEL_ERASURE`] on. Answer:
+    /// Reads how much space erasure coding saves. Masters know it from [`crate::Feature::Erasure`] on. Answer:
     /// `Response::ErasureSavings`.
     ErasureSavings,
     /// As [`Self::ServerPlan`], but the leader examines only some thousands of replicas, and estimates the rest. Masters know
-    /// it from [`crate::hello::LEVEL_LARGE_FLEETS`] on. Answer: `Response::ServerEstimate`.
+    /// it from [`crate::Feature::LargeFleets`] on. Answer: `Response::ServerEstimate`.
     ServerEstimate {
         /// The chunkserver.
         server: ServerId,

@@ -1,18 +1,11 @@
 //! What a mount needs beyond [`Metadata`] and [`Edit`]: link counts, special files and exact times.
 //!
-//! Masters below [`LEVEL_POSIX`] return no [`PosixStat`], so its presence tells a client that the cluster has reached that level.
+//! Masters below [`crate::Feature::Posix`] return no [`PosixStat`], so its presence tells a client that the cluster has reached that level.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::Ino;
 use crate::messages::master::{ChangedRange, Edit, FileHandle, Metadata, RangeChanges};
-
-/// The feature level from which the masters accept a [`Mutation`] and return a [`PosixStat`].
-pub const LEVEL_POSIX: u32 = 3;
-
-/// The feature level from which the masters accept an [`Allocation`] and the conditional kinds of [`crate::messages::master::AttributeChange`], and can
-/// keep a file open that is moved to the trash.
-pub const LEVEL_ATOMIC_CALLS: u32 = 4;
 
 const NANOS_PER_MS: u32 = 1_000_000;
 

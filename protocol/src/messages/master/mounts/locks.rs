@@ -1,4 +1,4 @@
-//! File locks across machines, and their holders. All of this needs [`LEVEL_LOCKS`].
+//! File locks across machines, and their holders. All of this needs [`crate::Feature::Locks`].
 //!
 //! The masters know mounts, not processes. A mount registers as a *holder*, and is granted ranges of files. It then shares
 //! those ranges out among its own processes. `docs/design/locks.md` explains the protocol.
@@ -8,9 +8,6 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{HolderId, Ino};
 use crate::keys::Identity;
 use crate::locks::{LockRange, LockRanges, LockTarget};
-
-/// The first feature level at which the masters keep locks.
-pub const LEVEL_LOCKS: u32 = 3;
 
 /// The first sequence number in a session of a holder. The masters can thus tell that a command needs a holder, even if a
 /// restore has made them forget its session. No other session lasts for so many commands.

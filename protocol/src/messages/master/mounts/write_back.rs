@@ -1,17 +1,11 @@
 //! Delegated directories, in which a mount answers calls from its memory and stores its changes later. All of this needs
-//! [`LEVEL_WRITE_BACK`]. `docs/design/write-back.md` explains the protocol.
+//! [`crate::Feature::WriteBack`]. `docs/design/write-back.md` explains the protocol.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Incarnation, Ino};
 use crate::messages::master::{Defaults, Mutation};
 use crate::path::FsPath;
-
-/// The first feature level at which the masters delegate directories.
-pub const LEVEL_WRITE_BACK: u32 = 3;
-
-/// The first feature level at which the masters accept [`WriteBack::Stall`].
-pub const LEVEL_STALL: u32 = 4;
 
 /// A command about the write-back of the holder that its session has joined **[format]**.
 ///

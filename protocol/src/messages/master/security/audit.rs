@@ -1,4 +1,4 @@
-//! The audit trail: who removed, replaced or renamed what. It needs [`crate::messages::master::LEVEL_ACCESS`].
+//! The audit trail: who removed, replaced or renamed what. It needs [`crate::Feature::Access`].
 
 use serde::{Deserialize, Serialize};
 

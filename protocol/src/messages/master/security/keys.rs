@@ -1,16 +1,11 @@
 //! Keys as the masters know them: their grants, their revocation and their last use. All of this needs
-//! [`LEVEL_ACCESS`].
+//! [`crate::Feature::Access`].
 
 use serde::{Deserialize, Serialize};
 
 use crate::access::{DirectoryGrant, Right, Rights};
 use crate::keys::Identity;
 use crate::path::FsPath;
-
-/// The first feature level at which keys can be confined and revoked, and at which the masters keep an audit trail.
-pub const LEVEL_ACCESS: u32 = 3;
-/// The first feature level at which a restore suspends all client keys, and invalidates all earlier tokens and tickets.
-pub const LEVEL_SUSPENSION: u32 = 4;
 
 /// An operator's request about keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +22,7 @@ pub enum KeyRequest {
         /// Whether to make the change. Otherwise it is only validated and described.
         apply: bool,
     },
-    /// Ends the suspension of all client keys that a restore of the masters has begun. Needs [`LEVEL_SUSPENSION`]. Answer:
+    /// Ends the suspension of all client keys that a restore of the masters has begun. Needs [`crate::Feature::Suspension`]. Answer:
     /// `Response::KeyPlan`.
     Resume {
         /// Whether to end it. Otherwise that is only described.

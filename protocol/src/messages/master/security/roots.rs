@@ -1,13 +1,10 @@
 //! The rotation of the root key: which root keys the masters hold, and who still depends on an old one. All of this needs
-//! [`LEVEL_ROOTS`].
+//! [`crate::Feature::Roots`].
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::MasterId;
 use crate::keys::Identity;
-
-/// The first feature level at which a cluster accepts keys from a later root key than its first.
-pub const LEVEL_ROOTS: u32 = 3;
 
 /// An operator's request about root keys. The answer is `Response::Roots`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

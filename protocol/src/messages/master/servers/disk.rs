@@ -4,12 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{ChunkId, Incarnation, ReplicaNumber, ServerId};
 
-/// The feature level from which on chunkservers move replicas between their own disks.
-pub const LEVEL_DISK_BALANCE: u32 = 4;
-
-/// The feature level from which on chunkservers rewrite the bad blocks of a damaged replica in place.
-pub const LEVEL_MENDING: u32 = 4;
-
 /// What a disk can be used for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DiskState {

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::hello::{LEVEL_MAX, LEVEL_PROGRAMS, cluster_level_for_chunkserver};
+use crate::Feature;
+use crate::hello::{LEVEL_MAX, cluster_level_for_chunkserver};
 use crate::host::config::Span;
 use crate::ids::{Incarnation, MasterId, ServerId};
 
@@ -38,7 +39,7 @@ impl Program {
     pub fn from_level(level: u32) -> Self {
         Self {
             level,
-            version: (level < LEVEL_PROGRAMS).then(|| UNREPORTED_VERSION.to_owned()),
+            version: (level < Feature::Programs.level()).then(|| UNREPORTED_VERSION.to_owned()),
             uptime_ms: None,
         }
     }

@@ -1,13 +1,10 @@
 //! The copy of the revoked keys that chunkservers store, so that a restore of the masters does not undo a revocation
-//! **[format]**. All of this needs [`LEVEL_REVOCATIONS`].
+//! **[format]**. All of this needs [`crate::Feature::Revocations`].
 
 use serde::{Deserialize, Serialize};
 
 use crate::keys::{Identity, Key, MAC_BYTES, Purpose};
 use crate::messages::{decode, encode, encode_onto};
-
-/// The first feature level at which chunkservers store the list of revoked keys.
-pub const LEVEL_REVOCATIONS: u32 = 4;
 
 /// The first byte of [`RevocationList::FILE`].
 const FILE_VERSION: u8 = 1;
