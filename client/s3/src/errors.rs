@@ -3,16 +3,17 @@
 use gabion_client::terminal::text::printable;
 use gabion_client::{Error, ErrorCode};
 use hyper::StatusCode;
-use hyper::header::CONTENT_TYPE;
-use s3s::{HttpResponse, S3Error, S3ErrorCode, StdError, s3_error};
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use quick_xml::escape::escape;
+use s3s::{HttpResponse, S3Error, S3ErrorCode, s3_error};
 
 pub(crate) const BUCKET_NAME_RULE: &str = "A bucket name must consist of 3 to 63 lowercase letters, digits, dots and \
                                            hyphens, and must begin and end with a letter or digit.";
 pub(crate) const KEY_RULE: &str = "Objects are stored as files, so the keys 'a' and 'a/b' cannot both exist, \
     and a key's path cannot contain a symlink.";
 
-/// Returns S3's error for one of the cluster. SDKs repeat a request after a status of 500 or 503, so only what may pass
-/// has one.
+/// Returns S3's error for one of the cluster. SDKs repeat a request after a status of 500 or 503, so only temporary errors
+/// have one.
 pub(crate) fn from_cluster(error: Error) -> S3Error {
     let mut message = printable(&error.to_string()).into_owned();
     if error.code() == ErrorCode::WrongKey {
@@ -48,19 +49,6 @@ pub(crate) fn from_cluster(error: Error) -> S3Error {
     S3Error::with_message(code, message)
 }
 
-/// Returns S3's error for a body that `s3s` has refused. The types of its errors are private, so their texts must do.
-pub(crate) fn from_body(error: &StdError) -> S3Error {
-    let text = error.to_string();
-    if text.ends_with("SignatureMismatch") {
-        s3_error!(
-            SignatureDoesNotMatch,
-            "A chunk of the body does not match its signature."
-        )
-    } else {
-        s3_error!(IncompleteBody, "The body cannot be read: {text}.")
-    }
-}
-
 /// Returns an error with a code that `s3s` does not have.
 pub(crate) fn custom(code: &'static str, status: StatusCode, message: impl Into<String>) -> S3Error {
     let mut error = S3Error::with_message(S3ErrorCode::Custom(code.into()), message.into());
@@ -92,51 +80,34 @@ pub(crate) fn precondition_failed() -> S3Error {
     )
 }
 
-/// Returns the response that reports `error`.
-pub(crate) fn response(error: S3Error) -> HttpResponse {
-    error.to_http_response().expect("XML is written to memory")
+pub(crate) fn key_too_long() -> S3Error {
+    s3_error!(KeyTooLongError, "A key cannot be longer than 1024 bytes.")
 }
 
-/// If `answer` is an error, adds the path and the id of the request, the region, and a message where `s3s` gives none.
-pub(crate) fn complete(answer: &mut HttpResponse, path: &str, id: &str, region: &str) {
-    if answer.status() < StatusCode::BAD_REQUEST {
-        return;
+/// Returns the response that reports `error` for the request `id` to `path`.
+pub(crate) fn response(error: &S3Error, path: &str, id: &str, region: &str) -> HttpResponse {
+    let mut response = HttpResponse::default();
+    *response.status_mut() = error.status_code().unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    *response.headers_mut() = error.headers().cloned().unwrap_or_default();
+    if response.status() == StatusCode::NOT_MODIFIED {
+        return response;
     }
-    let body = answer.body().bytes().unwrap_or_default();
-    let Some(document) = str::from_utf8(&body)
-        .ok()
-        .and_then(|text| text.strip_suffix("</Error>"))
-    else {
-        return;
-    };
-    let bare_code = document
-        .strip_suffix("</Code>")
-        .and_then(|text| text.rsplit('>').next());
-    let message = bare_code
-        .map(|code| format!("<Message>{}</Message>", explain(code)))
-        .unwrap_or_default();
-    let path = quick_xml::escape::escape(path);
-    let context = format!("<Region>{region}</Region><Resource>{path}</Resource><RequestId>{id}</RequestId>");
-    *answer.body_mut() = format!("{document}{message}{context}</Error>").into();
-    answer
+    let message = error.message().unwrap_or("The request could not be completed.");
+    let fields = [
+        ("Code", error.code().as_str()),
+        ("Message", message),
+        ("Region", region),
+        ("Resource", path),
+        ("RequestId", id),
+    ];
+    let fields = fields
+        .map(|(name, text)| format!("<{name}>{}</{name}>", escape(text)))
+        .concat();
+    *response.body_mut() = format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?><Error>{fields}</Error>").into();
+    response
         .headers_mut()
-        .insert(CONTENT_TYPE, hyper::header::HeaderValue::from_static("application/xml"));
-}
-
-fn explain(code: &str) -> &'static str {
-    match code {
-        "SignatureDoesNotMatch" => {
-            "The signature does not match. Check your secret key. Signed headers such as Content-Type must have the \
-             values that were signed, and no proxy may change the host or the path."
-        }
-        "InvalidBucketName" => BUCKET_NAME_RULE,
-        "KeyTooLongError" => "A key cannot be longer than 1024 bytes.",
-        "InvalidURI" => "The path and the query string must be percent-encoded UTF-8.",
-        "MalformedXML" | "MissingRequestBodyError" => {
-            "The request body is missing, or is not valid XML for this operation."
-        }
-        _ => "The request could not be completed.",
-    }
+        .insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
+    response
 }
 
 #[cfg(test)]
@@ -145,7 +116,11 @@ mod tests {
 
     #[test]
     fn clients_repeat_only_what_may_pass() {
-        let status = |code| response(from_cluster(Error::new(code, "why"))).status().as_u16();
+        let status = |code| {
+            response(&from_cluster(Error::new(code, "why")), "", "", "")
+                .status()
+                .as_u16()
+        };
         for code in [
             ErrorCode::NoLeader,
             ErrorCode::NoQuorum,

@@ -9,20 +9,20 @@ use crate::access::policy::{Action, Question, Target};
 use crate::documents::xml_input;
 use crate::forms;
 use crate::http::address::Domain;
-use crate::http::chunked::ChunkSplitter;
+use crate::http::chunked::ChunkDecoder;
 use crate::http::normalize;
 use crate::operations::configuration;
+use crate::pipeline::routes;
 use crate::pipeline::screen::{Screen, Signing};
 use crate::settings::Kind;
-use crate::signature::signature_v2;
+use crate::signature::version4::ChunkSignatures;
 
 const BUCKET: &str = "data";
 
 /// Reads `bytes` as an HTTP request for the bucket `data`, and passes its head and its body to every parser that a request
 /// can reach. A parser is tried even if an earlier one has refused the request. No input may make this panic.
 ///
-/// Returns whether the request passes the screening. A signature of version 2 or of a form must also be valid for `secret`
-/// at `now_ms`. Other signatures are left to `s3s`.
+/// Returns whether the request passes the screening, and all its signatures are valid for `secret` at `now_ms`.
 #[doc(hidden)]
 #[must_use]
 pub fn screen_request(bytes: &[u8], secret: &str, now_ms: i64) -> bool {
@@ -32,12 +32,11 @@ pub fn screen_request(bytes: &[u8], secret: &str, now_ms: i64) -> bool {
     let is_http = parsed.is_some();
     let head = parsed.unwrap_or_else(|| Request::new(()).into_parts().0);
     let domain = Domain::new("localhost");
-    let _ = (domain.path(&head), domain.bucket(&head));
-    let _ = normalize::add_query_headers(&mut head.headers.clone(), &head.uri);
     let _ = (
-        normalize::routing_uri(&head.uri),
-        normalize::routing_headers(&head.headers),
+        domain.path(&head).map(|path| routes::find(&head, &path)),
+        domain.bucket(&head),
     );
+    let _ = normalize::add_query_headers(&mut head.headers.clone(), &head.uri);
     read_body(&head, body);
 
     let screen = Screen {
@@ -45,18 +44,19 @@ pub fn screen_request(bytes: &[u8], secret: &str, now_ms: i64) -> bool {
         allows_anonymous: true,
         allows_version_2: true,
     };
-    let claim = signature_v2::Claim::of(&head, domain.bucket_in_host(&head).as_deref(), now_ms);
-    let version_2 = claim.and_then(|claim| claim.verify(secret));
     let form = read_form(&head.headers, body, secret, now_ms);
-    let screened = screen.check(&head).and_then(|signing| match signing {
-        Signing::Version2 => version_2,
+    let screened = screen.check(&head, &domain, now_ms).and_then(|signing| match signing {
+        Signing::Version2(claim) => claim.verify(secret),
+        Signing::Version4(claim) => claim
+            .verify(secret)?
+            .map_or(Ok(()), |signatures| read_chunks(body, signatures)),
         Signing::Form => form,
-        Signing::Version4 | Signing::Anonymous => Ok(()),
+        Signing::Anonymous => Ok(()),
     });
     is_http && screened.is_ok()
 }
 
-/// Reads `body` as each kind of document whose size limit it keeps, and as chunks.
+/// Reads `body` as each kind of document whose size limit it keeps.
 fn read_body(head: &Parts, body: &[u8]) {
     let _ = xml_input::simplify(body);
     if body.len() as u64 <= configuration::ACL_BYTES_MAX {
@@ -68,8 +68,12 @@ fn read_body(head: &Parts, body: &[u8]) {
     {
         let _ = use_setting(kind, head, body);
     }
-    let (mut splitter, mut chunks) = (ChunkSplitter::default(), bytes::Bytes::copy_from_slice(body));
-    while let Ok(Some(_)) = splitter.next(&mut chunks) {}
+}
+
+fn read_chunks(body: &[u8], signatures: ChunkSignatures) -> S3Result {
+    let (mut decoder, mut rest) = (ChunkDecoder::new(signatures), bytes::Bytes::copy_from_slice(body));
+    while decoder.next(&mut rest)?.is_some() {}
+    decoder.finish().map(drop)
 }
 
 fn parse_head(head: &[u8]) -> Option<Parts> {

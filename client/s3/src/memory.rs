@@ -3,8 +3,7 @@
 
 /// The least memory that a gateway works with.
 pub(crate) const BYTES_MIN: u64 = 64 << 20;
-/// What a running request holds outside the library: a piece of an object, a signed chunk, or a page of keys. An upload
-/// with very long signed chunks holds about half as much again while the end of its previous chunk is hashed.
+/// What a running request holds outside the library: a piece of an object, or a page of keys.
 pub(crate) const REQUEST_BYTES: u64 = 1 << 20;
 /// The buffer of a connection, into which the headers of a request must fit.
 pub(crate) const CONNECTION_BYTES: usize = 128 << 10;

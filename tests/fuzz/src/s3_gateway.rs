@@ -1,5 +1,5 @@
-//! A request to the S3 gateway. hyper parses HTTP, and `s3s` verifies a signature of version 4 in the head. Gabion screens the
-//! request, verifies all other signatures, and parses forms, chunks, XML documents and policies.
+//! A request to the S3 gateway. hyper parses HTTP. Gabion screens and routes the request, verifies its signatures, and parses forms,
+//! chunks, XML documents and policies.
 
 use gabion_protocol::process::wall_ms;
 use gabion_s3::screen_request;

@@ -11,6 +11,7 @@ use gabion_client::terminal::{Failure, Output};
 use gabion_client::{Client, Error, ErrorCode};
 use gabion_protocol::https::{self, Acceptor, CertificateFiles};
 use gabion_protocol::process;
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 
 use crate::access::adoption;
@@ -21,15 +22,14 @@ use crate::command::secrets;
 use crate::http::address::Domain;
 use crate::http::server::Server;
 use crate::memory::Budget;
-use crate::operations::delete::Removal;
 use crate::pipeline::dispatch::Dispatcher;
 use crate::pipeline::gatekeeper::Gatekeeper;
 use crate::pipeline::screen::Screen;
-use crate::pipeline::service::Operations;
+use crate::pipeline::verified::Gateway;
 use crate::settings::expiry::Expiry;
 use crate::settings::{Settings, SettingsCache, Stored};
-use crate::store;
-use crate::store::{Store, uploads};
+use crate::store::removal::Removal;
+use crate::store::{self, Store, uploads};
 
 /// Serves until SIGTERM or SIGINT. Fails if the address is taken, or the cluster is unreachable or too old.
 pub(crate) async fn run(common: &Common, serve: Serve) -> Result<(), Failure> {
@@ -62,19 +62,21 @@ pub(crate) async fn run(common: &Common, serve: Serve) -> Result<(), Failure> {
     adoption::start(Arc::clone(&store), keys.clone()).await;
     announce(common, &serve, address, first_key, &store).await?;
 
-    let gatekeeper = Gatekeeper::new(KeyCache::new(keys), budget.requests, config.wait);
     let removal = if serve.now { Removal::ForGood } else { Removal::ToTrash };
-    let operations = Operations {
+    let settings = Arc::new(SettingsCache::new(Arc::clone(&store)));
+    let gateway = Gateway {
         store: Arc::clone(&store),
+        settings: Arc::clone(&settings),
+        keys: KeyCache::new(keys),
         region: common.region_name().to_owned(),
         is_region_fixed: common.region.is_some(),
         removal,
         part_bytes_min: serve.min_part_size.0,
     };
-    let settings = Arc::new(SettingsCache::new(Arc::clone(&store)));
+
     let expiry = Expiry {
         store: Arc::clone(&store),
-        settings: Arc::clone(&settings),
+        settings,
         removal,
     };
     tokio::spawn(expiry.run(serve.lifecycle_interval.0));
@@ -84,12 +86,15 @@ pub(crate) async fn run(common: &Common, serve: Serve) -> Result<(), Failure> {
         allows_anonymous: serve.allow_anonymous,
         allows_version_2: !serve.no_signature_v2,
     };
-    let server = Server::new(
-        Dispatcher::new(operations, gatekeeper, settings, Domain::new(&serve.domain), screen),
-        tls,
-        serve.client_timeout.0,
-        budget.connections,
-    );
+    let dispatcher = Dispatcher {
+        gateway: Arc::new(gateway),
+        screen,
+        domain: Domain::new(&serve.domain),
+        gatekeeper: Gatekeeper::new(budget.requests, config.wait),
+        spent: Mutex::default(),
+        retry_time: serve.client_timeout.0,
+    };
+    let server = Server::new(dispatcher, tls, serve.client_timeout.0, budget.connections);
     gabion_protocol::service::notify_ready();
     let stopped = server.run(listener, process::stop_requested()).await;
     stopped.map_err(|error| Failure::local("listen for", "signals", &error))

@@ -9,6 +9,7 @@ use std::fmt::Display;
 use quick_xml::escape::{partial_escape, resolve_xml_entity};
 use quick_xml::events::Event;
 use quick_xml::{Reader, XmlVersion};
+use s3s::xml::{Deserialize, Deserializer};
 use s3s::{S3Error, S3Result, s3_error};
 
 /// The longest document in a request. A list of 10,000 parts with checksums is about half as long.
@@ -28,6 +29,17 @@ pub(crate) fn too_long(bytes_max: u64) -> S3Error {
 pub(crate) enum Node<'a> {
     Start { name: &'a [u8], text_before: &'a str },
     End { name: &'a [u8], text: &'a str },
+}
+
+/// Reads `document` as one of the types of `s3s`, or returns `None` if it has no element. Fails with `MalformedXML`.
+pub(crate) fn parse<T: for<'xml> Deserialize<'xml>>(document: &[u8]) -> S3Result<Option<T>> {
+    let simple = simplify(document)?;
+    if simple.is_empty() {
+        return Ok(None);
+    }
+    let mut deserializer = Deserializer::new(&simple);
+    let parsed = T::deserialize(&mut deserializer).and_then(|parsed| deserializer.expect_eof().map(|()| Some(parsed)));
+    parsed.map_err(|_| malformed("it does not have the elements that this operation needs"))
 }
 
 /// Returns a simple document with the same content as `document`. Fails as [`walk`].

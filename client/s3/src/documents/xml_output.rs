@@ -39,19 +39,9 @@ const ORDER: [(&str, &str); 8] = [
 /// The only document in which an ETag has no quotes.
 const ATTRIBUTES: &str = "GetObjectAttributesResponse";
 
-/// Corrects the document in `response`, if it has one. The bytes of an object are never touched, because they are a
-/// stream.
-pub(crate) fn correct(response: &mut HttpResponse) {
-    let bytes = response.body().bytes().unwrap_or_default();
-    if let Some(document) = str::from_utf8(&bytes).ok().filter(|text| text.starts_with('<')) {
-        let document = reorder(document).unwrap_or_else(|| document.to_owned());
-        *response.body_mut() = escape_controls(document).into();
-    }
-}
-
 /// Returns `document` with the children of its root in [`ORDER`], or `None` if the root is not listed there. Children
 /// that are not listed come last.
-fn reorder(document: &str) -> Option<String> {
+pub(crate) fn reorder(document: &str) -> Option<String> {
     let mut reader = Reader::from_str(document);
     let (root, names) = loop {
         match reader.read_event().ok()? {
@@ -84,12 +74,14 @@ fn reorder(document: &str) -> Option<String> {
     Some(output + &document[position..])
 }
 
-/// Writes control characters as references, as S3 does. A parser would read a bare carriage return as a line feed, and
-/// so as part of another key.
-fn escape_controls(document: String) -> String {
+/// Writes the control characters in the XML document of `response` as references, as S3 does. A parser would read a bare carriage
+/// return as a line feed, and so as part of another key. The bytes of an object are never touched, because they are a stream.
+pub(crate) fn escape_controls(response: &mut HttpResponse) {
     let needs_reference = |byte: u8| byte < b' ' && byte != b'\t' && byte != b'\n';
-    if !document.bytes().any(needs_reference) {
-        return document;
+    let bytes = response.body().bytes().unwrap_or_default();
+    let document = str::from_utf8(&bytes).unwrap_or_default();
+    if !document.starts_with('<') || !document.bytes().any(needs_reference) {
+        return;
     }
     let mut escaped = String::with_capacity(document.len());
     for character in document.chars() {
@@ -98,5 +90,5 @@ fn escape_controls(document: String) -> String {
             _ => escaped.push(character),
         }
     }
-    escaped
+    *response.body_mut() = escaped.into();
 }

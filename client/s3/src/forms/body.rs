@@ -1,35 +1,31 @@
 //! Reads the body of a form: first its fields, which are held in memory, and then its file, which is passed on.
 
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use http_body_util::StreamBody;
 use hyper::HeaderMap;
-use hyper::body::Frame;
-use s3s::{Body, S3Result, s3_error};
+use s3s::{S3Result, s3_error};
 
 use super::fields::Form;
 use super::framing::{self, FIELDS_BYTES_MAX, FileScanner};
-use crate::errors::from_body;
-use crate::http::request::RequestState;
+use crate::http::request::RequestBody;
 
 /// The rest of a body, from the first byte of the file on.
 pub(crate) struct Rest {
     /// The bytes that were read together with the fields.
     ahead: Option<Bytes>,
-    body: stream::Fuse<Body>,
+    body: stream::Fuse<RequestBody>,
     scanner: FileScanner,
     file_bytes: u64,
 }
 
 /// Reads the fields of the form in `body`. Fails if they are malformed or too long. This also buffers the first
 /// piece of the file, so the request must have its share of the memory already.
-pub(crate) async fn read_fields(headers: &HeaderMap, body: Body) -> S3Result<(Form, Rest)> {
+pub(crate) async fn read_fields(headers: &HeaderMap, body: RequestBody) -> S3Result<(Form, Rest)> {
     let (delimiter, mut body, mut start) = (framing::delimiter(headers)?, body.fuse(), Vec::new());
     while start.len() <= FIELDS_BYTES_MAX
-        && let Some(piece) = body.try_next().await.map_err(|error| from_body(&error))?
+        && let Some(piece) = body.try_next().await?
     {
         start.extend_from_slice(&piece);
     }
@@ -45,21 +41,18 @@ pub(crate) async fn read_fields(headers: &HeaderMap, body: Body) -> S3Result<(Fo
 
 /// Returns the content of the file. It ends with an error unless it is complete and has one of the `lengths`, so that no
 /// object appears.
-pub(crate) fn file(rest: Rest, lengths: RangeInclusive<u64>, state: Arc<RequestState>) -> Body {
-    let frames = stream::try_unfold((rest, lengths, state), |(mut rest, lengths, state)| async move {
-        match rest.next(&lengths).await {
-            Ok(bytes) => Ok(bytes.map(|bytes| (Frame::data(bytes), (rest, lengths, state)))),
-            Err(error) => Err(state.reject_body(error)),
-        }
+pub(crate) fn file(rest: Rest, lengths: RangeInclusive<u64>) -> RequestBody {
+    let pieces = stream::try_unfold((rest, lengths), |(mut rest, lengths)| async move {
+        Ok(rest.next(&lengths).await?.map(|bytes| (bytes, (rest, lengths))))
     });
-    Body::http_body_unsync(StreamBody::new(frames.fuse()))
+    pieces.fuse().boxed()
 }
 
 impl Rest {
     async fn next(&mut self, lengths: &RangeInclusive<u64>) -> S3Result<Option<Bytes>> {
         let piece = match self.ahead.take() {
             Some(ahead) => Some(ahead),
-            None => self.body.try_next().await.map_err(|error| from_body(&error))?,
+            None => self.body.try_next().await?,
         };
         let content = match piece {
             Some(piece) => Some(self.scanner.push(&piece)?),

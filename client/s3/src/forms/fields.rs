@@ -8,6 +8,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use s3s::{S3Result, s3_error};
 
 use crate::documents::xml_tree::Element;
+use crate::errors;
 use crate::http::encoded_words;
 use crate::objects::attributes::{STORED_HEADERS, USER_HEADER_PREFIX};
 use crate::settings;
@@ -98,7 +99,7 @@ impl Form {
             headers.insert(name, HeaderValue::from_bytes(value.as_bytes()).map_err(|_| invalid())?);
         }
         let target = format!("/{bucket}/{}", self.encoded_key());
-        Ok((target.parse().map_err(|_| s3_error!(KeyTooLongError))?, headers))
+        Ok((target.parse().map_err(|_| errors::key_too_long())?, headers))
     }
 }
 

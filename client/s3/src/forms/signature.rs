@@ -1,17 +1,17 @@
 //! The signature of a form, which covers its policy.
 
-use ring::hmac;
 use s3s::{S3Result, s3_error};
 
 use super::fields::Form;
-use crate::signature::signature_v2;
+use crate::signature::version2;
+use crate::signature::version4::{ALGORITHM, Credential};
 
 /// What a form claims about its signer.
 #[derive(Debug)]
 pub(crate) struct Claim<'a> {
-    pub(crate) access_key: &'a str,
-    /// The credential of a signature of version 4: `KEY/DATE/REGION/s3/aws4_request`. Version 2 has none.
-    pub(crate) credential: Option<&'a str>,
+    pub(crate) access_key: String,
+    /// Only a signature of version 4 has one.
+    pub(crate) credential: Option<Credential>,
     policy: &'a str,
     signature: &'a str,
 }
@@ -33,16 +33,13 @@ impl<'a> Claim<'a> {
             let (credential, date) = (required("x-amz-credential")?, required("x-amz-date")?);
             // The SDK for .NET ends the credential with a slash, which is not part of the signing key.
             let credential = credential.strip_suffix('/').unwrap_or(credential);
-            let parts = Vec::from_iter(credential.split('/'));
-            return match (required("x-amz-algorithm")?, &parts[..]) {
-                ("AWS4-HMAC-SHA256", [access_key, day, _, "s3", "aws4_request"]) if date.get(..8) == Some(day) => {
-                    Ok(Some(Self {
-                        access_key,
-                        credential: Some(credential),
-                        policy: required("policy")?,
-                        signature: required("x-amz-signature")?,
-                    }))
-                }
+            return match (required("x-amz-algorithm")?, Credential::parse(credential)) {
+                (ALGORITHM, Ok(credential)) if date.get(..8) == Some(&credential.date) => Ok(Some(Self {
+                    access_key: credential.access_key.clone(),
+                    credential: Some(credential),
+                    policy: required("policy")?,
+                    signature: required("x-amz-signature")?,
+                })),
                 _ => Err(s3_error!(
                     InvalidArgument,
                     "x-amz-algorithm must be AWS4-HMAC-SHA256, and x-amz-credential must have the form \
@@ -54,7 +51,7 @@ impl<'a> Claim<'a> {
             return Ok(None);
         }
         Ok(Some(Self {
-            access_key: required("awsaccesskeyid")?,
+            access_key: required("awsaccesskeyid")?.to_owned(),
             credential: None,
             policy: required("policy")?,
             signature: required("signature")?,
@@ -63,18 +60,11 @@ impl<'a> Claim<'a> {
 
     /// Fails with `SignatureDoesNotMatch` unless the policy was signed with `secret`.
     pub(crate) fn verify(&self, secret: &str) -> S3Result {
-        let is_valid = match self.credential {
-            None => signature_v2::is_valid(secret, self.policy.as_bytes(), self.signature),
-            Some(credential) => {
-                let key = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
-                let derive = |parent: hmac::Key, step: &str| key(hmac::sign(&parent, step.as_bytes()).as_ref());
-                let key = credential
-                    .split('/')
-                    .skip(1)
-                    .fold(key(format!("AWS4{secret}").as_bytes()), derive);
-                let signature = hex_simd::decode_to_vec(self.signature);
-                signature.is_ok_and(|signature| hmac::verify(&key, self.policy.as_bytes(), &signature).is_ok())
-            }
+        let is_valid = match &self.credential {
+            None => version2::is_valid(secret, self.policy.as_bytes(), self.signature),
+            Some(credential) => credential
+                .signing_key(secret)
+                .has_signed(self.policy, &self.signature.to_ascii_lowercase()),
         };
         match is_valid {
             true => Ok(()),
@@ -103,6 +93,6 @@ mod tests {
             form.add(name, value).unwrap();
         }
         let claim = Claim::of(&form).unwrap().unwrap();
-        assert_eq!(claim.credential, Some("k/20260101/r/s3/aws4_request"));
+        assert_eq!(claim.credential.unwrap().region, "r");
     }
 }

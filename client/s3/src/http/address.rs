@@ -2,14 +2,13 @@
 
 use hyper::http::request::Parts;
 use percent_encoding::percent_decode_str;
-use s3s::S3Result;
-use s3s::host::{S3Host, VirtualHost};
-use s3s::path::S3Path;
+use s3s::path::{ParseS3PathError, S3Path};
+use s3s::{S3Result, s3_error};
 
+use crate::errors::{self, BUCKET_NAME_RULE};
 use crate::http::headers::header;
 
-/// Finds the bucket in a host `BUCKET.DOMAIN`, whatever the port. With any other host the bucket is in the path; the
-/// parsers of `s3s` would take such a host for the name of a bucket.
+/// Finds the bucket in a host `BUCKET.DOMAIN`, whatever the port. With any other host, the bucket is in the path.
 #[derive(Debug, Clone)]
 pub(crate) struct Domain {
     suffix: String,
@@ -24,7 +23,9 @@ impl Domain {
 
     /// Returns the bucket that the host of a request names, if any.
     pub(crate) fn bucket_in_host(&self, head: &Parts) -> Option<String> {
-        self.bucket_in(header(&head.headers, "host")?)
+        let name = host_name(header(&head.headers, "host")?);
+        let bucket = name.strip_suffix(&self.suffix)?;
+        name.parse::<std::net::IpAddr>().is_err().then(|| bucket.to_owned())
     }
 
     /// Returns the bucket of a request if its name is valid, even if the key is not.
@@ -37,27 +38,17 @@ impl Domain {
         name.filter(|name| s3s::path::check_bucket_name(name))
     }
 
-    /// Returns what a request is for, as `s3s` will see it, or `None` if its path or its bucket's name is invalid.
-    pub(crate) fn path(&self, head: &Parts) -> Option<S3Path> {
-        let path = percent_decode_str(head.uri.path()).decode_utf8().ok()?;
-        s3s::path::parse_virtual_hosted_style(self.bucket_in_host(head).as_deref(), &path).ok()
-    }
-
-    fn bucket_in(&self, host: &str) -> Option<String> {
-        // s3s does not ask about a host that is an address.
-        let name = host_name(host);
-        let bucket = name.strip_suffix(&self.suffix);
-        bucket
-            .filter(|_| name.parse::<std::net::IpAddr>().is_err())
-            .map(str::to_owned)
-    }
-}
-
-impl S3Host for Domain {
-    fn parse_host_header<'a>(&'a self, host: &'a str) -> S3Result<VirtualHost<'a>> {
-        Ok(match self.bucket_in(host) {
-            Some(bucket) => VirtualHost::new(host).with_bucket(bucket),
-            None => VirtualHost::new(host),
+    /// Returns what a request is for. Fails if its path, its bucket's name or its key is invalid.
+    pub(crate) fn path(&self, head: &Parts) -> S3Result<S3Path> {
+        let invalid = || s3_error!(InvalidURI, "The path must be percent-encoded UTF-8.");
+        let path = percent_decode_str(head.uri.path())
+            .decode_utf8()
+            .map_err(|_| invalid())?;
+        let parsed = s3s::path::parse_virtual_hosted_style(self.bucket_in_host(head).as_deref(), &path);
+        parsed.map_err(|error| match error {
+            ParseS3PathError::InvalidPath => invalid(),
+            ParseS3PathError::InvalidBucketName => s3_error!(InvalidBucketName, "{BUCKET_NAME_RULE}"),
+            ParseS3PathError::KeyTooLong => errors::key_too_long(),
         })
     }
 }

@@ -1,123 +1,166 @@
-//! Bounds the chunks of an `aws-chunked` body.
+//! Decodes a body in the encoding `aws-chunked`, and verifies the signatures of its chunks and its trailer.
 //!
-//! `s3s` holds each chunk in memory until it is complete, and some SDKs send a whole object as one. So a chunk without
-//! a signature is passed on as many: one for each piece that arrives. A signed chunk cannot be split, and has a limit.
+//! Some SDKs send a whole object as one chunk, so content is passed on as it arrives, before its signature has been verified. That is
+//! safe because no operation takes effect until its body has ended without an error.
 
-use std::collections::VecDeque;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use hyper::HeaderMap;
+use hyper::header::HeaderName;
+use ring::digest;
 use s3s::{S3Error, S3Result, s3_error};
 
-use crate::memory::REQUEST_BYTES;
+use crate::http::request::{RequestBody, RequestState};
+use crate::signature::version4::{ChunkSignatures, is_digest};
 
 /// The longest line before a chunk: its length and signature take about 100 bytes.
 const LINE_BYTES_MAX: usize = 256;
+const TRAILER_BYTES_MAX: usize = 16 << 10;
 const LINE_END: &[u8] = b"\r\n";
 
-/// Turns an `aws-chunked` body into one with the same content and short chunks.
-#[derive(Debug, Default)]
-pub(crate) struct ChunkSplitter {
+/// Returns the content of `body`. At its end, `state` receives the trailer.
+pub(crate) fn decode(body: RequestBody, signatures: ChunkSignatures, state: Arc<RequestState>) -> RequestBody {
+    let start = (body, Bytes::new(), Box::new(ChunkDecoder::new(signatures)), state);
+    let content = stream::try_unfold(start, |(mut body, mut received, mut decoder, state)| async move {
+        loop {
+            if let Some(content) = decoder.next(&mut received)? {
+                return Ok(Some((content, (body, received, decoder, state))));
+            }
+            let Some(bytes) = body.try_next().await? else {
+                let trailer = decoder.finish()?;
+                state.trailer.get_or_init(|| trailer);
+                return Ok(None);
+            };
+            received = bytes;
+        }
+    });
+    content.fuse().boxed()
+}
+
+pub(crate) struct ChunkDecoder {
+    signatures: ChunkSignatures,
     state: State,
-    /// The beginning of a line.
-    line: Vec<u8>,
-    output: VecDeque<Bytes>,
+    /// The beginning of a line, or of the trailer.
+    text: Vec<u8>,
+    /// The signature of the current chunk if it has one, and the hash of its content so far.
+    signed: Option<(String, digest::Context)>,
 }
 
 /// What comes next in the input.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    #[default]
     Header,
-    Data {
-        left: u64,
-        is_signed: bool,
-    },
-    DataEnd,
-    /// All that follows the last chunk, which `s3s` bounds itself.
+    Content { left: u64 },
+    ContentEnd,
     Trailer,
 }
 
-impl ChunkSplitter {
-    /// Takes bytes from `input` and returns the next piece of output, or `None` when `input` is used up. Fails if the
-    /// framing is wrong or a signed chunk is too long.
+impl ChunkDecoder {
+    pub(crate) fn new(signatures: ChunkSignatures) -> Self {
+        Self {
+            signatures,
+            state: State::Header,
+            text: Vec::new(),
+            signed: None,
+        }
+    }
+
+    /// Takes bytes from `input` and returns the next piece of content, or `None` when `input` is used up. Fails if the framing or a
+    /// signature is wrong.
     pub(crate) fn next(&mut self, input: &mut Bytes) -> S3Result<Option<Bytes>> {
-        while self.output.is_empty() && !input.is_empty() {
+        while !input.is_empty() {
             match self.state {
-                State::Header | State::DataEnd => self.take_line(input)?,
-                State::Data { left, is_signed } => self.take_data(input, left, is_signed),
-                State::Trailer => self.output.push_back(std::mem::take(input)),
+                State::Header | State::ContentEnd => self.take_line(input)?,
+                State::Content { left } => return self.take_content(input, left).map(Some),
+                State::Trailer if self.text.len() + input.len() > TRAILER_BYTES_MAX => return Err(wrong_trailer()),
+                State::Trailer => self.text.extend(std::mem::take(input)),
             }
         }
-        Ok(self.output.pop_front())
+        Ok(None)
     }
 
-    /// Fails unless the last chunk has come.
-    pub(crate) fn finish(&self) -> S3Result {
-        match self.state == State::Trailer {
-            true => Ok(()),
-            false => Err(s3_error!(IncompleteBody, "The body ended before its final chunk.")),
+    /// Returns the fields of the trailer. Fails if the last chunk is missing, or the trailer or its signature is wrong.
+    pub(crate) fn finish(&mut self) -> S3Result<HeaderMap> {
+        if self.state != State::Trailer {
+            return Err(s3_error!(IncompleteBody, "The body ended before its final chunk."));
         }
+        let (mut fields, mut signature) = (Vec::new(), None);
+        let text = str::from_utf8(&self.text).map_err(|_| wrong_trailer())?;
+        for line in text.lines().filter(|line| !line.trim_ascii().is_empty()) {
+            let (name, value) = line.split_once(':').ok_or_else(wrong_trailer)?;
+            match name.parse::<HeaderName>().map_err(|_| wrong_trailer())? {
+                name if name == "x-amz-trailer-signature" => signature = Some(value.trim_ascii()),
+                name => fields.push((name, value.trim_ascii())),
+            }
+        }
+        fields.sort_by(|first, second| first.0.as_str().cmp(second.0.as_str()));
+        // A trailer that was removed as a whole is noticed by the checksum that `x-amz-trailer` announces.
+        if !fields.is_empty() || signature.is_some() {
+            let lines = String::from_iter(fields.iter().map(|(name, value)| format!("{name}:{value}\n")));
+            self.signatures.verify_trailer(signature, &lines)?;
+        }
+        let parse = |(name, value): (HeaderName, &str)| Ok((name, value.parse().map_err(|_| wrong_trailer())?));
+        fields.into_iter().map(parse).collect()
     }
 
-    fn take_data(&mut self, input: &mut Bytes, left: u64, is_signed: bool) {
-        let data = input.split_to(left.min(input.len() as u64) as usize);
-        let left = left - data.len() as u64;
-        if !is_signed {
-            self.output.push_back(format!("{:x}\r\n", data.len()).into());
+    fn take_content(&mut self, input: &mut Bytes, left: u64) -> S3Result<Bytes> {
+        let content = input.split_to(left.min(input.len() as u64) as usize);
+        if let Some((_, hasher)) = &mut self.signed {
+            hasher.update(&content);
         }
-        self.output.push_back(data);
-        if !is_signed || left == 0 {
-            self.output.push_back(LINE_END.into());
+        match left - content.len() as u64 {
+            0 => self.end_chunk(State::ContentEnd)?,
+            left => self.state = State::Content { left },
         }
-        self.state = match left {
-            0 => State::DataEnd,
-            _ => State::Data { left, is_signed },
-        };
+        Ok(content)
+    }
+
+    fn end_chunk(&mut self, next: State) -> S3Result {
+        let signed = self
+            .signed
+            .take()
+            .map(|(signature, hasher)| (signature, hasher.finish()));
+        let signed = signed.as_ref().map(|(signature, hash)| (signature.as_str(), *hash));
+        self.signatures.verify_chunk(signed)?;
+        self.state = next;
+        Ok(())
     }
 
     fn take_line(&mut self, input: &mut Bytes) -> S3Result {
-        let end = input.iter().position(|byte| *byte == b'\n');
+        let end = memchr::memchr(b'\n', input);
         let taken = input.split_to(end.map_or(input.len(), |end| end + 1));
-        if self.line.len() + taken.len() > LINE_BYTES_MAX {
+        if self.text.len() + taken.len() > LINE_BYTES_MAX {
             return Err(malformed());
         }
-        self.line.extend_from_slice(&taken);
+        self.text.extend_from_slice(&taken);
         if end.is_none() {
             return Ok(());
         }
-        let line = std::mem::take(&mut self.line);
-        if self.state == State::DataEnd {
+        let line = std::mem::take(&mut self.text);
+        if self.state == State::ContentEnd {
             self.state = State::Header;
             return if line == LINE_END { Ok(()) } else { Err(malformed()) };
         }
-        let (left, is_signed) = parse_header(&line).ok_or_else(malformed)?;
-        if is_signed && left > REQUEST_BYTES {
-            return Err(s3_error!(
-                InvalidRequest,
-                "A signed chunk cannot be larger than {REQUEST_BYTES} bytes."
-            ));
+        let (left, signature) = parse_header(&line).ok_or_else(malformed)?;
+        self.signed = signature.map(|signature| (signature.to_owned(), digest::Context::new(&digest::SHA256)));
+        self.state = State::Content { left };
+        match left {
+            0 => self.end_chunk(State::Trailer),
+            _ => Ok(()),
         }
-        if is_signed || left == 0 {
-            self.output.push_back(line.into());
-        }
-        self.state = match left {
-            0 => State::Trailer,
-            _ => State::Data { left, is_signed },
-        };
-        Ok(())
     }
 }
 
-/// Returns the length of a chunk, and whether it has a signature.
-fn parse_header(line: &[u8]) -> Option<(u64, bool)> {
+/// Returns the length of a chunk, and its signature if it has one.
+fn parse_header(line: &[u8]) -> Option<(u64, Option<&str>)> {
     let text = str::from_utf8(line.strip_suffix(LINE_END)?).ok()?;
-    let length = text.split(';').next()?;
-    let is_signed = length != text;
-    // s3s reads eight digits, and must find the same length in a line that is passed on.
-    if is_signed && length.len() > 8 {
-        return None;
-    }
-    Some((u64::from_str_radix(length, 16).ok()?, is_signed))
+    let (length, signature) = match text.split_once(";chunk-signature=") {
+        Some((length, signature)) if is_digest(signature) => (length, Some(signature)),
+        _ => (text, None),
+    };
+    Some((u64::from_str_radix(length, 16).ok()?, signature))
 }
 
 fn malformed() -> S3Error {
@@ -127,63 +170,6 @@ fn malformed() -> S3Error {
     )
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn split(body: &str, piece_bytes: usize) -> S3Result<String> {
-        let mut splitter = ChunkSplitter::default();
-        let mut output = Vec::new();
-        for piece in body.as_bytes().chunks(piece_bytes) {
-            let mut piece = Bytes::copy_from_slice(piece);
-            while let Some(bytes) = splitter.next(&mut piece)? {
-                output.extend(bytes);
-            }
-        }
-        splitter.finish().map(|()| String::from_utf8(output).unwrap())
-    }
-
-    #[test]
-    fn content_and_trailer_are_kept_however_the_body_arrives() {
-        let body = "1a\r\nabcdefghijklmnopqrstuvwxyz\r\n5\r\n\r\n0\r\n\r\n0\r\nsum:1\r\n\r\n";
-        for piece_bytes in 1..=body.len() {
-            let output = split(body, piece_bytes).unwrap();
-            let (mut content, mut rest) = (String::new(), output.as_str());
-            while !rest.starts_with("0\r\n") {
-                let (length, data) = rest.split_once("\r\n").unwrap();
-                let length = usize::from_str_radix(length, 16).unwrap();
-                assert!(length <= piece_bytes);
-                content += &data[..length];
-                rest = data[length..].strip_prefix("\r\n").unwrap();
-            }
-            assert_eq!(content, "abcdefghijklmnopqrstuvwxyz\r\n0\r\n");
-            assert_eq!(rest, "0\r\nsum:1\r\n\r\n");
-        }
-    }
-
-    #[test]
-    fn signed_chunks_pass_unchanged() {
-        let body = "3;chunk-signature=1\r\nabc\r\n0;chunk-signature=2\r\n\r\n";
-        for piece_bytes in 1..=body.len() {
-            assert_eq!(split(body, piece_bytes).unwrap(), body);
-        }
-    }
-
-    #[test]
-    fn wrong_framing_is_refused() {
-        let code = |body: &str| split(body, 7).unwrap_err().code().as_str().to_owned();
-        for body in [
-            "x\r\n",
-            "1\n",
-            "1\r\nab\r\n",
-            "100001;s\r\n",
-            "000000001;s\r\n",
-            &"0".repeat(300),
-        ] {
-            assert_eq!(code(body), "InvalidRequest", "{body:?}");
-        }
-        for body in ["", "3\r\nab", "3\r\nabc\r\n", "ffffffffffffffff\r\nabc"] {
-            assert_eq!(code(body), "IncompleteBody", "{body:?}");
-        }
-    }
+fn wrong_trailer() -> S3Error {
+    s3_error!(IncompleteBody, "The trailer of the body is malformed or too long.")
 }

@@ -24,6 +24,14 @@ pub(crate) fn date(text: &str) -> Option<Timestamp> {
     preferred.or_else(|| httpdate::parse_http_date(text).ok().map(Timestamp::from))
 }
 
+/// Returns `time` as the value of a header.
+pub(crate) fn date_value(time: &Timestamp) -> S3Result<HeaderValue> {
+    let mut text = Vec::new();
+    time.format(TimestampFormat::HttpDate, &mut text)
+        .map_err(S3Error::internal_error)?;
+    value(text)
+}
+
 /// Whether the body has the framing `aws-chunked`.
 pub(crate) fn is_aws_chunked(headers: &HeaderMap) -> bool {
     header(headers, "x-amz-content-sha256").is_some_and(|kind| kind.starts_with("STREAMING-"))

@@ -1,4 +1,4 @@
-//! HTTP: connections, and the heads and bodies of requests.
+//! HTTP: connections, and the heads and bodies of requests and responses.
 
 pub(crate) mod address;
 pub(crate) mod chunked;
@@ -6,4 +6,5 @@ pub(crate) mod encoded_words;
 pub(crate) mod headers;
 pub(crate) mod normalize;
 pub(crate) mod request;
+pub(crate) mod response;
 pub(crate) mod server;

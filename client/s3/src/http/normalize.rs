@@ -1,15 +1,16 @@
 //! Brings the different ways in which clients send headers and parameters into one form.
 
-use hyper::header::{Entry, HOST, HeaderName, HeaderValue};
+use std::borrow::Cow;
+
+use hyper::header::{Entry, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Uri};
-use percent_encoding::{CONTROLS, percent_encode};
+
 use s3s::{S3Result, s3_error};
 
 use crate::http::encoded_words;
 use crate::http::headers::parameters;
 use crate::objects::attributes::{STORED_HEADERS, USER_HEADER_PREFIX};
 use crate::objects::checksums::Checksum;
-use crate::signature::signature_v2;
 
 /// The parameters of a presigned URL that belong to its signature, in lower case.
 const SIGNATURE_PARAMETERS: [&str; 7] = [
@@ -38,8 +39,8 @@ pub(crate) fn headers(sent: &HeaderMap) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(sent.len());
     for (name, value) in sent {
         let (mut value, is_stored) = (value.clone(), STORED_HEADERS.contains(&name.as_str()));
-        if !is_stored {
-            make_utf8(&mut value);
+        if !is_stored && let Cow::Owned(text) = text(&value) {
+            value = HeaderValue::from_bytes(text.as_bytes()).expect("only bytes outside ASCII have changed");
         }
         if is_stored
             || ["x-amz-", "if-", "range"]
@@ -54,12 +55,10 @@ pub(crate) fn headers(sent: &HeaderMap) -> HeaderMap {
     headers
 }
 
-/// Converts a value that is not UTF-8 from Latin-1, which browsers and some HTTP libraries send.
-pub(crate) fn make_utf8(value: &mut HeaderValue) {
-    if str::from_utf8(value.as_bytes()).is_err() {
-        let text: String = value.as_bytes().iter().copied().map(char::from).collect();
-        *value = HeaderValue::from_bytes(text.as_bytes()).expect("only bytes outside ASCII have changed");
-    }
+/// Returns `value` as text. If it is not UTF-8, it is read as Latin-1, which browsers and some HTTP libraries send.
+pub(crate) fn text(value: &HeaderValue) -> Cow<'_, str> {
+    let latin_1 = |_| value.as_bytes().iter().copied().map(char::from).collect();
+    str::from_utf8(value.as_bytes()).map_or_else(latin_1, Cow::Borrowed)
 }
 
 fn join(headers: &mut HeaderMap, name: HeaderName, value: HeaderValue) {
@@ -116,38 +115,7 @@ pub(crate) fn add_query_headers(headers: &mut HeaderMap, uri: &Uri) -> S3Result 
     Ok(())
 }
 
-/// Returns the headers that `s3s` needs to route a request and to build its input.
-pub(crate) fn routing_headers(headers: &HeaderMap) -> HeaderMap {
-    let mut routing = HeaderMap::new();
-    routing.extend(headers.get(HOST).map(|host| (HOST, host.clone())));
-    for name in ["x-amz-copy-source", "x-amz-object-attributes"] {
-        if let Some(value) = headers.get(name) {
-            let ascii = percent_encode(value.as_bytes(), CONTROLS).to_string();
-            routing.insert(name, ascii.parse().expect("the value is printable ASCII"));
-        }
-    }
-    routing
-}
-
-/// Returns `uri` without its signature, and without the parameters that operations read themselves.
-pub(crate) fn routing_uri(uri: &Uri) -> S3Result<Uri> {
-    if uri.query().is_none() {
-        return Ok(uri.clone());
-    }
-    let mut query = form_urlencoded::Serializer::new(String::new());
-    for (name, value) in parameters(uri) {
-        let is_for_operation = name.to_ascii_lowercase().starts_with("x-amz-") || name.starts_with("response-");
-        if is_for_operation
-            || signature_v2::PARAMETERS.contains(&&*name)
-            || (value.is_empty() && OPTIONAL_PARAMETERS.contains(&&*name))
-        {
-            continue;
-        }
-        match &*name {
-            "fetch-owner" => query.append_pair(&name, &value.to_ascii_lowercase()),
-            _ => query.append_pair(&name, &value),
-        };
-    }
-    let target = format!("{}?{}", uri.path(), query.finish());
-    target.parse().map_err(|_| s3_error!(InvalidURI))
+/// Returns whether a parameter with this `value` means the same as no parameter.
+pub(crate) fn is_absent(name: &str, value: &str) -> bool {
+    value.is_empty() && OPTIONAL_PARAMETERS.contains(&name)
 }

@@ -7,17 +7,15 @@ use std::time::Duration;
 
 use gabion_protocol::https::{self, Acceptor};
 use gabion_protocol::net::next_socket;
-use gabion_protocol::process::monotonic;
+
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
-use hyper::header::{
-    CONNECTION, CONTENT_RANGE, CONTENT_SECURITY_POLICY, EXPECT, HeaderValue, ORIGIN, X_CONTENT_TYPE_OPTIONS,
-};
+use hyper::header::{CONNECTION, CONTENT_SECURITY_POLICY, EXPECT, HeaderValue, ORIGIN, X_CONTENT_TYPE_OPTIONS};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use parking_lot::Mutex;
+
 use s3s::{Body, HttpResponse, S3Error, S3Result, s3_error};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -26,14 +24,11 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::command::args::DEFAULT_REGION;
 use crate::documents::xml_output;
-use crate::http::normalize;
 use crate::http::request::{self, RequestState};
+use crate::http::{normalize, response};
 use crate::memory::CONNECTION_BYTES;
 use crate::pipeline::dispatch::Dispatcher;
-use crate::pipeline::screen::Signing;
-use crate::signature::replays::{Signature, SpentSignatures};
 use crate::{errors, store};
 
 /// How long running requests may take after the gateway was told to stop.
@@ -52,7 +47,6 @@ pub(crate) struct Server {
     tls: Option<Acceptor>,
     client_timeout: Duration,
     connections: Arc<Semaphore>,
-    spent: Mutex<SpentSignatures>,
     stopping: CancellationToken,
     /// The connections, and the changes that are running.
     tasks: TaskTracker,
@@ -70,7 +64,6 @@ impl Server {
             tls,
             client_timeout,
             connections: Arc::new(Semaphore::new(connections)),
-            spent: Mutex::default(),
             stopping: CancellationToken::new(),
             tasks: TaskTracker::new(),
         })
@@ -173,17 +166,9 @@ impl Server {
             true => Box::pin(self.call(request, &state)).await,
             false => self.call_detached(request, Arc::clone(&state)).await,
         };
-        let mut response = state
-            .take_body_error()
-            .map_or(answered, Err)
-            .unwrap_or_else(errors::response);
-        errors::complete(
-            &mut response,
-            uri.path(),
-            &id,
-            self.dispatcher.screen.region.as_deref().unwrap_or(DEFAULT_REGION),
-        );
-        xml_output::correct(&mut response);
+        let (path, region) = (uri.path(), &self.dispatcher.gateway.region);
+        let mut response = answered.unwrap_or_else(|error| errors::response(&error, path, &id, region));
+        xml_output::escape_controls(&mut response);
         forbid_active_content(&mut response);
         if let Some(settings) = state.settings.get().filter(|_| method != Method::OPTIONS) {
             let origin = origin.as_ref().and_then(|origin| origin.to_str().ok());
@@ -191,17 +176,13 @@ impl Server {
                 .cors
                 .add_headers(origin, method.as_str(), response.headers_mut());
         }
-        // s3s ignores the status that an operation returns.
-        if response.status() == StatusCode::OK && response.headers().contains_key(CONTENT_RANGE) {
-            *response.status_mut() = StatusCode::PARTIAL_CONTENT;
-        }
         // The query is left out: it may hold a signature.
-        let (status, path) = (response.status(), uri.path());
+        let (status, operation) = (response.status(), state.operation.get().copied());
         if status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED {
             let error = response.body().bytes().unwrap_or_default();
-            tracing::warn!(id, %method, path, %status, error = ?String::from_utf8_lossy(&error), "request failed");
+            tracing::warn!(id, %method, path, operation, %status, error = ?String::from_utf8_lossy(&error), "request failed");
         } else {
-            tracing::debug!(id, %method, path, %status, "request");
+            tracing::debug!(id, %method, path, operation, %status, "request");
         }
         let headers = response.headers_mut();
         headers.insert("x-amz-request-id", id.parse().expect("hexadecimal digits"));
@@ -255,24 +236,10 @@ impl Server {
         // A browser never signs a preflight request.
         if head.method == Method::OPTIONS {
             let settings = state.settings.get().cloned().unwrap_or_default();
-            let mut response = HttpResponse::default();
-            *response.headers_mut() = settings.cors.preflight(&head.headers)?;
-            return Ok(response);
+            return settings.cors.preflight(&head.headers).map(response::with_headers);
         }
-        let signing = self.dispatcher.screen.check(&head)?;
-        // Nothing verifies the Authorization header of a form.
-        let signature = Signature::of_change(&head).filter(|_| signing != Signing::Form);
-        if let Some(signature) = signature {
-            self.spent.lock().check(signature, monotonic())?;
-        }
-        let body = request::guard_body(&head, body, self.client_timeout, Arc::clone(state));
-        let response = self.dispatcher.call(head, signing, body, Arc::clone(state)).await?;
-        if let Some(signature) = signature.filter(|_| response.status().is_success()) {
-            self.spent
-                .lock()
-                .spend(signature, monotonic().saturating_add(self.client_timeout));
-        }
-        Ok(response)
+        let body = request::guard_body(body, self.client_timeout, Arc::clone(state));
+        self.dispatcher.call(head, body, Arc::clone(state)).await
     }
 }
 

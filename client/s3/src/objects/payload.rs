@@ -9,10 +9,13 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use gabion_client::{ChangeOptions, Client, CreateOptions, FileReader, FileWriter, FsPath, Metadata};
 use hyper::HeaderMap;
 use hyper::header::TRANSFER_ENCODING;
-use s3s::{S3Error, S3Result, TrailingHeaders, s3_error};
+use s3s::xml::Deserialize;
+use s3s::{S3Error, S3Result, s3_error};
 
-use crate::errors::{from_body, from_cluster};
+use crate::documents::xml_input;
+use crate::errors::from_cluster;
 use crate::http::headers::{body_length, parameter};
+use crate::http::request::RequestState;
 use crate::objects::attributes;
 use crate::objects::checksums::{Algorithm, Checksum, Digests, Verifier};
 use crate::pipeline::verified::Verified;
@@ -31,7 +34,8 @@ pub(crate) struct Payload {
     bytes_read: u64,
     crc: crc32fast::Hasher,
     verifier: Verifier,
-    trailers: Option<TrailingHeaders>,
+    /// The state of the request that the bytes come from, which receives their trailer.
+    request: Option<Arc<RequestState>>,
 }
 
 impl Payload {
@@ -44,17 +48,16 @@ impl Payload {
             bytes_read: 0,
             crc: crc32fast::Hasher::new(),
             verifier,
-            trailers: None,
+            request: None,
         }
     }
 
     /// Returns the body of `request`. Its bytes end with an error if the request is not allowed any more by then.
     fn of_body(request: &Arc<Verified>, verifier: Verifier) -> S3Result<Self> {
-        let confirmation = stream::once(Arc::clone(request).confirm()).map_ok(|()| Bytes::new());
-        let bytes = request.take_body().map_err(|error| from_body(&error));
-        let bytes = bytes.chain(confirmation).boxed();
+        let confirmation = stream::once(Arc::clone(request).authorize_again()).map_ok(|()| Bytes::new());
+        let bytes = request.take_body().chain(confirmation).boxed();
         Ok(Self {
-            trailers: request.trailers.clone(),
+            request: Some(Arc::clone(&request.state)),
             ..Self::new(body_length(&request.headers)?, bytes, verifier)
         })
     }
@@ -214,9 +217,26 @@ impl Payload {
     }
 
     async fn finish(self) -> S3Result<(Digests, u32)> {
-        let trailers = self.trailers.and_then(|trailers| trailers.take());
+        let trailers = self.request.and_then(|request| request.trailer.get().cloned());
         Ok((self.verifier.finish(trailers).await?, self.crc.finalize()))
     }
+}
+
+/// Returns the XML document in the body of `request`, which is empty if there is none. The route of the request must announce it.
+pub(crate) async fn document(request: &Arc<Verified>) -> S3Result<Bytes> {
+    let body = Payload::of_document(request, xml_input::BYTES_MAX, xml_input::too_long)?;
+    Ok(body.into_bytes().await?.0)
+}
+
+/// Returns the parsed [`document`]. Fails if it is missing or malformed.
+pub(crate) async fn required_document<T: for<'xml> Deserialize<'xml>>(request: &Arc<Verified>) -> S3Result<T> {
+    let parsed = xml_input::parse(&document(request).await?)?;
+    parsed.ok_or_else(|| {
+        s3_error!(
+            MissingRequestBodyError,
+            "This operation needs an XML document in the request body."
+        )
+    })
 }
 
 fn too_large(bytes_max: u64) -> S3Error {

@@ -1,28 +1,55 @@
-//! Creating, listing and deleting buckets.
+//! Creates, describes, lists and deletes buckets.
 
 use std::pin::pin;
+use std::sync::Arc;
 
 use futures_util::TryStreamExt as _;
 use gabion_client::{AttributeFilter, DirOptions};
 use gabion_protocol::process::wall_ms;
-use s3s::dto::{self, ListBucketsInput, ListBucketsOutput};
-use s3s::{S3Result, s3_error};
+use hyper::header::LOCATION;
+use hyper::{HeaderMap, StatusCode};
+use s3s::dto::{self, CreateBucketConfiguration, GetBucketLocationOutput, ListBucketsOutput};
+use s3s::{HttpResponse, S3Result, s3_error};
 
-use crate::access::keys::AccessKey;
+use crate::command::args::DEFAULT_REGION;
+use crate::documents::xml_input;
 use crate::errors::from_cluster;
-use crate::objects::attributes;
+use crate::http::headers::value;
+use crate::http::response;
+use crate::objects::{attributes, payload};
 use crate::operations::{configuration, listing};
+use crate::pipeline::verified::Verified;
 use crate::settings::{Kind, Stored};
 use crate::store::empty_directories::{self, WithQuota};
-use crate::store::{self, Bucket, Store, uploads};
+use crate::store::{self, Bucket, uploads};
 
 /// The attribute with the time at which a bucket was created, in milliseconds since 1970.
 const CREATED: &str = "s3.created";
 /// The most buckets in one answer, as in S3.
 const PAGE_BUCKETS_MAX: i32 = 10_000;
 
+pub(crate) async fn create(request: &Arc<Verified>) -> S3Result<HttpResponse> {
+    let (gateway, document) = (&request.gateway, payload::document(request).await?);
+    let asked = xml_input::parse::<CreateBucketConfiguration>(&document)?;
+    if let Some(region) = asked.as_ref().and_then(|asked| asked.location_constraint.as_ref())
+        && gateway.is_region_fixed
+        && !["", &gateway.region].contains(&region.as_str())
+    {
+        return Err(s3_error!(
+            IllegalLocationConstraintException,
+            "This endpoint serves only the region {}.",
+            gateway.region
+        ));
+    }
+    let document = xml_input::simplify(&document)?;
+    let settings = configuration::initial_settings(&request.rights(), &request.headers, &document)?;
+    create_directory(&request.locate_bucket()?, settings).await?;
+    let location = value(format!("/{}", request.bucket))?;
+    Ok(response::with_headers(HeaderMap::from_iter([(LOCATION, location)])))
+}
+
 /// Creates `bucket` with the documents `settings`. Fails with `BucketAlreadyOwnedByYou` if it exists.
-pub(crate) async fn create(bucket: &Bucket, settings: Vec<(Kind, String)>) -> S3Result {
+async fn create_directory(bucket: &Bucket, settings: Vec<(Kind, String)>) -> S3Result {
     let has_settings = !settings.is_empty();
     let mut changes = vec![attributes::set(CREATED, wall_ms().to_string())];
     if has_settings {
@@ -58,14 +85,25 @@ pub(crate) async fn create(bucket: &Bucket, settings: Vec<(Kind, String)>) -> S3
     }
 }
 
-/// Returns a page of the buckets that `key` reaches. All of them are in `region`.
-pub(crate) async fn list(
-    store: &Store,
-    key: &AccessKey,
-    region: &str,
-    input: ListBucketsInput,
-) -> S3Result<ListBucketsOutput> {
-    let limit = match input.max_buckets.unwrap_or(PAGE_BUCKETS_MAX) {
+pub(crate) async fn head(request: &Verified) -> S3Result<HttpResponse> {
+    request.locate_bucket()?.require().await?;
+    let mut headers = HeaderMap::new();
+    headers.insert("x-amz-access-point-alias", value("false")?);
+    headers.insert("x-amz-bucket-region", value(&request.gateway.region)?);
+    Ok(response::with_headers(headers))
+}
+
+pub(crate) async fn location(request: &Verified) -> S3Result<HttpResponse> {
+    request.locate_bucket()?.require().await?;
+    let region = &request.gateway.region;
+    let location_constraint = (region != DEFAULT_REGION).then(|| region.clone().into());
+    response::xml(&GetBucketLocationOutput { location_constraint }, HeaderMap::new())
+}
+
+/// Returns a page of the buckets that the requester's key reaches.
+pub(crate) async fn list(request: &Verified) -> S3Result<HttpResponse> {
+    let (store, region) = (&request.gateway.store, &request.gateway.region);
+    let limit = match request.number("max-buckets")?.unwrap_or(PAGE_BUCKETS_MAX) {
         limit @ 1..=PAGE_BUCKETS_MAX => limit as usize,
         _ => {
             return Err(s3_error!(
@@ -75,16 +113,18 @@ pub(crate) async fn list(
         }
     };
     // S3 reports regions only if the request has a parameter.
-    let bucket_region = (input != ListBucketsInput::default()).then(|| region.to_owned());
-    let is_in_region = input
-        .bucket_region
-        .is_none_or(|asked| asked.is_empty() || asked == region);
-    let prefix = input.prefix.as_deref().unwrap_or_default();
+    let names = ["bucket-region", "continuation-token", "max-buckets", "prefix"];
+    let has_parameter = names.iter().any(|name| matches!(request.parameter(name), Ok(Some(_))));
+    let bucket_region = has_parameter.then(|| region.clone());
+    let is_in_region = request
+        .parameter("bucket-region")?
+        .is_none_or(|asked| asked.is_empty() || asked == *region);
+    let prefix = request.parameter("prefix")?;
     let filter = AttributeFilter::Named(vec![CREATED.to_owned()]);
     let mut entries = pin!(store::entries_after(
         store.client(),
         &store.root,
-        input.continuation_token,
+        request.parameter("continuation-token")?,
         filter
     ));
     let (mut buckets, mut continuation_token) = (Vec::<dto::Bucket>::new(), None);
@@ -92,8 +132,8 @@ pub(crate) async fn list(
         let name = &found.entry.name;
         if !(found.entry.is_directory()
             && s3s::path::check_bucket_name(name)
-            && key.reaches(name)
-            && name.starts_with(prefix))
+            && request.requester.is_member(name)
+            && name.starts_with(prefix.as_deref().unwrap_or_default()))
         {
             continue;
         }
@@ -108,17 +148,19 @@ pub(crate) async fn list(
             bucket_region: bucket_region.clone(),
         });
     }
-    Ok(ListBucketsOutput {
+    let output = ListBucketsOutput {
         buckets: Some(buckets),
         continuation_token,
         owner: Some(listing::owner()),
-        prefix: input.prefix,
-    })
+        prefix,
+    };
+    response::xml(&output, HeaderMap::new())
 }
 
-/// Deletes `bucket` with its unfinished uploads. Fails with `BucketNotEmpty` if it holds more than empty directories,
+/// Deletes a bucket with its unfinished uploads. Fails with `BucketNotEmpty` if it holds more than empty directories,
 /// which S3's clients can neither see nor remove.
-pub(crate) async fn delete(bucket: &Bucket) -> S3Result {
+pub(crate) async fn delete(request: &Verified) -> S3Result<HttpResponse> {
+    let bucket = &request.locate_bucket()?;
     let stored = Stored::read(bucket).await?;
     let removed = empty_directories::remove(bucket, &bucket.path, stored.directory(), WithQuota::Remove).await;
     if let Some(why) = removed.map_err(from_cluster)? {
@@ -133,5 +175,5 @@ pub(crate) async fn delete(bucket: &Bucket) -> S3Result {
     if stored.bytes() > 0 {
         configuration::wait_for_gateways().await;
     }
-    Ok(())
+    Ok(response::empty(StatusCode::NO_CONTENT))
 }

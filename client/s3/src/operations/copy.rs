@@ -4,14 +4,15 @@ use gabion_client::objects::{self, ETAG, HEADER_PREFIX, TAGS};
 use gabion_client::{AttributeChange, FileReader, Metadata, Precondition};
 use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
-use s3s::dto::{CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopySource, ETag};
-use s3s::{S3ErrorCode, S3Response, S3Result, s3_error};
+use s3s::dto::{CopyObjectResult, CopySource, ETag};
+use s3s::{HttpResponse, S3ErrorCode, S3Result, s3_error};
 
 use crate::access::acl::Acl;
 use crate::access::policy::{Action, Target};
 use crate::access::rights::Rights;
 use crate::errors::{self, from_cluster, precondition_failed};
 use crate::http::headers::header;
+use crate::http::response;
 use crate::objects::attributes::{self, CHECKSUM, METADATA_GENERATION, ORIGIN, REDIRECT_HEADER};
 use crate::objects::checksums::{Algorithm, Checksum, Digests, with_checksum};
 use crate::objects::conditions::{self, Decision};
@@ -21,7 +22,7 @@ use crate::operations::read::{self, Need};
 use crate::operations::write;
 use crate::pipeline::verified::Verified;
 use crate::store::destination::Destination;
-use crate::store::{self, ATTEMPTS_MAX, Object, Store, object_changes};
+use crate::store::{self, ATTEMPTS_MAX, Object, object_changes};
 
 /// The object that is copied.
 pub(crate) struct Source {
@@ -33,9 +34,12 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// Opens `source`. Fails if it is missing, the signer of `request` may not read it, or a condition on it is false.
-    pub(crate) async fn open(store: &Store, source: &CopySource, request: &Verified) -> S3Result<Self> {
-        let (bucket, key, names_version) = match source {
+    /// Opens the source that `request` names. Fails if it is missing, the requester may not read it, or a condition on it is false.
+    pub(crate) async fn open(request: &Verified) -> S3Result<Self> {
+        let source = CopySource::parse(header(&request.headers, "x-amz-copy-source").unwrap_or_default());
+        let source =
+            source.map_err(|_| s3_error!(InvalidArgument, "x-amz-copy-source must have the form BUCKET/KEY."))?;
+        let (bucket, key, names_version) = match &source {
             CopySource::Bucket {
                 bucket,
                 key,
@@ -52,7 +56,7 @@ impl Source {
         if names_version {
             rights.check(Action::GetObjectVersion, Target::Object(key))?;
         }
-        let (object, reader, found) = read::find_allowed(store, &rights, key, Need::Bytes).await?;
+        let (object, reader, found) = read::find_allowed(&request.gateway.store, &rights, key, Need::Bytes).await?;
         let (etag, modified) = (attributes::etag(&found), attributes::timestamp(found.entry.modified_ms));
         match conditions::decide(&request.headers, "x-amz-copy-source-", etag.value(), &modified) {
             Decision::Proceed => Ok(Self {
@@ -66,13 +70,9 @@ impl Source {
     }
 }
 
-pub(crate) async fn copy(
-    store: &Store,
-    input: CopyObjectInput,
-    request: &Verified,
-) -> S3Result<S3Response<CopyObjectOutput>> {
-    let target = store.object(&input.bucket, &input.key)?;
-    let (made, digests) = match Box::pin(copy_to(store, &input.copy_source, &target, request)).await {
+pub(crate) async fn copy(request: &Verified) -> S3Result<HttpResponse> {
+    let target = request.locate_new_object()?;
+    let (made, digests) = match Box::pin(copy_to(&target, request)).await {
         Ok(copied) => copied,
         Err(error) => write::made_by(&target, write::origin(&request.headers))
             .await?
@@ -84,21 +84,13 @@ pub(crate) async fn copy(
         checksum_type: digests.checksum.as_ref().map(Checksum::kind),
         ..Default::default()
     };
-    let output = CopyObjectOutput {
-        copy_object_result: Some(with_checksum!(result, digests.checksum)),
-        ..Default::default()
-    };
-    Ok(write::respond(output, request, &target, &made))
+    let headers = write::expiration_headers(request, &target, &made);
+    response::xml(&with_checksum!(result, digests.checksum), headers)
 }
 
-async fn copy_to(
-    store: &Store,
-    source: &CopySource,
-    target: &Object,
-    request: &Verified,
-) -> S3Result<(Metadata, Digests)> {
+async fn copy_to(target: &Object, request: &Verified) -> S3Result<(Metadata, Digests)> {
     for _ in 0..ATTEMPTS_MAX {
-        if let Some(copied) = Box::pin(try_copy(store, source, target, request)).await? {
+        if let Some(copied) = Box::pin(try_copy(target, request)).await? {
             return Ok(copied);
         }
     }
@@ -106,14 +98,9 @@ async fn copy_to(
 }
 
 /// Returns `None` if an object is copied to itself, and another client has changed it meanwhile.
-async fn try_copy(
-    store: &Store,
-    source: &CopySource,
-    target: &Object,
-    request: &Verified,
-) -> S3Result<Option<(Metadata, Digests)>> {
+async fn try_copy(target: &Object, request: &Verified) -> S3Result<Option<(Metadata, Digests)>> {
     let headers = &request.headers;
-    let source = Source::open(store, source, request).await?;
+    let source = Source::open(request).await?;
     check_copied_tags(&source, target, request)?;
     let mut destination = Destination::prepare(target, headers, None).await?;
     let mut changes = new_attributes(&source.found, headers)?;

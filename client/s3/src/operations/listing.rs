@@ -1,23 +1,30 @@
-//! Both versions of ListObjects, and ListObjectVersions. The masters list in the order of keys and group by `/`; other
-//! delimiters are applied here.
+//! Lists objects, their versions, and multipart uploads. The masters list in the order of keys and group by `/`; other delimiters are
+//! applied here.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use gabion_client::objects::{DIRECTORY_MARKER, ETAG};
+use futures_util::TryStreamExt as _;
+use gabion_client::objects::{DIRECTORY_MARKER, ETAG, UPLOAD_KEY, upload_began_ms};
 use gabion_client::{AttributeFilter, KeyQuery, ListedKey};
+use hyper::HeaderMap;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use s3s::dto::{
-    self, ChecksumAlgorithm, CommonPrefix, EncodingType, Initiator, ListObjectVersionsInput, ListObjectVersionsOutput,
-    ListObjectsInput, ListObjectsOutput, ListObjectsV2Input, ListObjectsV2Output, ObjectStorageClass, ObjectVersion,
-    ObjectVersionStorageClass, Owner,
+    self, ChecksumAlgorithm, ChecksumType, CommonPrefix, EncodingType, Initiator, ListMultipartUploadsOutput,
+    ListObjectVersionsOutput, ListObjectsOutput, ListObjectsV2Output, MultipartUpload, ObjectStorageClass,
+    ObjectVersion, ObjectVersionStorageClass, Owner, StorageClass,
 };
-use s3s::{S3Result, s3_error};
+use s3s::{HttpResponse, S3Result, s3_error};
 
 use crate::access::acl;
 use crate::errors::from_cluster;
+use crate::http::response;
 use crate::objects::attributes::{self, CHECKSUM};
 use crate::objects::checksums::Checksum;
-use crate::store::{self, Bucket};
+use crate::pipeline::verified::Verified;
+use crate::store::{self, Bucket, uploads};
 
 /// The most keys, parts or uploads in one answer, as in S3.
 const PAGE_MAX: i32 = 1000;
@@ -27,44 +34,42 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'
 
 /// Which keys a listing shows, and how.
 #[derive(Debug)]
-pub(crate) struct Selection {
-    pub(crate) prefix: String,
-    pub(crate) delimiter: Option<String>,
-    pub(crate) limit: usize,
-    is_encoded: bool,
+struct Selection {
+    prefix: String,
+    delimiter: Option<String>,
+    limit: usize,
+    encoding: Option<EncodingType>,
 }
 
 impl Selection {
-    /// Returns the selection for the parameters of a request. Fails with `InvalidArgument` if one is out of range.
-    pub(crate) fn new(
-        prefix: Option<String>,
-        delimiter: Option<String>,
-        limit: Option<i32>,
-        encoding: Option<&EncodingType>,
-    ) -> S3Result<Self> {
-        if encoding.is_some_and(|encoding| encoding.as_str() != EncodingType::URL) {
+    /// Returns the selection for `request`, whose parameter `limit` holds the length of a page. Fails if a parameter is invalid.
+    fn of(request: &Verified, limit: &str) -> S3Result<Self> {
+        let encoding = request.parameter("encoding-type")?;
+        if encoding.as_ref().is_some_and(|encoding| encoding != EncodingType::URL) {
             return Err(s3_error!(
                 InvalidArgument,
                 "The only supported value for encoding-type is 'url'."
             ));
         }
         Ok(Self {
-            prefix: prefix.unwrap_or_default(),
-            delimiter: delimiter.filter(|delimiter| !delimiter.is_empty()),
-            limit: page_limit(limit)?,
-            is_encoded: encoding.is_some(),
+            prefix: request.parameter("prefix")?.unwrap_or_default(),
+            delimiter: request
+                .parameter("delimiter")?
+                .filter(|delimiter| !delimiter.is_empty()),
+            limit: page_limit(request.number(limit)?)?,
+            encoding: encoding.map(EncodingType::from),
         })
     }
 
     /// Returns the common prefix that is listed in place of `key`, if there is one.
-    pub(crate) fn group_of<'a>(&self, key: &'a str) -> Option<&'a str> {
+    fn group_of<'a>(&self, key: &'a str) -> Option<&'a str> {
         let (_, rest) = key.strip_prefix(&self.prefix)?.split_once(self.delimiter.as_ref()?)?;
         Some(&key[..key.len() - rest.len()])
     }
 
-    /// Returns a key or a part of one as it stands in the answer.
-    pub(crate) fn encode(&self, key: &str) -> String {
-        if self.is_encoded {
+    /// Returns a key or a part of one as it appears in the response.
+    fn encode(&self, key: &str) -> String {
+        if self.encoding.is_some() {
             utf8_percent_encode(key, ENCODED).to_string()
         } else {
             key.to_owned()
@@ -108,17 +113,12 @@ struct Page {
     next: Option<String>,
 }
 
-pub(crate) async fn list_v1(bucket: &Bucket, input: ListObjectsInput) -> S3Result<ListObjectsOutput> {
-    let selection = Selection::new(
-        input.prefix,
-        input.delimiter,
-        input.max_keys,
-        input.encoding_type.as_ref(),
-    )?;
-    let marker = input.marker.unwrap_or_default();
+pub(crate) async fn list_v1(request: &Verified) -> S3Result<HttpResponse> {
+    let (bucket, selection) = (&request.locate_bucket()?, Selection::of(request, "max-keys")?);
+    let marker = request.parameter("marker")?.unwrap_or_default();
     let page = page(bucket, &selection, &marker, Some(owner())).await?;
-    Ok(ListObjectsOutput {
-        name: Some(input.bucket),
+    let output = ListObjectsOutput {
+        name: Some(request.bucket.clone()),
         prefix: Some(selection.encode(&selection.prefix)),
         delimiter: selection.delimiter.as_ref().map(|text| selection.encode(text)),
         marker: Some(selection.encode(&marker)),
@@ -131,20 +131,20 @@ pub(crate) async fn list_v1(bucket: &Bucket, input: ListObjectsInput) -> S3Resul
             .map(|key| selection.encode(&key)),
         contents: Some(page.objects),
         common_prefixes: Some(page.prefixes),
-        encoding_type: input.encoding_type,
+        encoding_type: selection.encoding.clone(),
         ..Default::default()
-    })
+    };
+    response::xml(&output, HeaderMap::new())
 }
 
-pub(crate) async fn list_v2(bucket: &Bucket, input: ListObjectsV2Input) -> S3Result<ListObjectsV2Output> {
-    let selection = Selection::new(
-        input.prefix,
-        input.delimiter,
-        input.max_keys,
-        input.encoding_type.as_ref(),
-    )?;
-    let after = match input.continuation_token.as_deref() {
-        None | Some("") => input.start_after.clone().unwrap_or_default(),
+pub(crate) async fn list_v2(request: &Verified) -> S3Result<HttpResponse> {
+    let (bucket, selection) = (&request.locate_bucket()?, Selection::of(request, "max-keys")?);
+    let (continuation_token, start_after) = (
+        request.parameter("continuation-token")?,
+        request.parameter("start-after")?,
+    );
+    let after = match continuation_token.as_deref() {
+        None | Some("") => start_after.clone().unwrap_or_default(),
         Some(token) => {
             let key = BASE64_URL_SAFE_NO_PAD
                 .decode(token)
@@ -153,43 +153,34 @@ pub(crate) async fn list_v2(bucket: &Bucket, input: ListObjectsV2Input) -> S3Res
             key.ok_or_else(|| s3_error!(InvalidArgument, "The continuation token is not valid."))?
         }
     };
-    let page = page(
-        bucket,
-        &selection,
-        &after,
-        (input.fetch_owner == Some(true)).then(owner),
-    )
-    .await?;
-    Ok(ListObjectsV2Output {
-        name: Some(input.bucket),
+    let has_owner = request
+        .parameter("fetch-owner")?
+        .map_or(Ok(false), |text| text.to_ascii_lowercase().parse::<bool>());
+    let has_owner = has_owner.map_err(|_| s3_error!(InvalidArgument, "fetch-owner must be true or false."))?;
+    let page = page(bucket, &selection, &after, has_owner.then(owner)).await?;
+    let output = ListObjectsV2Output {
+        name: Some(request.bucket.clone()),
         prefix: Some(selection.encode(&selection.prefix)),
         delimiter: selection.delimiter.as_ref().map(|text| selection.encode(text)),
-        start_after: input.start_after.map(|key| selection.encode(&key)),
-        continuation_token: input.continuation_token,
+        start_after: start_after.map(|key| selection.encode(&key)),
+        continuation_token,
         max_keys: Some(selection.limit as i32),
         key_count: Some((page.objects.len() + page.prefixes.len()) as i32),
         is_truncated: Some(page.next.is_some()),
         next_continuation_token: page.next.map(|key| BASE64_URL_SAFE_NO_PAD.encode(key)),
         contents: Some(page.objects),
         common_prefixes: Some(page.prefixes),
-        encoding_type: input.encoding_type,
+        encoding_type: selection.encoding.clone(),
         ..Default::default()
-    })
+    };
+    response::xml(&output, HeaderMap::new())
 }
 
 /// Lists each object as its only version.
-pub(crate) async fn list_versions(
-    bucket: &Bucket,
-    input: ListObjectVersionsInput,
-) -> S3Result<ListObjectVersionsOutput> {
-    let selection = Selection::new(
-        input.prefix,
-        input.delimiter,
-        input.max_keys,
-        input.encoding_type.as_ref(),
-    )?;
-    let key_marker = input.key_marker.unwrap_or_default();
-    let version_marker = input.version_id_marker.unwrap_or_default();
+pub(crate) async fn list_versions(request: &Verified) -> S3Result<HttpResponse> {
+    let (bucket, selection) = (&request.locate_bucket()?, Selection::of(request, "max-keys")?);
+    let key_marker = request.parameter("key-marker")?.unwrap_or_default();
+    let version_marker = request.parameter("version-id-marker")?.unwrap_or_default();
     if !version_marker.is_empty() && (version_marker != VERSION_ID || key_marker.is_empty()) {
         return Err(s3_error!(
             InvalidArgument,
@@ -213,8 +204,8 @@ pub(crate) async fn list_versions(
         owner: object.owner,
         restore_status: None,
     });
-    Ok(ListObjectVersionsOutput {
-        name: Some(input.bucket),
+    let output = ListObjectVersionsOutput {
+        name: Some(request.bucket.clone()),
         prefix: Some(selection.encode(&selection.prefix)),
         delimiter: selection.delimiter.as_ref().map(|text| selection.encode(text)),
         key_marker: Some(selection.encode(&key_marker)),
@@ -225,9 +216,10 @@ pub(crate) async fn list_versions(
         next_version_id_marker: ends_with_version.then(|| VERSION_ID.to_owned()),
         versions: Some(versions.collect()),
         common_prefixes: Some(page.prefixes),
-        encoding_type: input.encoding_type,
+        encoding_type: selection.encoding.clone(),
         ..Default::default()
-    })
+    };
+    response::xml(&output, HeaderMap::new())
 }
 
 async fn page(bucket: &Bucket, selection: &Selection, after: &str, owner: Option<Owner>) -> S3Result<Page> {
@@ -306,4 +298,67 @@ async fn keys(bucket: &Bucket, selection: &Selection, after: &str) -> S3Result<(
         next = page.next;
     }
     Ok((keys, false))
+}
+
+/// Returns a page of the uploads in `bucket`, by key and age. All are read for it, but only a page is held.
+pub(crate) async fn list_uploads(request: &Verified) -> S3Result<HttpResponse> {
+    let (bucket, selection) = (&request.locate_bucket()?, Selection::of(request, "max-uploads")?);
+    let directory = bucket.require().await?;
+    let key_marker = request.parameter("key-marker")?.unwrap_or_default();
+    let id_marker = request.parameter("upload-id-marker")?.filter(|id| !id.is_empty());
+    // A common prefix has no id.
+    let mut page = BTreeMap::new();
+    let mut is_truncated = false;
+    let mut all = pin!(uploads::directories(bucket));
+    while let Some(found) = all.try_next().await.map_err(from_cluster)? {
+        let key = attributes::text(&found, UPLOAD_KEY).filter(|_| uploads::belongs_to(&found, directory));
+        let Some(key) = key.filter(|key| key.starts_with(&selection.prefix)) else {
+            continue;
+        };
+        let (key, id) = match selection.group_of(key) {
+            Some(group) => (group.to_owned(), None),
+            None => (key.to_owned(), Some(found.entry.name.clone())),
+        };
+        if key > key_marker || (key == key_marker && id_marker.is_some() && id > id_marker) {
+            page.insert((key, id), (upload_began_ms(&found.entry.name), uploads::scheme(&found)));
+        }
+        if page.len() > selection.limit {
+            page.pop_last();
+            is_truncated = !page.is_empty();
+        }
+    }
+    let (last_key, last_id) = page.keys().next_back().cloned().unwrap_or_default();
+    let (mut uploads, mut prefixes) = (Vec::new(), Vec::new());
+    for ((key, upload_id), (began_ms, scheme)) in page {
+        let key = Some(selection.encode(&key));
+        match upload_id {
+            None => prefixes.push(CommonPrefix { prefix: key }),
+            Some(_) => uploads.push(MultipartUpload {
+                key,
+                upload_id,
+                initiated: began_ms.map(attributes::timestamp),
+                initiator: Some(initiator()),
+                owner: Some(owner()),
+                storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
+                checksum_algorithm: scheme.map(|scheme| ChecksumAlgorithm::from_static(scheme.algorithm.name())),
+                checksum_type: scheme.map(|scheme| ChecksumType::from_static(scheme.kind())),
+            }),
+        }
+    }
+    let output = ListMultipartUploadsOutput {
+        bucket: Some(request.bucket.clone()),
+        prefix: Some(selection.encode(&selection.prefix)),
+        delimiter: selection.delimiter.as_ref().map(|text| selection.encode(text)),
+        key_marker: Some(selection.encode(&key_marker)),
+        upload_id_marker: Some(id_marker.unwrap_or_default()),
+        next_key_marker: Some(selection.encode(&last_key)),
+        next_upload_id_marker: Some(last_id.unwrap_or_default()),
+        max_uploads: Some(selection.limit as i32),
+        is_truncated: Some(is_truncated),
+        uploads: Some(uploads),
+        common_prefixes: Some(prefixes),
+        encoding_type: selection.encoding.clone(),
+        ..Default::default()
+    };
+    response::xml(&output, HeaderMap::new())
 }

@@ -1,4 +1,4 @@
-//! The operations of S3.
+//! The operations of S3. Each is a function that takes a verified request, and has a line in [`crate::pipeline::routes`].
 
 pub(crate) mod buckets;
 pub(crate) mod configuration;
@@ -8,4 +8,5 @@ pub(crate) mod listing;
 pub(crate) mod multipart;
 pub(crate) mod object_attributes;
 pub(crate) mod read;
+pub(crate) mod tags;
 pub(crate) mod write;

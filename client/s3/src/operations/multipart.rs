@@ -7,35 +7,40 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use gabion_client::objects::TAGS;
 use gabion_client::{FileVersion, Metadata};
 use gabion_protocol::checksum::RunningCrc;
-use hyper::HeaderMap;
+use hyper::header::{ETAG, HeaderName};
+use hyper::{HeaderMap, StatusCode};
 use s3s::dto::{
-    AbortMultipartUploadInput, ChecksumAlgorithm, ChecksumType, CompleteMultipartUploadInput,
-    CompleteMultipartUploadOutput, CompletedPart, CopyPartResult, CreateMultipartUploadInput,
-    CreateMultipartUploadOutput, ETag, ListPartsInput, ListPartsOutput, Part, Range, StorageClass, UploadPartCopyInput,
-    UploadPartCopyOutput, UploadPartInput, UploadPartOutput,
+    ChecksumAlgorithm, ChecksumType, CompleteMultipartUploadOutput, CompletedMultipartUpload, CompletedPart,
+    CopyPartResult, CreateMultipartUploadOutput, ETag, ListPartsOutput, Part, Range, StorageClass,
 };
-use s3s::{S3Error, S3Response, S3Result, s3_error};
+use s3s::{HttpResponse, S3Error, S3Result, s3_error};
 
 use crate::access::acl::Acl;
-use crate::http::headers::header;
+use crate::documents::xml_input;
+use crate::http::headers::{header, value};
+use crate::http::response;
 use crate::objects::attributes::{self, ORIGIN};
 use crate::objects::checksums::{self, Algorithm, Checksum, Digests, Scheme, checksum_field, with_checksum};
 use crate::objects::part_sizes;
-use crate::objects::payload::Payload;
+use crate::objects::payload::{self, Payload};
 use crate::operations::copy::Source;
 use crate::operations::{listing, write};
 use crate::pipeline::verified::Verified;
 use crate::store::destination::Destination;
 use crate::store::uploads::{self, Upload};
-use crate::store::{Object, Store, destination, object_changes};
+use crate::store::{Object, destination, object_changes};
 
-pub(crate) async fn create(
-    store: &Store,
-    input: CreateMultipartUploadInput,
-    request: &Verified,
-) -> S3Result<CreateMultipartUploadOutput> {
-    let headers = &request.headers;
-    let object = store.object(&input.bucket, &input.key)?;
+/// Returns the place of the object whose upload `request` names, and the id of that upload.
+async fn locate(request: &Verified) -> S3Result<(Object, String)> {
+    let id = request.parameter("uploadId")?.unwrap_or_default();
+    Ok((
+        uploads::object(&request.gateway.store, &request.bucket, &request.key).await?,
+        id,
+    ))
+}
+
+pub(crate) async fn create(request: &Verified) -> S3Result<HttpResponse> {
+    let (headers, object) = (&request.headers, request.locate_new_object()?);
     if object.is_directory() {
         return Err(destination::directory_with_bytes());
     }
@@ -47,22 +52,22 @@ pub(crate) async fn create(
     changes.extend(attributes::for_tagging_header(headers)?);
     changes.extend(Acl::of_headers(headers)?.attribute());
     let id = Upload::create(&object, scheme, changes).await?;
-    let (abort_date, abort_rule_id) = request
+    let mut headers = request
         .rights()
         .settings
         .lifecycle
-        .abortion_values(&input.key, &id)
-        .unzip();
-    Ok(CreateMultipartUploadOutput {
-        abort_date,
-        abort_rule_id,
+        .abortion_headers(&request.key, &id)?;
+    if let Some(scheme) = scheme {
+        headers.insert("x-amz-checksum-algorithm", value(scheme.algorithm.name())?);
+        headers.insert("x-amz-checksum-type", value(scheme.kind())?);
+    }
+    let output = CreateMultipartUploadOutput {
         upload_id: Some(id),
-        bucket: Some(input.bucket),
-        key: Some(echo(&input.key)),
-        checksum_algorithm: scheme.map(|scheme| ChecksumAlgorithm::from_static(scheme.algorithm.name())),
-        checksum_type: scheme.map(|scheme| ChecksumType::from_static(scheme.kind())),
+        bucket: Some(request.bucket.clone()),
+        key: Some(echo(&request.key)),
         ..Default::default()
-    })
+    };
+    response::xml(&output, headers)
 }
 
 fn checksum_type(headers: &HeaderMap) -> Option<&str> {
@@ -74,31 +79,30 @@ fn echo(key: &str) -> String {
     key.replace(|c| c < ' ' && !"\t\n\r".contains(c), "\u{fffd}")
 }
 
-pub(crate) async fn upload_part(
-    store: &Store,
-    input: UploadPartInput,
-    request: &Arc<Verified>,
-) -> S3Result<UploadPartOutput> {
-    let object = uploads::object(store, &input.bucket, &input.key).await?;
-    let upload = Upload::open(&object, &input.upload_id).await?;
+pub(crate) async fn upload_part(request: &Arc<Verified>) -> S3Result<HttpResponse> {
+    let (number, (object, id)) = (
+        request.number("partNumber")?.unwrap_or_default(),
+        locate(request).await?,
+    );
+    let upload = Upload::open(&object, &id).await?;
     let payload = Payload::of_request(request, upload.scheme().map(|scheme| scheme.algorithm))?;
-    let (_, digests) = upload.store_part(input.part_number, payload).await?;
-    let output = UploadPartOutput {
-        e_tag: Some(ETag::Strong(digests.etag)),
-        ..Default::default()
-    };
-    Ok(with_checksum!(output, digests.checksum))
+    let (_, digests) = upload.store_part(number, payload).await?;
+    let mut headers = HeaderMap::from_iter([(ETAG, value(format!("\"{}\"", digests.etag))?)]);
+    if let Some(checksum) = digests.checksum {
+        let name = HeaderName::try_from(checksum.algorithm.header_name()).map_err(S3Error::internal_error)?;
+        headers.insert(name, value(checksum.value)?);
+    }
+    Ok(response::with_headers(headers))
 }
 
-/// Makes a part of a range of an object.
-pub(crate) async fn copy_part(
-    store: &Store,
-    input: UploadPartCopyInput,
-    request: &Verified,
-) -> S3Result<UploadPartCopyOutput> {
-    let object = uploads::object(store, &input.bucket, &input.key).await?;
-    let upload = Upload::open(&object, &input.upload_id).await?;
-    let source = Source::open(store, &input.copy_source, request).await?;
+/// Creates a part from a range of an object.
+pub(crate) async fn copy_part(request: &Verified) -> S3Result<HttpResponse> {
+    let (number, (object, id)) = (
+        request.number("partNumber")?.unwrap_or_default(),
+        locate(request).await?,
+    );
+    let upload = Upload::open(&object, &id).await?;
+    let source = Source::open(request).await?;
     let length = attributes::length(&source.found);
     let range = header(&request.headers, "x-amz-copy-source-range").filter(|text| !text.is_empty());
     let range = match range.map(Range::parse) {
@@ -115,25 +119,20 @@ pub(crate) async fn copy_part(
             ));
         }
     };
-    let (part, digests) = upload.copy_part(input.part_number, source, range).await?;
+    let (part, digests) = upload.copy_part(number, source, range).await?;
     let result = CopyPartResult {
         e_tag: Some(ETag::Strong(digests.etag)),
         last_modified: Some(attributes::timestamp(part.entry.modified_ms)),
         ..Default::default()
     };
-    Ok(UploadPartCopyOutput {
-        copy_part_result: Some(with_checksum!(result, digests.checksum)),
-        ..Default::default()
-    })
+    response::xml(&with_checksum!(result, digests.checksum), HeaderMap::new())
 }
 
-pub(crate) async fn list_parts(store: &Store, input: ListPartsInput, request: &Verified) -> S3Result<ListPartsOutput> {
-    let object = uploads::object(store, &input.bucket, &input.key).await?;
-    let upload = Upload::open(&object, &input.upload_id).await?;
-    let (limit, after) = (
-        listing::page_limit(input.max_parts)?,
-        listing::part_marker(input.part_number_marker)?,
-    );
+pub(crate) async fn list_parts(request: &Verified) -> S3Result<HttpResponse> {
+    let limit = listing::page_limit(request.number("max-parts")?)?;
+    let after = listing::part_marker(request.number("part-number-marker")?)?;
+    let (object, id) = locate(request).await?;
+    let upload = Upload::open(&object, &id).await?;
     let parts = upload.parts(after).take(limit + 1).map_ok(|(number, file)| {
         let digests = attributes::digests(&file);
         let part = Part {
@@ -148,14 +147,15 @@ pub(crate) async fn list_parts(store: &Store, input: ListPartsInput, request: &V
     let mut parts: Vec<Part> = parts.try_collect().await?;
     let is_truncated = parts.len() > limit && limit > 0;
     parts.truncate(limit);
-    let settings = &request.rights().settings;
-    let (abort_date, abort_rule_id) = settings.lifecycle.abortion_values(&input.key, &input.upload_id).unzip();
-    Ok(ListPartsOutput {
-        abort_date,
-        abort_rule_id,
-        bucket: Some(input.bucket),
-        key: Some(echo(&input.key)),
-        upload_id: Some(input.upload_id),
+    let headers = request
+        .rights()
+        .settings
+        .lifecycle
+        .abortion_headers(&request.key, &id)?;
+    let output = ListPartsOutput {
+        bucket: Some(request.bucket.clone()),
+        key: Some(echo(&request.key)),
+        upload_id: Some(id),
         max_parts: Some(limit as i32),
         part_number_marker: Some(after),
         next_part_number_marker: Some(parts.last().and_then(|last| last.part_number).unwrap_or(0)),
@@ -169,45 +169,39 @@ pub(crate) async fn list_parts(store: &Store, input: ListPartsInput, request: &V
         owner: Some(listing::owner()),
         storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
         ..Default::default()
-    })
+    };
+    response::xml(&output, headers)
 }
 
 /// Deletes an upload. Fails with `NoSuchUpload` if a concurrent request has completed it.
-pub(crate) async fn abort(store: &Store, input: AbortMultipartUploadInput) -> S3Result {
-    let object = uploads::object(store, &input.bucket, &input.key).await?;
-    Upload::open(&object, &input.upload_id).await?.remove().await?;
+pub(crate) async fn abort(request: &Verified) -> S3Result<HttpResponse> {
+    let (object, id) = locate(request).await?;
+    Upload::open(&object, &id).await?.remove().await?;
     // The object is put together inside the upload's directory, so it cannot appear after this removal.
-    match write::made_by(&object, Some(&input.upload_id)).await? {
+    match write::made_by(&object, Some(&id)).await? {
         Some(_) => Err(uploads::no_such_upload(&object.bucket).await),
-        None => Ok(()),
+        None => Ok(response::empty(StatusCode::NO_CONTENT)),
     }
 }
 
-/// Makes the object of an upload. A repeated request gets the same answer as long as that object exists.
-pub(crate) async fn complete(
-    store: &Store,
-    input: CompleteMultipartUploadInput,
-    request: &Verified,
-    part_bytes_min: u64,
-) -> S3Result<S3Response<CompleteMultipartUploadOutput>> {
-    let Verified { headers, uri, .. } = request;
-    let object = uploads::object(store, &input.bucket, &input.key).await?;
-    let listed = input
-        .multipart_upload
-        .and_then(|upload| upload.parts)
+/// Creates the object of an upload. A repeated request gets the same response as long as that object exists.
+pub(crate) async fn complete(request: &Arc<Verified>) -> S3Result<HttpResponse> {
+    let listed = xml_input::parse::<CompletedMultipartUpload>(&payload::document(request).await?)?;
+    let listed = listed
+        .ok_or_else(|| xml_input::malformed("it is empty"))?
+        .parts
         .unwrap_or_default();
+    let Verified { headers, uri, .. } = &**request;
+    let (object, id) = locate(request).await?;
     let listed_etag = checksums::joined_etag(listed.iter().map(|part| part.e_tag.as_ref().map_or("", ETag::value)));
-    let (joined, upload) = match Upload::open(&object, &input.upload_id).await {
-        Ok(upload) => (
-            Box::pin(join(&object, &upload, listed, request, part_bytes_min)).await,
-            Some(upload),
-        ),
+    let (joined, upload) = match Upload::open(&object, &id).await {
+        Ok(upload) => (Box::pin(join(&object, &upload, listed, request)).await, Some(upload)),
         Err(error) => (Err(error), None),
     };
     let (made, digests) = match joined {
         Ok(joined) => joined,
         Err(error) => {
-            let earlier = write::made_by(&object, Some(&input.upload_id)).await?;
+            let earlier = write::made_by(&object, Some(&id)).await?;
             match earlier.filter(|(_, digests)| Some(&digests.etag) == listed_etag.as_ref()) {
                 Some(earlier) => earlier,
                 // The parts are gone if the bucket was deleted meanwhile.
@@ -220,18 +214,14 @@ pub(crate) async fn complete(
     }
     let output = CompleteMultipartUploadOutput {
         location: header(headers, "host").map(|host| format!("{}://{host}{}", request.state.scheme(), uri.path())),
-        bucket: Some(input.bucket),
-        key: Some(echo(&input.key)),
+        bucket: Some(request.bucket.clone()),
+        key: Some(echo(&request.key)),
         e_tag: Some(ETag::Strong(digests.etag)),
         checksum_type: digests.checksum.as_ref().map(Checksum::kind),
         ..Default::default()
     };
-    Ok(write::respond(
-        with_checksum!(output, digests.checksum),
-        request,
-        &object,
-        &made,
-    ))
+    let headers = write::expiration_headers(request, &object, &made);
+    response::xml(&with_checksum!(output, digests.checksum), headers)
 }
 
 async fn join(
@@ -239,8 +229,8 @@ async fn join(
     upload: &Upload<'_>,
     listed: Vec<CompletedPart>,
     request: &Verified,
-    part_bytes_min: u64,
 ) -> S3Result<(Metadata, Digests)> {
+    let part_bytes_min = request.gateway.part_bytes_min;
     let (headers, acl) = (&request.headers, Acl::claimed_by(&upload.directory));
     // The bucket may have been closed since the upload began.
     if acl == Acl::PublicRead {

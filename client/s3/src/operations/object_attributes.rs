@@ -1,33 +1,27 @@
 //! GetObjectAttributes.
 
 use hyper::HeaderMap;
-use s3s::dto::{
-    Checksum, GetObjectAttributesInput, GetObjectAttributesOutput, GetObjectAttributesParts, ObjectPart, StorageClass,
-};
-use s3s::{S3Result, s3_error};
+use hyper::header::LAST_MODIFIED;
+use s3s::dto::{Checksum, GetObjectAttributesOutput, GetObjectAttributesParts, ObjectPart, StorageClass};
+use s3s::{HttpResponse, S3Result, s3_error};
 
-use crate::http::headers::header;
+use crate::http::headers::{date_value, header};
+use crate::http::response;
 use crate::objects::checksums::with_checksum;
 use crate::objects::{attributes, part_sizes};
 use crate::operations::listing;
-use crate::store::Store;
+use crate::pipeline::verified::Verified;
 
-/// Returns the attributes that `headers` ask for, and no others.
-pub(crate) async fn get(
-    store: &Store,
-    input: GetObjectAttributesInput,
-    headers: &HeaderMap,
-) -> S3Result<GetObjectAttributesOutput> {
-    let found = store.readable(&input.bucket, &input.key).await?.require().await?;
+/// Returns the attributes that `x-amz-object-attributes` asks for, and no others.
+pub(crate) async fn get(request: &Verified) -> S3Result<HttpResponse> {
+    let headers = &request.headers;
+    let names = header(headers, "x-amz-object-attributes");
+    let names =
+        names.ok_or_else(|| s3_error!(InvalidRequest, "The request needs the header x-amz-object-attributes."))?;
+    let found = request.locate_object().await?.require().await?;
     let checksum = attributes::digests(&found).checksum;
-    let mut output = GetObjectAttributesOutput {
-        last_modified: Some(attributes::timestamp(found.entry.modified_ms)),
-        ..Default::default()
-    };
-    for name in header(headers, "x-amz-object-attributes")
-        .unwrap_or_default()
-        .split(',')
-    {
+    let mut output = GetObjectAttributesOutput::default();
+    for name in names.split(',') {
         match name.trim() {
             "ETag" => output.e_tag = Some(attributes::etag(&found)),
             "Checksum" => {
@@ -48,7 +42,8 @@ pub(crate) async fn get(
             name => return Err(s3_error!(InvalidArgument, "{name:?} is not a valid object attribute.")),
         }
     }
-    Ok(output)
+    let modified = date_value(&attributes::timestamp(found.entry.modified_ms))?;
+    response::xml(&output, HeaderMap::from_iter([(LAST_MODIFIED, modified)]))
 }
 
 /// Returns the number of parts. As in S3, a page of the parts themselves is added only if the object has a checksum.

@@ -8,40 +8,42 @@ use http_body_util::StreamBody;
 use hyper::body::Frame;
 use hyper::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, ETAG, HeaderValue, LAST_MODIFIED};
 use hyper::{HeaderMap, StatusCode};
-use s3s::dto::{self, TimestampFormat};
-use s3s::{Body, S3Error, S3Result, s3_error};
+use s3s::dto::{self};
+use s3s::{Body, HttpResponse, S3Error, S3Result, s3_error};
 
 use crate::access::acl::{self, Acl, Place};
 use crate::access::policy::{Action, Target};
 use crate::access::records;
 use crate::access::rights::Rights;
 use crate::errors::{self, from_cluster};
-use crate::http::headers::{header, parameters, value};
+use crate::http::headers::{date_value, header, parameters, value};
+use crate::http::response;
 use crate::objects::attributes::{self, REDIRECT_HEADER, STORED_HEADERS};
 use crate::objects::conditions::{self, Decision};
 use crate::objects::part_sizes;
 use crate::pipeline::verified::Verified;
 use crate::store::{self, ATTEMPTS_MAX, Object, Store};
 
-/// Returns the headers and the body of an object, or of its `part`.
-pub(crate) async fn get(
-    store: &Store,
-    key: &str,
-    part: Option<i32>,
-    request: &Verified,
-) -> S3Result<(HeaderMap, Body)> {
-    let (_, reader, found) = find_allowed(store, &request.rights(), key, Need::Bytes).await?;
-    let (headers, range) = describe(key, &found, request, part)?;
-    match reader {
-        Some(reader) => Ok((headers, body(&reader, range).await?)),
-        None => Ok((headers, Body::empty())),
-    }
+pub(crate) async fn get(request: &Verified) -> S3Result<HttpResponse> {
+    read(request, Need::Bytes).await
 }
 
-/// Returns the headers of an object, or of its `part`.
-pub(crate) async fn head(store: &Store, key: &str, part: Option<i32>, request: &Verified) -> S3Result<HeaderMap> {
-    let (.., found) = find_allowed(store, &request.rights(), key, Need::Metadata).await?;
-    Ok(describe(key, &found, request, part)?.0)
+pub(crate) async fn head(request: &Verified) -> S3Result<HttpResponse> {
+    read(request, Need::Metadata).await
+}
+
+async fn read(request: &Verified, need: Need) -> S3Result<HttpResponse> {
+    let (key, part) = (&request.key, request.number("partNumber")?);
+    let (_, reader, found) = find_allowed(&request.gateway.store, &request.rights(), key, need).await?;
+    let (headers, range) = describe(key, &found, request, part)?;
+    let mut response = response::with_headers(headers);
+    if response.headers().contains_key(CONTENT_RANGE) {
+        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+    }
+    if let Some(reader) = reader {
+        *response.body_mut() = body(&reader, range).await?;
+    }
+    Ok(response)
 }
 
 /// What a request reads of an object.
@@ -89,7 +91,7 @@ async fn acl_of(object: &Object, found: &Metadata, bucket: Option<Ino>) -> S3Res
     Ok(same.map(|same| Place::new(bucket, &object.key).acl_of(&same)))
 }
 
-/// Returns a `range` of a file as a body. Its first bytes are read here, while a failure can still be told by a status.
+/// Returns a `range` of a file as a body. Its first bytes are read here, while a status can still report a failure.
 /// A later one breaks the connection before the announced length is reached.
 async fn body(reader: &FileReader, range: Range<u64>) -> S3Result<Body> {
     let mut rest = reader
@@ -108,13 +110,9 @@ async fn body(reader: &FileReader, range: Range<u64>) -> S3Result<Body> {
 fn describe(key: &str, object: &Metadata, request: &Verified, part: Option<i32>) -> S3Result<(HeaderMap, Range<u64>)> {
     let (digests, length) = (attributes::digests(object), attributes::length(object));
     let modified = attributes::timestamp(object.entry.modified_ms);
-    let mut date = Vec::new();
-    modified
-        .format(TimestampFormat::HttpDate, &mut date)
-        .map_err(S3Error::internal_error)?;
     let mut headers = attributes::headers(object);
     override_headers(&mut headers, request)?;
-    headers.insert(LAST_MODIFIED, value(date)?);
+    headers.insert(LAST_MODIFIED, date_value(&modified)?);
     headers.insert(ETAG, value(format!("\"{}\"", digests.etag))?);
     match conditions::decide(&request.headers, "", &digests.etag, &modified) {
         Decision::Proceed => {}

@@ -1,27 +1,27 @@
-//! PutObject, tags, and the repetition of conditional writes.
+//! PutObject, and the repetition of conditional writes.
 
 use std::sync::Arc;
 
 use gabion_client::Metadata;
 use hyper::HeaderMap;
 use hyper::header::ETAG;
-use s3s::dto::Tag;
-use s3s::{S3ErrorCode, S3Response, S3Result};
+
+use s3s::{HttpResponse, S3ErrorCode, S3Result};
 
 use crate::access::acl::Acl;
 use crate::errors::precondition_failed;
 use crate::http::headers::{header, value};
+use crate::http::response;
 use crate::objects::attributes::{self, ORIGIN};
 use crate::objects::checksums::Digests;
 use crate::objects::payload::Payload;
 use crate::pipeline::verified::Verified;
 use crate::store::destination::Destination;
-use crate::store::{Object, Store, object_changes};
+use crate::store::{Object, object_changes};
 
-/// Stores the body of `request` as an object, and returns the headers of the response.
-pub(crate) async fn put(store: &Store, (bucket, key): (&str, &str), request: &Arc<Verified>) -> S3Result<HeaderMap> {
+pub(crate) async fn put(request: &Arc<Verified>) -> S3Result<HttpResponse> {
     let (payload, headers) = (Payload::of_request(request, None)?, &request.headers);
-    let object = store.object(bucket, key)?;
+    let object = request.locate_new_object()?;
     let mut changes = attributes::for_metadata(headers)?;
     changes.extend(attributes::for_tagging_header(headers)?);
     changes.extend(object_changes::initial_acl(&object, Acl::of_headers(headers)?).await?);
@@ -48,15 +48,11 @@ pub(crate) async fn put(store: &Store, (bucket, key): (&str, &str), request: &Ar
     if let Some(checksum) = digests.checksum {
         checksum.add_to(&mut headers)?;
     }
-    Ok(headers)
+    Ok(response::with_headers(headers))
 }
 
-/// Returns the response to a `request` that has stored `object` as `made`. Besides `output`, it says when the object expires.
-pub(crate) fn respond<T>(output: T, request: &Verified, object: &Object, made: &Metadata) -> S3Response<T> {
-    S3Response::with_headers(output, expiration_headers(request, object, made))
-}
-
-fn expiration_headers(request: &Verified, object: &Object, made: &Metadata) -> HeaderMap {
+/// Returns the header that says when `object` expires, which `request` has stored as `made`.
+pub(crate) fn expiration_headers(request: &Verified, object: &Object, made: &Metadata) -> HeaderMap {
     let settings = &request.rights().settings;
     settings.lifecycle.expiration_headers(&object.key, made)
 }
@@ -81,9 +77,4 @@ pub(crate) async fn made_by(object: &Object, origin: Option<&str>) -> S3Result<O
         let digests = attributes::digests(&found);
         (found, digests)
     }))
-}
-
-/// Replaces the tags of `object`. Fails if there is no such object, or the tags are invalid.
-pub(crate) async fn set_tags(object: &Object, tags: &[Tag]) -> S3Result {
-    Box::pin(object_changes::update(object, vec![attributes::for_tags(tags)?])).await
 }

@@ -1,39 +1,24 @@
-//! Who may do what, and when: the checks between a verified signature and its operation.
+//! Admits requests: each one must be authorised, and must get its share of the memory.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hyper::HeaderMap;
 use hyper::header::TRANSFER_ENCODING;
-use hyper::{HeaderMap, Uri};
-use s3s::access::{S3Access, S3AccessContext};
-use s3s::auth::{Credentials, S3Auth, SecretKey};
 use s3s::{S3Result, s3_error};
 use tokio::sync::Semaphore;
 
-use crate::access::keys::{AccessKey, KeyCache};
-use crate::access::rights::operations::{self, Handler};
+use crate::access::keys::AccessKey;
 use crate::documents::xml_input;
-use crate::errors::from_cluster;
-use crate::http::headers::{body_length, parameters};
+use crate::http::headers::body_length;
 use crate::http::request::Place;
 use crate::memory::REQUEST_BYTES;
-use crate::pipeline::verified::{Admission, Verified};
+use crate::pipeline::verified::Verified;
 
 /// A request that has waited longer than this for its turn is authorised again.
 const RECHECK_TIME: Duration = Duration::from_millis(10);
-/// Parameters that name operations which `s3s` does not know. It would answer with a listing or an object.
-const UNKNOWN_SUBRESOURCES: [&str; 5] = [
-    "abac",
-    "annotation",
-    "default-storage-class",
-    "metadataConfiguration",
-    "part",
-];
 
-/// Supplies secrets to `s3s`, and admits the requests that it has verified.
-#[derive(Clone)]
 pub(crate) struct Gatekeeper {
-    pub(crate) keys: Arc<KeyCache>,
     running: Arc<Semaphore>,
     /// Anonymous requests may use half of the memory, so that they cannot keep signed ones out.
     anonymous: Arc<Semaphore>,
@@ -43,9 +28,8 @@ pub(crate) struct Gatekeeper {
 }
 
 impl Gatekeeper {
-    pub(crate) fn new(keys: KeyCache, requests: usize, wait: Duration) -> Self {
+    pub(crate) fn new(requests: usize, wait: Duration) -> Self {
         Self {
-            keys: Arc::new(keys),
             running: Arc::new(Semaphore::new(requests)),
             anonymous: Arc::new(Semaphore::new(requests / 2)),
             anonymous_max: (requests / 2) as u32,
@@ -53,61 +37,24 @@ impl Gatekeeper {
         }
     }
 
-    /// Returns the key that has made a verified signature.
-    pub(crate) async fn signer(&self, credentials: Credentials) -> S3Result<AccessKey> {
-        let key = self.key(&credentials.access_key).await?;
-        // The name may have gone to another key since the signature was verified.
-        match key.secret == credentials.secret_key.expose() {
-            true => Ok(key),
-            false => Err(s3_error!(AccessDenied, "The request is not signed with a valid key.")),
-        }
-    }
-
-    /// Returns the key `name`. Fails with `InvalidAccessKeyId` if there is none.
-    pub(crate) async fn key(&self, name: &str) -> S3Result<AccessKey> {
-        self.keys.find(name).await.map_err(from_cluster)?.ok_or_else(|| {
-            s3_error!(
-                InvalidAccessKeyId,
-                "The access key does not exist. Run `gabion serve s3 keys list` to list the keys."
-            )
-        })
-    }
-
-    /// Authorises `operation` on a `bucket` and a `key`, waits for the request's turn, and returns the handler of the operation.
-    pub(crate) async fn admit(
-        &self,
-        request: &Verified,
-        operation: &str,
-        bucket: Option<&str>,
-        key: Option<&str>,
-    ) -> S3Result<Handler> {
-        let Some((action, handler)) = operations::find(operation) else {
-            return Err(s3_error!(NotImplemented, "{operation} is not supported by Gabion."));
-        };
-        let admission = Admission {
-            handler,
-            operation: operation.to_owned(),
-            subject: bucket.map(str::to_owned).zip(action),
-            key: key.map(str::to_owned),
-        };
-        request.authorize(&admission).await?;
-        let weight = match handler {
-            Handler::ServiceWithDocument => document_weight(&request.headers)?,
-            Handler::Service | Handler::Configuration(_) => 1,
+    /// Authorises `request` and waits for its turn, unless it is a form that has `reserved` a place already.
+    pub(crate) async fn admit(&self, request: &Arc<Verified>, has_document: bool, reserved: Option<Place>) -> S3Result {
+        request.authorize().await?;
+        let weight = if has_document {
+            document_weight(&request.headers)?
+        } else {
+            1
         };
         let began = Instant::now();
-        let reserved = request.reserved.lock().take();
         let place = match reserved {
             Some(place) => place,
             None => self.turn(request.requester.key.as_ref(), weight).await?,
         };
-        // The settings may have changed while the request was waiting.
         if began.elapsed() > RECHECK_TIME {
-            Box::pin(request.authorize_again(&admission)).await?;
+            Box::pin(Arc::clone(request).authorize_again()).await?;
         }
         request.state.place.get_or_init(|| place);
-        request.admission.get_or_init(|| admission);
-        Ok(handler)
+        Ok(())
     }
 
     /// Waits for the place in which the fields of a form are read. It counts as anonymous, because the signature is among
@@ -133,59 +80,6 @@ impl Gatekeeper {
                 "The gateway has reached its memory limit (--memory) and cannot accept more requests. Try again later."
             )
         })
-    }
-}
-
-#[async_trait::async_trait]
-impl S3Auth for Gatekeeper {
-    async fn get_secret_key(&self, access_key: &str) -> S3Result<SecretKey> {
-        Ok(self.key(access_key).await?.secret.into())
-    }
-}
-
-#[async_trait::async_trait]
-impl S3Access for Gatekeeper {
-    async fn check(&self, context: &mut S3AccessContext<'_>) -> S3Result {
-        let request = Verified::of(context.extensions_mut());
-        // An admitted request comes again with its document.
-        if request.admission.get().is_some() {
-            return Ok(());
-        }
-        let (operation, path) = (context.s3_op().name(), context.s3_path());
-        check_parameters(operation, context.uri())?;
-        let handler = self
-            .admit(&request, operation, path.get_bucket_name(), path.get_object_key())
-            .await?;
-        match handler {
-            Handler::Service => Ok(()),
-            // This stops s3s. The dispatcher discards the error, and continues with the handler.
-            Handler::ServiceWithDocument | Handler::Configuration(_) => Err(s3_error!(MissingRequestBodyError)),
-        }
-    }
-}
-
-/// Refuses a request that `s3s` has taken for a plain operation only because it does not know a parameter. For example,
-/// `PUT ?renameObject` must not leave an empty object.
-fn check_parameters(operation: &str, uri: &Uri) -> S3Result {
-    let is_plain_change = matches!(
-        operation,
-        "PutObject" | "CopyObject" | "DeleteObject" | "CreateBucket" | "DeleteBucket"
-    );
-    let is_harmless = |name: &str| {
-        let is_header = ["x-", "content-", "cache-"]
-            .iter()
-            .any(|prefix| name.starts_with(prefix));
-        is_header || name == "versionid"
-    };
-    let is_refused = |name: &str| {
-        UNKNOWN_SUBRESOURCES.contains(&name) || (is_plain_change && !is_harmless(&name.to_ascii_lowercase()))
-    };
-    match parameters(uri).find(|(name, _)| is_refused(name)) {
-        Some((name, _)) => Err(s3_error!(
-            NotImplemented,
-            "The parameter {name:?} is not supported in this request."
-        )),
-        None => Ok(()),
     }
 }
 

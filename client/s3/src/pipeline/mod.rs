@@ -1,8 +1,7 @@
-//! The steps between the arrival of a request and its operation.
+//! The steps between the arrival of a request and its operation. Every request takes the same path, which [`dispatch`] describes.
 
-pub(crate) mod direct;
 pub(crate) mod dispatch;
 pub(crate) mod gatekeeper;
+pub(crate) mod routes;
 pub(crate) mod screen;
-pub(crate) mod service;
 pub(crate) mod verified;

@@ -1,15 +1,15 @@
-//! What is refused by the head of a request alone, because `s3s` would accept it, or hold its body in memory.
+//! Reads the head of a request: how it is signed, and whether it asks for something that the gateway refuses.
 
 use hyper::http::request::Parts;
 use s3s::{S3Error, S3Result, s3_error};
 
 use crate::access::acl::Acl;
 use crate::forms;
-use crate::http::headers::{header, is_aws_chunked, parameter, parameters};
-use crate::signature::signature_v2;
+use crate::http::address::Domain;
+use crate::http::headers::{is_aws_chunked, parameter, parameters};
+use crate::signature::version2;
+use crate::signature::version4::{self, Credential};
 
-/// The longest life of a presigned URL, as in S3.
-const EXPIRES_SECONDS_MAX: u32 = 7 * 24 * 60 * 60;
 /// Headers that ask for a promise which the gateway does not keep. To ignore them would deceive the client.
 const UNSUPPORTED: [(&str, &str); 7] = [
     ("x-amz-server-side-encryption", "Server-side encryption"),
@@ -22,10 +22,11 @@ const UNSUPPORTED: [(&str, &str); 7] = [
 ];
 
 /// How a request proves who has sent it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) enum Signing {
-    Version4,
-    Version2,
+    Version4(version4::Claim),
+    Version2(version2::Claim),
+
     /// Its signature, if it has one, is in its body.
     Form,
     Anonymous,
@@ -41,22 +42,11 @@ pub(crate) struct Screen {
 }
 
 impl Screen {
-    /// Returns how the request is signed. Fails unless the gateway accepts that, the signature covers all that the request
+    /// Returns how the request is signed. Fails unless the gateway accepts that at `now_ms`, the signature covers all that the request
     /// asks for, and none of that is unsupported. Whether the signature is right is not checked here.
-    pub(crate) fn check(&self, head: &Parts) -> S3Result<Signing> {
-        let signing = signing(head)?;
-        match signing {
-            Signing::Version4 => {
-                let (credential, signed_headers) = signature_scope(head)?;
-                self.check_credential(&credential)?;
-                check_signed(head, &signed_headers)?;
-            }
-            Signing::Version2 => self.check_version_2()?,
-            Signing::Anonymous => self.check_anonymous()?,
-            Signing::Form => {}
-        }
-        // Only the first pass through s3s removes the framing.
-        if signing != Signing::Version4 && is_aws_chunked(&head.headers) {
+    pub(crate) fn check(&self, head: &Parts, domain: &Domain, now_ms: i64) -> S3Result<Signing> {
+        let signing = self.signing(head, domain, now_ms)?;
+        if !matches!(signing, Signing::Version4(_)) && is_aws_chunked(&head.headers) {
             return Err(s3_error!(
                 InvalidRequest,
                 "A body in the encoding aws-chunked needs a signature of version 4."
@@ -69,22 +59,46 @@ impl Screen {
         Ok(signing)
     }
 
-    /// Fails unless the `credential` of a signature of version 4 is for S3 in a region that the gateway serves.
-    pub(crate) fn check_credential(&self, credential: &str) -> S3Result {
-        let signed_region = credential.split('/').nth(2).unwrap_or_default();
-        if let Some(own) = self.region.as_ref().filter(|own| *own != signed_region) {
-            return Err(s3_error!(
-                AuthorizationHeaderMalformed,
-                "The region {signed_region:?} is wrong; expecting {own:?}."
-            ));
+    fn signing(&self, head: &Parts, domain: &Domain, now_ms: i64) -> S3Result<Signing> {
+        if forms::is_form(head) {
+            return Ok(Signing::Form);
         }
-        // For the service "sts", s3s would hash the body itself, which it does not receive.
-        match credential.split('/').nth(3) {
-            Some("s3") => Ok(()),
+        let version_4 = || {
+            let claim = version4::Claim::of(head, now_ms)?;
+            self.check_region(&claim.credential).map(|()| Signing::Version4(claim))
+        };
+        let version_2 = || {
+            self.check_version_2()?;
+            version2::Claim::of(head, domain.bucket_in_host(head).as_deref(), now_ms).map(Signing::Version2)
+        };
+        let mut authorizations = head.headers.get_all("authorization").iter();
+        let in_header = authorizations.next().map(|value| value.as_bytes());
+        let [in_url_4, in_url_2] = [version4::PARAMETER, "Signature"].map(|name| parameter(&head.uri, name).is_some());
+        match (in_header, in_url_4, in_url_2) {
+            (None, false, false) => self.check_anonymous().map(|()| Signing::Anonymous),
+            (None, true, false) => version_4(),
+            (None, false, true) => version_2(),
+            (Some(value), false, false) if authorizations.next().is_none() => match value {
+                _ if value.starts_with(version4::ALGORITHM.as_bytes()) => version_4(),
+                _ if value.starts_with(version2::SCHEME.as_bytes()) => version_2(),
+                _ => Err(unsupported_mechanism()),
+            },
             _ => Err(s3_error!(
-                AuthorizationHeaderMalformed,
-                "The service name in the request's credential scope must be \"s3\"."
+                InvalidArgument,
+                "The request has more than one signature in its URL and its Authorization header. Use only one."
             )),
+        }
+    }
+
+    /// Fails unless `credential` is for a region that the gateway serves.
+    pub(crate) fn check_region(&self, credential: &Credential) -> S3Result {
+        match &self.region {
+            Some(own) if *own != credential.region => Err(s3_error!(
+                AuthorizationHeaderMalformed,
+                "The region {:?} is wrong; expecting {own:?}.",
+                credential.region
+            )),
+            _ => Ok(()),
         }
     }
 
@@ -103,29 +117,6 @@ impl Screen {
     }
 }
 
-fn signing(head: &Parts) -> S3Result<Signing> {
-    if forms::is_form(head) {
-        return Ok(Signing::Form);
-    }
-    let mut authorizations = head.headers.get_all("authorization").iter();
-    let in_header = authorizations.next().map(|value| value.as_bytes());
-    let [in_url_4, in_url_2] = ["X-Amz-Signature", "Signature"].map(|name| parameter(&head.uri, name).is_some());
-    match (in_header, in_url_4, in_url_2) {
-        (None, false, false) => Ok(Signing::Anonymous),
-        (None, true, false) => Ok(Signing::Version4),
-        (None, false, true) => Ok(Signing::Version2),
-        (Some(value), false, false) if authorizations.next().is_none() => match value {
-            _ if value.starts_with(b"AWS4-HMAC-SHA256") => Ok(Signing::Version4),
-            _ if value.starts_with(signature_v2::SCHEME.as_bytes()) => Ok(Signing::Version2),
-            _ => Err(unsupported_mechanism()),
-        },
-        _ => Err(s3_error!(
-            InvalidArgument,
-            "The request has more than one signature in its URL and its Authorization header. Use only one."
-        )),
-    }
-}
-
 fn unsupported_mechanism() -> S3Error {
     // Clients recognise the first two sentences, which are S3's.
     s3_error!(
@@ -133,55 +124,6 @@ fn unsupported_mechanism() -> S3Error {
         "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256. In boto3, set \
          Config(signature_version=\"s3v4\")."
     )
-}
-
-/// Fails if a header that affects the operation is not among the `signed_headers`, or signed as a parameter.
-fn check_signed(head: &Parts, signed_headers: &str) -> S3Result {
-    // Otherwise the holder of a URL for one PUT could add x-amz-copy-source, and get at any object of its signer.
-    for (name, value) in &head.headers {
-        let name = name.as_str();
-        let must_be_signed = name == "host" || (name.starts_with("x-amz-") && name != "x-amz-content-sha256");
-        // s3s leaves a value that is not UTF-8 out of the signature.
-        let value = str::from_utf8(value.as_bytes());
-        let is_signed = |value| {
-            signed_headers.split(';').any(|signed| signed == name)
-                || parameters(&head.uri).any(|signed| signed.0.eq_ignore_ascii_case(name) && signed.1 == value)
-        };
-        if must_be_signed && !value.is_ok_and(is_signed) {
-            return Err(s3_error!(AccessDenied, "The header {name} is not signed."));
-        }
-    }
-    Ok(())
-}
-
-/// Returns the credential and the list of signed headers, from the place where `s3s` will take them.
-fn signature_scope(head: &Parts) -> S3Result<(String, String)> {
-    let in_query = |name| parameter(&head.uri, name).map(String::from);
-    let scope = match header(&head.headers, "authorization") {
-        Some(text) => {
-            let field = |name| match text.split(name).collect::<Vec<_>>()[..] {
-                [_, rest] => rest.split(',').next().map(str::to_owned),
-                _ => None,
-            };
-            field("Credential=").zip(field("SignedHeaders="))
-        }
-        None => {
-            let seconds = in_query("X-Amz-Expires").and_then(|text| text.parse::<u32>().ok());
-            if seconds.is_none_or(|seconds| seconds > EXPIRES_SECONDS_MAX) {
-                return Err(s3_error!(
-                    AuthorizationQueryParametersError,
-                    "X-Amz-Expires must be a number of seconds no greater than {EXPIRES_SECONDS_MAX} (one week)."
-                ));
-            }
-            in_query("X-Amz-Credential").zip(in_query("X-Amz-SignedHeaders"))
-        }
-    };
-    scope.ok_or_else(|| {
-        s3_error!(
-            InvalidRequest,
-            "Credential and SignedHeaders must each appear exactly once in the request."
-        )
-    })
 }
 
 /// Fails if the header or parameter `name`, in lower case, asks for a feature that the gateway lacks.
@@ -209,20 +151,26 @@ mod tests {
 
     fn outcome(target: &str, headers: &[(&str, &str)], region: Option<&str>) -> String {
         let (mut head, ()) = hyper::Request::put(target).body(()).unwrap().into_parts();
-        head.headers = crate::http::headers::of(headers);
+        let required = [
+            ("host", "h"),
+            ("date", "19700101T000000Z"),
+            ("x-amz-content-sha256", "UNSIGNED-PAYLOAD"),
+        ];
+        head.headers = crate::http::headers::of(&[headers, &required].concat());
         let screen = Screen {
             region: region.map(str::to_owned),
             allows_anonymous: false,
             allows_version_2: true,
         };
         screen
-            .check(&head)
+            .check(&head, &Domain::new("localhost"), 0)
             .map_or_else(|error| error.code().as_str().to_owned(), |_| "ok".to_owned())
     }
 
     fn url(region: &str, seconds: u32) -> String {
         format!(
-            "/b/k?X-Amz-Signature=0&X-Amz-SignedHeaders=host&X-Amz-Credential=k/d/{region}/s3&X-Amz-Expires={seconds}"
+            "/b/k?X-Amz-Signature=0&X-Amz-SignedHeaders=host&X-Amz-Credential=k/19700101/{region}/s3/aws4_request\
+             &X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Date=19700101T000000Z&X-Amz-Expires={seconds}"
         )
     }
 
@@ -262,7 +210,7 @@ mod tests {
     #[test]
     fn a_second_list_does_not_make_a_header_signed() {
         let copy = ("x-amz-copy-source", "b/other");
-        let list = "AWS4-HMAC-SHA256 Credential=k/d/r/s3, SignedHeaders=x-amz-copy-source, Signature=0";
+        let list = "AWS4-HMAC-SHA256 Credential=k/19700101/r/s3/aws4_request, SignedHeaders=host;x-amz-copy-source, Signature=0";
         assert_eq!(outcome("/b/k", &[copy, ("authorization", list)], None), "ok");
         assert_eq!(outcome(&url("r", 1), &[copy], None), "AccessDenied");
         assert_eq!(

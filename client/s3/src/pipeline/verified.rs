@@ -1,62 +1,91 @@
 //! A request as the operations see it.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use bytes::Bytes;
-use hyper::http::Extensions;
+use futures_util::{StreamExt as _, stream};
 use hyper::{HeaderMap, Method, Uri};
 use parking_lot::Mutex;
-use s3s::{Body, S3Result, TrailingHeaders, s3_error};
+use s3s::{S3Result, s3_error};
 
 use crate::access::keys::KeyCache;
 use crate::access::policy::Action;
-use crate::access::rights::operations::{self, Call, Handler};
+use crate::access::rights::calls::{self, Call};
 use crate::access::rights::{Requester, Rights};
 use crate::errors::from_cluster;
-use crate::http::request::{Place, RequestState};
+use crate::http::headers::parameters;
+use crate::http::normalize;
+use crate::http::request::{RequestBody, RequestState};
 use crate::settings::SettingsCache;
+use crate::store::removal::Removal;
+use crate::store::{Bucket, Object, Store};
+
+/// What all operations of a gateway share.
+pub(crate) struct Gateway {
+    pub(crate) store: Arc<Store>,
+    pub(crate) settings: Arc<SettingsCache>,
+    pub(crate) keys: KeyCache,
+    pub(crate) region: String,
+    /// Whether `region` was configured. If not, clients may name any region.
+    pub(crate) is_region_fixed: bool,
+    pub(crate) removal: Removal,
+    pub(crate) part_bytes_min: u64,
+}
 
 /// A request whose signature is valid, or that has none.
 pub(crate) struct Verified {
+    pub(crate) gateway: Arc<Gateway>,
     pub(crate) requester: Arc<Requester>,
+    /// The main action of its operation. ListBuckets has none.
+    pub(crate) action: Option<Action>,
+    /// The name of its bucket; empty for ListBuckets.
+    pub(crate) bucket: String,
+    /// The key of its object; empty if the request is for a bucket.
+    pub(crate) key: String,
     pub(crate) method: Method,
     pub(crate) uri: Uri,
     /// Its headers, including those that were sent in the query.
     pub(crate) headers: HeaderMap,
-    pub(crate) trailers: Option<TrailingHeaders>,
     pub(crate) state: Arc<RequestState>,
-    pub(crate) settings: Arc<SettingsCache>,
-    pub(crate) keys: Arc<KeyCache>,
-    /// The rights in its bucket with which it was last authorised. ListBuckets has none.
+    /// The rights in its bucket with which it was last authorised.
     pub(crate) rights: Mutex<Option<Arc<Rights>>>,
-    /// The place that a form has taken before its admission.
-    pub(crate) reserved: Mutex<Option<Place>>,
-    /// Set by the gatekeeper when it admits the request.
-    pub(crate) admission: OnceLock<Admission>,
-    /// The XML document in the body, once it has been read and simplified.
-    pub(crate) document: OnceLock<Bytes>,
-    pub(crate) body: Mutex<Body>,
-}
-
-/// What the gatekeeper has found out about a request that it admits.
-pub(crate) struct Admission {
-    pub(crate) handler: Handler,
-    pub(crate) operation: String,
-    /// The bucket, and the main action in it. `None` only for ListBuckets.
-    pub(crate) subject: Option<(String, Action)>,
-    /// The key of the object; `None` if the request is for a bucket.
-    pub(crate) key: Option<String>,
+    pub(crate) body: Mutex<Option<RequestBody>>,
 }
 
 impl Verified {
-    /// Returns the request that belongs to the `extensions` of the second pass through `s3s`.
-    pub(crate) fn of(extensions: &Extensions) -> Arc<Self> {
-        Arc::clone(extensions.get().expect("only verified requests are routed"))
+    /// Returns the place of the request's bucket in the cluster.
+    pub(crate) fn locate_bucket(&self) -> S3Result<Bucket> {
+        self.gateway.store.bucket(&self.bucket)
+    }
+
+    /// Returns the place of the object that the request creates. Fails as [`Store::object`].
+    pub(crate) fn locate_new_object(&self) -> S3Result<Object> {
+        self.gateway.store.object(&self.bucket, &self.key)
+    }
+
+    /// Returns the place of the object that the request reads or changes. Fails as [`Store::readable`].
+    pub(crate) async fn locate_object(&self) -> S3Result<Object> {
+        self.gateway.store.readable(&self.bucket, &self.key).await
+    }
+
+    /// Returns the parameter `name` of the query. Fails if it is repeated, because the policy was asked about only one value.
+    pub(crate) fn parameter(&self, name: &str) -> S3Result<Option<String>> {
+        let mut found =
+            parameters(&self.uri).filter(|(other, value)| other == name && !normalize::is_absent(name, value));
+        match (found.next(), found.next()) {
+            (first, None) => Ok(first.map(|(_, value)| value.into_owned())),
+            _ => Err(s3_error!(InvalidRequest, "The parameter {name} may appear only once.")),
+        }
+    }
+
+    /// As [`Self::parameter`]. Also fails if the value is not a number.
+    pub(crate) fn number(&self, name: &str) -> S3Result<Option<i32>> {
+        let parsed = self.parameter(name)?.map(|text| text.parse()).transpose();
+        parsed.map_err(|_| s3_error!(InvalidArgument, "The parameter {name} must be a whole number."))
     }
 
     /// Returns the body without its `aws-chunked` framing. Later calls return an empty body.
-    pub(crate) fn take_body(&self) -> Body {
-        std::mem::take(&mut self.body.lock())
+    pub(crate) fn take_body(&self) -> RequestBody {
+        self.body.lock().take().unwrap_or_else(|| stream::empty().boxed())
     }
 
     /// Returns the rights with which the request was last authorised.
@@ -65,20 +94,13 @@ impl Verified {
         rights.expect("only operations on a bucket ask, and they run only after their admission")
     }
 
-    /// Returns the main action of an admitted request for a bucket or an object.
-    pub(crate) fn action(&self) -> Action {
-        let subject = self.admission.get().and_then(|admission| admission.subject.as_ref());
-        subject
-            .expect("only operations on a bucket ask, and they run only after their admission")
-            .1
-    }
-
     /// Returns the current rights of the requester in `bucket`. Fails if its settings cannot be read.
     pub(crate) async fn rights_in(&self, bucket: &str) -> S3Result<Rights> {
+        let cache = &self.gateway.settings;
         let settings = match self.requester.is_member(bucket) {
-            true => self.settings.find(bucket).await?,
+            true => cache.find(bucket).await?,
             // A grant of a deleted bucket must not open a new one of the same name, not even for a moment.
-            false => Box::pin(self.settings.find_confirmed(bucket)).await?,
+            false => Box::pin(cache.find_confirmed(bucket)).await?,
         };
         Ok(Rights {
             requester: Arc::clone(&self.requester),
@@ -88,44 +110,38 @@ impl Verified {
     }
 
     /// Fails with `AccessDenied` unless the current settings of the bucket allow everything in the head of the request.
-    pub(crate) async fn authorize(&self, admission: &Admission) -> S3Result {
-        let Some((bucket, action)) = &admission.subject else {
+    pub(crate) async fn authorize(&self) -> S3Result {
+        let Some(action) = self.action else {
             return match self.requester.key {
                 Some(_) => Ok(()),
                 None => Err(s3_error!(AccessDenied, "Listing the buckets needs a signed request.")),
             };
         };
-        let rights = Arc::new(self.rights_in(bucket).await?);
+        let rights = Arc::new(self.rights_in(&self.bucket).await?);
         self.state.settings.get_or_init(|| Arc::clone(&rights.settings));
         let call = Call {
-            operation: &admission.operation,
-            action: *action,
-            key: admission.key.as_deref(),
+            action,
+            method: &self.method,
+            key: &self.key,
             uri: &self.uri,
             headers: &self.headers,
         };
-        operations::authorize(&rights, call)?;
+        calls::authorize(&rights, call)?;
         *self.rights.lock() = Some(rights);
         Ok(())
     }
 
-    /// As [`Self::authorize`], for a request that has waited. It also fails if its access key has been removed meanwhile.
-    pub(crate) async fn authorize_again(&self, admission: &Admission) -> S3Result {
+    /// As [`Self::authorize`], for a request that has waited for its turn or its body. That can take hours, and meanwhile its access key
+    /// may have been removed, the policy may have changed, or another bucket may have taken the name.
+    pub(crate) async fn authorize_again(self: Arc<Self>) -> S3Result {
         if let Some(key) = &self.requester.key
-            && self.keys.find(&key.name).await.map_err(from_cluster)?.as_ref() != Some(key)
+            && self.gateway.keys.find(&key.name).await.map_err(from_cluster)?.as_ref() != Some(key)
         {
             return Err(s3_error!(
                 InvalidAccessKeyId,
                 "The access key was removed during the request."
             ));
         }
-        self.authorize(admission).await
-    }
-
-    /// Authorises an admitted request again. A body can take hours to arrive, and by then the policy may have changed, or
-    /// the bucket may be another one of the same name.
-    pub(crate) async fn confirm(self: Arc<Self>) -> S3Result {
-        let admission = self.admission.get().expect("a body is read only after the admission");
-        self.authorize_again(admission).await
+        self.authorize().await
     }
 }

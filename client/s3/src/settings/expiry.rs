@@ -17,9 +17,9 @@ use s3s::S3Result;
 use crate::access::{acl, records};
 use crate::errors::from_cluster;
 use crate::objects::attributes;
-use crate::operations::delete::Removal;
 use crate::settings::lifecycle::{Candidate, Lifecycle};
 use crate::settings::{Kind, Settings, SettingsCache, Stored};
+use crate::store::removal::Removal;
 use crate::store::{self, Bucket, Object, Store, uploads};
 
 /// The user of these removals in the audit trail. No access key can have this name.

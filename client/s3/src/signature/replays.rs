@@ -1,37 +1,28 @@
 //! Refuses a change that was recorded on the network and is sent again while its signature is valid.
 //!
 //! A signature has no nonce: a client that makes the same request twice within a second signs both alike, and some clients
-//! repeat a request whose answer they lost without signing it anew. So a signature is spent only when a client
+//! repeat a request whose answer they lost without signing it again. So a signature is spent only when a client
 //! would have stopped waiting for its answer. Presigned URLs are made to be used many times, and reads change nothing.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use hyper::http::request::Parts;
 use s3s::{S3Result, s3_error};
-
-use crate::http::headers::header;
-use crate::signature::signature_v2;
 
 /// Signatures in one generation, which has 4 MiB then.
 const GENERATION_MAX: usize = 200_000;
 
-/// The first 64 bits of a signature.
+/// A hash of a signature. The verifiers accept only one spelling of each signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Signature(u64);
 
 impl Signature {
-    /// Returns the signature of a request that changes something and is signed in its headers.
-    pub(crate) fn of_change(head: &Parts) -> Option<Self> {
-        let authorization = header(&head.headers, "authorization").filter(|_| !head.method.is_safe())?;
-        if let Some(rest) = authorization.strip_prefix(signature_v2::SCHEME) {
-            let bytes = BASE64_STANDARD.decode(rest.split_once(':')?.1).ok()?;
-            return Some(Self(u64::from_be_bytes(*bytes.first_chunk()?)));
-        }
-        let (_, digits) = authorization.rsplit_once("Signature=")?;
-        u64::from_str_radix(digits.get(..16)?, 16).ok().map(Self)
+    /// Returns `None` unless the request with this `signature` changes something and is signed in its headers.
+    pub(crate) fn of_change(head: &Parts, signature: &str) -> Option<Self> {
+        let is_single_use = !head.method.is_safe() && head.headers.contains_key("authorization");
+        is_single_use.then(|| Self(BuildHasherDefault::<DefaultHasher>::default().hash_one(signature)))
     }
 }
 

@@ -1,21 +1,25 @@
-//! Compares the verification of ordinary requests with that of `s3s`.
+//! Checks version 4 against the examples in Amazon's documentation, and against the verifier of `s3s`.
 
+use bytes::Bytes;
 use gabion_protocol::process::wall_ms;
 use hyper::header::HeaderName;
+use hyper::http::Extensions;
+use hyper::http::request::Parts;
+use hyper::{HeaderMap, Method, Request, StatusCode, Uri};
 use ring::{digest, hmac};
 use s3s::auth::SimpleAuth;
+use s3s::route::S3Route;
 use s3s::service::{S3Service, S3ServiceBuilder};
+use s3s::{Body, S3Request, S3Response, S3Result};
 
-use super::ordinary::{Claim, SigningKeys};
-use super::*;
-use crate::access::keys::AccessKey;
+use super::version4::Claim;
+use crate::http::chunked::ChunkDecoder;
 use crate::objects::checksums::hex;
 
 const SECRET: &str = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY";
 
-fn key(secret: &str) -> AccessKey {
-    AccessKey::new("ann", Some(secret.to_owned())).unwrap()
-}
+/// The time of Amazon's examples.
+const EXAMPLE_MS: i64 = 1_369_353_600_000;
 
 fn head(method: &str, target: &str, headers: &[(String, String)]) -> Option<Parts> {
     let (mut head, ()) = Request::builder()
@@ -31,8 +35,8 @@ fn head(method: &str, target: &str, headers: &[(String, String)]) -> Option<Part
     Some(head)
 }
 
-fn is_accepted(keys: &SigningKeys, head: &Parts, secret: &str, now_ms: i64) -> bool {
-    Claim::of(head, now_ms).is_some_and(|claim| claim.access_key == "ann" && keys.verify(&claim, &key(secret)))
+fn is_accepted(head: &Parts, secret: &str, now_ms: i64) -> bool {
+    Claim::of(head, now_ms).is_ok_and(|claim| claim.credential.access_key == "ann" && claim.verify(secret).is_ok())
 }
 
 /// The texts of a request, in the order of the constants below.
@@ -117,27 +121,92 @@ impl Texts {
     }
 }
 
-struct NoOperations;
+/// Answers every request whose signature `s3s` has accepted.
+struct Oracle;
 
-impl s3s::S3 for NoOperations {}
+impl s3s::S3 for Oracle {}
 
-fn s3s() -> S3Service {
-    let mut service = S3ServiceBuilder::new(NoOperations);
-    service.set_auth(SimpleAuth::from_single("ann", SECRET));
-    service.set_route(Interceptor);
-    service.build()
+#[async_trait::async_trait]
+impl S3Route for Oracle {
+    fn is_match(&self, _: &Method, _: &Uri, _: &HeaderMap, _: &mut Extensions) -> bool {
+        true
+    }
+
+    async fn call(&self, _: S3Request<Body>) -> S3Result<S3Response<Body>> {
+        Ok(S3Response::new(Body::empty()))
+    }
 }
 
-async fn is_accepted_by_s3s(service: &S3Service, head: &Parts) -> bool {
-    let (request, pending) = request(head, Body::empty());
-    let response = service.call(request).await.unwrap();
-    // This has nothing to do with the signature. The second pass refuses the name in any case.
-    let body = response.body().bytes().unwrap_or_default();
-    pending.finish().is_some() || String::from_utf8_lossy(&body).contains("InvalidBucketName")
+/// Returns whether `s3s` accepts the signature, or `None` if it refuses the name of the bucket or of the region.
+async fn verdict_of_s3s(service: &S3Service, head: &Parts) -> Option<bool> {
+    let response = service
+        .call(Request::from_parts(head.clone(), Body::empty()))
+        .await
+        .unwrap();
+    let body = String::from_utf8(response.body().bytes().unwrap_or_default().into()).unwrap();
+    let is_about_names = [
+        "InvalidBucketName",
+        "InvalidURI",
+        "invalid credential region",
+        "invalid header: Host",
+    ]
+    .map(|text| body.contains(text));
+    (!is_about_names.contains(&true)).then(|| response.status() == StatusCode::OK)
+}
+
+#[tokio::test]
+async fn the_verdict_is_that_of_s3s() {
+    let mut service = S3ServiceBuilder::new(Oracle);
+    service.set_auth(SimpleAuth::from_single("ann", SECRET));
+    service.set_route(Oracle);
+    let (service, now_ms) = (service.build(), wall_ms());
+
+    let original = Texts::at(now_ms);
+    let (signature, mut counts, mut different) = (original.signature(), [0; 2], Vec::new());
+    let mut head = original.head(&signature).unwrap();
+    assert!(is_accepted(&head, SECRET, now_ms));
+    head.headers.append("x-amz-meta-a", "more".parse().unwrap());
+    assert!(!is_accepted(&head, SECRET, now_ms), "a header was repeated");
+    for changed in original.neighbours() {
+        for (is_signed_again, signature) in [(false, &signature), (true, &changed.signature())] {
+            let Some(head) = changed.head(signature) else {
+                continue;
+            };
+            let Some(expected) = verdict_of_s3s(&service, &head).await else {
+                continue;
+            };
+            let found = is_accepted(&head, SECRET, now_ms);
+            // s3s does not mind if a header is unsigned, or if a signed one is missing.
+            let is_stricter = changed.0[SIGNED] != original.0[SIGNED] && !found;
+            // Some clients sign a path as they send it, and s3s allows that only for some paths.
+            let is_raw_path = is_signed_again && changed.0[TARGET].contains('%') && found;
+            if found != expected && !is_stricter && !is_raw_path {
+                different.push((changed.clone(), is_signed_again, found));
+            }
+            counts[usize::from(found)] += 1;
+        }
+    }
+    assert!(different.is_empty(), "{different:?}");
+    assert!(counts.iter().all(|count| *count > 500), "only {counts:?} were compared");
+}
+
+/// Returns a request with the time and the credential of Amazon's examples. All its `headers` are signed.
+fn example(method: &str, target: &str, headers: &[(&str, &str)], signature: &str) -> Parts {
+    let mut all = Vec::from_iter(
+        headers
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned())),
+    );
+    all.push(("x-amz-date".to_owned(), "20130524T000000Z".to_owned()));
+    let names = Vec::from_iter(all.iter().map(|(name, _)| name.as_str())).join(";");
+    let credential = "ann/20130524/us-east-1/s3/aws4_request";
+    let value = format!("AWS4-HMAC-SHA256 Credential={credential},SignedHeaders={names},Signature={signature}");
+    all.push(("authorization".to_owned(), value));
+    head(method, target, &all).unwrap()
 }
 
 #[test]
-fn the_example_in_the_documentation_of_s3_is_accepted() {
+fn a_signed_header_is_valid_for_a_quarter_of_an_hour() {
     let headers = [
         ("host", "examplebucket.s3.amazonaws.com"),
         ("range", "bytes=0-9"),
@@ -145,52 +214,128 @@ fn the_example_in_the_documentation_of_s3_is_accepted() {
             "x-amz-content-sha256",
             "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855",
         ),
-        ("x-amz-date", "20130524T000000Z"),
-        (
-            "authorization",
-            "AWS4-HMAC-SHA256 Credential=ann/20130524/us-east-1/s3/aws4_request,\
-             SignedHeaders=host;range;x-amz-content-sha256;x-amz-date,\
-             Signature=f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41",
-        ),
     ];
-    let head = head(
-        "GET",
-        "/test.txt",
-        &headers.map(|(name, value)| (name.into(), value.into())),
-    )
-    .unwrap();
-    let (keys, signed_ms) = (SigningKeys::default(), 1_369_353_600_000);
-    for (minutes, is_recent) in [(0, true), (13, true), (-13, true), (16, false), (-16, false)] {
-        assert_eq!(
-            is_accepted(&keys, &head, SECRET, signed_ms + minutes * 60_000),
-            is_recent
-        );
+    let signature = "f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41";
+    let head = example("GET", "/test.txt", &headers, signature);
+    for (minutes, is_recent) in [(0, true), (15, true), (-15, true), (16, false), (-16, false)] {
+        assert_eq!(is_accepted(&head, SECRET, EXAMPLE_MS + minutes * 60_000), is_recent);
     }
+    assert!(!is_accepted(&head, "another secret", EXAMPLE_MS));
+    let respelt = example("GET", "/test.txt", &headers, &signature.to_uppercase());
     assert!(
-        !is_accepted(&keys, &head, "replaced", signed_ms),
-        "the signing key of the old secret is not used"
+        !is_accepted(&respelt, SECRET, EXAMPLE_MS),
+        "a replay would not be noticed"
     );
 }
 
-#[tokio::test]
-async fn nothing_is_accepted_that_s3s_refuses() {
-    let (service, keys, now_ms) = (s3s(), SigningKeys::default(), wall_ms());
-    let original = Texts::at(now_ms);
-    let (signature, mut accepted) = (original.signature(), 0);
-    let mut head = original.head(&signature).unwrap();
-    assert!(is_accepted(&keys, &head, SECRET, now_ms) && is_accepted_by_s3s(&service, &head).await);
-    head.headers.append("x-amz-meta-a", "more".parse().unwrap());
-    assert!(!is_accepted(&keys, &head, SECRET, now_ms), "a header was repeated");
-    for changed in original.neighbours() {
-        let Some(tampered) = changed.head(&signature) else {
-            continue;
-        };
-        assert!(!is_accepted(&keys, &tampered, SECRET, now_ms), "{changed:?}");
-        let signed_again = changed.head(&changed.signature()).unwrap();
-        if is_accepted(&keys, &signed_again, SECRET, now_ms) {
-            assert!(is_accepted_by_s3s(&service, &signed_again).await, "{changed:?}");
-            accepted += 1;
+#[test]
+fn a_url_is_valid_only_as_it_was_signed_and_until_it_expires() {
+    let url = "/test.txt?X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential=AKIAIOSFODNN7EXAMPLE%2F20130524%2Fus-east-1%2Fs3%2Faws4_request\
+               &X-Amz-Date=20130524T000000Z&X-Amz-Expires=86400&X-Amz-SignedHeaders=host\
+               &X-Amz-Signature=aeeed9bbccd4d02ee5c0109b86d86835f995330da4c265957d157751f604d404";
+    let is_valid = |url: &str, seconds: i64| {
+        let head = head("GET", url, &[("host".into(), "examplebucket.s3.amazonaws.com".into())]);
+        head.is_some_and(|head| {
+            Claim::of(&head, EXAMPLE_MS + seconds * 1000)
+                .and_then(|claim| claim.verify(SECRET))
+                .is_ok()
+        })
+    };
+    assert_eq!(
+        [-901, -900, 86_400, 86_401].map(|age| is_valid(url, age)),
+        [false, true, true, false]
+    );
+    for more in ["&acl", "&X-Amz-Signature=0", "&X-Amz-Expires=86400"] {
+        assert!(!is_valid(&format!("{url}{more}"), 0), "{more}");
+    }
+    for at in 0..url.len() {
+        assert!(!is_valid(&[&url[..at], &url[at + 1..]].concat(), 0), "{at}");
+    }
+}
+
+/// Returns the content and the trailer of `body`, which arrives in pieces of `piece_bytes`.
+fn decode(head: &Parts, body: &str, piece_bytes: usize) -> S3Result<(Vec<u8>, HeaderMap)> {
+    let signatures = Claim::of(head, EXAMPLE_MS)?.verify(SECRET)?.unwrap();
+    let (mut decoder, mut content) = (ChunkDecoder::new(signatures), Vec::new());
+    for piece in body.as_bytes().chunks(piece_bytes) {
+        let mut piece = Bytes::copy_from_slice(piece);
+        while let Some(bytes) = decoder.next(&mut piece)? {
+            content.extend_from_slice(&bytes);
         }
     }
-    assert!(accepted > 500, "only {accepted} requests were compared");
+    Ok((content, decoder.finish()?))
+}
+
+#[test]
+fn signed_chunks_and_their_trailer_cannot_be_changed() {
+    let headers = [
+        ("content-encoding", "aws-chunked"),
+        ("host", "s3.amazonaws.com"),
+        ("x-amz-content-sha256", "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER"),
+        ("x-amz-decoded-content-length", "66560"),
+        ("x-amz-storage-class", "REDUCED_REDUNDANCY"),
+        ("x-amz-trailer", "x-amz-checksum-crc32c"),
+    ];
+    let signature = "106e2a8a18243abcf37539882f36619c00e2dfc72633413f02d3b74544bfeb8e";
+    let head = example("PUT", "/examplebucket/chunkObject.txt", &headers, signature);
+    let chunk = |length, signature| format!("{length:x};chunk-signature={signature}\r\n{}\r\n", "a".repeat(length));
+    let first = chunk(
+        65536,
+        "b474d8862b1487a5145d686f57f013e54db672cee1c953b3010fb58501ef5aa2",
+    );
+    let second = chunk(1024, "1c1344b170168f8e65b41376b44b20fe354e373826ccbbe2c1d40a8cae51e5c7");
+    let last = "0;chunk-signature=2ca2aba2005185cf7159c6277faf83795951dd77a3a99e6e65d5c9f85863f992\r\n";
+    let checksum = "x-amz-checksum-crc32c:sOO8/Q==\r\n";
+    let end = "x-amz-trailer-signature:d81f82fc3505edab99d459891051a732e8730629a2e4a59689829ca17fe2e435\r\n\r\n";
+    let body = [&first, &second, last, checksum, end].concat();
+    for piece_bytes in [7, 1000, body.len()] {
+        let (content, trailer) = decode(&head, &body, piece_bytes).unwrap();
+        assert!(content == [b'a'; 66560]);
+        assert_eq!(
+            trailer,
+            crate::http::headers::of(&[("x-amz-checksum-crc32c", "sOO8/Q==")])
+        );
+    }
+    for (number, tampered) in [
+        body.replacen("aaaa", "aaab", 1),
+        body.replace("sOO8", "AAAA"),
+        [&first, last, checksum, end].concat(),
+        [&second, &first, last, checksum, end].concat(),
+        [&first, "1\r\na\r\n", &second, last, checksum, end].concat(),
+        [&first, &second, "0\r\n", checksum, end].concat(),
+        [&first, &second, last, checksum].concat(),
+        [&first, &second, last, end].concat(),
+        [&body, "x-amz-checksum-sha1:a\r\n"].concat(),
+    ]
+    .iter()
+    .enumerate()
+    {
+        let error = decode(&head, tampered, 1000).unwrap_err();
+        assert_eq!(error.code().as_str(), "SignatureDoesNotMatch", "{number}");
+    }
+}
+
+#[test]
+fn unsigned_chunks_need_the_right_framing() {
+    let mut texts = Texts::at(EXAMPLE_MS);
+    texts.0[PAYLOAD] = "STREAMING-UNSIGNED-PAYLOAD-TRAILER".to_owned();
+    texts.0[TARGET] = "/b/k?x-amz-decoded-content-length=31&x-amz-trailer=sum".to_owned();
+    let mut head = texts.head(&texts.signature()).unwrap();
+    head.headers.extend(crate::http::headers::of(&[
+        ("x-amz-decoded-content-length", "31"),
+        ("x-amz-trailer", "sum"),
+    ]));
+    let body = "1a\r\nabcdefghijklmnopqrstuvwxyz\r\n5\r\n\r\n0\r\n\r\n0\r\nSum: 1\n\r\n\r\n";
+    for piece_bytes in 1..=body.len() {
+        let (content, trailer) = decode(&head, body, piece_bytes).unwrap();
+        assert_eq!(content, b"abcdefghijklmnopqrstuvwxyz\r\n0\r\n");
+        assert_eq!(trailer["sum"], "1");
+    }
+    let code = |body: &str| decode(&head, body, 7).unwrap_err().code().as_str().to_owned();
+    for body in ["x\r\n", "1\n", "1\r\nab\r\n", "1;s\r\n", &"0".repeat(300)] {
+        assert_eq!(code(body), "InvalidRequest", "{body:?}");
+    }
+    for body in ["", "3\r\nab", "3\r\nabc\r\n", "ffffffffffffffff\r\nabc", "0\r\nsum\r\n"] {
+        assert_eq!(code(body), "IncompleteBody", "{body:?}");
+    }
 }

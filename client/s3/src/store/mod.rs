@@ -4,6 +4,7 @@ pub(crate) mod destination;
 pub(crate) mod empty_directories;
 pub(crate) mod known_directories;
 pub(crate) mod object_changes;
+pub(crate) mod removal;
 pub(crate) mod rotation;
 pub(crate) mod uploads;
 
@@ -89,7 +90,7 @@ impl Store {
         child(&self.root, objects::UPLOADS)
     }
 
-    /// Returns the bucket `name`, which `s3s` has found to be a valid name.
+    /// Returns the bucket `name`, which must be a valid name.
     pub(crate) fn bucket(&self, name: &str) -> S3Result<Bucket> {
         Ok(Bucket {
             client: self.client().clone(),

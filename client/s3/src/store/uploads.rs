@@ -17,10 +17,6 @@ use gabion_client::{
     Ino, Metadata, SourceRange,
 };
 use gabion_protocol::process::wall_ms;
-use s3s::dto::{
-    ChecksumAlgorithm, ChecksumType, CommonPrefix, ListMultipartUploadsInput, ListMultipartUploadsOutput,
-    MultipartUpload, StorageClass,
-};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
 use crate::errors::{self, from_cluster};
@@ -29,7 +25,6 @@ use crate::objects::checksums::{Digests, Scheme};
 use crate::objects::part_sizes::{PARTS_MAX, check_part_number};
 use crate::objects::payload::Payload;
 use crate::operations::copy::Source;
-use crate::operations::listing::{self, Selection};
 use crate::store::destination::Destination;
 use crate::store::{self, Bucket, Object, STAGED_PREFIX, Store};
 
@@ -267,7 +262,7 @@ pub(crate) async fn object(store: &Store, bucket: &str, key: &str) -> S3Result<O
 
 /// Whether `upload` was begun in the bucket whose directory is `bucket`. Earlier releases and the `object_store` adapter do not store
 /// that, but an upload is always newer than its bucket.
-fn belongs_to(upload: &Metadata, bucket: Ino) -> bool {
+pub(crate) fn belongs_to(upload: &Metadata, bucket: Ino) -> bool {
     attributes::text(upload, BUCKET).map_or(upload.entry.ino > bucket, |stored| stored == bucket.0.to_string())
 }
 
@@ -288,7 +283,8 @@ pub(crate) async fn remove_orphans(bucket: &Bucket) -> S3Result {
     }
 }
 
-fn scheme(directory: &Metadata) -> Option<Scheme> {
+/// Returns the kind of checksum with which the upload in `directory` was begun.
+pub(crate) fn scheme(directory: &Metadata) -> Option<Scheme> {
     let text = |name| attributes::text(directory, name);
     Scheme::parse(text(CHECKSUM_ALGORITHM)?, text(CHECKSUM_TYPE)).ok()
 }
@@ -314,73 +310,6 @@ pub(crate) async fn no_such_upload(bucket: &Bucket) -> S3Error {
             NoSuchUpload,
             "The multipart upload does not exist. It may have been completed or aborted, or it may have expired."
         )
-    })
-}
-
-/// Returns a page of the uploads in `bucket`, by key and age. All are read for it, but only a page is held.
-pub(crate) async fn list(bucket: &Bucket, input: ListMultipartUploadsInput) -> S3Result<ListMultipartUploadsOutput> {
-    let selection = Selection::new(
-        input.prefix,
-        input.delimiter,
-        input.max_uploads,
-        input.encoding_type.as_ref(),
-    )?;
-    let owner = bucket.require().await?;
-    let key_marker = input.key_marker.unwrap_or_default();
-    let id_marker = input.upload_id_marker.filter(|id| !id.is_empty());
-    // A common prefix has no id.
-    let mut page = BTreeMap::new();
-    let mut is_truncated = false;
-    let mut all = pin!(directories(bucket));
-    while let Some(found) = all.try_next().await.map_err(from_cluster)? {
-        let key = attributes::text(&found, UPLOAD_KEY).filter(|_| belongs_to(&found, owner));
-        let Some(key) = key.filter(|key| key.starts_with(&selection.prefix)) else {
-            continue;
-        };
-        let (key, id) = match selection.group_of(key) {
-            Some(group) => (group.to_owned(), None),
-            None => (key.to_owned(), Some(found.entry.name.clone())),
-        };
-        if key > key_marker || (key == key_marker && id_marker.is_some() && id > id_marker) {
-            page.insert((key, id), (upload_began_ms(&found.entry.name), scheme(&found)));
-        }
-        if page.len() > selection.limit {
-            page.pop_last();
-            is_truncated = !page.is_empty();
-        }
-    }
-    let (last_key, last_id) = page.keys().next_back().cloned().unwrap_or_default();
-    let (mut uploads, mut prefixes) = (Vec::new(), Vec::new());
-    for ((key, upload_id), (began_ms, scheme)) in page {
-        let key = Some(selection.encode(&key));
-        match upload_id {
-            None => prefixes.push(CommonPrefix { prefix: key }),
-            Some(_) => uploads.push(MultipartUpload {
-                key,
-                upload_id,
-                initiated: began_ms.map(attributes::timestamp),
-                initiator: Some(listing::initiator()),
-                owner: Some(listing::owner()),
-                storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
-                checksum_algorithm: scheme.map(|scheme| ChecksumAlgorithm::from_static(scheme.algorithm.name())),
-                checksum_type: scheme.map(|scheme| ChecksumType::from_static(scheme.kind())),
-            }),
-        }
-    }
-    Ok(ListMultipartUploadsOutput {
-        bucket: Some(input.bucket),
-        prefix: Some(selection.encode(&selection.prefix)),
-        delimiter: selection.delimiter.as_ref().map(|text| selection.encode(text)),
-        key_marker: Some(selection.encode(&key_marker)),
-        upload_id_marker: Some(id_marker.unwrap_or_default()),
-        next_key_marker: Some(selection.encode(&last_key)),
-        next_upload_id_marker: Some(last_id.unwrap_or_default()),
-        max_uploads: Some(selection.limit as i32),
-        is_truncated: Some(is_truncated),
-        uploads: Some(uploads),
-        common_prefixes: Some(prefixes),
-        encoding_type: input.encoding_type,
-        ..Default::default()
     })
 }
 

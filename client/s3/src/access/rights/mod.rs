@@ -7,7 +7,7 @@
 //! 5. A statement that names the key allows the action, unless the key is newer than the policy.
 //! 6. If the gateway allows anonymous access, so does a statement for everyone or a public ACL, except for administration.
 
-pub(crate) mod operations;
+pub(crate) mod calls;
 
 use std::sync::Arc;
 

@@ -1,14 +1,14 @@
 //! The responses of the operations on settings, with the statuses and error codes of Amazon's API reference.
 
-use hyper::StatusCode;
-use hyper::header::{CONTENT_TYPE, HeaderValue};
-use s3s::{Body, HttpResponse, S3Error, S3Result};
+use hyper::header::HeaderValue;
+use hyper::{HeaderMap, StatusCode};
+use s3s::{HttpResponse, S3Error, S3Result};
 
 use crate::access::acl::Acl;
 use crate::access::rights::Requester;
-use crate::access::rights::operations::Task;
 use crate::documents::xml_tree::{self, Element, element};
 use crate::errors;
+use crate::http::response;
 use crate::settings::{Kind, Settings, Stored};
 
 /// Terraform waits until the lifecycle configuration that it reads has this header, although it concerns only transitions.
@@ -30,7 +30,7 @@ pub(super) fn setting(stored: &Stored, kind: Kind) -> S3Result<HttpResponse> {
     let response = match kind.root() {
         // Any client of the cluster can set the attribute, and the response must not carry its markup.
         Some(root) => xml(&Element::parse(document.as_bytes(), root)?.to_xml()),
-        None => with_type(document.to_owned(), "application/json"),
+        None => response::document(document.to_owned(), "application/json", HeaderMap::new()),
     };
     Ok(with_headers_of(kind, response))
 }
@@ -54,12 +54,11 @@ pub(super) fn policy_status(stored: &Stored, requester: &Requester) -> S3Result<
     )))
 }
 
-/// Returns the response to a change that has succeeded.
-pub(super) fn changed(task: Task) -> HttpResponse {
-    match task {
-        Task::Delete(_) | Task::Put(Kind::Policy | Kind::Tags) => empty(StatusCode::NO_CONTENT),
-        Task::Put(kind) => with_headers_of(kind, empty(StatusCode::OK)),
-        _ => empty(StatusCode::OK),
+/// Returns the response to a request that has put a setting.
+pub(super) fn stored(kind: Kind) -> HttpResponse {
+    match kind {
+        Kind::Policy | Kind::Tags => response::empty(StatusCode::NO_CONTENT),
+        _ => with_headers_of(kind, response::empty(StatusCode::OK)),
     }
 }
 
@@ -68,20 +67,7 @@ pub(super) fn absent(code: &'static str) -> S3Error {
 }
 
 pub(super) fn xml(root: &str) -> HttpResponse {
-    with_type(xml_tree::document(root), "application/xml")
-}
-
-pub(super) fn empty(status: StatusCode) -> HttpResponse {
-    let mut response = HttpResponse::new(Body::empty());
-    *response.status_mut() = status;
-    response
-}
-
-fn with_type(body: String, content_type: &'static str) -> HttpResponse {
-    let mut response = HttpResponse::new(body.into());
-    let content_type = HeaderValue::from_static(content_type);
-    response.headers_mut().insert(CONTENT_TYPE, content_type);
-    response
+    response::document(xml_tree::document(root), "application/xml", HeaderMap::new())
 }
 
 fn with_headers_of(kind: Kind, mut response: HttpResponse) -> HttpResponse {

@@ -1,7 +1,6 @@
 //! The operations that read and change the settings of a bucket, and the ACL of an object.
 //!
-//! `s3s` only recognises these operations. Their documents are stored and returned as documents, so they do not pass
-//! through its types.
+//! Settings are stored and returned as documents, so they do not pass through the types of `s3s`.
 
 mod answers;
 mod creation;
@@ -18,86 +17,94 @@ use crate::access::acl::{Acl, PUBLIC_READ, Place, PublicAccessBlock};
 use crate::access::keys::CACHE_TIME;
 use crate::access::policy::Target;
 use crate::access::rights::Rights;
-use crate::access::rights::operations::Task;
 use crate::documents::json_input;
 use crate::documents::xml_tree::Element;
 use crate::errors;
 use crate::http::headers::header;
+use crate::http::response;
 use crate::objects::payload::Payload;
 use crate::pipeline::verified::Verified;
 use crate::settings::lifecycle::Lifecycle;
 use crate::settings::{Kind, Settings, Stored};
-use crate::store::{self, ATTEMPTS_MAX, Bucket, Store, object_changes};
+use crate::store::{self, ATTEMPTS_MAX, object_changes};
 
 /// The longest `AccessControlPolicy` in a request.
 pub(crate) const ACL_BYTES_MAX: u64 = 4 << 10;
 
-/// Carries out `task` for a request that was admitted. `key` is that of the object, if the task is about one.
-pub(crate) async fn run(store: &Store, task: Task, key: &str, request: &Arc<Verified>) -> S3Result<HttpResponse> {
-    let bucket = store.bucket(&request.rights().bucket)?;
-    let stored = Stored::read(&bucket).await?;
-    let (kind, document, new) = match task {
-        Task::Get(kind) => return answers::setting(&stored, kind),
-        Task::GetPolicyStatus => return answers::policy_status(&stored, &request.requester),
-        Task::Unused(root) => return Ok(answers::xml(root)),
-        Task::Absent(code) => return Err(answers::absent(code)),
-        Task::GetObjectAcl => {
-            let found = store.readable(&bucket.name, key).await?.require_inspected().await?;
-            return Ok(answers::acl(
-                &stored,
-                Place::new(stored.directory(), key).acl_of(&found),
-            ));
-        }
-        Task::PutObjectAcl => {
-            let acl = requested_acl(request).await?;
-            request.rights().check_acl(acl, Some(key))?;
-            Box::pin(object_changes::set_acl(&store.readable(&bucket.name, key).await?, acl)).await?;
-            return Ok(answers::empty(StatusCode::OK));
-        }
-        Task::Delete(kind) => (kind, None, Settings::default()),
-        Task::Put(Kind::Acl) => {
-            let acl = requested_acl(request).await?;
-            let document = (acl == Acl::PublicRead).then(|| PUBLIC_READ.to_owned());
-            (
-                Kind::Acl,
-                document,
-                Settings {
-                    acl,
-                    ..Settings::default()
-                },
-            )
-        }
-        Task::Put(kind) => {
-            let body = Payload::of_document(request, kind.bytes_max(), Kind::too_long)?;
-            let (document, settings) = check(kind, &body.into_bytes().await?.0, &bucket.name)?;
-            check_transitions(request)?;
-            (kind, Some(document), settings)
-        }
-    };
-    Box::pin(write(
-        &bucket,
-        stored.directory(),
-        (kind, document.as_deref()),
-        &new,
-        request,
-    ))
-    .await?;
-    // Tags decide nothing, and are always read from the cluster.
-    if kind != Kind::Tags {
-        wait_for_gateways().await;
-    }
-    Ok(answers::changed(task))
+/// Reads the settings of the request's bucket from the cluster. Fails with `NoSuchBucket` if it does not exist.
+async fn read(request: &Verified) -> S3Result<Stored> {
+    Stored::read(&request.locate_bucket()?).await
 }
 
-/// Stores one setting, which `new` holds in its parsed form. The request is checked against the very settings that it changes, and
-/// checked again if another request changes them first. Fails with `NoSuchBucket` if the bucket is no longer this `directory`.
-async fn write(
-    bucket: &Bucket,
-    directory: Ino,
-    (kind, document): (Kind, Option<&str>),
-    new: &Settings,
-    request: &Verified,
-) -> S3Result {
+pub(crate) async fn get(request: &Verified, kind: Kind) -> S3Result<HttpResponse> {
+    answers::setting(&read(request).await?, kind)
+}
+
+pub(crate) async fn get_policy_status(request: &Verified) -> S3Result<HttpResponse> {
+    answers::policy_status(&read(request).await?, &request.requester)
+}
+
+/// Answers a question about a feature that the gateway lacks with the element `root`, as for a bucket that does not use it.
+pub(crate) async fn unused(request: &Verified, root: &str) -> S3Result<HttpResponse> {
+    request.locate_bucket()?.require().await?;
+    Ok(answers::xml(root))
+}
+
+/// As [`unused`], for a feature for which S3 then answers with the error `code`.
+pub(crate) async fn absent(request: &Verified, code: &'static str) -> S3Result<HttpResponse> {
+    request.locate_bucket()?.require().await?;
+    Err(answers::absent(code))
+}
+
+pub(crate) async fn get_object_acl(request: &Verified) -> S3Result<HttpResponse> {
+    let stored = read(request).await?;
+    let found = request.locate_object().await?.require_inspected().await?;
+    let acl = Place::new(stored.directory(), &request.key).acl_of(&found);
+    Ok(answers::acl(&stored, acl))
+}
+
+pub(crate) async fn put_object_acl(request: &Arc<Verified>) -> S3Result<HttpResponse> {
+    request.locate_bucket()?.require().await?;
+    let acl = requested_acl(request).await?;
+    request.rights().check_acl(acl, Some(&request.key))?;
+    Box::pin(object_changes::set_acl(&request.locate_object().await?, acl)).await?;
+    Ok(response::empty(StatusCode::OK))
+}
+
+pub(crate) async fn put_acl(request: &Arc<Verified>) -> S3Result<HttpResponse> {
+    let directory = request.locate_bucket()?.require().await?;
+    let new = Settings {
+        acl: requested_acl(request).await?,
+        ..Settings::default()
+    };
+    let document = (new.acl == Acl::PublicRead).then_some(PUBLIC_READ);
+    write(request, directory, (Kind::Acl, document), &new).await?;
+    Ok(answers::stored(Kind::Acl))
+}
+
+pub(crate) async fn put(request: &Arc<Verified>, kind: Kind) -> S3Result<HttpResponse> {
+    let directory = request.locate_bucket()?.require().await?;
+    let body = Payload::of_document(request, kind.bytes_max(), Kind::too_long)?;
+    let (document, new) = check(kind, &body.into_bytes().await?.0, &request.bucket)?;
+    check_transitions(request)?;
+    write(request, directory, (kind, Some(&document)), &new).await?;
+    Ok(answers::stored(kind))
+}
+
+pub(crate) async fn delete(request: &Verified, kind: Kind) -> S3Result<HttpResponse> {
+    let directory = request.locate_bucket()?.require().await?;
+    write(request, directory, (kind, None), &Settings::default()).await?;
+    Ok(response::empty(StatusCode::NO_CONTENT))
+}
+
+/// Stores one setting, which `new` holds in its parsed form, and waits until all gateways use it. The request is checked against the
+/// very settings that it changes, and checked again if another request changes them first. Fails with `NoSuchBucket` if the bucket is
+/// no longer this `directory`.
+async fn write(request: &Verified, directory: Ino, (kind, document): (Kind, Option<&str>), new: &Settings) -> S3Result {
+    let (bucket, action) = (
+        &request.locate_bucket()?,
+        request.action.expect("the request is for a bucket"),
+    );
     let newest_key = newest_key(new, request).await?;
     for _ in 0..ATTEMPTS_MAX {
         let stored = Stored::read(bucket).await?;
@@ -109,11 +116,15 @@ async fn write(
             bucket: bucket.name.clone(),
             settings: Arc::new(Settings::new(&stored)),
         };
-        rights.check(request.action(), Target::Bucket)?;
+        rights.check(action, Target::Bucket)?;
         check_effect(kind, new, &rights)?;
         let change = stored.change(kind, document, newest_key);
         let written = bucket.names().update(&bucket.path, change).await;
         if store::unless_outdated(written).map_err(errors::from_cluster)?.is_some() {
+            // Tags decide nothing, and are always read from the cluster.
+            if kind != Kind::Tags {
+                wait_for_gateways().await;
+            }
             return Ok(());
         }
     }
@@ -168,7 +179,7 @@ fn check_effect(kind: Kind, new: &Settings, rights: &Rights) -> S3Result {
 async fn newest_key(new: &Settings, request: &Verified) -> S3Result<u64> {
     let mut newest = 0;
     for name in new.signers() {
-        let Some(key) = request.keys.find(name).await.map_err(errors::from_cluster)? else {
+        let Some(key) = request.gateway.keys.find(name).await.map_err(errors::from_cluster)? else {
             return Err(s3_error!(
                 MalformedPolicy,
                 "The policy is refused: a Principal names the access key {name:?}, which does not exist."

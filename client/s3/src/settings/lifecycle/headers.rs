@@ -3,9 +3,10 @@
 use gabion_client::Metadata;
 use gabion_client::objects::upload_began_ms;
 use hyper::HeaderMap;
-use s3s::dto::{Timestamp, TimestampFormat};
+use s3s::S3Result;
 
 use super::{Candidate, Lifecycle};
+use crate::http::headers::{date_value, value};
 use crate::objects::attributes;
 
 impl Lifecycle {
@@ -21,18 +22,19 @@ impl Lifecycle {
     fn expiration(&self, key: &str, object: &Metadata) -> Option<String> {
         let candidate = self.expires_objects().then(|| Candidate::new(key, object))??;
         let (ms, rule) = self.expiry(&candidate)?;
-        let mut date = Vec::new();
-        attributes::timestamp(ms)
-            .format(TimestampFormat::HttpDate, &mut date)
-            .ok()?;
-        let (date, rule) = (String::from_utf8(date).ok()?, encode(rule));
+        let date = date_value(&attributes::timestamp(ms)).ok()?;
+        let (date, rule) = (date.to_str().ok()?, encode(rule));
         Some(format!("expiry-date=\"{date}\", rule-id=\"{rule}\""))
     }
 
-    /// Returns the values of `x-amz-abort-date` and `x-amz-abort-rule-id`, if a rule aborts the upload `id` for `key`.
-    pub(crate) fn abortion_values(&self, key: &str, id: &str) -> Option<(Timestamp, String)> {
-        let (ms, rule) = self.abortion(key, upload_began_ms(id)?)?;
-        Some((attributes::timestamp(ms), encode(rule)))
+    /// Returns `x-amz-abort-date` and `x-amz-abort-rule-id` if a rule aborts the upload `id` for `key`, and otherwise no header.
+    pub(crate) fn abortion_headers(&self, key: &str, id: &str) -> S3Result<HeaderMap> {
+        let mut headers = HeaderMap::new();
+        if let Some((ms, rule)) = upload_began_ms(id).and_then(|began_ms| self.abortion(key, began_ms)) {
+            headers.insert("x-amz-abort-date", date_value(&attributes::timestamp(ms))?);
+            headers.insert("x-amz-abort-rule-id", value(encode(rule))?);
+        }
+        Ok(headers)
     }
 }
 

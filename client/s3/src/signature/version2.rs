@@ -33,7 +33,7 @@ const ATTRIBUTES: &str = "attributes";
 #[derive(Debug)]
 pub(crate) struct Claim {
     pub(crate) access_key: String,
-    signature: String,
+    pub(crate) signature: String,
     /// The texts that the signer may have signed.
     texts: Vec<Vec<u8>>,
 }

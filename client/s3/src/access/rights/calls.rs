@@ -1,0 +1,70 @@
+//! The actions that a request needs, besides the main action of its operation.
+
+use hyper::{HeaderMap, Method, Uri};
+use s3s::S3Result;
+
+use super::Rights;
+use crate::access::acl::Acl;
+use crate::access::policy::{Action, Scope, Target};
+use crate::http::headers::{header, parameter};
+
+/// What the head of a request asks for.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Call<'a> {
+    pub(crate) action: Action,
+    pub(crate) method: &'a Method,
+    /// Empty if the request is for a bucket.
+    pub(crate) key: &'a str,
+    pub(crate) uri: &'a Uri,
+    pub(crate) headers: &'a HeaderMap,
+}
+
+/// Fails with `AccessDenied` unless `rights` cover everything in the head of a request. The operation itself checks the
+/// rest: the ACL of an object that is read, the source of a copy, and each key of DeleteObjects.
+pub(crate) fn authorize(rights: &Rights, call: Call<'_>) -> S3Result {
+    let Call { action, headers, .. } = call;
+    let is_listing = matches!(
+        action,
+        Action::ListBucket | Action::ListBucketMultipartUploads | Action::ListBucketVersions
+    );
+    let key = match (action.scope(), call.key) {
+        (Scope::Object, "") => return rights.check_possible(action),
+        (Scope::Object, key) => key,
+        (Scope::Bucket, _) if is_listing && call.method != Method::HEAD => {
+            let [prefix, delimiter] = ["prefix", "delimiter"].map(|name| parameter(call.uri, name));
+            let listing = Target::Listing {
+                prefix: prefix.as_deref().unwrap_or_default(),
+                delimiter: delimiter.as_deref(),
+            };
+            return rights.check(action, listing);
+        }
+        (Scope::Bucket, _) => return rights.check(action, Target::Bucket),
+    };
+    let check = |action| rights.check(action, Target::Object(key));
+    let has = |name| header(headers, name).is_some_and(|value| !value.is_empty());
+    match action {
+        Action::GetObject => rights.check_reading(key).map(drop)?,
+        _ => check(action)?,
+    }
+    let names_version = parameter(call.uri, "versionId").is_some_and(|id| !id.is_empty());
+    match action {
+        Action::GetObject if names_version => check(Action::GetObjectVersion)?,
+        Action::DeleteObject if names_version => check(Action::DeleteObjectVersion)?,
+        Action::GetObjectAttributes => check(Action::GetObject)?,
+        Action::PutObject => {
+            if has("x-amz-tagging") {
+                check(Action::PutObjectTagging)?;
+            }
+            if Acl::of_headers(headers)? == Acl::PublicRead {
+                check(Action::PutObjectAcl)?;
+                rights.check_acl(Acl::PublicRead, Some(key))?;
+            }
+        }
+        _ => {}
+    }
+    // The outcome of the condition tells whether the object has a certain content.
+    match matches!(action, Action::PutObject | Action::DeleteObject) && has("if-match") {
+        true => check(Action::GetObject),
+        false => Ok(()),
+    }
+}

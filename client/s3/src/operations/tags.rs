@@ -1,0 +1,37 @@
+//! The operations on the tags of an object.
+
+use std::sync::Arc;
+
+use hyper::{HeaderMap, StatusCode};
+use s3s::dto::{GetObjectTaggingOutput, Tag, Tagging};
+use s3s::{HttpResponse, S3Result};
+
+use crate::http::response;
+use crate::objects::{attributes, payload};
+use crate::pipeline::verified::Verified;
+use crate::store::object_changes;
+
+pub(crate) async fn get(request: &Verified) -> S3Result<HttpResponse> {
+    let output = GetObjectTaggingOutput {
+        tag_set: attributes::tags(&request.locate_object().await?.require().await?),
+        version_id: None,
+    };
+    response::xml(&output, HeaderMap::new())
+}
+
+pub(crate) async fn put(request: &Arc<Verified>) -> S3Result<HttpResponse> {
+    let tagging: Tagging = payload::required_document(request).await?;
+    replace(request, &tagging.tag_set).await?;
+    Ok(response::empty(StatusCode::OK))
+}
+
+pub(crate) async fn delete(request: &Verified) -> S3Result<HttpResponse> {
+    replace(request, &[]).await?;
+    Ok(response::empty(StatusCode::NO_CONTENT))
+}
+
+/// Replaces the tags of the request's object. Fails if there is no such object, or the tags are invalid.
+async fn replace(request: &Verified, tags: &[Tag]) -> S3Result {
+    let object = request.locate_object().await?;
+    Box::pin(object_changes::update(&object, vec![attributes::for_tags(tags)?])).await
+}
