@@ -6,3 +6,8 @@
 /// it. A program that copies or restores "all attributes" therefore neither sets nor removes it. The hidden attributes of an
 /// inode have a size limit of their own.
 pub const HIDDEN_PREFIX: &str = "\0hidden:";
+
+/// Begins the name of a *stamp* **[format]**. When such a hidden attribute is set, the masters store the current revision as its value,
+/// in eight big-endian bytes. Compare it with [`crate::messages::master::Metadata::path_revisions`] to learn whether a file has been at
+/// its path ever since.
+pub const STAMP_PREFIX: &str = "\0hidden:stamp.";

@@ -2,7 +2,7 @@
 //! trash and restoring keep them, and a file that replaces another has its own.
 
 use gabion_protocol::Feature;
-use gabion_protocol::access::hidden::HIDDEN_PREFIX;
+use gabion_protocol::access::hidden::{HIDDEN_PREFIX, STAMP_PREFIX};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits;
 use gabion_protocol::messages::master::{AttributeChange, without_privileges};
@@ -38,6 +38,13 @@ pub(crate) fn change_of(
     let level = tx.world.level;
     for change in changes {
         apply(&mut attributes, path, change, level)?;
+        if let AttributeChange::Set { name, .. } = change
+            && name.starts_with(STAMP_PREFIX)
+        {
+            attributes
+                .extended
+                .insert(name.clone(), tx.moment().0.to_be_bytes().into());
+        }
     }
     if changes.contains(&AttributeChange::DropPrivileges) {
         let mode = without_privileges(tx.require(&InodeKey(ino))?.mode);

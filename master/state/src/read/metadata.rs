@@ -145,13 +145,40 @@ pub fn stat(rows: &dyn Rows, base: Ino, path: &FsPath, filter: &AttributeFilter)
     };
     let path = absolute(rows, base, path)?;
     Ok(match snapshots::resolve_visible(rows, &path, FinalSymlink::Keep)? {
-        ResolvedEntry::Entry(place) => of_place(rows, name, &place, filter)?,
+        ResolvedEntry::Entry(place) => {
+            let mut found = of_place(rows, name, &place, filter)?;
+            add_path_revisions(rows, path.names(), filter, &mut found)?;
+            found
+        }
         ResolvedEntry::List { root } => Metadata {
             entry: snapshot_list(rows, root)?,
             parent: Some(root),
             ..of_inode(rows, root, false, &AttributeFilter::None)?
         },
     })
+}
+
+/// Adds [`Computed::PathRevisions`] to `found` if `filter` asks for it, unless the `names` of its path pass a symlink or a snapshot.
+fn add_path_revisions<'a>(
+    rows: &dyn Rows,
+    names: impl Iterator<Item = &'a str>,
+    filter: &AttributeFilter,
+    found: &mut Metadata,
+) -> Result<(), RowsError> {
+    let is_wanted = filter.wants(Computed::PathRevisions) && lookup::level(rows)? >= Feature::HiddenAttributes.level();
+    if !is_wanted {
+        return Ok(());
+    }
+    let (mut directory, mut revisions) = (Ino::ROOT, Vec::new());
+    for name in names {
+        let Some(dentry) = key::get(rows, &DentryKey::new(directory, name))? else {
+            return Ok(());
+        };
+        directory = dentry.ino;
+        revisions.push(dentry.since.0);
+    }
+    found.add_path_revisions(&revisions);
+    Ok(())
 }
 
 /// Answers [`MetadataRead::Walk`] with at most `bytes_max` encoded bytes, but at least one entry.
@@ -215,7 +242,8 @@ pub fn list(
     let (found, more) = children(rows, path, after, limit)?;
     let (mut entries, mut bytes) = (Vec::with_capacity(found.len()), 0);
     for (name, place) in &found {
-        let metadata = of_place(rows, name, place, filter)?;
+        let mut metadata = of_place(rows, name, place, filter)?;
+        add_path_revisions(rows, path.names().chain([name.as_str()]), filter, &mut metadata)?;
         bytes += encode(&metadata).len();
         if bytes > bytes_max && !entries.is_empty() {
             return Ok(MetadataPage { entries, more: true });

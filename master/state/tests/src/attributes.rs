@@ -145,6 +145,41 @@ fn edit(at: &str, action: EditAction, options: ChangeOptions) -> ClientCommand {
 }
 
 #[test]
+fn a_stamp_is_older_than_any_name_that_has_changed_since() {
+    const STAMP: &str = "\0hidden:stamp.a";
+    let mut machine = Machine::new();
+    raise_level(&mut machine, Feature::HiddenAttributes.level());
+    let mut client = Client::new(&machine, 1);
+    let file = client.put(&mut machine, "/d/f", 1).ino;
+    let filter = AttributeFilter::computed(&[gabion_protocol::messages::master::Computed::PathRevisions], [STAMP]);
+    let link = edit("/link", EditAction::HardLink { file }, ChangeOptions::default());
+    for (commands, are_newer) in [
+        (vec![set("/d/f", "a", b"1"), mkdir("/d/e")], [false, false]),
+        (vec![discard("/d/f"), restore("/d/f", None)], [false, true]),
+        (vec![discard("/d"), restore("/d", None)], [true, false]),
+        (
+            vec![rename("/d/f", "/f", false), rename("/f", "/d/f", false)],
+            [false, true],
+        ),
+        (vec![link], [false, false]),
+    ] {
+        for command in [set("/d/f", STAMP, b"ignored")].into_iter().chain(commands) {
+            client.run(&mut machine, command).unwrap();
+        }
+        let found = stat(&machine, "/d/f", &filter);
+        let stamp = u64::from_be_bytes(found.attribute(STAMP).unwrap().try_into().unwrap());
+        let revisions = found.path_revisions();
+        assert_eq!(
+            Vec::from_iter(revisions.iter().map(|revision| *revision > stamp)),
+            are_newer
+        );
+        let page = read::metadata::list(&machine.rows, &path("/d"), Some("e"), (1, usize::MAX), &filter);
+        assert_eq!(page.unwrap().entries[0].path_revisions(), revisions);
+    }
+    machine.check();
+}
+
+#[test]
 fn a_hidden_attribute_is_neither_listed_nor_copied() {
     let mut machine = Machine::new();
     raise_level(&mut machine, Feature::HiddenAttributes.level() - 1);

@@ -29,6 +29,8 @@ pub enum Computed {
     Posix,
     /// See [`ChangeOptions::if_unchanged`].
     Revision,
+    /// See [`Metadata::path_revisions`].
+    PathRevisions,
 }
 
 impl Computed {
@@ -38,6 +40,7 @@ impl Computed {
             Self::HoleBytes => "\0holes",
             Self::Posix => "\0posix",
             Self::Revision => "\0revision",
+            Self::PathRevisions => "\0path-revisions",
         }
     }
 }
@@ -133,6 +136,21 @@ impl Metadata {
             Some((_, value)) => *value = encode(stat),
             None => extended.push((name.to_owned(), encode(stat))),
         }
+    }
+
+    /// Returns for each name on the path, from the root down, the revision since which it has led to the same inode. The list is empty
+    /// unless a stat or a listing of the live tree has asked for [`Computed::PathRevisions`], at feature level 4 or higher.
+    #[must_use]
+    pub fn path_revisions(&self) -> Vec<u64> {
+        let bytes = self.attribute(Computed::PathRevisions.name()).unwrap_or_default();
+        bytes.as_chunks().0.iter().copied().map(u64::from_be_bytes).collect()
+    }
+
+    /// Adds the value that [`Self::path_revisions`] returns.
+    pub fn add_path_revisions(&mut self, revisions: &[u64]) {
+        let bytes = revisions.iter().flat_map(|revision| revision.to_be_bytes());
+        let name = Computed::PathRevisions.name().to_owned();
+        self.attributes.extended.insert(0, (name, bytes.collect()));
     }
 
     /// Returns whether [`Computed::Revision`] was asked for and the cluster has reached feature level 4.
