@@ -11,11 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, TryStreamExt as _, future};
-use gabion_client::objects::{UPLOAD_KEY, new_upload_id, salvaged_part_path, upload_began_ms};
+use gabion_client::objects::{self, UPLOAD_KEY, new_upload_id, salvaged_part_path, upload_began_ms};
 use gabion_client::{
     AttributeChange, AttributeFilter, ChangeOptions, CreateOptions, DirOptions, Error, ErrorCode, FileVersion, FsPath,
     Ino, Metadata, SourceRange,
 };
+use gabion_protocol::messages::master::EditAction;
 use gabion_protocol::process::wall_ms;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
@@ -130,11 +131,11 @@ impl<'a> Upload<'a> {
             .await
         {
             Err(error) if *error.code() == S3ErrorCode::NoSuchKey => Err(no_such_upload(self.bucket).await),
-            stored => stored,
+            stored => self.acknowledge(stored?).await,
         }
     }
 
-    /// Makes a `range` of `source` a part, which shares its chunks if the masters allow that. The bytes are read all the same,
+    /// Makes a `range` of `source` a part, which shares its chunks if the masters allow that. The bytes are read anyway,
     /// because clients expect their MD5. Fails as [`Self::store_part`].
     pub(crate) async fn copy_part(
         &self,
@@ -158,7 +159,7 @@ impl<'a> Upload<'a> {
             };
             let change = store::copy_change(&source.found, attributes::for_digests(&digests, length, crc));
             match store::optional(self.bucket.names().copy_range(shared, &path, change).await) {
-                Ok(Some(part)) => return Ok((part, digests)),
+                Ok(Some(part)) => return self.acknowledge((part, digests)).await,
                 Err(error) if !matches!(error.code(), ErrorCode::InvalidArgument | ErrorCode::Conflict) => {
                     return Err(from_cluster(error));
                 }
@@ -167,6 +168,17 @@ impl<'a> Upload<'a> {
             }
         }
         self.store_part(number, bytes()?).await
+    }
+
+    /// Returns a `part` that has been stored, unless the upload has ended. A new entry does not change the revision of a directory, so
+    /// this changes it explicitly. [`remove_if_unchanged`] then either sees the part, or has already removed the upload.
+    async fn acknowledge<T>(&self, part: T) -> S3Result<T> {
+        let mut change = store::change(None, Vec::new());
+        change.attributes.modified_ms = Some(wall_ms());
+        match store::optional(self.bucket.names().update(&self.path, change).await).map_err(from_cluster)? {
+            Some(_) => Ok(part),
+            None => Err(no_such_upload(self.bucket).await),
+        }
     }
 
     fn replicas(&self) -> Option<u8> {
@@ -245,7 +257,7 @@ impl<'a> Upload<'a> {
         to.move_in(&staged, changes).await
     }
 
-    /// Deletes the upload and its parts for good.
+    /// Deletes the upload and its parts permanently.
     pub(crate) async fn remove(&self) -> S3Result {
         self.bucket.delete_tree(&self.path).await
     }
@@ -291,11 +303,7 @@ pub(crate) fn scheme(directory: &Metadata) -> Option<Scheme> {
 
 /// Returns the directories of the uploads in `bucket`, each with its bucket, the key of its object and its kind of checksum.
 pub(crate) fn directories(bucket: &Bucket) -> impl Stream<Item = Result<Metadata, Error>> {
-    let filter = AttributeFilter::Named(
-        [UPLOAD_KEY, BUCKET, CHECKSUM_ALGORITHM, CHECKSUM_TYPE]
-            .map(str::to_owned)
-            .into(),
-    );
+    let filter = AttributeFilter::with_revision([UPLOAD_KEY, BUCKET, CHECKSUM_ALGORITHM, CHECKSUM_TYPE]);
     store::entries(&bucket.client, &bucket.uploads, filter)
 }
 
@@ -345,12 +353,40 @@ async fn remove_idle(store: &Store, keep: Duration) -> S3Result {
         }
         let mut uploads = pin!(directories(bucket));
         while let Some(directory) = uploads.try_next().await.map_err(from_cluster)? {
-            if let Some(key) = attributes::text(&directory, UPLOAD_KEY).filter(|_| idle_time(&directory) > keep) {
-                tracing::info!(bucket = bucket.name, key, "removing an idle multipart upload");
-                let path = store::child(&bucket.uploads, &directory.entry.name)?;
-                bucket.delete_tree(&path).await?;
+            if let Some(key) = attributes::text(&directory, UPLOAD_KEY)
+                && idle_time(&directory) > keep
+                && remove_if_unchanged(bucket, &directory).await?
+            {
+                tracing::info!(bucket = bucket.name, key, "removed an idle multipart upload");
             }
         }
     }
     Ok(())
+}
+
+/// Deletes `upload` unless a part has been acknowledged since it was read, and returns whether it did. The deletion of a tree takes no
+/// condition, so a conditional rename ends the upload first.
+async fn remove_if_unchanged(bucket: &Bucket, upload: &Metadata) -> S3Result<bool> {
+    let path = store::child(&bucket.uploads, &upload.entry.name)?;
+    if !upload.has_revision() {
+        return bucket.delete_tree(&path).await.map(|()| true);
+    }
+    let staged = bucket.new_staging_path().map_err(from_cluster)?;
+    let rename = EditAction::Rename {
+        from_base: Ino::ROOT,
+        from: path.clone(),
+        replace: false,
+    };
+    let edits = [
+        (&path, EditAction::Update, ChangeOptions::default().if_unchanged(upload)),
+        (&staged, rename, ChangeOptions::default()),
+    ];
+    let ended = match store::unless_outdated(objects::edit_together(&bucket.client, edits).await) {
+        Ok(None) => return Ok(false),
+        Ok(Some(())) => &staged,
+        // Masters whose disks are full refuse the rename, but they refuse new parts too.
+        Err(error) if error.code() == ErrorCode::NoSpace => &path,
+        Err(error) => return Err(from_cluster(error)),
+    };
+    bucket.delete_tree(ended).await.map(|()| true)
 }
