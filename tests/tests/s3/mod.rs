@@ -147,10 +147,20 @@ impl<'a> Attributes<'a> {
     fn link(&self, from: &str, to: &str) {
         let found = self.0.block_on(self.1.stat(&fs_path(from), AttributeFilter::None));
         let file = found.unwrap().entry.ino;
+        self.edit(to, EditAction::HardLink { file });
+    }
+
+    /// Swaps two names in one step.
+    fn exchange(&self, first: &str, second: &str) {
+        let (other_base, other) = (Ino::ROOT, fs_path(second));
+        self.edit(first, EditAction::Exchange { other_base, other });
+    }
+
+    fn edit(&self, path: &str, action: EditAction) {
         let edit = Edit {
             base: Ino::ROOT,
-            path: fs_path(to),
-            action: EditAction::HardLink { file },
+            path: fs_path(path),
+            action,
             options: ChangeOptions::default(),
         };
         self.0.block_on(self.2.mutate(edit, None)).unwrap();

@@ -2,12 +2,14 @@
 
 use std::array::from_fn;
 use std::sync::Barrier;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use gabion_client::AttributeUpdate;
 use gabion_tests::cluster::Borrowed;
 use gabion_tests::s3::{Gateway, Request};
 use gabion_tests::{DEADLINE, scaled, until};
 
-use super::{Attributes, begin_upload, complete, copy, get, put, put_part, start};
+use super::{Attributes, begin_upload, complete, copy, get, put, put_part, put_policy, start, statement};
 
 fn start_two(arguments: &[&str]) -> (Borrowed, Gateway, Gateway) {
     let (cluster, first) = start(arguments);
@@ -194,5 +196,61 @@ fn deleting_a_bucket_spares_the_uploads_of_its_successor() {
         let upload = begin_upload(&second, "/data/k");
         deletion.response().ok();
         get(&second, &upload);
+    }
+}
+
+#[test]
+fn an_upload_whose_part_was_acknowledged_is_not_removed_as_idle() {
+    let (cluster, s3) = start(&[]);
+    let files = Attributes::new(&cluster);
+    let mut uploads = Vec::from_iter((0..scaled(60, 1000)).map(|_| begin_upload(&s3, "/data/k")));
+    uploads.sort();
+    for upload in &uploads {
+        let long_ago = AttributeUpdate {
+            modified_ms: Some(1),
+            ..AttributeUpdate::default()
+        };
+        files.update(
+            &format!("/s3/.uploads/data/{}", upload.split_once('=').unwrap().1),
+            long_ago,
+        );
+    }
+    let exists = |upload: &str| s3.request("GET", upload).send().status == 200;
+    // The new gateway lists the idle uploads, and then removes them in order. The parts arrive in the opposite order.
+    let _cleaning = Gateway::start(&cluster, &[]);
+    until("the removal has begun", DEADLINE, || {
+        (!exists(&uploads[0])).then_some(())
+    });
+    let add_part = |upload: &str| s3.request("PUT", &format!("{upload}&partNumber=1")).send().status == 200;
+    let acknowledged = Vec::from_iter(uploads.iter().rev().map(|upload| (upload, add_part(upload))));
+    for (upload, has_part) in acknowledged {
+        assert_eq!(exists(upload), has_part, "{upload}");
+    }
+}
+
+#[test]
+fn a_grant_of_one_bucket_never_reads_another_that_takes_its_name() {
+    let (cluster, s3) = start(&["--allow-anonymous"]);
+    let files = Attributes::new(&cluster);
+    s3.create_bucket("private");
+    put(&s3, "/private/k", "secret");
+    put(&s3, "/data/k", "public");
+    for _ in 0..scaled(3, 100) {
+        put_policy(&s3, &[statement("Allow", "*", &["GetObject"], "/*")]).ok();
+        let (read, is_swapped) = (s3.request("GET", "/data/k").anonymous(), AtomicBool::new(false));
+        assert_eq!(read.ok().text(), "public");
+        std::thread::scope(|scope| {
+            for _ in 0..8 {
+                scope.spawn(|| {
+                    while !is_swapped.load(Ordering::Relaxed) {
+                        assert_ne!(read.send().text(), "secret");
+                    }
+                });
+            }
+            read.ok();
+            files.exchange("/s3/data", "/s3/private");
+            is_swapped.store(true, Ordering::Relaxed);
+        });
+        files.exchange("/s3/data", "/s3/private");
     }
 }

@@ -3,7 +3,7 @@
 use gabion_client::{AttributeChange, AttributeUpdate, ChangeOptions, CreateOptions};
 use gabion_tests::cluster::fs_path;
 use gabion_tests::s3::{Gateway, Key, Request};
-use gabion_tests::{Cluster, DEADLINE, until};
+use gabion_tests::{Cluster, DEADLINE, MIB, until};
 use serde_json::json;
 
 use super::{Attributes, admitted, begin_upload, complete, copy, get, put, put_part, put_policy, start, statement};
@@ -148,33 +148,153 @@ fn a_restore_brings_back_objects_but_no_grants() {
 #[test]
 fn a_block_survives_a_restore_a_copy_and_a_rename() {
     let (cluster, s3) = start(&OPEN);
-    let files = Attributes::new(&cluster);
     for (bucket, name, document) in [
         ("blocked", "publicAccessBlock", BLOCK),
         ("enforced", "ownershipControls", WITHOUT_ACLS),
     ] {
         s3.create_bucket(bucket);
-        with_acl(&s3, &format!("/{bucket}/new"), "public-read").ok();
-        put(&s3, &format!("/{bucket}/released"), "");
-        files.update(&format!("/s3/{bucket}/released"), setting("s3.acl", "public-read"));
-        let are_public =
-            |s3: &Gateway, suffix| ["new", "released"].map(|key| is_public(s3, &format!("/{bucket}{suffix}/{key}")));
-        assert_eq!(are_public(&s3, ""), [true; 2]);
+        let (object, setting) = (&format!("/{bucket}/k"), &format!("/{bucket}?{name}"));
+        with_acl(&s3, object, "public-read").ok();
         gabion(&cluster, &format!("snapshot create /s3@{bucket}"));
-        s3.request("PUT", &format!("/{bucket}?{name}")).body(document).ok();
-        // The gateway has just found that these buckets do not exist.
-        for (command, suffix) in [("cp -r", "-copy"), ("mv", "-renamed")] {
-            are_public(&s3, suffix);
-            gabion(&cluster, &format!("{command} /s3/{bucket} /s3/{bucket}{suffix}"));
-            assert_eq!(are_public(&s3, suffix), [false; 2], "{bucket}{suffix}");
-            get(&s3, &format!("/{bucket}{suffix}?{name}"));
+        s3.request("PUT", setting).body(document).ok();
+        let restored = restore(&cluster, &format!("/s3@{bucket}"));
+        assert!(!is_public(&restored, object), "{bucket}");
+        s3.request("DELETE", setting).ok();
+        assert!(is_public(&restored, object), "{bucket}");
+
+        s3.request("PUT", setting).body(document).ok();
+        for (command, other) in [("cp -r", format!("{bucket}-copy")), ("mv", format!("{bucket}-renamed"))] {
+            let object = &format!("/{other}/k");
+            // The gateway has just found that this bucket does not exist.
+            is_public(&s3, object);
+            gabion(&cluster, &format!("{command} /s3/{bucket} /s3/{other}"));
+            assert!(!is_public(&s3, object), "{other}");
+            get(&s3, &format!("/{other}?{name}"));
+            assert!(with_acl(&s3, &format!("{object}?acl"), "public-read").send().status >= 400);
         }
-        gabion(&cluster, &format!("mv /s3/{bucket}-renamed /s3/{bucket}"));
-        let s3 = restore(&cluster, &format!("/s3@{bucket}"));
-        assert_eq!(are_public(&s3, ""), [false; 2], "{bucket}");
-        s3.request("DELETE", &format!("/{bucket}?{name}")).ok();
-        assert_eq!(are_public(&s3, ""), [true; 2]);
     }
+}
+
+#[test]
+fn an_acl_of_an_earlier_release_stays_valid_only_in_its_place() {
+    let cluster = Cluster::borrowed();
+    let files = Attributes::new(&cluster);
+    let [kept, deleted, replaced, moved] = ["/data/kept", "/data/deleted", "/data/replaced", "/data/moved"];
+    gabion(&cluster, "mkdir -p /s3/data");
+    for path in [kept, deleted, replaced, moved].map(|path| format!("/s3{path}")) {
+        cluster.gabion().args(["upload", "-", &path]).run_with(b"bytes").ok();
+        files.update(&path, setting("s3.acl", "public-read"));
+    }
+    gabion(&cluster, "snapshot create /s3@released");
+    let s3 = Gateway::start(&cluster, &OPEN);
+    assert_eq!(
+        [kept, deleted, replaced, moved].map(|path| is_public(&s3, path)),
+        [true; 4]
+    );
+    s3.request("DELETE", deleted).ok();
+    gabion(&cluster, "trash restore /s3/data/deleted");
+    put(&s3, replaced, "bytes");
+    gabion(&cluster, "mv /s3/data/moved /s3/data/elsewhere");
+    let s3 = restore(&cluster, "/s3@released");
+    assert!(is_public(&s3, kept));
+    for path in [deleted, replaced, moved, "/data/elsewhere"] {
+        get(&s3, path);
+        assert!(!is_public(&s3, path), "{path}");
+    }
+}
+
+#[test]
+fn an_object_that_returns_to_its_key_is_private() {
+    let (cluster, s3) = start(&OPEN);
+    let paths = [
+        "removed",
+        "moved",
+        "replaced",
+        "removed-directory/k",
+        "moved-directory/k",
+    ]
+    .map(|key| format!("/data/{key}"));
+    for path in &paths {
+        with_acl(&s3, path, "public-read").ok();
+        assert!(is_public(&s3, path), "{path}");
+    }
+    for name in ["removed", "removed-directory"] {
+        gabion(&cluster, &format!("rm -r /s3/data/{name}"));
+        gabion(&cluster, &format!("trash restore /s3/data/{name}"));
+    }
+    for name in ["moved", "moved-directory"] {
+        gabion(&cluster, &format!("mv /s3/data/{name} /away"));
+        gabion(&cluster, &format!("mv /away /s3/data/{name}"));
+    }
+    let files = Attributes::new(&cluster);
+    files.link("/s3/data/replaced", "/link");
+    put(&s3, "/data/replaced", "private");
+    gabion(&cluster, "rm /s3/data/replaced");
+    files.link("/link", "/s3/data/replaced");
+    for path in &paths {
+        // A change of something else does not renew the ACL.
+        s3.request("DELETE", &format!("{path}?tagging")).ok();
+        assert!(!is_public(&s3, path), "{path}");
+        assert_eq!(get(&s3, &format!("{path}?acl")).all("Permission"), ["FULL_CONTROL"]);
+        with_acl(&s3, &format!("{path}?acl"), "public-read").ok();
+        assert!(is_public(&s3, path), "{path}");
+    }
+
+    // These objects get their keys by a rename, which must not count as a return.
+    with_acl(&s3, "/data/long", "public-read")
+        .body(vec![0; MIB as usize])
+        .ok();
+    copy(&s3, "data/long", "/data/copy")
+        .header("x-amz-acl", "public-read")
+        .ok();
+    let begun = s3
+        .request("POST", "/data/parts?uploads")
+        .header("x-amz-acl", "public-read");
+    let upload = &format!("/data/parts?uploadId={}", begun.ok().one("UploadId"));
+    complete(&s3, upload, &[&put_part(&s3, upload, 1, "bytes")]).ok();
+    assert_eq!(
+        ["/data/long", "/data/copy", "/data/parts"].map(|path| is_public(&s3, path)),
+        [true; 3]
+    );
+}
+
+#[test]
+fn a_key_that_returns_from_the_trash_is_void() {
+    let (cluster, s3) = start(&[]);
+    let ann = s3.add_key(&["ann"]);
+    gabion(&cluster, "rm /s3/.keys/ann");
+    gabion(&cluster, "trash restore /s3/.keys/ann");
+    assert!(!is_valid(&s3, &ann) && is_valid(&s3, &s3.key));
+}
+
+#[test]
+fn a_bucket_that_returns_is_suspended_until_its_policy_is_confirmed() {
+    let (cluster, s3) = start(&OPEN);
+    let ann = &s3.add_key(&["ann", "--bucket", "data"]);
+    put(&s3, "/data/k", "secret");
+    let assert_suspended = |s3: &Gateway| {
+        let read = s3.request("GET", "/data/k").key(ann);
+        assert!(read.fails(403, "AccessDenied").one("Message").contains("Put or delete"));
+        assert!(!is_public(s3, "/data/k") && !is_public(s3, "/data"));
+        get(s3, "/data/k");
+        s3.request("DELETE", "/data?policy").ok();
+        read.ok();
+        assert!(!is_public(s3, "/data/k") && !is_public(s3, "/data"));
+    };
+    gabion(&cluster, "snapshot create /s3@open");
+    put_policy(&s3, &[statement("Deny", "ann", &["GetObject"], "/*")]).ok();
+    gabion(&cluster, "rm -r --now /s3/data");
+    assert_suspended(&restore(&cluster, "/s3@open"));
+
+    with_acl(&s3, "/data/k?acl", "public-read").ok();
+    with_acl(&s3, "/data?acl", "public-read").ok();
+    put_policy(&s3, &[statement("Allow", "*", &["GetObject"], "/*")]).ok();
+    assert!(is_public(&s3, "/data/k") && is_public(&s3, "/data"));
+    gabion(&cluster, "rm -r /s3/data");
+    gabion(&cluster, "trash restore /s3/data");
+    // An anonymous request makes the gateway notice, even if it has the settings in its cache.
+    assert!(!is_public(&s3, "/data/k"));
+    assert_suspended(&s3);
 }
 
 #[test]

@@ -9,9 +9,12 @@ use futures_util::TryStreamExt as _;
 use gabion_client::{Error, ErrorCode, Ino};
 
 use crate::access::keys::KeyStore;
+use crate::access::records;
 use crate::settings::{Settings, Stored};
 use crate::store::{self, Store};
 
+/// The name under which the root directory holds [`records::Stamps::first`].
+const FIRST_STAMP: &str = "s3-root";
 /// How often a gateway checks whether the feature level has been raised.
 const INTERVAL: Duration = Duration::from_secs(5);
 
@@ -43,12 +46,13 @@ async fn adopt(store: &Store, keys: &KeyStore) -> Result<bool, Error> {
     if !store::can_record(store.client(), &store.root).await? {
         return Ok(false);
     }
+    let mut is_complete = stamp_root(store).await?;
     // Reading the keys records them.
     let keys = keys.all().await?;
-    let mut is_complete = true;
+
     let mut entries = pin!(store::entries(store.client(), &store.root, Stored::filter()));
     while let Some(entry) = entries.try_next().await? {
-        let Some(stored) = Stored::of(entry) else {
+        let Some(stored) = Stored::of(entry, &store.stamps) else {
             continue;
         };
         let settings = Settings::new(&stored);
@@ -63,4 +67,20 @@ async fn adopt(store: &Store, keys: &KeyStore) -> Result<bool, Error> {
         }
     }
     Ok(is_complete)
+}
+
+/// Reads the first stamp, and writes it if no gateway has done so yet. Returns `false` if the root was changed concurrently.
+async fn stamp_root(store: &Store) -> Result<bool, Error> {
+    let names = store.client().at(Ino::ROOT).no_symlinks();
+    let mut root = names.stat(&store.root, records::filter([FIRST_STAMP])).await?;
+    if records::stamp_of(&root, FIRST_STAMP).is_none() {
+        let change = store::change(None, vec![records::stamp(FIRST_STAMP)]).if_unchanged(&root);
+        match store::unless_outdated(names.update(&store.root, change).await) {
+            Err(error) if error.code() == ErrorCode::WrongRole => return Ok(true),
+            written => written?,
+        };
+        root = names.stat(&store.root, records::filter([FIRST_STAMP])).await?;
+    }
+    let first = records::stamp_of(&root, FIRST_STAMP);
+    Ok(first.map(|first| store.stamps.first.get_or_init(|| first)).is_some())
 }

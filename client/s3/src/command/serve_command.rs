@@ -131,7 +131,7 @@ async fn public_buckets(store: &Store) -> Result<String, Error> {
     let mut entries = pin!(store::entries(store.client(), &store.root, Stored::filter()));
     let mut names = Vec::new();
     while let Some(entry) = entries.try_next().await? {
-        let public = Stored::of(entry).filter(|stored| Settings::new(stored).is_public());
+        let public = Stored::of(entry, &store.stamps).filter(|stored| Settings::new(stored).is_public());
         names.extend(public.map(|stored| stored.bucket().to_owned()));
     }
     let names = if names.is_empty() {

@@ -19,12 +19,10 @@ use crate::http::response;
 use crate::objects::{attributes, payload};
 use crate::operations::{configuration, listing};
 use crate::pipeline::verified::Verified;
-use crate::settings::{Kind, Stored};
+use crate::settings::{CREATED, Kind, Stored};
 use crate::store::empty_directories::{self, WithQuota};
 use crate::store::{self, Bucket, uploads};
 
-/// The attribute with the time at which a bucket was created, in milliseconds since 1970.
-const CREATED: &str = "s3.created";
 /// The most buckets in one answer, as in S3.
 const PAGE_BUCKETS_MAX: i32 = 10_000;
 
@@ -51,13 +49,12 @@ pub(crate) async fn create(request: &Arc<Verified>) -> S3Result<HttpResponse> {
 /// Creates `bucket` with the documents `settings`. Fails with `BucketAlreadyOwnedByYou` if it exists.
 async fn create_directory(bucket: &Bucket, settings: Vec<(Kind, String)>) -> S3Result {
     let has_settings = !settings.is_empty();
+    let (root, _) = bucket.path.parent_and_name().expect("a bucket is in a directory");
+    let can_record = store::can_record(&bucket.client, &root).await.map_err(from_cluster)?;
     let mut changes = vec![attributes::set(CREATED, wall_ms().to_string())];
-    if has_settings {
-        let (root, _) = bucket.path.parent_and_name().expect("a bucket is in a directory");
-        let can_record = store::can_record(&bucket.client, &root).await.map_err(from_cluster)?;
-        for (kind, document) in &settings {
-            changes.extend(kind.changes(&bucket.name, Some(document), can_record));
-        }
+    changes.extend(can_record.then(|| Kind::Policy.stamp()));
+    for (kind, document) in &settings {
+        changes.extend(kind.changes(&bucket.name, Some(document), can_record));
     }
     let change = store::change(None, changes);
     match bucket

@@ -9,6 +9,7 @@ use s3s::{HttpResponse, S3ErrorCode, S3Result, s3_error};
 
 use crate::access::acl::Acl;
 use crate::access::policy::{Action, Target};
+use crate::access::records;
 use crate::access::rights::Rights;
 use crate::errors::{self, from_cluster, precondition_failed};
 use crate::http::headers::header;
@@ -56,7 +57,9 @@ impl Source {
         if names_version {
             rights.check(Action::GetObjectVersion, Target::Object(key))?;
         }
-        let (object, reader, found) = read::find_allowed(&request.gateway.store, &rights, key, Need::Bytes).await?;
+        let opened = read::find_allowed(&request.gateway.store, &rights, key, Need::Bytes).await;
+        request.confirm_read(&rights).await?;
+        let (object, reader, found) = opened?;
         let (etag, modified) = (attributes::etag(&found), attributes::timestamp(found.entry.modified_ms));
         match conditions::decide(&request.headers, "x-amz-copy-source-", etag.value(), &modified) {
             Decision::Proceed => Ok(Self {
@@ -150,7 +153,7 @@ async fn try_copy(target: &Object, request: &Verified) -> S3Result<Option<(Metad
                 return Box::pin(destination.write(whole, changes)).await.map(Some);
             }
             Err(error) => return Err(from_cluster(error)),
-            Ok(_) => destination.move_in(&staged, Vec::new()).await?,
+            Ok(_) => destination.move_in(&staged, records::stamps_among(&changes)).await?,
         }
     };
     copied.attributes.extended.extend(attributes::tags_among(&changes));

@@ -8,7 +8,6 @@ use hyper::{HeaderMap, StatusCode};
 use s3s::dto::{self, Delete, DeleteObjectsOutput, DeletedObject, ETag, ObjectIdentifier};
 use s3s::{HttpResponse, S3ErrorCode, S3Result, s3_error};
 
-use crate::access::acl::Acl;
 use crate::access::policy::{Action, Target};
 use crate::errors::{self, from_cluster};
 use crate::http::headers::header;
@@ -41,10 +40,10 @@ async fn delete(request: &Verified, key: &str, etags: Option<&str>) -> S3Result 
     let mut attempts = 0..ATTEMPTS_MAX;
     loop {
         attempts.next().ok_or_else(errors::contended)?;
-        let mut found = object.find().await?;
-        if object.is_directory() || found.as_ref().map(Acl::claimed_by) == Some(Acl::PublicRead) {
-            found = Box::pin(object.inspect()).await?;
-        }
+        let found = match object.is_directory() {
+            true => Box::pin(object.inspect()).await?,
+            false => object.find().await?,
+        };
         let found = match (found, etags) {
             (Some(found), _) => found,
             (None, Some(_)) => return Err(bucket.lacks(key).await),
@@ -79,7 +78,7 @@ async fn try_delete(object: &Object, found: &Metadata, precondition: Preconditio
         let change = change(attributes::replacing(found, Vec::new())).if_unchanged(found);
         names.update(path, change).await.map(drop)
     } else {
-        removal.apply(object, found, change(Vec::new())).await
+        removal.apply(object, change(Vec::new())).await
     };
     Ok(store::unless_outdated(deleted).map_err(from_cluster)?.is_some())
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use gabion_client::{AttributeFilter, FileReader, Ino, Metadata};
+use gabion_client::{FileReader, Ino, Metadata};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use hyper::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, ETAG, HeaderValue, LAST_MODIFIED};
@@ -80,15 +80,15 @@ pub(crate) async fn find_allowed(
     find.await.map_err(|error| rights.conceal_absence(key, error))
 }
 
-/// Returns the ACL of `found` in the directory `bucket`, or `None` if the object has been replaced since it was found.
+/// Returns the ACL of `found` in the directory `bucket`, or `None` if the object has changed since it was found.
 async fn acl_of(object: &Object, found: &Metadata, bucket: Option<Ino>) -> S3Result<Option<Acl>> {
     let (Some(bucket), Acl::PublicRead) = (bucket, Acl::claimed_by(found)) else {
         return Ok(Some(Acl::Private));
     };
-    let filter = AttributeFilter::Named(records::names(acl::ATTRIBUTE).into());
+    let filter = records::filter([acl::ATTRIBUTE]);
     let current = store::optional(object.bucket.names().stat(&object.path, filter).await).map_err(from_cluster)?;
-    let same = current.filter(|current| current.entry.ino == found.entry.ino);
-    Ok(same.map(|same| Place::new(bucket, &object.key).acl_of(&same)))
+    let same = current.filter(|current| current.version() == found.version());
+    Ok(same.map(|same| Place::new(bucket, &object.key).acl_of(&same, &object.bucket.stamps)))
 }
 
 /// Returns a `range` of a file as a body. Its first bytes are read here, while a status can still report a failure.

@@ -170,6 +170,10 @@ impl Dispatcher {
             .admit(&request, route.has_document, sender.reserved)
             .await?;
         let user = request.requester.key.as_ref().map_or(ANONYMOUS, |key| &key.name);
-        on_behalf_of(user, (route.run)(&request)).await
+        let response = on_behalf_of(user, (route.run)(&request)).await;
+        if request.method.is_safe() && route.action.is_some() {
+            request.confirm_read(&request.rights()).await?;
+        }
+        response
     }
 }

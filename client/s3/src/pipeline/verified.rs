@@ -11,7 +11,7 @@ use crate::access::keys::KeyCache;
 use crate::access::policy::Action;
 use crate::access::rights::calls::{self, Call};
 use crate::access::rights::{Requester, Rights};
-use crate::errors::from_cluster;
+use crate::errors::{self, from_cluster};
 use crate::http::headers::parameters;
 use crate::http::normalize;
 use crate::http::request::{RequestBody, RequestState};
@@ -107,6 +107,16 @@ impl Verified {
             bucket: bucket.to_owned(),
             settings,
         })
+    }
+
+    /// Fails if `rights` rest on a grant, and the name of their bucket has led to another directory since they were checked. Whatever was
+    /// read meanwhile may then come from a bucket that grants nothing.
+    pub(crate) async fn confirm_read(&self, rights: &Rights) -> S3Result {
+        let (bucket, cache) = (&rights.bucket, &self.gateway.settings);
+        match self.requester.is_member(bucket) || Box::pin(cache.is_current(bucket, &rights.settings)).await? {
+            true => Ok(()),
+            false => Err(errors::contended()),
+        }
     }
 
     /// Fails with `AccessDenied` unless the current settings of the bucket allow everything in the head of the request.

@@ -14,8 +14,9 @@ use s3s::S3Result;
 
 use super::{CONTESTED, Settings, Stored};
 use crate::access::keys::CACHE_TIME;
+use crate::access::records;
 use crate::errors::from_cluster;
-use crate::store::Store;
+use crate::store::{self, Store};
 
 /// The cache is emptied whenever it has taken in this much. That only makes it read the busy buckets again.
 const BYTES_MAX: usize = 8 << 20;
@@ -89,12 +90,21 @@ impl SettingsCache {
     /// As [`Self::find`], but never returns the settings of an earlier bucket of the same name. That takes one query.
     pub(crate) async fn find_confirmed(&self, name: &str) -> S3Result<Arc<Settings>> {
         let settings = self.find(name).await?;
-        let bucket = self.store.bucket(name)?;
-        if settings.directory.is_none() || settings.directory == bucket.directory(&bucket.path).await? {
+        if settings.directory.is_none() || self.is_current(name, &settings).await? {
             return Ok(settings);
         }
         self.slots.lock().by_bucket.remove(name);
         self.find(name).await
+    }
+
+    /// Returns whether the name of a bucket has led to the same directory ever since `settings` were read from it.
+    pub(crate) async fn is_current(&self, name: &str, settings: &Settings) -> S3Result<bool> {
+        let bucket = self.store.bucket(name)?;
+        let found =
+            store::optional(bucket.names().stat(&bucket.path, records::filter([])).await).map_err(from_cluster)?;
+        let directory = found.filter(|found| found.entry.is_directory());
+        let identity = directory.map(|found| (found.entry.ino, bucket.stamps.arrival(&found)));
+        Ok(identity == settings.directory.map(|ino| (ino, settings.arrival)))
     }
 
     fn slot(&self, name: &str) -> Arc<Slot> {

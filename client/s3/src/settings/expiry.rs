@@ -10,11 +10,9 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gabion_client::objects::{self, TAGS, UPLOAD_KEY};
 use gabion_client::{AttributeFilter, FsPath, KeyQuery, Metadata, Precondition, on_behalf_of};
-use gabion_protocol::messages::master::Computed;
 use gabion_protocol::process::wall_ms;
 use s3s::S3Result;
 
-use crate::access::{acl, records};
 use crate::errors::from_cluster;
 use crate::objects::attributes;
 use crate::settings::lifecycle::{Candidate, Lifecycle};
@@ -53,7 +51,9 @@ impl Expiry {
     async fn pass(&self) -> S3Result {
         let mut entries = pin!(store::entries(self.store.client(), &self.store.root, Stored::filter()));
         while let Some(entry) = entries.try_next().await.map_err(from_cluster)? {
-            let Some(stored) = Stored::of(entry).filter(|stored| stored.document(Kind::Lifecycle).is_some()) else {
+            let Some(stored) =
+                Stored::of(entry, &self.store.stamps).filter(|stored| stored.document(Kind::Lifecycle).is_some())
+            else {
                 continue;
             };
             let (bucket, settings) = (self.store.bucket(stored.bucket())?, Settings::new(&stored));
@@ -150,8 +150,7 @@ impl Expiry {
         // The path starts at the directory that has these rules, and so cannot lead into a new bucket of the same name.
         let names = bucket.client.at(directory).no_symlinks();
         // The tags or the modification time may have changed since the page was read.
-        let wanted = [TAGS.to_owned()].into_iter().chain(records::names(acl::ATTRIBUTE));
-        let filter = AttributeFilter::computed(&[Computed::Posix, Computed::Revision], wanted);
+        let filter = AttributeFilter::with_revision([TAGS]);
         let found = store::optional(names.stat(&relative, filter).await).map_err(from_cluster)?;
         let Some(found) = found.filter(|found| has_expired(&settings.lifecycle, &key, found)) else {
             return Ok(false);
@@ -162,7 +161,7 @@ impl Expiry {
             key,
             path,
         };
-        let removed = self.removal.apply(&object, &found, change).await;
+        let removed = self.removal.apply(&object, change).await;
         if store::unless_outdated(removed).map_err(from_cluster)?.is_none() {
             return Ok(false);
         }

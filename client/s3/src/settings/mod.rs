@@ -23,7 +23,7 @@ use s3s::S3Result;
 
 pub(crate) use cache::SettingsCache;
 use stored::Source;
-pub(crate) use stored::{Kind, Stored};
+pub(crate) use stored::{CREATED, Kind, Stored};
 
 use crate::access::acl::{Acl, Ownership, PublicAccessBlock};
 use crate::access::policy::Policy;
@@ -45,6 +45,8 @@ pub(crate) const CONTESTED: &str = "The bucket's policy, ACL, public access bloc
 pub(crate) struct Settings {
     /// The directory from which they were read.
     pub(crate) directory: Option<Ino>,
+    /// The revision since which that directory has had its name.
+    pub(crate) arrival: u64,
     pub(crate) policy: Option<Policy>,
     pub(crate) cors: Cors,
     pub(crate) lifecycle: Lifecycle,
@@ -57,6 +59,9 @@ pub(crate) struct Settings {
     pub(crate) newest_key: Option<u64>,
     /// Whether a setting differs from its record.
     pub(crate) is_contested: bool,
+    /// Whether the bucket got its name by a restore, a copy or a rename, and its policy has not been put or deleted since. Nothing shows
+    /// which denials applied to that name before, so only keys without limits may use it.
+    pub(crate) is_suspended: bool,
 }
 
 impl Settings {
@@ -65,6 +70,9 @@ impl Settings {
         let mut settings = Self::from_source(stored, Source::Attribute);
         if stored.is_contested() {
             settings.restrict(Self::from_source(stored, Source::Record));
+        }
+        if !stored.has_valid_acl {
+            settings.acl = Acl::Private;
         }
         settings
     }
@@ -87,6 +95,8 @@ impl Settings {
     fn from_source(stored: &Stored, source: Source) -> Self {
         let mut settings = Self {
             directory: Some(stored.directory()),
+            arrival: stored.arrival,
+            is_suspended: stored.is_suspended,
             newest_key: stored.newest_key(),
             ..Self::default()
         };
@@ -133,12 +143,12 @@ impl Settings {
 
     /// Whether the policy allows something to everyone.
     pub(crate) fn has_public_policy(&self) -> bool {
-        !self.block.ignores_policy && self.policy.as_ref().is_some_and(Policy::is_public)
+        !self.block.ignores_policy && !self.is_suspended && self.policy.as_ref().is_some_and(Policy::is_public)
     }
 
     /// Whether the policy or the ACL of the bucket allows something to everyone.
     pub(crate) fn is_public(&self) -> bool {
-        self.has_public_policy() || (self.acl == Acl::PublicRead && self.honours_acls())
+        self.has_public_policy() || (self.acl == Acl::PublicRead && self.honours_acls() && !self.is_suspended)
     }
 }
 

@@ -3,11 +3,13 @@
 use gabion_client::{AttributeChange, AttributeFilter, ChangeOptions, Ino, Metadata, Precondition};
 use s3s::{S3Error, S3Result, s3_error};
 
-use crate::access::records;
+use crate::access::records::{self, Stamps};
 use crate::errors::from_cluster;
 use crate::objects::attributes;
 use crate::store::{self, Bucket};
 
+/// The attribute with the time at which a gateway created the bucket, in milliseconds since 1970.
+pub(crate) const CREATED: &str = "s3.created";
 /// The hidden attribute for [`super::Settings::newest_key`], in decimal.
 const NEWEST_KEY: &str = "s3-bucket.newest-key";
 
@@ -86,6 +88,11 @@ impl Kind {
         self.only_restricts() || matches!(self, Self::Acl | Self::Policy)
     }
 
+    /// Returns the change that stamps this setting. The stamp of the policy also counts if there is no policy.
+    pub(crate) fn stamp(self) -> AttributeChange {
+        records::stamp(self.attribute())
+    }
+
     /// Returns the changes that give `bucket` this setting, or remove it if there is no `document`.
     pub(crate) fn changes(self, bucket: &str, document: Option<&str>, can_record: bool) -> Vec<AttributeChange> {
         let value = document.map(|document| format!("{bucket}\n{document}"));
@@ -95,6 +102,7 @@ impl Kind {
         };
         if can_record && self.decides_access() {
             changes.extend(records::write(self.attribute(), value.unwrap_or_default()));
+            changes.extend((!self.only_restricts()).then(|| self.stamp()));
         }
         changes
     }
@@ -104,25 +112,39 @@ impl Kind {
 #[derive(Debug)]
 pub(crate) struct Stored {
     directory: Metadata,
+    /// The revision since which the directory has had its name.
+    pub(super) arrival: u64,
+    /// See [`super::Settings::is_suspended`].
+    pub(super) is_suspended: bool,
+    /// Whether the directory has had its name ever since its ACL was put.
+    pub(super) has_valid_acl: bool,
 }
 
 impl Stored {
     /// Returns the filter with which a directory must be read for [`Self::of`].
     pub(crate) fn filter() -> AttributeFilter {
-        let names = Kind::ALL.into_iter().flat_map(|kind| records::names(kind.attribute()));
-        AttributeFilter::with_revision(names.chain([records::hidden(NEWEST_KEY)]))
+        records::filter(Kind::ALL.map(Kind::attribute).into_iter().chain([NEWEST_KEY, CREATED]))
     }
 
     /// Returns `None` if `entry` is not a bucket.
-    pub(crate) fn of(entry: Metadata) -> Option<Self> {
+    pub(crate) fn of(entry: Metadata, stamps: &Stamps) -> Option<Self> {
         let is_bucket = entry.entry.is_directory() && s3s::path::check_bucket_name(&entry.entry.name);
-        is_bucket.then_some(Self { directory: entry })
+        // A plain directory, such as a new one from `gabion mkdir`, has no earlier life as a bucket.
+        let policy = Kind::Policy.attribute();
+        let was_bucket = entry.attribute(CREATED).or(entry.attribute(policy)).is_some()
+            || records::stamp_of(&entry, policy).is_some();
+        is_bucket.then(|| Self {
+            arrival: stamps.arrival(&entry),
+            is_suspended: was_bucket && !stamps.has_stayed(&entry, policy),
+            has_valid_acl: stamps.has_stayed(&entry, Kind::Acl.attribute()),
+            directory: entry,
+        })
     }
 
     /// Reads the settings of `bucket`, or returns `None` if it does not exist.
     pub(crate) async fn find(bucket: &Bucket) -> Result<Option<Self>, gabion_client::Error> {
         let found = store::optional(bucket.names().stat(&bucket.path, Self::filter()).await)?;
-        Ok(found.and_then(Self::of))
+        Ok(found.and_then(|found| Self::of(found, &bucket.stamps)))
     }
 
     /// Reads the settings of `bucket`. Fails with `NoSuchBucket` if it does not exist.
@@ -226,7 +248,8 @@ mod tests {
             assert_eq!(kind.changes("photos", Some("document"), false), [golden]);
         }
         let recorded = Kind::Policy.changes("photos", Some("document"), true);
-        assert_eq!(recorded[1..], records::write("s3-bucket.policy", "photos\ndocument"));
+        assert_eq!(recorded[1..3], records::write("s3-bucket.policy", "photos\ndocument"));
+        assert_eq!(recorded[3..], [records::stamp("s3-bucket.policy")]);
         assert_eq!(
             record_newest_key(7),
             attributes::set("\0hidden:s3-bucket.newest-key", "7")

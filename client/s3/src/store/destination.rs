@@ -17,6 +17,7 @@ use gabion_client::{
 use hyper::HeaderMap;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
+use crate::access::records;
 use crate::errors::{self, from_cluster, precondition_failed};
 use crate::http::headers::header;
 use crate::memory::REQUEST_BYTES;
@@ -92,10 +93,10 @@ impl<'a> Destination<'a> {
             bucket.new_staging_path().map_err(from_cluster)?,
             CreateOptions::default().parents(true),
         );
-        let paths = (&staged, &self.object.path);
+        let (paths, stamps) = ((&staged, &self.object.path), records::stamps_among(&changes));
         let stored = payload.store(&bucket.client, paths, options, store::change(None, changes));
         let (_, digests) = Box::pin(stored).await?;
-        let mut file = self.move_in(&staged, Vec::new()).await?;
+        let mut file = self.move_in(&staged, stamps).await?;
         file.attributes.extended.extend(tags);
         Ok((file, digests))
     }

@@ -17,12 +17,12 @@ use gabion_client::{
     FileReader, FsPath, Ino, Metadata, Precondition,
 };
 use gabion_protocol::limits::LIST_PAGE_MAX;
-use gabion_protocol::messages::master::Computed;
 use gabion_protocol::process::monotonic;
 use parking_lot::Mutex;
 use s3s::{S3Error, S3Result, s3_error};
 
-use crate::access::{acl, records};
+use crate::access::acl;
+use crate::access::records::{self, Stamps};
 use crate::errors::from_cluster;
 use crate::store::known_directories::KnownDirectories;
 use crate::store::rotation::Rotation;
@@ -39,6 +39,7 @@ pub(crate) struct Store {
     without_symlinks: Client,
     rotation: Mutex<Rotation>,
     known_directories: Arc<KnownDirectories>,
+    pub(crate) stamps: Arc<Stamps>,
     /// Its path, without symlinks.
     pub(crate) root: FsPath,
 }
@@ -54,6 +55,7 @@ pub(crate) struct Bucket {
     /// The directory of its multipart uploads.
     pub(crate) uploads: FsPath,
     pub(crate) known_directories: Arc<KnownDirectories>,
+    pub(crate) stamps: Arc<Stamps>,
 }
 
 /// The place of an object, which need not exist.
@@ -76,6 +78,7 @@ impl Store {
             clients,
             rotation: Mutex::default(),
             known_directories: Arc::new(KnownDirectories::new()),
+            stamps: Arc::new(Stamps::new(&root)),
             root,
         })
     }
@@ -99,6 +102,7 @@ impl Store {
             path: child(&self.root, name)?,
             uploads: child(&self.uploads()?, name)?,
             known_directories: Arc::clone(&self.known_directories),
+            stamps: Arc::clone(&self.stamps),
         })
     }
 
@@ -137,10 +141,7 @@ impl Bucket {
     /// As [`Self::lookup`], and adds the revision, the link count and the record of the ACL. The revision is read first, so a change
     /// that requires it fails if anything in the result is outdated.
     pub(crate) async fn inspect(&self, path: &FsPath) -> S3Result<Option<Metadata>> {
-        let filter = AttributeFilter::computed(
-            &[Computed::Posix, Computed::Revision],
-            [records::hidden(acl::ATTRIBUTE)],
-        );
+        let filter = records::filter([acl::ATTRIBUTE]);
         for _ in 0..ATTEMPTS_MAX {
             let Some(status) = optional(self.names().stat(path, filter.clone()).await).map_err(from_cluster)? else {
                 return Ok(None);
@@ -149,14 +150,18 @@ impl Bucket {
                 return Ok(None);
             };
             if found.entry.ino == status.entry.ino {
-                found.attributes.extended.extend(status.attributes.extended);
+                let is_hidden = |(name, _): &(String, Vec<u8>)| name.contains('\0');
+                found
+                    .attributes
+                    .extended
+                    .extend(status.attributes.extended.into_iter().filter(is_hidden));
                 return Ok(Some(found));
             }
         }
         Err(crate::errors::contended())
     }
 
-    /// Deletes `path` with all it holds for good, if it exists. Fails if the masters cannot be reached, or refuse it. The path must
+    /// Deletes `path` and its contents permanently, if it exists. Fails if the masters cannot be reached, or refuse it. The path must
     /// come from a lookup or a listing, because the masters refuse symlinks in it only from feature level 4 on.
     pub(crate) async fn delete_tree(&self, path: &FsPath) -> S3Result {
         optional(self.without_symlinks.delete_all(path).await).map_err(from_cluster)?;

@@ -3,7 +3,7 @@
 //! Attributes belong to an inode, but each hard link is an object of its own. A file that has other names is therefore replaced by a
 //! copy, which shares its chunks.
 
-use gabion_client::{AttributeChange, AttributeFilter, ChangeOptions, Error, FsPath, Ino, Metadata, Precondition};
+use gabion_client::{AttributeChange, AttributeFilter, ChangeOptions, Error, Ino, Metadata, Precondition};
 use s3s::S3Result;
 
 use crate::access::acl::{self, Acl, Place};
@@ -66,21 +66,14 @@ pub(crate) async fn update(object: &Object, changes: Vec<AttributeChange>) -> S3
 
 /// Replaces the hard link `found` at `place` with a file of its own, and applies `changes` to that file.
 async fn separate(object: &Object, found: &Metadata, place: &Place, changes: &[AttributeChange]) -> Result<(), Error> {
-    let (mut all, is_public) = (inherited(found), place.acl_of(found) == Acl::PublicRead);
-    if is_public {
+    let mut all = inherited(found);
+    if place.acl_of(found, &object.bucket.stamps) == Acl::PublicRead {
         all.extend(place.publish(found.has_revision()));
     }
     all.extend_from_slice(changes);
-    replace_by_copy(object, found, all, found.entry.modified_ms).await?;
-    // The old file must not be public when it is linked to this place again. A recorded ACL applies to none of its other names.
-    if is_public && records::find(found, acl::ATTRIBUTE).is_some() {
-        let (old, withdrawal) = (
-            object.bucket.client.at(found.entry.ino),
-            store::change(None, acl::withdrawal(true)),
-        );
-        store::optional(old.update(&FsPath::root(), withdrawal).await)?;
-    }
-    Ok(())
+    replace_by_copy(object, found, all, found.entry.modified_ms)
+        .await
+        .map(drop)
 }
 
 /// Returns whether the inspected object `found` is one of several hard links.
@@ -110,9 +103,10 @@ pub(crate) async fn replace_by_copy(
 ) -> Result<Metadata, Error> {
     let Object { bucket, path, .. } = object;
     let (names, staged) = (bucket.names(), bucket.new_staging_path()?);
+    let stamps = records::stamps_among(&changes);
     let copy = store::copy_change(found, changes);
     bucket.client.copy_version(path, found, &staged, copy).await?;
-    let mut change = store::change(Some(Precondition::Version(found.version())), Vec::new()).if_unchanged(found);
+    let mut change = store::change(Some(Precondition::Version(found.version())), stamps).if_unchanged(found);
     // A staged file with an old modification time would count as abandoned, so the time is set only now.
     change.attributes.modified_ms = Some(modified_ms);
     let moved = names.move_over(&staged, Ino::ROOT, path, change).await;

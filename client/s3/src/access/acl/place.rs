@@ -1,12 +1,13 @@
 //! The ACL of an object.
 //!
-//! A public ACL is [recorded](crate::access::records) together with the object's bucket and key. It is void for any other name of the file,
-//! after a rename, and in a copy, because a policy or a public access block may have covered only the original place.
+//! A public ACL is [recorded](crate::access::records) together with the object's bucket and key. It is void for any other name of the file
+//! and in a copy, because a policy or a public access block may have covered only the original place. Once the file has left that place,
+//! its stamp keeps it void even if the file returns.
 
 use gabion_client::{AttributeChange, Ino, Metadata};
 
 use super::{ATTRIBUTE, Acl, PUBLIC_READ};
-use crate::access::records;
+use crate::access::records::{self, Stamps};
 use crate::objects::attributes;
 
 /// The inode of a bucket's directory, a slash, and the key of an object.
@@ -18,10 +19,11 @@ impl Place {
         Self(format!("{}/{key}", bucket.0))
     }
 
-    /// Returns the ACL that `object` has at this place. It must have been read with the record of its ACL.
-    pub(crate) fn acl_of(&self, object: &Metadata) -> Acl {
+    /// Returns the ACL that `object` has at this place. It must have been read with [`records::filter`].
+    pub(crate) fn acl_of(&self, object: &Metadata, stamps: &Stamps) -> Acl {
         match records::find(object, ATTRIBUTE) {
             Some(record) if record != self.0.as_bytes() => Acl::Private,
+            _ if !stamps.has_stayed(object, ATTRIBUTE) => Acl::Private,
             _ => Acl::claimed_by(object),
         }
     }
@@ -31,6 +33,7 @@ impl Place {
         let mut changes = vec![attributes::set(ATTRIBUTE, PUBLIC_READ)];
         if can_record {
             changes.extend(records::write(ATTRIBUTE, self.0.as_str()));
+            changes.push(records::stamp(ATTRIBUTE));
         }
         changes
     }
@@ -53,6 +56,7 @@ mod tests {
     fn the_stored_form_stays_the_same() {
         let changes = Place::new(Ino(7), "a/b").publish(true);
         assert_eq!(changes[0], attributes::set("s3.acl", "public-read"));
-        assert_eq!(changes[1..], records::write("s3.acl", "7/a/b"));
+        assert_eq!(changes[1..3], records::write("s3.acl", "7/a/b"));
+        assert_eq!(changes[3..], [records::stamp("s3.acl")]);
     }
 }

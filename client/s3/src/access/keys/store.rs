@@ -3,11 +3,12 @@
 //! A key is an attribute of the empty file `ROOT/.keys/NAME`: one listing returns all keys without a chunkserver, and a
 //! gateway that serves a directory further up does not hand them out as objects.
 //!
-//! The key and its name are also [recorded](crate::access::records), and only the record counts. A file that was restored, copied or renamed is
-//! therefore *void*, and a restore cannot give an existing key an older secret.
+//! The key and its name are also [recorded](crate::access::records), and only the record counts. A file that was restored,
+//! copied, linked or renamed is therefore *void*, and a restore cannot give an existing key an older secret.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::Arc;
 
 use futures_util::TryStreamExt as _;
 use gabion_client::{
@@ -18,10 +19,9 @@ use gabion_protocol::access::S3_SECRET_ATTRIBUTE;
 use gabion_protocol::messages::master::{Computed, EditAction};
 
 use super::AccessKey;
-use crate::access::records;
+use crate::access::records::{self, Stamps};
 use crate::objects::attributes;
 use crate::store;
-use crate::store::object_changes::has_other_names;
 
 /// The hidden attribute that the directory gets once all its keys have records.
 const ALL_RECORDED: &str = "s3.access-keys";
@@ -34,6 +34,8 @@ pub(crate) struct KeyStore {
     client: Client,
     root: FsPath,
     directory: FsPath,
+    /// Has no first stamp, because earlier releases may still add keys. A key is stamped when it is first read.
+    stamps: Arc<Stamps>,
 }
 
 /// The files in the directory of keys.
@@ -50,10 +52,11 @@ impl KeyStore {
             client,
             root: root.clone(),
             directory: root.join(".keys")?,
+            stamps: Arc::new(Stamps::new(root)),
         })
     }
 
-    /// Stores `first` unless there have ever been keys: one that was taken back does not return with a restart.
+    /// Stores `first` unless there have ever been keys: one that was removed does not return with a restart.
     pub(crate) async fn initialize(&self, first: &AccessKey) -> Result<(), Error> {
         if self.read_directory().await?.is_some() {
             return Ok(());
@@ -99,9 +102,9 @@ impl KeyStore {
             };
             let precondition = match store::optional(names.stat(&path, filter()).await)? {
                 None => Precondition::Absent,
-                Some(file) if is_void(&file, &directory) => Precondition::Inode(file.entry.ino),
+                Some(file) if is_void(&file, &directory, &self.stamps) => Precondition::Inode(file.entry.ino),
                 Some(file) => {
-                    let stored = parse(&file, &directory).map(|stored| AccessKey {
+                    let stored = parse(&file, &directory, &self.stamps).map(|stored| AccessKey {
                         number: key.number,
                         ..stored
                     });
@@ -127,15 +130,6 @@ impl KeyStore {
         // A snapshot may hold the key without a record. It is void there only once all keys have been recorded.
         self.list().await?;
         let (names, path) = (self.names(), self.directory.join(name)?);
-        let file = store::optional(names.stat(&path, AttributeFilter::for_stat()).await)?;
-        if has_other_names(&file.ok_or_else(|| self.missing(name))?) {
-            // Otherwise the file could be linked into the directory again.
-            let mut changes = Vec::from(attributes::unset(S3_SECRET_ATTRIBUTE));
-            if self.read_directory().await?.is_some_and(|found| found.has_revision()) {
-                changes.extend(records::write(S3_SECRET_ATTRIBUTE, ""));
-            }
-            store::optional(names.update(&path, store::change(None, changes)).await)?;
-        }
         let deleted = store::optional(names.delete(&path, ChangeOptions::default()).await)?;
         deleted.ok_or_else(|| self.missing(name))
     }
@@ -162,15 +156,15 @@ impl KeyStore {
             let name = &file.entry.name;
             let is_unrecorded = records::find(&file, S3_SECRET_ATTRIBUTE).is_none();
             if file.has_revision() && is_unrecorded && file.attribute(S3_SECRET_ATTRIBUTE).is_some() {
-                let value = text(&file, &directory).map(|text| record(name, text));
-                let changes = records::write(S3_SECRET_ATTRIBUTE, value.unwrap_or_default());
-                is_complete &= self
-                    .try_update(&self.directory.join(name)?, &file, changes.into())
-                    .await;
+                let value = text(&file, &directory, &self.stamps).map(|text| record(name, text));
+                let changes = recording(value.unwrap_or_default());
+                is_complete &= self.try_update(&self.directory.join(name)?, &file, changes).await;
             }
-            match parse(&file, &directory) {
+            match parse(&file, &directory, &self.stamps) {
                 Some(key) => drop(listing.keys.insert(name.clone(), key)),
-                None => listing.void.extend(is_void(&file, &directory).then(|| name.clone())),
+                None => listing
+                    .void
+                    .extend(is_void(&file, &directory, &self.stamps).then(|| name.clone())),
             }
         }
         if is_complete && !is_all_recorded(&directory) {
@@ -213,7 +207,7 @@ fn taken(name: &str) -> Error {
 }
 
 fn filter() -> AttributeFilter {
-    AttributeFilter::with_revision(records::names(S3_SECRET_ATTRIBUTE))
+    records::filter([S3_SECRET_ATTRIBUTE])
 }
 
 /// Returns the attributes of the file for `key`.
@@ -221,9 +215,16 @@ fn changes(key: &AccessKey, can_record: bool) -> Vec<AttributeChange> {
     let text = serde_json::to_vec(key).expect("a key has only texts and flags");
     let mut changes = Vec::new();
     if can_record {
-        changes.extend(records::write(S3_SECRET_ATTRIBUTE, record(&key.name, &text)));
+        changes.extend(recording(record(&key.name, &text)));
     }
     changes.push(attributes::set(S3_SECRET_ATTRIBUTE, text));
+    changes
+}
+
+/// Returns the changes that give the file of a key this `record`, and a stamp.
+fn recording(record: Vec<u8>) -> Vec<AttributeChange> {
+    let mut changes = Vec::from(records::write(S3_SECRET_ATTRIBUTE, record));
+    changes.push(records::stamp(S3_SECRET_ATTRIBUTE));
     changes
 }
 
@@ -236,27 +237,28 @@ fn is_all_recorded(directory: &Metadata) -> bool {
 }
 
 /// Returns the JSON text of the key in `file`, unless the file is void or holds no key.
-fn text<'a>(file: &'a Metadata, directory: &Metadata) -> Option<&'a [u8]> {
+fn text<'a>(file: &'a Metadata, directory: &Metadata, stamps: &Stamps) -> Option<&'a [u8]> {
     let stored = file.attribute(S3_SECRET_ATTRIBUTE)?;
     match records::find(file, S3_SECRET_ATTRIBUTE) {
+        Some(_) if !stamps.has_stayed(file, S3_SECRET_ATTRIBUTE) => None,
         Some(record) => record.strip_prefix(file.entry.name.as_bytes())?.strip_prefix(b"\n"),
         // An earlier release may still add keys. It creates the file and its attribute in one step, which a restore does not.
         None => (!is_all_recorded(directory) || file.changed_ms == file.entry.modified_ms).then_some(stored),
     }
 }
 
-fn is_void(file: &Metadata, directory: &Metadata) -> bool {
+fn is_void(file: &Metadata, directory: &Metadata, stamps: &Stamps) -> bool {
     let was_key = file
         .attribute(S3_SECRET_ATTRIBUTE)
         .or_else(|| records::find(file, S3_SECRET_ATTRIBUTE));
-    was_key.is_some() && text(file, directory).is_none()
+    was_key.is_some() && text(file, directory, stamps).is_none()
 }
 
-fn parse(file: &Metadata, directory: &Metadata) -> Option<AccessKey> {
+fn parse(file: &Metadata, directory: &Metadata, stamps: &Stamps) -> Option<AccessKey> {
     Some(AccessKey {
         name: file.entry.name.clone(),
         number: file.entry.ino.0,
-        ..serde_json::from_slice(text(file, directory)?).ok()?
+        ..serde_json::from_slice(text(file, directory, stamps)?).ok()?
     })
 }
 
@@ -269,6 +271,9 @@ mod tests {
         let text = r#"{"secret":"s","bucket":null,"read_only":false}"#;
         let changes = changes(&AccessKey::new("ann", Some("s".to_owned())).unwrap(), true);
         assert_eq!(changes[..2], records::write("s3.access-key", format!("ann\n{text}")));
-        assert_eq!(changes[2..], [attributes::set("s3.access-key", text)]);
+        assert_eq!(
+            changes[2..],
+            [records::stamp("s3.access-key"), attributes::set("s3.access-key", text)]
+        );
     }
 }

@@ -3,7 +3,7 @@
 //! 1. A read-only key never changes anything.
 //! 2. A key without limits can always read, replace and delete the policy, so that nobody is locked out for ever.
 //! 3. A statement that denies the action wins. So does a policy that cannot be read.
-//! 4. A key may do what it was created for. Only a key without limits administers buckets.
+//! 4. A key may do what it was created for. Only a key without limits administers buckets, or uses a suspended one.
 //! 5. A statement that names the key allows the action, unless the key is newer than the policy.
 //! 6. If the gateway allows anonymous access, so does a statement for everyone or a public ACL, except for administration.
 
@@ -55,6 +55,7 @@ enum Verdict {
     ReadOnlyKey,
     UnreadablePolicy,
     DeniedByPolicy,
+    Suspended,
     NotGranted,
 }
 
@@ -199,6 +200,7 @@ impl Rights {
             (_, GetBucketPolicy | PutBucketPolicy | DeleteBucketPolicy) if is_unlimited => Verdict::Allowed,
             _ if settings.unreadable.contains(&Kind::Policy) => Verdict::UnreadablePolicy,
             (Answer::Denies, _) => Verdict::DeniedByPolicy,
+            _ if settings.is_suspended && !is_unlimited => Verdict::Suspended,
             _ if is_unlimited || (class != Class::Administer && self.requester.is_member(&self.bucket)) => {
                 Verdict::Allowed
             }
@@ -231,6 +233,10 @@ impl Rights {
             Verdict::UnreadablePolicy => format!(
                 "The policy of the bucket {bucket} cannot be evaluated. It may have been written for another bucket, or \
                  by a later release. Replace or delete it with an access key that has no limits."
+            ),
+            Verdict::Suspended => format!(
+                "The bucket {bucket} was restored, copied or renamed, so its policy may be out of date. Put or delete its \
+                 policy with an access key that has no limits."
             ),
             _ if self.reuses_name() => format!(
                 "This access key is not valid for {name} in the bucket {bucket}. The bucket's policy was put for an earlier \

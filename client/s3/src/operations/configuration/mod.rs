@@ -59,7 +59,7 @@ pub(crate) async fn absent(request: &Verified, code: &'static str) -> S3Result<H
 pub(crate) async fn get_object_acl(request: &Verified) -> S3Result<HttpResponse> {
     let stored = read(request).await?;
     let found = request.locate_object().await?.require_inspected().await?;
-    let acl = Place::new(stored.directory(), &request.key).acl_of(&found);
+    let acl = Place::new(stored.directory(), &request.key).acl_of(&found, &request.gateway.store.stamps);
     Ok(answers::acl(&stored, acl))
 }
 
