@@ -19,7 +19,7 @@ use gabion_protocol::config::Size;
 use crate::data;
 use crate::machine;
 use crate::report::{Row, rotation};
-use crate::roofline::{Crc, accept, connect, send_range};
+use crate::roofline::{Crc, send_range};
 
 /// The roofline copies ranges up to this length, as a chunkserver does.
 const COPY_BYTES_MAX: usize = 16 << 10;
@@ -110,8 +110,8 @@ fn roofline(source: &Path, offsets: &[u64], arguments: &Random) -> Result<f64> {
     std::thread::scope(|scope| {
         let mut threads = Vec::new();
         for _ in 0..arguments.in_flight {
-            let client = connect(address).context("cannot open a loopback connection")?;
-            let server = accept(&listener)?;
+            let client = TcpStream::connect(address).context("cannot open a loopback connection")?;
+            let server = listener.accept()?.0;
             threads.push(scope.spawn(move || serve(server, source, range)));
             let next = &next;
             threads.push(scope.spawn(move || ask(client, next, offsets, range)));

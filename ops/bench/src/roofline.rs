@@ -20,7 +20,6 @@ use bytes::Bytes;
 use gabion_protocol::buffer::Pool;
 use gabion_protocol::checksum;
 use gabion_protocol::limits::PACKET_BYTES;
-use gabion_protocol::net::tune_if_local;
 use memmap2::MmapMut;
 use rustix::fs::{Advice, FallocateFlags};
 
@@ -48,16 +47,6 @@ impl Crc {
     }
 }
 
-/// Opens a connection with the congestion control that Gabion's own connections have.
-pub(crate) fn connect(address: SocketAddr) -> std::io::Result<TcpStream> {
-    TcpStream::connect(address).inspect(tune_if_local)
-}
-
-/// Returns the other end of a connection from [`connect`].
-pub(crate) fn accept(listener: &TcpListener) -> std::io::Result<TcpStream> {
-    listener.accept().map(|(socket, _)| socket).inspect(tune_if_local)
-}
-
 /// Sends `source` through three relays that store it in `dir`. The files stay there for [`read`].
 pub(crate) fn write(source: &Path, dir: &Path, stream: usize, pool: &Pool, crc: Crc) -> Result<()> {
     let length = std::fs::metadata(source)?.len();
@@ -70,7 +59,7 @@ pub(crate) fn write(source: &Path, dir: &Path, stream: usize, pool: &Pool, crc: 
         relays.push(thread::spawn(move || relay(&listener, next, (&path, length), crc)));
         next = Some(address);
     }
-    let mut socket = connect(next.expect("three relays have a first"))?;
+    let mut socket = TcpStream::connect(next.expect("three relays have a first"))?;
     copy(&mut File::open(source)?, &mut socket, pool, crc)?;
     socket.shutdown(std::net::Shutdown::Write)?;
     acknowledged(&mut socket)?;
@@ -86,8 +75,8 @@ pub(crate) fn stored(dir: &Path, stream: usize, hop: usize) -> PathBuf {
 }
 
 fn relay(listener: &TcpListener, next: Option<SocketAddr>, file: (&Path, u64), crc: Crc) -> Result<()> {
-    let mut from = accept(listener)?;
-    let mut to = next.map(connect).transpose()?;
+    let mut from = listener.accept()?.0;
+    let mut to = next.map(TcpStream::connect).transpose()?;
     // The chunkservers' allocator uses huge pages too. A direct write from them has few segments, which can make a disk half as
     // fast again. A kernel without huge pages refuses the advice.
     let mut memory = MmapMut::map_anon(WINDOW * PACKET_BYTES)?;
@@ -164,8 +153,8 @@ fn store<'a>(
 /// With a spare core, a second thread writes while the first one receives. Without one, that would only add thread switches.
 pub(crate) fn read(stored: &Path, to: &Path, pool: &Pool, crc: Crc, has_spare_core: bool) -> Result<()> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
-    let mut socket = connect(listener.local_addr()?)?;
-    let (sending, file, mut to) = (accept(&listener)?, File::open(stored)?, File::create(to)?);
+    let mut socket = TcpStream::connect(listener.local_addr()?)?;
+    let (sending, file, mut to) = (listener.accept()?.0, File::open(stored)?, File::create(to)?);
     let sender = thread::spawn(move || {
         rustix::fs::fadvise(&file, 0, None, Advice::Sequential)?;
         send_range(&sending, &file, 0, file.metadata()?.len())

@@ -4,7 +4,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 
-use super::local::tune_if_local;
 use super::reader::FrameReader;
 use super::tls::{self, ReadHalf, Session};
 use super::writer::WriteHalf;
@@ -146,7 +145,6 @@ impl Link {
 fn configure(socket: &TcpStream) -> std::io::Result<()> {
     // The writer puts small frames together already; if the kernel waited for more, that would only add latency.
     socket.set_nodelay(true)?;
-    tune_if_local(socket);
     // A machine that is gone answers nothing at all: without this the kernel repeats the bytes for a quarter of an hour.
     Ok(rustix::net::sockopt::set_tcp_user_timeout(
         socket,

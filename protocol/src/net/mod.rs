@@ -19,7 +19,6 @@ mod first;
 mod handshake;
 mod link;
 mod listener;
-mod local;
 mod pause;
 mod reader;
 mod timeout;
@@ -30,7 +29,6 @@ pub use connection::{Connection, Incoming, Peer, Stream};
 pub use connection_limits::{ByRole, ConnectionLimiter, ConnectionLimits, ConnectionPermit, Handshakes};
 pub use handshake::{Acceptor, Admit, Check, Dialer, Dialing, accept, dial};
 pub use listener::{Accepting, lengthen_queue, next_socket};
-pub use local::tune_if_local;
 #[doc(hidden)]
 pub use reader::read_frames;
 pub use tls::TlsPolicy;
