@@ -38,13 +38,13 @@ impl Link {
     pub(super) async fn dial(mut socket: TcpStream, address: &str, with_tls: bool) -> Result<Self, WireError> {
         configure(&socket).map_err(|error| broken(address, &error))?;
         if !with_tls {
-            return Ok(Self::new(socket, address, None));
+            return Self::new(socket, address, None);
         }
         let session = Session::connect(&mut socket).await.map_err(|error| {
             let why = format!("TLS failed: {error}; the server may be stopping, or run a release without TLS");
             broken(address, &why)
         })?;
-        Ok(Self::new(socket, address, Some(session)))
+        Self::new(socket, address, Some(session))
     }
 
     /// Returns the acceptor's end of `socket`. It uses TLS if the peer's first byte says so.
@@ -59,28 +59,23 @@ impl Link {
             }
         };
         let session = session.await.map_err(|error| broken(address, &error))?;
-        Ok(Self::new(socket, address, session))
+        Self::new(socket, address, session)
     }
 
-    fn new(socket: TcpStream, address: &str, session: Option<Session>) -> Self {
+    fn new(socket: TcpStream, address: &str, session: Option<Session>) -> Result<Self, WireError> {
+        let binding = session.as_ref().map(Session::binding).transpose();
         let (read_half, socket) = socket.into_split();
-        let binding = session.as_ref().map(|session| session.binding);
-        let (read_half, sealer) = match session {
-            Some(Session { sealer, opener, .. }) => {
-                (ReadHalf::encrypted(read_half, opener, pool().clone()), Some(sealer))
-            }
-            None => (ReadHalf::plain(read_half), None),
-        };
-        Self {
+        let read_half = ReadHalf::new(read_half, session.clone(), pool().clone());
+        Ok(Self {
             reader: FrameReader::new(read_half, pool().clone()),
             writer: WriteHalf {
                 socket,
-                sealer,
+                session,
                 pool: pool().clone(),
             },
             address: address.to_owned(),
-            binding,
-        }
+            binding: binding.map_err(|error| broken(address, &error))?,
+        })
     }
 
     /// Returns the socket of a plain link, to begin again with TLS. Plain bytes that were read ahead are discarded, so

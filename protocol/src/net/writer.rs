@@ -1,11 +1,14 @@
 //! Writes frames to the write half of a socket: small ones together, payloads without a copy, files by `sendfile`.
-//! With TLS, all of them are copied into records instead.
+//! With TLS, all of them pass through rustls instead.
 
-use std::io::IoSlice;
+use std::fs::File;
+use std::io::{IoSlice, IoSliceMut};
+use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use rustix::io::{ReadWriteFlags, preadv2};
 use rustix::net::SendFlags;
 use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
@@ -14,7 +17,7 @@ use tokio::sync::{Notify, mpsc};
 
 use super::pause;
 use super::timeout::CoarseTimeout;
-use super::tls::{Body, Plaintext, Sealer};
+use super::tls::{BATCH_BYTES, Session};
 use crate::buffer::Pool;
 use crate::frame::{Head, Kind};
 use crate::limits::KEEP_ALIVE_MS;
@@ -51,7 +54,7 @@ pub enum Outgoing {
         /// The message, encoded by postcard.
         message: Vec<u8>,
         /// The file that holds the payload.
-        file: Arc<std::fs::File>,
+        file: Arc<File>,
         /// Offset in the file of the first byte to send.
         offset: u64,
         /// Number of bytes to send.
@@ -73,22 +76,18 @@ impl Outgoing {
 pub(super) struct WriteHalf {
     pub(super) socket: OwnedWriteHalf,
     /// `None` on a plain connection.
-    pub(super) sealer: Option<Sealer>,
+    pub(super) session: Option<Session>,
     pub(super) pool: Pool,
 }
 
 impl WriteHalf {
     /// Writes a frame of the handshake.
     pub(super) async fn write(&mut self, frame: &[u8]) -> std::io::Result<()> {
-        let Some(sealer) = &mut self.sealer else {
+        let Some(session) = &self.session else {
             return self.socket.write_all(frame).await;
         };
-        let (head, body) = (frame, Body::Bytes(Bytes::new()));
-        let mut plaintext = Plaintext { head, body };
-        while let Some(records) = plaintext.seal_next(sealer, &self.pool).await? {
-            self.socket.write_all(&records).await?;
-        }
-        Ok(())
+        session.encrypt(&[IoSlice::new(frame)])?;
+        session.send_all(self.socket.as_ref()).await
     }
 }
 
@@ -96,13 +95,13 @@ impl WriteHalf {
 pub(super) async fn write_all(half: WriteHalf, queue: mpsc::Receiver<Outgoing>) -> std::io::Result<()> {
     let WriteHalf {
         socket: mut half,
-        sealer,
+        session,
         pool,
     } = half;
     let wrote = Notify::new();
     tokio::select! {
         biased;
-        written = write_frames(half.as_ref(), (sealer, pool), queue, &wrote) => written?,
+        written = write_frames(half.as_ref(), session.as_ref(), pool, queue, &wrote) => written?,
         () = pause::allow(half.as_ref(), &wrote) => {}
     }
     half.shutdown().await
@@ -110,16 +109,17 @@ pub(super) async fn write_all(half: WriteHalf, queue: mpsc::Receiver<Outgoing>) 
 
 async fn write_frames(
     socket: &TcpStream,
-    (sealer, pool): (Option<Sealer>, Pool),
+    session: Option<&Session>,
+    pool: Pool,
     mut queue: mpsc::Receiver<Outgoing>,
     wrote: &Notify,
 ) -> std::io::Result<()> {
     let mut writer = Writer {
         socket,
-        sealer,
+        session,
         pool,
         gathered: BytesMut::new(),
-        patience: CoarseTimeout::new(STALL),
+        stall_timeout: CoarseTimeout::new(STALL),
         wrote,
     };
     let mut quiet = CoarseTimeout::new(Duration::from_millis(KEEP_ALIVE_MS));
@@ -149,19 +149,20 @@ async fn write_frames(
         }
         writer.flush(Bytes::new()).await?;
     }
-    match writer.sealer.take() {
-        Some(sealer) => writer.flush(sealer.close()?).await,
-        None => Ok(()),
-    }
+    let Some(session) = session else {
+        return Ok(());
+    };
+    session.close();
+    writer.send_records(session).await
 }
 
 struct Writer<'a> {
     socket: &'a TcpStream,
-    sealer: Option<Sealer>,
+    session: Option<&'a Session>,
     pool: Pool,
     /// Headers and small frames that wait for a system call. It grows with the traffic.
     gathered: BytesMut,
-    patience: CoarseTimeout,
+    stall_timeout: CoarseTimeout,
     /// Notified of every write that made progress.
     wrote: &'a Notify,
 }
@@ -192,8 +193,8 @@ impl Writer<'_> {
                 len,
             } => {
                 Head::write(kind, 0, stream, &message, len, &mut self.gathered);
-                if self.sealer.is_some() {
-                    return self.flush_sealed(Body::File { file, offset, len }).await;
+                if let Some(session) = self.session {
+                    return self.encrypt_file(session, &file, offset, len).await;
                 }
                 self.send_before_more().await?;
                 self.send_file(&file, offset, len).await
@@ -203,8 +204,8 @@ impl Writer<'_> {
 
     /// Writes `gathered` and then `payload`, in one system call where the socket takes both.
     async fn flush(&mut self, mut payload: Bytes) -> std::io::Result<()> {
-        if self.sealer.is_some() {
-            return self.flush_sealed(Body::Bytes(payload)).await;
+        if let Some(session) = self.session {
+            return self.encrypt(session, &payload).await;
         }
         while self.gathered.has_remaining() || payload.has_remaining() {
             let slices = [IoSlice::new(&self.gathered), IoSlice::new(&payload)];
@@ -212,7 +213,7 @@ impl Writer<'_> {
             let writing = socket.async_io(Interest::WRITABLE, || {
                 rustix::io::writev(socket, &slices).map_err(Into::into)
             });
-            let written = progress(&mut self.patience, self.wrote, writing).await?;
+            let written = progress(&mut self.stall_timeout, self.wrote, writing).await?;
             if written == 0 {
                 return Err(std::io::ErrorKind::WriteZero.into());
             }
@@ -224,22 +225,39 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Encrypts and writes `gathered` and then `body`.
-    async fn flush_sealed(&mut self, body: Body) -> std::io::Result<()> {
-        let (socket, head) = (self.socket, &self.gathered[..]);
-        let mut plaintext = Plaintext { head, body };
-        while let Some(sealer) = &mut self.sealer
-            && let Some(mut records) = plaintext.seal_next(sealer, &self.pool).await?
-        {
-            while records.has_remaining() {
-                let sending = socket.async_io(Interest::WRITABLE, || {
-                    rustix::net::send(socket, &records, SendFlags::NOSIGNAL).map_err(Into::into)
-                });
-                let sent = progress(&mut self.patience, self.wrote, sending).await?;
-                records.advance(sent);
-            }
+    /// Encrypts and writes `gathered` and then `payload`, one batch at a time.
+    async fn encrypt(&mut self, session: &Session, mut payload: &[u8]) -> std::io::Result<()> {
+        while !(self.gathered.is_empty() && payload.is_empty()) {
+            let batch;
+            (batch, payload) = payload.split_at(payload.len().min(BATCH_BYTES));
+            session.encrypt(&[IoSlice::new(&self.gathered), IoSlice::new(batch)])?;
+            self.gathered.clear();
+            self.send_records(session).await?;
         }
-        self.gathered.clear();
+        Ok(())
+    }
+
+    /// Encrypts and writes `gathered` and then a range of `file`.
+    async fn encrypt_file(
+        &mut self,
+        session: &Session,
+        file: &Arc<File>,
+        offset: u64,
+        len: usize,
+    ) -> std::io::Result<()> {
+        let mut done = 0;
+        while done < len {
+            let piece = read_piece(&self.pool, file, offset + done as u64, len - done).await?;
+            self.encrypt(session, &piece).await?;
+            done += piece.len();
+        }
+        Ok(())
+    }
+
+    async fn send_records(&mut self, session: &Session) -> std::io::Result<()> {
+        while session.has_output() {
+            progress(&mut self.stall_timeout, self.wrote, session.send(self.socket)).await?;
+        }
         Ok(())
     }
 
@@ -251,14 +269,14 @@ impl Writer<'_> {
             let sending = socket.async_io(Interest::WRITABLE, || {
                 rustix::net::send(socket, &self.gathered, SendFlags::MORE | SendFlags::NOSIGNAL).map_err(Into::into)
             });
-            let sent = progress(&mut self.patience, self.wrote, sending).await?;
+            let sent = progress(&mut self.stall_timeout, self.wrote, sending).await?;
             self.gathered.advance(sent);
         }
         self.gathered.clear();
         Ok(())
     }
 
-    async fn send_file(&mut self, file: &std::fs::File, offset: u64, len: usize) -> std::io::Result<()> {
+    async fn send_file(&mut self, file: &File, offset: u64, len: usize) -> std::io::Result<()> {
         let socket = self.socket;
         let (mut at, end) = (offset, offset + len as u64);
         while at < end {
@@ -267,7 +285,7 @@ impl Writer<'_> {
             let sending = socket.async_io(Interest::WRITABLE, || {
                 rustix::fs::sendfile(socket, file, Some(&mut position), left).map_err(Into::into)
             });
-            let sent = progress(&mut self.patience, self.wrote, sending).await?;
+            let sent = progress(&mut self.stall_timeout, self.wrote, sending).await?;
             if sent == 0 {
                 return Err(std::io::Error::new(
                     std::io::ErrorKind::UnexpectedEof,
@@ -280,8 +298,26 @@ impl Writer<'_> {
     }
 }
 
+/// Reads at least one of the `len` bytes at `offset`: a batch from the page cache, or else all of them on another thread.
+async fn read_piece(pool: &Pool, file: &Arc<File>, offset: u64, len: usize) -> std::io::Result<Bytes> {
+    let mut batch = pool.take(len.min(BATCH_BYTES));
+    let cached = preadv2(
+        &**file,
+        &mut [IoSliceMut::new(batch.as_mut())],
+        offset,
+        ReadWriteFlags::NOWAIT,
+    );
+    if let Ok(read @ 1..) = cached {
+        return Ok(batch.freeze().slice(..read));
+    }
+    // The bytes are not in the page cache, or the file system cannot tell. This read also reports any error.
+    let (file, mut all) = (Arc::clone(file), pool.take(len));
+    tokio::task::spawn_blocking(move || file.read_exact_at(all.as_mut(), offset).map(|()| all.freeze())).await?
+}
+
+/// Waits for a write, and fails if the peer takes nothing for [`STALL`].
 async fn progress<T>(
-    patience: &mut CoarseTimeout,
+    stall_timeout: &mut CoarseTimeout,
     wrote: &Notify,
     io: impl Future<Output = std::io::Result<T>>,
 ) -> std::io::Result<T> {
@@ -291,7 +327,7 @@ async fn progress<T>(
             "timed out sending data because the peer is not reading",
         ))
     };
-    let done = patience.run(io).await.unwrap_or_else(stalled)?;
+    let done = stall_timeout.run(io).await.unwrap_or_else(stalled)?;
     wrote.notify_one();
     Ok(done)
 }

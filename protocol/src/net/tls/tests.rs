@@ -1,6 +1,6 @@
-//! The provider and the record layer against those of rustls, and against records that were tampered with.
+//! Our provider against that of rustls, and what the reader and the writer make of a session.
 
-use std::io::Write as _;
+use std::io::{IoSlice, Write as _};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,15 +10,28 @@ use rustls::sign::{Signer, SigningKey};
 use rustls::{SignatureAlgorithm, SignatureScheme};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
-use super::records::IDLE_RECORDS_MAX;
-use super::session::{client_config, server_config};
-use super::{Body, Plaintext, ReadHalf, Sealer, Session};
+use super::config::{client_config, server_config};
+use super::{BATCH_BYTES, ReadHalf, Session};
 use crate::buffer::Pool;
+use crate::frame::{FrameLimits, Kind};
+use crate::net::reader::read_frames;
+use crate::net::writer::{Outgoing, WriteHalf, write_all};
 
 /// Lengths around the ends of a record and of a batch.
-const LENGTHS: [usize; 9] = [1, 16_383, 16_384, 16_385, 114_687, 114_688, 114_689, 5, 700_000];
+const LENGTHS: [usize; 9] = [
+    1,
+    16_383,
+    16_384,
+    16_385,
+    BATCH_BYTES - 1,
+    BATCH_BYTES,
+    BATCH_BYTES + 1,
+    5,
+    700_000,
+];
 
 async fn sockets() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -31,12 +44,9 @@ fn content(len: usize) -> Vec<u8> {
     (0..len).map(|at| (at % 251 / 3 * (at % 3)) as u8).collect()
 }
 
-async fn seal(sealer: &mut Sealer, head: &[u8], body: Body) -> Vec<u8> {
-    let (mut plaintext, mut sealed) = (Plaintext { head, body }, Vec::new());
-    while let Some(records) = plaintext.seal_next(sealer, &Pool::new(0)).await.unwrap() {
-        sealed.extend(records);
-    }
-    sealed
+async fn send(session: &Session, socket: &TcpStream, data: &[u8]) -> std::io::Result<()> {
+    session.encrypt(&[IoSlice::new(data)])?;
+    session.send_all(socket).await
 }
 
 /// Returns the provider that comes with rustls. Release 0.2.0 uses it.
@@ -85,7 +95,7 @@ async fn a_handshake_with_a_wrong_signature_fails() {
 }
 
 #[tokio::test]
-async fn rustls_understands_the_records_and_key_updates_in_both_roles() {
+async fn the_provider_of_rustls_understands_data_and_key_updates_in_both_roles() {
     for is_client in [true, false] {
         let (mut ours, theirs) = sockets().await;
         let (session, mut theirs): (_, TlsStream<_>) = if is_client {
@@ -100,13 +110,15 @@ async fn rustls_understands_the_records_and_key_updates_in_both_roles() {
             let (session, theirs) = tokio::join!(Session::accept(&mut ours), connecting);
             (session.unwrap(), theirs.unwrap().into())
         };
-        let (mut sealer, (read_half, mut write_half)) = (session.sealer, ours.into_split());
-        let mut read_half = ReadHalf::encrypted(read_half, session.opener, Pool::new(0));
+        let (read_half, write_half) = ours.into_split();
+        let mut read_half = ReadHalf::new(read_half, Some(session.clone()), Pool::new(0));
         for (round, sent) in LENGTHS.map(content).into_iter().enumerate() {
             let mut received = vec![0; sent.len()];
-            let (head, body) = sent.split_at(sent.len().min(40));
-            let records = seal(&mut sealer, head, Body::Bytes(Bytes::copy_from_slice(body))).await;
-            tokio::try_join!(write_half.write_all(&records), theirs.read_exact(&mut received)).unwrap();
+            tokio::try_join!(
+                send(&session, write_half.as_ref(), &sent),
+                theirs.read_exact(&mut received)
+            )
+            .unwrap();
             assert!(received == sent, "{} bytes to rustls", sent.len());
             match &mut theirs {
                 TlsStream::Client(stream) if round % 2 == 0 => stream.get_mut().1.refresh_traffic_keys().unwrap(),
@@ -118,90 +130,109 @@ async fn rustls_understands_the_records_and_key_updates_in_both_roles() {
             tokio::try_join!(sending, read_half.read_exact(&mut received)).unwrap();
             assert!(received == sent, "{} bytes from rustls", sent.len());
         }
-        write_half.write_all(&sealer.close().unwrap()).await.unwrap();
+        session.close();
+        session.send_all(write_half.as_ref()).await.unwrap();
         assert_eq!(theirs.read(&mut [0]).await.unwrap(), 0);
         theirs.shutdown().await.unwrap();
         assert_eq!(read_half.read(&mut [0]).await.unwrap(), 0);
     }
 }
 
-/// Returns the sealer of one end, its socket, and the read half of the other end.
-async fn one_way() -> (Sealer, TcpStream, ReadHalf) {
+/// Returns the sessions and sockets of both ends of a connection.
+async fn connected() -> [(Session, TcpStream); 2] {
     let (mut dialed, mut accepted) = sockets().await;
     let (client, server) = tokio::try_join!(Session::connect(&mut dialed), Session::accept(&mut accepted)).unwrap();
-    assert_eq!(client.binding, server.binding);
-    let read_half = ReadHalf::encrypted(accepted.into_split().0, server.opener, Pool::new(0));
-    (client.sealer, dialed, read_half)
+    assert_eq!(client.binding().unwrap(), server.binding().unwrap());
+    [(client, dialed), (server, accepted)]
 }
 
-/// Sends `records` and returns the data that arrives, and whether the connection ends with an error.
-async fn deliver(records: &[u8], mut socket: TcpStream, mut read_half: ReadHalf) -> (Vec<u8>, bool) {
+#[tokio::test]
+async fn data_that_arrives_with_the_end_of_the_handshake_is_read() {
+    let (mut dialed, mut accepted) = sockets().await;
+    let dialing = async {
+        // Both run on one thread, and nothing waits between the last message of the handshake and the data.
+        let session = Session::connect(&mut dialed).await?;
+        send(&session, &dialed, &content(20_000)).await
+    };
+    let ((), session) = tokio::try_join!(dialing, Session::accept(&mut accepted)).unwrap();
+    drop(dialed);
+    let mut read_half = ReadHalf::new(accepted.into_split().0, Some(session), Pool::new(0));
     let mut received = Vec::new();
-    let sending = async move { socket.write_all(records).await.unwrap() };
-    let ((), ended) = tokio::join!(sending, read_half.read_to_end(&mut received));
-    (received, ended.is_err())
-}
-
-#[tokio::test]
-async fn a_peer_cannot_send_empty_records_without_end() {
-    for (count, expected) in [
-        (IDLE_RECORDS_MAX, (vec![7], false)),
-        (IDLE_RECORDS_MAX + 1, (vec![], true)),
-    ] {
-        let (mut sealer, socket, read_half) = one_way().await;
-        let mut records: Vec<u8> = (0..count).flat_map(|_| sealer.empty_record().unwrap()).collect();
-        records.extend(seal(&mut sealer, &[7], Body::Bytes(Bytes::new())).await);
-        assert_eq!(deliver(&records, socket, read_half).await, expected);
-    }
-}
-
-#[tokio::test]
-async fn a_key_is_replaced_at_its_limit() {
-    let (mut sealer, socket, read_half) = one_way().await;
-    sealer.records_per_key = 3;
-    let (mut records, mut lengths) = (Vec::new(), Vec::new());
-    for number in 0..7 {
-        let sealed = seal(&mut sealer, &[number], Body::Bytes(Bytes::new())).await;
-        lengths.push(sealed.len());
-        records.extend(sealed);
-    }
-    assert_eq!(lengths, [23, 23, 23, 50, 23, 23, 50], "a key update has 27 bytes");
-    assert_eq!(deliver(&records, socket, read_half).await, ((0..7).collect(), false));
+    read_half.read_to_end(&mut received).await.unwrap();
+    assert!(received == content(20_000));
 }
 
 #[tokio::test]
 async fn altered_repeated_or_missing_records_yield_no_data() {
+    /// A record with one byte of data. Its header has five bytes.
     const RECORD: usize = 23;
-    for change in 0..RECORD + 2 {
-        let (mut sealer, socket, read_half) = one_way().await;
-        let mut records = Vec::new();
+    for change in 5..RECORD + 2 {
+        let [(client, mut dialed), (server, mut accepted)] = connected().await;
         for number in 0..20 {
-            records.extend(seal(&mut sealer, &[number], Body::Bytes(Bytes::new())).await);
+            send(&client, &dialed, &[number]).await.unwrap();
         }
+        // The test takes the records from the socket, and sends them again.
+        let mut records = vec![0; 20 * RECORD];
+        accepted.read_exact(&mut records).await.unwrap();
         match change.checked_sub(RECORD) {
             None => records[RECORD + change] ^= 1,
             Some(0) => records.copy_within(..RECORD, RECORD),
             Some(_) => drop(records.drain(RECORD..2 * RECORD)),
         }
-        let (received, has_failed) = deliver(&records, socket, read_half).await;
+        dialed.write_all(&records).await.unwrap();
+        drop(dialed);
+        let mut read_half = ReadHalf::new(accepted.into_split().0, Some(server), Pool::new(0));
+        let mut received = Vec::new();
+        let ended = read_half.read_to_end(&mut received).await;
         assert!(
-            has_failed && [0].starts_with(&received),
+            ended.is_err() && [0].starts_with(&received),
             "change {change}: {received:?}"
         );
     }
 }
 
 #[tokio::test]
-async fn a_file_arrives_whether_or_not_it_is_cached() {
-    let (sent, mut file) = (content(500_000), tempfile::tempfile().unwrap());
+async fn payloads_and_files_arrive_whether_or_not_they_are_cached() {
+    let (sent, mut file) = (Bytes::from(content(800_000)), tempfile::tempfile().unwrap());
     file.write_all(&sent).unwrap();
     file.sync_all().unwrap();
     let file = Arc::new(file);
     for evicted_from in [1 << 30, 1 << 18, 0] {
         rustix::fs::fadvise(&file, evicted_from, None, rustix::fs::Advice::DontNeed).unwrap();
-        let (mut sealer, socket, read_half) = one_way().await;
-        let (file, offset, len) = (Arc::clone(&file), 100, 400_000);
-        let records = seal(&mut sealer, &sent[..100], Body::File { file, offset, len }).await;
-        assert!(deliver(&records, socket, read_half).await == (sent[..400_100].to_vec(), false));
+        let [(client, dialed), (server, accepted)] = connected().await;
+        let (queue, frames) = mpsc::channel(2 * LENGTHS.len());
+        let mut expected = Vec::new();
+        for len in LENGTHS.into_iter().rev() {
+            let (kind, payload) = (Kind::DataResponse, sent.slice(100..100 + len));
+            expected.extend([payload.clone(), payload.clone()]);
+            let from_file = Outgoing::File {
+                kind,
+                stream: 1,
+                message: vec![7],
+                file: Arc::clone(&file),
+                offset: 100,
+                len,
+            };
+            let from_memory = Outgoing::Frame {
+                kind,
+                stream: 1,
+                message: vec![7],
+                payload,
+            };
+            queue.try_send(from_file).unwrap();
+            queue.try_send(from_memory).unwrap();
+        }
+        drop(queue);
+        let write_half = WriteHalf {
+            socket: dialed.into_split().1,
+            session: Some(client),
+            pool: Pool::new(0),
+        };
+        let (read_half, _write_half) = accepted.into_split();
+        let (read_half, mut received) = (ReadHalf::new(read_half, Some(server), Pool::new(0)), Vec::new());
+        let reading = read_frames(read_half, FrameLimits::FULL, |frame| received.push(frame.payload));
+        let (written, read) = tokio::join!(write_all(write_half, frames), reading);
+        assert!(written.is_ok() && read.is_ok(), "{written:?}, {read:?}");
+        assert!(received == expected, "evicted from {evicted_from}");
     }
 }

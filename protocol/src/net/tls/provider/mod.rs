@@ -21,14 +21,15 @@ static SUITE: Tls13CipherSuite = Tls13CipherSuite {
     common: CipherSuiteCommon {
         suite: CipherSuite::TLS13_AES_128_GCM_SHA256,
         hash_provider: &hash::Sha256,
-        confidentiality_limit: super::records::RECORDS_PER_KEY,
+        // rustls replaces a key after so many records. RFC 8446, section 5.5, allows 2^24.5.
+        confidentiality_limit: 1 << 23,
     },
     hkdf_provider: &HkdfUsingHmac(&hash::Sha256),
     aead_alg: &cipher::Aes128Gcm,
     quic: None,
 };
 
-/// Returns the algorithms. [`super::records`] implements this cipher suite and no other.
+/// Returns the algorithms.
 pub(super) fn algorithms() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider {
         cipher_suites: vec![SupportedCipherSuite::Tls13(&SUITE)],
