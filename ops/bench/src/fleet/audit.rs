@@ -85,8 +85,7 @@ pub(super) async fn warm_up(cluster: &Cluster) -> Result<()> {
     wait_until_settled(cluster).await
 }
 
-/// Waits until every chunk has exactly three replicas, and the masters are making no more. A server must not be killed earlier:
-/// the masters may have just decided to drop a surplus replica, which the check would then take for a needed one.
+/// Waits until every chunk has exactly three replicas, and the masters are making no more.
 pub(super) async fn wait_until_settled(cluster: &Cluster) -> Result<()> {
     let began = Instant::now();
     let is_whole = || cluster.simulator.ledger.lock().with_fewer_than(3) == 0;

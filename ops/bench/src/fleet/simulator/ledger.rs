@@ -75,6 +75,11 @@ impl Ledger {
         (entry.is_known && !entry.is_disposable && worth < WANTED).then_some(worth)
     }
 
+    /// Returns whether a chunk that must be kept has too little readable data.
+    pub(super) fn is_short(&self, counter: u64) -> bool {
+        self.shortage(counter).is_some()
+    }
+
     fn entry_mut(&mut self, counter: u64) -> &mut Entry {
         let at = counter as usize;
         self.entries.resize(self.entries.len().max(at + 1), Entry::default());
@@ -126,7 +131,7 @@ impl Ledger {
         });
     }
 
-    /// Records that a living server has dropped a copy that the masters had given up before they heard that it was finished.
+    /// Records that a living server has dropped a copy that the masters may have given up before they heard that it was finished.
     pub(super) fn abandoned(&mut self, counter: u64) {
         self.change(counter, |entry| {
             entry.has_changed = true;
@@ -135,12 +140,19 @@ impl Ledger {
         });
     }
 
-    /// Records that a living server has dropped a replica that the masters had counted.
-    pub(super) fn dropped(&mut self, counter: u64) {
+    /// Records that a living server has dropped a replica that the masters had counted. If `is_death_recent`, the masters
+    /// could not know better than to count the replicas of dead servers too.
+    pub(super) fn dropped(&mut self, counter: u64, is_death_recent: bool) {
         self.abandoned(counter);
         let entry = self.entry(counter);
-        let is_spare_shard = matches!(entry.role, Role::Shard(_)) && entry.readable > 0;
-        if self.shortage(counter).is_some() && !is_spare_shard {
+        let counted = if is_death_recent { entry.stored } else { entry.readable };
+        let was_surplus = counted
+            >= if matches!(entry.role, Role::Shard(_)) {
+                1
+            } else {
+                WANTED
+            };
+        if self.is_short(counter) && !was_surplus {
             self.wrongly_dropped.get_or_insert_with(|| chunk_id(counter));
         }
     }
@@ -207,12 +219,12 @@ mod tests {
     fn only_a_surplus_or_disposable_replica_may_be_dropped() {
         let mut ledger = with_replicas(4);
         assert!(ledger.has_surplus());
-        ledger.dropped(7);
+        ledger.dropped(7, false);
         assert!(!ledger.has_surplus());
         assert_eq!((ledger.wrongly_dropped, ledger.with_fewer_than(3)), (None, 0));
         ledger.add(7, true);
         ledger.lost(7);
-        ledger.dropped(7);
+        ledger.dropped(7, false);
         assert_eq!(
             (ledger.wrongly_dropped, ledger.stored(chunk_id(7))),
             (Some(chunk_id(7)), 3)
@@ -220,8 +232,18 @@ mod tests {
         assert_eq!((ledger.with_fewer_than(3), ledger.with_fewer_than(2)), (1, 0));
         let mut ledger = with_replicas(3);
         ledger.mark_disposable(7);
-        ledger.dropped(7);
+        ledger.dropped(7, false);
         assert_eq!((ledger.wrongly_dropped, ledger.with_fewer_than(3)), (None, 0));
+    }
+
+    #[test]
+    fn a_recent_death_excuses_only_the_drop_of_a_replica_that_was_surplus() {
+        let mut ledger = with_replicas(4);
+        ledger.lost(7);
+        ledger.dropped(7, true);
+        assert_eq!(ledger.wrongly_dropped, None);
+        ledger.dropped(7, true);
+        assert_eq!(ledger.wrongly_dropped, Some(chunk_id(7)));
     }
 
     #[test]
@@ -230,7 +252,7 @@ mod tests {
             let mut ledger = with_replicas(3);
             ledger.add_stripe(7, 10);
             (10..10 + shards).for_each(|shard| ledger.add(shard, true));
-            (0..3).for_each(|_| ledger.dropped(7));
+            (0..3).for_each(|_| ledger.dropped(7, false));
             ledger
         };
         assert_eq!(with_shards(5).wrongly_dropped, Some(chunk_id(7)));
@@ -238,7 +260,7 @@ mod tests {
         assert_eq!((ledger.wrongly_dropped, ledger.with_fewer_than(3)), (None, 0));
         ledger.lost(10);
         assert_eq!((ledger.with_fewer_than(3), ledger.with_fewer_than(2)), (1, 0));
-        ledger.dropped(11);
+        ledger.dropped(11, false);
         assert_eq!(
             (ledger.wrongly_dropped, ledger.with_fewer_than(2)),
             (Some(chunk_id(11)), 1)

@@ -66,6 +66,7 @@ impl Simulator {
             profile: options.profile,
             is_quiet: false.into(),
             refusals: Mutex::default(),
+            last_death: Mutex::default(),
             registered: Default::default(),
             ledger: Mutex::default(),
             progress: Mutex::default(),
@@ -108,6 +109,7 @@ impl Simulator {
 
     /// Kills the servers at the positions for which `dies` returns true. They keep their replicas, which cannot be read.
     pub(super) fn kill(&self, dies: impl Fn(usize) -> bool) {
+        *self.last_death.lock() = Some(tokio::time::Instant::now());
         for (_, server) in self.all().iter().enumerate().filter(|(at, _)| dies(*at)) {
             let state = server.state.lock();
             server.is_dead.send_replace(true);

@@ -1,6 +1,6 @@
 //! The state of one simulated chunkserver, and the model of its disks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use gabion_protocol::messages::master::{DiskInfo, DiskState, Load, OrderResult};
@@ -84,8 +84,9 @@ pub(super) struct State {
     pub(super) transfers: BTreeMap<ReplicaId, Transfer>,
     /// Results that no leader has confirmed yet.
     pub(super) done: Vec<OrderResult>,
-    /// Results that a leader has confirmed without any orders. A busy one sends the drops of abandoned copies only afterwards.
-    pub(super) just_confirmed: Vec<OrderResult>,
+    /// The replicas that it has made for chunks that had too few. A leader may give up such a copy and drop it at any later time,
+    /// and a server cannot know whether the masters ever counted it.
+    pub(super) repairs: BTreeSet<ReplicaId>,
     /// Until when its disks are busy with the copies that have begun.
     busy_until: Instant,
     /// Bytes of the replicas that it has stored since its start.
@@ -104,7 +105,7 @@ impl State {
             epoch: Epoch::default(),
             transfers: BTreeMap::new(),
             done: Vec::new(),
-            just_confirmed: Vec::new(),
+            repairs: BTreeSet::new(),
             busy_until: Instant::now(),
             written_bytes: 0,
             has_reported: false,
@@ -123,7 +124,7 @@ impl State {
     /// Returns whether a replica is being made, or was made and no leader has confirmed that yet.
     pub(super) fn is_making(&self, wanted: ReplicaId) -> bool {
         let is_made = |result: &OrderResult| matches!(*result, OrderResult::Replicated { chunk, replica, .. } if (chunk, replica) == wanted);
-        self.transfers.contains_key(&wanted) || self.done.iter().chain(&self.just_confirmed).any(is_made)
+        self.transfers.contains_key(&wanted) || self.done.iter().any(is_made)
     }
 
     pub(super) fn load(&self, chunk_bytes: u64) -> Load {

@@ -241,7 +241,6 @@ impl Session<'_> {
             let mut progress = self.shared.progress.lock();
             progress.epoch = progress.epoch.max(epoch);
         }
-        let may_lack_orders = orders.is_empty() && !reported.is_empty();
         for order in orders {
             let stripe = match Shared::shard_to_decode(self.server, &order).map(|shard| stripes.take(shard)) {
                 Some(Some(stripe)) => stripe,
@@ -254,10 +253,6 @@ impl Session<'_> {
         // Only now, because the drop of an abandoned copy may come with the answer to its report.
         let mut state = self.server.state.lock();
         state.done.retain(|result| !reported.contains(result));
-        match may_lack_orders {
-            true => state.just_confirmed.extend(reported),
-            false => state.just_confirmed.clear(),
-        }
         Ok(true)
     }
 

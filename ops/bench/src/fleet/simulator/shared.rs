@@ -19,6 +19,10 @@ use super::ledger::Ledger;
 use super::server::{Server, State, Transfer};
 use crate::fleet::options::Profile;
 
+/// For so long after a server has died, drop orders may arrive that the masters decided while they still had reason to count on it.
+/// Repair begins later, after `timing.lost`.
+const DEATH_UNNOTICED: Duration = Duration::from_secs(10);
+
 /// What the simulated chunkservers have done since their start.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::fleet) struct Progress {
@@ -47,6 +51,8 @@ pub(in crate::fleet) struct Shared {
     pub(in crate::fleet) is_quiet: AtomicBool,
     /// When each master last refused a connection.
     pub(super) refusals: Mutex<BTreeMap<String, Instant>>,
+    /// When a server was last killed.
+    pub(super) last_death: Mutex<Option<Instant>>,
     pub(super) registered: RwLock<BTreeMap<ServerId, Arc<Server>>>,
     pub(in crate::fleet) ledger: Mutex<Ledger>,
     pub(in crate::fleet) progress: Mutex<Progress>,
@@ -77,6 +83,9 @@ impl Shared {
             .partition(|(_, transfer)| transfer.ends <= now);
         state.transfers = running;
         for ((chunk, replica), Transfer { length, crc, .. }) in ended {
+            if self.ledger.lock().is_short(chunk.counter) {
+                state.repairs.insert((chunk, replica));
+            }
             self.store(server, state, chunk, replica);
             self.progress.lock().made += 1;
             state.done.push(OrderResult::Replicated {
@@ -104,11 +113,13 @@ impl Shared {
                     return;
                 }
                 let is_unfinished = state.is_making((chunk, replica));
+                let is_repair = state.repairs.remove(&(chunk, replica));
+                let is_death_recent = self.last_death.lock().is_some_and(|at| at.elapsed() < DEATH_UNNOTICED);
                 self.progress.lock().abandoned += u64::from(is_unfinished);
                 state.transfers.remove(&(chunk, replica));
                 match state.replicas.remove(chunk, replica) {
-                    true if is_unfinished => self.ledger.lock().abandoned(chunk.counter),
-                    true => self.ledger.lock().dropped(chunk.counter),
+                    true if is_unfinished || is_repair => self.ledger.lock().abandoned(chunk.counter),
+                    true => self.ledger.lock().dropped(chunk.counter, is_death_recent),
                     false => {}
                 }
                 state.done.push(OrderResult::Dropped { chunk, replica });
