@@ -3,92 +3,56 @@
 //! Checked once, at start: [`Config::check`] refuses what could only fail later, and says which key is wrong.
 
 use std::net::{IpAddr, ToSocketAddrs as _};
-use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use gabion_protocol::config::{self, ConfigError, Override, Size, Span};
 use gabion_protocol::http_port;
 use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role};
 use gabion_status::HttpSettings;
-use serde::{Deserialize, Serialize};
 
 use crate::storage;
 
 /// The prefix of environment variables that change settings.
 pub const ENVIRONMENT_PREFIX: &str = "GABION_CHUNKSERVER";
 
-/// A chunkserver's settings.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Config {
-    /// Its name, which its key was issued for.
-    pub name: String,
-    /// Its directories, one per disk.
-    pub dirs: Vec<PathBuf>,
-    /// Whether several of its directories may be on one file system without a warning.
-    #[serde(default)]
-    pub allow_shared_disks: bool,
-    /// Its key.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub key_file: Option<PathBuf>,
-    /// Runs without a key, on loopback only.
-    #[serde(default)]
-    pub insecure: bool,
-    /// Where it listens, `host:port`.
-    pub listen: String,
-    /// Where others reach it; `listen` if not said.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub advertise: Option<String>,
-    /// Where it answers HTTP, `host:port`; empty for nowhere. By default on loopback, see [`http_port`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub http: Option<String>,
-    /// The token that HTTP clients must send.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub http_token_file: Option<PathBuf>,
-    /// The certificate chain with which the HTTP port serves HTTPS.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub http_certificate: Option<PathBuf>,
-    /// The private key of that certificate.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub http_private_key: Option<PathBuf>,
-    /// Client addresses of the masters.
-    pub masters: Vec<String>,
-    /// Servers of one rack fail together.
-    #[serde(default)]
-    pub rack: String,
-    /// Bytes kept free on each disk: writes are refused before they are touched. If not said, 1 GiB or a twentieth of
-    /// the disk, whichever is less.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reserve: Option<Size>,
-    /// The most connections of clients that it accepts. By default this follows the machine's memory.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub client_connections: Option<NonZeroU32>,
-    /// Whether chunks are written past the page cache where the file system lets us.
-    #[serde(default = "default_direct_io")]
-    pub direct_io: bool,
-    /// Bytes of packets in memory for all write streams together. See [`Self::write_memory`] for the default.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub write_memory: Option<Size>,
-    /// Within this time every replica is re-read from its disk and compared with its checksums.
-    #[serde(default = "default_scrub_period")]
-    pub scrub_period: Span,
-    /// Bytes per second that are read for that from each disk at most.
-    #[serde(default = "default_scrub_rate")]
-    pub scrub_rate: Size,
-}
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-fn default_direct_io() -> bool {
-    true
-}
-
-/// Latent errors are found while the other replicas are still there, and a disk of 4 TB is read at 4 MB/s.
-fn default_scrub_period() -> Span {
-    Span::from_millis(14 * 24 * 3600 * 1000)
-}
-
-/// A fifth of what a spinning disk reads.
-fn default_scrub_rate() -> Size {
-    Size(32 << 20)
+gabion_protocol::settings! {
+    /// A chunkserver's settings.
+    pub struct Config for a server {
+        /// The chunkserver's name. It must match the name that its key was issued for.
+        name: String,
+        /// The data directories, one per disk.
+        dirs: Vec<PathBuf>,
+        /// Do not warn if several directories in `dirs` are on the same file system. Each file system's space is counted only once,
+        /// regardless of this setting.
+        allow_shared_disks: bool = false,
+        /// The `host:port` on which the chunkserver listens.
+        listen: String,
+        /// The address that clients and other servers use to reach this chunkserver.
+        advertise: Option<String> = None => otherwise("same as `listen`"),
+        /// The client addresses of the masters.
+        masters: Vec<String>,
+        /// The name of the chunkserver's rack or other failure domain. The replicas of a chunk are placed in at least two racks
+        /// whenever two have room. Names must match exactly, including letter case and spaces. All servers without a name count as
+        /// one rack.
+        rack: String = String::new(),
+        /// Space on each disk that is never used for chunks. Half of it, up to 128 MiB, is held in a reserve file, so that deletions
+        /// still work if another program fills the disk.
+        reserve: Option<Size> = None => otherwise("1 GiB, or 5 % of the disk if that is less"),
+        /// Bypass the page cache when writing, if the file system allows that.
+        direct_io: bool = true,
+        /// The memory for buffering data that has not been written to disk yet.
+        write_memory: Option<Size> = None
+            => otherwise("32 MiB for each disk, up to an eighth of the memory, but at least 64 MiB")
+                .within(Size(4 << 20), Size(16 << 30)),
+        // Latent errors are then found while the other replicas still exist, and a disk of 4 TB is read at 4 MB/s.
+        /// How often each replica is scrubbed, that is, read from disk and verified against its checksums.
+        scrub_period: Span = Span::from_millis(14 * DAY_MS) => within(Span::from_millis(1_000), Span::from_millis(400 * DAY_MS)),
+        // This is a fifth of what a spinning disk can read.
+        /// The maximum number of bytes per second that the scrub reads from each disk.
+        scrub_rate: Size = Size(32 << 20) => within(Size(64 << 10), Size(16 << 30)),
+    }
 }
 
 /// Returns 32 MiB for each of the `disks`, but at least 64 MiB, and at most an eighth of the machine's `memory_bytes`.
@@ -234,16 +198,8 @@ impl Config {
             (None, true) | (Some(_), false) => {}
         }
         self.check_addresses()?;
-        if !(4 << 20..=16 << 30).contains(&self.write_memory().0) {
-            return wrong("write_memory", "must be between 4MiB and 16GiB");
-        }
-        if !(1_000..=400 * 24 * 3600 * 1000).contains(&self.scrub_period.millis()) {
-            return wrong("scrub_period", "must be between 1s and 400d");
-        }
-        if !(64 << 10..=16 << 30).contains(&self.scrub_rate.0) {
-            return wrong("scrub_rate", "must be between 64KiB and 16GiB (per second)");
-        }
-        Ok(())
+        let ranges = self.check_each_range();
+        ranges.or_else(|error| wrong(error.key, format!("must be {}, but is {}", error.range, error.value)))
     }
 
     /// Returns a warning if the advertised address is a loopback address although a master seems to be on another machine.
@@ -342,27 +298,9 @@ mod tests {
     use super::*;
 
     fn config() -> Config {
-        Config {
-            name: "c1".into(),
-            dirs: vec!["/d".into()],
-            allow_shared_disks: false,
-            key_file: None,
-            insecure: true,
-            listen: "127.0.0.1:7201".into(),
-            advertise: None,
-            http: None,
-            http_token_file: None,
-            http_certificate: None,
-            http_private_key: None,
-            masters: vec!["127.0.0.1:7001".into()],
-            rack: String::new(),
-            reserve: None,
-            client_connections: None,
-            direct_io: true,
-            write_memory: None,
-            scrub_period: default_scrub_period(),
-            scrub_rate: default_scrub_rate(),
-        }
+        let text =
+            "name = 'c1'\ndirs = ['/d']\ninsecure = true\nlisten = '127.0.0.1:7201'\nmasters = ['127.0.0.1:7001']";
+        toml::from_str(text).unwrap()
     }
 
     #[test]

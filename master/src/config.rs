@@ -7,7 +7,6 @@ mod check;
 mod tables;
 
 use std::collections::BTreeSet;
-use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use gabion_protocol::config::{self, ConfigError, Override, Size};
@@ -20,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use gabion_raft::root_keys::{RootFiles, RootsError};
 
 pub use check::CheckError;
+pub(crate) use check::involves;
 pub use tables::{
     BalanceSettings, ClusterSettings, HealthSettings, InventorySettings, MemorySettings, RaftSettings, RepairSettings,
     Timing,
@@ -31,85 +31,47 @@ pub const ENVIRONMENT_PREFIX: &str = "GABION_MASTER";
 /// The variable that names the configuration file, if no flag does.
 pub const FILE_VARIABLE: &str = "GABION_MASTER_CONFIG_FILE";
 
-/// A master's settings.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Config {
-    /// This master's id: never used before, never used again after its directory is lost.
-    pub id: u64,
-    /// Its directory, its own alone.
-    pub dir: PathBuf,
-    /// The root key; only masters hold it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub key_file: Option<PathBuf>,
-    /// The root key that is being replaced. It is accepted until an operator retires it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub previous_key_file: Option<PathBuf>,
-    /// Runs without a key, on loopback only.
-    #[serde(default)]
-    pub insecure: bool,
-    /// Where it listens to masters, `host:port`.
-    pub raft_listen: String,
-    /// Where masters reach it; by default what the member list says, else `raft_listen`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub raft_advertise: Option<String>,
-    /// Where it listens to everyone else, `host:port`.
-    pub client_listen: String,
-    /// Where everyone else reaches it; by default what the member list says, else `client_listen`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub client_advertise: Option<String>,
-    /// Where it answers HTTP, `host:port`; empty for nowhere. By default on loopback, see [`http_port`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub http: Option<String>,
-    /// The token that HTTP clients must send.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub http_token_file: Option<PathBuf>,
-    /// The certificate chain with which the HTTP port serves HTTPS.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub http_certificate: Option<PathBuf>,
-    /// The private key of that certificate.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub http_private_key: Option<PathBuf>,
-    /// Space on its disk that is kept for the way out of a full one; by default 256 MiB, or an eighth of the disk if that
-    /// is less.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reserve: Option<Size>,
-    /// The most connections of clients that it accepts. By default this follows the machine's memory.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub client_connections: Option<NonZeroU32>,
-    /// Whether this is a new master that waits to be added to a running cluster.
-    #[serde(default)]
-    pub join: bool,
-    /// What the cluster is created with. Afterwards, only an operator's command changes these values.
-    #[serde(default)]
-    pub cluster: ClusterSettings,
-    /// Periods.
-    #[serde(default)]
-    pub timing: Timing,
-    /// The log.
-    #[serde(default)]
-    pub raft: RaftSettings,
-    /// Making lost replicas anew.
-    #[serde(default)]
-    pub repair: RepairSettings,
-    /// Moving replicas from full chunkservers to emptier ones.
-    #[serde(default)]
-    pub balance: BalanceSettings,
-    /// Comparing what chunkservers hold with what the masters know.
-    #[serde(default)]
-    pub inventory: InventorySettings,
-    /// When the health checks find something.
-    #[serde(default)]
-    pub health: HealthSettings,
-    /// Memory of RocksDB.
-    #[serde(default)]
-    pub memory: MemorySettings,
-    /// The masters a new cluster begins with. Afterwards, the list only says where to look for the other masters.
-    #[serde(default)]
-    pub members: Vec<Member>,
-    /// The keys in tables that the file, the environment or a flag gives a value, even if that is the default.
-    #[serde(skip)]
-    pub given: BTreeSet<String>,
+gabion_protocol::settings! {
+    /// A master's settings.
+    pub struct Config for a server {
+        /// The master's id in the Raft group. You cannot reuse the id of a master that was removed or has lost its directory.
+        id: u64,
+        /// The directory in which the master stores its Raft log and metadata.
+        dir: PathBuf,
+        /// The `host:port` on which the master listens for other masters.
+        raft_listen: String,
+        /// The address that other masters use to reach this master.
+        raft_advertise: Option<String> = None => otherwise("its address in `members`, or else `raft_listen`"),
+        /// The `host:port` on which the master listens for clients and chunkservers.
+        client_listen: String,
+        /// The address that clients and chunkservers use to reach this master.
+        client_advertise: Option<String> = None => otherwise("its address in `members`, or else `client_listen`"),
+        /// The initial masters of a new cluster. Add one `[[members]]` table for each master, with its `id`, `raft` address and
+        /// `client` address. Once the cluster exists, the list is only used to find masters that have new addresses, and for the
+        /// finding `TOO_FEW_MASTERS`.
+        members: Vec<Member> = Vec::new(),
+        /// Start with an empty directory and wait to be added to an existing cluster.
+        join: bool = false,
+        /// Disk space that the master reserves so that it can recover from a full disk. `0` disables the reserve.
+        reserve: Option<Size> = None => otherwise("256 MiB, or an eighth of the disk if that is less"),
+        /// The file with the old root key, while you replace the root key. It is accepted until you retire it.
+        previous_key_file: Option<PathBuf> = None,
+    }
+    tables {
+        cluster: ClusterSettings,
+        timing: Timing,
+        raft: RaftSettings,
+        repair: RepairSettings,
+        balance: BalanceSettings,
+        inventory: InventorySettings,
+        health: HealthSettings,
+        memory: MemorySettings,
+    }
+    other {
+        /// The keys in tables to which the file, the environment or a flag gives a value, even if that is the default. They are
+        /// only reported, and never change what the master does.
+        given: BTreeSet<String>,
+    }
 }
 
 /// A master of the static list.
@@ -123,6 +85,7 @@ pub struct Member {
     /// Where everyone else reaches it.
     pub client: String,
 }
+
 /// Why a master cannot start with these settings.
 #[derive(Debug, thiserror::Error)]
 pub enum SettingsError {
@@ -204,33 +167,6 @@ impl Config {
     pub fn client_address(&self) -> &str {
         let listed = self.listed().map(|member| &member.client);
         self.client_advertise.as_ref().or(listed).unwrap_or(&self.client_listen)
-    }
-
-    /// Returns whether the repair budget of each chunkserver grows with its disks. Budgets that are set never change.
-    pub(crate) fn repair_follows_disks(&self) -> bool {
-        let (repair, default) = (&self.repair, RepairSettings::default());
-        let is_given = self.given.contains("repair.source") || self.given.contains("repair.target");
-        !is_given && (repair.source, repair.target) == (default.source, default.target)
-    }
-
-    /// Returns the repair budget of the whole cluster. Unless it is set, a large cluster is limited only by its servers' budgets.
-    pub(crate) fn repair_budget(&self, is_large: bool) -> u64 {
-        let is_set = self.given.contains("repair.cluster") || self.repair.cluster != RepairSettings::default().cluster;
-        if is_large && !is_set {
-            u64::MAX
-        } else {
-            self.repair.cluster.0
-        }
-    }
-
-    /// Returns the size up to which the block cache grows on a machine with `memory_bytes`. A size that is set never changes.
-    pub(crate) fn cache_max(&self, memory_bytes: u64) -> Size {
-        let is_set = self.given.contains("memory.cache") || self.memory.cache != MemorySettings::default().cache;
-        if is_set {
-            self.memory.cache
-        } else {
-            Size(memory_bytes / 4)
-        }
     }
 
     /// Returns the settings with which a new cluster begins.

@@ -57,7 +57,7 @@ fn what_is_printed_can_be_read_again() {
 }
 
 #[test]
-fn who_chooses_how_many_entries_stay_gets_no_more() {
+fn a_changed_keep_log_disables_retention_by_size() {
     let bytes = |flags: &[&str]| load(EXAMPLE, flags).unwrap().raft.keep_bytes();
     assert_eq!(bytes(&[]), None);
     assert_eq!(bytes(&["raft.keep_log=20000"]), None, "as it is printed");
@@ -67,27 +67,23 @@ fn who_chooses_how_many_entries_stay_gets_no_more() {
 
 #[test]
 fn the_cache_grows_only_if_its_size_is_not_set() {
-    let mut config = load(EXAMPLE, &[]).unwrap();
-    assert_eq!(config.cache_max(16 << 30).0, 4 << 30);
-    config.given.insert("memory.cache".to_owned());
-    assert_eq!(config.cache_max(16 << 30).0, 32 << 20);
+    let cache_max = |flags: &[&str]| load(EXAMPLE, flags).unwrap().memory.cache_max(16 << 30).0;
+    assert_eq!([cache_max(&[]), cache_max(&["memory.cache=auto"])], [4 << 30; 2]);
+    assert_eq!(cache_max(&["memory.cache=32MiB"]), 32 << 20);
 }
 
 #[test]
 fn repair_budgets_follow_the_cluster_only_if_they_are_not_set() {
-    let mut config = load(EXAMPLE, &[]).unwrap();
+    let repair = load(EXAMPLE, &[]).unwrap().repair;
     assert_eq!(
-        [false, true].map(|is_large| config.repair_budget(is_large)),
+        [false, true].map(|is_large| repair.cluster_budget(is_large)),
         [8 << 30, u64::MAX]
     );
-    assert!(config.repair_follows_disks());
-    config
-        .given
-        .extend(["repair.cluster", "repair.target"].map(str::to_owned));
-    assert_eq!(
-        (config.repair_budget(true), config.repair_follows_disks()),
-        (8 << 30, false)
-    );
+    assert!(repair.follows_disks());
+    let repair = load(EXAMPLE, &["repair.cluster=8GiB", "repair.target=128MiB"])
+        .unwrap()
+        .repair;
+    assert_eq!((repair.cluster_budget(true), repair.follows_disks()), (8 << 30, false));
 }
 
 #[test]

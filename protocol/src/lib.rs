@@ -61,6 +61,8 @@ pub use features::Feature;
 #[cfg(feature = "https")]
 #[doc(hidden)]
 pub use host::https;
+#[doc(hidden)]
+pub use host::settings;
 pub use host::{
     config, durable, http_port, machine, mounts, output, process, reserve, service, setup, text_file, wal_tail,
 };

@@ -2,17 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
-use std::time::Duration;
 
-use gabion_protocol::config::{Size, Span};
+use gabion_protocol::config::Size;
 use gabion_protocol::limits;
+use gabion_protocol::settings::OutOfRange;
 
 use super::Config;
-use gabion_raft::Timings;
-use gabion_state::{LEVEL_FIRST, LEVEL_KNOWN};
-
-/// Lowest value of `timing.suspect` and `timing.lost`, in milliseconds.
-const SILENCE_MS_MIN: u64 = 1_100;
 
 /// A setting that cannot be.
 #[derive(Debug, thiserror::Error)]
@@ -103,15 +98,8 @@ pub enum CheckError {
         own: String,
     },
     /// Out of range.
-    #[error("{key} = {value} is out of range: it must be {range}")]
-    Range {
-        /// Which setting.
-        key: &'static str,
-        /// Its value.
-        value: String,
-        /// What is possible.
-        range: String,
-    },
+    #[error(transparent)]
+    Range(#[from] OutOfRange),
 }
 
 impl Config {
@@ -126,7 +114,7 @@ impl Config {
         self.check_key()?;
         self.check_members()?;
         self.check_addresses()?;
-        self.check_ranges()
+        Ok(self.check_ranges()?)
     }
 
     fn check_key(&self) -> Result<(), CheckError> {
@@ -210,78 +198,32 @@ impl Config {
     }
 
     /// Checks the settings in the tables: the range of each, and their relations.
-    pub(crate) fn check_ranges(&self) -> Result<(), CheckError> {
-        let (replicas, size) = (self.cluster.replicas, self.cluster.chunk_size);
-        within("cluster.replicas", replicas, 1, limits::REPLICAS_MAX)?;
+    pub(crate) fn check_ranges(&self) -> Result<(), OutOfRange> {
+        let (size, block) = (self.cluster.chunk_size, Size(limits::BLOCK_BYTES as u64));
         let (min, max) = (Size(limits::CHUNK_BYTES_MIN), Size(limits::CHUNK_BYTES_MAX));
-        let block = Size(limits::BLOCK_BYTES as u64);
-        if !(min.0..=max.0).contains(&size.0) || !size.0.is_multiple_of(block.0) {
+        if !(min..=max).contains(&size) || !size.0.is_multiple_of(block.0) {
             let range = format!("a multiple of {block} from {min} to {max}");
             return out_of_range("cluster.chunk_size", &size, &range);
         }
-        if let Some(level) = self.cluster.level {
-            within("cluster.level", level, LEVEL_FIRST, LEVEL_KNOWN)?;
-        }
+        self.check_each_range()?;
         let timing = &self.timing;
-        // A valid timing.suspect is the larger of the two lower bounds of timing.lost, so it is reported first.
-        if timing.lost < timing.suspect && timing.suspect.millis() >= SILENCE_MS_MIN {
+        if timing.lost < timing.suspect {
             let range = format!("at least timing.suspect, which is {}", timing.suspect);
             return out_of_range("timing.lost", &timing.lost, &range);
-        }
-        for (key, span, least) in [
-            ("timing.suspect", timing.suspect, SILENCE_MS_MIN),
-            ("timing.lost", timing.lost, SILENCE_MS_MIN),
-            ("timing.token", timing.token, 1_000),
-            ("timing.upload_lease", timing.upload_lease, 1_000),
-            ("timing.session", timing.session, 1_000),
-            ("timing.tick", timing.tick, 100),
-            ("repair.urgent", self.repair.urgent, 500),
-            ("inventory.keep_unknown", self.inventory.keep_unknown, 1_000),
-            ("inventory.quiet", self.inventory.quiet, 500),
-            ("health.scrub_age", self.health.scrub_age, 1_000),
-            ("health.grace_max", self.health.grace_max, 1_000),
-        ] {
-            if span.millis() < least {
-                return out_of_range(key, &span, &format!("at least {}", Span::from_millis(least)));
-            }
-        }
-        if timing.tick.0 > Duration::from_secs(10) {
-            return out_of_range("timing.tick", &timing.tick, "at most 10s");
-        }
-        let (shortest, longest) = (Span(Timings::SHORTEST), Span(Timings::LONGEST));
-        within("raft.heartbeat", self.raft.heartbeat, shortest, longest)?;
-        let repair = &self.repair;
-        for (key, size) in [
-            ("repair.source", repair.source),
-            ("repair.target", repair.target),
-            ("repair.cluster", repair.cluster),
-            ("balance.budget", self.balance.budget),
-        ] {
-            if size.0 == 0 {
-                return out_of_range(key, &size, "at least 1");
-            }
-        }
-        within("balance.threshold", self.balance.threshold, 1, 50)?;
-        within("health.free_percent", self.health.free_percent, 0, 100)?;
-        if self.raft.snapshot_every == 0 {
-            return out_of_range("raft.snapshot_every", &self.raft.snapshot_every, "at least 1");
         }
         Ok(())
     }
 }
 
-/// Refuses the setting `key` unless its `value` is from `least` to `most`.
-fn within<T: PartialOrd + Display>(key: &'static str, value: T, least: T, most: T) -> Result<(), CheckError> {
-    if value < least || value > most {
-        return out_of_range(key, &value, &format!("from {least} to {most}"));
-    }
-    Ok(())
+/// Returns whether the setting `key` has a part in `error`, which [`Config::check_ranges`] has returned.
+pub(crate) fn involves(error: &OutOfRange, key: &str) -> bool {
+    error.key == key || (error.key, key) == ("timing.lost", "timing.suspect")
 }
 
 /// Refuses the `value` of the setting `key`; `range` says what is possible.
-fn out_of_range(key: &'static str, value: &dyn Display, range: &str) -> Result<(), CheckError> {
+fn out_of_range(key: &'static str, value: &dyn Display, range: &str) -> Result<(), OutOfRange> {
     let (value, range) = (value.to_string(), range.to_owned());
-    Err(CheckError::Range { key, value, range })
+    Err(OutOfRange { key, value, range })
 }
 
 fn host(address: &str) -> Option<&str> {

@@ -1,214 +1,219 @@
-//! The tables of a master's configuration, and what holds where they say nothing.
+//! The tables of a master's configuration. [`mod@gabion_protocol::settings`] explains the declarations.
 
-use gabion_protocol::config::{Size, Span};
+use gabion_protocol::config::{AutoSize, Size, Span};
 use gabion_protocol::health::Thresholds;
-use gabion_protocol::limits;
 use gabion_protocol::locks::LockScope;
+use gabion_protocol::settings::Change::{Fixed, Online, RestartAll, Stored};
 use gabion_protocol::tls::TlsMode;
-use serde::{Deserialize, Serialize};
-
+use gabion_protocol::{limits, settings};
 use gabion_raft::Timings;
+use gabion_state::{LEVEL_FIRST, LEVEL_KNOWN};
 
-/// What a new cluster begins with.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct ClusterSettings {
-    /// Replicas of each chunk when an upload does not say.
-    pub replicas: u8,
-    /// Bytes of a chunk when an upload does not say.
-    pub chunk_size: Size,
-    /// How long what is removed can be restored; `0s` for not at all.
-    pub trash: Span,
-    /// The feature level that it rises to by itself; by default the highest that this program knows.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub level: Option<u32>,
-    /// Which connections are encrypted.
-    pub tls: TlsMode,
-    /// Where the file locks of mounts apply.
-    pub locks: LockScope,
+const SECOND: Span = ms(1_000);
+
+const fn ms(millis: u64) -> Span {
+    Span::from_millis(millis)
 }
 
-impl Default for ClusterSettings {
-    fn default() -> Self {
-        Self {
-            replicas: limits::REPLICAS_DEFAULT,
-            chunk_size: Size(limits::CHUNK_BYTES_DEFAULT),
-            trash: Span::from_millis(limits::TRASH_MS),
-            level: None,
-            tls: TlsMode::Prefer,
-            locks: LockScope::Cluster,
-        }
+settings! {
+    /// What a new cluster begins with.
+    pub struct ClusterSettings in "cluster" {
+        /// The default number of replicas for new files.
+        replicas: u8 = limits::REPLICAS_DEFAULT => within(1, limits::REPLICAS_MAX).change(Stored(
+            "A change applies to new files only. Mounts, gateways and other programs that are already running keep using \
+             the previous replica count for small files until you restart them"
+        )),
+        /// The default maximum chunk size for new files.
+        chunk_size: Size = Size(limits::CHUNK_BYTES_DEFAULT) => change(Stored("A change applies to new files only")),
+        /// How long deleted files stay in the trash and can be restored.
+        trash: Span = ms(limits::TRASH_MS) => change(Stored(
+            "A change applies only to files that are deleted afterwards. A value of 0s makes deletions permanent. \
+             Entries that are already in the trash keep their expiry time"
+        )),
+        /// The feature level for a new cluster. A cluster that has never stored anything switches to this level automatically, once
+        /// all its masters and registered chunkservers support it. Set a lower level if some servers must run an older release.
+        level: Option<u32> = None => otherwise("the highest supported").within(LEVEL_FIRST, LEVEL_KNOWN).change(Fixed(
+            "The feature level cannot be lowered. To raise it, run `gabion admin upgrade finish`"
+        )),
+        /// The TLS mode of a new cluster: `"off"`, `"prefer"` or `"require"`. It needs feature level 3.
+        tls: TlsMode = TlsMode::Prefer => change(Fixed(
+            "The TLS mode has commands of its own. To change it, see `gabion admin tls --help`"
+        )),
+        /// Where the file locks of mounts apply: `"cluster"` or `"local"`. A cluster that began below feature level 3 uses
+        /// `"local"` until you change it.
+        locks: LockScope = LockScope::Cluster => change(Stored(
+            "A change applies to new mounts only, so remount those that are running"
+        )),
     }
 }
 
-/// Periods.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Timing {
-    /// After so long without a heartbeat a chunkserver gets no new writes.
-    pub suspect: Span,
-    /// After so long without a heartbeat a chunkserver's replicas count no more.
-    pub lost: Span,
-    /// How long a token to write is valid, and at most one to read. Of the cluster: taken when it is bootstrapped.
-    pub token: Span,
-    /// How long an upload lives without a word of its writer. Of the cluster.
-    pub upload_lease: Span,
-    /// How long a session lives without a command. Of the cluster.
-    pub session: Span,
-    /// How often state time moves.
-    pub tick: Span,
-    /// How long an upload waits for enough chunkservers before it fails.
-    pub placement_wait: Span,
-    /// How long requests under way may take once the master is asked to stop.
-    pub stop: Span,
-}
-
-impl Default for Timing {
-    fn default() -> Self {
-        Self {
-            suspect: Span::from_millis(2_000),
-            lost: Span::from_millis(15_000),
-            token: Span::from_millis(limits::TOKEN_MS),
-            upload_lease: Span::from_millis(limits::UPLOAD_LEASE_MS),
-            session: Span::from_millis(limits::SESSION_MS),
-            tick: Span::from_millis(1_000),
-            placement_wait: Span::from_millis(10_000),
-            stop: Span::from_millis(5_000),
-        }
+settings! {
+    /// Timeouts and intervals.
+    pub struct Timing in "timing" {
+        /// A chunkserver that sends no heartbeat for this long becomes suspect, and receives no new chunks. A longer timeout
+        /// applies to each chunkserver from its next heartbeat.
+        suspect: Span = ms(2_000) => at_least(ms(1_100)).change(Online),
+        /// A chunkserver that sends no heartbeat for this long is considered lost, and its chunks are re-replicated. It must be at
+        /// least `timing.suspect`.
+        lost: Span = ms(15_000) => change(Online),
+        /// The lifetime of a write token, and the maximum lifetime of a read token. If a writer stops responding, its uncommitted
+        /// chunks are deleted after this time. Clients renew read tokens every 30 seconds. With less than `"20s"`, a reader that
+        /// pauses can lose a file that was removed while it was open.
+        token: Span = ms(limits::TOKEN_MS) => at_least(SECOND).change(Fixed(
+            "Deleted data is kept until all access tokens for it have expired. The masters can calculate when that happens \
+             only if the token lifetime never changes"
+        )),
+        /// An upload expires if its client does not renew it for this long. Clients renew uploads every 15 seconds, so keep this
+        /// value well above that.
+        upload_lease: Span = ms(limits::UPLOAD_LEASE_MS) => at_least(SECOND).change(Fixed(
+            "Uploads in progress rely on the lease period that they started with"
+        )),
+        /// A client session expires if it sends no command for this long.
+        session: Span = ms(limits::SESSION_MS) => at_least(SECOND).change(Fixed(
+            "If the session lifetime changed, a retried command could run twice"
+        )),
+        /// How long a write waits for enough chunkservers to become available before it fails.
+        placement_wait: Span = ms(10_000) => change(Online),
+        /// How often the leader advances the cluster's replicated clock, by which sessions and leases expire.
+        tick: Span = SECOND => within(ms(100), ms(10_000)).change(RestartAll),
+        /// How long the master waits for requests in progress to finish when it shuts down.
+        stop: Span = ms(5_000),
     }
 }
 
-/// The log.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct RaftSettings {
-    /// Entries between snapshots.
-    pub snapshot_every: u64,
-    /// Entries kept behind a snapshot, for masters that were away.
-    pub keep_log: u64,
-    /// More of them are kept while the whole log takes no more than this; by default 256 MiB, or an eighth of the disk if
-    /// that is less, and nothing if `keep_log` says another number than by default.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub keep_log_size: Option<Size>,
-    /// Between two heartbeats of the leader; all of Raft's times follow. Masters may differ in it.
-    pub heartbeat: Span,
-    /// Whether a leader to which a majority answered a moment ago answers reads without asking again.
-    pub lease_reads: bool,
-}
-
-/// What `keep_log` is when nothing is said.
+/// The default of `raft.keep_log`.
 const KEEP_LOG: u64 = 20_000;
 
+settings! {
+    /// The Raft log.
+    pub struct RaftSettings in "raft" {
+        /// The number of log entries between Raft snapshots of the metadata.
+        snapshot_every: u64 = 100_000 => at_least(1),
+        /// The number of log entries to keep from before the latest snapshot, so that a master that lags slightly can catch up
+        /// from the log.
+        keep_log: u64 = KEEP_LOG,
+        /// Entries beyond `raft.keep_log` are kept as long as the whole log fits within this size, so that a master can catch up
+        /// after downtime. A master that needs even older entries receives a full snapshot. If you change `raft.keep_log`, this
+        /// setting defaults to zero.
+        keep_log_size: Option<Size> = None => otherwise("256 MiB, or an eighth of the disk if that is less"),
+        /// The interval between the leader's heartbeats. A failed leader is replaced within about ten intervals. Disk syncs should
+        /// take no longer than two and a half intervals. If they do, the master logs a warning that recommends a new value. Set
+        /// that value on all masters.
+        heartbeat: Span = Span(Timings::SHORTEST) => within(Span(Timings::SHORTEST), Span(Timings::LONGEST)),
+        /// If a majority of the masters has responded within the last 0.2 s, the leader serves reads without contacting them
+        /// again. If a hypervisor pauses the leader's machine, reads may be stale for up to 0.2 s after it resumes. Set this to
+        /// `false` to confirm every read with a majority.
+        lease_reads: bool = true => change(RestartAll),
+    }
+}
+
 impl RaftSettings {
-    /// Bytes that the log may take before old entries go that `keep_log` does not keep; `None` for what suits the disk.
+    /// Returns the size up to which the log keeps more entries than `keep_log` asks for; `None` for a size that suits the disk.
     #[must_use]
     pub fn keep_bytes(&self) -> Option<u64> {
         match self.keep_log_size {
             Some(size) => Some(size.0),
             None if self.keep_log == KEEP_LOG => None,
-            // Who chose a number wants no more.
+            // A changed `keep_log` disables retention by size.
             None => Some(0),
         }
     }
 }
 
-impl Default for RaftSettings {
-    fn default() -> Self {
-        Self {
-            snapshot_every: 100_000,
-            keep_log: KEEP_LOG,
-            keep_log_size: None,
-            heartbeat: Span(Timings::SHORTEST),
-            lease_reads: true,
-        }
+/// The repair budget of a chunkserver with few disks. Two chunks of the default size keep a disk busy, and leave room for readers.
+const SERVER_BUDGET: Size = Size(128 << 20);
+/// The repair budget of a small cluster.
+const CLUSTER_BUDGET: Size = Size(8 << 30);
+const FOLLOWS_DISKS: &str = "By default, a chunkserver with more than two disks gets more than 128MiB: 64MiB for each disk, up to \
+    512MiB. Setting repair.source or repair.target to a size turns that off for both";
+
+settings! {
+    /// Re-replicating chunks. Each byte of a new replica is read on one server and written on another.
+    pub struct RepairSettings in "repair" {
+        /// If a chunk is down to one replica because its other chunkservers are suspect, repair starts once they have been suspect
+        /// for this long, without waiting for `timing.lost`. A chunkserver must also have been back for this long before a surplus
+        /// replica is dropped elsewhere.
+        urgent: Span = ms(5_000) => at_least(ms(500)).change(Online),
+        /// Repair waits this long for five or more chunkservers that fail together, so that a switch or a rack can restart. A chunk
+        /// that could not survive another loss does not wait. `"0s"` turns this off.
+        hold_back: Span = ms(300_000) => change(Online).note("It applies only to a cluster of more than 64 chunkservers"),
+        /// The maximum amount of repair data in flight from one chunkserver.
+        source: AutoSize = AutoSize::AUTO => auto(SERVER_BUDGET).at_least(Size(1)).change(Online).note(FOLLOWS_DISKS),
+        /// The maximum amount of repair data in flight to one chunkserver.
+        target: AutoSize = AutoSize::AUTO => auto(SERVER_BUDGET).at_least(Size(1)).change(Online).note(FOLLOWS_DISKS),
+        /// The maximum amount of repair data in flight in the whole cluster.
+        cluster: AutoSize = AutoSize::AUTO => auto(CLUSTER_BUDGET).at_least(Size(1)).change(Online).note(
+            "The default of 8GiB does not apply to more than 64 chunkservers, but a size that is set always applies"
+        ),
     }
 }
 
-/// Making lost replicas anew. Each byte of a replica is read on one server and written on another.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct RepairSettings {
-    /// How long after the other servers became suspect the last replica of a chunk waits for them. Also how long a server
-    /// must have been back before a replica elsewhere is dropped because of its own.
-    pub urgent: Span,
-    /// How long a large cluster waits for servers that have failed together: enough for a switch or a rack to restart.
-    pub hold_back: Span,
-    /// Bytes of copies under way that are read from one server: two chunks of the default size keep its disk busy, and
-    /// leave room for readers. Unless this or `target` is set, both grow with the disks of the server.
-    pub source: Size,
-    /// Bytes of copies under way that are written to one server.
-    pub target: Size,
-    /// Bytes of copies under way in the whole cluster. The default applies only to a small cluster.
-    pub cluster: Size,
-}
+impl RepairSettings {
+    /// Returns the bytes that may be in flight from a chunkserver with few disks.
+    pub(crate) fn source_budget(&self) -> u64 {
+        self.source.or(SERVER_BUDGET).0
+    }
 
-impl Default for RepairSettings {
-    fn default() -> Self {
-        Self {
-            urgent: Span::from_millis(5_000),
-            hold_back: Span::from_millis(300_000),
-            source: Size(128 << 20),
-            target: Size(128 << 20),
-            cluster: Size(8 << 30),
-        }
+    /// Returns the bytes that may be in flight to a chunkserver with few disks.
+    pub(crate) fn target_budget(&self) -> u64 {
+        self.target.or(SERVER_BUDGET).0
+    }
+
+    /// Returns whether those two budgets grow with the disks of a chunkserver.
+    pub(crate) fn follows_disks(&self) -> bool {
+        self.source == AutoSize::AUTO && self.target == AutoSize::AUTO
+    }
+
+    /// Returns the budget of the whole cluster. Unless it is set, a large cluster is limited only by its servers' budgets.
+    pub(crate) fn cluster_budget(&self, is_large: bool) -> u64 {
+        self.cluster
+            .or(if is_large { Size(u64::MAX) } else { CLUSTER_BUDGET })
+            .0
     }
 }
 
-/// Moving replicas from full chunkservers to emptier ones.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct BalanceSettings {
-    /// How far from the mean the used share of a server's space may be, in percent of that space: below it placement
-    /// alone evens things out, as it prefers servers with more room.
-    pub threshold: u8,
-    /// Bytes of moves under way from one server, and to one: one chunk of the default size, half of what repair may
-    /// take, because nobody waits for a move.
-    pub budget: Size,
-}
-
-impl Default for BalanceSettings {
-    fn default() -> Self {
-        Self {
-            threshold: 5,
-            budget: Size(64 << 20),
-        }
+settings! {
+    /// Moving replicas from full chunkservers to emptier ones.
+    pub struct BalanceSettings in "balance" {
+        // Placement evens out smaller differences, because it prefers servers with more free space.
+        /// Rebalancing starts when a chunkserver's utilisation differs from the cluster mean by more than this many percentage
+        /// points.
+        threshold: u8 = 5 => within(1, 50).change(Online),
+        // This is half of what repair may take, because nobody waits for a move.
+        /// The maximum amount of rebalancing data in flight to or from one chunkserver, counted separately for each direction.
+        budget: Size = Size(64 << 20) => at_least(Size(1)).change(Online),
     }
 }
 
-/// Comparing what chunkservers hold with what the masters know.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct InventorySettings {
-    /// How long a replica that no row names is kept before it is removed: time to see the alarm, and to stop the masters if it
-    /// is they who are wrong.
-    pub keep_unknown: Span,
-    /// How long a part of a server's replicas must have stood still, on both sides, before it is compared copy by copy.
-    pub quiet: Span,
-}
-
-impl Default for InventorySettings {
-    fn default() -> Self {
-        Self {
-            keep_unknown: Span::from_millis(limits::UNKNOWN_MS),
-            quiet: Span::from_millis(5_000),
-        }
+settings! {
+    /// Comparing the chunkservers' replicas with the metadata.
+    pub struct InventorySettings in "inventory" {
+        /// How long a replica that is unknown to the masters is kept before it is removed. That gives you time to stop the masters
+        /// if their metadata is wrong.
+        keep_unknown: Span = ms(limits::UNKNOWN_MS) => at_least(SECOND).change(Online),
+        /// The masters compare a chunkserver's replicas with the metadata in groups. A group must be unchanged for this long before
+        /// its replicas are compared individually.
+        quiet: Span = ms(5_000) => at_least(ms(500)).change(Online),
     }
 }
 
-/// When the health checks find something.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct HealthSettings {
-    /// The chunkservers' space is low if less than this share of it is free, in percent.
-    pub free_percent: u8,
-    /// A chunkserver's scrub is late if no pass has ended for so long. Masters do not know its `scrub_period`.
-    pub scrub_age: Span,
-    /// The longest time for which any fault is only a note.
-    pub grace_max: Span,
-    /// The last backup is old after this time; 0 turns the check off.
-    pub backup_age: Span,
-    /// Whether the masters check that the addresses which servers advertise to clients can be reached.
-    pub probe_addresses: bool,
+settings! {
+    /// The thresholds of the health checks.
+    pub struct HealthSettings in "health" {
+        /// `SPACE_LOW` is raised when less than this percentage of the chunkservers' space is free.
+        free_percent: u8 = Thresholds::default().free_percent => within(0, 100).change(Online),
+        /// `SCRUB_LATE` is raised when a chunkserver has not completed a scrub for this long. Keep it at twice the chunkservers'
+        /// `scrub_period`.
+        scrub_age: Span = Span(Thresholds::default().scrub_age) => at_least(SECOND).change(Online),
+        // One nightly backup may fail without a warning.
+        /// `BACKUP_OLD` is raised when the last backup is older than this. `"0s"` turns the warning off.
+        backup_age: Span = ms(50 * 60 * 60 * 1000) => change(Online),
+        /// Whether the masters connect to the advertised addresses to check that they work.
+        probe_addresses: bool = true => change(Online),
+        /// The maximum grace period for any finding. During its grace period, a finding is reported as a note instead of a warning
+        /// or error. This also limits how long repair can stall before `REPAIR_STUCK` is raised.
+        grace_max: Span = Span(Thresholds::default().grace_max) => at_least(SECOND).change(Online),
+    }
 }
 
 impl HealthSettings {
@@ -223,38 +228,30 @@ impl HealthSettings {
     }
 }
 
-impl Default for HealthSettings {
-    fn default() -> Self {
-        let defaults = Thresholds::default();
-        Self {
-            free_percent: defaults.free_percent,
-            scrub_age: Span(defaults.scrub_age),
-            grace_max: Span(defaults.grace_max),
-            probe_addresses: true,
-            // One nightly backup may fail without a warning.
-            backup_age: Span::from_millis(50 * 60 * 60 * 1000),
-        }
+/// The size with which a growing block cache begins.
+const CACHE_FIRST: Size = Size(32 << 20);
+
+settings! {
+    /// The memory of RocksDB.
+    pub struct MemorySettings in "memory" {
+        /// The size of RocksDB's block cache. With `"auto"`, it begins at 32 MiB and grows to a quarter of the metadata's size on
+        /// disk, but to at most a quarter of the machine's memory.
+        cache: AutoSize = AutoSize::AUTO => auto(CACHE_FIRST),
+        /// The size of one RocksDB write buffer.
+        write_buffer: Size = Size(16 << 20),
+        /// The total size of all RocksDB write buffers.
+        write_buffers: Size = Size(64 << 20),
     }
 }
 
-/// Memory of RocksDB.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct MemorySettings {
-    /// Cached blocks.
-    pub cache: Size,
-    /// One write buffer.
-    pub write_buffer: Size,
-    /// All write buffers.
-    pub write_buffers: Size,
-}
+impl MemorySettings {
+    /// Returns the size with which the block cache begins.
+    pub(crate) fn cache_first(&self) -> Size {
+        self.cache.or(CACHE_FIRST)
+    }
 
-impl Default for MemorySettings {
-    fn default() -> Self {
-        Self {
-            cache: Size(32 << 20),
-            write_buffer: Size(16 << 20),
-            write_buffers: Size(64 << 20),
-        }
+    /// Returns the size up to which the block cache grows on a machine with `memory_bytes`.
+    pub(crate) fn cache_max(&self, memory_bytes: u64) -> Size {
+        self.cache.or(Size(memory_bytes / 4))
     }
 }

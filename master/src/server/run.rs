@@ -341,8 +341,8 @@ fn tuning(config: &Config) -> Tuning {
         timings: Timings::new(config.raft.heartbeat.0),
         lease_reads: config.raft.lease_reads,
         memory: MemoryLimits {
-            block_cache_bytes: bytes(config.memory.cache),
-            block_cache_bytes_max: bytes(config.cache_max(machine::memory_bytes())),
+            block_cache_bytes: bytes(config.memory.cache_first()),
+            block_cache_bytes_max: bytes(config.memory.cache_max(machine::memory_bytes())),
             write_buffer_bytes: bytes(config.memory.write_buffer),
             write_buffers_bytes: bytes(config.memory.write_buffers),
         },

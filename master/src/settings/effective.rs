@@ -84,7 +84,5 @@ pub(crate) fn effective(file: &Config, cluster: &ClusterState) -> Config {
     config.timing.session = Span::from_millis(cluster.periods.session_ms);
     config.timing.token = Span::from_millis(cluster.periods.token_ms);
     config.timing.upload_lease = Span::from_millis(cluster.periods.upload_lease_ms);
-    let mut config = with_values(&config, &cluster.set.values);
-    config.given = file.given.iter().chain(cluster.set.values.keys()).cloned().collect();
-    config
+    with_values(&config, &cluster.set.values)
 }

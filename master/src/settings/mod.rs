@@ -5,7 +5,7 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `table` | lists every setting, and how it can be changed |
+//! | `table` | finds a setting by its key |
 //! | `values` | reads and writes the settings of a configuration as text, by key |
 //! | `effective` | combines a configuration with what the cluster has stored |
 //! | `survey` | compares the masters' configurations with the cluster, and plans a change |

@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use gabion_protocol::config::AutoSize;
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::{SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource};
+use gabion_protocol::settings::{Change, OutOfRange, Setting};
 use gabion_protocol::text::cut;
 
 use super::effective::{ClusterState, effective};
-use super::table::{ECHO_BYTES_MAX, Kind, SETTINGS, Setting, invalid};
+use super::table::{ECHO_BYTES_MAX, SETTINGS, invalid};
 use super::values::{Values, stated, values, with_defaults, with_value, with_values};
-use crate::config::{CheckError, Config};
+use crate::config::{Config, involves};
 use gabion_state::key::FileDefaults;
 use gabion_state::settings::SettingUpdate;
 
@@ -48,11 +50,11 @@ impl Survey {
     }
 
     /// Describes one setting, or all of them.
-    pub(crate) fn list(&self, only: Option<Setting>) -> SettingList {
-        let settings = only.as_ref().map_or(SETTINGS, std::slice::from_ref);
+    pub(crate) fn list(&self, only: Option<&Setting>) -> SettingList {
+        let settings = only.map_or(&SETTINGS[..], std::slice::from_ref);
         let in_effect = values(&effective(&self.own, &self.cluster));
-        let warnings = settings.iter().filter_map(|setting| self.warning(*setting, &in_effect));
-        let is_asked = |error: &CheckError| only.is_none_or(|setting| error.to_string().contains(setting.key));
+        let warnings = settings.iter().filter_map(|setting| self.warning(setting, &in_effect));
+        let is_asked = |error: &OutOfRange| only.is_none_or(|setting| involves(error, setting.key));
         let conflicts = self
             .conflicts()
             .filter(|(_, error)| is_asked(error))
@@ -64,7 +66,7 @@ impl Survey {
             });
         SettingList {
             leader: MasterId(self.own.id),
-            settings: settings.iter().map(|setting| self.info(*setting, &in_effect)).collect(),
+            settings: settings.iter().map(|setting| self.info(setting, &in_effect)).collect(),
             warnings: warnings.chain(conflicts).collect(),
         }
     }
@@ -76,7 +78,7 @@ impl Survey {
     /// If the setting cannot be changed with a command, or if the result would be invalid under any known master.
     pub(crate) fn plan(
         &self,
-        setting: Setting,
+        setting: &Setting,
         text: Option<&str>,
     ) -> Result<(SettingChange, Option<SettingUpdate>), WireError> {
         let key = setting.key;
@@ -105,7 +107,7 @@ impl Survey {
             after: self.cluster.set.version,
             key: key.to_owned(),
             value,
-            defaults: matches!(setting.kind, Kind::Stored(_)).then(|| FileDefaults {
+            defaults: matches!(setting.change, Change::Stored(_)).then(|| FileDefaults {
                 replicas: after.cluster.replicas,
                 chunk_bytes: after.cluster.chunk_size.0,
                 trash_ms: after.cluster.trash.millis(),
@@ -115,7 +117,7 @@ impl Survey {
     }
 
     /// Returns the masters under whose leadership the settings would be invalid, each with the reason.
-    fn conflicts(&self) -> impl Iterator<Item = (u64, CheckError)> {
+    fn conflicts(&self) -> impl Iterator<Item = (u64, OutOfRange)> {
         let check = |file: &MasterFile| effective(&file.config, &self.cluster).check_ranges().err();
         self.files
             .iter()
@@ -149,23 +151,28 @@ impl Survey {
         files.filter_map(move |(id, file)| Some((*id, file.stated.get(key)?)))
     }
 
-    fn info(&self, Setting { key, kind }: Setting, in_effect: &Values) -> SettingInfo {
-        let source = match kind {
+    fn info(&self, setting: &Setting, in_effect: &Values) -> SettingInfo {
+        let (key, change) = (setting.key, setting.change);
+        let source = match change {
             _ if self.cluster.set.values.contains_key(key) => SettingSource::Command,
-            Kind::Stored(_) | Kind::Fixed(_) => SettingSource::Creation,
+            Change::Stored(_) | Change::Fixed(_) => SettingSource::Creation,
             _ if self.stated_by(key).any(|(id, _)| id == self.own.id) => SettingSource::File,
             _ => SettingSource::Default,
         };
-        let (mutability, note) = match kind {
-            Kind::Online => (SettingMutability::Online, super::table::size_note(key)),
-            Kind::Stored(note) => (SettingMutability::Online, Some(note)),
-            Kind::Fixed(why) => (SettingMutability::Fixed, Some(why)),
-            Kind::Restart | Kind::RestartAll => (SettingMutability::Restart, Some(READ_AT_START)),
+        let (mutability, note) = match change {
+            Change::Online => (SettingMutability::Online, setting.note),
+            Change::Stored(note) => (SettingMutability::Online, Some(note)),
+            Change::Fixed(why) => (SettingMutability::Fixed, Some(why)),
+            Change::Restart | Change::RestartAll => (SettingMutability::Restart, Some(READ_AT_START)),
         };
         let files = self.stated_by(key).map(|(id, value)| (MasterId(id), value.clone()));
+        // Scripts expect a size. The note says when it grows.
+        let automatic = setting
+            .auto
+            .filter(|_| in_effect.get(key).is_some_and(|value| value == AutoSize::TEXT));
         SettingInfo {
             key: key.to_owned(),
-            value: in_effect.get(key).cloned(),
+            value: automatic.map_or_else(|| in_effect.get(key).cloned(), |size| Some(size.to_string())),
             source,
             mutability,
             note: note.map(str::to_owned),
@@ -174,21 +181,21 @@ impl Survey {
     }
 
     /// Returns the warning about a setting whose value in a file has no effect, or depends on which master leads.
-    fn warning(&self, Setting { key, kind }: Setting, in_effect: &Values) -> Option<String> {
+    fn warning(&self, &Setting { key, change, .. }: &Setting, in_effect: &Values) -> Option<String> {
         let is_set = self.cluster.set.values.contains_key(key);
-        let advice = match kind {
-            Kind::Fixed(_) if key == "cluster.level" && !self.cluster.is_used => return None,
-            Kind::Fixed(why) => format!(". {why}; remove the setting from the configuration"),
-            Kind::Stored(_) => format!(". To change the cluster's value, run: gabion admin config set {key} VALUE"),
-            Kind::Online if is_set => {
+        let advice = match change {
+            Change::Fixed(_) if key == "cluster.level" && !self.cluster.is_used => return None,
+            Change::Fixed(why) => format!(". {why}; remove the setting from the configuration"),
+            Change::Stored(_) => format!(". To change the cluster's value, run: gabion admin config set {key} VALUE"),
+            Change::Online if is_set => {
                 format!(
                     ", which was set by an operator. To use the configured value again, run: gabion admin config reset \
                      {key}"
                 )
             }
-            Kind::Online => return self.difference(key, &format!("run: gabion admin config set {key} VALUE")),
-            Kind::RestartAll => return self.difference(key, "give all masters the same value, and restart them"),
-            Kind::Restart => return None,
+            Change::Online => return self.difference(key, &format!("run: gabion admin config set {key} VALUE")),
+            Change::RestartAll => return self.difference(key, "give all masters the same value, and restart them"),
+            Change::Restart => return None,
         };
         let value = in_effect.get(key)?;
         let ignored = by_value(self.stated_by(key).filter(|(_, stated)| *stated != value))?;
@@ -219,13 +226,13 @@ impl Survey {
 const READ_AT_START: &str = "Each master reads this setting from its own configuration when it starts";
 
 /// Refuses a setting that a command cannot change, and says why.
-fn check_changeable(setting: Setting, cannot: &str) -> Result<(), WireError> {
-    match setting.kind {
-        Kind::Online | Kind::Stored(_) => Ok(()),
-        Kind::Fixed(why) => Err(invalid(format!("{cannot}: this command cannot change that setting"))
+fn check_changeable(setting: &Setting, cannot: &str) -> Result<(), WireError> {
+    match setting.change {
+        Change::Online | Change::Stored(_) => Ok(()),
+        Change::Fixed(why) => Err(invalid(format!("{cannot}: this command cannot change that setting"))
             .why(why)
             .help("keep the current value; `gabion admin config list` shows which settings you can change")),
-        Kind::Restart | Kind::RestartAll => Err(invalid(format!(
+        Change::Restart | Change::RestartAll => Err(invalid(format!(
             "{cannot}: changing it requires a restart of the masters"
         ))
         .why(READ_AT_START)

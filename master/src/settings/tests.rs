@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::messages::master::SettingSource;
 
-use super::table::{Kind, SETTINGS};
+use super::table::SETTINGS;
 use super::values::{values, with_value};
 use super::*;
 use crate::config::Config;
@@ -70,22 +70,6 @@ fn every_setting_has_a_row_and_survives_being_written_as_text() {
 }
 
 #[test]
-fn the_manual_says_how_each_setting_changes() {
-    let manual = std::fs::read_to_string("../docs/reference/configuration.md").unwrap();
-    for setting in SETTINGS {
-        let change = match setting.kind {
-            Kind::Online | Kind::Stored(_) => "online",
-            Kind::Fixed(_) => "fixed",
-            Kind::Restart | Kind::RestartAll => "restart",
-        };
-        let row = manual.lines().find(|line| line.starts_with(&format!("| {change} |")));
-        let (table, _) = setting.key.split_once('.').unwrap();
-        let names = |name: &str| row.unwrap().contains(&format!("`{name}`"));
-        assert!(names(setting.key) || names(&format!("{table}.*")), "{}", setting.key);
-    }
-}
-
-#[test]
 fn a_command_overrides_the_file_which_overrides_the_default() {
     let file = [
         ("timing.lost", "20s"),
@@ -97,6 +81,7 @@ fn a_command_overrides_the_file_which_overrides_the_default() {
         ("timing.lost", "1m", SettingSource::Command),
         ("timing.suspect", "2s", SettingSource::File),
         ("repair.urgent", "5s", SettingSource::Default),
+        ("repair.source", "128MiB", SettingSource::Default),
         ("cluster.replicas", "2", SettingSource::Creation),
     ] {
         let shown = survey.list(Some(find(key).unwrap())).settings.remove(0);

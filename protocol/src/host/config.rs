@@ -217,6 +217,23 @@ impl fmt::Display for Size {
     }
 }
 
+/// A size that may also be written `auto`, which leaves it to the server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AutoSize(pub Option<Size>);
+
+impl AutoSize {
+    /// The value `auto`.
+    pub const AUTO: Self = Self(None);
+    /// How [`Self::AUTO`] is written.
+    pub const TEXT: &str = "auto";
+
+    /// Returns the size that is set, or else `automatic`.
+    #[must_use]
+    pub fn or(self, automatic: Size) -> Size {
+        self.0.unwrap_or(automatic)
+    }
+}
+
 /// A duration, written `500ms`, `5s`, `10m`, `2h` or `14d`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span(pub Duration);
@@ -279,6 +296,27 @@ impl<'de> Deserialize<'de> for Size {
             Err(_) => Err(serde::de::Error::custom(
                 "expected a size such as \"64MiB\" or a number of bytes",
             )),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for AutoSize {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let size = match NumberOrText::deserialize(deserializer) {
+            Ok(NumberOrText::Text(text)) if text.trim().eq_ignore_ascii_case(Self::TEXT) => return Ok(Self::AUTO),
+            Ok(NumberOrText::Text(text)) => text.parse().map_err(|why| format!("{why}, or auto")),
+            Ok(NumberOrText::Number(bytes)) => Ok(Size(bytes)),
+            Err(_) => Err("expected a size such as \"64MiB\", a number of bytes, or \"auto\"".to_owned()),
+        };
+        size.map(|size| Self(Some(size))).map_err(serde::de::Error::custom)
+    }
+}
+
+impl Serialize for AutoSize {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Some(size) => size.serialize(serializer),
+            None => serializer.serialize_str(Self::TEXT),
         }
     }
 }

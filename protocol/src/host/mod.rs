@@ -3,6 +3,7 @@
 //! | module | subject |
 //! |---|---|
 //! | [`config`], [`text_file`] | settings from a file, the environment and flags; files as editors save them |
+//! | `settings` | declares the settings of a server |
 //! | `setup` | the settings files of a new cluster |
 //! | `durable` | writes key, configuration and backup files so that they survive a power failure |
 //! | [`http_port`] | the default HTTP port of a server |
@@ -32,6 +33,9 @@ pub mod output;
 pub mod process;
 pub mod reserve;
 pub mod service;
+// For Gabion's own programs: no part of the stable API.
+#[doc(hidden)]
+pub mod settings;
 // For Gabion's own programs: no part of the stable API.
 #[doc(hidden)]
 pub mod setup;

@@ -1,7 +1,6 @@
-//! What the manual shows is what users get: the session on README's first page, every setting with its default, and every link
-//! between pages.
+//! What the manual shows is what users get: the session on README's first page, and every link between pages.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use gabion_tests::Cluster;
@@ -67,90 +66,6 @@ fn the_first_page_shows_what_happens() {
             .run()
             .ok();
         assert_eq!(words(&outcome.text()), words(shown), "$ {command}\n{}", outcome.text());
-    }
-}
-
-/// The settings that the page lists below a heading, with their defaults as the page has them.
-fn settings_shown(section: &str) -> BTreeMap<String, String> {
-    let page =
-        std::fs::read_to_string(Path::new(TOP).join("docs/reference/configuration.md")).expect("the page can be read");
-    let (_, rest) = page
-        .split_once(&format!("\n## {section}\n"))
-        .expect("the page has the section");
-    let table = rest.split("\n## ").next().unwrap_or_default();
-    let row = |line: &str| {
-        let mut cells = line.split('|').map(str::trim).skip(1);
-        let key = cells.next()?.strip_prefix('`')?.strip_suffix('`')?;
-        Some((key.to_owned(), cells.next()?.replace('`', "")))
-    };
-    table.lines().filter_map(row).collect()
-}
-
-/// The settings of a printed configuration, with their values; a table of each member counts as one.
-fn settings_printed(text: &str) -> BTreeMap<String, String> {
-    let (mut table, mut settings) = (String::new(), BTreeMap::new());
-    for line in text.lines() {
-        if let Some(name) = line.strip_prefix("[[").and_then(|rest| rest.strip_suffix("]]")) {
-            settings.insert(name.to_owned(), String::new());
-            break;
-        }
-        if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
-            table = format!("{name}.");
-        } else if let Some((key, value)) = line.split_once(" = ") {
-            settings.insert(format!("{table}{key}"), value.to_owned());
-        }
-    }
-    settings
-}
-
-/// Returns a configuration without its tables, except the list of members.
-fn without_tables(text: &str) -> String {
-    let mut is_kept = true;
-    let kept = text.split_inclusive('\n').filter(|line| {
-        if line.starts_with('[') {
-            is_kept = line.starts_with("[[");
-        }
-        is_kept
-    });
-    kept.collect()
-}
-
-#[test]
-fn every_setting_is_listed_with_its_default() {
-    let cluster = Cluster::plan().prepare();
-    for (node, section) in [("m1", "Masters"), ("c1", "Chunkservers")] {
-        let shown = settings_shown(section);
-        let print = |flags: &[String]| {
-            let flags = flags.iter().flat_map(|flag| ["--set", flag]);
-            let outcome = cluster.server_tool(node).args(flags).arg("--print-config").run().ok();
-            settings_printed(&outcome.text())
-        };
-        // The timeouts of test clusters are in tables. Without them, the defaults are printed.
-        let config = &cluster.node(node).config;
-        let file = without_tables(&std::fs::read_to_string(config).expect("its configuration can be read"));
-        std::fs::write(config, &file).expect("its configuration can be written");
-        let printed = print(&[]);
-        // These are printed only if they are set.
-        let mut optional = match printed.get("raft_listen") {
-            Some(address) => vec![
-                "cluster.level=1".to_owned(),
-                "previous_key_file=previous-root.key".to_owned(),
-                format!("raft_advertise={address}"),
-                "raft.keep_log_size=1GiB".to_owned(),
-                "reserve=1GiB".to_owned(),
-            ],
-            None => vec!["reserve=1GiB".to_owned()],
-        };
-        optional.extend(["http=127.0.0.1:7051", "http_token_file=http.token"].map(str::to_owned));
-        optional.push("client_connections=100".to_owned());
-        optional.extend(["http_certificate=http.crt", "http_private_key=http.key"].map(str::to_owned));
-        let keys: Vec<_> = print(&optional).into_keys().collect();
-        assert_eq!(shown.keys().cloned().collect::<Vec<_>>(), keys, "{section}");
-        // What the file of this cluster sets is no default.
-        let set = settings_printed(&file);
-        for (key, value) in printed.into_iter().filter(|(key, _)| !set.contains_key(key)) {
-            assert_eq!(shown[&key], value, "{key}");
-        }
     }
 }
 

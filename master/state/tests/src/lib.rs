@@ -4,6 +4,8 @@
 //! [`Client`] sends commands to it, and [`model::Program`] generates random sequences of commands.
 
 #![allow(
+    clippy::new_without_default,
+    clippy::print_stdout,
     clippy::unwrap_used,
     missing_debug_implementations,
     reason = "only tests use this crate"

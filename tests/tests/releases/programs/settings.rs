@@ -41,6 +41,15 @@ fn settings(toml: &str) -> Vec<Setting> {
 /// Between what is necessary and what it came to.
 const CAME_TO: &str = "\n# It came to this:\n";
 
+/// Defaults that grow with the cluster. Release 0.2.0 printed them as fixed sizes, which was wrong: a master that was started with
+/// that output behaved differently.
+const PRINTED_AS_AUTO: [(&str, &str); 4] = [
+    ("source", "128MiB"),
+    ("target", "128MiB"),
+    ("cluster", "8GiB"),
+    ("cache", "32MiB"),
+];
+
 struct Server {
     program: &'static str,
     /// Before the names of its variables.
@@ -122,7 +131,10 @@ impl Server {
         let (necessary, rest) = self.defaults.split_once(CAME_TO).expect("both parts are there");
         let new = file("new.toml", necessary);
         self.prints(self.tool().arg("--config").arg(&new), necessary);
-        self.prints(self.tool().arg("--config").arg(&new), rest);
+        let rest = PRINTED_AS_AUTO.iter().fold(rest.to_owned(), |rest, (key, size)| {
+            rest.replace(&format!("\n{key} = \"{size}\"\n"), &format!("\n{key} = \"auto\"\n"))
+        });
+        self.prints(self.tool().arg("--config").arg(&new), &rest);
     }
 }
 

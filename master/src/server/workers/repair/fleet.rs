@@ -56,15 +56,15 @@ impl Master {
             suspect: settings.timing.suspect.0,
             urgent: repair.urgent.0,
             budget: Budget {
-                source: repair.source.0,
-                target: repair.target.0,
-                cluster: settings.repair_budget(is_large),
+                source: repair.source_budget(),
+                target: repair.target_budget(),
+                cluster: repair.cluster_budget(is_large),
             },
             moves,
         };
         let fleet = ClusterView::new(servers, policy).holding_back(repair.hold_back.0);
         Ok(fleet
-            .following_disks(settings.repair_follows_disks())
+            .following_disks(repair.follows_disks())
             .with_failed_disks(failed_disks))
     }
 }
