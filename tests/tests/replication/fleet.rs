@@ -10,12 +10,13 @@ use std::time::Duration;
 use gabion_tests::binaries::binary;
 use gabion_tests::command::Tool;
 
-/// The numbers of servers and of chunks. Unoptimised programs could not keep up with the full size.
-const SIZE: (u32, u32) = if cfg!(debug_assertions) {
-    (20, 5_000)
-} else {
-    (100, 100_000)
-};
+/// Returns the numbers of servers and of chunks. Unoptimised programs could not keep up with the full size.
+fn size() -> (u32, u32) {
+    match cfg!(debug_assertions) {
+        true => (20, 5_000),
+        false => (100, gabion_tests::scaled(20_000, 100_000)),
+    }
+}
 
 /// Returns the benchmark with the options in `line`, to be run in `dir`.
 fn fleet(dir: &Path, line: &str) -> Tool {
@@ -49,7 +50,7 @@ fn simulated_chunkservers_send_as_many_requests_as_real_ones() {
 #[test]
 fn a_hundred_chunkservers_survive_every_scenario() {
     let dir = tempfile::tempdir().unwrap();
-    let (servers, chunks) = SIZE;
+    let (servers, chunks) = size();
     let shape = format!(
         "--servers {servers} --racks {} --chunks {chunks} --chunk-size 4MiB --saved saved",
         servers / 4
