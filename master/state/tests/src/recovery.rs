@@ -1,5 +1,7 @@
 //! A restored state issues no id twice, deletes no chunk, and learns what happened after its backup.
 
+use std::collections::BTreeSet;
+
 use gabion_protocol::health::EventsFrom;
 use gabion_protocol::ids::{ChunkId, ReplicaNumber};
 use gabion_protocol::limits::{EVENT_KEEP_MS, MESSAGE_BYTES_MAX};
@@ -271,7 +273,7 @@ fn files_that_lack_chunks_are_listed_wherever_they_are() {
     let mut client = Client::new(&machine, 2);
     client.put(&mut machine, "/d/live", 2);
     client.put(&mut machine, "/trashed/f", 1);
-    let (path, recursive) = (super::path("/trashed"), true);
+    let (path, recursive) = (path("/trashed"), true);
     client
         .run(&mut machine, ClientCommand::MoveToTrash { path, recursive })
         .unwrap();

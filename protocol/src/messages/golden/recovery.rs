@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::lines;
 use crate::ids::{ClusterId, MasterId, Timeline};
 use crate::messages::master::{
-    Admin, BackupFile, BackupRequest, BackupSource, ExportPage, MissingFile, RecoveryAnswer, Request, Response,
+    Admin, BackupFile, BackupRequest, BackupSource, ExportPage, MissingFile, Order, RecoveryAnswer, Request, Response,
     RestoreRequest, RestoreStatus,
 };
 
@@ -74,12 +74,9 @@ pub(super) fn recovery() -> Vec<String> {
 #[test]
 fn golden_token_timeline() {
     use crate::keys::{Key, Purpose, hex};
-    let (key, timeline) = (Key::from_bytes([9; 32]), crate::Timeline(300));
-    assert_eq!(
-        lines("order", &[master::Order::TokenTimeline(timeline)]),
-        ["order 09ac02"]
-    );
-    assert_eq!(key.for_timeline(crate::Timeline::FIRST), key);
+    let (key, timeline) = (Key::from_bytes([9; 32]), Timeline(300));
+    assert_eq!(lines("order", &[Order::TokenTimeline(timeline)]), ["order 09ac02"]);
+    assert_eq!(key.for_timeline(Timeline::FIRST), key);
     let mac = key.for_timeline(timeline).mac(Purpose::Token, &[]);
     assert_eq!(hex(&mac), "732ac7d30faff6982e26304c11dcc53d");
 }
