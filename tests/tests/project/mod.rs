@@ -5,5 +5,6 @@ pub(crate) mod examples;
 pub(crate) mod generated;
 pub(crate) mod identifiers;
 pub(crate) mod imports;
+pub(crate) mod layers;
 pub(crate) mod manual;
 pub(crate) mod processors;
