@@ -14,8 +14,6 @@ use super::Severity;
 
 /// Pause between two queries to a master that has not applied the index yet; masters do not notify when they have.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Starts the error of a master that answers, but has no hash yet.
-const NOT_READY: &str = "has not reported a hash";
 
 /// The answer of one master.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -30,6 +28,9 @@ pub struct Answer {
     pub applied: Option<u64>,
     /// The reason why there is no hash.
     pub error: Option<String>,
+    /// Whether the master answers, but has no hash yet.
+    #[serde(skip)]
+    pub is_busy: bool,
 }
 
 /// The answers of all masters.
@@ -80,7 +81,7 @@ impl Answers {
 
     /// Returns advice if a master was still answering but was not ready, which is normal in a large cluster.
     fn advice(&self) -> Option<&'static str> {
-        let is_busy = |answer: &Answer| answer.error.as_ref().is_some_and(|error| error.starts_with(NOT_READY));
+        let is_busy = |answer: &Answer| answer.is_busy;
         let advice =
             "each master reads all its metadata for this check; to allow more time, use an option such as --wait 10m";
         (self.equal && self.masters.iter().any(is_busy)).then_some(advice)
@@ -128,18 +129,20 @@ async fn ask(client: &Client, master: MasterId, address: &str, index: u64, deadl
         hash: None,
         applied: None,
         error: Some("timed out".to_owned()),
+        is_busy: false,
     };
     while let Ok(reply) = timeout_at(deadline, client.operator().state_hash(master, index)).await {
         match reply {
             Ok((hash, applied)) => {
                 answer.applied = Some(applied);
                 answer.hash = hash.map(|hash| hex(&hash));
-                answer.error = Some(format!("{NOT_READY} for log index {index} yet"));
+                answer.error = Some(format!("has not reported a hash for log index {index} yet"));
+                answer.is_busy = true;
             }
-            Err(error) => answer.error = Some(error.to_string()),
+            Err(error) => (answer.error, answer.is_busy) = (Some(error.to_string()), false),
         }
         if answer.hash.is_some() {
-            answer.error = None;
+            (answer.error, answer.is_busy) = (None, false);
             break;
         }
         if Instant::now() + PAUSE >= deadline {
@@ -161,6 +164,7 @@ mod tests {
             hash: hash.map(str::to_owned),
             applied: hash.map(|_| 10),
             error: hash.is_none().then(|| "connection refused".to_owned()),
+            is_busy: false,
         }
     }
 
@@ -196,7 +200,7 @@ mod tests {
             ..answer(2, None)
         };
         let busy = Answer {
-            error: Some(format!("{NOT_READY} for log index 9 yet")),
+            is_busy: true,
             ..died.clone()
         };
         assert_eq!(advice(died), None);
