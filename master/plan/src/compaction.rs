@@ -117,6 +117,8 @@ pub enum CompactionDecision {
     Exchange(Seal),
     /// Abandon it, for this reason.
     GiveUp(&'static str),
+    /// Abandon it, because the file has changed and it has nothing left to replace.
+    FileChanged,
 }
 
 /// Decides about the compaction `row`, whose large chunk is `id`. `result_of` returns the result reported for a

@@ -37,8 +37,6 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const REST_MIN: Duration = Duration::from_millis(100);
 /// Longest time for one compaction: enough for some two hundred inputs on a busy disk.
 const BUILD_TIME: Duration = Duration::from_secs(180);
-/// The reason to abandon a compaction that has nothing left to replace.
-const FILE_CHANGED: &str = "the file has changed";
 /// Most files that are counted as waiting for compaction.
 const WAITING_MAX: usize = 1000;
 
@@ -128,9 +126,11 @@ impl Compactor {
     async fn propose(&mut self, master: &Master, scan: CompactionScan) -> Result<(), WireError> {
         let term = self.term;
         for (file, verdict, chunk) in scan.ends {
-            let why = match verdict {
+            // `None` means that the file has changed.
+            let problem = match verdict {
                 CompactionDecision::Wait => continue,
-                CompactionDecision::GiveUp(why) => why.to_owned(),
+                CompactionDecision::GiveUp(why) => Some(why.to_owned()),
+                CompactionDecision::FileChanged => None,
                 CompactionDecision::Exchange(seal) => {
                     let (length, command) = (seal.length, Command::Merge(CompactionStep::Commit { seal }));
                     match master.log(&command, Some(term)).await?.0 {
@@ -139,13 +139,14 @@ impl Compactor {
                             master.memory.compactions.reports.lock().done += 1;
                             continue;
                         }
-                        Err(Refusal::ExtentsChanged { .. }) => FILE_CHANGED.to_owned(),
-                        Err(refusal) => refusal.to_string(),
+                        Err(Refusal::ExtentsChanged { .. }) => None,
+                        Err(refusal) => Some(refusal.to_string()),
                     }
                 }
             };
+            let why = problem.as_deref().unwrap_or("the file has changed");
             // With gathering, a write spoils only the bytes that it overwrites, so the rest of the file need not wait.
-            if why == FILE_CHANGED && scan.level >= GATHER_LEVEL {
+            if problem.is_none() && scan.level >= GATHER_LEVEL {
                 tracing::debug!(%file, %chunk, why, "compaction aborted");
             } else {
                 tracing::info!(%file, %chunk, why, "compaction aborted");
@@ -219,7 +220,7 @@ fn scan(
             CompactionDecision::Wait if age > BUILD_TIME => CompactionDecision::GiveUp("the compaction timed out"),
             // This check reads all inputs, and most compactions end sooner.
             CompactionDecision::Wait if age > 2 * INTERVAL && !compaction::is_current(rows, row)? => {
-                CompactionDecision::GiveUp(FILE_CHANGED)
+                CompactionDecision::FileChanged
             }
             verdict => verdict,
         };
