@@ -10,28 +10,20 @@
 
 use std::time::{Duration, Instant};
 
-use gabion_client::{AttributeFilter, Metadata, Right};
+use gabion_client::{AttributeFilter, Right};
 use nix::fcntl::OFlag;
 
 use super::content::EditOptions;
 use super::lookup::Found;
 use super::names::NewEntry;
 use super::removal::ATTEMPTS;
-use super::tables::Filesystem;
+use super::tables::{Filesystem, Rival};
 use super::walking::Answer;
 use crate::attributes::{STICKY, Stat};
 use crate::caller::Caller;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Edit, Handle};
 use crate::nodes::Node;
-
-/// The entry that another client has created under the name that a thread wanted to create.
-#[derive(Debug)]
-pub(super) struct Rival {
-    directory: Node,
-    found: Metadata,
-    asked: Instant,
-}
 
 /// A request to open a file, and to create it if it is missing.
 #[derive(Debug, Clone, Copy)]

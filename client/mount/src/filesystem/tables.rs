@@ -6,11 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use gabion_client::{Ino, MetadataPage};
+use gabion_client::{Ino, Metadata, MetadataPage};
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, watch};
 
-use super::opening::Rival;
 use super::renaming::LookedUp;
 use super::walking::Answer;
 use crate::caller::{Callers, ThreadNotes, Walk};
@@ -48,6 +47,14 @@ pub(crate) struct Filesystem {
     /// How many names of moved directories the kernel is about to drop.
     pub(super) dropping_names: watch::Sender<usize>,
     removals: Vec<RwLock<()>>,
+}
+
+/// The entry that another client has created under the name that a thread wanted to create.
+#[derive(Debug)]
+pub(super) struct Rival {
+    pub(super) directory: Node,
+    pub(super) found: Metadata,
+    pub(super) asked: Instant,
 }
 
 /// An open directory. A position is the number of entries before it.
