@@ -17,7 +17,7 @@ use gabion_protocol::{process, service};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::mount_table::{remount, unmount};
+use crate::mount_table::{check, remount, unmount};
 use crate::serve::{Connected, Stop};
 use args::Arguments;
 
@@ -59,6 +59,8 @@ fn run(words: &[OsString]) -> Result<u8, Failure> {
 fn serve(arguments: &Arguments) -> Result<(), Failure> {
     process::abort_on_panic();
     process::raise_file_limit();
+    // A wrong mount point is reported even if no cluster is configured.
+    check(arguments.mountpoint())?;
     let options = arguments.options()?;
     let log = arguments.log.as_ref().map(|path| {
         let opened = File::options().append(true).create(true).open(path);
