@@ -75,12 +75,14 @@ impl Filesystem {
 
     async fn resolve(&self, directory: Node, name: &str, caller: Caller) -> Result<Found> {
         let (earlier, previous) = (self.walks.take(caller.thread), self.last_lookups.take(caller.thread));
+        let was_known = previous.is_some() && self.context.cache.name(directory, name).is_some();
         if let Some(write_back) = &self.context.write_back {
             let (place, asked) = (self.child(directory, name)?, Instant::now());
             if write_back.knows(place.base, &place.path) {
                 let found = self.found(directory, &place, self.find(&place).await?, asked).await;
                 self.context.recent_lookups.keep(&found.stat);
-                self.check_rename_lookup(caller, previous, place, &found.stat).await?;
+                self.check_rename_lookup(caller, previous, (place, was_known), &found.stat)
+                    .await?;
                 return Ok(found);
             }
             if let Some(since) = write_back.fixed_since(place.base, &place.path)
@@ -131,7 +133,8 @@ impl Filesystem {
                 self.context.list_ahead.missed(directory, name, asked);
             }
             self.context.recent_lookups.keep(&found.stat);
-            self.check_rename_lookup(caller, previous, place, &found.stat).await?;
+            self.check_rename_lookup(caller, previous, (place, was_known), &found.stat)
+                .await?;
         }
         Ok(found)
     }

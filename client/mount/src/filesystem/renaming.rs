@@ -14,8 +14,14 @@ use crate::errors::{Errno, Result};
 use crate::locks::Author;
 use crate::nodes::{Node, Place};
 
-/// The place that a lookup has asked for, and the node that it has found there.
-pub(super) type LookedUp = (Place, Node);
+/// The result of a thread's latest successful lookup.
+#[derive(Debug)]
+pub(super) struct LookedUp {
+    place: Place,
+    node: Node,
+    /// The place of a later lookup that has found the same node and was refused, if the kernel may repeat that lookup.
+    refused: Option<Place>,
+}
 
 impl Filesystem {
     /// Records that a lookup of `caller` has `found` a node at `place`. Fails with `ESTALE` if it may be the second lookup of a rename, and
@@ -23,27 +29,37 @@ impl Filesystem {
     ///
     /// The kernel would take the two names for hard links, and report success without a request. Two machines that claim a file by
     /// renaming it would then both have won. After `ESTALE`, the kernel looks both names up again.
+    ///
+    /// If the name `was_known`, the kernel may only be checking its own entry. It can then answer the error by dropping that entry
+    /// and repeating the lookup within the same attempt, so that repetition fails too.
     pub(super) async fn check_rename_lookup(
         &self,
         caller: Caller,
         previous: Option<LookedUp>,
-        place: Place,
+        (place, was_known): (Place, bool),
         found: &Stat,
     ) -> Result<()> {
-        let has_moved = found.links == 1 && previous.is_some_and(|(other, node)| node == found.node && other != place);
+        let has_moved = |previous: &LookedUp| {
+            let is_same_attempt = previous.refused.as_ref().is_none_or(|refused| *refused == place);
+            found.links == 1 && previous.node == found.node && previous.place != place && is_same_attempt
+        };
         // All threads outside the mount's PID namespace have the number 0, so `previous` says nothing about them.
-        if has_moved && caller.thread != 0 {
-            match self.callers.call(caller).await {
-                Some(call) if call.renames() => return Err(Errno::ESTALE),
-                Some(_) => {}
-                // It may be a rename. Any other call starts again too, and an open has then had its only retry.
-                None => {
+        if let Some(previous) = previous.filter(|previous| caller.thread != 0 && has_moved(previous)) {
+            let call = self.callers.call(caller).await;
+            if call.is_none_or(|call| call.renames()) {
+                if call.is_none() {
+                    // Any other call starts again too, and an open has then had its only retry.
                     self.repeated_opens.keep(caller.thread, ());
-                    return Err(Errno::ESTALE);
                 }
+                if was_known && previous.refused.is_none() {
+                    let refused = Some(place);
+                    self.last_lookups.keep(caller.thread, LookedUp { refused, ..previous });
+                }
+                return Err(Errno::ESTALE);
             }
         }
-        self.last_lookups.keep(caller.thread, (place, found.node));
+        let (node, refused) = (found.node, None);
+        self.last_lookups.keep(caller.thread, LookedUp { place, node, refused });
         Ok(())
     }
 
