@@ -40,7 +40,7 @@ use endpoint::Endpoint;
 pub(crate) use in_doubt::outcome_unknown;
 use in_doubt::{InDoubt, is_seen};
 pub use on_behalf::on_behalf_of;
-use one_cluster::{ClusterCheck, is_change};
+use one_cluster::{ClusterCheck, is_change, survey_timeout};
 use session::Sessions;
 pub(crate) use session::{CommandPermit, Session};
 
@@ -409,6 +409,34 @@ impl Masters {
             let answer = self.ask_endpoint(&endpoint, call, wait).await;
             (endpoint.id(), answer)
         }))
+    }
+
+    /// Runs `request`, unless the configured masters belong to separate clusters. A change is checked before it is sent. A read is
+    /// checked before its answer is returned, because the members arrive with that answer.
+    ///
+    /// # Errors
+    /// [`ErrorCode::WrongCluster`], or the error of `request`.
+    async fn in_one_cluster(
+        &self,
+        is_change: bool,
+        request: impl Future<Output = Result<Response, WireError>>,
+    ) -> Result<Response, WireError> {
+        if is_change && self.check.needs_survey(is_change) {
+            Box::pin(self.survey(is_change)).await?;
+        }
+        let answer = request.await;
+        if !is_change && self.check.needs_survey(is_change) {
+            Box::pin(self.survey(is_change)).await?;
+        }
+        answer
+    }
+
+    async fn survey(&self, is_change: bool) -> Result<(), WireError> {
+        let (call, wait) = (Call::query(Query::Status, Freshness::Stale), survey_timeout(self.wait));
+        let endpoints = self.fleet.lock().endpoints.clone();
+        let answers =
+            FuturesUnordered::from_iter(endpoints.iter().map(|endpoint| self.send_once(endpoint, &call, wait)));
+        self.check.survey(is_change, answers).await
     }
 
     /// Sends `call` once to one master, and waits at most `wait` for the answer.

@@ -9,14 +9,11 @@
 
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
+use futures_util::{Stream, StreamExt as _};
 use gabion_protocol::ids::Timeline;
-use gabion_protocol::messages::master::{Call, Freshness, Query, Response, Status};
+use gabion_protocol::messages::master::{Call, Response, Status};
 use gabion_protocol::{Action, ErrorCode, WireError};
 use parking_lot::Mutex;
-
-use super::Masters;
 
 /// The masters get this fraction of the client's timeout to answer, and at least [`WAIT_MIN`]. It is short because an address
 /// that is not a member usually belongs to a machine that is gone.
@@ -83,57 +80,25 @@ impl ClusterCheck {
         self.configured.iter().all(|address| members.contains(address))
     }
 
-    fn needs_survey(&self, is_change: bool) -> bool {
+    /// Returns whether all masters must be asked before a request can succeed.
+    pub(super) fn needs_survey(&self, is_change: bool) -> bool {
         match *self.verdict.lock() {
             Verdict::Unknown => is_change,
             Verdict::Suspect => true,
             Verdict::Incomplete | Verdict::OneCluster => false,
         }
     }
-}
 
-/// Returns whether `call` changes the cluster permanently.
-pub(super) fn is_change(call: &Call) -> bool {
-    match call {
-        Call::Admin(admin) => !admin.is_read_only(),
-        _ => !call.commands().is_empty(),
-    }
-}
-
-impl Masters {
-    /// Runs `request`, unless the configured masters belong to separate clusters. A change is checked before it is sent. A read is
-    /// checked before its answer is returned, because the members arrive with that answer.
-    ///
-    /// # Errors
-    /// [`ErrorCode::WrongCluster`], or the error of `request`.
-    pub(super) async fn in_one_cluster(
+    /// Fails if two masters belong to separate clusters. Polling `answers` asks all masters for their status.
+    pub(super) async fn survey(
         &self,
         is_change: bool,
-        request: impl Future<Output = Result<Response, WireError>>,
-    ) -> Result<Response, WireError> {
-        if is_change && self.check.needs_survey(is_change) {
-            Box::pin(self.survey(is_change)).await?;
-        }
-        let answer = request.await;
-        if !is_change && self.check.needs_survey(is_change) {
-            Box::pin(self.survey(is_change)).await?;
-        }
-        answer
-    }
-
-    /// Asks all masters for their status, and fails if two of them belong to separate clusters.
-    async fn survey(&self, is_change: bool) -> Result<(), WireError> {
-        let _surveying = self.check.surveying.lock().await;
-        if !self.check.needs_survey(is_change) {
+        mut answers: impl Stream<Item = Result<Response, WireError>> + Unpin,
+    ) -> Result<(), WireError> {
+        let _surveying = self.surveying.lock().await;
+        if !self.needs_survey(is_change) {
             return Ok(());
         }
-        let (call, wait) = (
-            Call::query(Query::Status, Freshness::Stale),
-            WAIT_MIN.max(self.wait / WAIT_DIVISOR),
-        );
-        let endpoints = self.fleet.lock().endpoints.clone();
-        let mut answers =
-            FuturesUnordered::from_iter(endpoints.iter().map(|endpoint| self.send_once(endpoint, &call, wait)));
         let (mut seen, mut verdict) = (Vec::<Status>::new(), Verdict::OneCluster);
         while let Some(answer) = answers.next().await {
             let Ok(Response::Status(status)) = answer else {
@@ -141,11 +106,11 @@ impl Masters {
                 continue;
             };
             if let Some(other) = seen.iter().find(|other| are_separate(other, &status)) {
-                *self.check.verdict.lock() = Verdict::Suspect;
+                *self.verdict.lock() = Verdict::Suspect;
                 return Err(separate_clusters(other, &status));
             }
             let members = Vec::from_iter(status.masters.iter().map(|master| master.client_address.clone()));
-            if self.check.are_all_among(&members) {
+            if self.are_all_among(&members) {
                 verdict = Verdict::OneCluster;
                 break;
             }
@@ -155,8 +120,21 @@ impl Masters {
             }
             seen.push(*status);
         }
-        *self.check.verdict.lock() = verdict;
+        *self.verdict.lock() = verdict;
         Ok(())
+    }
+}
+
+/// Returns how long a survey waits for the masters, if the client's timeout is `wait`.
+pub(super) fn survey_timeout(wait: Duration) -> Duration {
+    WAIT_MIN.max(wait / WAIT_DIVISOR)
+}
+
+/// Returns whether `call` changes the cluster permanently.
+pub(super) fn is_change(call: &Call) -> bool {
+    match call {
+        Call::Admin(admin) => !admin.is_read_only(),
+        _ => !call.commands().is_empty(),
     }
 }
 
