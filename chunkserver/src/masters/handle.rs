@@ -64,8 +64,8 @@ pub(super) struct Inner {
     pub(super) token_key: watch::Sender<(Timeline, Key)>,
     /// Live connections by address.
     pub(super) connections: Mutex<BTreeMap<String, Connection>>,
-    /// The master that appended records last: the leader, as far as is known.
-    leading: Mutex<Option<String>>,
+    /// The address of the master that last answered as the leader.
+    pub(super) leading: Mutex<Option<String>>,
     /// The highest epoch whose orders were followed, as it is on disk.
     pub(super) epoch: Mutex<Epoch>,
     /// Held while an epoch is made durable.
@@ -200,13 +200,22 @@ impl Masters {
         &self.0.options.dialer
     }
 
-    /// Asks the masters, one after the other, for the address of `server` and a ticket for it.
+    /// Returns the connections to the masters by address, the leader's first.
+    fn leader_first(&self) -> Vec<(String, Connection)> {
+        let mut connections: Vec<_> = self.0.connections.lock().clone().into_iter().collect();
+        let leading = self.0.leading.lock().clone();
+        connections.sort_by_key(|(address, _)| Some(address) != leading.as_ref());
+        connections
+    }
+
+    /// Asks the masters for the address of `server` and a ticket for it. The leader is asked first, because a master that a
+    /// restore has replaced may still answer, with a ticket that no server accepts.
     ///
     /// # Errors
     /// [`ErrorCode::NoLeader`] if there is no connection to a master; otherwise the error of the last master, with a list of all
     /// that were asked.
     pub async fn access(&self, server: ServerId) -> Result<ServerAccess, WireError> {
-        let connections: Vec<_> = self.0.connections.lock().clone().into_iter().collect();
+        let connections = self.leader_first();
         let mut failed = WireError::new(
             ErrorCode::NoLeader,
             format!("cannot look up the address of chunkserver number {server}: no master is responding"),
@@ -231,17 +240,13 @@ impl Masters {
     /// # Errors
     /// If no master replies with the results: the records may have been appended all the same.
     pub async fn append(&self, records: AppendBatch) -> Result<Vec<Result<RecordPosition, WireError>>, WireError> {
-        let mut connections: Vec<_> = self.0.connections.lock().clone().into_iter().collect();
-        let leading = self.0.leading.lock().clone();
-        connections.sort_by_key(|(address, _)| Some(address) != leading.as_ref());
+        let connections = self.leader_first();
         let mut failed = WireError::new(ErrorCode::NoLeader, "cannot append: no master is responding");
         let request = Request::Append(Box::new(records));
         for (address, connection) in connections {
             match ask(&connection, &request, APPENDED).await {
                 Ok(Response::Records(places)) => {
-                    if Some(&address) != leading.as_ref() {
-                        *self.0.leading.lock() = Some(address);
-                    }
+                    *self.0.leading.lock() = Some(address);
                     return Ok(places);
                 }
                 Ok(_) => failed = failed.tried(address, "unexpected reply"),

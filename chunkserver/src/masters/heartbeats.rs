@@ -238,6 +238,7 @@ impl Masters {
         // The reply of a deposed leader does not set the clock back.
         if epoch >= *inner.epoch.lock() {
             inner.clock.update(now, true);
+            *inner.leading.lock() = Some(connection.peer().address.clone());
             let seconds = gabion_protocol::process::wall_ms() as u64 / 1000;
             inner.counters.heartbeat_seconds.store(seconds, Ordering::Relaxed);
         }
