@@ -96,9 +96,11 @@ pub async fn advance(operator: &Operator, dir: &Path, options: &Options, control
     let own = operator.config().identity()?;
     let advancing = async {
         loop {
+            // This comes first, because it waits until a server that has just restarted has registered with its new key.
+            let (cluster, _) = upgrade::observe(operator, began).await?;
             let facts = Facts {
                 roots: operator.root_status().await?,
-                cluster: upgrade::observe(operator, began).await?.0,
+                cluster,
                 files: directory.files()?,
                 own_root: own.name_and_root().1,
                 start: options.start,
