@@ -131,7 +131,8 @@ impl Stored {
         let is_bucket = entry.entry.is_directory() && s3s::path::check_bucket_name(&entry.entry.name);
         // A plain directory, such as a new one from `gabion mkdir`, has no earlier life as a bucket.
         let policy = Kind::Policy.attribute();
-        let was_bucket = entry.attribute(CREATED).or(entry.attribute(policy)).is_some()
+        let was_bucket = entry.attribute(CREATED).is_some()
+            || entry.attribute(policy).is_some()
             || records::stamp_of(&entry, policy).is_some();
         is_bucket.then(|| Self {
             arrival: stamps.arrival(&entry),

@@ -91,7 +91,7 @@ fn a_worker_that_keeps_failing_is_a_finding_until_it_succeeds_or_ends() {
 }
 
 /// Reports whether each round was woken. It asks for a second round, and finishes with that.
-struct Sleeper(mpsc::UnboundedSender<bool>);
+struct Sleeper(mpsc::Sender<bool>);
 
 static WAKE: Notify = Notify::const_new();
 
@@ -107,7 +107,7 @@ impl Worker for Sleeper {
     }
 
     async fn round(&mut self, _: &Master, round: &mut Round) -> Result<(), WireError> {
-        self.0.send(round.is_woken).unwrap();
+        self.0.try_send(round.is_woken).unwrap();
         match round.is_woken {
             true => round.repeat_within(Duration::ZERO),
             false => round.finish(),
@@ -121,7 +121,7 @@ fn a_worker_can_be_woken_ask_for_another_round_and_finish() {
     block_on(async {
         let cluster = Cluster::of(1);
         let running = cluster.start().await;
-        let (sender, mut rounds) = mpsc::unbounded_channel();
+        let (sender, mut rounds) = mpsc::channel(64);
         WAKE.notify_one();
         let ran = tokio::time::timeout(HANG_TIMEOUT, run(&running[0].master, Sleeper(sender)));
         ran.await.expect("the worker finishes");
