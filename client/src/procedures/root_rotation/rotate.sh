@@ -39,11 +39,12 @@ remote_master() {
   sed -i -e "1i previous_key_file = \"$config/previous-root.key\"" -e '/^previous_key_file/d' "$config/master.toml"
   sync "$config/master.toml" "$config"
   gabion-master --config "$config/master.toml" --check-config
-  systemctl restart gabion-master
-  # These units hide the root keys from their servers, but only the files that existed when they started.
+  # These units hide the root keys from their servers, but only the files that existed when they started. They restart first,
+  # because this step counts as done as soon as the master has the new key.
   for unit in gabion-chunkserver gabion-s3; do
     if systemctl is-active --quiet "$unit"; then systemctl restart "$unit"; fi
   done
+  systemctl restart gabion-master
 }
 
 remote_chunkserver() {
