@@ -32,7 +32,7 @@ impl Reply {
     }
 }
 
-/// Replies are stored only as a part of [`crate::key::reply::Answered`]. Golden tests list them by themselves.
+/// Replies are stored only as a part of [`crate::key::Answered`]. Golden tests list them by themselves.
 impl crate::key::Value for Reply {}
 
 /// The result of a successful command. The order of the variants is the format: append only.
