@@ -76,7 +76,9 @@ fn a_rotation_of_the_root_key_can_be_interrupted_and_repeated() {
         };
         steps.push(name);
     }
+    // Which master leads, and which chunkserver has registered first, differs from run to run.
     steps[..3].sort();
+    steps[3..5].sort();
     let expected = "m1 m2 m3 c1 c2 replace_own_key replace_keys retire clean_up";
     assert_eq!(steps.join(" "), expected);
 
