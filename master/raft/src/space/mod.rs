@@ -3,7 +3,7 @@
 //! A master whose disk is full cannot continue, and three such masters are an outage that no deletion ends, because a
 //! deletion is a log entry. So each master keeps a file of allocated blocks, `reserve`, in its directory, and reports
 //! that it is *low* while there is still enough space for what RocksDB writes on its own. The leader then accepts only
-//! commands that free space or need none for good (see [`gabion_state::client_command::Rules::needs_space`]). When the
+//! commands that free space or use none permanently (see [`gabion_state::client_command::Rules::needs_space`]). When the
 //! file system is really full the reserve is released, so that deletions, the removal of old log entries and a restart
 //! succeed; it is created again when there is space for it.
 //!

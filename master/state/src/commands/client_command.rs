@@ -65,7 +65,7 @@ pub struct Rules<'a> {
     pub(crate) access: Rule,
     /// The feature level that the cluster must have before the command is logged.
     pub(crate) level: u32,
-    /// Whether the command needs space on the masters' disks for good. Commands that free space, or keep alive what exists, do
+    /// Whether the command uses space on the masters' disks permanently. Commands that free space or renew a lease do
     /// not.
     pub needs_space: bool,
     /// Set if only operators may send the command: what clients may not do.

@@ -54,7 +54,7 @@ fn plan(rows: &dyn Rows, input: &BalanceInput) -> Result<BalancePlan, RowsError>
         moving: flows.moving,
         moving_bytes: flows.moving_bytes,
     };
-    // Like a leader that has just begun: while moves are in progress, it goes on until servers are within half the threshold.
+    // The preview plans as a new leader does. If moves are in progress, it continues until servers are within half the threshold.
     let Some(mut balancer) = input.balancer(&mut BalanceTrigger::default(), levels, flows, NO_BUDGET) else {
         return Ok(plan);
     };
