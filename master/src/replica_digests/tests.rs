@@ -12,7 +12,8 @@ use gabion_state::inventory::next_number;
 use gabion_state::rows::Batch;
 use gabion_state::rows::{Changes, RowKey};
 use gabion_state::{LogAt, apply, key, read};
-use gabion_state_tests::{Client, Machine, inventory as unknown, remove, repair};
+use gabion_state_tests::replication::{inventory as unknown, repair};
+use gabion_state_tests::{Client, Machine, remove};
 
 const SERVERS: [ServerId; 4] = [ServerId(1), ServerId(2), ServerId(3), ServerId(4)];
 

@@ -31,77 +31,26 @@ use gabion_state::*;
 
 pub mod access;
 #[cfg(test)]
-mod attributes;
+mod cluster;
 #[cfg(test)]
-mod balance;
-#[cfg(test)]
-mod changes;
-#[cfg(test)]
-mod conditions;
-#[cfg(test)]
-mod copies;
-#[cfg(test)]
-mod edits;
+mod commands;
 pub mod erasure;
 #[cfg(test)]
-mod events;
-#[cfg(test)]
-mod exactly_once;
-#[cfg(test)]
-mod fleet;
+mod files;
 #[cfg(test)]
 mod golden;
 #[cfg(test)]
-mod handles;
-#[cfg(test)]
-mod holes;
-#[cfg(test)]
-mod hostile;
-pub mod inventory;
-#[cfg(test)]
-mod key_listing;
-#[cfg(test)]
-mod level;
-#[cfg(test)]
-mod lifecycle;
-#[cfg(test)]
-mod limits;
-#[cfg(test)]
-mod links;
-#[cfg(test)]
 mod locks;
-#[cfg(test)]
-mod merges;
 pub mod model;
 #[cfg(test)]
-mod posix;
+mod namespace;
 #[cfg(test)]
-mod quotas;
+mod posix;
 #[cfg(test)]
 mod random;
 #[cfg(test)]
 mod recovery;
-pub mod repair;
-#[cfg(test)]
-mod resumable;
-#[cfg(test)]
-mod salvage;
-#[cfg(test)]
-mod settings;
-#[cfg(test)]
-mod snapshots;
-#[cfg(test)]
-mod stocks;
-#[cfg(test)]
-mod trash;
-#[cfg(test)]
-mod tree_copies;
-#[cfg(test)]
-mod unlinked;
-#[cfg(test)]
-mod upload_targets;
-#[cfg(test)]
-mod without_symlinks;
+pub mod replication;
 #[cfg(test)]
 mod write_back;
 

@@ -8,7 +8,7 @@ use gabion_protocol::messages::master::{AttributeFilter, KeyQuery, Precondition}
 
 use super::sample_commands::{OtherEnd, Target, aimed_at};
 use super::*;
-use crate::edits::checked_walk;
+use crate::namespace::edits::checked_walk;
 use crate::random::Random;
 use gabion_state::key::{
     Attributes, AttributesKey, DentryKey, Kind, SnapshotKey, TrashKey, TrashPathKey, TrashRecord, Value as _,
@@ -534,7 +534,7 @@ fn answers(rows: &dyn Rows, target: &Target) -> Vec<String> {
     let budget = read::key_listing::Budget { names: 1000, bytes: usize::MAX };
     let mut answers = vec![
         format!("{:?}", read::stat_inode(rows, target.ino)),
-        format!("{:?}", gabion_state::unlinked::open_file(rows, target.ino)),
+        format!("{:?}", unlinked::open_file(rows, target.ino)),
         format!("{:?}", read::open(rows, Some(*base), below)),
         format!("{:?}", read::absolute(rows, *base, below)),
         format!("{:?}", read::metadata::stat(rows, *base, below, filter)),

@@ -1,0 +1,5 @@
+//! Rules that hold for all commands.
+
+mod exactly_once;
+mod hostile;
+mod limits;

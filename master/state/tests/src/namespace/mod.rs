@@ -1,0 +1,13 @@
+//! Names, attributes, symlinks, quotas, snapshots and the trash.
+
+mod attributes;
+pub(crate) mod edits;
+mod handles;
+mod key_listing;
+mod links;
+mod quotas;
+mod snapshots;
+mod trash;
+mod tree_copies;
+mod unlinked;
+mod without_symlinks;

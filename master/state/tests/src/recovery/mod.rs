@@ -1,0 +1,4 @@
+//! Restores and salvage.
+
+mod restores;
+mod salvage;
