@@ -211,7 +211,16 @@ impl FileStream {
     /// # Errors
     /// As [`Self::next`].
     pub async fn next_part(&mut self) -> Result<Option<FilePart>, Error> {
-        Ok(self.next_piece().await?)
+        // An earlier call of `AsyncRead` may have been cancelled, or may have left part of a piece.
+        std::future::poll_fn(|context| self.poll_reading(context)).await?;
+        if self.rest.is_empty() {
+            return Ok(self.next_piece().await?);
+        }
+        Ok(Some(FilePart {
+            offset: self.position(),
+            bytes: std::mem::take(&mut self.rest),
+            is_hole: false,
+        }))
     }
 
     /// Converts this into a [`Stream`], which ends after the first error.

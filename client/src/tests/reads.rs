@@ -47,6 +47,24 @@ fn hold_reads(cluster: &Cluster, holds: bool) {
 }
 
 #[tokio::test]
+async fn next_continues_after_a_partial_or_cancelled_read() {
+    let (cluster, client, bytes) = stored(3000).await;
+    let file = client.open(&path()).await.unwrap();
+    let (mut stream, mut first) = (file.stream(), [0; 10]);
+    hold_reads(&cluster, true);
+    let is_asked = || !read_from(&cluster).is_empty();
+    cancel_when(stream.read(&mut first), "a server is asked", is_asked).await;
+    hold_reads(&cluster, false);
+    assert_eq!(stream.next().await.unwrap().unwrap(), bytes);
+
+    let mut stream = file.stream();
+    stream.read_exact(&mut first).await.unwrap();
+    let part = stream.next_part().await.unwrap().unwrap();
+    assert_eq!((part.offset, &part.bytes[..]), (10, &bytes[10..]));
+    assert_eq!(stream.next().await.unwrap(), None);
+}
+
+#[tokio::test]
 async fn ranges_are_exact() {
     let (_cluster, client, bytes) = stored(2 * CHUNK as usize + 70_000).await;
     let file = client.open(&path()).await.unwrap();

@@ -206,6 +206,20 @@ async fn a_small_file_survives_a_hung_server() {
 }
 
 #[tokio::test]
+async fn a_stream_whose_shutdown_failed_keeps_failing() {
+    let cluster = Cluster::start(1, 3).await;
+    let client = cluster.impatient_client().await;
+    let writer = client.create(&path(), CreateOptions::default()).await.unwrap();
+    let mut stream = writer.into_stream();
+    stream.write_all(b"small").await.unwrap();
+    (1..=3).for_each(|id| cluster.kill_server(id));
+    let error = stream.shutdown().await.unwrap_err().to_string();
+    assert_eq!(stream.shutdown().await.unwrap_err().to_string(), error);
+    assert_eq!(stream.flush().await.unwrap_err().to_string(), error);
+    assert!(stream.entry().is_none());
+}
+
+#[tokio::test]
 async fn when_all_fail_each_is_named() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.impatient_client().await;

@@ -17,7 +17,10 @@ enum State {
     Idle(Box<FileWriter>),
     Writing(BoxFuture<'static, (Box<FileWriter>, Result<(), Error>)>),
     Finishing(BoxFuture<'static, Result<Entry, Error>>),
-    Over(Option<Entry>),
+    /// The result is kept, so that a second shutdown cannot report success for a file that was not written.
+    Over(Result<Entry, Error>),
+    /// Takes the place of a writer that is being moved into a future.
+    Moved,
 }
 
 impl std::fmt::Debug for WriteStream {
@@ -39,8 +42,8 @@ impl WriteStream {
     #[must_use]
     pub fn entry(&self) -> Option<&Entry> {
         match &self.0 {
-            State::Over(entry) => entry.as_ref(),
-            State::Idle(_) | State::Writing(_) | State::Finishing(_) => None,
+            State::Over(finished) => finished.as_ref().ok(),
+            _ => None,
         }
     }
 
@@ -52,8 +55,9 @@ impl WriteStream {
             written?;
         }
         Poll::Ready(match &mut self.0 {
-            State::Idle(writer) => Ok(writer),
-            State::Writing(_) | State::Finishing(_) | State::Over(_) => Err(Error::new(
+            State::Idle(writer) => writer.check_failed().map(|()| writer),
+            State::Over(Err(error)) => Err(error.clone()),
+            _ => Err(Error::new(
                 gabion_protocol::ErrorCode::Internal,
                 "the file has already been finished",
             )),
@@ -66,7 +70,7 @@ impl AsyncWrite for WriteStream {
         let writer = ready!(self.poll_idle(context))?;
         let taken = writer.fill(bytes);
         if let Some(packet) = writer.full_packet() {
-            let State::Idle(mut writer) = std::mem::replace(&mut self.0, State::Over(None)) else {
+            let State::Idle(mut writer) = std::mem::replace(&mut self.0, State::Moved) else {
                 return Poll::Ready(Err(std::io::ErrorKind::BrokenPipe.into()));
             };
             self.0 = State::Writing(Box::pin(async move {
@@ -78,7 +82,7 @@ impl AsyncWrite for WriteStream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        if matches!(self.0, State::Over(_)) {
+        if matches!(self.0, State::Over(Ok(_))) {
             return Poll::Ready(Ok(()));
         }
         ready!(self.poll_idle(context))?;
@@ -88,15 +92,14 @@ impl AsyncWrite for WriteStream {
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<std::io::Result<()>> {
         if matches!(self.0, State::Idle(_) | State::Writing(_)) {
             ready!(self.poll_idle(context))?;
-            if let State::Idle(writer) = std::mem::replace(&mut self.0, State::Over(None)) {
+            if let State::Idle(writer) = std::mem::replace(&mut self.0, State::Moved) {
                 self.0 = State::Finishing(Box::pin(writer.finish()));
             }
         }
         if let State::Finishing(finishing) = &mut self.0 {
             let finished = ready!(finishing.as_mut().poll(context));
-            self.0 = State::Over(None);
-            self.0 = State::Over(Some(finished?));
+            self.0 = State::Over(finished);
         }
-        Poll::Ready(Ok(()))
+        self.poll_flush(context)
     }
 }
