@@ -13,42 +13,32 @@ mod access;
 mod addresses;
 mod balance;
 mod batches;
-mod changes;
 mod chunks;
 mod conditions;
-mod edits;
 mod envelope;
 mod erasure;
+mod files;
 mod healing;
 mod health;
-mod holes;
-mod key_listing;
 mod large_fleets;
-mod links;
 mod locks;
 mod masters;
-mod merges;
-mod options;
 mod posix;
-mod quotas;
-mod reclaim;
-mod records;
 mod recovery;
-mod resume;
 mod roots;
 mod salvage;
 pub(super) mod samples;
 mod sessions;
 mod settings;
-mod sharing;
 mod tls;
 mod upgrades;
 mod write_back;
 
 use balance::{balance, balance_ops};
-use changes::{change_ops, change_requests, change_responses};
 use chunks::{data_requests, data_responses, from_server, to_server};
 use conditions::{condition_ops, conditions};
+use files::changes::{change_ops, change_requests, change_responses};
+use files::*;
 use healing::{
     disk_requests, disk_responses, drained_requests, drained_responses, inventory_requests, inventory_responses,
     repair, scrub_requests, scrub_responses,

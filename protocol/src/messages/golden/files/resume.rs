@@ -1,6 +1,6 @@
 //! What is said of uploads that outlive their client, and of attributes.
 
-use super::*;
+use crate::messages::golden::*;
 
 fn resume_op() -> master::Op {
     master::Op::ResumeUpload {
@@ -19,14 +19,14 @@ fn resume_op() -> master::Op {
 }
 
 /// All commands, for the count of variants.
-pub(super) fn ops() -> Vec<master::Op> {
+pub(crate) fn ops() -> Vec<master::Op> {
     let mut all = vec![resume_op()];
     all.extend(attribute_ops());
     all
 }
 
 /// All of it, after what was frozen before.
-pub(super) fn resume() -> Vec<String> {
+pub(crate) fn resume() -> Vec<String> {
     let resumed = master::Response::Resumed {
         upload: Ino(2),
         generation: UploadGeneration(3),
@@ -59,7 +59,7 @@ fn attribute_ops() -> Vec<master::Op> {
 }
 
 /// Owner, group and extended attributes, after that.
-pub(super) fn attributes() -> Vec<String> {
+pub(crate) fn attributes() -> Vec<String> {
     use master::{Attributes, Query, Response};
     let told = Attributes {
         owner: "ann".into(),

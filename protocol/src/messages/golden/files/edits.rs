@@ -1,13 +1,13 @@
 //! Edits, and queries for metadata.
 
-use super::*;
+use crate::messages::golden::*;
 use crate::messages::master::{
     AttributeChange, AttributeFilter, AttributeUpdate, Attributes, ChangeOptions, ChangedRange, Edit, EditAction,
     FileHandle, FileVersion, Located, Metadata, MetadataPage, MetadataQuery, MetadataRead, Op, Precondition, Query,
     RangeChanges, Response, Seal, SealedChunk, UploadOptions,
 };
 
-pub(super) fn edits() -> Vec<String> {
+pub(crate) fn edits() -> Vec<String> {
     let (upload, generation) = (Ino(300), UploadGeneration(2));
     let seal = Seal {
         chunk: ChunkId {
@@ -121,7 +121,7 @@ pub(super) fn edits() -> Vec<String> {
     [lines("op", &ops), lines("error code", &[ErrorCode::PreconditionFailed])].concat()
 }
 
-pub(super) fn metadata() -> Vec<String> {
+pub(crate) fn metadata() -> Vec<String> {
     let query = |filter, read| {
         Query::Metadata(MetadataQuery {
             base: Ino(8),

@@ -1,8 +1,8 @@
 //! Queries with options.
 
-use super::*;
+use crate::messages::golden::*;
 
-pub(super) fn options() -> Vec<String> {
+pub(crate) fn options() -> Vec<String> {
     use master::{FileHandle, Freshness, Located, Query, QueryOptions, Request, Response};
     let request = |base| Request::QueryWithOptions {
         query: Query::Stat { path: path() },

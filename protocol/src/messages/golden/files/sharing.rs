@@ -1,8 +1,8 @@
 //! Copies by reference, snapshots.
 
-use super::*;
+use crate::messages::golden::*;
 
-pub(super) fn ops() -> Vec<master::Op> {
+pub(crate) fn ops() -> Vec<master::Op> {
     use master::Op;
     vec![
         Op::Copy(master::CopyFiles {
@@ -29,7 +29,7 @@ fn version() -> master::FileVersion {
     }
 }
 
-pub(super) fn responses() -> Vec<master::Response> {
+pub(crate) fn responses() -> Vec<master::Response> {
     vec![master::Response::Copied {
         version: version(),
         next: 300,
@@ -39,7 +39,7 @@ pub(super) fn responses() -> Vec<master::Response> {
     }]
 }
 
-pub(super) fn snapshot_ops() -> Vec<master::Op> {
+pub(crate) fn snapshot_ops() -> Vec<master::Op> {
     use master::Op;
     vec![
         Op::CreateSnapshot {
@@ -53,7 +53,7 @@ pub(super) fn snapshot_ops() -> Vec<master::Op> {
     ]
 }
 
-pub(super) fn snapshot_queries() -> Vec<master::Query> {
+pub(crate) fn snapshot_queries() -> Vec<master::Query> {
     vec![master::Query::Snapshots {
         path: Some(path()),
         after: Some(master::SnapshotAfter {
@@ -64,7 +64,7 @@ pub(super) fn snapshot_queries() -> Vec<master::Query> {
     }]
 }
 
-pub(super) fn snapshot_responses() -> Vec<master::Response> {
+pub(crate) fn snapshot_responses() -> Vec<master::Response> {
     let info = master::SnapshotInfo {
         directory: path(),
         root: Ino(2),

@@ -1,12 +1,12 @@
 //! Large chunks in the place of small ones.
 
-use super::*;
+use crate::messages::golden::*;
 
-pub(super) fn queries() -> Vec<master::Query> {
+pub(crate) fn queries() -> Vec<master::Query> {
     vec![master::Query::Merges]
 }
 
-pub(super) fn merges() -> Vec<String> {
+pub(crate) fn merges() -> Vec<String> {
     use master::{CompactOrder, CompactionInput, Order, Response};
     let piece = |crc| CompactionInput {
         chunk: chunk(),

@@ -1,8 +1,8 @@
 //! Records that share a chunk.
 
-use super::*;
+use crate::messages::golden::*;
 
-pub(super) fn records() -> Vec<String> {
+pub(crate) fn records() -> Vec<String> {
     let shared = || master::SharedChunk {
         stock: Ino(9),
         generation: UploadGeneration(1),

@@ -1,9 +1,9 @@
 //! Changes of files after their upload.
 
-use super::*;
+use crate::messages::golden::*;
 use master::{Change, FileChange, Op, Request, Response, SpliceAt};
 
-pub(super) fn change_ops() -> Vec<Op> {
+pub(crate) fn change_ops() -> Vec<Op> {
     let seal = || master::Seal {
         chunk: chunk(),
         generation: Generation(1),
@@ -36,7 +36,7 @@ pub(super) fn change_ops() -> Vec<Op> {
     changes.into_iter().map(op).collect()
 }
 
-pub(super) fn change_requests() -> Vec<Request> {
+pub(crate) fn change_requests() -> Vec<Request> {
     let request = RequestId {
         session: session(),
         sequence: 1,
@@ -49,7 +49,7 @@ pub(super) fn change_requests() -> Vec<Request> {
     change_ops().into_iter().map(command).collect()
 }
 
-pub(super) fn change_responses() -> Vec<Response> {
+pub(crate) fn change_responses() -> Vec<Response> {
     vec![
         Response::Spliced { offset: 1, length: 300 },
         Response::Truncated { length: 300 },

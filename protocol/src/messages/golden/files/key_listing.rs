@@ -1,8 +1,8 @@
 //! Listing by keys.
 
-use super::*;
+use crate::messages::golden::*;
 
-pub(super) fn key_listing() -> Vec<String> {
+pub(crate) fn key_listing() -> Vec<String> {
     use master::{AttributeFilter, Attributes, KeyPage, KeyQuery, ListedKey, Metadata, Query, Response};
     let keys = KeyQuery {
         prefix: "a/".to_owned(),

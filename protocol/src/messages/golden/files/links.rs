@@ -1,8 +1,8 @@
 //! Symbolic links.
 
-use super::*;
+use crate::messages::golden::*;
 
-pub(super) fn ops() -> Vec<master::Op> {
+pub(crate) fn ops() -> Vec<master::Op> {
     use master::{LinkChange, Op};
     vec![
         Op::Link(LinkChange::Make {
@@ -21,11 +21,11 @@ pub(super) fn ops() -> Vec<master::Op> {
     ]
 }
 
-pub(super) fn queries() -> Vec<master::Query> {
+pub(crate) fn queries() -> Vec<master::Query> {
     vec![master::Query::Resolve { path: path() }]
 }
 
-pub(super) fn responses() -> Vec<master::Response> {
+pub(crate) fn responses() -> Vec<master::Response> {
     let entry = master::Entry {
         name: "l".into(),
         ino: Ino(2),
@@ -45,7 +45,7 @@ pub(super) fn responses() -> Vec<master::Response> {
     ]
 }
 
-pub(super) fn attributes() -> Vec<String> {
+pub(crate) fn attributes() -> Vec<String> {
     let change = master::LinkChange::ChangeAttributes {
         path: path(),
         change: master::AttributeChange::Remove { name: "a".into() },
@@ -53,11 +53,11 @@ pub(super) fn attributes() -> Vec<String> {
     lines("op", &[master::Op::Link(change)])
 }
 
-pub(super) fn place_queries() -> Vec<master::Query> {
+pub(crate) fn place_queries() -> Vec<master::Query> {
     vec![master::Query::Place { path: path() }]
 }
 
-pub(super) fn place_responses() -> Vec<master::Response> {
+pub(crate) fn place_responses() -> Vec<master::Response> {
     vec![master::Response::Place {
         path: path(),
         taken: true,

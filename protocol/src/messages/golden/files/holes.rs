@@ -1,8 +1,8 @@
 //! Files with holes.
 
-use super::*;
+use crate::messages::golden::*;
 
-pub(super) fn holes() -> Vec<String> {
+pub(crate) fn holes() -> Vec<String> {
     let seal = master::Op::SealSparse {
         upload: Ino(300),
         generation: UploadGeneration(2),

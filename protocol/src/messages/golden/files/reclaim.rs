@@ -1,8 +1,8 @@
 //! Space that comes back by itself.
 
-use super::*;
+use crate::messages::golden::*;
 
-pub(super) fn reclaim() -> Vec<String> {
+pub(crate) fn reclaim() -> Vec<String> {
     let mut all = lines("query", &[master::Query::Reclaimable]);
     all.extend(lines(
         "master response",

@@ -1,8 +1,8 @@
 //! Quotas, uploads that say what room they take, and copies of directories.
 
-use super::*;
+use crate::messages::golden::*;
 
-pub(super) fn quota_ops() -> Vec<master::Op> {
+pub(crate) fn quota_ops() -> Vec<master::Op> {
     use master::{Op, PlacementRequest, QuotaChange, QuotaLimits, SizeHint, TreeCopy, UploadOptions};
     let options = || UploadOptions {
         replicas: Some(3),
@@ -53,7 +53,7 @@ pub(super) fn quota_ops() -> Vec<master::Op> {
     ]
 }
 
-pub(super) fn quotas() -> Vec<String> {
+pub(crate) fn quotas() -> Vec<String> {
     use master::{Query, QuotaLimits, QuotaReport, QuotaUse, Response, TreeProgress};
     let usage = |depth| QuotaUse {
         depth,
