@@ -99,7 +99,7 @@ features! {
         /// The masters store hidden attributes, and report the revision of an inode.
         HiddenAttributes,
         /// A chunkserver rewrites only the bad blocks of a damaged replica.
-        Mending,
+        RepairInPlace,
         /// Chunkservers keep a copy of the revoked keys.
         Revocations,
         /// A mount can report that its queue waits for space, so that others may remove files meanwhile.

@@ -146,7 +146,7 @@ async fn scan(master: &Master, view: View, mut search: Search, fleet: ClusterVie
         let scanned = search.round(view, &fleet, &hints, now).and_then(|mut chunks| {
             let mut progress = state.count_in_progress(&fleet, &chunks, now);
             progress.rereading = rereading;
-            if read::level(view)? >= Feature::Mending.level() {
+            if read::level(view)? >= Feature::RepairInPlace.level() {
                 progress.in_place_left = in_place_left;
             }
             let plan = planner::plan(&fleet, &chunks, &progress, seed);

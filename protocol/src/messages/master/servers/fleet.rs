@@ -78,7 +78,7 @@ pub enum Order {
         replica: ReplicaNumber,
     },
     /// Make this replica: the masters have logged its row. Repeated with each heartbeat until a result is reported. From
-    /// [`crate::Feature::Mending`] on, it may name a damaged replica, whose bad blocks are then rewritten.
+    /// [`crate::Feature::RepairInPlace`] on, it may name a damaged replica, whose bad blocks are then rewritten.
     Replicate(ReplicateOrder),
     /// Read this replica again, because a reader reported it, and report whether it is damaged.
     Verify {
