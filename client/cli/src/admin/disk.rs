@@ -158,16 +158,13 @@ fn find_disk(server: &ServerDisks, wanted: &str) -> Result<([u8; 16], DiskInfo),
     Ok((disk.disk.ok_or_else(out_of_service)?, disk.clone()))
 }
 
-/// Returns a warning if the other `servers` may have no room for the replicas on `disk` of `owner`. It is no reason to refuse the
-/// drain, because the used space of the disk also includes its reserve and the files of other programs.
-fn room_warning(servers: &[ServerDisks], owner: &ServerDisks, disk: &DiskInfo) -> Option<String> {
-    let others = servers.iter().filter(|other| other.server != owner.server);
-    let serving = others
-        .flat_map(|other| &other.disks)
-        .filter(|other| other.state == DiskState::Serving);
-    let free = serving.map(|other| other.bytes_free).fold(0, u64::saturating_add);
-    let used = disk.bytes_total.saturating_sub(disk.bytes_free);
-    (disk.copies.unwrap_or_default() > 0 && free < used).then(|| {
+/// Returns a warning if the replicas on `disk` may not fit into the `free` bytes of the other chunkservers. Its server holds
+/// `held` bytes in chunks of up to `largest` bytes. These only give an upper bound, so this is no reason to refuse the drain.
+fn room_warning(disk: &DiskInfo, held: u64, largest: u64, free: u64) -> Option<String> {
+    // This includes the reserve and the files of other programs. A disk that is not serving reports no free space at all.
+    let occupied = disk.bytes_total.saturating_sub(disk.bytes_free);
+    let used = occupied.min(held).min(largest.saturating_mul(disk.copies?));
+    (free < used).then(|| {
         format!(
             "warning: the disk holds up to {}, but the other chunkservers report only {} free; replicas that do not fit \
              stay on the disk until there is room",
@@ -191,8 +188,11 @@ pub(super) async fn drain(context: &Context, arguments: DiskDrain) -> Result<(),
         )
     };
     context.say(&format!("plan: {plan}"));
-    if let Some(warning) = room_warning(&servers, &server, &disk).filter(|_| !arguments.cancel) {
-        context.say(&warning);
+    if !arguments.cancel {
+        let (held, _) = context.operator.estimate_server_plan(server.server).await?;
+        if let Some(warning) = room_warning(&disk, held.bytes, held.chunk_bytes_max, held.bytes_free) {
+            context.say(&warning);
+        }
     }
     if !arguments.apply {
         return context.not_applied();
@@ -289,17 +289,14 @@ mod tests {
     }
 
     #[test]
-    fn a_drain_warns_unless_the_serving_disks_of_other_servers_have_room() {
-        // Each disk has 6 GiB used and 4 GiB free.
-        for (third, is_short) in [(DiskState::Serving, false), (DiskState::Draining, true)] {
-            let servers = [
-                server(1, Some(5), DiskState::Serving),
-                server(2, Some(5), DiskState::Serving),
-                server(3, Some(5), third),
-            ];
-            let warning = room_warning(&servers, &servers[0], &servers[0].disks[0]);
-            assert_eq!(warning.is_some(), is_short, "{warning:?}");
-        }
+    fn a_drain_warns_only_if_the_replicas_may_not_fit() {
+        // The file system has 6 GiB used, and holds seven replicas.
+        let disk = &server(1, Some(5), DiskState::Serving).disks[0];
+        let warns = |held, largest, free| room_warning(disk, held, largest, free).is_some();
+        assert!(warns(20 << 30, 1 << 30, 4 << 30));
+        assert!(!warns(20 << 30, 1 << 30, 6 << 30));
+        assert!(!warns(3 << 30, 1 << 30, 4 << 30), "the rest belongs to other programs");
+        assert!(!warns(20 << 30, 64 << 20, 4 << 30), "the rest is on other disks");
     }
 
     #[test]
