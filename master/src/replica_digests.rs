@@ -53,13 +53,27 @@ enum ServerDigests {
     /// write.
     Walked {
         number: u64,
-        since: Vec<(u64, Bucket, u64)>,
+        since: Vec<(u64, BucketDelta)>,
     },
-    /// The digests are up to date; `changed` says when each bucket changed last.
-    Ready {
-        digests: Digests,
-        changed: BTreeMap<Bucket, Duration>,
-    },
+    Ready(Summary),
+}
+
+/// The replicas that a server should hold.
+#[derive(Debug, Default)]
+struct Summary {
+    digests: Digests,
+    /// When each bucket last changed.
+    changed: BTreeMap<Bucket, Duration>,
+    /// The number of live replicas that are not known to be damaged.
+    replicas: u64,
+}
+
+impl Summary {
+    fn apply(&mut self, delta: &BucketDelta, now: Duration) {
+        self.digests.add_delta(delta.bucket, delta.by);
+        self.changed.insert(delta.bucket, now);
+        self.replicas = self.replicas.saturating_add_signed(delta.replicas);
+    }
 }
 
 /// A scan of a server's rows that is to be made.
@@ -119,21 +133,27 @@ impl ReplicaDigests {
                 return other.map(drop);
             }
         };
-        let mut changed = BTreeMap::new();
         if let ServerDigests::Walked { since, .. } = account {
             let now = monotonic();
-            for (_, bucket, by) in since.iter().filter(|(index, ..)| *index > applied) {
-                digests.add_delta(*bucket, *by);
-                changed.insert(*bucket, now);
+            for (_, delta) in since.iter().filter(|(index, _)| *index > applied) {
+                digests.apply(delta, now);
             }
         }
-        *account = ServerDigests::Ready { digests, changed };
+        *account = ServerDigests::Ready(digests);
         Ok(())
     }
 
     /// Returns the digest of a server's bucket; `None` while its digests are not ready.
     pub(crate) fn known(&self, server: ServerId, bucket: Bucket) -> Option<BucketDigest> {
         self.0.lock().servers.get(&server)?.known(bucket)
+    }
+
+    /// Returns how many replicas `server` should hold; `None` while its digests are not ready.
+    pub(crate) fn expected_replicas(&self, server: ServerId) -> Option<u64> {
+        match self.0.lock().servers.get(&server)? {
+            ServerDigests::Walked { .. } => None,
+            ServerDigests::Ready(summary) => Some(summary.replicas),
+        }
     }
 
     /// Calls `work` with a function like [`Self::known`] for `server`, which takes the lock once for all buckets.
@@ -211,22 +231,13 @@ impl ReplicaDigests {
         let mut inner = self.0.lock();
         // Read under the lock: a comparison that was made before this moment did not include these changes.
         let now = monotonic();
-        for BucketDelta {
-            server,
-            bucket,
-            by,
-            gained,
-        } in moved
-        {
-            if let Some((audit, number)) = inner.verifications.get_mut(&server).zip(gained) {
-                audit.gained(bucket, number, now);
+        for delta in moved {
+            if let Some((audit, number)) = inner.verifications.get_mut(&delta.server).zip(delta.gained) {
+                audit.gained(delta.bucket, number, now);
             }
-            match inner.servers.get_mut(&server) {
-                Some(ServerDigests::Walked { since, .. }) => since.push((index, bucket, by)),
-                Some(ServerDigests::Ready { digests, changed }) => {
-                    digests.add_delta(bucket, by);
-                    changed.insert(bucket, now);
-                }
+            match inner.servers.get_mut(&delta.server) {
+                Some(ServerDigests::Walked { since, .. }) => since.push((index, delta)),
+                Some(ServerDigests::Ready(summary)) => summary.apply(&delta, now),
                 None => {}
             }
         }
@@ -254,7 +265,7 @@ impl ServerDigests {
     fn known(&self, bucket: Bucket) -> Option<BucketDigest> {
         match self {
             Self::Walked { .. } => None,
-            Self::Ready { digests, changed } => Some(BucketDigest {
+            Self::Ready(Summary { digests, changed, .. }) => Some(BucketDigest {
                 digest: digests.of(bucket),
                 changed: changed.get(&bucket).copied(),
             }),
@@ -269,6 +280,8 @@ struct BucketDelta {
     bucket: Bucket,
     /// What the write adds to the digest.
     by: u64,
+    /// What it adds to the number of replicas.
+    replicas: i64,
     /// The replica that the server should hold after the write, if it should hold one.
     gained: Option<ReplicaNumber>,
 }
@@ -279,15 +292,13 @@ fn moves(kept: &BTreeSet<ServerId>, write: &StagedWrite<'_>) -> Result<Vec<Bucke
     let mut moves = Vec::new();
     for (server, chunk) in touched(write).into_iter().filter(|(server, _)| kept.contains(server)) {
         let print = |number: Option<ReplicaNumber>| number.map_or(0, |number| fingerprint(chunk, number));
-        let before = print(expected(&rows, server, chunk)?);
-        let gained = expected(write, server, chunk)?;
-        let by = print(gained).wrapping_sub(before);
-        if by != 0 {
-            let bucket = Bucket::of(chunk);
+        let (lost, gained) = (expected(&rows, server, chunk)?, expected(write, server, chunk)?);
+        if lost != gained {
             moves.push(BucketDelta {
                 server,
-                bucket,
-                by,
+                bucket: Bucket::of(chunk),
+                by: print(gained).wrapping_sub(print(lost)),
+                replicas: i64::from(gained.is_some()) - i64::from(lost.is_some()),
                 gained,
             });
         }
@@ -307,6 +318,7 @@ fn moves(kept: &BTreeSet<ServerId>, write: &StagedWrite<'_>) -> Result<Vec<Bucke
                 server,
                 bucket: Bucket::of(chunk),
                 by: if is { print } else { print.wrapping_neg() },
+                replicas: 0,
                 gained: None,
             });
         }
@@ -322,7 +334,7 @@ fn touched(write: &StagedWrite<'_>) -> BTreeSet<(ServerId, ChunkId)> {
 }
 
 /// Computes a server's digests by a scan of its rows.
-fn sum(view: &View, server: ServerId) -> Result<Digests, RowsError> {
+fn sum(view: &View, server: ServerId) -> Result<Summary, RowsError> {
     let mut damaged: BTreeMap<ChunkId, ReplicaNumber> = BTreeMap::new();
     let kind = vec![Kind::Damage as u8];
     view.for_each_between(&kind, &prefix_end(&kind), |key, value| {
@@ -332,34 +344,28 @@ fn sum(view: &View, server: ServerId) -> Result<Digests, RowsError> {
         }
         Ok(())
     })?;
-    let mut digests = Digests::default();
+    let mut summary = Summary::default();
     let held = ReplicaKey::prefix(server);
     view.for_each_between(&held, &prefix_end(&held), |key, value| {
         let (key, held) = decoded::<ReplicaKey>(key, value)?;
         if held.live && damaged.get(&key.chunk) != Some(&held.number) {
-            digests.add(key.chunk, held.number);
+            summary.digests.add(key.chunk, held.number);
+            summary.replicas += 1;
         }
         Ok(())
     })?;
     let unknown = UnknownKey::prefix(server);
-    view.for_each_between(&unknown, &prefix_end(&unknown), |key, _| {
-        let key = UnknownKey::decode(key).ok_or_else(|| malformed(key))?;
-        digests.add(key.chunk, key.number);
+    view.for_each_between(&unknown, &prefix_end(&unknown), |key, value| {
+        let (key, _) = decoded::<UnknownKey>(key, value)?;
+        summary.digests.add(key.chunk, key.number);
         Ok(())
     })?;
-    Ok(digests)
+    Ok(summary)
 }
 
 fn decoded<K: Key>(key: &[u8], value: &[u8]) -> Result<(K, K::Value), RowsError> {
     let both = K::decode(key).zip(K::Value::decode(value).ok());
-    both.ok_or_else(|| malformed(key))
-}
-
-fn malformed(key: &[u8]) -> RowsError {
-    RowsError::Corrupt {
-        key: gabion_protocol::keys::hex(key),
-        why: "it is malformed".to_owned(),
-    }
+    both.ok_or_else(|| gabion_state::key::corrupt(key, "it is malformed"))
 }
 
 #[cfg(test)]

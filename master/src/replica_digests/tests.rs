@@ -114,7 +114,8 @@ proptest! {
         let view = views.unwrap_or_else(|| db.view());
         walks.drain(..).for_each(|walk| ledger.walk(&walk, &view).unwrap());
         for server in SERVERS {
-            let expected = naive(&*db, server);
+            let (expected, scanned) = (naive(&*db, server), sum(&db.view(), server).unwrap().replicas);
+            prop_assert!(ledger.expected_replicas(server).is_none_or(|replicas| replicas == scanned));
             for bucket in [0, 1].map(|number| Bucket::new(number).unwrap()) {
                 if let Some(known) = ledger.known(server, bucket) {
                     prop_assert_eq!(known.digest, expected.of(bucket), "c{}", server);

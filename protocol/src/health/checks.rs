@@ -156,8 +156,9 @@ checks! {
         "Run `gabion admin health --detail` to see the errors, and the keys and chunkservers involved. Then check the \
          logs and disks of those chunkservers, and the network between them and the clients.";
     WORKER_FAILING: Warning, exit EXIT_WARNING, grace 0,
-        "A background worker on the leader, such as repair or compaction, has been failing for 30 seconds. Elections, \
-         timeouts and a lack of space do not count.",
+        "A background worker on the leader, such as repair or compaction, has been failing for 30 seconds, or has \
+         been stuck in one round of its work for two minutes. Elections, timeouts and a lack of space do not count as \
+         failures.",
         "That work makes no progress. The finding ends when the worker has run for 10 seconds without failing.",
         "Run `gabion admin health --detail` to see the error, and check the leader's log and disk. If another master \
          fails in the same way after `gabion admin raft transfer-leader`, report a bug.";
@@ -201,6 +202,11 @@ checks! {
         "A chunkserver has confirmed that some of its replicas are damaged or missing.",
         "Clients read from other replicas, and repair replaces the damaged ones.",
         "If this keeps happening on the same disk, drain the disk with `gabion admin disk drain` and replace it.";
+    COUNTS_OUTDATED: Warning, exit EXIT_WARNING, grace 0,
+        "Replicas have been lost, for example with a replaced disk, and the masters have not yet counted the affected \
+         chunks.",
+        "Some chunks have fewer replicas than the status shows.",
+        "Wait with `gabion admin health --wait 1h` before you stop another chunkserver or replace another disk.";
     MASTER_DISK_LOW: Warning, exit EXIT_WARNING, grace 0,
         "A master's disk is nearly full, but a majority of the masters still have enough space.",
         "That master will stop if its disk fills up. If a majority of the masters run low on space, files cannot be \
@@ -301,10 +307,11 @@ impl Finding {
 }
 
 impl Overview {
-    /// Returns the exit code of `gabion admin health`: 0 without warnings and errors, else that of the worst finding.
+    /// Returns the exit code of `gabion admin health`: 0 if the health is `ok`, else that of the worst finding.
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self.worst() {
+            None if self.leader.is_none() => NO_LEADER.exit_code,
             None => 0,
             Some(worst) if worst.severity == Severity::Warning => EXIT_WARNING,
             Some(worst) => worst.check().map_or(1, |check| check.exit_code),

@@ -199,26 +199,25 @@ fn each_fault_has_its_finding_and_no_other() {
     covered.insert(&lock_scope_finding(3, None).unwrap().check().unwrap().code);
     assert_eq!(lock_scope_finding(2, None), None, "the setting cannot be changed yet");
     assert_eq!(lock_scope_finding(3, Some(crate::locks::LockScope::Local)), None);
-    let keys = KeyFacts {
-        are_clients_suspended: true,
-        orphaned: vec!["a".to_owned()],
-    };
-    covered.extend(keys.findings().iter().map(|finding| &finding.check().unwrap().code));
-    assert_eq!(KeyFacts::default().findings(), []);
     let erasure = ErasureFacts {
         crowded: 1,
         problems: vec!["a".to_owned()],
     };
     covered.extend(erasure.findings().iter().map(|finding| &finding.check().unwrap().code));
     assert_eq!(ErasureFacts::default().findings(), []);
-    covered.insert(&one_rack_finding(1).unwrap().check().unwrap().code);
-    assert_eq!(one_rack_finding(0), None);
-    let failing = |workers| failing_workers_finding(MasterId(2), workers);
-    let found = failing(vec![("repair".to_owned(), "x".repeat(9999))]).unwrap();
-    assert_eq!(found.summary, "1 background worker failing on m2: repair");
-    assert!(found.details[0].len() <= crate::limits::HEALTH_TEXT_BYTES_MAX);
-    covered.insert(&found.check().unwrap().code);
-    assert_eq!(failing(Vec::new()), None);
+    let facts = MasterFacts {
+        are_clients_suspended: true,
+        orphaned_keys: vec!["a".to_owned()],
+        failing_workers: vec![("repair".to_owned(), "x".repeat(9999))],
+        chunks_in_one_rack: 1,
+        uncounted_losses: vec!["a".to_owned()],
+        configured_masters: 3,
+    };
+    let found = facts.findings(&healthy(3));
+    assert_eq!(found[4].summary, "1 background worker failing on m1: repair");
+    assert!(found[4].details[0].len() <= crate::limits::HEALTH_TEXT_BYTES_MAX);
+    covered.extend(found.iter().map(|finding| &finding.check().unwrap().code));
+    assert_eq!(MasterFacts::default().findings(&healthy(3)), []);
     // These have tests of their own.
     covered.extend([&"WRITES_FAILING", &"READS_FAILING", &"TOO_FEW_MASTERS"]);
     covered.extend(OBSERVED.iter().map(|case| &case.0));
@@ -270,7 +269,11 @@ fn masters_are_too_few_only_if_more_are_configured_and_none_may_fail() {
         overview.masters[voters..]
             .iter_mut()
             .for_each(|master| master.info.voter = false);
-        few_masters_finding(&overview, configured).is_some()
+        let facts = MasterFacts {
+            configured_masters: configured,
+            ..MasterFacts::default()
+        };
+        !facts.findings(&overview).is_empty()
     };
     assert_eq!([(1, 2), (1, 3), (2, 3)].map(are_few), [true; 3]);
     assert_eq!([(0, 3), (1, 0), (1, 1), (2, 2), (3, 6)].map(are_few), [false; 5]);
@@ -288,6 +291,17 @@ fn a_young_fault_is_a_note_that_is_waited_for() {
         after(60, |overview| overview.masters[2].level = Some(3)).is_settled(),
         "a rolling upgrade goes on"
     );
+}
+
+#[test]
+fn a_cluster_without_a_leader_is_not_ok_during_the_grace_period() {
+    let electing = after(0, |overview| overview.leader = None);
+    assert_eq!(
+        electing.findings[0].severity,
+        Severity::Note,
+        "commands wait for the election"
+    );
+    assert_eq!((electing.health(), electing.exit_code()), ("warning", 5));
 }
 
 #[test]

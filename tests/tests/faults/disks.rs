@@ -6,6 +6,7 @@
 use std::path::PathBuf;
 
 use gabion_protocol::messages::master::{Load, ReplicaState};
+use gabion_tests::binaries::binary;
 use gabion_tests::cluster::{Cluster, in_state};
 use gabion_tests::disk::SmallDisk;
 use gabion_tests::files::assert_right;
@@ -271,6 +272,37 @@ fn a_disk_that_is_not_mounted_is_not_a_new_one() {
     cluster.await_no_finding("DISK_FAILED");
     assert_right(&cluster, &files);
     cluster.assert_clean();
+}
+
+/// Health reports a swapped disk before the masters know which replicas it held, and recovers only when those are repaired.
+#[test]
+fn health_is_not_ok_from_the_swap_of_a_disk_until_its_replicas_are_repaired() {
+    let base = tempfile::tempdir().unwrap();
+    let second = base.path().join("second");
+    let plan = Cluster::plan().masters(1).chunkservers(4).short_tokens();
+    let plan = plan.master_tables("[inventory]\nquiet = \"10m\"");
+    let mut cluster = plan.second_dir(VICTIM, &second).start();
+    cluster.placing_on(&[VICTIM, "c2", "c3"], || upload_whole(&cluster, "f", 4));
+    assert!(!damage::chunk_files(&second).is_empty());
+    cluster.stop(VICTIM);
+    std::fs::remove_dir_all(&second).unwrap();
+    std::fs::create_dir(&second).unwrap();
+    let adopt = cluster.access().tool(&binary("gabion-chunkserver"));
+    let adopt = adopt.arg("--config").arg(&cluster.node(VICTIM).config);
+    adopt.arg("--adopt-disk").arg(&second).run().ok();
+    cluster.start(VICTIM);
+    let finding = cluster.await_finding("COUNTS_OUTDATED", 8);
+    assert_eq!(
+        finding["details"],
+        serde_json::json!(["c1 holds fewer replicas than it should"])
+    );
+    for words in [
+        "admin config set inventory.quiet 500ms --apply",
+        "admin health --wait 100s",
+    ] {
+        cluster.operator().args(words.split(' ')).deadline(DEADLINE).run().ok();
+    }
+    cluster.verify().arg("replicas").run().ok();
 }
 
 /// The directory of a disk is removed under its running server. No request has to touch the disk for that to be noticed.

@@ -95,6 +95,10 @@ impl Master {
         };
         tracing::info!(%server, name, root, address, %incarnation, "chunkserver registered");
         self.memory.servers.programs.lock().heard(server, peer);
+        if admitted.is_some() {
+            // The server has taken over a name, so the replicas of its predecessor no longer count.
+            self.note_lost_replicas().await?;
+        }
         drop((level_stays, admitted));
         let subject = subject(name, &address);
         self.memory

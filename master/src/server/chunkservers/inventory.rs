@@ -85,6 +85,11 @@ impl Master {
             let judged = judged.is_some_and(|page| tracker.takes(page, quiet, now));
             (judged, digests.compare(server, stay, tracker.theirs()))
         });
+        let expected = digests.expected_replicas(server);
+        let is_verified = digests.verified_replicas(server, stay).is_complete();
+        if inventories.with(server, epoch.term, |of| of.begins_to_lack(expected, is_verified)) {
+            self.memory.health.outdate_overview();
+        }
         if more_proved {
             // Surplus replicas may be dropped because this server has proved that it holds its own.
             self.memory.repairs.wake();
@@ -201,7 +206,7 @@ impl Master {
             self.propose_in_term(term, &command).await?;
         }
         if !proven.missing.is_empty() {
-            self.memory.replica_counts.outdate();
+            self.note_lost_replicas().await?;
         }
         if !proven.unknown.is_empty()
             && let Some(doubt) = stopped().await?.filter(|doubt| doubt.stopped)

@@ -1,10 +1,9 @@
-//! The health findings about suspended keys, and about grants whose directory is gone.
+//! Finds the grants whose directory is gone, for the health checks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gabion_protocol::error::WireError;
-use gabion_protocol::health::{Finding, KeyFacts};
 use gabion_protocol::path::FsPath;
 use gabion_protocol::process::monotonic;
 
@@ -18,33 +17,24 @@ use gabion_state::rows::{Rows, RowsError};
 const SEARCH_PERIOD: Duration = Duration::from_secs(5);
 
 impl Master {
-    /// Returns the findings about keys.
-    pub(in crate::server) async fn key_findings(&self) -> Result<Vec<Finding>, WireError> {
-        let stored = self.read_stale(|view| Ok((keys::are_clients_suspended(view)?, keys::policy(view)?)));
-        let (are_clients_suspended, policy) = stored.await?;
-        let (version, now) = (policy.unwrap_or_default().version, monotonic());
+    /// Returns the names of the keys that have a grant on a directory that is gone.
+    pub(in crate::server) async fn orphaned_keys(&self) -> Result<Vec<String>, WireError> {
+        let Some(policy) = self.read_stale(|view| keys::policy(view)).await? else {
+            return Ok(Vec::new());
+        };
+        let (version, now) = (policy.version, monotonic());
         let known = self.memory.keys.orphaned.lock().clone();
-        let orphaned = match known.filter(|known| known.version == version && now < known.searched + SEARCH_PERIOD) {
-            _ if policy.is_none() => Vec::new(),
-            Some(known) => known.keys,
-            None => {
-                let keys = read_many(self.raft.stale_view().await, |view| {
-                    Ok(keys_with_orphaned_grants(view)?)
-                })
-                .await?;
-                *self.memory.keys.orphaned.lock() = Some(OrphanedGrants {
-                    version,
-                    searched: now,
-                    keys: keys.clone(),
-                });
-                keys
-            }
-        };
-        let facts = KeyFacts {
-            are_clients_suspended,
-            orphaned,
-        };
-        Ok(facts.findings())
+        if let Some(known) = known.filter(|known| known.version == version && now < known.searched + SEARCH_PERIOD) {
+            return Ok(known.keys);
+        }
+        let view = self.raft.stale_view().await;
+        let keys = read_many(view, |view| Ok(keys_with_orphaned_grants(view)?)).await?;
+        *self.memory.keys.orphaned.lock() = Some(OrphanedGrants {
+            version,
+            searched: now,
+            keys: keys.clone(),
+        });
+        Ok(keys)
     }
 }
 

@@ -123,8 +123,7 @@ impl Master {
         if let Some(action) = action {
             self.log_note(CODE, &action, Some(operator)).await;
         }
-        // The operator's next look shows the change.
-        *self.memory.health.kept.lock().await = None;
+        self.memory.health.outdate_overview();
     }
 }
 

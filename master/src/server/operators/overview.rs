@@ -3,15 +3,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use gabion_protocol::config::Span;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::health::{
-    self, BackgroundWork, FleetSummary, MasterDisk, Observations, Overview, RecoveryFacts, checks,
+    self, BackgroundWork, Finding, FleetSummary, MasterDisk, MasterFacts, Observations, Overview, checks,
 };
 use gabion_protocol::ids::{MasterId, ServerId, Timeline};
-use gabion_protocol::messages::master::{AdminState, Defaults};
+use gabion_protocol::messages::master::{AdminState, Defaults, Health};
 use gabion_protocol::process::{monotonic, wall_ms};
 
 use crate::server::shared::{Master, read_many};
@@ -22,6 +23,7 @@ use gabion_plan::search::REPLICATIONS_MAX;
 use gabion_raft::PeerLevel;
 use gabion_raft::space::Level;
 use gabion_raft::space::judge::{Voter, WritePolicy};
+use gabion_state::access::keys;
 use gabion_state::key::{Condition, HealthLog, Server};
 use gabion_state::rows::{Rows, RowsError};
 use gabion_state::{LEVEL_KNOWN, balance, compaction, conditions, events, read, repair};
@@ -89,22 +91,40 @@ pub(in crate::server) async fn serve_followers(master: Arc<Master>) {
 }
 
 impl Master {
-    /// Returns an overview that this master has had for at most a second. It may start a count of all chunks, and takes up to
-    /// three seconds while other masters hang.
+    /// Returns an overview that is at most a second old. It may start a count of all chunks, and takes up to three seconds while
+    /// other masters hang.
     ///
     /// # Errors
     /// [`ErrorCode::DiskFailed`] if this master cannot read its rows.
     pub(in crate::server) async fn overview(&self) -> Result<Arc<Overview>, WireError> {
         let mut kept = self.memory.health.kept.lock().await;
-        if let Some((_, overview)) = kept.as_ref().filter(|(at, _)| monotonic() < *at + KEEP) {
+        let has_changed = self.memory.health.has_changed.swap(false, Ordering::AcqRel);
+        kept.take_if(|(at, _)| has_changed || monotonic() >= *at + KEEP);
+        if let Some((_, overview)) = &*kept
+            && (!overview.is_from_leader() || self.has_majority().await)
+        {
             return Ok(Arc::clone(overview));
         }
-        let overview = Arc::new(match self.leaders_overview().await {
-            Some(overview) => overview,
-            None => Box::pin(self.make_overview(true)).await?.0,
-        });
+        // A follower does not keep this one, because it would not notice that the leader has lost its majority.
+        if let Some(overview) = self.leaders_overview().await {
+            return Ok(Arc::new(overview));
+        }
+        let overview = Arc::new(Box::pin(self.make_overview(true)).await?.0);
         *kept = Some((monotonic(), Arc::clone(&overview)));
         Ok(overview)
+    }
+
+    /// Returns whether a majority confirms at this moment that this master leads.
+    async fn has_majority(&self) -> bool {
+        matches!(tokio::time::timeout(GATHER_MAX, self.proven_view()).await, Ok(Ok(_)))
+    }
+
+    /// Notes that the rows have just lost replicas. Health is not "ok" until the chunks have been counted again.
+    pub(in crate::server) async fn note_lost_replicas(&self) -> Result<(), WireError> {
+        let index = self.raft.stale_view().await.applied_index()?;
+        self.memory.replica_counts.record_loss(index);
+        self.memory.health.outdate_overview();
+        Ok(())
     }
 
     /// Returns the leader's overview, if another master leads and gives it.
@@ -145,20 +165,15 @@ impl Master {
             ..Overview::from_status(status, wall_ms())
         };
         self.add_masters(&mut overview, &peers);
+        overview.leader = overview.leader.filter(|leader| is_confirmed(*leader, &overview));
         self.add_servers(&mut overview, &stored, &counts).await;
         self.add_repair_pace(&mut overview, &stored.log);
-        self.add_findings(
-            &mut overview,
-            &stored,
-            self.recovery_facts().await?,
-            self.access_facts().await?,
-            self.key_findings()
-                .await?
-                .into_iter()
-                .chain(self.lock_scope_finding().await?)
-                .collect(),
-            self.erasure_facts().await?,
-        );
+        let mut others = self.master_facts(&overview, &counts).await?.findings(&overview);
+        others.extend(self.recovery_facts().await?.findings());
+        others.extend(self.access_facts().await?.finding());
+        others.extend(self.lock_scope_finding().await?);
+        others.extend(self.erasure_facts().await?.findings());
+        self.add_findings(&mut overview, &stored, others);
         Ok((overview, stored.log))
     }
 
@@ -243,16 +258,38 @@ impl Master {
         overview.work.repair_stalled_ms = Some(Span(pace.stalled(now)).millis());
     }
 
-    /// Adds the findings, each as old as this master has seen it or as an earlier leader has logged it.
-    fn add_findings(
-        &self,
-        overview: &mut Overview,
-        stored: &Stored,
-        recovery: RecoveryFacts,
-        access: health::AccessFacts,
-        others: Vec<health::Finding>,
-        erasure: health::ErasureFacts,
-    ) {
+    async fn master_facts(&self, overview: &Overview, counts: &ReplicaCounts) -> Result<MasterFacts, WireError> {
+        let (mut facts, grace_max) = (MasterFacts::default(), self.settings().health.grace_max.0);
+        facts.are_clients_suspended = self.read_stale(|view| keys::are_clients_suspended(view)).await?;
+        facts.orphaned_keys = self.orphaned_keys().await?;
+        facts.failing_workers = self.memory.worker_failures.failing(grace_max, monotonic());
+        facts.configured_masters = self.configured_masters(overview);
+        if overview.is_from_leader() {
+            facts.chunks_in_one_rack = counts.in_one_rack;
+            facts.uncounted_losses = self.uncounted_losses(overview, counts);
+        }
+        Ok(facts)
+    }
+
+    /// Describes the lost replicas that `counts` do not show. A loss first appears in a chunkserver's report, then in the rows, and
+    /// then in a count. These are checked in the same order, so that a loss cannot slip through.
+    fn uncounted_losses(&self, overview: &Overview, counts: &ReplicaCounts) -> Vec<String> {
+        let (mut losses, trackers) = (Vec::new(), self.memory.servers.inventories.servers.lock());
+        for info in overview.servers.iter().map(|server| &server.info) {
+            let tracker = trackers.get(&info.server).filter(|of| of.term == overview.term);
+            if info.health != Health::Lost && tracker.is_some_and(|tracker| tracker.lacks_replicas) {
+                losses.push(format!("{} holds fewer replicas than it should", info.name));
+            }
+        }
+        if self.memory.replica_counts.has_loss_after(counts) {
+            losses.push("replicas were lost after the chunks were last counted".to_owned());
+        }
+        losses
+    }
+
+    /// Adds the findings of the overview itself, and the `others`. Each is as old as this master has seen it, or as an earlier
+    /// leader has logged it.
+    fn add_findings(&self, overview: &mut Overview, stored: &Stored, others: Vec<Finding>) {
         // A server that is about to get its number back must not be proposed for removal.
         let mut retired = stored.retired();
         retired.retain(|(_, server)| !self.memory.servers.processes.lock().is_returning(*server, monotonic()));
@@ -274,38 +311,21 @@ impl Master {
         };
         let mut findings = health::findings_with(overview, &observations, &thresholds, &mut age);
         // Chunks that the masters do not know are expected after a restore.
-        findings.retain(|finding| !(recovery.is_restore_open && finding.code == checks::CHUNKS_FORGOTTEN.code));
-        let failing_workers = self.memory.worker_failures.failing(thresholds.grace_max);
-        let in_one_rack = self.memory.replica_counts.last().in_one_rack;
-        for finding in recovery
-            .findings()
-            .into_iter()
-            .chain(access.finding())
-            .chain(others)
-            .chain(erasure.findings())
-            .chain(health::failing_workers_finding(self.id, failing_workers))
-            .chain(health::one_rack_finding(in_one_rack).filter(|_| overview.is_from_leader()))
-            .chain(health::few_masters_finding(overview, self.configured_masters(overview)))
-        {
-            let age_ms = Span(age(&finding.code)).millis();
-            findings.push(health::Finding { age_ms, ..finding });
+        if others.iter().any(|finding| finding.code == checks::RESTORE_OPEN.code) {
+            findings.retain(|finding| finding.code != checks::CHUNKS_FORGOTTEN.code);
         }
         let state_time = overview.now;
-        let apply_mute = |mut finding: health::Finding| {
+        let mut complete = |mut finding: Finding| {
+            finding.age_ms = Span(age(&finding.code)).millis();
             let mute = log.mutes.get(&finding.code);
             let mute = mute.filter(|mute| mute.until > state_time && covers(mute, &finding));
             finding.muted_for_ms = mute.map(|mute| mute.until.0 - state_time.0);
             finding
         };
-        overview.findings = findings.into_iter().map(apply_mute).collect();
+        overview.findings = findings.into_iter().chain(others).map(&mut complete).collect();
         // These come last, because they cover what the others do not explain.
         let failing = self.memory.health.failures.lock().findings(overview, now);
-        for finding in failing {
-            let age_ms = Span(age(&finding.code)).millis();
-            overview
-                .findings
-                .push(apply_mute(health::Finding { age_ms, ..finding }));
-        }
+        overview.findings.extend(failing.into_iter().map(complete));
         health::sort(&mut overview.findings);
     }
 
@@ -316,4 +336,11 @@ impl Master {
         let (listed, _) = self.memory.probes.lock().most_listed;
         self.config.members.len().max(if was_restored { listed } else { 0 })
     }
+}
+
+/// Returns whether `leader` and a majority of the voters have responded while `overview` was made.
+fn is_confirmed(leader: MasterId, overview: &Overview) -> bool {
+    let voters = || overview.masters.iter().filter(|master| master.info.voter);
+    let silent = || voters().filter(|master| master.silent.is_some());
+    2 * silent().count() < voters().count() && silent().all(|master| master.info.id != leader)
 }

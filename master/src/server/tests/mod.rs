@@ -7,6 +7,7 @@ mod cluster;
 mod conditions;
 mod fake;
 mod files;
+mod health;
 mod large_fleets;
 mod levels;
 mod merges;

@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use gabion_protocol::config::Span;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::health::checks::WORKER_FAILING;
 use gabion_protocol::health::{Finding, Severity};
+use gabion_protocol::process::monotonic;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
@@ -127,6 +129,49 @@ fn a_worker_can_be_woken_ask_for_another_round_and_finish() {
         ran.await.expect("the worker finishes");
         let rounds = [rounds.recv().await, rounds.recv().await, rounds.recv().await];
         assert_eq!(rounds, [Some(true), Some(false), None]);
+        stop(running).await;
+    });
+}
+
+/// Tells the test that its only round has begun, and hangs until the test releases it.
+#[derive(Default)]
+struct Hanging {
+    began: Notify,
+    release: Notify,
+}
+
+impl Worker for Arc<Hanging> {
+    const NAME: &str = "hanging";
+    const PACE: Pace = Pace::Every(Duration::from_secs(3600));
+
+    async fn round(&mut self, _: &Master, _: &mut Round) -> Result<(), WireError> {
+        self.began.notify_one();
+        self.release.notified().await;
+        Ok(())
+    }
+}
+
+#[test]
+fn a_worker_is_stuck_while_its_round_hangs_but_not_while_it_rests() {
+    block_on(async {
+        let cluster = Cluster::of(1);
+        let running = cluster.start().await;
+        let (master, worker, started) = (&running[0].master, Arc::<Hanging>::default(), monotonic());
+        let is_stuck_at = |time| {
+            let failing = master.memory.worker_failures.failing(SECOND, time);
+            failing.iter().any(|(name, _)| name == "hanging")
+        };
+        let mut rounds = run(master, Arc::clone(&worker));
+        tokio::select! {
+            () = &mut rounds => unreachable!("the worker never finishes"),
+            () = worker.began.notified() => {}
+        }
+        assert!(!is_stuck_at(started + 119 * SECOND));
+        assert!(is_stuck_at(monotonic() + 120 * SECOND));
+        worker.release.notify_one();
+        assert_eq!((&mut rounds).now_or_never(), None);
+        assert!(!is_stuck_at(monotonic() + 120 * SECOND));
+        drop(rounds);
         stop(running).await;
     });
 }

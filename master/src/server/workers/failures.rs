@@ -1,4 +1,4 @@
-//! Tracks which workers keep failing. All times are arguments, and are monotonic.
+//! Tracks which workers keep failing or are stuck. All times are arguments, and are monotonic.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,9 +15,19 @@ const FAILING_FOR: Duration = Duration::from_secs(30);
 /// reaches the same row again.
 const RECOVERY: Duration = Duration::from_secs(10);
 
-/// The current series of failures of each worker that has one. The setting `health.grace_max` caps both durations above.
+/// A round that takes this long is stuck. Each of its requests and proposals times out after a few seconds.
+const ROUND_MAX: Duration = Duration::from_secs(120);
+
+/// The state of each worker. The setting `health.grace_max` caps [`FAILING_FOR`] and [`RECOVERY`].
 #[derive(Debug, Default)]
-pub(crate) struct WorkerFailures(Mutex<BTreeMap<&'static str, Series>>);
+pub(crate) struct WorkerFailures(Mutex<BTreeMap<&'static str, WorkerState>>);
+
+#[derive(Debug, Default)]
+struct WorkerState {
+    /// When the round in progress began.
+    round_began: Option<Duration>,
+    failures: Option<Series>,
+}
 
 #[derive(Debug)]
 struct Series {
@@ -35,6 +45,11 @@ pub(super) enum Change {
 }
 
 impl WorkerFailures {
+    /// Records that `worker` begins a round.
+    pub(super) fn begin(&self, worker: &'static str, now: Duration) {
+        self.0.lock().entry(worker).or_default().round_began = Some(now);
+    }
+
     /// Records the result of a round of `worker`.
     pub(super) fn record(
         &self,
@@ -44,19 +59,21 @@ impl WorkerFailures {
         now: Duration,
     ) -> Option<Change> {
         let mut all = self.0.lock();
+        let WorkerState { round_began, failures } = all.entry(worker).or_default();
+        *round_began = None;
         match result {
-            Ok(()) if now < all.get(worker)?.last + RECOVERY.min(grace_max) => None,
-            Ok(()) => all.remove(worker).map(|_| Change::Ended),
+            Ok(()) if now < failures.as_ref()?.last + RECOVERY.min(grace_max) => None,
+            Ok(()) => failures.take().map(|_| Change::Ended),
             Err(error) if is_ordinary(error) => None,
             Err(error) => {
-                let (count, first) = all.get(worker).map_or((0, now), |series| (series.count, series.first));
+                let (count, first) = failures.as_ref().map_or((0, now), |of| (of.count, of.first));
                 let series = Series {
                     count: count + 1,
                     first,
                     last: now,
                     last_error: error.to_string(),
                 };
-                all.insert(worker, series).is_none().then_some(Change::Began)
+                failures.replace(series).is_none().then_some(Change::Began)
             }
         }
     }
@@ -66,9 +83,14 @@ impl WorkerFailures {
         self.0.lock().remove(worker);
     }
 
-    /// Returns the workers that keep failing, each with its last error.
-    pub(crate) fn failing(&self, grace_max: Duration) -> Subjects {
-        let describe = |(worker, series): (&&str, &Series)| {
+    /// Returns the workers that keep failing or are stuck, each with a description.
+    pub(crate) fn failing(&self, grace_max: Duration, now: Duration) -> Subjects {
+        let describe = |(worker, state): (&&str, &WorkerState)| {
+            let running = now.saturating_sub(state.round_began.unwrap_or(now));
+            if running >= ROUND_MAX {
+                return Some(((*worker).to_owned(), format!("stuck for {}", rough_span(running))));
+            }
+            let series = state.failures.as_ref()?;
             let (count, lasted) = (series.count, series.last.saturating_sub(series.first));
             (count >= FAILURES_MIN && lasted >= FAILING_FOR.min(grace_max)).then(|| {
                 let (lasted, error) = (rough_span(lasted), &series.last_error);
@@ -100,7 +122,7 @@ mod tests {
         let is_failing = |second: &u64| {
             let result = error_at(*second).map_or(Ok(()), |code| Err(WireError::new(code, "x")));
             failures.record("repair", &result, Duration::MAX, Duration::from_secs(*second));
-            !failures.failing(Duration::MAX).is_empty()
+            !failures.failing(Duration::MAX, Duration::MAX).is_empty()
         };
         (0..seconds).filter(is_failing).collect()
     }
@@ -140,10 +162,17 @@ mod tests {
             [record(error("a"), 0), record(error("b"), 5)],
             [Some(Change::Began), None]
         );
-        assert_eq!(failures.failing(grace_max), [], "two failures are too few");
+        assert_eq!(
+            failures.failing(grace_max, Duration::MAX),
+            [],
+            "two failures are too few"
+        );
         record(error("c"), 6);
         let text = "3 failures in 6 s, most recently [INTERNAL]: c";
-        assert_eq!(failures.failing(grace_max), [("repair".to_owned(), text.to_owned())]);
+        assert_eq!(
+            failures.failing(grace_max, Duration::MAX),
+            [("repair".to_owned(), text.to_owned())]
+        );
         assert_eq!(
             [7, 8, 9].map(|at| record(Ok(()), at)),
             [None, Some(Change::Ended), None]

@@ -72,6 +72,7 @@ impl<'a> Runner<'a> {
                 }
             },
         };
+        self.master.memory.worker_failures.begin(self.name, monotonic());
         Round::begin(is_woken, self.master.memory.repairs.is_busy())
     }
 

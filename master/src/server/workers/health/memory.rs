@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use gabion_protocol::health::{FailureLog, Overview};
@@ -15,6 +16,8 @@ pub(crate) struct HealthMemory {
     /// The last overview that was asked for, and when it was ready. The lock is held while the next one is made, so that all
     /// who ask meanwhile share it.
     pub(crate) kept: tokio::sync::Mutex<Option<(Duration, Arc<Overview>)>>,
+    /// Whether that overview is known to be outdated.
+    pub(crate) has_changed: AtomicBool,
     /// Since when this master has seen each finding without a break, by code.
     pub(crate) since: Mutex<BTreeMap<String, Duration>>,
     /// The progress of repair; `None` while it has no work.
@@ -24,6 +27,11 @@ pub(crate) struct HealthMemory {
 }
 
 impl HealthMemory {
+    /// Makes the next request get a new overview.
+    pub(crate) fn outdate_overview(&self) {
+        self.has_changed.store(true, Ordering::Release);
+    }
+
     /// Forgets what was observed, because another master leads and this one stops looking.
     pub(crate) fn forget(&self) {
         self.since.lock().clear();

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use gabion_protocol::ids::{ChunkId, ServerId};
@@ -57,6 +58,8 @@ pub(crate) struct ReplicaCounts {
     to_repair: u64,
     /// The wall clock when the scan began; `None` if there was none.
     counted_at_ms: Option<i64>,
+    /// The log index of the rows that were counted.
+    index: u64,
 }
 
 impl ReplicaCounts {
@@ -82,6 +85,8 @@ impl ReplicaCounts {
 pub(crate) struct ReplicaCounter {
     pacer: Mutex<ScanPacer>,
     count: watch::Sender<Arc<ReplicaCounts>>,
+    /// A log index that includes all known losses of replicas.
+    last_loss: AtomicU64,
 }
 
 impl ReplicaCounter {
@@ -112,7 +117,18 @@ impl ReplicaCounter {
         Arc::clone(&self.count.borrow())
     }
 
-    /// Notes that the chunkservers have changed or a replica was lost, so that the chunks are counted again soon.
+    /// Notes that the log has recorded lost replicas up to `index`.
+    pub(crate) fn record_loss(&self, index: u64) {
+        self.last_loss.fetch_max(index, Ordering::AcqRel);
+        self.outdate();
+    }
+
+    /// Returns whether replicas were lost that `counts` still include.
+    pub(crate) fn has_loss_after(&self, counts: &ReplicaCounts) -> bool {
+        counts.index < self.last_loss.load(Ordering::Acquire)
+    }
+
+    /// Notes that the chunkservers or their replicas have changed, so that the chunks are counted again soon.
     pub(crate) fn outdate(&self) {
         self.pacer.lock().outdate();
     }
@@ -146,6 +162,10 @@ impl ReplicaCounter {
             }
             Err(error) => tracing::error!(%error, "cannot count chunks"),
         }
+        // The view was taken before the scan began, and may lack a loss that was recorded in between.
+        if self.has_loss_after(&self.last()) {
+            pacer.outdate();
+        }
     }
 }
 
@@ -169,6 +189,7 @@ fn count_replicas(rows: &View, fleet: &fleet::FleetView, now: Duration) -> Resul
         damaged: reports.len() as u64,
         reclaimable: unlinked::bytes(rows, UNLINKED_MAX)?,
         counted_at_ms: Some(wall_ms()),
+        index: rows.applied_index()?,
         ..ReplicaCounts::default()
     };
     for (_, server) in &damaged {

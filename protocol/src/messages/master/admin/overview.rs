@@ -300,10 +300,11 @@ impl Overview {
         self.findings.iter().find(counts)
     }
 
-    /// Returns `ok`, `warning` or `error`.
+    /// Returns `ok`, `warning` or `error`. A cluster without a leader is never `ok`, even during an election.
     #[must_use]
     pub fn health(&self) -> &'static str {
-        self.worst().map_or("ok", |finding| finding.severity.name())
+        let best = if self.leader.is_some() { "ok" } else { "warning" };
+        self.worst().map_or(best, |finding| finding.severity.name())
     }
 }
 

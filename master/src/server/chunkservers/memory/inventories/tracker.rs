@@ -46,6 +46,10 @@ pub(crate) struct Tracker {
     pub(crate) refused: u64,
     /// Whether the differences that the last comparison has proven are not logged yet.
     pub(crate) is_logging: bool,
+    /// How many replicas the rows expected when the last report arrived.
+    expected: Option<u64>,
+    /// Whether the server has lost replicas that the rows still count.
+    pub(crate) lacks_replicas: bool,
     /// Number of buckets compared replica by replica.
     pub(crate) compared: u64,
     /// Number of replicas found missing.
@@ -144,6 +148,15 @@ impl Tracker {
     /// Records whether all disks of the server are in service, and returns whether one has just gone out of service.
     pub(crate) fn loses_disk(&mut self, complete: bool) -> bool {
         std::mem::replace(&mut self.complete, complete) && !complete
+    }
+
+    /// Compares the last report with the `expected` number of replicas, and returns whether that reveals a new loss. Once the
+    /// server's inventory `is_verified`, losses are left to the digests.
+    pub(crate) fn begins_to_lack(&mut self, expected: Option<u64>, is_verified: bool) -> bool {
+        // The commits of new chunks may have overtaken the report, so it is also compared with the previous number.
+        let is_short = Some(self.replicas) < expected.min(std::mem::replace(&mut self.expected, expected));
+        let lacks_replicas = is_short && (self.lacks_replicas || !is_verified);
+        !std::mem::replace(&mut self.lacks_replicas, lacks_replicas) && lacks_replicas
     }
 
     /// Starts a new server session if `since` is not the beginning of the present one: earlier reports do not count any more.

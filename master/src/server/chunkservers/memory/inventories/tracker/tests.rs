@@ -252,3 +252,21 @@ fn what_is_verified_is_not_listed_while_it_changes() {
     assert_eq!(tracker.ask_busy(QUIET, &verified, at(8)), None);
     assert!(tracker.ask_busy(QUIET, &unverified(), at(8)).is_some());
 }
+
+#[test]
+fn a_loss_shows_before_the_inventory_is_verified_and_lasts_until_the_rows_agree() {
+    let mut tracker = Tracker::new(1);
+    let mut report = |held, expected, is_verified| {
+        tracker.replicas = held;
+        (
+            tracker.begins_to_lack(Some(expected), is_verified),
+            tracker.lacks_replicas,
+        )
+    };
+    assert_eq!(report(8, 8, false), (false, false), "an ordinary restart");
+    assert_eq!(report(8, 9, false), (false, false), "a commit has overtaken the report");
+    assert_eq!(report(8, 9, true), (false, false));
+    assert_eq!(report(4, 9, false), (true, true));
+    assert_eq!(report(4, 9, true), (false, true), "the replicas are only suspected");
+    assert_eq!(report(4, 4, true), (false, false));
+}

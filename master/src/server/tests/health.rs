@@ -1,0 +1,63 @@
+//! Health is not "ok" on outdated counts, or without a majority.
+
+use gabion_protocol::health::checks::{COUNTS_OUTDATED, REPLICAS_DAMAGED};
+use gabion_protocol::messages::master::Damage;
+
+use super::cluster::wait_for_leader;
+use super::fake::*;
+use super::repair::{row, store};
+
+#[test]
+fn the_first_overview_after_the_loss_of_the_majority_has_no_leader() {
+    block_on(async {
+        // The survivor is the leader, and then a follower.
+        for distance in [0, 1] {
+            let cluster = Cluster::with_stable_leader();
+            let mut masters: Vec<_> = cluster.start().await.into_iter().map(Some).collect();
+            cluster.client().await.run(mkdir("/a")).await.unwrap();
+            let at = (wait_for_leader(&masters).await + distance) % 3;
+            let survivor = masters[at].take().unwrap();
+            let polling = Polling::until("the overview is the leader's");
+            while !survivor.master.overview().await.unwrap().is_from_leader() {
+                polling.pause().await;
+            }
+            for master in masters.into_iter().flatten() {
+                master.abort().await;
+            }
+            let overview = survivor.master.overview().await.unwrap();
+            assert_eq!(overview.leader, None);
+            assert_ne!(overview.health(), "ok");
+            survivor.abort().await;
+        }
+    });
+}
+
+#[test]
+fn a_logged_loss_is_a_finding_before_the_chunks_are_counted_again() {
+    block_on(async {
+        let cluster = Cluster::of(1);
+        let running = cluster.start().await;
+        let mut servers = register_all(&cluster, &["one", "two"]).await;
+        let (master, mut client) = (&running[0].master, cluster.client().await);
+        let (chunk, _) = store(&mut client, "/a", b"bytes").await;
+        let (holder, replica, _) = row(&mut client, chunk).await.replicas[0];
+        let found = async || {
+            let overview = master.overview().await.unwrap();
+            [COUNTS_OUTDATED, REPLICAS_DAMAGED].map(|check| overview.findings.iter().any(|of| of.code == check.code))
+        };
+        assert_eq!(found().await, [false, false]);
+        let server = servers.iter_mut().find(|of| of.beat.server == holder).unwrap();
+        let what = "missing".to_owned();
+        server.beat.damaged.push(Damage { chunk, replica, what });
+        server.beat().await.unwrap();
+        let polling = Polling::until("the loss is counted");
+        loop {
+            match found().await {
+                [false, false] => panic!("the overview hides the loss"),
+                [false, true] => break,
+                [true, _] => polling.pause().await,
+            }
+        }
+        stop(running).await;
+    });
+}

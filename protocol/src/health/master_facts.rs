@@ -1,0 +1,66 @@
+//! The checks that need what a master knows about keys, workers, counts and configuration files.
+
+use super::checks::*;
+use super::observations::Subjects;
+use super::rules::{about, finding, shorten};
+use crate::messages::master::{Finding, Overview};
+use crate::text::count;
+
+/// The fewest masters that tolerate the loss of one.
+const TOLERANT: usize = 3;
+
+/// What a master knows besides its overview. Add the facts for a new check here.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct MasterFacts {
+    /// Whether a restore has suspended all client keys.
+    pub are_clients_suspended: bool,
+    /// The names of the keys that have a grant on a path at which there is no directory. Findings must not contain the paths.
+    pub orphaned_keys: Vec<String>,
+    /// The background workers that keep failing or are stuck.
+    pub failing_workers: Subjects,
+    /// The number of chunks whose replicas are all in one rack.
+    pub chunks_in_one_rack: u64,
+    /// One line for each loss of replicas that the counts of the overview do not show yet.
+    pub uncounted_losses: Vec<String>,
+    /// The number of masters that the configuration files list.
+    pub configured_masters: usize,
+}
+
+impl MasterFacts {
+    /// Returns the findings that follow from the facts.
+    #[must_use]
+    pub fn findings(self, overview: &Overview) -> Vec<Finding> {
+        let (mut found, detail) = (Vec::new(), "admin health --detail");
+        let mut add = |check, count, summary: &str, details, command| {
+            found.extend(finding(check, count, summary.to_owned(), details, command));
+        };
+        if self.are_clients_suspended {
+            let summary = "the masters were restored; client keys are suspended until you have reviewed their grants \
+                           and revocations";
+            add(&CLIENTS_SUSPENDED, 1, summary, Vec::new(), "admin key resume");
+        }
+        let keys = self.orphaned_keys.len() as u64;
+        let summary = count(keys, "key") + " with a grant on a directory that no longer exists";
+        add(&GRANTS_ORPHANED, keys, &summary, self.orphaned_keys, "admin key list");
+
+        let chunks = self.chunks_in_one_rack;
+        let summary = count(chunks, "chunk") + " with all replicas in one rack";
+        add(&CHUNKS_ONE_RACK, chunks, &summary, Vec::new(), "admin server list");
+
+        if !self.uncounted_losses.is_empty() {
+            let summary = "replicas have been lost; the affected chunks are still being counted";
+            add(&COUNTS_OUTDATED, 1, summary, self.uncounted_losses, detail);
+        }
+        let voters = overview.masters.iter().filter(|master| master.info.voter).count();
+        if (1..self.configured_masters.min(TOLERANT)).contains(&voters) {
+            let (voters, configured) = (count(voters as u64, "master"), self.configured_masters);
+            let summary = format!("the cluster has only {voters}, but its configuration files list {configured}");
+            add(&TOO_FEW_MASTERS, 1, &summary, Vec::new(), "admin raft status");
+        }
+        let words = ("background worker", &*format!("failing on m{}", overview.made_by));
+        found.extend(about(&WORKER_FAILING, words, self.failing_workers, detail));
+        found.iter_mut().for_each(shorten);
+        found
+    }
+}
