@@ -28,17 +28,19 @@ use crate::pipeline::{AppendRequest, Inbox, MemoryShare, Pipeline, Sender, Write
 use crate::storage::{Data, DiskError};
 use crate::throttle::Priority;
 
-/// Serves a connection until it ends. After `stop`, running streams may end, and new requests are refused.
+/// Serves a connection until it ends, or until `restored` is ready. After `stop`, running streams may finish, and new requests
+/// are refused.
 pub(crate) async fn serve(
     pipeline: Pipeline,
     connection: Connection,
     mut incoming: Incoming,
+    restored: impl Future<Output = ()>,
     stop: CancellationToken,
     tasks: TaskTracker,
 ) {
     let masters = pipeline.masters.clone();
     let mut retired = std::pin::pin!(masters.wait_until_retired(&connection.peer().introduction.identity));
-    let mut restored = std::pin::pin!(masters.wait_until_restored());
+    let mut restored = std::pin::pin!(restored);
     let mut session = ConnectionHandler {
         share: pipeline.share(),
         proxy: Arc::new(Proxy::new(pipeline.stripes.clone())),
@@ -51,13 +53,7 @@ pub(crate) async fn serve(
     };
     loop {
         tokio::select! {
-            frame = incoming.recv() => {
-                let Some(frame) = frame else { break };
-                if let Err(error) = session.apply(frame) {
-                    tracing::warn!(peer = %connection.peer(), %error, "closing a connection");
-                    break;
-                }
-            }
+            biased;
             () = &mut retired => {
                 tracing::info!(peer = %connection.peer(), "closing a connection, because its root key has been retired");
                 break;
@@ -68,6 +64,13 @@ pub(crate) async fn serve(
             }
             // Running streams may end; new requests are refused, so that clients go to other servers.
             () = stop.cancelled(), if !session.stopping => session.stopping = true,
+            frame = incoming.recv() => {
+                let Some(frame) = frame else { break };
+                if let Err(error) = session.apply(frame) {
+                    tracing::warn!(peer = %connection.peer(), %error, "closing a connection");
+                    break;
+                }
+            }
         }
     }
     connection.close();

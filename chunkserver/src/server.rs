@@ -229,11 +229,15 @@ impl Server {
         });
         let mut handshakes = Handshakes::default();
         while let Some((socket, _)) = stop.run_until_cancelled(next_socket(&self.listener)).await {
+            // This comes before the handshake, during which the peer's ticket may become invalid.
+            let restored = self.pipeline.masters.next_restore();
             let accepting = handshakes.accept(socket, &self.acceptor, &seats);
             let (pipeline, stop, tasks) = (self.pipeline.clone(), stop.clone(), tasks.clone());
             let handle = async move {
                 match accepting.await {
-                    Ok((connection, incoming, _permit)) => serve(pipeline, connection, incoming, stop, tasks).await,
+                    Ok((connection, incoming, _permit)) => {
+                        serve(pipeline, connection, incoming, restored, stop, tasks).await
+                    }
                     Err(error) => tracing::debug!(%error, "rejected incoming connection"),
                 }
             };

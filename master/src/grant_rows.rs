@@ -13,15 +13,22 @@ use gabion_protocol::ids::ChunkId;
 use parking_lot::Mutex;
 
 use crate::server_rows::{KINDS as WHOLE_KINDS, ServerRows};
-use gabion_state::key::{self, ClockKey, ClusterKey, CountersKey, Key as _, Kind, LevelKey, prefix_end};
+use gabion_state::key::{
+    self, ClockKey, ClusterKey, CountersKey, Key as _, Kind, LevelKey, TokenTimelineKey, prefix_end,
+};
 use gabion_state::rows::{Changes, MemoryRows, Row, RowKey, Rows, RowsError};
 
 /// A chunk that is given up gets a row of one of these kinds.
 const GIVEN_UP_KINDS: [u8; 2] = [Kind::Garbage as u8, Kind::Dropping as u8];
 
 /// Returns the keys of the single rows that are copied.
-fn single_keys() -> [RowKey; 3] {
-    [ClusterKey.row_key(), ClockKey.row_key(), LevelKey.row_key()]
+fn single_keys() -> [RowKey; 4] {
+    [
+        ClusterKey.row_key(),
+        ClockKey.row_key(),
+        LevelKey.row_key(),
+        TokenTimelineKey.row_key(),
+    ]
 }
 
 fn is_of<const N: usize>(kinds: [u8; N], key: &[u8]) -> bool {

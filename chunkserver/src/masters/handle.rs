@@ -60,7 +60,7 @@ pub(super) struct Inner {
     pub(super) discovered_masters: watch::Sender<BTreeSet<String>>,
     /// The number of the oldest root key that is not retired. Every heartbeat reply repeats it, so it is not stored.
     pub(super) oldest_root: watch::Sender<u32>,
-    /// The newest timeline that a master signs tokens and tickets for, and their key. Every heartbeat reply repeats the timeline.
+    /// The newest known timeline, and the key of its tokens and tickets. Receivers are woken only if the key changes.
     pub(super) token_key: watch::Sender<(Timeline, Key)>,
     /// Live connections by address.
     pub(super) connections: Mutex<BTreeMap<String, Connection>>,

@@ -227,7 +227,7 @@ impl Masters {
             return Err(unexpected(connection));
         };
         // Before the clock is set, because this server admits peers from then on.
-        self.note_invalid_keys(&ordered);
+        self.note_invalid_keys(epoch, &ordered);
         let Some(epoch) = epoch else {
             inner.clock.update(now, false);
             self.update_masters(masters, false);
@@ -254,7 +254,7 @@ impl Masters {
     }
 
     /// Records which root keys and timelines are no longer valid. Neither is ever undone, so any master's report counts.
-    fn note_invalid_keys(&self, orders: &[Order]) {
+    fn note_invalid_keys(&self, leader: Option<Epoch>, orders: &[Order]) {
         for order in orders {
             match *order {
                 Order::RetireRoots { oldest } => {
@@ -264,9 +264,13 @@ impl Masters {
                         is_news
                     });
                 }
-                Order::TokenTimeline(timeline) => self.advance_token_timeline(timeline),
+                Order::TokenTimeline(timeline) => self.advance_token_key(timeline, timeline),
                 _ => {}
             }
+        }
+        // If the leader has not named its timeline above, it was restored below feature level 4 and signs as in the first one.
+        if let Some(leader) = leader {
+            self.advance_token_key(leader.timeline(), Timeline::FIRST);
         }
     }
 

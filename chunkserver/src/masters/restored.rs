@@ -36,21 +36,26 @@ impl Masters {
         self.0.token_key.borrow().1.clone()
     }
 
-    /// Stops accepting the tokens and tickets of the timelines before `timeline`.
-    pub(super) fn advance_token_timeline(&self, timeline: Timeline) {
+    /// Records that the masters of `timeline` sign tokens and tickets for `signed_for`, unless that timeline or a later one is known.
+    pub(super) fn advance_token_key(&self, timeline: Timeline, signed_for: Timeline) {
         self.0.token_key.send_if_modified(|known| {
-            let is_newer = timeline > known.0;
-            if is_newer {
-                *known = (timeline, self.dialer().key.for_timeline(timeline));
+            if timeline <= known.0 {
+                return false;
             }
-            is_newer
+            let key = self.dialer().key.for_timeline(signed_for);
+            let has_changed = key != known.1;
+            *known = (timeline, key);
+            has_changed
         });
     }
 
-    /// Waits until a restore invalidates the tickets that are valid now.
-    pub(crate) async fn wait_until_restored(&self) {
-        // The sender lives in self, so waiting cannot fail.
-        let _ = self.0.token_key.subscribe().changed().await;
+    /// Returns a future that is ready once a restore has invalidated the tickets that are valid at the time of this call.
+    pub(crate) fn next_restore(&self) -> impl Future<Output = ()> + use<> {
+        let mut key = self.0.token_key.subscribe();
+        async move {
+            // This fails only after the server has stopped.
+            let _ = key.changed().await;
+        }
     }
 
     /// Refuses a client's write of a chunk that was allocated before the last restore. Otherwise former masters that still run

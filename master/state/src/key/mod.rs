@@ -54,7 +54,7 @@ pub use inode::{Body, Content, Dentry, INO_FIRST, Inode, Parent, PosixFields, Up
 pub use locks::{Backlog, Delegation, InitialLockScope, LockGrant, LockHolder, SessionHolder, WriteBackState};
 pub use meta::*;
 pub use quota::{Quota, Reservation};
-pub use recovery::{LastBackup, Restore};
+pub use recovery::{LastBackup, Restore, TokenTimeline};
 pub use replica::{Damage, Excess, Move, ReplicaEntry, Unknown, UnknownStats, Wanting};
 pub use roots::{OldestRoot, ServerRoot};
 pub use server::{Condition, Named, Server};

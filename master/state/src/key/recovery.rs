@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use gabion_protocol::ids::{ServerId, StateTime};
+use gabion_protocol::ids::{ServerId, StateTime, Timeline};
 use serde::{Deserialize, Serialize};
 
 /// The last restore. A cluster that was never restored has no row.
@@ -27,3 +27,8 @@ pub struct LastBackup {
     /// The state time at which it was complete.
     pub at: StateTime,
 }
+
+/// The timeline for which tokens and tickets are signed. Only a restore at feature level 4 or higher writes this row, so raising
+/// the level of a cluster that was restored earlier does not replace its tokens.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TokenTimeline(pub Timeline);

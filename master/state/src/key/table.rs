@@ -160,6 +160,7 @@ table! {
         BalanceKey = 30 => Balance,
         QuotasInUseKey = 32 => QuotasInUse,
         SuspensionKey = 41 => Suspension,
+        TokenTimelineKey = 42 => TokenTimeline,
         OperatorSettingsKey = 60 => OperatorSettings,
     }
 

@@ -26,7 +26,8 @@ use super::cluster::events;
 use super::commands::reply::{Outcome, Refusal};
 use super::key::{
     AuditCounter, AuditCounterKey, ChunkKey, Cluster, ClusterKey, Counters, CountersKey, ForgottenIdsKey, HealthLog,
-    HealthLogKey, LastBackup, LastBackupKey, Restore, RestoreKey, Suspension, SuspensionKey,
+    HealthLogKey, LastBackup, LastBackupKey, Restore, RestoreKey, Suspension, SuspensionKey, TokenTimeline,
+    TokenTimelineKey,
 };
 use super::locks::holders;
 use super::replication::{chunks, repair};
@@ -144,6 +145,7 @@ fn begin(tx: &mut Tx<'_>, timeline: Timeline, restored_ms: i64, state_of_ms: Opt
     if tx.world.level >= Feature::Suspension.level() {
         // Access may have been closed since the rows were written.
         tx.put(&SuspensionKey, &Suspension);
+        tx.put(&TokenTimelineKey, &TokenTimeline(timeline));
         // Programs that follow the audit trail or the events ask for the numbers above the last one that they have seen.
         tx.put(&AuditCounterKey, &AuditCounter(first));
         let log = events::health_log(tx.rows())?;

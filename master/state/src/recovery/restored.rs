@@ -1,9 +1,8 @@
 //! What other commands need to know about the last restore. [`super`] makes and finishes it.
 
-use gabion_protocol::Feature;
 use gabion_protocol::ids::{ChunkId, Ino, ServerId, Timeline, VolumeId};
 
-use crate::key::{self, ClusterKey, CountersKey, RestoreKey};
+use crate::key::{self, ClusterKey, CountersKey, RestoreKey, TokenTimelineKey};
 use crate::rows::{Rows, RowsError};
 use crate::tx::Tx;
 
@@ -19,14 +18,12 @@ pub fn is_open(rows: &dyn Rows) -> Result<bool, RowsError> {
     Ok(key::get(rows, &RestoreKey)?.is_some_and(|restore| restore.is_open))
 }
 
-/// Returns the timeline for which tokens and tickets are signed. Below [`Feature::Suspension`], that is always the first one.
+/// Returns the timeline for which tokens and tickets are signed.
 ///
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn token_timeline(rows: &dyn Rows) -> Result<Timeline, RowsError> {
-    let timeline = key::get(rows, &ClusterKey)?.map_or(Timeline::FIRST, |cluster| cluster.timeline);
-    let is_in_force = timeline != Timeline::FIRST && crate::read::level(rows)? >= Feature::Suspension.level();
-    Ok(if is_in_force { timeline } else { Timeline::FIRST })
+    Ok(key::get(rows, &TokenTimelineKey)?.map_or(Timeline::FIRST, |row| row.0))
 }
 
 /// Returns whether `chunk` is from before the last restore, and an operator has finished that restore.

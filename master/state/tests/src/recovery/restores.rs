@@ -12,7 +12,7 @@ use gabion_state::access::keys::are_clients_suspended;
 use gabion_state::events;
 use gabion_state::events::note;
 use gabion_state::inventory::{ReplicaLookup, standing};
-use gabion_state::key::{Chunk, ReplicaState, Suspension, SuspensionKey, Value as _};
+use gabion_state::key::{Chunk, ReplicaState, Suspension, SuspensionKey, TokenTimeline, TokenTimelineKey, Value as _};
 use gabion_state::recovery::{RecoveryStep, missing_files};
 use gabion_state::repair::{ReplicaDrop, ReplicationPlan};
 
@@ -358,4 +358,20 @@ fn events_keep_their_order_and_expire_across_restores() {
     machine.tick(EVENT_KEEP_MS);
     record(&mut machine, "e");
     assert_eq!(codes(&machine, EventsFrom::After(0)), "e");
+}
+
+#[test]
+fn a_restore_replaces_the_tokens_but_an_upgrade_does_not() {
+    let signed_for = |machine: &Machine| gabion_state::restored::token_timeline(&machine.rows).unwrap();
+    let mut machine = Machine::new();
+    machine.apply(&Command::SetLevel { level: 3 }).0.unwrap();
+    restore_in(&mut machine, TIMELINE);
+    assert_eq!(signed_for(&machine), Timeline::FIRST);
+    machine.apply(&Command::SetLevel { level: 4 }).0.unwrap();
+    assert_eq!(signed_for(&machine), Timeline::FIRST);
+    restore_in(&mut machine, Timeline(TIMELINE.0 + 1));
+    assert_eq!(signed_for(&machine), Timeline(TIMELINE.0 + 1));
+
+    assert_eq!(TokenTimelineKey.encode()[..], [1, 42]);
+    assert_eq!(TokenTimeline(Timeline(300)).encode()[..], [1, 0xac, 2]);
 }
