@@ -222,7 +222,10 @@ impl Masters {
     fn with_fields(&self, command: SessionCommand) -> CommandCall {
         let user = on_behalf::user_for(&command.op).filter(|_| self.has_reached(Feature::Access.level()));
         let no_symlinks = self.refuses_symlinks && self.has_reached(Feature::WithoutSymlinks.level());
-        let fields = CommandFields::default().no_symlinks(no_symlinks);
+        // Only a mount sends mutations. Other programs may share a removed file between several clients.
+        let keeps_open = matches!(&command.op, Op::Mutate(all) if all.iter().any(|one| one.edit.options.keep_open));
+        let claims = keeps_open && self.has_reached(Feature::AtomicCalls.level());
+        let fields = CommandFields::default().no_symlinks(no_symlinks).claims(claims);
         CommandCall { command, user, fields }
     }
 

@@ -61,7 +61,6 @@ fn edit_may_be_audited(edit: &Edit) -> bool {
         | EditAction::Write(_)
         | EditAction::KeepOpen
         | EditAction::Release
-        | EditAction::Claim
         | EditAction::HardLink { .. }
         | EditAction::CreateSpecial { .. }
         | EditAction::CreateUnnamed { .. }

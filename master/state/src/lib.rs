@@ -126,69 +126,62 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
             level: world.level,
         })));
     }
-    match command {
-        Command::Client(request) => once(batch, world, None, &CommandFields::default(), request),
-        Command::ClientAs { sender, request } => once(batch, world, Some(sender), &CommandFields::default(), request),
+    let mut transaction = Tx::new(world, &*batch);
+    let tx = &mut transaction;
+    let result = match command {
+        Command::Client(request) => return once(batch, world, None, &CommandFields::default(), request),
+        Command::ClientAs { sender, request } => {
+            return once(batch, world, Some(sender), &CommandFields::default(), request);
+        }
         Command::ClientWithFields {
             sender,
             request,
             fields,
-        } => once(batch, world, Some(sender), fields, request),
-        Command::ChangeKeys { by, change, event } => {
-            run(batch, world, |tx| access::changes::apply(tx, by, change, event))
-        }
-        Command::KeysUsed(uses) => run(batch, world, |tx| access::uses::record(tx, uses)),
-        Command::Bootstrap(again) => run(batch, world, |tx| begun(tx, again)),
-        Command::Tick { advance_ms } => run(batch, world, |tx| Ok(clock::tick(tx, *advance_ms)?)),
-        Command::RegisterServer { name, registration } => {
-            run(batch, world, |tx| servers::register(tx, name, FIRST_ROOT, registration))
-        }
+        } => return once(batch, world, Some(sender), fields, request),
+        Command::ChangeKeys { by, change, event } => access::changes::apply(tx, by, change, event),
+        Command::KeysUsed(uses) => access::uses::record(tx, uses),
+        Command::Bootstrap(again) => begun(tx, again),
+        Command::Tick { advance_ms } => Ok(clock::tick(tx, *advance_ms)?),
+        Command::RegisterServer { name, registration } => servers::register(tx, name, FIRST_ROOT, registration),
         Command::RegisterServerWithRoot {
             name,
             root,
             registration,
-        } => run(batch, world, |tx| servers::register(tx, name, *root, registration)),
-        Command::RetireRoots { oldest, event } => run(batch, world, |tx| roots::retire(tx, *oldest, event)),
-        Command::Locks(command) => run(batch, world, |tx| locks::run(tx, command)),
-        Command::Erasure(step) => run(batch, world, |tx| erasure::run(tx, step)),
-        Command::ReplicasDropped { server, done } => run(batch, world, |tx| servers::dropped(tx, *server, done)),
-        Command::DamageFound { server, found } => run(batch, world, |tx| servers::damage_found(tx, *server, found)),
-        Command::DamageCleared { server, intact } => {
-            run(batch, world, |tx| servers::damage_cleared(tx, *server, intact))
-        }
-        Command::RecordEvent { event, change } => run(batch, world, |tx| events::record(tx, event, change)),
-        Command::Recovery(step) => run(batch, world, |tx| recovery::run(tx, step)),
-        Command::ChangeSetting { update, event } => run(batch, world, |tx| settings::change(tx, update, event)),
-        Command::MarkHash => Ok(Reply(Ok(Outcome::Marked { index: at.index }))),
-        Command::SetLevel { level } => run(batch, world, |tx| level::set(tx, *level)),
-        Command::BeginTrash { keep_ms } => run(batch, world, |tx| Ok(trash::begin(tx, *keep_ms)?)),
-        Command::AddReplicas { plans } => run(batch, world, |tx| repair::add(tx, plans)),
-        Command::ReplicasCreated { server, made } => run(batch, world, |tx| repair::made(tx, *server, made)),
-        Command::ReplicasAbandoned { replicas } => run(batch, world, |tx| repair::give_up(tx, replicas)),
-        Command::DropReplicas { drops } => run(batch, world, |tx| repair::drop_surplus(tx, drops)),
-        Command::DamageSuspected { found } => run(batch, world, |tx| servers::damage_suspected(tx, found)),
+        } => servers::register(tx, name, *root, registration),
+        Command::RetireRoots { oldest, event } => roots::retire(tx, *oldest, event),
+        Command::Locks(command) => locks::run(tx, command),
+        Command::Erasure(step) => erasure::run(tx, step),
+        Command::ReplicasDropped { server, done } => servers::dropped(tx, *server, done),
+        Command::DamageFound { server, found } => servers::damage_found(tx, *server, found),
+        Command::DamageCleared { server, intact } => servers::damage_cleared(tx, *server, intact),
+        Command::RecordEvent { event, change } => events::record(tx, event, change),
+        Command::Recovery(step) => recovery::run(tx, step),
+        Command::ChangeSetting { update, event } => settings::change(tx, update, event),
+        Command::MarkHash => Ok(Outcome::Marked { index: at.index }),
+        Command::SetLevel { level } => level::set(tx, *level),
+        Command::BeginTrash { keep_ms } => Ok(trash::begin(tx, *keep_ms)?),
+        Command::AddReplicas { plans } => repair::add(tx, plans),
+        Command::ReplicasCreated { server, made } => repair::made(tx, *server, made),
+        Command::ReplicasAbandoned { replicas } => repair::give_up(tx, replicas),
+        Command::DropReplicas { drops } => repair::drop_surplus(tx, drops),
+        Command::DamageSuspected { found } => servers::damage_suspected(tx, found),
         Command::UnknownFound {
             server,
             held,
             keep_ms,
             replicas,
-        } => run(batch, world, |tx| {
-            inventory::quarantine_unknown(tx, *server, *held, *keep_ms, replicas)
-        }),
-        Command::UnknownAccepted { server } => run(batch, world, |tx| Ok(inventory::accept(tx, *server)?)),
-        Command::DamageDoubted { server, replicas } => run(batch, world, |tx| {
-            inventory::reopen_damage_reports(tx, *server, replicas)
-        }),
-        Command::AdvanceIdCounters { highest, number } => run(batch, world, |tx| {
-            Ok(inventory::advance_id_counters(tx, *highest, *number)?)
-        }),
-        Command::MoveReplicas { moves } => run(batch, world, |tx| balance::begin(tx, moves)),
-        Command::Merge(step) => run(batch, world, |tx| compaction::run(tx, step)),
-        Command::ExtendUnlinked { file } => run(batch, world, |tx| Ok(unlinked::extend(tx, *file)?)),
-        Command::ReclaimEarly { bytes, with_readers } => run(batch, world, |tx| {
-            Ok(unlinked::reclaim_early(tx, *bytes, *with_readers)?)
-        }),
-    }
+        } => inventory::quarantine_unknown(tx, *server, *held, *keep_ms, replicas),
+        Command::UnknownAccepted { server } => Ok(inventory::accept(tx, *server)?),
+        Command::DamageDoubted { server, replicas } => inventory::reopen_damage_reports(tx, *server, replicas),
+        Command::AdvanceIdCounters { highest, number } => Ok(inventory::advance_id_counters(tx, *highest, *number)?),
+        Command::MoveReplicas { moves } => balance::begin(tx, moves),
+        Command::Merge(step) => compaction::run(tx, step),
+        Command::ExtendUnlinked { file } => Ok(unlinked::extend(tx, *file)?),
+        Command::ReclaimEarly { bytes, with_readers } => Ok(unlinked::reclaim_early(tx, *bytes, *with_readers)?),
+    };
+    let (reply, changes) = finish(result, transaction)?;
+    batch.absorb(changes);
+    Ok(reply)
 }
 
 /// Runs a client's command and stores its reply, or returns the stored reply if the command has run before.
@@ -233,6 +226,7 @@ fn once(
     let observed = delegations::exist(batch)?.then(|| Observed::new(rows));
     let mut tx = Tx::new(world, observed.as_ref().map_or(rows, |observed| observed));
     tx.sender = sender;
+    tx.claimant = fields.claims.then(|| request.request.session.client());
     let mut result = client(&mut tx, request);
     if let Some(observed) = &observed {
         result = conflicts::check_command(batch, &mut tx, request, observed.take(), result);
@@ -242,18 +236,6 @@ fn once(
     let mut tx = Tx::new(world, &*batch);
     let reply = sessions::remember(&mut tx, session, request, reply)?;
     let changes = tx.into_changes();
-    batch.absorb(changes);
-    Ok(reply)
-}
-
-/// Runs `work` in a batch of its own, whose changes are kept only if it succeeds.
-fn run(
-    batch: &mut Batch<'_>,
-    world: ApplyContext,
-    work: impl FnOnce(&mut Tx<'_>) -> Result<Outcome, ApplyError>,
-) -> Result<Reply, RowsError> {
-    let mut tx = Tx::new(world, &*batch);
-    let (reply, changes) = finish(work(&mut tx), tx)?;
     batch.absorb(changes);
     Ok(reply)
 }

@@ -26,9 +26,9 @@ pub struct LogAt {
     pub leader: MasterId,
 }
 
-/// Why a command ends early.
+/// Why a command or a query has no result.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ApplyError {
+pub enum ApplyError {
     /// A rule forbids the command: its changes are dropped, and the refusal is its reply.
     #[error(transparent)]
     Refused(#[from] Refusal),
@@ -88,6 +88,8 @@ pub struct Tx<'b> {
     pub(super) sender: Option<&'b Sender>,
     /// The session of a client's command.
     pub(super) session: Option<SessionId>,
+    /// The client for which the command reserves the files that it keeps open.
+    pub(super) claimant: Option<u32>,
     batch: Batch<'b>,
 }
 
@@ -101,6 +103,7 @@ impl<'b> Tx<'b> {
             chosen_ino: None,
             sender: None,
             session: None,
+            claimant: None,
             batch: Batch::new(base),
         }
     }

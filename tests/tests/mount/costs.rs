@@ -96,6 +96,19 @@ fn unlink_needs_no_query_for_a_name_that_has_expired() {
     assert!(removal.commands >= 1.0 && removal.queries <= 0.6);
 }
 
+/// Between two commands, another machine could write to the file, and would lose that write.
+#[test]
+fn an_open_file_is_removed_or_replaced_with_one_command() {
+    needs!();
+    let (cluster, mount) = start();
+    let mut program = mount.program();
+    for removal in ["rm {1..100}", "mv new/* ."] {
+        mount.run("set +x; mkdir -p new; touch {1..100} new/{1..100}");
+        program.run("for name in range(1, 101): open(str(name), O_RDWR)");
+        assert!((1.0..1.1).contains(&costs(&cluster, &mount, removal).commands));
+    }
+}
+
 #[test]
 fn rmdir_needs_no_query_for_a_name_that_is_known() {
     needs!();

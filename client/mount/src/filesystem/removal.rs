@@ -127,7 +127,7 @@ impl Filesystem {
         let removed = self.change_entries(author, &[directory], place, change).await?;
         self.changed(node);
         if let Some(file) = file.filter(|_| removed.is_kept_open) {
-            file.keep_removed().await;
+            file.keep();
         }
         Ok(())
     }

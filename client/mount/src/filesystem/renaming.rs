@@ -174,7 +174,7 @@ impl Filesystem {
                 Ok(moved) => {
                     node.inspect(|node| self.changed(*node));
                     if let Some(file) = file.filter(|_| moved.is_kept_open) {
-                        file.keep_removed().await;
+                        file.keep();
                     }
                     return Ok(moved.entry);
                 }

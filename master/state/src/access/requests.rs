@@ -36,7 +36,7 @@ fn query_rule(query: &Query) -> Rule {
 pub(crate) fn edit_need(action: &EditAction) -> Need {
     use EditAction as Is;
     match action {
-        Is::Update | Is::Write(_) | Is::KeepOpen | Is::Release | Is::Claim | Is::Share(_) | Is::Allocate(_)
+        Is::Update | Is::Write(_) | Is::KeepOpen | Is::Release | Is::Share(_) | Is::Allocate(_)
         | Is::CreateUnnamed { .. } => Need::WRITE,
         Is::Mkdir { .. } | Is::Symlink { .. } | Is::CreateFile { .. } | Is::Commit { .. } | Is::Compose { .. }
         | Is::CopyRange(_) | Is::Rename { .. } | Is::Remove | Is::MoveToTrash
@@ -49,13 +49,13 @@ pub(crate) fn check_command(rows: &dyn Rows, command: &ClientCommand) -> Result<
     check(rows, &rules(command).access)
 }
 
-/// Does the same for a query.
-pub(crate) fn check_query(rows: &dyn Rows, query: &Query) -> Result<(), ApplyError> {
+/// Refuses a query that its sender may not send, as far as that is known before its paths are resolved.
+pub fn check_query(rows: &dyn Rows, query: &Query) -> Result<(), ApplyError> {
     check(rows, &query_rule(query))
 }
 
 /// Refuses a ticket for a chunkserver to a key that may read nothing.
-pub(crate) fn check_ticket(rows: &dyn Rows) -> Result<(), ApplyError> {
+pub fn check_ticket(rows: &dyn Rows) -> Result<(), ApplyError> {
     check(rows, &Rule::Somewhere(Right::Read))
 }
 

@@ -304,7 +304,7 @@ fn edit_rules(edit: &Edit) -> Rules<'_> {
         EditAction::CreateUnnamed { .. } => posix("create an unnamed file in directory ", &edit.base),
         EditAction::Exchange { other, .. } => posix("exchange ", other).and(" and ", &edit.path),
         EditAction::Share(_) => posix("copy into file ", &edit.base),
-        EditAction::Allocate(_) | EditAction::Claim => on("change file ", &edit.base).needs_level(Feature::AtomicCalls.level()),
+        EditAction::Allocate(_) => on("change file ", &edit.base).needs_level(Feature::AtomicCalls.level()),
     }
     .writes(&edit.path)
     .needs_level(edit.options.attributes.changes.iter().map(attribute_level).max().unwrap_or(LEVEL_FIRST))

@@ -269,11 +269,7 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
             names::answer(tx, &edit.path, file)
         }
         // A file that has a name needs no keeping.
-        EditAction::KeepOpen | EditAction::Release | EditAction::Claim if path.is_ok() => Ok(Outcome::Done),
-        EditAction::Claim => {
-            unlinked::claim(tx, edit.base, session)?;
-            Ok(Outcome::Done)
-        }
+        EditAction::KeepOpen | EditAction::Release if path.is_ok() => Ok(Outcome::Done),
         EditAction::KeepOpen => {
             unlinked::renew(tx, edit.base, KEEP_OPEN_MS)?;
             Ok(Outcome::Done)

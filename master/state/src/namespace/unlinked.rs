@@ -10,7 +10,7 @@
 //! no number of a chunk or replica is used twice.
 //!
 //! A client that removes a file which it has open may keep it open ([`keep_open`]): then the file can be written, too, and
-//! is never freed early, because its bytes may be all that a running program has. A mount also [`claim`]s it, because
+//! is never freed early, because its bytes may be all that a running program has. A mount also claims it, because
 //! other clients' writes would be deleted with the file, and must therefore fail.
 //!
 //! A file with hard links can lose its last path while removed directories still have entries for it. It is then kept open in the
@@ -23,7 +23,7 @@
 
 use gabion_protocol::Feature;
 use gabion_protocol::access::Right;
-use gabion_protocol::ids::{Ino, SessionId, StateTime};
+use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::limits::{DEPTH_MAX, KEEP_OPEN_MS, READ_GRACE_MS, SNAPSHOTS_MAX};
 use gabion_protocol::path::FsPath;
 
@@ -93,14 +93,8 @@ pub(crate) fn keep(tx: &mut Tx<'_>, ino: Ino, inode: &Inode, path: Option<&FsPat
 
 /// Keeps a file that this command unlinks open from this moment on.
 pub(crate) fn keep_open(tx: &mut Tx<'_>, file: Ino) {
-    let until = tx.now().plus(KEEP_OPEN_MS);
-    tx.put(
-        &KeptOpenKey(file),
-        &KeptOpen {
-            until,
-            claimed_by: None,
-        },
-    );
+    let (until, claimed_by) = (tx.now().plus(KEEP_OPEN_MS), tx.claimant);
+    tx.put(&KeptOpenKey(file), &KeptOpen { until, claimed_by });
 }
 
 /// Keeps a new file open that has no name. It counts as being at `path`.
@@ -146,13 +140,6 @@ pub(crate) fn renew(tx: &mut Tx<'_>, ino: Ino, ms: u64) -> Result<(), RowsError>
     }
     let kept = tx.require(&KeptOpenKey(ino))?;
     tx.put(&KeptOpenKey(ino), &KeptOpen { until, ..kept });
-    Ok(())
-}
-
-/// Reserves a file that is kept open for the client of `session`.
-pub(crate) fn claim(tx: &mut Tx<'_>, file: Ino, session: SessionId) -> Result<(), RowsError> {
-    let (kept, claimed_by) = (tx.require(&KeptOpenKey(file))?, Some(session.client()));
-    tx.put(&KeptOpenKey(file), &KeptOpen { claimed_by, ..kept });
     Ok(())
 }
 

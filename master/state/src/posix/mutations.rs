@@ -88,7 +88,6 @@ fn creates_inode(action: &EditAction) -> Result<bool, Refusal> {
         | Is::Write(_)
         | Is::KeepOpen
         | Is::Release
-        | Is::Claim
         | Is::HardLink { .. }
         | Is::Exchange { .. }
         | Is::Share(_)

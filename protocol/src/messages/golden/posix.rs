@@ -42,5 +42,5 @@ pub(super) fn atomic_calls() -> Vec<String> {
         AttributeChange::DropPrivileges,
         AttributeChange::InheritGroup,
     ];
-    [lines("edit action", &allocations.map(EditAction::Allocate)), lines("attribute change", &changes), lines("edit action", &[EditAction::Claim])].concat()
+    [lines("edit action", &allocations.map(EditAction::Allocate)), lines("attribute change", &changes), lines("command fields", &[master::CommandFields::default().claims(true)])].concat()
 }

@@ -39,6 +39,9 @@ tagged_fields! {
         /// Refuses the command with [`crate::ErrorCode::NotDirectory`] if it would follow a symlink. A file that may replace
         /// another one then replaces the symlink itself.
         2 => no_symlinks: bool,
+        /// Reserves the files that the command keeps open for the sender's [client](crate::ids::SessionId::client). Changes by any
+        /// other client then fail as they do for every removed file.
+        4 => claims: bool,
     }
 }
 
@@ -55,8 +58,11 @@ impl CommandFields {
     #[must_use]
     pub fn level(&self) -> Option<u32> {
         // All fields are named, so that a new one does not compile without its feature.
-        let Self { no_symlinks } = self;
-        let used = [no_symlinks.then_some(Feature::WithoutSymlinks)];
+        let Self { no_symlinks, claims } = self;
+        let used = [
+            no_symlinks.then_some(Feature::WithoutSymlinks),
+            claims.then_some(Feature::AtomicCalls),
+        ];
         used.into_iter().flatten().map(Feature::level).max()
     }
 }

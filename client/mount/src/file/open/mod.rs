@@ -16,8 +16,8 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{BoxFuture, Shared};
-use gabion_client::{ChangeOptions, File, FileReader, FsPath, HolderId, Ino, KeptOpen, Metadata};
-use gabion_protocol::messages::master::{Edit, EditAction};
+use gabion_client::{File, FileReader, HolderId, Ino, KeptOpen, Metadata};
+use gabion_protocol::messages::master::EditAction;
 use parking_lot::Mutex;
 
 use super::batch::Batch;
@@ -341,24 +341,6 @@ impl OpenFile {
     pub(crate) fn keep(&self) {
         if let Some(writer) = &self.writer {
             self.kept.lock().get_or_insert_with(|| writer.keep_open());
-        }
-    }
-
-    /// Keeps the file, which this mount has just removed or replaced, and makes other clients' changes to it fail.
-    pub(crate) async fn keep_removed(&self) {
-        self.keep();
-        if !self.context.has_atomic_calls() {
-            return;
-        }
-        let claim = Edit {
-            base: self.place.base,
-            path: FsPath::root(),
-            action: EditAction::Claim,
-            options: ChangeOptions::default(),
-        };
-        // The removal has succeeded, so its caller must not get an error.
-        if let Err(error) = self.context.client.mutate(claim, None).await {
-            tracing::warn!(%error, "other machines may still be able to write to a removed file");
         }
     }
 

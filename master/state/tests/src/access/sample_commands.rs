@@ -142,7 +142,6 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
         Write: Write(RangeChanges { lease: None, chunk: chunk(), ranges, length: None }),
         Write: KeepOpen,
         Write: Release,
-        Write: Claim,
         Write: CopyRange(range(own_file())),
         Write: HardLink { file: own_ino },
         Write: CreateSpecial { kind: SpecialFile::Fifo, mode: 0o644 },

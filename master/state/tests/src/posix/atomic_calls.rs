@@ -2,7 +2,9 @@
 
 use gabion_protocol::Feature;
 use gabion_protocol::limits::KEEP_OPEN_MS;
-use gabion_protocol::messages::master::{Allocation, AttributeChange, Change, FileChange, LinkChange, TrashRef};
+use gabion_protocol::messages::master::{
+    Allocation, AttributeChange, Change, CommandFields, FileChange, LinkChange, TrashRef,
+};
 
 use super::*;
 
@@ -19,6 +21,19 @@ fn changing(file: Ino, change: AttributeChange) -> Mutation {
     let mut update = mutation(file, "/", EditAction::Update);
     update.edit.options.attributes.changes.push(change);
     update
+}
+
+/// Returns the command by which `client` removes or replaces `/f`, and claims it.
+fn claiming(client: &mut Client, action: EditAction) -> Command {
+    let mut removal = mutation(Ino::ROOT, "/f", action);
+    removal.edit.options.keep_open = true;
+    let command = client.command(ClientCommand::Mutate(vec![removal]));
+    let (key, user) = (crate::access::identity("root"), None);
+    Command::ClientWithFields {
+        sender: Sender { key, user },
+        request: command.client_request().unwrap().clone(),
+        fields: CommandFields::default().claims(true),
+    }
 }
 
 fn create_and_replace() -> [AttributeChange; 2] {
@@ -121,7 +136,7 @@ fn a_new_entry_inherits_the_group_only_from_a_setgid_directory() {
 fn no_command_carries_them_below_level_4() {
     let (mut world, file) = with_file(Feature::Posix.level());
     let allocation = mutation(file, "/", EditAction::Allocate(Allocation::Extend { length: 9 }));
-    let (mut mutations, mut commands) = (vec![allocation, mutation(file, "/", EditAction::Claim)], Vec::new());
+    let (mut mutations, mut commands) = (vec![allocation], Vec::new());
     for change in create_and_replace()
         .into_iter()
         .chain([AttributeChange::DropPrivileges, AttributeChange::InheritGroup])
@@ -140,6 +155,11 @@ fn no_command_carries_them_below_level_4() {
         commands.push(ClientCommand::Edit(Box::new(new.edit.clone())));
         commands.push(ClientCommand::Mutate(vec![mutation(file, "/", truncate(1)), new]));
     }
+    let claim = claiming(&mut Client::new(&world.machine, 7), EditAction::Remove);
+    assert_eq!(
+        world.machine.apply(&claim).0,
+        Err(Refusal::Level { needs: 4, level: 3 })
+    );
     for command in commands {
         assert_eq!(world.run(command), Err(Refusal::Level { needs: 4, level: 3 }));
     }
@@ -166,21 +186,24 @@ fn the_trash_restores_an_open_file_as_it_was_when_it_was_removed() {
 
 #[test]
 fn only_the_client_that_has_claimed_a_removed_file_can_change_it() {
-    for action in [EditAction::Remove, EditAction::MoveToTrash] {
+    let replacement = EditAction::Rename {
+        from_base: Ino::ROOT,
+        from: path("/new"),
+        replace: true,
+    };
+    for action in [EditAction::Remove, EditAction::MoveToTrash, replacement] {
         let (mut world, file) = with_file(Feature::AtomicCalls.level());
+        world.mutate(vec![mutation(Ino::ROOT, "/new", create_file())]).unwrap();
         let [mut keeper, mut sibling, mut other] = [(1, 1), (1, 2), (2, 3)].map(|(process, random)| {
             let mut client = Client::new(&world.machine, 0);
             client.session = SessionId::of_client(Incarnation([process; 16]), client.session.opened, random << 60);
             client
         });
-        let mut removal = mutation(Ino::ROOT, "/f", action);
-        removal.edit.options.keep_open = true;
-        let [claim, renewal] = [EditAction::Claim, EditAction::KeepOpen].map(|action| mutation(file, "/", action));
-        let keeping = ClientCommand::Mutate(vec![removal, claim, renewal]);
-        keeper.run(&mut world.machine, keeping).unwrap();
+        world.machine.apply(&claiming(&mut keeper, action)).0.unwrap();
         let (lease, what) = (None, Change::Truncate { length: 1 });
         for op in [
             ClientCommand::Mutate(vec![mutation(file, "/", truncate(2))]),
+            ClientCommand::Mutate(vec![mutation(file, "/", EditAction::KeepOpen)]),
             ClientCommand::Mutate(vec![changing(file, AttributeChange::DropPrivileges)]),
             ClientCommand::ChangeFile(FileChange { file, lease, what }),
         ] {

@@ -249,8 +249,7 @@ impl Tree {
             EditAction::Commit { .. }
             | EditAction::Compose { .. }
             | EditAction::CopyRange(_)
-            | EditAction::Allocate(_)
-            | EditAction::Claim => return None,
+            | EditAction::Allocate(_) => return None,
         }
         if let Some(file) =
             found.filter(|ino| options.keep_open && matches!(self.nodes[ino].kind, Kind::File(_) | Kind::Fifo))

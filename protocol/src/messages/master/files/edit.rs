@@ -118,9 +118,6 @@ pub enum EditAction {
     Share(SharedRange),
     /// Extends a file, or punches a hole into it. This needs [`crate::Feature::AtomicCalls`].
     Allocate(Allocation),
-    /// Reserves a file that is kept open for the sender's [client](crate::ids::SessionId::client). Changes by any other client then
-    /// fail as they do for every removed file. This needs [`crate::Feature::AtomicCalls`]. Answer: `Response::Done`.
-    Claim,
 }
 
 /// A range of a file that is copied. The masters see no bytes, so they can give each extent of the copy a CRC only if the range
