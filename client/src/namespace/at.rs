@@ -121,6 +121,14 @@ impl At {
         unpack!(answer, Response::MetadataPage(page) => page).context(|| format!("cannot list {path}"))
     }
 
+    /// Returns a page of the directory `path`, without the entries that a stalled write-back queue adds or changes.
+    #[doc(hidden)]
+    pub async fn list_stored(&self, path: &FsPath, after: Option<&str>) -> Result<MetadataPage, Error> {
+        let (after, filter) = (after.map(str::to_owned), AttributeFilter::for_stat());
+        let answer = self.query(path, filter, MetadataRead::ListStored { after }).await;
+        unpack!(answer, Response::MetadataPage(page) => page).context(|| format!("cannot list {path}"))
+    }
+
     /// Opens the file that `path` leads to for reading, and returns it with its metadata of the same moment.
     pub async fn open(&self, path: &FsPath, filter: AttributeFilter) -> Result<(FileReader, Metadata), Error> {
         let what = || format!("cannot open {path}");

@@ -4,30 +4,40 @@
 use std::time::Duration;
 
 use gabion_protocol::FsPath;
-use gabion_protocol::error::WireError;
+use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::{Incarnation, Ino, SessionId};
 use gabion_protocol::limits::{HOLDER_SILENCE_MS, LOCK_POLL_MS};
-use gabion_protocol::messages::master::{Op, Query, WriteBack};
+use gabion_protocol::messages::master::{MetadataRead, Op, Query, WriteBack};
 use tokio::time::{Instant, timeout_at};
 
 use crate::server::shared::{Master, read_many, read_view};
 use gabion_raft::store::state_db::View;
-use gabion_state::write_back::{conflicts, delegations};
+use gabion_state::write_back::{backlogs, conflicts, delegations};
 use gabion_state::{Command, Outcome, Refusal, Reply, read};
 
 /// How long the leader holds a request. After that it answers `Busy`, and the client sends the request again.
 const HOLD: Duration = Duration::from_millis(LOCK_POLL_MS);
 const SILENCE: Duration = Duration::from_millis(HOLDER_SILENCE_MS);
 
+/// The wait of one request for delegations.
+#[derive(Default)]
+struct Hold {
+    deadline: Option<Instant>,
+    /// Whether the queue in its way had already stalled before its last attempt.
+    was_stalled: bool,
+}
+
 impl Master {
     /// Does what [`Self::propose`] does, and recalls the delegations that are in the way.
     pub(in crate::server) async fn propose_after_recalls(&self, command: &Command) -> Result<Outcome, WireError> {
-        let mut deadline = None;
+        let mut hold = Hold::default();
         loop {
             let reply = self.log(command, None).await?;
             if let Reply(Err(Refusal::Delegated { directory })) = reply {
-                let deadline = *deadline.get_or_insert_with(|| Instant::now() + HOLD);
-                if Box::pin(self.recall(directory, deadline)).await? {
+                let removes = command
+                    .client_request()
+                    .is_some_and(|request| conflicts::only_removes(&request.op));
+                if Box::pin(self.hold_request(&mut hold, directory, removes)).await? {
                     continue;
                 }
             }
@@ -46,7 +56,8 @@ impl Master {
         mut earlier: View,
         answer: impl Fn(View) -> F,
     ) -> Result<T, WireError> {
-        let deadline = Instant::now() + HOLD;
+        let mut hold = Hold::default();
+        let lists = matches!(query, Query::Metadata(query) if matches!(query.read, MetadataRead::List { .. }));
         loop {
             let mut view = self.view().await?;
             let footprint = view.observe();
@@ -56,11 +67,31 @@ impl Master {
             let Some(directory) = read_view(earlier, check).await? else {
                 return answered;
             };
-            if !self.recall(directory, deadline).await? {
+            if !self.hold_request(&mut hold, directory, lists).await? {
                 return Err(Refusal::Delegated { directory }.to_wire("cannot read the metadata yet"));
             }
             earlier = self.view().await?;
         }
+    }
+
+    /// Holds a request that conflicts with the delegations at or below `directory`, and returns whether to run it again.
+    ///
+    /// A request that `may_free_space` is a listing or a removal. It fails instead of waiting for a stalled queue, so that a program
+    /// such as `rm -r` continues with the other files.
+    async fn hold_request(&self, hold: &mut Hold, directory: Ino, may_free_space: bool) -> Result<bool, WireError> {
+        let deadline = *hold.deadline.get_or_insert_with(|| Instant::now() + HOLD);
+        let has_ended = self.recall(directory, deadline).await?;
+        let is_stalled = move |view: &View| Ok(backlogs::exist_below(view, directory)?);
+        if has_ended || !may_free_space || !read_many(self.view().await?, is_stalled).await? {
+            return Ok(has_ended);
+        }
+        // The stall may have been reported during the wait, and may let the request pass.
+        if !std::mem::replace(&mut hold.was_stalled, true) {
+            return Ok(true);
+        }
+        let message = "a mount with --write-back has changes to this directory that wait for free space";
+        let help = "remove other files, or the whole directory with `gabion rm -r --now`";
+        Err(WireError::new(ErrorCode::NoSpace, message).help(help))
     }
 
     /// Recalls the delegation that `path` leads into, if there is one. An operator's request calls this before it resolves a path.

@@ -213,6 +213,33 @@ fn other_clients_remove_files_in_a_directory_whose_queue_waits_for_space() {
 }
 
 #[test]
+fn rm_on_another_mount_frees_the_space_that_a_queue_in_its_tree_waits_for() {
+    needs!();
+    let Some((disk, cluster)) = with_large_file() else {
+        return;
+    };
+    let mount = Mount::start(&cluster, &["--write-back"]);
+    let other = Mount::start(&cluster, &["--now"]);
+    let prepare = "mkdir('below'); rename('../large', 'below/large')";
+    let mut program = queue_into_full_cluster(&cluster, &mount, prepare, || disk.fill());
+    if program.run("is_closed") == "1" {
+        let mut lister = other.program();
+        lister.fails(
+            "names = []; names.extend(entry.name for entry in scandir('d'))",
+            "ENOSPC",
+        );
+        assert_eq!(lister.run("names"), "['below', 'direct', 'old']");
+        // The masters must not take the directory for empty, or wait for the queue.
+        lister.fails("rmdir('d')", "ENOSPC");
+        other.run("fails 'No space left' rm -rf d");
+        await_queue(&mut program, "open('.', O_RDONLY)");
+        assert_stored_if_closed(&cluster, &mut program);
+        assert_eq!(cluster.names("/d"), ["queued", "unwanted"]);
+    }
+    other.run("rm -rf d; [ ! -e d ]");
+}
+
+#[test]
 fn removals_overtake_a_queue_that_waits_for_space() {
     needs!();
     let Some((disk, cluster)) = with_large_file() else {

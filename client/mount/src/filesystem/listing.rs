@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gabion_client::{Error, Metadata, MetadataPage};
+use gabion_protocol::Feature;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 
 use super::lookup::Found;
@@ -74,6 +75,17 @@ impl Filesystem {
         Ok((page, asked))
     }
 
+    /// Reads a page without the entries that another mount's stalled queue changes, so that users can remove the rest.
+    async fn read_stored_page(&self, place: &Place, after: Option<&str>) -> Result<(Arc<MetadataPage>, Instant)> {
+        let (context, asked) = (&self.context, Instant::now());
+        let is_own_queue = context.write_back_says(|write_back| write_back.is_pending(place.base));
+        if is_own_queue || !context.client.is_known_at_level(Feature::Stall.level()) {
+            return Err(Errno::ENOSPC);
+        }
+        let page = context.client.at(place.base).list_stored(&place.path, after).await;
+        Ok((Arc::new(page.map_err(by_inode)?), asked))
+    }
+
     /// Passes entries of `directory` from `position` on to `add`, each with the position after it, until that returns
     /// `false`. Passes none at the end of the directory.
     pub(crate) async fn list(
@@ -87,7 +99,7 @@ impl Filesystem {
         let listing = self.listings.get(handle)?;
         let mut listing = listing.lock().await;
         if position < FIRST {
-            (listing.page, listing.cursors) = Default::default();
+            (listing.page, listing.cursors, listing.is_partial) = Default::default();
             let own = self.stat(directory).await?;
             let parent = own
                 .metadata
@@ -108,7 +120,7 @@ impl Filesystem {
         // An answer never spans two pages, because the kernel may ask again for any part of it.
         loop {
             let (start, page, asked) = self.page_at((directory, &place), &mut listing, position).await?;
-            let mut is_answered = !page.more || page.entries.is_empty();
+            let (is_last, mut is_answered) = (!page.more || page.entries.is_empty(), false);
             for metadata in page.entries.iter().skip((position - start) as usize) {
                 position += 1;
                 let Some(found) = self.listed((directory, &place), metadata, *asked).await? else {
@@ -123,6 +135,9 @@ impl Filesystem {
             // The kernel would take an empty answer for the end of the directory.
             if is_answered {
                 return Ok(());
+            }
+            if is_last {
+                return if listing.is_partial { Err(Errno::ENOSPC) } else { Ok(()) };
             }
         }
     }
@@ -166,21 +181,19 @@ impl Filesystem {
             }
             let cursor = listing.cursors.range(..=position).next_back();
             let (start, after) = cursor.map_or((FIRST, None), |(start, name)| (*start, Some(name.as_str())));
-            let (page, asked) = match listing
-                .recent
-                .take()
-                .filter(|recent| self.is_current(directory, recent))
-            {
-                Some(RecentListing { page, asked }) => (page, asked),
-                None => match self
-                    .read_page((directory, place), after, LIST_PAGE_MAX as u32)
-                    .await
-                    .map_err(by_inode)
-                {
-                    // The C library takes `ENOENT` for the end of the listing, so the directory looks empty.
-                    Err(Errno::ESTALE) if self.is_removed_directory(directory).await => return Err(Errno::ENOENT),
-                    read => read?,
-                },
+            let recent = listing.recent.take();
+            let read = match recent.filter(|recent| self.is_current(directory, recent)) {
+                Some(RecentListing { page, asked }) => Ok((page, asked)),
+                None => self.read_page((directory, place), after, LIST_PAGE_MAX as u32).await,
+            };
+            let (page, asked) = match read.map_err(by_inode) {
+                // The C library takes `ENOENT` for the end of the listing, so the directory looks empty.
+                Err(Errno::ESTALE) if self.is_removed_directory(directory).await => return Err(Errno::ENOENT),
+                Err(Errno::ENOSPC) => {
+                    listing.is_partial = true;
+                    self.read_stored_page(place, after).await?
+                }
+                read => read?,
             };
             self.expect_reads(place, after.is_none(), &page);
             if let Some(last) = page.entries.last() {

@@ -66,6 +66,8 @@ pub(crate) struct Listing {
     pub(super) recent: Option<RecentListing>,
     /// The name before each page but the first, by the page's position.
     pub(super) cursors: BTreeMap<u64, String>,
+    /// Whether a page lacks the entries that another mount cannot store. The listing then ends with `ENOSPC`.
+    pub(super) is_partial: bool,
 }
 
 /// Things that the kernel names by a number.

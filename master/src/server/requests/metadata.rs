@@ -55,6 +55,12 @@ impl Master {
                 }
                 self.read_listing(view, list).await
             }
+            MetadataRead::ListStored { after } => {
+                let list = reading("list", query, move |view, query| {
+                    metadata::list_stored(view, query, after.clone(), PAGE_BYTES_MAX).map(Response::MetadataPage)
+                });
+                self.read_listing(view, list).await
+            }
             MetadataRead::Open { session } => {
                 let (keys, asker, fleet) = (self.keys.clone(), asker.clone(), self.fleet_now());
                 let open = reading("read", query, move |view, query| {

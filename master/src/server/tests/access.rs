@@ -68,11 +68,11 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Request)> {
         Write: CheckRight { path: file(), right: Right::Write },
         Manage: CheckRight { path: directory(), right: Right::Manage },
     };
-    let reads = samples! { MetadataRead: Read: Stat, Read: List { after: None, limit: 9 }, Read: Open { session }, Read: Walk, };
+    let reads = samples! { MetadataRead: Read: Stat, Read: List { after: None, limit: 9 }, Read: Open { session }, Read: Walk, Read: ListStored { after: None }, };
     // A walk is denied only at its first name.
     let reads = reads.into_iter().filter(|(_, read)| *read != MetadataRead::Walk || directory().names().count() == 1);
     all.extend(reads.map(|(needs, read)| {
-        let at = if matches!(read, MetadataRead::List { .. } | MetadataRead::Walk) { directory() } else { file() };
+        let at = if matches!(read, MetadataRead::List { .. } | MetadataRead::ListStored { .. } | MetadataRead::Walk) { directory() } else { file() };
         (needs, Query::Metadata(metadata(at, read)))
     }));
     let (freshness, options) = (Freshness::Linearizable, QueryOptions { base });

@@ -26,7 +26,8 @@ fn query_rule(query: &Query) -> Rule {
         | Is::Keys { .. } | Is::Quota { .. } | Is::Snapshots { .. } | Is::Trash { .. } | Is::Trashed { .. }
         | Is::CheckRight { .. } => Rule::Paths,
         Is::Metadata(query) => match query.read {
-            MetadataRead::Stat | MetadataRead::Walk | MetadataRead::List { .. } | MetadataRead::Open { .. } => Rule::Paths,
+            MetadataRead::Stat | MetadataRead::Walk | MetadataRead::List { .. } | MetadataRead::ListStored { .. }
+            | MetadataRead::Open { .. } => Rule::Paths,
         },
     }
 }

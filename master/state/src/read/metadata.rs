@@ -253,6 +253,28 @@ pub fn list(
     Ok(MetadataPage { entries, more })
 }
 
+/// Answers [`MetadataRead::ListStored`] with at most `bytes_max` encoded bytes.
+///
+/// # Errors
+/// As [`list`] and [`absolute`].
+pub fn list_stored(
+    rows: &dyn Rows,
+    query: &MetadataQuery,
+    mut after: Option<String>,
+    bytes_max: usize,
+) -> Result<MetadataPage, ReadError> {
+    let (path, queued) = (absolute(rows, query.base, &query.path)?, backlogs::inodes(rows)?);
+    loop {
+        let mut page = list(rows, &path, after.as_deref(), (u32::MAX, bytes_max), &query.filter)?;
+        after = page.entries.last().map(|last| last.entry.name.clone());
+        page.entries.retain(|found| !queued.contains(&found.entry.ino));
+        // An empty page would give the client no name to continue with.
+        if !page.entries.is_empty() || !page.more {
+            return Ok(page);
+        }
+    }
+}
+
 /// Refuses a query that forbids symlinks and would follow one.
 ///
 /// # Errors
@@ -263,8 +285,8 @@ pub fn check_symlinks(rows: &dyn Rows, query: &MetadataQuery) -> Result<(), Read
         MetadataRead::Walk => return Ok(()),
         MetadataRead::Stat | MetadataRead::Open { .. } if query.path.is_root() => return Ok(()),
         MetadataRead::Stat => FinalSymlink::Keep,
-        MetadataRead::List { .. } | MetadataRead::Open { .. } => FinalSymlink::Follow,
+        MetadataRead::List { .. } | MetadataRead::ListStored { .. } | MetadataRead::Open { .. } => FinalSymlink::Follow,
     };
     let path = absolute(rows, query.base, &query.path)?;
-    Ok(symlinks::refuse_any(rows, &path, last)?)
+    symlinks::refuse_any(rows, &path, last)
 }

@@ -28,6 +28,25 @@ pub(super) fn of(rows: &dyn Rows, holder: HolderId, root: Ino) -> Result<Option<
     Ok(key::get(rows, &BacklogKey(holder))?.filter(|backlog| backlog.roots.contains(&root)))
 }
 
+/// Returns whether a delegation at or below `directory` has a stalled queue.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn exist_below(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
+    for (root, holder) in delegations::at_or_below(rows, directory)? {
+        if of(rows, holder, root)?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns the inodes that stalled queues will change, rename or remove.
+pub(crate) fn inodes(rows: &dyn Rows) -> Result<BTreeSet<Ino>, RowsError> {
+    let all = key::scan_prefix::<BacklogKey>(rows, BacklogKey::ALL, usize::MAX)?;
+    Ok(all.into_iter().flat_map(|(_, backlog)| backlog.inodes).collect())
+}
+
 /// Stores the backlog that `holder` has reported, for all its delegations.
 pub(super) fn record(tx: &mut Tx<'_>, holder: HolderId, inodes: &[Ino], directories: &[Ino]) -> Result<(), ApplyError> {
     at_most(inodes.len() + directories.len(), BACKLOG_INODES_MAX)?;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::ids::{HolderId, Incarnation, Ino};
 use gabion_protocol::limits::DEPTH_MAX;
-use gabion_protocol::messages::master::{Edit, EditAction, Query, WriteBack};
+use gabion_protocol::messages::master::{Edit, EditAction, MetadataRead, Query, WriteBack};
 
 use super::backlogs;
 use super::footprint::Footprint;
@@ -130,6 +130,11 @@ pub fn of_query(
     match query {
         // An open file is found by its inode if its path leads elsewhere.
         Query::Locate { ino, .. } => footprint.inodes.extend(*ino),
+        // This listing does not claim to be complete, and leaves out the inodes of the backlog.
+        Query::Metadata(query) if matches!(query.read, MetadataRead::ListStored { .. }) => {
+            footprint.listed.clear();
+            footprint.inodes = &footprint.inodes - &backlogs::inodes(rows)?;
+        }
         // A listing of keys leaves out the directories whose totals show no files.
         Query::Keys { .. } => {
             if let Some(directory) = first_with_delegations(rows, std::mem::take(&mut footprint.totals))? {
@@ -172,7 +177,8 @@ pub(crate) fn check_command(
 }
 
 /// Returns whether `op` does nothing but remove entries.
-fn only_removes(op: &ClientCommand) -> bool {
+#[must_use]
+pub fn only_removes(op: &ClientCommand) -> bool {
     let removes = |edit: &Edit| matches!(edit.action, EditAction::Remove | EditAction::MoveToTrash);
     match op {
         ClientCommand::Remove { .. } | ClientCommand::MoveToTrash { .. } => true,

@@ -10,7 +10,7 @@
 //! Invariants: delegations never nest; a delegated directory keeps its path and contains no snapshot; no other client's request
 //! is answered from rows that a holder's queue may change; each queued mutation runs once, after all earlier ones.
 
-pub(crate) mod backlogs;
+pub mod backlogs;
 pub mod conflicts;
 pub mod delegations;
 pub mod footprint;

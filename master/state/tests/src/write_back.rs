@@ -6,7 +6,8 @@ use gabion_protocol::access::Right;
 use gabion_protocol::limits::RESERVED_INODES;
 use gabion_protocol::messages::master::{
     AttributeFilter, ChangeOptions, Edit, EditAction, FileTime, HOLDER_SEQUENCE_FIRST, HolderCommand, KeyQuery,
-    Mutation, MutationTimes, Query, QueuedMutation, QuotaChange, QuotaLimits, TreeCopy, WriteBack,
+    MetadataQuery, MetadataRead, Mutation, MutationTimes, Query, QueuedMutation, QuotaChange, QuotaLimits, TreeCopy,
+    WriteBack,
 };
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -288,8 +289,22 @@ fn answer(rows: &dyn Rows, query: &Query) -> Option<Vec<String>> {
             let page = key_listing::list(rows, path, keys, key_listing::Budget { names, bytes }).ok()?;
             vec![format!("{page:?}")]
         }
+        Query::Metadata(query) => {
+            let page = read::metadata::list_stored(rows, query, None, usize::MAX).ok()?;
+            page.entries.into_iter().map(describe).collect()
+        }
         other => unreachable!("{other:?}"),
     })
+}
+
+fn stored_entries(at: &str) -> MetadataQuery {
+    MetadataQuery {
+        base: Ino::ROOT,
+        path: path(at),
+        filter: AttributeFilter::for_stat(),
+        no_symlinks: false,
+        read: MetadataRead::ListStored { after: None },
+    }
 }
 
 fn queries(at: &str) -> [Query; 4] {
@@ -343,6 +358,10 @@ proptest! {
                 if let Some(early) = answer_at_once(&before, &query, OTHER_PROCESS) {
                     prop_assert_eq!(early, answer(&after.rows, &query), "{:?}", query);
                 }
+            }
+            if let Some(Some(part)) = answer_at_once(&before, &Query::Metadata(stored_entries(at)), OTHER_PROCESS) {
+                let whole = answer(&after.rows, &queries(at)[3]).unwrap();
+                prop_assert!(part.iter().all(|entry| whole.contains(entry)), "{:?} {:?}", part, whole);
             }
             for kind in 0..12 {
                 let command = Peer::new(&before, "root").command(other_command(&before, kind, at, other));
@@ -422,6 +441,22 @@ fn only_removals_and_reads_pass_a_stalled_queue() {
         .step(&mut machine, WriteBack::Return { version, directories })
         .unwrap();
     assert_eq!(key::get(&machine.rows, &key::BacklogKey(holder)).unwrap(), None);
+}
+
+#[test]
+fn the_entries_that_a_stalled_queue_leaves_alone_can_be_listed() {
+    let mut machine = machine();
+    let (mut mount, holder) = Peer::joining(&mut machine, "ann", None);
+    mount.delegate(&mut machine, 1, TOP).unwrap();
+    let listed = |machine: &Machine| answer_at_once(machine, &Query::Metadata(stored_entries(TOP)), OTHER_PROCESS);
+    assert_eq!(listed(&machine), None, "a queue that can be stored is recalled");
+    let queue = queue(&machine, holder, 0, &[(2, "/up/top/d", TOP), (3, "/up/top/f", TOP)]);
+    let report = stall(&machine, 2, &queue);
+    mount.step(&mut machine, report).unwrap();
+    assert_eq!(listed(&machine).flatten().map(|entries| entries.len()), Some(1));
+    // With room for one entry, the first two pages have nothing to show.
+    let page = read::metadata::list_stored(&machine.rows, &stored_entries(TOP), None, 1).unwrap();
+    assert_eq!((page.entries[0].entry.name.as_str(), page.more), ("g", false));
 }
 
 #[test]

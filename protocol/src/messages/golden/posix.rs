@@ -42,5 +42,6 @@ pub(super) fn atomic_calls() -> Vec<String> {
         AttributeChange::DropPrivileges,
         AttributeChange::InheritGroup,
     ];
-    [lines("edit action", &allocations.map(EditAction::Allocate)), lines("attribute change", &changes), lines("command fields", &[master::CommandFields::default().claims(true)])].concat()
+    [lines("edit action", &allocations.map(EditAction::Allocate)), lines("attribute change", &changes), lines("command fields", &[master::CommandFields::default().claims(true)]),
+     lines("metadata read", &[master::MetadataRead::ListStored { after: Some("a".to_owned()) }])].concat()
 }

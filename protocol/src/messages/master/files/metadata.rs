@@ -102,4 +102,10 @@ pub enum MetadataRead {
     /// or before a name that does not exist. If it ends early for any other reason, it has `more` set. Only an error at the first
     /// name refuses the query.
     Walk,
+    /// A page of the directory, without the entries that a stalled write-back queue adds or changes. A client may ask for it after
+    /// [`Self::List`] has failed with [`crate::ErrorCode::NoSpace`]. Since [`crate::Feature::Stall`]. Answer: `Response::MetadataPage`.
+    ListStored {
+        /// The name after which the page begins; from the first if `None`.
+        after: Option<String>,
+    },
 }
