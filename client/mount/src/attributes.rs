@@ -90,6 +90,14 @@ impl Update {
         self.mode.is_none_or(|mode| mode == file.entry.mode) && self.changes.iter().all(changes_nothing)
     }
 
+    /// Returns the update by which the masters clear setuid and setgid. It needs feature level 4.
+    pub(crate) fn dropping_privileges() -> Self {
+        Self {
+            changes: vec![AttributeChange::DropPrivileges],
+            ..Self::default()
+        }
+    }
+
     /// Clears setuid and setgid if the file's last known `mode` has them. Unless the cluster `has_atomic_calls`, that overwrites the
     /// other bits too.
     pub(crate) fn drop_privileges(&mut self, mode: u32, has_atomic_calls: bool) {

@@ -76,6 +76,26 @@ fn attributes_that_are_set_before_the_flush_hold() {
 }
 
 #[test]
+fn a_change_of_content_clears_a_setuid_bit_that_the_mount_has_not_seen() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &["--allow-other", "--cache", "1h"]);
+    let mut program = mount.program();
+    program.run("Path('source').write_bytes(b'abc'); source = open('source', O_RDONLY)");
+    program.run("f = open('f', O_CREAT | O_WRONLY); seteuid(1234)");
+    for change in [
+        "write(f, b'x')",
+        "ftruncate(f, 2)",
+        "posix_fallocate(f, 0, 9)",
+        "copy_file_range(source, f, 3, 0, 0)",
+    ] {
+        cluster.gabion().args(["chmod", "4751", "/f"]).run().ok();
+        program.run(&format!("{change}; fsync(f)"));
+        assert_eq!(cluster.stat("/f").unwrap().mode, 0o751, "{change}");
+    }
+}
+
+#[test]
 fn extended_attributes_and_what_is_refused() {
     needs!();
     let cluster = Cluster::borrowed();

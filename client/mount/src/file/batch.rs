@@ -65,6 +65,17 @@ impl Edit {
     }
 }
 
+/// How an edit is made.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct EditOptions {
+    /// Whether the file loses setuid and setgid.
+    pub(crate) drops_privileges: bool,
+    /// Whether the edit must be stored before the call returns.
+    pub(crate) is_durable: bool,
+    /// The user who writes, if the kernel names one. That need not be the user who has opened the file.
+    pub(crate) writer: Option<u32>,
+}
+
 /// Appends, or one allocation, or other edits.
 #[derive(Debug)]
 pub(super) struct Batch {

@@ -16,7 +16,7 @@ use nix::fcntl::OFlag;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::batch::Edit;
+use super::batch::{Edit, EditOptions};
 use super::open::OpenFile;
 use super::read_ahead::ReadAhead;
 use crate::errors::{Errno, Result, by_inode};
@@ -166,13 +166,13 @@ impl Handle {
             .ok_or(Errno::ENXIO)
     }
 
-    /// Buffers an edit, or stores it if `is_durable`. Fails if earlier ones were given up.
+    /// Buffers an edit, or stores it if it must be durable. Fails if earlier ones were given up.
     pub(crate) async fn edit(
         &self,
         edit: Edit,
         author: Author,
         memory: OwnedSemaphorePermit,
-        is_durable: bool,
+        options: EditOptions,
     ) -> Result<()> {
         let is_append = matches!(edit, Edit::Append(_));
         {
@@ -180,12 +180,12 @@ impl Handle {
             state.appends |= is_append;
             state.has_overwritten |= matches!(edit, Edit::Write { .. } | Edit::Zero(_) | Edit::Allocate(_));
         }
-        if is_durable {
+        if options.is_durable {
             // Earlier edits are acknowledged, and must not fail with this one. If they fail, the edit says so.
             let _ = self.file.flush().await;
         }
         let ignored = self.ignored_losses(|state| state.reported)?;
-        if let Err(errno) = self.file.edit(edit, author, memory, ignored, is_durable).await {
+        if let Err(errno) = self.file.edit(edit, author, memory, ignored, options).await {
             let state = &mut *self.state.lock();
             match self.continues(state) {
                 true => state.reported = self.file.losses(),

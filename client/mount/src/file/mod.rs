@@ -20,6 +20,6 @@ mod read_ahead;
 mod view;
 mod write_buffer;
 
-pub(crate) use batch::Edit;
+pub(crate) use batch::{Edit, EditOptions};
 pub(crate) use handle::Handle;
 pub(crate) use open::{OpenFile, OpenFiles};

@@ -11,7 +11,7 @@ use gabion_protocol::messages::master::Allocation;
 use super::tables::Filesystem;
 use crate::attributes::Update;
 use crate::errors::{Errno, Result};
-use crate::file::{Edit, Handle, OpenFile};
+use crate::file::{Edit, EditOptions, Handle, OpenFile};
 use crate::locks::Author;
 use crate::space;
 
@@ -20,17 +20,6 @@ const PATIENCE: Duration = Duration::from_millis(20);
 
 /// The pause between two checks of the files that may be mapped.
 const REFRESH_PAUSE: Duration = Duration::from_millis(250);
-
-/// How an edit is made.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct EditOptions {
-    /// Whether the file loses setuid and setgid.
-    pub(crate) drops_privileges: bool,
-    /// Whether the edit must be stored before the call returns.
-    pub(crate) is_durable: bool,
-    /// The user who writes, if the kernel names one. That need not be the user who has opened the file.
-    pub(crate) writer: Option<u32>,
-}
 
 impl Filesystem {
     /// Returns the bytes of `range`, or fewer at the end of the file.
@@ -62,13 +51,13 @@ impl Filesystem {
     }
 
     /// Buffers an edit as soon as there is memory for it. An edit that the masters may refuse is stored immediately.
-    pub(crate) async fn edit(&self, handle: &Handle, edit: Edit, options: EditOptions) -> Result<()> {
+    pub(crate) async fn edit(&self, handle: &Handle, edit: Edit, mut options: EditOptions) -> Result<()> {
         let users = [handle.user, options.writer.unwrap_or(handle.user)];
         let author = self.context.locks.admit_both(users).await?;
         if options.drops_privileges {
             self.drop_privileges(&handle.file, author).await?;
         }
-        let is_durable = options.is_durable || !self.may_buffer(&handle.file, &edit).await;
+        options.is_durable = options.is_durable || !self.may_buffer(&handle.file, &edit).await;
         let mut waiting = pin!(Arc::clone(&self.context.write_memory).acquire_many_owned(edit.memory()));
         let memory = loop {
             match tokio::time::timeout(PATIENCE, &mut waiting).await {
@@ -76,10 +65,10 @@ impl Filesystem {
                 Err(_) => self.files.all().iter().for_each(|file| file.write_back(true)),
             }
         };
-        handle.edit(edit, author, memory, is_durable).await
+        handle.edit(edit, author, memory, options).await
     }
 
-    /// Clears setuid and setgid, as a change of content by an unprivileged user must.
+    /// Clears setuid and setgid before an unprivileged user changes the content, if the file is known to have them.
     pub(super) async fn drop_privileges(&self, file: &Arc<OpenFile>, author: Author) -> Result<()> {
         let mut update = Update::default();
         update.drop_privileges(file.stat().metadata.entry.mode, self.context.has_atomic_calls());

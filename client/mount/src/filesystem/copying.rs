@@ -9,6 +9,7 @@ use gabion_client::ErrorCode;
 use gabion_protocol::messages::master::{EditAction, FileHandle, SharedRange};
 
 use super::tables::Filesystem;
+use crate::attributes::Update;
 use crate::context::Change;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::Handle;
@@ -45,7 +46,7 @@ impl Filesystem {
         }
         tokio::try_join!(source.file.flush(), target.sync())?;
         let from = &source.file.place;
-        let change = Change::new(EditAction::Share(SharedRange {
+        let mut change = Change::new(EditAction::Share(SharedRange {
             source: FileHandle {
                 base: from.base,
                 path: from.path.clone(),
@@ -55,6 +56,9 @@ impl Filesystem {
             offset: copy.offset,
             length: copy.length,
         }));
+        if copy.user != 0 && self.context.has_atomic_calls() {
+            change.update = Update::dropping_privileges();
+        }
         let sent = Instant::now();
         let shared = self.context.change(author, &target.file.place, change).await;
         let shared = shared

@@ -8,12 +8,11 @@ use gabion_protocol::access::Right;
 use gabion_protocol::messages::master::{EditAction, OwnRights};
 use nix::fcntl::OFlag;
 
-use super::content::EditOptions;
 use super::tables::Filesystem;
 use crate::attributes::{Stat, Update};
 use crate::context::Change;
 use crate::errors::{Errno, Result, by_inode};
-use crate::file::Edit;
+use crate::file::{Edit, EditOptions};
 use crate::locks::Author;
 use crate::nodes::{Node, ROOT};
 
@@ -184,8 +183,11 @@ impl Filesystem {
                 Some(number) => self.handles.get(number)?,
                 None => self.handle(node, OFlag::O_WRONLY, user, None).await?.into(),
             });
-            self.edit(handle, Edit::Truncate(length), EditOptions::default())
-                .await?;
+            let options = EditOptions {
+                drops_privileges: new.drops_privileges,
+                ..EditOptions::default()
+            };
+            self.edit(handle, Edit::Truncate(length), options).await?;
             handle.sync().await?;
         }
         let storable = |time| self.context.clock.storable(time);

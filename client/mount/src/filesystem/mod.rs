@@ -34,7 +34,6 @@ mod renaming;
 mod tables;
 mod walking;
 
-pub(crate) use content::EditOptions;
 pub(crate) use copying::RangeCopy;
 pub(crate) use lookup::Found;
 pub(crate) use metadata::{NewAttributes, XattrMode};

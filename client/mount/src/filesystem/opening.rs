@@ -13,7 +13,6 @@ use std::time::{Duration, Instant};
 use gabion_client::{AttributeFilter, Right};
 use nix::fcntl::OFlag;
 
-use super::content::EditOptions;
 use super::lookup::Found;
 use super::names::NewEntry;
 use super::removal::ATTEMPTS;
@@ -22,7 +21,7 @@ use super::walking::Answer;
 use crate::attributes::{STICKY, Stat};
 use crate::caller::Caller;
 use crate::errors::{Errno, Result, by_inode};
-use crate::file::{Edit, Handle};
+use crate::file::{Edit, EditOptions, Handle};
 use crate::nodes::Node;
 
 /// A request to open a file, and to create it if it is missing.

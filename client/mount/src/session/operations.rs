@@ -24,8 +24,8 @@ use nix::sys::stat::{major, minor};
 use super::{
     BLOCK_BYTES, LockArguments, Requests, caller, errno, killable, lock_response, open_flags, stored, text, user,
 };
-use crate::file::Edit;
-use crate::filesystem::{Creation, EditOptions, Found, NewAttributes, NewEntry, RangeCopy, XattrMode};
+use crate::file::{Edit, EditOptions};
+use crate::filesystem::{Creation, Found, NewAttributes, NewEntry, RangeCopy, XattrMode};
 use crate::nodes::Node;
 use crate::write_back::WriteBack;
 use crate::{errors, kernel, name_encoding};

@@ -33,6 +33,14 @@ pub(crate) fn change_of(
     ino: Ino,
     changes: &[AttributeChange],
 ) -> Result<(), ApplyError> {
+    if changes.contains(&AttributeChange::DropPrivileges) {
+        let mode = without_privileges(tx.require(&InodeKey(ino))?.mode);
+        names::set_mode_and_time(tx, ino, Some(mode), None)?;
+        // Most writes from a mount carry this change, and should not rewrite the attributes.
+        if changes.len() == 1 {
+            return Ok(());
+        }
+    }
     let row = AttributesKey(ino);
     let mut attributes = tx.get(&row)?.unwrap_or_default();
     let level = tx.world.level;
@@ -45,10 +53,6 @@ pub(crate) fn change_of(
                 .extended
                 .insert(name.clone(), tx.moment().0.to_be_bytes().into());
         }
-    }
-    if changes.contains(&AttributeChange::DropPrivileges) {
-        let mode = without_privileges(tx.require(&InodeKey(ino))?.mode);
-        names::set_mode_and_time(tx, ino, Some(mode), None)?;
     }
     if changes.contains(&AttributeChange::InheritGroup) {
         inherit_group(tx, path, ino, &mut attributes)?;

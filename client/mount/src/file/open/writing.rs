@@ -10,8 +10,9 @@ use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Done, Flight, OpenFile, State, outcome};
+use crate::attributes::Update;
 use crate::errors::{Errno, Result, by_inode};
-use crate::file::batch::{Batch, Edit, Stored};
+use crate::file::batch::{Batch, Edit, EditOptions, Stored};
 use crate::locks::{Author, Clients};
 use crate::space::Demand;
 use crate::times::{SeenTimes, Times};
@@ -76,7 +77,7 @@ impl OpenFile {
                 .await
     }
 
-    /// Buffers an edit, and waits if too much is on its way. With `is_durable` it waits until the edit is stored. Fails as
+    /// Buffers an edit, and waits if too much is on its way. A durable edit waits until it is stored. Fails as
     /// [`Self::check`] does, and when the mount ends.
     pub(in crate::file) async fn edit(
         self: &Arc<Self>,
@@ -84,8 +85,9 @@ impl OpenFile {
         author: Author,
         memory: OwnedSemaphorePermit,
         losses: u64,
-        is_durable: bool,
+        options: EditOptions,
     ) -> Result<()> {
+        let is_durable = options.is_durable;
         let stored = loop {
             let oldest = {
                 let state = &mut *self.state.lock();
@@ -104,6 +106,10 @@ impl OpenFile {
                     self.context.cache.set_seen_times(self.node, None);
                     let batch = state.batch.get_or_insert_with(Batch::new);
                     batch.add(edit, author, now, memory);
+                    // Another client may have set the bits since this mount last saw the mode.
+                    if options.drops_privileges && self.context.has_atomic_calls() {
+                        batch.update(Update::dropping_privileges(), author);
+                    }
                     batch.is_acknowledged |= !is_durable;
                     batch.is_awaited |= is_durable;
                     break if is_durable { self.send(state) } else { None };
