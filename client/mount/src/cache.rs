@@ -233,14 +233,6 @@ impl Cache {
         previous.filter(|(other, _)| *other != parent)
     }
 
-    /// Returns whether the kernel has last learnt of `directory` as `name` in `parent`.
-    pub(crate) fn kernel_knows(&self, directory: Node, parent: Node, name: &str) -> bool {
-        let mut names = self.kernel_names.lock();
-        names
-            .get(&directory)
-            .is_some_and(|known| known.0 == parent && *known.1 == *name)
-    }
-
     /// Returns whether the mount has done or learnt anything that may contradict `entry`, which a listing of `directory` has shown
     /// at `asked`. `node` is the entry's node.
     pub(crate) fn contradicts(&self, directory: Node, entry: &Entry, node: Node, asked: Instant) -> bool {

@@ -14,7 +14,6 @@ mod proc_files;
 mod walk;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use nix::unistd::geteuid;
@@ -23,7 +22,7 @@ use tokio::sync::Semaphore;
 use crate::kernel;
 pub(crate) use call::{Call, Removal};
 pub(crate) use notes::ThreadNotes;
-use proc_files::{ProcFiles, SLOTS, slot};
+use proc_files::ProcFiles;
 pub(crate) use walk::{PathCall, Walk};
 
 /// How long a request waits for a read of `/proc` that may block, for example until the request has been answered.
@@ -49,8 +48,6 @@ pub(crate) struct Callers {
     /// The user who runs the mount.
     owner: u32,
     files: Arc<ProcFiles>,
-    /// The threads whose previous call read attributes or removed a name, or 0. For the others, `/proc` would mostly be read twice.
-    cache_users: [AtomicU32; SLOTS],
     memory_readers: Arc<Semaphore>,
 }
 
@@ -61,7 +58,6 @@ impl Callers {
             are_visible: are_visible(&read("/proc/sys/kernel/yama/ptrace_scope"), &read("/proc/self/status")),
             owner: geteuid().as_raw(),
             files: Arc::default(),
-            cache_users: Default::default(),
             memory_readers: Arc::new(Semaphore::new(MEMORY_READERS)),
         }
     }
@@ -72,23 +68,7 @@ impl Callers {
             return None;
         }
         let files = Arc::clone(&self.files);
-        let call = inspect(false, move || files.call(caller.thread)).await;
-        self.remember(caller.thread, call)
-    }
-
-    /// Records the current `call` of `thread`, and returns it.
-    fn remember(&self, thread: u32, call: Option<Call>) -> Option<Call> {
-        let may_use_cache = call.is_some_and(|call| call.reads_attributes() || call.removal().is_some());
-        self.cache_users[slot(thread)].store(if may_use_cache { thread } else { 0 }, Ordering::Relaxed);
-        call
-    }
-
-    /// Returns the system call of `thread`, if its previous call read attributes or removed a name, and `/proc` cannot block.
-    pub(crate) fn call_at_once(&self, thread: u32) -> Option<Call> {
-        if thread == 0 || self.cache_users[slot(thread)].load(Ordering::Relaxed) != thread || may_proc_block() {
-            return None;
-        }
-        self.remember(thread, self.files.call(thread))
+        inspect(false, move || files.call(caller.thread)).await
     }
 
     /// Returns the `call` of `caller` with its path, if it walks exactly one.
@@ -104,12 +84,6 @@ impl Callers {
             files.with_path(caller.thread, call)
         });
         reading.await
-    }
-
-    /// Returns the `call` of `caller` with its path, if that may be read on this thread. The read can block.
-    pub(crate) fn with_path_here(&self, caller: Caller, call: Call) -> Option<PathCall> {
-        self.may_block_here(caller)
-            .then(|| self.files.with_path(caller.thread, call))?
     }
 
     /// Returns whether this thread may wait for the memory of `caller`. Another thread of that program may have locked it, perhaps for a

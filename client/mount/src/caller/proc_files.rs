@@ -13,7 +13,7 @@ use super::{Call, PathCall};
 use crate::name_encoding;
 
 /// The most threads whose files are kept open.
-pub(super) const SLOTS: usize = 32;
+const SLOTS: usize = 32;
 
 /// How often `/proc` is read for a thread that has sent its request and has not gone to sleep yet.
 const ATTEMPTS: usize = 4;
@@ -28,7 +28,7 @@ const PATHS_PER_CHECK: u64 = 16;
 const PF_FORKNOEXEC: u32 = 0x40;
 
 /// Returns the position of `thread` in the tables about recent callers.
-pub(super) fn slot(thread: u32) -> usize {
+fn slot(thread: u32) -> usize {
     thread as usize % SLOTS
 }
 

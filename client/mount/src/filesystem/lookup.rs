@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gabion_client::Metadata;
-use tokio::sync::Semaphore;
 
 use super::tables::Filesystem;
 use super::walking::Answer;
@@ -28,45 +27,6 @@ pub(crate) struct Found {
 }
 
 impl Filesystem {
-    /// Returns what [`Self::look_up`] would find in the cache, if that needs no other thread. Before this thread does anything that can
-    /// block, it takes one of the `places`.
-    pub(crate) fn look_up_at_once(
-        &self,
-        directory: Node,
-        name: &str,
-        caller: Caller,
-        places: &Semaphore,
-    ) -> Option<Stat> {
-        if self.context.write_back_says(|write_back| !write_back.is_idle()) {
-            return None;
-        }
-        let call = self.callers.call_at_once(caller.thread)?;
-        let stat = match call.removal() {
-            None if call.reads_attributes() => self.cached(directory, name)?,
-            None => return None,
-            Some(removal) => {
-                let (stat, _place) = (
-                    self.known_for(removal, directory, name, caller)?,
-                    places.try_acquire().ok()?,
-                );
-                (self.callers.with_path_here(caller, call)?.path == name).then_some(stat)?
-            }
-        };
-        // These are the cases in which `for_kernel` has work to do.
-        if self.files.get(stat.node).is_some()
-            || stat.metadata.entry.is_directory() && !self.context.cache.kernel_knows(stat.node, directory, name)
-            || *self.dropping_names.borrow() > 0
-        {
-            return None;
-        }
-        self.walks.take(caller.thread);
-        match call.removal() {
-            Some(_) => self.note_unchecked(caller.thread, directory, &stat),
-            None => self.count_hit(directory, &stat),
-        }
-        Some(stat)
-    }
-
     /// Looks a name up.
     pub(crate) async fn look_up(&self, directory: Node, name: &str, caller: Caller) -> Result<Found> {
         let result = self.resolve(directory, name, caller).await;
@@ -119,7 +79,7 @@ impl Filesystem {
         let answer = match walking {
             Some(walking) => {
                 self.continue_walk(caller.thread, walking, earlier, directory, place)
-                    .await?
+                    .await
             }
             None => Answer::ask(&self.context, directory, place).await,
         };
@@ -142,20 +102,16 @@ impl Filesystem {
     /// Returns what [`Self::cached`] does, after reading a page of `directory` if that is worth it.
     async fn cached_or_listed(&self, directory: Node, name: &str) -> Option<Stat> {
         if let Some(stat) = self.cached(directory, name) {
-            self.count_hit(directory, &stat);
+            // A directory does not count, because it is looked up again for every path below it.
+            if !stat.metadata.entry.is_directory() {
+                self.context.list_ahead.hit(directory);
+            }
             return Some(stat);
         }
         let page = self.page_to_read(directory, name)?;
         self.context.list_ahead.begin(directory, &page, Instant::now());
         self.list_ahead(directory, page).await;
         self.cached(directory, name)
-    }
-
-    /// Records that the cache had `stat`. A directory does not count, because it is looked up again for every path below it.
-    fn count_hit(&self, directory: Node, stat: &Stat) {
-        if !stat.metadata.entry.is_directory() {
-            self.context.list_ahead.hit(directory);
-        }
     }
 
     /// Returns the page of `directory` that is worth reading instead of looking `name` up.

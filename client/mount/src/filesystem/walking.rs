@@ -2,19 +2,14 @@
 //! is recognised.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::time::Instant;
 
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesOrdered;
 use gabion_client::{AttributeFilter, Error, ErrorCode, Metadata};
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::tables::Filesystem;
 use crate::caller::{Caller, PathCall, Walk};
 use crate::context::Context;
-use crate::errors::{Errno, Result};
 use crate::nodes::{Node, Place};
 
 /// The masters' answer about a name.
@@ -23,7 +18,7 @@ pub(super) struct Answer {
     directory: Node,
     pub(super) place: Place,
     pub(super) asked: Instant,
-    pub(super) found: std::result::Result<Metadata, Error>,
+    pub(super) found: Result<Metadata, Error>,
 }
 
 impl Answer {
@@ -67,7 +62,7 @@ impl Filesystem {
         earlier: Option<Walk<Answer>>,
         directory: Node,
         place: Place,
-    ) -> Result<Answer> {
+    ) -> Answer {
         let is_next = |answer: &Answer| answer.place == place;
         let answers = match earlier.filter(|walk| walk.of == of && walk.answers.get(1).is_some_and(is_next)) {
             Some(Walk { mut answers, .. }) => {
@@ -79,44 +74,20 @@ impl Filesystem {
                 answers
             }
             None if self.can_walk(&place) => ask_along(&self.context, &of, directory, place).await,
-            None => {
-                // From a task, all questions leave in one write, and their answers wake this thread only once.
-                let asking = ask_together(Arc::clone(&self.context), self.guess_places(&of, directory, place));
-                AbortOnDropHandle::new(tokio::spawn(asking))
-                    .await
-                    .map_err(|_| Errno::EIO)?
-            }
+            None => [Answer::ask(&self.context, directory, place).await].into(),
         };
         let answer = answers[0].clone();
         if answer.found.is_ok() {
             self.walks.keep(thread, Walk { of, answers });
         }
-        Ok(answer)
+        answer
     }
 
     /// Returns whether the masters can resolve `place` and the names after it in one query.
     fn can_walk(&self, place: &Place) -> bool {
-        self.context.has_posix()
-            && !place.is_in_snapshot()
-            && !self.context.write_back_says(|write_back| !write_back.is_idle())
-    }
-
-    /// Returns `place` and the places of the names after it, each with its directory, as far as the cache can guess those.
-    fn guess_places(&self, call: &PathCall, mut directory: Node, place: Place) -> Vec<(Node, Place)> {
-        let mut name = place.path.name().unwrap_or_default();
-        let mut places = vec![(directory, place.clone())];
-        for next in call.names_after(name) {
-            let guess = self.context.cache.name(directory, name);
-            let Some(guess) = guess.filter(|guess| guess.is_directory) else {
-                break;
-            };
-            (directory, name) = (self.context.nodes.live(guess.ino), next);
-            let Ok(place) = self.child(directory, name) else {
-                break;
-            };
-            places.push((directory, place));
-        }
-        places
+        let write_back = self.context.write_back.as_ref();
+        let is_stored = write_back.is_none_or(|write_back| write_back.is_outside(place.base, &place.path));
+        self.context.has_posix() && !place.is_in_snapshot() && is_stored
     }
 
     /// Returns the answer to the latest lookup of `caller`, if that was part of its current call.
@@ -170,19 +141,5 @@ async fn ask_along(context: &Context, call: &PathCall, directory: Node, place: P
     }
     let missing = || Err(Error::new(ErrorCode::NotFound, "no such file or directory"));
     answers.extend(next.filter(|_| !page.more).map(|here| answer(here, missing())));
-    answers
-}
-
-/// Asks for all `places` at the same time. Returns the answers up to the first that does not lead to the next directory.
-async fn ask_together(context: Arc<Context>, places: Vec<(Node, Place)>) -> VecDeque<Answer> {
-    let ask = |(directory, place): &(Node, Place)| Answer::ask(&context, *directory, place.clone());
-    let (mut questions, mut answers) = (FuturesOrdered::from_iter(places.iter().map(ask)), VecDeque::new());
-    while let Some(answer) = questions.next().await {
-        let node = answer.node(&context);
-        answers.push_back(answer);
-        if node != places.get(answers.len()).map(|(directory, _)| *directory) {
-            break;
-        }
-    }
     answers
 }

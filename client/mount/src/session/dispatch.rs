@@ -4,27 +4,23 @@
 //! the thread that has read it, unless [`IN_PLACE_MAX`] threads are doing that already. It then becomes a task. At least one
 //! thread is thus always free to read further requests and interrupts, however long the others wait.
 
-use std::borrow::Cow;
 use std::ffi::OsStr;
 use std::io;
 use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use fuser::asynchronous::AsyncAdapter;
 use fuser::{
-    AccessFlags, BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, Filesystem, Forget, INodeNo, IoctlFlags,
-    KernelConfig, LockOwner, OpenFlags, Owner, PollEvents, PollFlags, PollNotifier, RenameFlags, ReplyAttr, ReplyBmap,
-    ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLock,
-    ReplyLseek, ReplyOpen, ReplyPoll, ReplyStatfs, ReplyStatx, ReplyWrite, ReplyXattr, Request, RequestId, StatxMask,
-    TimeOrNow, WriteFlags,
+    AccessFlags, BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, Filesystem, INodeNo, IoctlFlags, KernelConfig,
+    LockOwner, OpenFlags, Owner, PollEvents, PollFlags, PollNotifier, RenameFlags, ReplyAttr, ReplyBmap, ReplyCreate,
+    ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLock, ReplyLseek,
+    ReplyOpen, ReplyPoll, ReplyStatfs, ReplyStatx, ReplyWrite, ReplyXattr, Request, RequestId, StatxMask, TimeOrNow,
+    WriteFlags,
 };
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use super::readers::{Origin, Readers};
-use super::{GENERATION, Requests};
-use crate::caller::Caller;
-use crate::name_encoding;
+use super::Requests;
 use crate::nodes::Node;
 
 /// One program needs two threads, because its next request often arrives before the previous one has returned.
@@ -35,18 +31,16 @@ pub(super) struct Dispatcher {
     in_place: AsyncAdapter<Requests>,
     tasks: AsyncAdapter<Requests>,
     places: Semaphore,
-    readers: Readers,
     runtime: Handle,
 }
 
 impl Dispatcher {
-    pub(super) fn new(requests: Requests, runtime: &Handle, threads: usize) -> Self {
+    pub(super) fn new(requests: Requests, runtime: &Handle) -> Self {
         Self {
             requests: requests.clone(),
             in_place: AsyncAdapter::on_session_threads(requests.clone()),
             tasks: AsyncAdapter::with_runtime(requests, runtime.clone()),
             places: Semaphore::new(IN_PLACE_MAX),
-            readers: Readers::new(threads),
             runtime: runtime.clone(),
         }
     }
@@ -68,25 +62,13 @@ impl Dispatcher {
     fn as_task(&self, run: impl FnOnce(&AsyncAdapter<Requests>)) {
         run(&self.tasks);
     }
-
-    /// Subtracts the given numbers of lookups from their nodes. That never waits.
-    fn forget_all(&self, counts: impl IntoIterator<Item = (INodeNo, u64)>) {
-        let forget = |(node, lookups): (INodeNo, u64)| self.requests.fs.context.nodes.forget(Node(node.0), lookups);
-        self.readers
-            .serve(Origin::Kernel, || counts.into_iter().for_each(forget));
-    }
 }
 
-fn from_caller(request: &Request) -> Origin {
-    Origin::Thread(request.pid())
-}
-
-/// Defines methods of [`Filesystem`] that pass their arguments to the adapter that `$choose` picks. `$origin` classifies the request.
+/// Defines methods of [`Filesystem`] that pass their arguments to the adapter that `$choose` picks.
 macro_rules! forward {
-    ($choose:ident, $origin:expr; $($method:ident($($name:ident: $type:ty),*);)*) => {$(
+    ($choose:ident; $($method:ident($($name:ident: $type:ty),*);)*) => {$(
         fn $method(&self, request: &Request, $($name: $type),*) {
-            let serve = || self.$choose(|adapter| adapter.$method(request, $($name),*));
-            self.readers.serve($origin(request), serve);
+            self.$choose(|adapter| adapter.$method(request, $($name),*));
         }
     )*};
 }
@@ -111,37 +93,12 @@ impl Filesystem for Dispatcher {
         reply.error(Errno::ENOSYS);
     }
 
-    /// A program that calls `stat` sends a lookup for each name of each path. Most of them need no future, and neither do those
-    /// of `rm -r`.
-    fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let caller = Caller {
-            thread: request.pid(),
-            user: request.uid(),
-        };
-        let at_once = |name: Cow<'_, str>| {
-            self.requests
-                .fs
-                .look_up_at_once(Node(parent.0), &name, caller, &self.places)
-        };
-        let serve = || match name_encoding::encode(name).ok().and_then(at_once) {
-            Some(stat) => {
-                let attributes = self.requests.attributes(&stat);
-                reply.entry_with_ttls(&stat.lifetime, &Duration::ZERO, &attributes, GENERATION);
-            }
-            None => self.anywhere(|adapter| adapter.lookup(request, parent, name, reply)),
-        };
-        self.readers.serve(from_caller(request), serve);
-    }
-
     fn forget(&self, _: &Request, node: INodeNo, lookups: u64) {
-        self.forget_all([(node, lookups)]);
+        self.requests.fs.context.nodes.forget(Node(node.0), lookups);
     }
 
-    fn batch_forget(&self, _: &Request, nodes: &[Forget]) {
-        self.forget_all(nodes.iter().map(|forget| (forget.ino(), forget.nlookup())));
-    }
-
-    forward! { anywhere, from_caller;
+    forward! { anywhere;
+        lookup(parent: INodeNo, name: &OsStr, reply: ReplyEntry);
         getattr(node: INodeNo, handle: Option<FileHandle>, reply: ReplyAttr);
         setattr(
             node: INodeNo, mode: Option<u32>, uid: Option<u32>, gid: Option<u32>, size: Option<u64>,
@@ -169,18 +126,12 @@ impl Filesystem for Dispatcher {
         listxattr(node: INodeNo, size: u32, reply: ReplyXattr);
         setxattr(node: INodeNo, name: &OsStr, value: &[u8], flags: i32, position: u32, reply: ReplyEmpty);
         removexattr(node: INodeNo, name: &OsStr, reply: ReplyEmpty);
-    }
-
-    forward! { anywhere, |_| Origin::Kernel;
         release(node: INodeNo, handle: FileHandle, flags: OpenFlags, owner: Option<LockOwner>, flush: bool, reply: ReplyEmpty);
         releasedir(node: INodeNo, handle: FileHandle, flags: OpenFlags, reply: ReplyEmpty);
-    }
-
-    forward! { anywhere, |_| Origin::Parallel;
         read(node: INodeNo, handle: FileHandle, offset: u64, size: u32, flags: OpenFlags, owner: Option<LockOwner>, reply: ReplyData);
     }
 
-    forward! { change, from_caller;
+    forward! { change;
         mknod(parent: INodeNo, name: &OsStr, mode: u32, umask: u32, device: u32, owner: Owner, reply: ReplyEntry);
         mkdir(parent: INodeNo, name: &OsStr, mode: u32, umask: u32, owner: Owner, reply: ReplyEntry);
         symlink(parent: INodeNo, name: &OsStr, target: &Path, owner: Owner, reply: ReplyEntry);
@@ -199,7 +150,7 @@ impl Filesystem for Dispatcher {
     }
 
     // These usually wait. A wait for a lock may even last for ever, and only a task is interrupted when the mount ends.
-    forward! { as_task, from_caller;
+    forward! { as_task;
         getlk(node: INodeNo, handle: FileHandle, owner: LockOwner, start: u64, end: u64, kind: i32, pid: u32, reply: ReplyLock);
         setlk(
             node: INodeNo, handle: FileHandle, owner: LockOwner, start: u64, end: u64, kind: i32, pid: u32, waits: bool,

@@ -2,7 +2,6 @@
 
 mod dispatch;
 mod operations;
-mod readers;
 
 use std::borrow::Cow;
 use std::ffi::OsStr;
@@ -75,13 +74,12 @@ pub(crate) fn mount(
     } else {
         SessionACL::Owner
     };
-    let threads = gabion_protocol::process::byte_threads().min(4) + IN_PLACE_MAX;
-    config.n_threads = Some(threads);
+    config.n_threads = Some(gabion_protocol::process::byte_threads().min(4) + IN_PLACE_MAX);
     let requests = Requests {
         fs: Arc::clone(filesystem),
         is_sync: options.is_sync(),
     };
-    let adapter = Dispatcher::new(requests, runtime, threads);
+    let adapter = Dispatcher::new(requests, runtime);
     let session = match device {
         Some(device) => Session::from_fd(adapter, device, config.acl, config)?,
         None => Session::new(adapter, &options.mountpoint, &config)?,

@@ -16,10 +16,11 @@ impl WriteBack {
         state.is_trusted() && state.tree.find(base, path).is_some()
     }
 
-    /// Returns whether the mount has no delegation, so that the masters know everything.
-    pub(crate) fn is_idle(&self) -> bool {
+    /// Returns whether no queued change can lie at or below the entry `path` of `base`, so that the masters know everything there.
+    pub(crate) fn is_outside(&self, base: Ino, path: &FsPath) -> bool {
         let state = self.state.lock();
-        state.tree.roots.is_empty() && state.returning.is_empty() && !state.has_failed
+        let leads_inside = only_name(path).is_none_or(|name| state.tree.roots_through(base, name).next().is_some());
+        !leads_inside && !state.tree.directories.contains_key(&base) && !state.has_failed
     }
 
     /// Returns whether the masters lack a change of `ino`.
