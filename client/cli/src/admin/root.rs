@@ -66,8 +66,6 @@ struct StepRecord<'a> {
     /// The command to run on this machine.
     command: Option<&'a str>,
     message: &'a str,
-    /// What to check before running the command.
-    warning: Option<&'a str>,
 }
 
 impl From<MasterRoots> for MasterRecord {
@@ -138,15 +136,11 @@ async fn rotate(context: &Context, args: RootRotate) -> Result<(), Failure> {
     for change in &step.changes {
         context.say(change);
     }
-    if let Some(warning) = &step.warning {
-        context.say(&format!("warning: {warning}"));
-    }
     let record = StepRecord {
         action: step.action,
         server: step.server.as_deref(),
         command: step.command.as_deref(),
         message: &step.message,
-        warning: step.warning.as_deref(),
     };
     print_record(args.printing.output, &record, &|output| match record.command {
         _ if step.action == Action::Wait => Ok(()),

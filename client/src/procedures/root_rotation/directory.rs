@@ -5,6 +5,7 @@
 //! | `root.key` | the newest root key |
 //! | `previous-root.key` | the root key that is being replaced, until it is retired |
 //! | `keys/ROLE-NAME.key` | the keys that have been issued from the new root key |
+//! | `added-machines` | a line `ROLE HOST` for each server that the operator has set up by hand |
 //! | `cleanup-pending` | exists from the retirement until `rotate.sh finish` has succeeded |
 //! | `rotate.sh` | the script that installs keys on the machines |
 //!
@@ -15,14 +16,17 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use gabion_protocol::keys::{KeyOwner, RootKey, is_key_name};
+use gabion_protocol::setup::shell_word;
 use gabion_protocol::{ErrorCode, durable};
 
 use super::step::Files;
-use crate::{Error, Identity, KeyFile, KeyFileError, RootId};
+use crate::procedures::upgrade::Server;
+use crate::{Error, Identity, KeyFile, KeyFileError, Role, RootId};
 
 const ROOT: &str = "root.key";
 const PREVIOUS: &str = "previous-root.key";
 const CLEANUP_PENDING: &str = "cleanup-pending";
+const ADDED_MACHINES: &str = "added-machines";
 const SCRIPT: &str = "rotate.sh";
 
 /// A cluster's directory, locked against other rotations.
@@ -54,15 +58,28 @@ impl Directory {
         self.keys().join(format!("{}-{}.key", holder.role, holder.id))
     }
 
-    /// Returns whether this directory has set up a master on `host`.
-    pub(super) fn has_master(&self, host: &str) -> bool {
-        self.machine(host).is_some_and(|machine| machine.join(ROOT).exists())
-    }
-
-    /// Returns whether this directory has set up a chunkserver on `host`.
-    pub(super) fn has_chunkserver(&self, host: &str) -> bool {
-        let machine = self.machine(host);
-        machine.is_some_and(|machine| machine.join("chunkserver.key").exists())
+    /// Fails unless this directory knows a server with `role` on the machine of `server`. Anyone with a leaked root key can add
+    /// a server to the cluster, and must not get a new key that way.
+    pub(super) fn require_known(&self, role: Role, Server { name, host, .. }: &Server) -> Result<(), Error> {
+        let (key, remedy) = match role {
+            Role::Master => (ROOT, "remove it with `gabion admin raft remove`"),
+            _ => (
+                "chunkserver.key",
+                "revoke its key with `gabion admin key revoke`, and remove it",
+            ),
+        };
+        let (added, line) = (self.path.join(ADDED_MACHINES), format!("{role} {host}"));
+        let is_added = fs::read_to_string(&added).is_ok_and(|text| text.split('\n').any(|added| added == line));
+        if is_added || self.machine(host).is_some_and(|machine| machine.join(key).exists()) {
+            return Ok(());
+        }
+        let message = format!(
+            "{name} gets no new key, because {} knows no {role} on {host}",
+            self.path.display()
+        );
+        let vouch = format!("echo {} >> {}", shell_word(&line), super::word(&added));
+        let help = format!("if you have not set up {name} yourself, {remedy}. Otherwise, run: {vouch}");
+        Err(Error::refused(ErrorCode::Conflict, message, help))
     }
 
     /// Returns the directory of the machine `host`. Servers report their own addresses, so `host` may contain anything.
@@ -118,8 +135,8 @@ impl Directory {
     /// current `masters` get the root key.
     pub(super) fn drop_previous_root(&self, masters: &[String]) -> Result<(), Error> {
         let root = self.root()?;
-        let known = masters.iter().filter(|host| self.has_master(host));
-        for machine in known.filter_map(|host| self.machine(host)) {
+        let machines = masters.iter().filter_map(|host| self.machine(host));
+        for machine in machines.filter(|machine| machine.join(ROOT).exists()) {
             self.replace(&machine.join(ROOT), |path| root.create(path))?;
         }
         let mut issued = vec![self.path.join("operator/admin.key")];

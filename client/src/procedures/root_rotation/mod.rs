@@ -79,8 +79,6 @@ pub struct NextStep {
     pub message: String,
     /// What may end the wait.
     pub help: Option<String>,
-    /// What to check before the step.
-    pub warning: Option<String>,
     /// What this call has changed in the directory, in words.
     pub changes: Vec<String>,
 }
@@ -89,8 +87,8 @@ pub struct NextStep {
 /// interrupt it at any point, and call it again.
 ///
 /// # Errors
-/// [`ErrorCode::Conflict`] if `dir` does not have the cluster's root keys, any error of its files, and as
-/// [`Operator::root_status`].
+/// [`ErrorCode::Conflict`] if `dir` does not have the cluster's root keys or does not know a server's machine, any error of
+/// its files, and as [`Operator::root_status`].
 pub async fn advance(operator: &Operator, dir: &Path, options: &Options, control: &Control) -> Result<NextStep, Error> {
     let (began, directory, mut changes) = (Instant::now(), Directory::open(dir)?, Vec::new());
     let own = operator.config().identity()?;
@@ -166,21 +164,15 @@ impl NextStep {
             command,
             message,
             help: None,
-            warning: None,
             changes: Vec::new(),
         }
     }
 
-    /// Returns the step that installs `keys` on `server`. Anyone with a leaked root key can add servers, so it warns of a
-    /// machine that the directory has not set up.
-    fn install(keys: &str, server: &Server, is_known: bool, command: String) -> Self {
-        let Server { name, host, .. } = server;
+    /// Returns the step that installs `keys` on `server`.
+    fn install(keys: &str, Server { name, .. }: &Server, command: String) -> Self {
         let message = format!("install {keys} on {name}, and restart it");
-        let warning =
-            format!("{name} is on {host}, which this directory has not set up; make sure that the machine is yours");
         Self {
             server: Some(name.clone()),
-            warning: (!is_known).then_some(warning),
             ..Self::new(Action::Install, message, Some(command))
         }
     }
@@ -219,25 +211,17 @@ fn wait(obstacle: Obstacle<'_>, dir: &Path) -> NextStep {
 }
 
 fn install_on_master(directory: &Directory, master: &Server) -> Result<NextStep, Error> {
+    directory.require_known(Role::Master, master)?;
     let command = script(directory, ["master", &master.host])?;
-    Ok(NextStep::install(
-        "both root keys",
-        master,
-        directory.has_master(&master.host),
-        command,
-    ))
+    Ok(NextStep::install("both root keys", master, command))
 }
 
 fn install_on_chunkserver(directory: &Directory, server: &Server) -> Result<NextStep, Error> {
     let (role, id) = (Role::Chunkserver, server.name.clone());
+    directory.require_known(role, server)?;
     directory.issue(&[Identity { role, id }])?;
     let command = script(directory, ["chunkserver", &server.host, &server.name])?;
-    Ok(NextStep::install(
-        "a new key",
-        server,
-        directory.has_chunkserver(&server.host),
-        command,
-    ))
+    Ok(NextStep::install("a new key", server, command))
 }
 
 fn replace_own_key(directory: &Directory, operator: &Operator, own: Identity) -> Result<NextStep, Error> {

@@ -20,12 +20,17 @@ remote_require_key_file() { # SERVER FILE
     fail "$config/$1.toml does not set key_file to $config/$2; install the key on this machine by hand"
 }
 
+# Only root can read the installed file, until remote_hand_over gives it to the servers' user.
 remote_install() { # FILE NAME
   install -m 600 "$1" "$config/$2.tmp"
   sync "$config/$2.tmp"
   mv -f "$config/$2.tmp" "$config/$2"
-  chown "$owner:$(id -g "$owner")" "$config/$2"
   sync "$config"
+}
+
+remote_hand_over() { # NAME...
+  chown "$owner:$(id -g "$owner")" "${@/#/$config/}"
+  sync "${@/#/$config/}"
 }
 
 remote_checksum() {
@@ -38,12 +43,13 @@ remote_master() {
   remote_install root.key root.key
   sed -i -e "1i previous_key_file = \"$config/previous-root.key\"" -e '/^previous_key_file/d' "$config/master.toml"
   sync "$config/master.toml" "$config"
-  gabion-master --config "$config/master.toml" --check-config
-  # These units hide the root keys from their servers, but only the files that existed when they started. They restart first,
-  # because this step counts as done as soon as the master has the new key.
+  # These units run as the master's user, and hide only the key files that existed when they started. So that user gets the
+  # new files only after they have restarted.
   for unit in gabion-chunkserver gabion-s3; do
-    if systemctl is-active --quiet "$unit"; then systemctl restart "$unit"; fi
+    [ "$(systemctl show --property=MainPID --value "$unit")" = 0 ] || systemctl restart "$unit"
   done
+  remote_hand_over previous-root.key root.key
+  gabion-master --config "$config/master.toml" --check-config
   systemctl restart gabion-master
 }
 
@@ -52,6 +58,7 @@ remote_chunkserver() {
   remote_require_key_file chunkserver chunkserver.key
   gabion-chunkserver --config "$config/chunkserver.toml" --set "key_file=${key[0]}" --check-config
   remote_install "${key[0]}" chunkserver.key
+  remote_hand_over chunkserver.key
   systemctl restart gabion-chunkserver
 }
 
@@ -72,6 +79,13 @@ run_on() { # HOST STEP [FILE...]
   tar -cf - rotate.sh "${@:3}" | ssh "$user@$1" "${sudo}sh -c '$remote $2'"
 }
 
+# Anyone with a leaked root key can add a server to the cluster, so only this directory says which machines are yours.
+require_known() { # ROLE HOST KEY_FILE
+  [[ $2 =~ ^[[:alnum:]:_][[:alnum:]:._-]*$ ]] || fail "$2 is not a host name"
+  [ -e "machines/$2/$3" ] || grep -qsxF "$1 $2" added-machines ||
+    fail "this directory knows no $1 on $2, so no key was sent to it; run \`gabion admin root rotate\`"
+}
+
 usage() { sed -n '2,6s/^# //p' rotate.sh; }
 
 user=root words=()
@@ -89,7 +103,8 @@ set -- "${words[@]}"
 case ${1:-}:$# in
   master:2)
     [ -e previous-root.key ] || fail "no rotation is in progress"
-    # Root keys are sent only to a machine that has one of them already.
+    require_known master "$2" root.key
+    # The name may belong to another machine by now.
     held=$(run_on "$2" checksum)
     [ "$held" = "$(sha256sum <previous-root.key)" ] || [ "$held" = "$(sha256sum <root.key)" ] ||
       fail "$2 does not have this cluster's root key, so no key was sent to it"
@@ -97,6 +112,7 @@ case ${1:-}:$# in
     ;;
   chunkserver:3)
     [ -e "keys/chunkserver-$3.key" ] || fail "no new key has been issued for $3 yet; run \`gabion admin root rotate\`"
+    require_known chunkserver "$2" chunkserver.key
     run_on "$2" chunkserver "keys/chunkserver-$3.key"
     ;;
   finish:*)

@@ -55,6 +55,7 @@ fn a_rotation_of_the_root_key_can_be_interrupted_and_repeated() {
     site.run("mv cluster/root.key cluster/key.tmp");
     site.run(&format!("eval \"$({ROTATE} | tail -n 1)\"; rm machines/*/restart/*"));
     // Neither a wrong host nor a step that comes too early does any harm.
+    site.run("echo master node4.example.net > cluster/added-machines");
     let wrong_host = site.shell("cluster/rotate.sh master node4.example.net");
     wrong_host.fails(4, &["does not set key_file"]);
     site.shell("cluster/rotate.sh finish node1.example.net")
@@ -91,6 +92,30 @@ fn a_rotation_of_the_root_key_can_be_interrupted_and_repeated() {
     );
     // This fails if any file on a machine differs from the one in the directory.
     site.run("cluster/deploy.sh; gabion --key-file cluster/operator/admin.key admin root status");
+}
+
+#[test]
+fn new_keys_reach_only_known_machines_and_no_neighbour_of_a_master() {
+    let mut site = Site::with("--masters node1.example.net --chunkservers node1.example.net,node2.example.net");
+    // The servers now look like ones that someone else has added with the old root key.
+    site.run("rm -r cluster/machines/*");
+    site.shell(&format!("{ROTATE} --start"))
+        .fails(4, &["m1 gets no new key", "added-machines"]);
+    site.run("echo master node1.example.net > cluster/added-machines");
+    let install = site.run(&format!("{ROTATE} | tail -n 1"));
+
+    site.run("echo chunkserver node1.example.net > cluster/added-machines");
+    site.shell(&install).fails(4, &["knows no master"]);
+    assert_eq!(site.copies_of("cluster/root.key"), "cluster/root.key\n");
+
+    site.run("echo master node1.example.net > cluster/added-machines");
+    site.run(&install);
+    assert_eq!(
+        site.run("cat machines/node1.example.net/calls"),
+        "restart gabion-chunkserver\nchown previous-root.key root.key\nrestart gabion-master\n"
+    );
+    site.shell(ROTATE).fails(4, &["knows no chunkserver"]);
+    site.run("test ! -e cluster/keys");
 }
 
 #[test]

@@ -29,10 +29,15 @@ tar -cf - -C "$sent" . | sh -c "$2"
 const SYSTEMCTL: &str = r#"#!/bin/bash
 case "$1 $2" in
   "enable --now") touch "$ROOT/enabled/$3" ;;
-  "is-active --quiet") test -e "$ROOT/enabled/$3" ;;
-  restart\ *) touch "$ROOT/restart/$2" ;;
+  "show --property=MainPID") if [ -e "$ROOT/enabled/$4" ]; then echo 1234; else echo 0; fi ;;
+  restart\ *) touch "$ROOT/restart/$2"; echo "$*" >>"$ROOT/calls" ;;
   *) exit 1 ;;
 esac
+"#;
+/// Records which files are given to the servers' user. In a test, that user owns them already.
+const CHOWN: &str = r#"#!/bin/bash
+shift
+echo chown "${@##*/}" >>"$ROOT/calls"
 "#;
 
 /// Returns the commands of a page of the manual, from `heading` to the next one of its rank. They are the indented lines.
@@ -61,7 +66,7 @@ impl Site {
         };
         let bin = site.home.path().join("bin");
         std::fs::create_dir(&bin).unwrap();
-        for (name, script) in [("ssh", SSH), ("systemctl", SYSTEMCTL)] {
+        for (name, script) in [("ssh", SSH), ("systemctl", SYSTEMCTL), ("chown", CHOWN)] {
             std::fs::write(bin.join(name), script).unwrap();
             std::fs::set_permissions(bin.join(name), std::fs::Permissions::from_mode(0o755)).unwrap();
         }
