@@ -12,7 +12,7 @@ use gabion_tests::ledger::{Answer, Deed, Found};
 use gabion_tests::load::{Load, connect, survey};
 use gabion_tests::mount::{self, Mount};
 use gabion_tests::s3::Gateway;
-use gabion_tests::{Cluster, DEADLINE, MIB, content, damage, released, until};
+use gabion_tests::{Cluster, DEADLINE, Detect, MIB, content, damage, released, until};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -339,6 +339,50 @@ fn a_chunk_comes_back_from_the_intact_blocks_of_its_quarantined_replicas() {
 
     let found = listed(salvage(&cluster).arg("--apply"));
     assert_salvaged(&cluster, &found, &path, &bytes, &["quarantined", "end-unknown"]);
+}
+
+#[test]
+fn the_intact_blocks_of_a_lone_quarantined_replica_come_back() {
+    let mut cluster = Cluster::plan().masters(1).start();
+    let bytes = content::bytes(1, MIB);
+    let upload = cluster.gabion().args(["upload", "--replicas", "1", "-", "/lone"]);
+    upload.run_with(&bytes).ok();
+    let chunk = cluster.locate("/lone").extents[0].chunk;
+    let file = ["c1", "c2", "c3"]
+        .iter()
+        .find_map(|name| cluster.chunk_file(name, chunk));
+    damage::flip_bit(&file.unwrap(), BLOCK_BYTES as u64);
+    assert_eq!(cluster.verify().arg("replicas").run().code(), 7);
+    restore(&mut cluster, false);
+
+    let (found, path) = (listed(salvage(&cluster).arg("--apply")), "/salvaged/by-path/lone");
+    assert_eq!(found[path]["notes"], serde_json::json!(["quarantined", "end-unknown"]));
+    assert_eq!(cluster.gabion().args(["cat", path]).run().code(), 7);
+    assert!(operate(&cluster, &format!("head -c 64KiB {path}")) == bytes[..BLOCK_BYTES]);
+    assert!(operate(&cluster, &format!("tail -c 896KiB {path}")) == bytes[2 * BLOCK_BYTES..]);
+    assert!(listed(salvage(&cluster)).is_empty());
+}
+
+#[test]
+fn a_recovery_does_without_the_chunkservers_that_the_operator_names_and_no_others() {
+    let plan = Cluster::plan().masters(1).chunkservers(4);
+    let mut cluster = plan.short_timeouts(Detect::Chunkservers).start();
+    back_up(&cluster).run().ok();
+    operate(&cluster, "admin server drain c4 --apply --wait");
+    cluster.kill("c4");
+    operate(&cluster, "admin server remove c4 --apply");
+    let (path, bytes) = upload(&cluster, "/later", 1000);
+    restore(&mut cluster, true);
+    let run = |line: &str| cluster.operator().args(line.split(' ')).run();
+    run("admin restore status --until-compared").fails(5, &["c4"]);
+    run("admin salvage --to /salvaged --apply --without c3 --wait 5s").fails(5, &["c4", "--without"]);
+    run("admin restore finish --apply --without c3").fails(4, &["c4", "--without"]);
+
+    let found = listed(salvage(&cluster).args(["--apply", "--without", "c4"]));
+    assert_salvaged(&cluster, &found, &path, &bytes, &["end-unknown"]);
+    run("admin restore status --until-compared --without c4").ok();
+    run("admin restore finish --apply --without c4").ok();
+    run("admin server remove c4 --apply").ok();
 }
 
 #[test]

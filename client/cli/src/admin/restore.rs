@@ -79,6 +79,7 @@ pub(crate) async fn status(context: &Context, arguments: recovery::RestoreStatus
             status = last_restore(context).await?;
         }
     }
+    status.silent.retain(|name| !arguments.gone.without.contains(name));
     let (format, mut output) = (arguments.printing.output, Output::stdout());
     let missing = missing_files::find(context).await?;
     let count = missing.len() as u64;
@@ -145,22 +146,27 @@ fn summary(status: &RestoreStatus, missing: u64) -> Vec<String> {
 }
 
 pub(crate) async fn finish(context: &Context, arguments: RestoreFinish) -> Result<(), Failure> {
-    let status = last_restore(context).await?;
+    let mut status = last_restore(context).await?;
     if !status.is_open {
         context.say("the restore is already finished");
         return Ok(());
     }
+    let may_have_shards = status.unclaimed > 0 || !doubts(&status).is_empty();
+    status.silent.retain(|name| !arguments.gone.without.contains(name));
     let doubts = doubts(&status);
     if !doubts.is_empty() && !arguments.force {
         return Err(Failure::code(
             ErrorCode::Conflict,
             format!("the restore cannot be finished yet. {}", doubts.join(" ")),
-            "start all chunkservers and run `gabion admin restore status --until-compared`, or add --force",
+            "start all chunkservers and run `gabion admin restore status --until-compared`. If one is permanently \
+             gone, add --without NAME; --force ignores all of them",
         ));
     }
-    let stripes = match (status.unclaimed > 0 || !doubts.is_empty()) && !arguments.discard_shards {
+    let stripes = match may_have_shards && !arguments.discard_shards {
         true => {
-            let options = salvage::Options::default().force(arguments.force);
+            let options = salvage::Options::default()
+                .force(arguments.force)
+                .without(arguments.gone.without);
             Box::pin(salvage::count_lost_stripes(
                 &context.client,
                 &options,

@@ -52,6 +52,7 @@ struct TotalsRecord<'a> {
 pub(crate) async fn run(context: &Context, arguments: Salvage) -> Result<(), Failure> {
     let options = salvage::Options::default()
         .force(arguments.force)
+        .without(arguments.gone.without.clone())
         .memory_bytes(arguments.memory.0);
     let plan = salvage::plan(&context.client, &arguments.to, &options).await?;
     let (mut output, mut is_first) = (Output::stdout(), true);

@@ -55,6 +55,8 @@ pub(crate) struct RestoreStatus {
     #[arg(long)]
     pub(crate) until_compared: bool,
     #[command(flatten)]
+    pub(crate) gone: GoneServers,
+    #[command(flatten)]
     pub(crate) printing: Printing,
 }
 
@@ -72,10 +74,19 @@ pub(crate) struct RestoreFinish {
     /// Finish even if some chunkservers are down or have not been compared with the metadata yet
     #[arg(long)]
     pub(crate) force: bool,
+    #[command(flatten)]
+    pub(crate) gone: GoneServers,
     /// Finish even if that destroys restored files that were erasure-coded after the backup and have not been salvaged
     #[arg(long)]
     pub(crate) discard_shards: bool,
     /// Finish the restore; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct GoneServers {
+    /// Ignore these lost chunkservers, for example because you removed them after the backup
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    pub(crate) without: Vec<String>,
 }

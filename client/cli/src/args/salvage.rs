@@ -5,6 +5,7 @@ use gabion_protocol::FsPath;
 use gabion_protocol::config::Size;
 
 use super::common::{PrintingSizes, remote_path};
+use super::recovery::GoneServers;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -29,6 +30,8 @@ pub(crate) struct Salvage {
     /// Continue even if some chunkservers or disks are unavailable; chunks stored only there will be missing
     #[arg(long)]
     pub(crate) force: bool,
+    #[command(flatten)]
+    pub(crate) gone: GoneServers,
     /// Approximate memory limit for the list of orphaned chunks (chunks with no metadata); a larger list takes several
     /// passes
     #[arg(long, value_name = "SIZE", default_value = "256MiB")]

@@ -102,14 +102,12 @@ fn votes(replicas: &Replicas, record: &ReplicaRecord) -> usize {
     replicas.iter().filter(|(_, other)| agree(record, other)).count()
 }
 
-/// Returns whether a file can use the replicas that agree with `record`.
-///
-/// Reads and repair combine the intact blocks of quarantined replicas. A single one certainly lacks a block, though, and
-/// would make every read of the whole file fail. One that was quarantined before it was sealed has no length.
-pub(super) fn is_usable(replicas: &Replicas, record: &ReplicaRecord) -> bool {
+/// Returns whether a file can use the replica `record`. A quarantined replica still serves its intact blocks, unless it was
+/// never sealed, in which case it has no length.
+pub(super) fn is_usable(record: &ReplicaRecord) -> bool {
     match record.state {
         Stored::Sealed => true,
-        Stored::Damaged => record.length > 0 && votes(replicas, record) > 1,
+        Stored::Damaged => record.length > 0,
         Stored::Unsealed => false,
     }
 }
@@ -118,7 +116,7 @@ pub(super) fn is_usable(replicas: &Replicas, record: &ReplicaRecord) -> bool {
 /// wins a tie.
 pub(super) fn majority(replicas: &Replicas) -> Option<&ReplicaRecord> {
     replicas.iter().map(|(_, record)| record).max_by_key(|record| {
-        let quality = (record.state == Stored::Sealed, is_usable(replicas, record));
+        let quality = (record.state == Stored::Sealed, is_usable(record));
         (quality, votes(replicas, record), std::cmp::Reverse(record.replica))
     })
 }
@@ -129,14 +127,14 @@ impl FoundFile {
         // The masters take adopted replicas for intact, and could drop a sealed one as surplus. So the two kinds are not mixed.
         let usable = || {
             let alike = replicas.iter().filter(|(_, record)| record.state == majority.state);
-            alike.filter(|(_, record)| is_usable(replicas, record))
+            alike.filter(|(_, record)| is_usable(record))
         };
         let chosen = match standing {
             // The masters have agreed on its bytes already.
             ChunkStanding::Detached { length, crc } => usable()
                 .map(|(_, record)| record)
                 .find(|record| (record.length, record.crc) == (length, crc)),
-            _ => Some(majority).filter(|record| is_usable(replicas, record)),
+            _ => Some(majority).filter(|record| is_usable(record)),
         };
         let Some(chosen) = chosen else {
             if replicas.iter().all(|(_, record)| record.state == Stored::Unsealed) {
@@ -187,6 +185,7 @@ impl FoundFile {
             Ok(_) => self.has_disagreement = true,
             Err(_) if !is_usable => self.has_damage = true,
             Err(at) => {
+                self.has_quarantined |= !group.quarantined.is_empty();
                 let found = FoundChunk {
                     chunk: id,
                     generation: group.hint.generation,
@@ -352,14 +351,16 @@ pub(super) mod tests {
         let each = [(Stored::Unsealed, 0), (Stored::Unsealed, 0), (Stored::Sealed, 2)];
         found.add(&replicas(1, 5, &each), LOST);
         found.add(&replicas(2, 5, &each[..2]), LOST);
-        found.add(&replicas(3, 5, &[(Stored::Damaged, 2)]), LOST);
+        let mut never_sealed = replicas(3, 5, &[(Stored::Damaged, 0)]);
+        never_sealed[0].1.length = 0;
+        found.add(&never_sealed, LOST);
         let file = &found.files[&Ino(5)];
         assert_eq!((file.pieces.len(), file.unsealed.len()), (1, 1));
         assert_eq!((file.has_damage, file.has_disagreement), (true, false));
     }
 
     #[test]
-    fn quarantined_replicas_are_adopted_if_they_can_complete_each_other() {
+    fn quarantined_replicas_are_adopted_if_no_sealed_one_is_left() {
         use Stored::{Damaged, Sealed, Unsealed};
         let adopted = |each: &[(Stored, u32)]| {
             let mut found = FoundFiles::new(u64::MAX);
@@ -373,7 +374,8 @@ pub(super) mod tests {
             (vec![3, 4], true)
         );
         assert_eq!(adopted(&[(Damaged, 2), (Damaged, 2), (Sealed, 2)]), (vec![3], false));
-        assert_eq!(adopted(&[(Damaged, 1), (Damaged, 2)]), (vec![], false));
+        assert_eq!(adopted(&[(Damaged, 1), (Damaged, 2)]), (vec![1], true));
+        assert_eq!(adopted(&[(Unsealed, 0), (Damaged, 2)]), (vec![2], true));
     }
 
     #[test]

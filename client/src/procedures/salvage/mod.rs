@@ -35,12 +35,18 @@ const FILES_IN_FLIGHT: usize = REPLY_SLOTS as usize;
 const FAILURES_MAX: u64 = 100;
 /// The default of [`Options::memory_bytes`].
 const MEMORY_BYTES: u64 = 256 << 20;
+/// The advice for chunkservers that have not listed all their replicas.
+const BRING_BACK: &str = "bring the chunkservers and their disks back online. If one is reported as lost and is permanently \
+    gone, add --without NAME; --force ignores all of them";
 
 options! {
     /// Options for salvage.
     Options {
         /// Continue even if chunkservers or disks are unavailable. Chunks that are stored only there will be missing.
         force: bool,
+        /// The names of chunkservers that are permanently gone, for example because they were removed after the backup.
+        /// They are left out while the masters report them as lost.
+        without: Vec<String>,
         /// The approximate memory limit for the list of orphaned chunks, 256 MiB by default. A longer list takes several
         /// scans.
         memory_bytes: Option<u64>,
@@ -105,7 +111,7 @@ impl Salvage {
         let (client, operator) = (&self.client, &self.client.operator());
         let default_replicas = client.defaults().await?.replicas;
         let memory_bytes = self.options.memory_bytes.unwrap_or(MEMORY_BYTES);
-        let mut scanner = Scanner::new(operator).await?;
+        let mut scanner = Scanner::new(operator, &self.options.without).await?;
         let (mut report, mut owner_max) = (Report::default(), Some(Ino(u64::MAX)));
         // The highest inodes come first, so that the newest file with a path gets that path.
         while let Some(highest) = owner_max.filter(|_| !report.stopped_early) {
@@ -148,7 +154,7 @@ impl Salvage {
 /// is set, and any error of reaching the masters.
 pub async fn count_lost_stripes(client: &Client, options: &Options, control: &Control) -> Result<u64, Error> {
     let (operator, memory_bytes) = (client.operator(), options.memory_bytes.unwrap_or(MEMORY_BYTES));
-    let mut scanner = Scanner::new(&operator).await?;
+    let mut scanner = Scanner::new(&operator, &options.without).await?;
     let (mut owner_max, mut count) = (Some(Ino(u64::MAX)), 0);
     while let Some(highest) = owner_max {
         let found = control.until_cancelled(scanner.scan(highest, memory_bytes)).await?;
@@ -163,11 +169,7 @@ pub async fn count_lost_stripes(client: &Client, options: &Options, control: &Co
         Some((server, why)) => {
             let message =
                 format!("the restore cannot be finished yet, because {server} did not list all its replicas ({why})");
-            Err(Error::refused(
-                ErrorCode::Conflict,
-                message,
-                "bring the chunkserver back, or add --force",
-            ))
+            Err(Error::refused(ErrorCode::Conflict, message, BRING_BACK))
         }
         None => Ok(count),
     }
@@ -204,8 +206,7 @@ fn check_servers(scanner: &Scanner<'_>) -> Result<(), Error> {
     let problems = scanner.problems.iter().map(|(server, why)| format!("{server} ({why})"));
     let problems = problems.collect::<Vec<_>>().join(", ");
     let message = format!("cannot salvage, because these chunkservers did not list all their replicas: {problems}");
-    let help = "bring these chunkservers and their disks back online, or add --force to salvage without them";
-    Err(Error::refused(ErrorCode::Unreachable, message, help))
+    Err(Error::refused(ErrorCode::Unreachable, message, BRING_BACK))
 }
 
 /// Salvages the files of one scan, and counts the results. Stops early if more attempts would be useless.

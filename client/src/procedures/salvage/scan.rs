@@ -6,8 +6,8 @@ use crate::{Error, Operator};
 use futures_util::future::join_all;
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::data::{ReplicaRecord, Stored};
-use gabion_protocol::text;
-use gabion_protocol::{ChunkId, Ino, ServerId};
+use gabion_protocol::messages::master::{AdminState, Health};
+use gabion_protocol::{ChunkId, Ino, ServerId, text};
 
 use super::found::{ChunkSet, FoundFiles, Replicas, is_usable, majority};
 use super::stripes::{ShardGroup, ShardGroups};
@@ -41,11 +41,19 @@ struct Cursor {
 }
 
 impl<'a> Scanner<'a> {
-    pub(super) async fn new(operator: &'a Operator) -> Result<Self, Error> {
+    /// Leaves out the lost chunkservers that are being removed, or whose names are in `without`.
+    pub(super) async fn new(operator: &'a Operator, without: &[String]) -> Result<Self, Error> {
         let servers = operator.inventories().await?.into_iter();
+        let mut servers: BTreeMap<_, _> = servers.map(|server| (server.server, server.name)).collect();
+        for server in operator.servers().await?.1 {
+            let is_gone = server.condition == AdminState::Removing || without.contains(&server.info.name);
+            if is_gone && server.info.health == Health::Lost {
+                servers.remove(&server.info.server);
+            }
+        }
         Ok(Self {
             operator,
-            servers: servers.map(|server| (server.server, server.name)).collect(),
+            servers,
             problems: BTreeMap::new(),
             sealed: ChunkSet::default(),
             replicated: ChunkSet::default(),
@@ -118,11 +126,8 @@ impl<'a> Scanner<'a> {
     /// Asks the masters about `chunks`, and adds them to `found`.
     async fn look_up(&mut self, chunks: Vec<Replicas>, found: &mut FoundFiles) -> Result<(), Error> {
         let mut asked = Vec::with_capacity(chunks.len());
-        for (replicas, record) in chunks
-            .iter()
-            .filter_map(|replicas| Some((replicas, majority(replicas)?)))
-        {
-            if is_usable(replicas, record) {
+        for record in chunks.iter().filter_map(majority) {
+            if is_usable(record) {
                 self.sealed.insert(record.chunk);
             }
             if record.state == Stored::Sealed {

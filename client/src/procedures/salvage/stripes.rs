@@ -19,6 +19,8 @@ pub(super) struct ShardGroup {
     pub(super) stripe: FoundStripe,
     /// Whether the masters know none of the shards.
     pub(super) is_lost: bool,
+    /// The indexes of the shards that have only quarantined replicas.
+    pub(super) quarantined: Vec<usize>,
     /// The id of the first shard, even if that was not found. A later stripe has a higher one.
     first: ChunkId,
 }
@@ -43,7 +45,18 @@ impl ShardGroup {
 
     /// Returns whether this is a better stripe for its chunk than `other`. Of two that can be decoded, the older one was abandoned.
     pub(super) fn is_better_than(&self, other: &Self) -> bool {
-        (self.is_decodable(), self.first) > (other.is_decodable(), other.first)
+        let rank = |group: &Self| (group.is_decodable(), group.quarantined.is_empty(), group.first);
+        rank(self) > rank(other)
+    }
+
+    /// Leaves out the quarantined shards if the others suffice, because the masters take adopted shards for intact.
+    fn prefer_intact(mut self) -> Self {
+        if self.found() >= self.stripe.layout.scheme().data() + self.quarantined.len() {
+            for index in self.quarantined.drain(..) {
+                self.stripe.shards[index] = None;
+            }
+        }
+        self
     }
 
     /// Returns roughly how much memory the group takes.
@@ -83,10 +96,11 @@ impl ShardGroups {
                 offset: chosen.file_offset,
                 stripe: FoundStripe { layout, shards },
                 is_lost: true,
+                quarantined: Vec::new(),
                 first,
             });
         }
-        let whole = (Stored::Sealed, layout.shard_length(index), chosen.crc);
+        let whole = (chosen.state, layout.shard_length(index), chosen.crc);
         let good = replicas
             .iter()
             .filter(|(_, record)| (record.state, record.length, record.crc) == whole);
@@ -97,7 +111,12 @@ impl ShardGroups {
         };
         if let Some(group) = self.0.last_mut() {
             group.is_lost &= standing == ChunkStanding::Lost;
-            group.stripe.shards[index] = Some(shard).filter(|shard| !shard.replicas.is_empty());
+            if chosen.state != Stored::Unsealed && !shard.replicas.is_empty() {
+                group.stripe.shards[index] = Some(shard);
+                group
+                    .quarantined
+                    .extend((chosen.state == Stored::Damaged).then_some(index));
+            }
         }
         true
     }
@@ -105,7 +124,7 @@ impl ShardGroups {
     /// Takes the stripes to which no more shards can be added. The last one is among them only `at_end` of the scan.
     pub(super) fn take(&mut self, at_end: bool) -> Vec<ShardGroup> {
         let count = self.0.len().saturating_sub(usize::from(!at_end));
-        self.0.drain(..count).collect()
+        self.0.drain(..count).map(ShardGroup::prefer_intact).collect()
     }
 }
 
@@ -123,6 +142,15 @@ mod tests {
     /// Returns what a scan makes of stripes of chunk 1, which consists of zeros and has this `standing`. Each stripe is given by the id
     /// of its first shard, the indexes of the shards that are found, and their standing.
     fn scanned(standing: ChunkStanding, stripes: &[(u64, &[u8], ChunkStanding)]) -> FoundFiles {
+        scanned_with_damage(standing, stripes, 0)
+    }
+
+    /// As [`scanned`], but the first `quarantined` shards of each stripe are quarantined.
+    fn scanned_with_damage(
+        standing: ChunkStanding,
+        stripes: &[(u64, &[u8], ChunkStanding)],
+        quarantined: u8,
+    ) -> FoundFiles {
         let layout = Layout::new("2+2".parse().unwrap(), 2 << 20).unwrap();
         let (mut groups, mut found) = (ShardGroups::default(), FoundFiles::new(u64::MAX));
         let mut pass_on = |groups: Vec<ShardGroup>| {
@@ -150,7 +178,11 @@ mod tests {
                 let record = ReplicaRecord {
                     chunk: chunk(first + u64::from(index)),
                     replica: ReplicaNumber(1),
-                    state: Stored::Sealed,
+                    state: if index < quarantined {
+                        Stored::Damaged
+                    } else {
+                        Stored::Sealed
+                    },
                     generation: Generation(1),
                     owner: Ino(5),
                     file_offset: 0,
@@ -174,6 +206,18 @@ mod tests {
             .flatten()
             .map(|shard| shard.chunk.counter)
             .collect()
+    }
+
+    #[test]
+    fn quarantined_shards_are_adopted_only_if_the_others_do_not_suffice() {
+        use ChunkStanding::Lost;
+        let adopted = |quarantined| {
+            let found = scanned_with_damage(Lost, &[(10, &[0, 1, 2, 3], Lost)], quarantined);
+            let file = &found.files[&Ino(5)];
+            (ids(file.pieces[0].found.stripe.as_ref().unwrap()), file.has_quarantined)
+        };
+        assert_eq!(adopted(2), (vec![12, 13], false));
+        assert_eq!(adopted(3), (vec![10, 11, 12, 13], true));
     }
 
     #[test]
