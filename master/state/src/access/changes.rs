@@ -65,7 +65,7 @@ pub(crate) fn resume(tx: &mut Tx<'_>, by: &Identity, event: &Event) -> Result<Ou
 }
 
 /// Returns what `change` would do to each key that it names, or refuses it.
-pub(crate) fn effects(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Result<Vec<KeyEffect>, ApplyError> {
+pub fn effects(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Result<Vec<KeyEffect>, ApplyError> {
     // Two operators must not both succeed in revoking each other.
     if keys::restriction(rows, by)?.is_revoked {
         return Err(Refusal::KeyRevoked { key: by.clone() }.into());

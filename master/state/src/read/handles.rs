@@ -34,7 +34,7 @@ pub struct Opened {
 /// [`Refusal::FileGone`] if no path leads to `base`: it was removed, is in the trash, or is an upload.
 /// [`Refusal::PathsTooLong`] if the path exceeds the limits.
 pub fn absolute(rows: &dyn Rows, base: Ino, path: &FsPath) -> Result<FsPath, ReadError> {
-    Ok(names::absolute(rows, base, path)?)
+    names::absolute(rows, base, path)
 }
 
 /// Returns the live inode `ino`, whatever its name is.

@@ -15,7 +15,7 @@ use crate::rows::Rows;
 /// # Errors
 /// [`crate::Refusal::HolderEnded`], or [`ReadError::Rows`].
 pub fn check_holder(rows: &dyn Rows, key: &Identity, holder: HolderId) -> Result<(), ReadError> {
-    Ok(holders::own(rows, key, holder).map(drop)?)
+    holders::own(rows, key, holder).map(drop)
 }
 
 /// Returns the grants on the target before `change`, or `None` if the change would have no effect.
@@ -23,7 +23,7 @@ pub fn check_holder(rows: &dyn Rows, key: &Identity, holder: HolderId) -> Result
 /// # Errors
 /// The reason why the change would be refused, or [`ReadError::Rows`].
 pub fn plan_grant(rows: &dyn Rows, key: &Identity, change: &GrantChange) -> Result<Option<Grants>, ReadError> {
-    Ok(grants::plan(rows, key, change)?)
+    grants::plan(rows, key, change)
 }
 
 /// Returns the grants on the target of `probe`. A key that may read a file may ask about any lock on it, but can wait only for

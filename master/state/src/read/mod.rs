@@ -29,7 +29,7 @@ use super::namespace::snapshots::{self, ResolvedEntry};
 use super::namespace::symlinks::{self, FinalSymlink, PathEnd};
 use super::namespace::{quotas, trash};
 use super::rows::{Rows, RowsError};
-use super::tx::ApplyError;
+pub use super::tx::ApplyError as ReadError;
 
 pub use super::lookup::{cluster, entry, entry_at, level, now, path_of, upload};
 pub use super::namespace::snapshots::Place;
@@ -38,35 +38,6 @@ pub use super::replication::chunk_lookup::{
     drop_orders_in_turn, held, is_damaged, server, servers,
 };
 pub use handles::{Opened, absolute, handle_of, inode, open, stat_inode};
-
-/// Why a query has no answer.
-#[derive(Debug, thiserror::Error)]
-pub enum ReadError {
-    /// A rule forbids it; [`Refusal::to_wire`] makes the error that is sent.
-    #[error(transparent)]
-    Refused(#[from] Refusal),
-    /// The store failed.
-    #[error(transparent)]
-    Rows(#[from] RowsError),
-}
-
-impl From<ApplyError> for ReadError {
-    fn from(stop: ApplyError) -> Self {
-        match stop {
-            ApplyError::Refused(refusal) => Self::Refused(refusal),
-            ApplyError::Rows(error) => Self::Rows(error),
-        }
-    }
-}
-
-impl From<ReadError> for ApplyError {
-    fn from(error: ReadError) -> Self {
-        match error {
-            ReadError::Refused(refusal) => Self::Refused(refusal),
-            ReadError::Rows(error) => Self::Rows(error),
-        }
-    }
-}
 
 /// Returns whether the command `request` has run and its reply is still stored.
 ///
@@ -308,7 +279,7 @@ pub fn snapshots(
     after: Option<&SnapshotAfter>,
     limit: u32,
 ) -> Result<SnapshotPage, ReadError> {
-    Ok(snapshots::page(rows, of, after, page_limit(limit, LIST_PAGE_MAX))?)
+    snapshots::page(rows, of, after, page_limit(limit, LIST_PAGE_MAX))
 }
 
 /// Returns the quota and use of the directory at `path`, and those of the directories above it that have a quota.
@@ -317,7 +288,7 @@ pub fn snapshots(
 /// [`Refusal::NotFound`] if nothing is at the path; [`Refusal::NotDirectory`] if a file is where a directory must be;
 /// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
 pub fn quota(rows: &dyn Rows, path: &FsPath) -> Result<QuotaReport, ReadError> {
-    Ok(quotas::report(rows, path)?)
+    quotas::report(rows, path)
 }
 
 /// Returns at most `limit` entries of the trash after `after`; those that will be deleted first come first. A
