@@ -74,25 +74,19 @@ impl Refusal {
                 "do not delete the chunkserver's directories: either the masters were restored from a backup, or the \
                  directories belong to another cluster"
             }
-            _ => return self.help_of_code(),
-        };
-        Some(text)
-    }
-
-    /// Returns the advice for refusals whose code is enough to know it.
-    fn help_of_code(&self) -> Option<&'static str> {
-        let text = match self.code() {
-            ErrorCode::Exists => "choose another name, or use the option that replaces an existing file",
-            ErrorCode::NotEmpty => "empty the directory first, or remove it recursively",
-            ErrorCode::OutcomeUnknown => "before you try again, check whether the change took effect",
-            ErrorCode::Fenced => "start the upload again",
-            ErrorCode::ChecksumMismatch => {
-                "upload the file again; if the error persists, check the client machine for faulty memory"
-            }
-            ErrorCode::StaleDirectory => {
-                "start the chunkserver with its most recent directories, or with empty directories and a new name"
-            }
-            _ => return None,
+            _ => match self.code() {
+                ErrorCode::Exists => "choose another name, or use the option that replaces an existing file",
+                ErrorCode::NotEmpty => "empty the directory first, or remove it recursively",
+                ErrorCode::OutcomeUnknown => "before you try again, check whether the change took effect",
+                ErrorCode::Fenced => "start the upload again",
+                ErrorCode::ChecksumMismatch => {
+                    "upload the file again; if the error persists, check the client machine for faulty memory"
+                }
+                ErrorCode::StaleDirectory => {
+                    "start the chunkserver with its most recent directories, or with empty directories and a new name"
+                }
+                _ => return None,
+            },
         };
         Some(text)
     }
