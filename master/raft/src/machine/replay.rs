@@ -14,8 +14,8 @@ use crate::blocking::blocking;
 use crate::log::store::LogStore;
 use crate::machine::StateMachine;
 
-/// Applies the entries of `log` that are known to be committed and that `machine` lacks. Leaves all unusual states to openraft:
-/// rows behind the snapshot, and entries that the log does not have.
+/// Applies the entries of `log` that are known to be committed and that `machine` lacks. Leaves two cases to openraft:
+/// rows behind the snapshot, and entries that the log does not have. A log that ends before the rows or the snapshot is discarded.
 ///
 /// # Errors
 /// If an entry cannot be read or applied.
@@ -26,6 +26,14 @@ pub(crate) async fn replay_committed(mut log: LogStore, mut machine: StateMachin
         .snapshots
         .current()
         .and_then(|snapshot| snapshot.applied().last);
+    // A crash after a snapshot was installed leaves the log that it replaces. openraft discards that log only if its last log id is
+    // lower than the snapshot's. But a deposed leader's entry can have a lower index and a higher term, and the next append would
+    // then leave a gap.
+    if let Some(covered) = snapshot.max(applied)
+        && log.last().next_index() <= covered.index
+    {
+        log.purge(covered).await?;
+    }
     let committed = log.read_committed().await?;
     if applied < snapshot || committed <= applied {
         return Ok(());
