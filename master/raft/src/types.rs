@@ -8,7 +8,8 @@ use bytes::Bytes;
 use openraft::impls::leader_id_adv::LeaderId;
 use serde::{Deserialize, Serialize};
 
-use gabion_state::Reply;
+use gabion_protocol::MasterId;
+use gabion_state::{LogAt, Reply};
 
 /// An encoded command. Raft never decodes it, so it is encoded only once, by the code that proposes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +62,15 @@ pub fn log_id(term: u64, node: u64, index: u64) -> LogId {
     LogId {
         leader_id: LeaderId { term, node_id: node },
         index,
+    }
+}
+
+/// Returns the log id `id` in the state machine's terms.
+pub(crate) fn log_at(id: LogId) -> LogAt {
+    LogAt {
+        index: id.index,
+        term: id.leader_id.term,
+        leader: MasterId(id.leader_id.node_id),
     }
 }
 

@@ -44,14 +44,11 @@ pub fn inspect(dir: &Path, mut select: impl FnMut(&[u8]) -> bool) -> anyhow::Res
     let log = ReadOnlyLog::open(&dir.join(LOG_DIR)).context("cannot open the raft log")?;
     let mut commands = Vec::new();
     // The scan skips older entries only if its first one exists, which the last applied one does unless it was purged.
-    log.scan(from.saturating_sub(1), &mut |entry| {
-        match &entry.payload {
-            _ if entry.log_id.index < from => {}
-            EntryPayload::Membership(newer) => membership = newer.clone(),
-            EntryPayload::Normal(command) if select(&command.0) => commands.push(command.0.clone()),
-            EntryPayload::Normal(_) | EntryPayload::Blank => {}
-        }
-        Ok(())
+    log.scan(from.saturating_sub(1), &mut |entry| match &entry.payload {
+        _ if entry.log_id.index < from => {}
+        EntryPayload::Membership(newer) => membership = newer.clone(),
+        EntryPayload::Normal(command) if select(&command.0) => commands.push(command.0.clone()),
+        EntryPayload::Normal(_) | EntryPayload::Blank => {}
     })?;
     Ok(Some(Inspected {
         members: membership.nodes().map(|(id, node)| (*id, node.clone())).collect(),

@@ -93,7 +93,6 @@ pub fn verify(
                 undecodable.get_or_insert((entry.log_id.index, why));
             }
         }
-        Ok(())
     })?;
     if let Some((index, why)) = undecodable {
         return Err(OfflineError::Command { index, why });

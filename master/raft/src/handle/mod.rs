@@ -549,9 +549,6 @@ impl RaftHandle {
             if let Err(error) = self.0.raft.shutdown().await {
                 tracing::warn!(%error, "raft did not stop cleanly");
             }
-            if let Err(error) = parts.log.barrier().await {
-                tracing::warn!(%error, "cannot sync the raft log during shutdown");
-            }
             if let Err(error) = self.0.machine.write_staged().await {
                 tracing::warn!(%error, "cannot write the metadata during shutdown; the raft log will be replayed at \
                     the next start");
@@ -560,14 +557,15 @@ impl RaftHandle {
         let machine = Arc::clone(&self.0.machine);
         // Ending a runtime blocks, which an async task must not.
         let ended = blocking(move || {
+            runtime.shutdown_timeout(STOP_TIMEOUT);
+            machine.end();
+            drop(parts.log);
+            // The writer syncs everything in its queue before it ends.
+            parts.writer.join();
             if flush && let Err(error) = machine.states.current().flush() {
                 tracing::warn!(%error, "cannot flush the metadata during shutdown; the raft log will be replayed at \
                     the next start");
             }
-            runtime.shutdown_timeout(STOP_TIMEOUT);
-            machine.end();
-            drop(parts.log);
-            parts.writer.join();
             drop(parts.directory);
         });
         if let Err(error) = ended.await {

@@ -1,8 +1,9 @@
 //! Reads a log on disk up to its last entry and finds every gap and every damaged entry. Tools read the whole log. A
 //! master that starts reads only the part that it may need itself.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use gabion_protocol::wal_tail;
 use rocksdb::{DB, IteratorMode, ReadOptions};
 
 use crate::log::chain::{Chain, LogError};
@@ -16,7 +17,6 @@ use crate::types::Entry;
 #[derive(Debug)]
 pub(crate) struct ReadOnlyLog {
     db: DB,
-    path: PathBuf,
     /// The rows that only the journal of release 0.2.0 has.
     journalled: Vec<Row>,
 }
@@ -36,18 +36,13 @@ impl ReadOnlyLog {
         let db = DB::open_for_read_only(&options, path, false).map_err(LogError::database(path))?;
         Ok(Self {
             journalled: journal.rows_after(&db)?.unwrap_or_default(),
-            path: path.to_owned(),
             db,
         })
     }
 
     /// Reads and verifies this log, including its journal. See [`scan`] for the arguments and errors.
-    pub(crate) fn scan(
-        &self,
-        from: u64,
-        each: &mut dyn FnMut(&Entry) -> Result<(), LogError>,
-    ) -> Result<Tail, LogError> {
-        scan(&self.db, &self.journalled, &self.path, from, each)
+    pub(crate) fn scan(&self, from: u64, each: &mut dyn FnMut(&Entry)) -> Result<Tail, LogError> {
+        scan(&self.db, &self.journalled, from, each)
     }
 }
 
@@ -55,14 +50,9 @@ impl ReadOnlyLog {
 /// `from` if the log has that entry, and else at its first one. Returns what is needed to continue the log.
 ///
 /// # Errors
-/// [`LogError`] if the log is damaged or has a gap, or the error of `each`.
-pub(crate) fn scan(
-    db: &DB,
-    journalled: &[Row],
-    path: &Path,
-    from: u64,
-    each: &mut dyn FnMut(&Entry) -> Result<(), LogError>,
-) -> Result<Tail, LogError> {
+/// [`LogError`] if the log is damaged or has a gap.
+pub(crate) fn scan(db: &DB, journalled: &[Row], from: u64, each: &mut dyn FnMut(&Entry)) -> Result<Tail, LogError> {
+    let path = db.path();
     let value = |key: &[u8]| match journalled.iter().rfind(|(other, _)| other == key) {
         Some((_, value)) => Ok(Some(value.clone())),
         None => db.get(key).map_err(LogError::database(path)),
@@ -103,7 +93,23 @@ pub(crate) fn scan(
         tail.sizes.append(stored.entry.log_id.index, size);
         tail.last = Some(stored.entry.log_id);
         tail.last_crc = stored.crc;
-        each(&stored.entry)?;
+        each(&stored.entry);
     }
     Ok(tail)
+}
+
+/// Calls `open`. If that finds damage and the log in `path` ends in zeros, removes the zeros and calls it again. Only a power
+/// cut during a write that was never acknowledged leaves such an end.
+pub(crate) fn open_trimming_zeros<T>(path: &Path, open: impl Fn() -> Result<T, LogError>) -> Result<T, LogError> {
+    let opened = open();
+    if opened.as_ref().is_err_and(LogError::is_damage)
+        && let Ok(Some(cut)) = wal_tail::trim_zero_tail(path)
+    {
+        tracing::warn!(
+            ?cut,
+            "removed trailing zeros from the raft log, probably left by a power failure; reopening the log"
+        );
+        return open();
+    }
+    opened
 }

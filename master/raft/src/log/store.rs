@@ -1,16 +1,13 @@
 //! The Raft log on RocksDB: implements openraft's log storage with a database of its own and one writer thread.
 
-use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 
-use futures_util::Stream;
-use gabion_protocol::wal_tail;
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
@@ -19,9 +16,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::failure::Failure;
 use crate::log::chain::LogError;
-use crate::log::codec::{self};
+use crate::log::codec;
 use crate::log::journal;
-use crate::log::scan::scan;
+use crate::log::keys::{self, Row};
+use crate::log::scan::{open_trimming_zeros, scan};
 use crate::log::sizes::LogSizes;
 use crate::log::tail::Shared;
 use crate::log::writer::{self, Operation, WriterStats};
@@ -71,28 +69,12 @@ impl LogStore {
         cache_bytes_max: usize,
         space: Option<Arc<Space>>,
     ) -> Result<(Self, Writer), LogError> {
-        let database = LogError::database(path);
-        let db = match DB::open(options, path) {
-            Err(source) if source.kind() == rocksdb::ErrorKind::Corruption => {
-                // Only a log whose end a power cut left unsynced ends in zeros; any other damage stays an error.
-                let Ok(Some(cut)) = wal_tail::trim_zero_tail(path) else {
-                    return Err(database(source));
-                };
-                tracing::warn!(
-                    ?cut,
-                    "removed trailing zeros from the raft log, probably left by a power failure; reopening the log"
-                );
-                DB::open(options, path)
-            }
-            opened => opened,
-        };
-        let db = db.map_err(&database)?;
+        let db = open_trimming_zeros(path, || DB::open(options, path).map_err(LogError::database(path)))?;
         journal::import(&db, space.as_deref())?;
-        let tail = scan(&db, &[], path, verify_from, &mut |_| Ok(()))?;
+        let tail = scan(&db, &[], verify_from, &mut |_| ())?;
         let stats = Arc::new(WriterStats::default());
         let shared = Arc::new(Shared {
             db,
-            path: path.to_owned(),
             tail: Mutex::new(tail),
             stats,
             cache_bytes_max,
@@ -185,10 +167,17 @@ impl LogStore {
         self.shared.readable.subscribe()
     }
 
-    /// Returns when everything that was queued before is durable.
-    pub(crate) async fn barrier(&self) -> io::Result<()> {
-        let (done, wait) = oneshot::channel();
-        self.push(Operation::Barrier { done }).await?;
+    /// Stores `rows` and removes the keys in `removed`, and returns when that is durable.
+    async fn write(&self, rows: Vec<Row>, removed: Option<Range<[u8; 9]>>) -> io::Result<()> {
+        let (durable, wait) = oneshot::channel();
+        // The caller may have stopped waiting.
+        let on_durable = Box::new(move || _ = durable.send(()));
+        let operation = Operation {
+            rows,
+            removed,
+            on_durable,
+        };
+        self.push(operation).await?;
         wait.await.map_err(io::Error::other)
     }
 }
@@ -233,32 +222,6 @@ impl RaftLogReader<TypeConfig> for LogReader {
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         Ok(self.page(start, end)?)
     }
-
-    async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend
-    where
-        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
-    {
-        let (start, end) = bounds(&range);
-        let shared = Arc::clone(&self.0);
-        let mut next = Some(start);
-        let mut ready = VecDeque::new();
-        futures_util::stream::iter(std::iter::from_fn(move || {
-            if ready.is_empty() {
-                let start = next?;
-                match shared.read(start, end, READ_BYTES_MAX) {
-                    Ok(entries) => {
-                        next = entries.last().map(|entry| entry.log_id.index + 1);
-                        ready.extend(entries);
-                    }
-                    Err(error) => {
-                        next = None;
-                        return Some(Err(error.into()));
-                    }
-                }
-            }
-            ready.pop_front().map(Ok)
-        }))
-    }
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
@@ -277,10 +240,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        let (durable, wait) = oneshot::channel();
-        let value = codec::encode_vote(vote);
-        self.push(Operation::Vote { value, durable }).await?;
-        wait.await.map_err(io::Error::other)?;
+        let rows = vec![(keys::VOTE.to_vec(), codec::encode_vote(vote))];
+        self.write(rows, None).await?;
         self.shared.tail.lock().vote = Some(*vote);
         Ok(())
     }
@@ -301,8 +262,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let appended = self.shared.extend(entries)?;
-        self.push(Operation::Append { appended, flushed }).await?;
+        let operation = self.shared.extend(entries, flushed)?;
+        self.push(operation).await?;
         self.shared.readable.send_replace(self.last_index());
         Ok(())
     }
@@ -320,28 +281,18 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 return Ok(());
             }
         }
-        let link = match last_log_id {
-            Some(last) => Some(self.shared.link_at(last.index)?),
-            None => None,
-        };
+        let link = last_log_id.map(|last| self.shared.link_at(last.index)).transpose()?;
         {
             let mut tail = self.shared.tail.lock();
-            while let Some(back) = tail.cached.back().filter(|back| back.stored.entry.log_id.index >= from) {
-                tail.cached_bytes -= back.bytes;
-                tail.cached.pop_back();
-            }
             tail.sizes.truncate(from);
             tail.last = link.map(|(id, _)| id);
-            if tail.last.is_none() {
-                tail.first = 0;
-            }
+            tail.trim_cache();
             tail.last_crc = link.map_or(0, |(_, crc)| crc);
         }
         // Durable before openraft goes on to install a snapshot that contradicts the truncated entries: a crash between the
         // two must not bring them back.
-        let (durable, wait) = oneshot::channel();
-        self.push(Operation::TruncateFrom { from, durable }).await?;
-        wait.await.map_err(io::Error::other)
+        let removed = keys::entry(from)..keys::entry_end();
+        self.write(Vec::new(), Some(removed)).await
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
@@ -361,22 +312,23 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 tail.last = Some(log_id);
                 tail.last_crc = 0;
             }
-            while let Some(front) = tail
+            // Usually the purged entries have long left the cache.
+            if tail
                 .cached
                 .front()
-                .filter(|front| front.stored.entry.log_id.index <= log_id.index)
+                .is_some_and(|front| front.stored.entry.log_id.index < first)
             {
-                tail.cached_bytes -= front.bytes;
-                tail.cached.pop_front();
+                tail.trim_cache();
             }
             from
         };
-        self.push(Operation::Purge {
-            from,
-            upto: log_id.index,
-            value: codec::encode_log_id(Some(&log_id)),
-        })
-        .await
+        // Nothing waits for a purge: if a crash loses it, it also loses all later writes.
+        let purge = Operation {
+            rows: vec![(keys::PURGED.to_vec(), codec::encode_log_id(Some(&log_id)))],
+            removed: Some(keys::entry(from)..keys::entry(log_id.index + 1)),
+            on_durable: Box::new(|| ()),
+        };
+        self.push(purge).await
     }
 }
 

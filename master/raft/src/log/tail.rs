@@ -9,11 +9,11 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use openraft::EntryPayload;
+use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
 use rocksdb::{DB, IteratorMode, ReadOptions};
 use tokio::sync::watch;
@@ -22,8 +22,8 @@ use crate::log::chain::{Chain, LogError};
 use crate::log::codec::{self, StoredEntry};
 use crate::log::keys;
 use crate::log::sizes::LogSizes;
-use crate::log::writer::{Appended, WriterStats};
-use crate::types::{Entry, LogId, Vote};
+use crate::log::writer::{Operation, WriterStats};
+use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// The state of the log that is known without reading the database.
 #[derive(Default)]
@@ -67,6 +67,14 @@ impl Tail {
         std::mem::take(&mut self.committed_is_new).then(|| codec::encode_log_id(self.committed.as_ref()))
     }
 
+    /// Drops the cached entries that are no longer between `first` and `last`.
+    pub(crate) fn trim_cache(&mut self) {
+        let kept = self.first..self.next_index();
+        self.cached
+            .retain(|cached| kept.contains(&cached.stored.entry.log_id.index));
+        self.cached_bytes = self.cached.iter().map(|cached| cached.bytes).sum();
+    }
+
     /// Returns the index of the first cached entry; those below it are only in the database.
     fn cache_start(&self) -> u64 {
         self.next_index() - self.cached.len() as u64
@@ -76,7 +84,6 @@ impl Tail {
 /// What the log store, its readers and its writer thread share.
 pub(crate) struct Shared {
     pub(crate) db: DB,
-    pub(crate) path: PathBuf,
     pub(crate) tail: Mutex<Tail>,
     pub(crate) stats: Arc<WriterStats>,
     pub(crate) cache_bytes_max: usize,
@@ -105,7 +112,7 @@ impl Shared {
     }
 
     fn read_verified(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<Entry>, LogError> {
-        let hole = LogError::hole(&self.path);
+        let hole = LogError::hole(self.db.path());
         let mut entries = Vec::new();
         let mut bytes = 0;
         // The RocksDB snapshot is taken under the lock: what the tail says is in the database stays readable for this call,
@@ -130,7 +137,7 @@ impl Shared {
                 cached_bytes += item.bytes;
                 cached.push(item.clone());
             }
-            (below, cached, Chain::starting_at(&self.path, start, None))
+            (below, cached, Chain::starting_at(self.db.path(), start, None))
         };
         if let Some((from, to, snapshot)) = below {
             let mut options = ReadOptions::default();
@@ -139,7 +146,7 @@ impl Shared {
             options.set_iterate_upper_bound(keys::entry(to));
             let first = keys::entry(from);
             for row in snapshot.iterator_opt(IteratorMode::From(&first, rocksdb::Direction::Forward), options) {
-                let (key, value) = row.map_err(LogError::database(&self.path))?;
+                let (key, value) = row.map_err(LogError::database(self.db.path()))?;
                 bytes += value.len() + size_of::<Cached>();
                 entries.push(chain.next(&key, value.into())?.entry);
                 if bytes >= bytes_max {
@@ -167,16 +174,20 @@ impl Shared {
             return;
         };
         if let Err(error) = self.db.put(keys::COMMITTED, value) {
-            tracing::warn!(%error, path = %self.path.display(), "cannot save the position of the last committed raft \
+            tracing::warn!(%error, path = %self.db.path().display(), "cannot save the position of the last committed raft \
                  log entry");
         }
     }
 
-    /// Adds new entries to the tail, and returns what the writer has to store.
+    /// Adds new entries to the tail, and returns the operation that stores them and then calls `flushed`.
     ///
     /// # Panics
     /// If the entries do not follow the last one: a hole in the log is the one thing Raft cannot survive.
-    pub(crate) fn extend(&self, entries: impl IntoIterator<Item = Entry>) -> io::Result<Appended> {
+    pub(crate) fn extend(
+        &self,
+        entries: impl IntoIterator<Item = Entry>,
+        flushed: IOFlushed<TypeConfig>,
+    ) -> io::Result<Operation> {
         let mut tail = self.tail.lock();
         tail.appends += 1;
         let append = tail.appends;
@@ -205,26 +216,29 @@ impl Shared {
             tail.last_crc = crc;
         }
         self.shrink(&mut tail);
-        let last_index = tail.last.filter(|_| !rows.is_empty()).map(|last| last.index);
+        // The committed log id travels with the entries. A write of its own would cost every command a thread switch.
         rows.extend(tail.new_committed().map(|value| (keys::COMMITTED.to_vec(), value)));
-        Ok(Appended {
+        let (stats, last_index) = (Arc::clone(&self.stats), tail.last.map_or(0, |last| last.index));
+        Ok(Operation {
             rows,
-            last_index,
-            number: append,
+            removed: None,
+            on_durable: Box::new(move || {
+                stats.durable_index.store(last_index, Ordering::Relaxed);
+                // Release order: a thread that reads the number also finds the entries in the database.
+                stats.written_append.store(append, Ordering::Release);
+                flushed.io_completed(Ok(()));
+            }),
         })
     }
 
     /// Drops the oldest cached entries while the cache is over its limit, but only those that the database has.
     fn shrink(&self, tail: &mut Tail) {
         let written = self.stats.written_append.load(Ordering::Acquire);
-        while tail.cached_bytes > self.cache_bytes_max {
-            match tail.cached.front() {
-                Some(front) if front.append <= written => {
-                    tail.cached_bytes -= front.bytes;
-                    tail.cached.pop_front();
-                }
-                _ => break,
-            }
+        while tail.cached_bytes > self.cache_bytes_max
+            && let Some(front) = tail.cached.front().filter(|front| front.append <= written)
+        {
+            tail.cached_bytes -= front.bytes;
+            tail.cached.pop_front();
         }
     }
 
@@ -241,9 +255,9 @@ impl Shared {
             }
         }
         let key = keys::entry(index);
-        let bytes = self.db.get(key).map_err(LogError::database(&self.path))?;
-        let bytes = bytes.ok_or_else(|| LogError::hole(&self.path)(format!("entry {index} is missing")))?;
-        let stored = Chain::starting_at(&self.path, index, None).next(&key, bytes.into())?;
+        let bytes = self.db.get(key).map_err(LogError::database(self.db.path()))?;
+        let bytes = bytes.ok_or_else(|| LogError::hole(self.db.path())(format!("entry {index} is missing")))?;
+        let stored = Chain::starting_at(self.db.path(), index, None).next(&key, bytes.into())?;
         Ok((stored.entry.log_id, stored.crc))
     }
 }

@@ -8,56 +8,33 @@
 //! write until it has flushed its buffers into other files than the one that failed, and only after that accepts the same
 //! batch again.
 
-use std::io;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use gabion_protocol::config::Span;
 use gabion_protocol::process::monotonic;
 use gabion_status::metrics::Durations;
-use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
 use rocksdb::{DB, WriteBatch, WriteOptions};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
-use crate::log::keys::{self, Row};
+use crate::log::keys::Row;
 use crate::space::Space;
-use crate::types::TypeConfig;
 
 /// A batch that has reached this many bytes is written although more is queued: a larger sync would only add latency.
 const BATCH_BYTES_MAX: usize = 4 << 20;
 /// Most operations in the queue. When a disk hangs the log store waits for a free place, so memory stays bounded.
 pub(crate) const QUEUE_MAX: usize = 1024;
 
-/// What one append stores.
-pub(crate) struct Appended {
-    /// Encoded entries under their keys, and the committed log id if it has changed. A write of its own for each change of that id would
-    /// cost every command a thread switch, and a master that starts learns the id from the leader anyway.
+/// One atomic change of the log's database.
+pub(crate) struct Operation {
+    /// The rows to store.
     pub(crate) rows: Vec<Row>,
-    /// The index of the last of these entries.
-    pub(crate) last_index: Option<u64>,
-    /// Number of the append, by which the cache knows which entries the database has.
-    pub(crate) number: u64,
-}
-
-/// One change of the log's database.
-pub(crate) enum Operation {
-    /// Stores entries; `flushed` is called when they are durable.
-    Append {
-        appended: Appended,
-        flushed: IOFlushed<TypeConfig>,
-    },
-    /// Stores the vote; `durable` is answered when it is durable.
-    Vote {
-        value: Vec<u8>,
-        durable: oneshot::Sender<()>,
-    },
-    /// Removes the entries from index `from` on; `durable` is answered when that is durable.
-    TruncateFrom { from: u64, durable: oneshot::Sender<()> },
-    /// Removes entries `from..=upto` and stores the purged log id.
-    Purge { from: u64, upto: u64, value: Vec<u8> },
-    /// Changes nothing; `done` is answered when everything before it is written and synced.
-    Barrier { done: oneshot::Sender<()> },
+    /// The keys to remove.
+    pub(crate) removed: Option<Range<[u8; 9]>>,
+    /// Called on the writer thread when the change is durable.
+    pub(crate) on_durable: Box<dyn FnOnce() + Send>,
 }
 
 /// Counters of the writer thread, since the start of the process.
@@ -111,89 +88,33 @@ pub(super) fn run(db: &DB, space: Option<&Space>, mut queue: mpsc::Receiver<Oper
     while let Some(first) = queue.blocking_recv() {
         #[cfg(test)]
         drop(stats.gate.blocking_lock());
-        let mut pending = Pending::default();
-        pending.add(first);
-        while pending.batch.size_in_bytes() < BATCH_BYTES_MAX
-            && let Ok(operation) = queue.try_recv()
-        {
-            pending.add(operation);
+        let (mut batch, mut callbacks) = (WriteBatch::default(), Vec::new());
+        for operation in std::iter::once(first).chain(std::iter::from_fn(|| queue.try_recv().ok())) {
+            operation.rows.iter().for_each(|(key, value)| batch.put(key, value));
+            if let Some(removed) = operation.removed {
+                batch.delete_range(removed.start, removed.end);
+            }
+            callbacks.push(operation.on_durable);
+            if batch.size_in_bytes() >= BATCH_BYTES_MAX {
+                break;
+            }
         }
-        pending.write(db, space, stats);
-    }
-}
-
-/// Writes and syncs `batch`. If the disk is full, `space` releases its reserve and the write is repeated.
-pub(super) fn write_synced(db: &DB, batch: &WriteBatch, space: Option<&Space>) -> Result<(), rocksdb::Error> {
-    let mut options = WriteOptions::default();
-    options.set_sync(true);
-    let write = || db.write_opt(WriteBatch::from_data(batch.data()), &options);
-    space.map_or_else(write, |space| space.retry_when_full(write))
-}
-
-/// Operations that share one write and one sync.
-#[derive(Default)]
-struct Pending {
-    batch: WriteBatch,
-    written_append: Option<u64>,
-    last_index: Option<u64>,
-    flushed: Vec<IOFlushed<TypeConfig>>,
-    durable: Vec<oneshot::Sender<()>>,
-}
-
-impl Pending {
-    fn add(&mut self, operation: Operation) {
-        let batch = &mut self.batch;
-        match operation {
-            Operation::Append { appended, flushed } => {
-                self.last_index = appended.last_index;
-                appended.rows.iter().for_each(|(key, value)| batch.put(key, value));
-                self.written_append = Some(appended.number);
-                self.flushed.push(flushed);
-            }
-            Operation::Vote { value, durable } => {
-                batch.put(keys::VOTE, value);
-                self.durable.push(durable);
-            }
-            Operation::TruncateFrom { from, durable } => {
-                batch.delete_range(keys::entry(from), keys::entry_end());
-                self.durable.push(durable);
-            }
-            Operation::Purge { from, upto, value } => {
-                batch.put(keys::PURGED, value);
-                batch.delete_range(keys::entry(from), keys::entry(upto.saturating_add(1)));
-            }
-            Operation::Barrier { done } => self.durable.push(done),
-        }
-    }
-
-    /// Writes and syncs the batch, and then answers its operations. Aborts the process if that fails.
-    fn write(self, db: &DB, space: Option<&Space>, stats: &WriterStats) {
-        let started = Instant::now();
-        let since = Span(monotonic()).millis();
+        let (started, since) = (Instant::now(), Span(monotonic()).millis());
         stats.writing_since.store(since.max(1), Ordering::Relaxed);
-        if let Err(error) = write_synced(db, &self.batch, space) {
-            let why = format!("cannot write the raft log in {}: {error}", db.path().display());
-            for flushed in self.flushed {
-                flushed.io_completed(Err(io::Error::other(why.clone())));
-            }
+        if let Err(error) = write_synced(db, &batch, space) {
             tracing::error!(%error, path = %db.path().display(), "cannot write the raft log; aborting the process");
             std::process::abort();
         }
         stats.sync(started.elapsed());
         stats.writing_since.store(0, Ordering::Relaxed);
-        if let Some(index) = self.last_index {
-            stats.durable_index.store(index, Ordering::Relaxed);
-        }
-        if let Some(number) = self.written_append {
-            // Release order: a thread that reads the number also finds the entries in the database.
-            stats.written_append.store(number, Ordering::Release);
-        }
-        for durable in self.durable {
-            // The caller may have stopped waiting; the write stands.
-            let _ = durable.send(());
-        }
-        for flushed in self.flushed {
-            flushed.io_completed(Ok(()));
-        }
+        callbacks.into_iter().for_each(|callback| callback());
     }
+}
+
+/// Writes and syncs `batch`. If the disk is full, `space` releases its reserve and the write is repeated.
+pub(crate) fn write_synced(db: &DB, batch: &WriteBatch, space: Option<&Space>) -> Result<(), rocksdb::Error> {
+    let mut options = WriteOptions::default();
+    options.set_sync(true);
+    let write = || db.write_opt(WriteBatch::from_data(batch.data()), &options);
+    space.map_or_else(write, |space| space.retry_when_full(write))
 }

@@ -19,7 +19,6 @@ use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::sync::{Arc, Weak, mpsc};
 
 use futures_util::{Stream, StreamExt};
-use gabion_protocol::MasterId;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use parking_lot::Mutex;
@@ -35,7 +34,7 @@ use crate::store::StoreError;
 use crate::store::staged_write::StagedWrite;
 use crate::store::state_db::View;
 use crate::store::states::States;
-use crate::types::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::types::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig, log_at};
 use gabion_state::rows::{Batch, Changes, Rows, RowsError};
 use gabion_state::{LogAt, Outcome, Reply};
 
@@ -259,12 +258,7 @@ impl Inner {
             return Ok(Reply(Ok(Outcome::Done)));
         };
         let (id, mut batch) = (entry.log_id, Batch::new(write));
-        let at = LogAt {
-            index: id.index,
-            term: id.leader_id.term,
-            leader: MasterId(id.leader_id.node_id),
-        };
-        let reply = self.machine.apply(&mut batch, at, &command.0);
+        let reply = self.machine.apply(&mut batch, log_at(id), &command.0);
         let reply = reply.map_err(|error| Failure::of_rows(format_args!("apply entry {id}"), &error))?;
         let changes = batch.into_changes();
         self.machine.observe(&changes, id.index);
@@ -288,8 +282,7 @@ impl Inner {
     }
 
     /// Runs `write`, and repeats it while the disk is full and its reserve may help.
-    fn with_relief<T>(&self, write: impl FnMut() -> Result<T, StoreError>) -> Result<T, StoreError> {
-        let mut write = write;
+    fn with_relief<T>(&self, mut write: impl FnMut() -> Result<T, StoreError>) -> Result<T, StoreError> {
         match &self.space {
             Some(space) => space.retry_when_full(write),
             None => write(),

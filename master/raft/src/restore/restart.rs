@@ -7,17 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use gabion_protocol::ids::{ClusterId, MasterId, Timeline};
-use gabion_protocol::wal_tail;
+use gabion_protocol::ids::{ClusterId, Timeline};
 use openraft::EntryPayload;
-use rocksdb::{DB, WriteBatch, WriteOptions};
+use rocksdb::{DB, WriteBatch};
 
 use crate::directory::{self, COMPLETE};
 use crate::log::chain::LogError;
 use crate::log::codec::{self, AppliedState};
 use crate::log::keys;
-use crate::log::scan::ReadOnlyLog;
+use crate::log::scan::{ReadOnlyLog, open_trimming_zeros};
 use crate::log::tail::Tail;
+use crate::log::writer::write_synced;
 use crate::node::StartError;
 use crate::restore::installation;
 use crate::snapshots::Snapshots;
@@ -25,10 +25,10 @@ use crate::store::memory::Memory;
 use crate::store::staged_write::StagedWrite;
 use crate::store::state_db::StateDb;
 use crate::store::{StoreError, durable, states};
-use crate::types::{Entry, LogId, MasterNode, Membership, StoredMembership, Vote, log_id};
+use crate::types::{Entry, LogId, MasterNode, Membership, StoredMembership, Vote, log_at, log_id};
 use crate::{LOG_DIR, SNAPSHOT_DIR, STATE_DIR};
 use gabion_state::rows::{Batch, Rows};
-use gabion_state::{LogAt, Reply, apply_bytes, level};
+use gabion_state::{Reply, apply_bytes, level};
 
 /// Returns the masters that the rows in `db` name.
 pub fn members(db: &StateDb) -> Result<BTreeMap<u64, MasterNode>, StoreError> {
@@ -79,11 +79,12 @@ impl Survivor {
         let (applied, rows) =
             newest.ok_or_else(|| StoreError::damaged(&root, "it contains no metadata, and there is no snapshot"))?;
         let log_path = path.join(LOG_DIR);
+        let open_log = || open_trimming_zeros(&log_path, || ReadOnlyLog::open(&log_path));
         Ok(Self {
             id: directory::owner(path)?,
             rows,
             applied,
-            log: log_path.exists().then(|| open_log(&log_path)).transpose()?,
+            log: log_path.exists().then(open_log).transpose()?,
             log_path,
         })
     }
@@ -100,7 +101,6 @@ impl Survivor {
             if let EntryPayload::Normal(command) = &entry.payload {
                 each(&command.0);
             }
-            Ok(())
         };
         let tail = match self.scan(0, &mut pass) {
             Err(error) if error.is_damage() => self.scan(self.applied.map_or(0, |last| last.index), &mut pass),
@@ -118,21 +118,11 @@ impl Survivor {
         })
     }
 
-    fn scan(&self, from: u64, each: &mut dyn FnMut(&Entry) -> Result<(), LogError>) -> Result<Tail, LogError> {
+    fn scan(&self, from: u64, each: &mut dyn FnMut(&Entry)) -> Result<Tail, LogError> {
         match &self.log {
             Some(log) => log.scan(from, each),
             None => Ok(Tail::default()),
         }
-    }
-}
-
-/// Opens a log for reading. As a start would, this first removes the zeros that a power cut may have left at its end.
-fn open_log(path: &Path) -> Result<ReadOnlyLog, LogError> {
-    match ReadOnlyLog::open(path) {
-        Err(error) if error.is_damage() && matches!(wal_tail::trim_zero_tail(path), Ok(Some(_))) => {
-            ReadOnlyLog::open(path)
-        }
-        opened => opened,
     }
 }
 
@@ -219,7 +209,6 @@ impl Staged {
             if result.is_ok() {
                 result = self.replay_entry(entry, &survivor.log_path);
             }
-            Ok(())
         })?;
         result
     }
@@ -252,14 +241,9 @@ impl Staged {
     /// Applies `command` at the position that `self.applied` names.
     fn apply_last(&self, command: &[u8]) -> Result<Reply, StartError> {
         let id = self.applied.last.unwrap_or_else(|| log_id(0, 0, 0));
-        let at = LogAt {
-            index: id.index,
-            term: id.leader_id.term,
-            leader: MasterId(id.leader_id.node_id),
-        };
         let mut write = StagedWrite::begin(&self.db);
         let mut batch = Batch::new(&write);
-        let reply = apply_bytes(&mut batch, at, command)?;
+        let reply = apply_bytes(&mut batch, log_at(id), command)?;
         write.stage(batch.into_changes());
         write.store(&self.applied.encode_for(&self.db)?)?;
         Ok(reply)
@@ -291,9 +275,7 @@ impl Staged {
         batch.put(keys::VOTE, codec::encode_vote(&Vote::new(term, id)));
         batch.put(keys::COMMITTED, codec::encode_log_id(Some(&last)));
         batch.put(keys::PURGED, codec::encode_log_id(Some(&last)));
-        let mut synced = WriteOptions::default();
-        synced.set_sync(true);
-        let written = DB::open(&self.memory.log_options(), &log_path).and_then(|log| log.write_opt(batch, &synced));
+        let written = DB::open(&self.memory.log_options(), &log_path).and_then(|log| write_synced(&log, &batch, None));
         written.map_err(LogError::database(&log_path))?;
 
         // The start counter tells former masters that they are replaced.

@@ -83,10 +83,7 @@ async fn assert_holds(dir: &Path, count: u64) {
     let (expected, committed) = (entries(count), Some(log_id(1, 1, count - 2)));
     for has_file in [true, false] {
         let mut scanned = Vec::new();
-        let mut collect = |entry: &Entry| {
-            scanned.push(entry.clone());
-            Ok(())
-        };
+        let mut collect = |entry: &Entry| scanned.push(entry.clone());
         let tail = ReadOnlyLog::open(dir).unwrap().scan(0, &mut collect).unwrap();
         assert_eq!((scanned.len() as u64, tail.committed), (count, committed));
         assert!(scanned == expected);

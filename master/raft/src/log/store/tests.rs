@@ -1,13 +1,13 @@
 use std::io::Write;
 use std::sync::Arc;
 
+use futures_util::{FutureExt as _, StreamExt as _};
 use openraft::EntryPayload;
-use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine as _};
+use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftSnapshotBuilder as _, RaftStateMachine as _};
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
 use super::*;
-use crate::log::keys;
 use crate::log::scan::ReadOnlyLog;
 use crate::machine::replay::replay_committed;
 use crate::machine::{Machine, StateMachine};
@@ -63,7 +63,7 @@ fn command(term: u64, index: u64) -> Entry {
     }
 }
 
-async fn read(log: &mut LogStore, range: std::ops::Range<u64>) -> Vec<Entry> {
+async fn read(log: &mut LogStore, range: Range<u64>) -> Vec<Entry> {
     log.get_log_reader().await.try_get_log_entries(range).await.unwrap()
 }
 
@@ -83,6 +83,68 @@ async fn a_replay_applies_what_is_committed_and_leaves_gaps_to_openraft() {
     assert_eq!(replay(&mut log, 8000).await, Some(8000));
     log.purge(log_id(1, 1, 8001)).await.unwrap();
     assert_eq!(replay(&mut log, 8900).await, Some(8000));
+}
+
+/// The leader of term 4 has committed entries of term 2, which replace this master's entry of term 3. This master has crashed
+/// after it installed a snapshot of them, and before it purged its log.
+#[tokio::test]
+async fn a_start_discards_a_shorter_log_even_if_its_term_is_later_than_the_snapshots() {
+    let (_dir, mut log, mut machine) = Builder.build().await.unwrap();
+    log.save_vote(&Vote::new_committed(4, 1)).await.unwrap();
+    log.blocking_append([command(2, 0), command(3, 1)]).await.unwrap();
+    let committed = (0..=5).map(|index| Ok((command(2, index), None)));
+    machine.apply(futures_util::stream::iter(committed)).await.unwrap();
+    machine.build_snapshot().await.unwrap();
+
+    replay_committed(log.clone(), machine.clone()).await.unwrap();
+    openraft::StorageHelper::new(&mut log, &mut machine)
+        .get_initial_state()
+        .await
+        .unwrap();
+    assert_eq!(log.last(), Some(log_id(2, 1, 5)));
+    log.blocking_append([command(4, 6)]).await.unwrap();
+    assert_eq!(read(&mut log, 0..9).await, [command(4, 6)]);
+}
+
+#[tokio::test]
+async fn a_stream_has_no_gap_if_the_log_is_purged_while_it_is_read() {
+    let dir = TempDir::new().unwrap();
+    let (mut log, _writer) = open(&dir).unwrap();
+    // More than one page.
+    log.blocking_append((0..9000).map(|index| command(1, index)))
+        .await
+        .unwrap();
+    let mut reader = log.reader();
+    let mut stream = Box::pin(reader.entries_stream(0..9000).await);
+    stream.next().await.unwrap().unwrap();
+    log.purge(log_id(1, 1, 8990)).await.unwrap();
+    let rest: Vec<_> = stream.map(|entry| entry.unwrap().log_id.index).collect().await;
+    assert!(rest.into_iter().eq(1..9000));
+}
+
+#[tokio::test]
+async fn operations_that_share_a_sync_take_effect_in_order_and_are_answered_after_it() {
+    let dir = TempDir::new().unwrap();
+    let (mut log, _writer) = open(&dir).unwrap();
+    let stats = Arc::clone(log.stats());
+    let stalled_disk = stats.gate.lock().await;
+    log.append((0..9).map(|index| command(1, index)), IOFlushed::noop())
+        .await
+        .unwrap();
+    assert!(log.save_vote(&Vote::new(2, 1)).now_or_never().is_none());
+    assert!(log.truncate_after(Some(log_id(1, 1, 3))).now_or_never().is_none());
+    assert!(log.blocking_append([command(2, 4)]).now_or_never().is_none());
+    log.purge(log_id(1, 1, 2)).await.unwrap();
+    drop(stalled_disk);
+    log.blocking_append([command(2, 5)]).await.unwrap();
+
+    let copy = crashed(&dir);
+    let (mut reopened, _writer) = open(&copy).unwrap();
+    assert_eq!(reopened.vote(), Some(Vote::new(2, 1)));
+    assert_eq!(
+        read(&mut reopened, 0..99).await,
+        [command(1, 3), command(2, 4), command(2, 5)]
+    );
 }
 
 #[tokio::test]
@@ -165,10 +227,7 @@ async fn a_log_holds_what_was_acknowledged_after_a_crash() {
 
         let copy = crashed(&dir);
         let mut scanned = Vec::new();
-        let mut collect = |entry: &Entry| {
-            scanned.push(entry.clone());
-            Ok(())
-        };
+        let mut collect = |entry: &Entry| scanned.push(entry.clone());
         let tail = ReadOnlyLog::open(copy.path()).unwrap().scan(0, &mut collect).unwrap();
         assert!(scanned == model && tail.committed == committed, "round {round}");
         let (mut reopened, writer) = open(&copy).unwrap();
@@ -236,7 +295,7 @@ async fn limited_reads_are_cut_by_bytes_and_never_empty() {
         assert_eq!(entries.len(), 1);
         assert_eq!(entries[0].log_id.index, start);
     }
-    let streamed: Vec<_> = futures_util::StreamExt::collect(reader.entries_stream(0..4).await).await;
+    let streamed: Vec<_> = reader.entries_stream(0..4).await.collect().await;
     assert_eq!(streamed.len(), 4);
 }
 
