@@ -36,7 +36,7 @@ pub(crate) async fn run(client: &Client, arguments: &Append) -> Result<Vec<Rates
         "--size, --count and --writers must be at least 1"
     );
     let fdatasync = crate::meta::fdatasync(&arguments.dir)?;
-    let path = FsPath::parse(&format!("/gabion-bench/append-{}", std::process::id()))?;
+    let path = crate::files::own_path("append")?;
     client.create_empty(&path, crate::data::with_parents()).await?;
     let steps = steps(&path, arguments).await;
     client.delete(&path).await?;
@@ -53,7 +53,7 @@ async fn steps(path: &FsPath, arguments: &Append) -> Result<Vec<Rates>> {
     let appended = rates::drive("append", &clients, arguments.count, move |_, number| {
         let file = files[number as usize % files.len()].clone();
         let record = record.clone();
-        async move { file.append(record).await.map(drop) }
+        async move { Ok(file.append(record).await.map(drop)?) }
     });
     let mut appended = appended.await?;
     let (_, extents) = clients[0].locate(path).await?;

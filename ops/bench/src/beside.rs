@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::data;
-use crate::failover::put;
+use crate::files::put;
 use crate::report;
 
 /// Most bytes of the file that clients read.
@@ -97,6 +97,7 @@ impl Load {
         }
         for number in 0..clients.writers {
             let top = top.join(&format!("w{number}"))?;
+            client.create_dir_all(&top).await?;
             writers.spawn(write_on(client.clone(), top, now.subscribe(), Arc::clone(&written)));
         }
         Ok(Self {
@@ -141,11 +142,9 @@ impl Load {
     pub(crate) async fn end(self, reference: &str) -> Result<Vec<Clients>> {
         self.now.send_replace(OVER);
         let mut clients = Vec::new();
-        for (what, mut tasks) in [("64 KiB reads", self.readers), ("64 KiB files written", self.writers)] {
-            let mut operations = Vec::new();
-            while let Some(done) = tasks.join_next().await {
-                operations.extend(done??);
-            }
+        for (what, tasks) in [("64 KiB reads", self.readers), ("64 KiB files written", self.writers)] {
+            let operations: Result<Vec<_>> = tasks.join_all().await.into_iter().collect();
+            let mut operations = operations?.concat();
             if operations.is_empty() {
                 continue;
             }

@@ -6,13 +6,13 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use gabion_client::{Client, CreateOptions, DownloadOptions, FsPath};
+use gabion_client::{Client, Config, CreateOptions, DownloadOptions, FileReader, FsPath};
 use gabion_protocol::buffer::Pool;
 use gabion_protocol::config::Size;
 use gabion_protocol::limits::PACKET_BYTES;
 
 use crate::machine;
-use crate::report::{Row, rotation};
+use crate::report::{Row, interleave, rotation};
 use crate::roofline::{self, Crc};
 
 /// How much is written or read, and where.
@@ -212,11 +212,7 @@ impl<'a> Bench<'a> {
         self.remove_downloads()?;
         let downloads = self.tasks(|stream| {
             let (client, to) = (client.clone(), self.local(stream));
-            async move {
-                let file = client.open(&remote(stream)?).await?;
-                file.download_file(&to, DownloadOptions::default(), |_| ()).await?;
-                Ok(())
-            }
+            async move { download(&client.open(&remote(stream)?).await?, &to).await }
         });
         downloads.await
     }
@@ -295,6 +291,12 @@ pub(crate) async fn upload(client: &Client, source: &Path, path: &FsPath, option
     Ok(())
 }
 
+/// Downloads `file` to the local path `to`.
+pub(crate) async fn download(file: &FileReader, to: &Path) -> Result<()> {
+    file.download_file(to, DownloadOptions::default(), |_| ()).await?;
+    Ok(())
+}
+
 /// Runs `work` for each number below `count`, each on a thread of its own, and returns the first error.
 pub(crate) fn on_threads<E: Send>(count: usize, work: &(dyn Fn(usize) -> Result<(), E> + Sync)) -> Result<(), E> {
     std::thread::scope(|scope| {
@@ -308,21 +310,13 @@ pub(crate) fn on_threads<E: Send>(count: usize, work: &(dyn Fn(usize) -> Result<
 /// Measures the roofline alone: relays and `sendfile`, without and with CRCs on each hop.
 pub(crate) async fn roofline(sizes: &Sizes) -> Result<Vec<Row>> {
     let bench = Bench::new(sizes)?;
-    let mut seconds: [Vec<Step>; 4] = Default::default();
-    for _ in 0..sizes.rounds {
-        seconds[0].push(bench.relay(Crc::Off)?);
-        seconds[1].push(bench.relay(Crc::PerHop)?);
-    }
+    let relays: [_; 2] = interleave(sizes.rounds, async |turn| bench.relay(CRCS[turn])).await?;
     // This is not timed: it loads the stored files into the page cache.
     bench.send_back(Crc::Off)?;
-    for _ in 0..sizes.rounds {
-        seconds[2].push(bench.send_back(Crc::Off)?);
-        seconds[3].push(bench.send_back(Crc::PerHop)?);
-    }
-    let named = RELAYS.into_iter().chain(SENDFILE).zip(seconds);
-    Ok(named
-        .map(|(name, steps)| row(name, bench.total(), &steps, None))
-        .collect())
+    let sent: [_; 2] = interleave(sizes.rounds, async |turn| bench.send_back(CRCS[turn])).await?;
+    let named = RELAYS.iter().zip(relays).chain(SENDFILE.iter().zip(sent));
+    let rows = named.map(|(name, steps)| row(name, bench.total(), &steps, None));
+    Ok(rows.collect())
 }
 
 /// Measures uploads, compared with the relays.
@@ -350,45 +344,34 @@ pub(crate) async fn read(client: &Client, sizes: &Sizes) -> Result<Vec<Row>> {
     // One round is not timed, so that the first timed one is as warm as the last.
     bench.send_back(Crc::Off)?;
     bench.download(client).await?;
-    let mut seconds: [Vec<Step>; 3] = Default::default();
-    for round in 0..sizes.rounds {
-        for turn in rotation(round, seconds.len()) {
-            seconds[turn].push(match CRCS.get(turn) {
-                Some(crc) => bench.send_back(*crc)?,
-                None => bench.download(client).await?,
-            });
-        }
-    }
+    let run = async |turn: usize| match CRCS.get(turn) {
+        Some(crc) => bench.send_back(*crc),
+        None => bench.download(client).await,
+    };
+    let steps = interleave(sizes.rounds, run).await?;
     bench.remove_remote(client).await?;
-    Ok(compared(
-        SENDFILE,
-        "gabion download, to sendfile",
-        bench.total(),
-        seconds,
-    ))
+    Ok(compared(SENDFILE, "gabion download, to sendfile", bench.total(), steps))
 }
 
-/// Measures the same downloads by several clients, one after the other in each round; ratios are to the first client.
-pub(crate) async fn compare_downloads(clients: &[(String, Client)], sizes: &Sizes) -> Result<Vec<Row>> {
+/// Compares clients that differ only in how many reads of one download they have in flight. Ratios are to a single read.
+pub(crate) async fn in_flight(client: &Client, sizes: &Sizes) -> Result<Vec<Row>> {
+    const READS: [usize; 5] = [1, 2, 4, 8, 16];
     ensure!(!sizes.cold || sizes.cluster.is_some(), COLD_NEEDS_CLUSTER);
-    let bench = Bench::new(sizes)?;
-    let (_, first) = clients.first().context("there is nothing to compare")?;
-    bench.upload(first).await?;
-    let mut seconds = vec![Vec::new(); clients.len()];
-    // Round 0 is not counted, so that the first timed download is as warm as the last.
-    for round in 0..=sizes.rounds {
-        for ((_, client), seconds) in clients.iter().zip(&mut seconds) {
-            let took = bench.download(client).await?;
-            if round > 0 {
-                seconds.push(took);
-            }
-        }
+    let (bench, mut clients) = (Bench::new(sizes)?, Vec::new());
+    for reads in READS {
+        let mut config = Config::discover()?;
+        config.reads_in_flight = reads;
+        clients.push(Client::connect(config).await?);
     }
-    bench.remove_remote(first).await?;
-    let mut rows: Vec<Row> = Vec::new();
-    for ((name, _), seconds) in clients.iter().zip(seconds) {
-        let row = row(name, bench.total(), &seconds, rows.first());
-        rows.push(row);
+    bench.upload(client).await?;
+    let download = async |turn: usize| bench.download(&clients[turn]).await;
+    // The first round is not counted, so that the first timed download is as warm as the last.
+    let steps: [_; READS.len()] = interleave(sizes.rounds + 1, download).await?;
+    bench.remove_remote(client).await?;
+    let mut rows = Vec::new();
+    for (reads, steps) in READS.iter().zip(steps) {
+        let what = format!("{reads} in flight");
+        rows.push(row(&what, bench.total(), &steps[1..], rows.first()));
     }
     Ok(rows)
 }

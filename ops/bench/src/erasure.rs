@@ -9,17 +9,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::try_join_all;
-use gabion_client::terminal::Format;
-use gabion_client::{Client, Config, DownloadOptions, FsPath};
-use gabion_protocol::ServerId;
+use gabion_client::{Client, Config, FsPath};
 use gabion_protocol::config::Size;
 use gabion_protocol::erasure::Scheme;
-use gabion_protocol::messages::master::AdminStateChange;
 use walkdir::WalkDir;
 
 use crate::beside::{self, Load, LoadArguments};
-use crate::failover::healthy;
-use crate::heal::{MAINTENANCE, all_there, is_lost, wait};
+use crate::faults::{self, Victim, WORK, healthy};
 use crate::nodes::Nodes;
 use crate::report::{self, Row, mib};
 use crate::{data, machine};
@@ -97,7 +93,7 @@ pub(crate) async fn run(client: &Client, arguments: &ErasureArguments, script: &
         nodes: Nodes::new(&arguments.cluster, script),
         source: scratch.make_source(size)?,
         scratch,
-        top: FsPath::parse(&format!("/gabion-bench/erasure-{}", std::process::id()))?,
+        top: crate::files::own_path("erasure")?,
     };
     let measured = Box::pin(run.measure()).await;
     client.delete_all(&run.top).await?;
@@ -136,12 +132,14 @@ impl Run<'_> {
             if cycle > 0 {
                 operator.clear_erasure_policy(&directory_of(path)?).await?;
                 operator.decode(path).await?;
-                wait(async || Ok(operator.erasure_usage(path).await?.1.no_policy == size)).await?;
+                let is_decoded = async || Ok(operator.erasure_usage(path).await?.1.no_policy == size);
+                WORK.until("the file is decoded", is_decoded).await?;
             }
             seconds[0].push(size as f64 / self.heal(path).await?);
             seconds[1].push(self.encode(path).await?);
             if cycle == 0 {
-                wait(async || Ok(operator.reclaimable().await? == Some(0))).await?;
+                let is_reclaimed = async || Ok(operator.reclaimable().await? == Some(0));
+                WORK.until("the replicas are reclaimed", is_reclaimed).await?;
                 stored = self.disk_bytes().await?;
             }
             seconds[2].push(size as f64 / self.heal(path).await?);
@@ -151,15 +149,6 @@ impl Run<'_> {
         let encoding = Row::new("encoding", size, encoding, Some(&base));
         let rebuilding = Row::new("rebuilding", size, rebuilding, Some(&base));
         Ok(([base, encoding, rebuilding], stored))
-    }
-
-    /// Waits until no chunk or shard of the file has more than so many `replicas`.
-    async fn wait_until_tidy(&self, path: &FsPath, replicas: usize) -> Result<()> {
-        wait(async || {
-            let (_, stored) = self.client.locate_stored(path).await?;
-            Ok(stored.iter().all(|stored| stored.extent.replicas.len() <= replicas))
-        })
-        .await
     }
 
     /// Returns the space that the directories of all chunkservers take.
@@ -187,7 +176,7 @@ impl Run<'_> {
         operator
             .set_erasure_policy(&directory_of(path)?, Some(self.arguments.scheme), Duration::ZERO, false)
             .await?;
-        wait(async || {
+        WORK.until("the file is encoded", async || {
             let (_, usage) = operator.erasure_usage(path).await?;
             Ok(usage.queued + usage.recent + usage.too_few_servers == 0)
         })
@@ -219,7 +208,8 @@ impl Run<'_> {
                 self.encode(path).await?;
                 // The replicas are deleted after the commit, which costs the clients too.
                 for extent in &extents {
-                    wait(async || Ok(self.client.operator().chunk(extent.chunk).await?.replicas.is_empty())).await?;
+                    let is_dropped = async || Ok(self.client.operator().chunk(extent.chunk).await?.replicas.is_empty());
+                    WORK.until("the replicas are dropped", is_dropped).await?;
                 }
             }
             anyhow::Ok(())
@@ -231,7 +221,7 @@ impl Run<'_> {
 
     /// Downloads both files in turns, and then the encoded one with one and with two servers down.
     async fn downloads(&self, replicated: &FsPath, encoded: &FsPath) -> Result<Vec<Row>> {
-        let (operator, bytes, rounds) = (self.client.operator(), self.arguments.size.0, self.arguments.rounds);
+        let (bytes, rounds) = (self.arguments.size.0, self.arguments.rounds);
         // The machine's speed drifts, so every download of the encoded file follows one of the replicated file.
         let in_turns = async |what: &str| {
             let (mut of_replicas, mut of_shards) = (Vec::new(), Vec::new());
@@ -243,25 +233,16 @@ impl Run<'_> {
             anyhow::Ok((Row::new(what, bytes, of_shards, Some(&base)), base))
         };
         let (whole, base) = in_turns("download, encoded").await?;
-        let (mut rows, victims) = (vec![base, whole.clone()], self.fullest(encoded, false).await?);
-        for ((server, name, _), what) in victims
-            .iter()
-            .zip(["download, one server down", "download, two servers down"])
-        {
-            let for_ms = MAINTENANCE.as_millis() as u64;
-            // A server that does not run must not be left in maintenance.
-            self.nodes.pid(name)?;
-            operator
-                .set_admin_state(*server, AdminStateChange::Maintain { for_ms })
-                .await?;
+        let mut rows = vec![base, whole.clone()];
+        let victims = &Victim::fullest(self.client, &self.nodes, encoded, false).await?[..2];
+        let names = ["download, one server down", "download, two servers down"];
+        for (victim, what) in victims.iter().zip(names) {
             // This download meets the failure before the masters know of it, and must succeed anyway.
-            let reader = self.client.open(encoded).await?;
-            self.nodes.kill(name)?;
-            reader
-                .download_file(&self.scratch.path().join(name), DownloadOptions::default(), |_| ())
-                .await?;
-            std::fs::remove_file(self.scratch.path().join(name))?;
-            wait(async || is_lost(self.client, *server).await).await?;
+            let (reader, to) = (self.client.open(encoded).await?, self.scratch.path().join("copy"));
+            victim.kill_in_maintenance().await?;
+            data::download(&reader, &to).await?;
+            std::fs::remove_file(to)?;
+            victim.until_lost().await?;
             let (row, _) = in_turns(what).await?;
             let ratio = row.ratio.zip(whole.ratio).map(|(degraded, healthy)| degraded / healthy);
             rows.push(Row {
@@ -271,12 +252,11 @@ impl Run<'_> {
             });
         }
         self.read_from_many_clients(encoded).await?;
-        for (server, name, _) in victims.iter().take(2) {
-            self.nodes.start(name).await??;
-            wait(async || Ok(!is_lost(self.client, *server).await?)).await?;
-            operator.set_admin_state(*server, AdminStateChange::Serve).await?;
+        for victim in victims {
+            self.nodes.start(&victim.name).await??;
         }
         healthy(self.client).await?;
+        try_join_all(victims.iter().map(Victim::end_maintenance)).await?;
         Ok(rows)
     }
 
@@ -297,11 +277,7 @@ impl Run<'_> {
     /// Returns how many seconds a download takes.
     async fn download(&self, path: &FsPath) -> Result<f64> {
         let (to, began) = (self.scratch.path().join("copy"), Instant::now());
-        self.client
-            .open(path)
-            .await?
-            .download_file(&to, DownloadOptions::default(), |_| ())
-            .await?;
+        data::download(&self.client.open(path).await?, &to).await?;
         let seconds = began.elapsed().as_secs_f64();
         std::fs::remove_file(to)?;
         Ok(seconds)
@@ -310,39 +286,17 @@ impl Run<'_> {
     /// Kills the server with most of the file, and returns how many of its bytes are replaced each second. The server is started
     /// afterwards.
     async fn heal(&self, path: &FsPath) -> Result<f64> {
-        let (operator, mut fullest) = (self.client.operator(), self.fullest(path, true).await?.into_iter());
-        let (_, name, bytes) = fullest.next().context("the file has no chunks")?;
+        let Victim { name, bytes, .. } = Victim::fullest(self.client, &self.nodes, path, true).await?.remove(0);
         let (_, stored) = self.client.locate_stored(path).await?;
         let replicas = stored.iter().map(|stored| stored.extent.replicas.len()).max();
         self.nodes.kill(&name)?;
-        let is_whole = async || Ok(operator.replicas_in_progress().await? == 0 && all_there(self.client).await?);
-        wait(async || Ok(operator.replicas_in_progress().await? > 0)).await?;
-        let began = Instant::now();
-        wait(is_whole).await?;
+        let began = faults::repair_begun(self.client).await?;
+        faults::repair_ended(self.client).await?;
         let rate = bytes as f64 / began.elapsed().as_secs_f64();
         self.nodes.start(&name).await??;
         healthy(self.client).await?;
-        self.wait_until_tidy(path, replicas.unwrap_or(0)).await?;
+        faults::without_surplus(self.client, path, replicas.unwrap_or(0)).await?;
         Ok(rate)
-    }
-
-    /// Returns the servers of a file with their names and bytes, the fullest first.
-    async fn fullest(&self, path: &FsPath, counts_parity: bool) -> Result<Vec<(ServerId, String, u64)>> {
-        let (_, stored) = self.client.locate_stored(path).await?;
-        let held = |server: ServerId| {
-            let extents = stored
-                .iter()
-                .map(|stored| &stored.extent)
-                .filter(|extent| counts_parity || extent.length > 0);
-            let there = extents.filter(|extent| extent.replicas.iter().any(|replica| replica.server == server));
-            there.map(|extent| extent.chunk_length).sum()
-        };
-        let servers = self.client.operator().status().await?.servers.into_iter();
-        let mut servers: Vec<(_, _, u64)> = servers
-            .map(|server| (server.server, server.name, held(server.server)))
-            .collect();
-        servers.sort_by_key(|(_, _, bytes)| std::cmp::Reverse(*bytes));
-        Ok(servers)
     }
 
     /// Keeps `peak` at the most by which a chunkserver's resident memory has grown. Returns only if it cannot begin.
@@ -353,11 +307,8 @@ impl Run<'_> {
         };
         // A server that has been killed has no memory to count.
         let resident = |name: &String| {
-            Some(
-                machine::usage(machine::node_pid(&self.nodes.dir, name).ok()?)
-                    .ok()?
-                    .resident_bytes,
-            )
+            let pid = machine::node_pid(&self.nodes.dir, name).ok()?;
+            Some(machine::usage(pid).ok()?.resident_bytes)
         };
         let before: Vec<_> = names.iter().map(resident).collect();
         loop {
@@ -376,14 +327,11 @@ fn directory_of(file: &FsPath) -> Result<FsPath> {
     Ok(file.parent_and_name().context("the file has no directory")?.0)
 }
 
-/// Returns the results as text in `format`.
-pub(crate) fn show(format: Format, result: &ErasureResult) -> String {
-    if format != Format::Table {
-        return report::json(result);
-    }
+/// Returns the results as a table.
+pub(crate) fn table(result: &ErasureResult) -> String {
     format!(
         "{}\ndisk space: {:.3} times the data\nextra memory of a chunkserver: at most {:.0} MiB\n\n{}",
-        report::throughput(format, &result.rows),
+        report::throughput(&result.rows),
         result.space_ratio,
         mib(result.extra_memory_bytes),
         beside::table(&result.clients)

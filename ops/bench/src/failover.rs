@@ -12,14 +12,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use gabion_client::terminal::{Column, Format, Table};
-use gabion_client::{Client, CreateOptions, FsPath, Health};
+use gabion_client::Client;
+use gabion_client::terminal::{Column, Table};
 use gabion_protocol::output::note;
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::faults::healthy;
+use crate::files::own_path;
 use crate::nodes::Nodes;
-use crate::s3::SmallObjects;
-use crate::{machine, report};
+use crate::s3::endpoint::Payload;
+use crate::s3::target::{Operation, Target};
+use crate::{machine, report, s3};
 
 /// Which processes are hit, and how.
 #[derive(Debug, Clone, Args)]
@@ -45,6 +48,7 @@ pub(crate) struct Failover {
 const WATCH: Duration = Duration::from_secs(3);
 /// Number of files that the reader reads in turn.
 const READ_FILES: u64 = 50;
+const PUT: Operation = Operation::Put { is_signed: true };
 
 /// The kind of node to inject faults into
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -75,28 +79,28 @@ struct InjectedFault<'a> {
     pid: Pid,
     fault: Fault,
     nodes: &'a Nodes,
-    is_mended: bool,
+    is_undone: bool,
 }
 
 impl<'a> InjectedFault<'a> {
     fn inject(fault: Fault, nodes: &'a Nodes, node: &'a str) -> Result<Self> {
-        let struck = Self {
+        let injected = Self {
             node,
             pid: nodes.pid(node)?,
             fault,
             nodes,
-            is_mended: false,
+            is_undone: false,
         };
         match fault {
             Fault::Kill => nodes.kill(node)?,
-            Fault::Stop => kill_process(struck.pid, Signal::STOP).with_context(|| format!("cannot pause {node}"))?,
+            Fault::Stop => kill_process(injected.pid, Signal::STOP).with_context(|| format!("cannot pause {node}"))?,
             Fault::Cut => nodes.run("cut", node)?,
         }
-        Ok(struck)
+        Ok(injected)
     }
 
     fn recover(&mut self) -> Result<()> {
-        if std::mem::replace(&mut self.is_mended, true) {
+        if std::mem::replace(&mut self.is_undone, true) {
             return Ok(());
         }
         match self.fault {
@@ -142,33 +146,33 @@ pub(crate) struct Loop {
 type Finished = (Vec<Instant>, u64);
 
 /// Writes and reads in loops, injects a fault `kills` times, and returns the stalls.
-pub(crate) async fn run(client: Client, arguments: &Failover, script: &Path) -> Result<Stalls> {
+pub(crate) async fn run(client: &Client, arguments: &Failover, script: &Path) -> Result<Stalls> {
     machine::cluster_nodes(&arguments.cluster)?;
     let stop = Arc::new(AtomicBool::new(false));
-    let top = FsPath::parse("/gabion-bench/failover")?;
-    let files = Arc::new(match arguments.s3 {
-        true => Files::S3(
-            SmallObjects::start(&top.join(&std::process::id().to_string())?)
-                .await?
-                .into(),
-        ),
-        false => Files::Native(client.clone(), top.clone()),
-    });
+    let top = own_path("failover")?;
+    client.create_dir_all(&top).await?;
+    let (_gateway, target) = if arguments.s3 {
+        let (gateway, bucket) = s3::start_gateway(&top, "objects").await?;
+        (Some(gateway), Target::S3(bucket))
+    } else {
+        (None, Target::Native(client.clone(), top.clone()))
+    };
+    let payload = Payload::new(vec![7; 4096].into(), true);
     for number in 0..READ_FILES {
-        files.put(&format!("read-{number}")).await?;
+        target.run(PUT, &format!("read-{number}"), payload.clone()).await?;
     }
-    let [writer, reader] =
-        [true, false].map(|writes| tokio::spawn(repeat(Arc::clone(&files), writes, Arc::clone(&stop))));
+    let start = |operation| tokio::spawn(repeat(target.clone(), operation, payload.clone(), Arc::clone(&stop)));
+    let (writer, reader) = (start(PUT), start(Operation::Get));
     let nodes = Nodes::new(&arguments.cluster, script);
     let mut faults = Vec::new();
     for round in 0..arguments.kills {
-        let node = victim(&client, arguments, round).await?;
+        let node = victim(client, arguments, round).await?;
         let at = Instant::now();
-        let mut struck = InjectedFault::inject(arguments.fault, &nodes, &node)?;
+        let mut injected = InjectedFault::inject(arguments.fault, &nodes, &node)?;
         tokio::time::sleep(WATCH).await;
         faults.push((at, Instant::now()));
-        struck.recover()?;
-        healthy(&client).await?;
+        injected.recover()?;
+        healthy(client).await?;
     }
     stop.store(true, Ordering::Relaxed);
     let stalls = |(finished, failed): Finished| {
@@ -199,50 +203,15 @@ async fn victim(client: &Client, arguments: &Failover, round: usize) -> Result<S
     }
 }
 
-/// Writes a small file, replacing an older one.
-pub(crate) async fn put(client: &Client, path: &FsPath, content: &[u8]) -> Result<(), gabion_client::Error> {
-    let options = CreateOptions {
-        replace: true,
-        parents: true,
-        length_hint: Some(content.len() as u64),
-        ..CreateOptions::default()
-    };
-    let mut file = client.create(path, options).await?;
-    file.write(content).await?;
-    file.finish().await.map(|_| ())
-}
-
-/// The way to the files.
-enum Files {
-    Native(Client, FsPath),
-    S3(Box<SmallObjects>),
-}
-
-impl Files {
-    async fn put(&self, name: &str) -> Result<()> {
-        match self {
-            Self::Native(client, top) => Ok(put(client, &top.join(name)?, &[7; 4096]).await?),
-            Self::S3(objects) => objects.put(name).await,
-        }
-    }
-
-    async fn get(&self, name: &str) -> Result<()> {
-        match self {
-            Self::Native(client, top) => Ok(client.read(&top.join(name)?).await.map(drop)?),
-            Self::S3(objects) => objects.get(name).await,
-        }
-    }
-}
-
 /// Writes or reads one file after the other until `stop` is set, and returns when each was done.
-async fn repeat(files: Arc<Files>, writes: bool, stop: Arc<AtomicBool>) -> Finished {
+async fn repeat(target: Target, operation: Operation, payload: Payload, stop: Arc<AtomicBool>) -> Finished {
     let (mut finished, mut failed) = (Vec::new(), 0);
     for number in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
-        let done = match writes {
-            true => files.put(&format!("written-{number}")).await,
-            false => files.get(&format!("read-{}", number % READ_FILES)).await,
+        let key = match operation {
+            Operation::Get => format!("read-{}", number % READ_FILES),
+            _ => format!("written-{number}"),
         };
-        match done {
+        match target.run(operation, &key, payload.clone()).await {
             Ok(()) => finished.push(Instant::now()),
             Err(error) => {
                 note(format_args!("{error:#}"));
@@ -266,34 +235,8 @@ fn longest_gap(finished: &[Instant], (from, to): (Instant, Instant)) -> f64 {
     longest.as_secs_f64()
 }
 
-/// Waits until every master has the whole log and every chunkserver sends heartbeats, so that each fault hits a healthy cluster.
-pub(crate) async fn healthy(client: &Client) -> Result<()> {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    loop {
-        let status = client.operator().status().await?;
-        let behind = |matched: Option<u64>| matched.is_none_or(|matched| matched + 100 < status.last_log);
-        let leader = status.leader;
-        let is_behind = status
-            .masters
-            .iter()
-            .any(|master| Some(master.id) != leader && behind(master.matched));
-        let is_away = status.servers.iter().any(|server| server.health != Health::Alive);
-        if !is_behind && !is_away {
-            return Ok(());
-        }
-        ensure!(
-            Instant::now() < deadline,
-            "a master or chunkserver did not recover within 30 s after the fault ended"
-        );
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-}
-
-/// Returns the stalls as text in `format`.
-pub(crate) fn show(format: Format, stalls: &Stalls) -> String {
-    if format != Format::Table {
-        return report::json(stalls);
-    }
+/// Returns the stalls as a table.
+pub(crate) fn table(stalls: &Stalls) -> String {
     let mut table = Table::new(&[
         Column::Words("stall, seconds"),
         Column::Numbers("writer"),

@@ -4,19 +4,20 @@
 use std::collections::HashSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use gabion_client::terminal::{Columns, Format};
-use gabion_client::{Client, Config, CreateOptions, FsPath};
+use gabion_client::terminal::Columns;
+use gabion_client::{Client, Config, FsPath};
 use gabion_protocol::config::Size;
 use gabion_protocol::messages::master::Admin;
 
+use crate::files::{self, file};
 use crate::machine;
 use crate::nodes::Nodes;
 use crate::rates::{self, Rates};
 use crate::report;
+use crate::wait::Poll;
 
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
@@ -78,14 +79,10 @@ impl Filled {
     }
 }
 
-/// Files in one directory.
-pub(crate) const PER_DIRECTORY: u64 = 1000;
 /// Longest wait for the masters to serve again after their restart.
 const RESTART: Duration = Duration::from_secs(60);
-/// Longest wait for a snapshot.
-const SNAPSHOT: Duration = Duration::from_secs(60);
-/// Pause between two checks whether the snapshot is there.
-const LOOK: Duration = Duration::from_millis(5);
+/// The wait for a snapshot.
+const SNAPSHOT: Poll = Poll::new(Duration::from_millis(5), Duration::from_secs(60));
 
 /// Creates the files, measures, restarts the masters, and removes the files unless they are to be kept.
 pub(crate) async fn run(client: &Client, arguments: &Fill, script: &Path) -> Result<Filled> {
@@ -93,7 +90,7 @@ pub(crate) async fn run(client: &Client, arguments: &Fill, script: &Path) -> Res
         arguments.files > 0 && arguments.clients > 0,
         "--files and --clients must be at least 1"
     );
-    let top = FsPath::parse(&format!("/gabion-bench/fill-{}", std::process::id()))?;
+    let top = files::own_path("fill")?;
     let filled = fill(client, arguments, &top, script).await;
     if !arguments.keep {
         client.delete_all(&top).await?;
@@ -102,18 +99,8 @@ pub(crate) async fn run(client: &Client, arguments: &Fill, script: &Path) -> Res
 }
 
 async fn fill(client: &Client, arguments: &Fill, top: &FsPath, script: &Path) -> Result<Filled> {
-    client.create_dir_all(top).await?;
-    for number in 0..arguments.files.div_ceil(PER_DIRECTORY) {
-        client.create_dir(&directory(top, number)).await?;
-    }
     let clients = rates::connect_many(&Config::discover()?, arguments.clients, arguments.sessions).await?;
-    let content: Arc<[u8]> = (0..arguments.size.0).map(|at| (at % 251) as u8).collect();
-    let in_top = top.clone();
-    let filling = rates::drive("create", &clients, arguments.files, move |client, number| {
-        let (path, content) = (file(&in_top, number), Arc::clone(&content));
-        async move { put(&client, &path, &content).await }
-    })
-    .await?;
+    let filling = files::put_many("create", &clients, top, arguments.files, arguments.size.0).await?;
     let before = masters(&arguments.cluster)?;
     let snapshot_seconds = snapshot(client).await?;
     let nodes = Nodes::new(&arguments.cluster, script);
@@ -137,20 +124,6 @@ async fn fill(client: &Client, arguments: &Fill, top: &FsPath, script: &Path) ->
     })
 }
 
-/// Writes a new small file.
-pub(crate) async fn put(client: &Client, path: &FsPath, content: &[u8]) -> Result<(), gabion_client::Error> {
-    if content.is_empty() {
-        return client.create_empty(path, CreateOptions::default()).await.map(|_| ());
-    }
-    let options = CreateOptions {
-        length_hint: Some(content.len() as u64),
-        ..CreateOptions::default()
-    };
-    let mut writer = client.create(path, options).await?;
-    writer.write(content).await?;
-    writer.finish().await.map(|_| ())
-}
-
 /// Returns the masters of the cluster and the resident memory of each, bytes.
 fn masters(cluster: &Path) -> Result<Vec<(String, u64)>> {
     let processes = machine::cluster_processes(cluster)?.into_iter();
@@ -165,16 +138,15 @@ async fn snapshot(client: &Client) -> Result<f64> {
     let wanted = client.operator().status().await?.applied;
     let began = Instant::now();
     // Each check is a request to the leader, which is short compared with the time that a snapshot takes.
-    while client.operator().status().await?.snapshot < Some(wanted) {
-        ensure!(
-            began.elapsed() < SNAPSHOT,
-            "timed out waiting for the leader to create a Raft snapshot"
-        );
-        // Requested again each time: while the leader builds a snapshot of its own accord, which contains less, it
-        // begins no other.
-        client.admin(Admin::Snapshot).await?;
-        tokio::time::sleep(LOOK).await;
-    }
+    let is_built = async || {
+        let is_built = client.operator().status().await?.snapshot >= Some(wanted);
+        // The leader ignores the request while it builds an earlier snapshot, so it is repeated.
+        if !is_built {
+            client.admin(Admin::Snapshot).await?;
+        }
+        Ok(is_built)
+    };
+    SNAPSHOT.until("the leader has a Raft snapshot", is_built).await?;
     Ok(began.elapsed().as_secs_f64())
 }
 
@@ -208,23 +180,9 @@ fn bytes_below(dir: &Path) -> Result<u64> {
     Ok(bytes)
 }
 
-/// Returns the path of directory `number` below `top`.
-pub(crate) fn directory(top: &FsPath, number: u64) -> FsPath {
-    top.join(&format!("d{number}")).unwrap_or_else(|_| top.clone())
-}
-
-/// Returns the path of file `number`, which is in a directory with [`PER_DIRECTORY`] files.
-pub(crate) fn file(top: &FsPath, number: u64) -> FsPath {
-    let directory = directory(top, number / PER_DIRECTORY);
-    directory.join(&format!("f{number:08}")).unwrap_or(directory)
-}
-
-/// Returns the results as text in `format`.
-pub(crate) fn show(format: Format, filled: &Filled) -> String {
-    if format != Format::Table {
-        return report::json(filled);
-    }
-    let filling = rates::show(format, std::slice::from_ref(&filled.filling));
+/// Returns the results as a table.
+pub(crate) fn table(filled: &Filled) -> String {
+    let filling = rates::table(std::slice::from_ref(&filled.filling));
     let mib = |bytes| format!("{:.0} MiB", report::mib(bytes));
     let per_file = |bytes: u64| format!("{:.0}", bytes as f64 / filled.files.max(1) as f64);
     let masters = Columns::of(&filled.masters)

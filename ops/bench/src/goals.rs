@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use gabion_client::terminal::{Columns, Format};
+use gabion_client::terminal::Columns;
 use gabion_protocol::output::note;
 
 use crate::failover::{self, Stalls};
@@ -129,8 +129,8 @@ struct StepResult {
 }
 
 /// One figure and its expected value; both are `None` if the step failed.
-#[derive(Debug, PartialEq, serde::Serialize)]
-struct Figure {
+#[derive(Debug, PartialEq, serde::Serialize, Default)]
+pub(crate) struct Figure {
     what: String,
     measured: Option<f64>,
     expected: Option<Expected>,
@@ -173,15 +173,13 @@ impl Figure {
     fn missing(command: &str) -> Self {
         Self {
             what: format!("not measured: {command}"),
-            measured: None,
-            expected: None,
-            holds: false,
+            ..Self::default()
         }
     }
 }
 
-/// Runs the steps, each on a cluster of this `shape`, and returns the table. If a step fails, the others are still measured.
-pub(crate) async fn run(format: Format, arguments: &All, shape: Shape, script: &Path) -> Result<String> {
+/// Runs the steps, each on a cluster of this `shape`, and returns their figures. If a step fails, the others are still measured.
+pub(crate) async fn run(arguments: &All, shape: Shape, script: &Path) -> Vec<Figure> {
     let mut figures = Vec::new();
     let wanted = |step: &&Step| arguments.only.is_empty() || arguments.only.contains(&step.part);
     for step in STEPS.iter().filter(wanted) {
@@ -202,7 +200,7 @@ pub(crate) async fn run(format: Format, arguments: &All, shape: Shape, script: &
             }
         }
     }
-    Ok(show(format, &figures))
+    figures
 }
 
 async fn measure(step: &Step, shape: Shape, script: &Path) -> Result<StepResult> {
@@ -225,7 +223,7 @@ fn moved(what: &str, [speed_min, cpu_max]: [f64; 2], said: &str) -> Result<StepR
         .ratio
         .zip(last.cpu_ratio)
         .context("the results do not include the throughput and CPU ratios")?;
-    Ok(StepResult::new(report::throughput(Format::Table, &rows))
+    Ok(StepResult::new(report::throughput(&rows))
         .at_least(&format!("{what}: MiB/s, of the roofline's"), ratio, speed_min)
         .at_most(&format!("{what}: CPU, of the roofline's"), cpu, cpu_max))
 }
@@ -241,7 +239,7 @@ fn rate<'a>(rates: &'a [Rates], what: &str, clients: usize) -> Result<&'a Rates>
 fn small(said: &str) -> Result<StepResult> {
     let rates: Vec<Rates> = report::read(said)?;
     let per_second = |what| anyhow::Ok(rate(&rates, what, 64)?.per_second);
-    Ok(StepResult::new(rates::show(Format::Table, &rates))
+    Ok(StepResult::new(rates::table(&rates))
         .at_least("4 KiB files written a second", per_second("put")?, 3000.0)
         .at_least("4 KiB files read a second", per_second("get")?, 10_000.0))
 }
@@ -251,7 +249,7 @@ fn names(said: &str) -> Result<StepResult> {
     let per_second = |what| anyhow::Ok(rate(&rates, what, 256)?.per_second);
     let alone = rate(&rates, "create", 1)?.p50_ms;
     let synced = 2.5 * rate(&rates, "fdatasync", 1)?.p50_ms + 0.5;
-    Ok(StepResult::new(rates::show(Format::Table, &rates))
+    Ok(StepResult::new(rates::table(&rates))
         .at_least("creates a second", per_second("create")?, 15_000.0)
         .at_most("one create, p50 ms, of 2.5 fdatasync + 0.5 ms", alone, synced)
         .at_least("stats a second", per_second("stat")?, 50_000.0)
@@ -265,7 +263,7 @@ fn random(said: &str) -> Result<StepResult> {
         .and_then(|row| row.ratio)
         .context("the results do not include a ratio")?;
     let what = "random reads of 64 KiB, of the roofline's";
-    Ok(StepResult::new(report::throughput(Format::Table, &rows)).at_least(what, ratio, 0.8))
+    Ok(StepResult::new(report::throughput(&rows)).at_least(what, ratio, 0.8))
 }
 
 /// Compares the longer stalls, of the writer or the reader, with the expected median and maximum.
@@ -274,7 +272,7 @@ fn stalls(what: &str, [half, longest]: [f64; 2], said: &str) -> Result<StepResul
     let (writer, reader) = (&stalls.writer, &stalls.reader);
     let of = |share| report::percentile(&writer.seconds, share).max(report::percentile(&reader.seconds, share));
     let failed = (writer.failed + reader.failed) as f64;
-    Ok(StepResult::new(failover::show(Format::Table, &stalls))
+    Ok(StepResult::new(failover::table(&stalls))
         .at_most(&format!("{what}: stall, seconds, p50"), of(0.5), half)
         .at_most(&format!("{what}: stall, seconds, longest"), of(1.0), longest)
         .at_most(&format!("{what}: operations failed"), failed, 0.0))
@@ -286,7 +284,7 @@ fn files(said: &str) -> Result<StepResult> {
         .largest_master()
         .context("the results do not include any masters")?;
     let per_file = disk as f64 / filled.files.max(1) as f64;
-    Ok(StepResult::new(fill::show(Format::Table, &filled))
+    Ok(StepResult::new(fill::table(&filled))
         .at_most("a million files: restart, seconds", filled.restart_seconds, 2.0)
         .at_most("a million files: MiB resident", report::mib(resident), 300.0)
         .at_most("a million files: bytes on disk for each", per_file, 500.0))
@@ -295,55 +293,38 @@ fn files(said: &str) -> Result<StepResult> {
 fn appends(said: &str) -> Result<StepResult> {
     let rates: Vec<Rates> = report::read(said)?;
     let per_second = rate(&rates, "append", 16)?.per_second;
-    Ok(StepResult::new(rates::show(Format::Table, &rates)).at_least(
-        "4 KiB records appended a second",
-        per_second,
-        3000.0,
-    ))
+    let what = "4 KiB records appended a second";
+    Ok(StepResult::new(rates::table(&rates)).at_least(what, per_second, 3000.0))
 }
 
 /// Repair must start within two seconds after the default `timing.lost`, and run at half the speed of a plain copy or more.
 fn repair(said: &str) -> Result<StepResult> {
     let result: RepairResult = report::read(said)?;
-    let idle = result
-        .phases
-        .first()
-        .context("the results do not include any repairs")?;
-    Ok(StepResult::new(heal::show(Format::Table, &result))
-        .at_most(
-            "chunkserver killed: seconds until repair starts",
-            idle.first_copy_seconds,
-            17.0,
-        )
+    let [idle, _] = &result.phases;
+    let what = "chunkserver killed: seconds until repair starts";
+    Ok(StepResult::new(heal::table(&result))
+        .at_most(what, idle.first_copy_seconds, 17.0)
         .at_least("repair: MiB/s, of a plain copy's", idle.ratio, 0.5))
 }
 
 /// Chunks with one replica left must not wait for `timing.lost`.
 fn urgent_repair(said: &str) -> Result<StepResult> {
     let result: RepairResult = report::read(said)?;
-    let idle = result
-        .phases
-        .first()
-        .context("the results do not include any repairs")?;
+    let [idle, _] = &result.phases;
     let what = "one replica left: seconds until repair starts";
-    Ok(StepResult::new(heal::show(Format::Table, &result)).at_most(what, idle.first_copy_seconds, 10.0))
+    Ok(StepResult::new(heal::table(&result)).at_most(what, idle.first_copy_seconds, 10.0))
 }
 
 /// The removal of a tree must be answered in 10 ms, and its space must be free within a minute.
 fn reclaimed(said: &str) -> Result<StepResult> {
     let result: Reclaimed = report::read(said)?;
-    let free_after = result
-        .seconds_until_free()
-        .context("the results do not include the time taken to free the space")?;
-    Ok(StepResult::new(reclaim::show(Format::Table, &result))
+    let free_after = result.seconds_until_free();
+    Ok(StepResult::new(reclaim::table(&result))
         .at_most("tree removed: ms until the answer", result.answer_ms, 10.0)
         .at_most("tree removed: seconds until its space is free", free_after, 60.0))
 }
 
-fn show(format: Format, figures: &[Figure]) -> String {
-    if format != Format::Table {
-        return report::json(&figures);
-    }
+pub(crate) fn table(figures: &[Figure]) -> String {
     Columns::of(figures)
         .words("what", |figure| &figure.what)
         .numbers("measured", |figure| figure.measured.map_or_else(String::new, short))

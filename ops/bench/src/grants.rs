@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use gabion_client::terminal::{Columns, Format};
-use gabion_client::{Client, Config, FsPath, Identity, KeyChange, Right, Role};
+use gabion_client::terminal::Columns;
+use gabion_client::{Client, Config, Identity, KeyChange, Right, Role};
 use gabion_protocol::keys::RootKey;
 
 use crate::rates::{self, Rates};
@@ -54,7 +54,7 @@ pub(crate) async fn run(client: &Client, arguments: &Grants) -> Result<Vec<Compa
         role: Role::Client,
         id: KEY.to_owned(),
     });
-    let path = FsPath::parse(&format!("/gabion-bench/grants-{}", std::process::id()))?;
+    let path = crate::files::own_path("grants")?;
     let (names, operator) = (vec![KEY.to_owned()], client.operator());
     client.create_dir_all(&path).await?;
     let grant = KeyChange::Grant {
@@ -63,35 +63,23 @@ pub(crate) async fn run(client: &Client, arguments: &Grants) -> Result<Vec<Compa
         right: Right::Write,
     };
     operator.change_keys(grant, true).await?;
-    let measured = rounds(client, [&full, &confined], &path, arguments).await;
+    let mut turn = 0;
+    let run = async |side: usize| {
+        turn += 1;
+        let (config, top) = ([&full, &confined][side], path.join(&turn.to_string())?);
+        let (files, names) = (top.join("files")?, top.join("names")?);
+        client.create_dir_all(&names).await?;
+        let mut steps = small::steps(config, &files, &Small::of_count(arguments.count)).await?;
+        let clients = rates::connect_many(config, small::DEFAULT_CLIENTS, small::DEFAULT_SESSIONS).await?;
+        steps.extend(meta::steps(&names, clients, arguments.count).await?);
+        Ok(steps)
+    };
+    let measured = report::interleave(arguments.rounds, run).await;
     client.delete_all(&path).await?;
     operator.change_keys(KeyChange::Withdraw { names, path }, true).await?;
     let [full, confined] = measured?;
     let steps = 0..full[0].len();
     Ok(steps.map(|step| compare(&full, &confined, step)).collect())
-}
-
-/// Returns the steps of every round, for each of `configs`.
-async fn rounds(
-    client: &Client,
-    configs: [&Config; 2],
-    granted: &FsPath,
-    arguments: &Grants,
-) -> Result<[Vec<Vec<Rates>>; 2]> {
-    let mut measured = [Vec::new(), Vec::new()];
-    for round in 0..arguments.rounds {
-        // Each key comes first in every other round, because the namespace grows from one to the next.
-        for side in [round % 2, 1 - round % 2] {
-            let top = granted.join(&format!("{round}-{side}"))?;
-            let (files, names) = (top.join("files")?, top.join("names")?);
-            client.create_dir_all(&names).await?;
-            let mut steps = small::steps(configs[side], &files, &Small::of_count(arguments.count)).await?;
-            let clients = rates::connect_many(configs[side], small::DEFAULT_CLIENTS, small::DEFAULT_SESSIONS).await?;
-            steps.extend(meta::steps(&names, clients, arguments.count).await?);
-            measured[side].push(steps);
-        }
-    }
-    Ok(measured)
 }
 
 fn compare(full: &[Vec<Rates>], confined: &[Vec<Rates>], step: usize) -> Comparison {
@@ -108,11 +96,8 @@ fn compare(full: &[Vec<Rates>], confined: &[Vec<Rates>], step: usize) -> Compari
     }
 }
 
-/// Returns the comparisons as text in `format`.
-pub(crate) fn show(format: Format, steps: &[Comparison]) -> String {
-    if format != Format::Table {
-        return report::json(&steps);
-    }
+/// Returns the comparisons as a table.
+pub(crate) fn table(steps: &[Comparison]) -> String {
     Columns::of(steps)
         .words("what", |step| &step.what)
         .rounded("full key, per second", 0, |step| step.full_per_second)

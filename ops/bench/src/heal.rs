@@ -6,19 +6,18 @@
 //! held back by maintenance, because fewer servers are slower by themselves.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use anyhow::{Context, Result, ensure};
-use gabion_client::terminal::{Columns, Format};
+use anyhow::{Result, ensure};
+use gabion_client::terminal::Columns;
 use gabion_client::{Client, CreateOptions, FsPath};
-use gabion_protocol::ServerId;
 use gabion_protocol::config::Size;
-use gabion_protocol::messages::master::{AdminStateChange, ChunkProblem, Health, ServerInfo};
 
 use crate::beside::{self, Load, LoadArguments};
-use crate::failover::healthy;
+use crate::faults::{self, Victim};
+use crate::files::in_directory;
 use crate::nodes::Nodes;
-use crate::report::{self, mib};
+use crate::report::mib;
 use crate::{data, roofline};
 
 /// What is measured.
@@ -44,7 +43,7 @@ pub(crate) struct RepairResult {
     /// MiB a second of a plain copy of files on the same disk, each synced, from a source that is not in the page cache.
     copy_mib_per_second: f64,
     /// The repair without clients, then the one beside clients.
-    pub(crate) phases: Vec<Phase>,
+    pub(crate) phases: [Phase; 2],
     /// What the clients measured.
     clients: Vec<beside::Clients>,
 }
@@ -64,14 +63,8 @@ pub(crate) struct Phase {
     pub(crate) ratio: f64,
 }
 
-/// Pause between two checks of the repair's progress.
-const LOOK: Duration = Duration::from_millis(50);
 /// The phase with which the others are compared.
 const HELD_BACK: &str = "replicas are held back";
-/// Duration of the maintenance: longer than the phase that it lasts for.
-pub(crate) const MAINTENANCE: Duration = Duration::from_secs(3600);
-/// Longest wait for any of the expected states.
-const TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// Stores a file, kills a server and measures the repair, twice, and removes the file.
 pub(crate) async fn run(client: &Client, arguments: &RepairArguments, script: &Path) -> Result<RepairResult> {
@@ -83,13 +76,10 @@ pub(crate) async fn run(client: &Client, arguments: &RepairArguments, script: &P
     ensure!(
         servers > 3,
         "this benchmark needs at least four chunkservers, so that a spare one can receive the new replicas; try \
-         --local \
-         3x4"
+         --local 3x4"
     );
-    let top = FsPath::parse(&format!("/gabion-bench/heal-{}", std::process::id()))?;
-    let healed = measure(client, arguments, &top, script).await;
-    client.delete_all(&top).await?;
-    healed
+    let work = async |top: &FsPath| measure(client, arguments, top, script).await;
+    in_directory(client, "heal", work).await
 }
 
 async fn measure(client: &Client, arguments: &RepairArguments, top: &FsPath, script: &Path) -> Result<RepairResult> {
@@ -103,17 +93,16 @@ async fn measure(client: &Client, arguments: &RepairArguments, top: &FsPath, scr
     data::upload(client, &source, &path, options).await?;
     let nodes = Nodes::new(&arguments.cluster, script);
     let copied = plain_copy(&source, scratch.path(), arguments.size.0)?;
-    let mut phases = vec![heal(client, &nodes, &path, None, copied).await?];
-    wait_for_surplus_removed(client, &path).await?;
+    let idle = heal(client, &nodes, &path, None, copied).await?;
+    faults::without_surplus(client, &path, arguments.replicas.into()).await?;
     let mut load = Load::begin(client, &arguments.beside, top, &path, arguments.size.0).await?;
     load.wait().await;
     load.run_phase("all servers are there").await;
     let busy = heal(client, &nodes, &path, Some(&mut load), copied).await;
     let clients = load.end(HELD_BACK).await?;
-    phases.push(busy?);
     Ok(RepairResult {
         copy_mib_per_second: copied,
-        phases,
+        phases: [idle, busy?],
         clients,
     })
 }
@@ -138,43 +127,28 @@ fn plain_copy(source: &Path, to: &Path, bytes: u64) -> Result<f64> {
 /// Kills the server with most of the file's bytes, waits until all its replicas were made again, and restarts it.
 async fn heal(client: &Client, nodes: &Nodes, path: &FsPath, mut load: Option<&mut Load>, plain: f64) -> Result<Phase> {
     let what = load.as_ref().map_or("nobody else", |_| "beside clients");
-    let operator = client.operator();
-    wait_for_surplus_removed(client, path).await?;
-    let (victim, bytes) = fullest(client, path).await?;
-    let status = operator.status().await?;
-    let server = status.servers.iter().find(|server| server.server == victim);
-    let node = server
-        .context("the chunkserver to kill is not registered with the masters")?
-        .name
-        .clone();
-    let killed;
+    let victim = Victim::fullest(client, nodes, path, true).await?.remove(0);
     if let Some(load) = &mut load {
-        let for_ms = MAINTENANCE.as_millis() as u64;
-        let hold_back = AdminStateChange::Maintain { for_ms };
-        // A server that does not run must not be left in maintenance.
-        nodes.pid(&node)?;
-        operator.set_admin_state(victim, hold_back).await?;
-        nodes.kill(&node)?;
-        wait(async || is_lost(client, victim).await).await?;
+        victim.kill_in_maintenance().await?;
+        victim.until_lost().await?;
         load.run_phase(HELD_BACK).await;
-        killed = Instant::now();
-        operator.set_admin_state(victim, AdminStateChange::Serve).await?;
-    } else {
-        killed = Instant::now();
-        nodes.kill(&node)?;
     }
-    wait(async || Ok(operator.replicas_in_progress().await? > 0)).await?;
-    let first = Instant::now();
+    let (killed, bytes) = (Instant::now(), victim.bytes);
+    match load {
+        Some(_) => victim.end_maintenance().await?,
+        None => nodes.kill(&victim.name)?,
+    }
+    let first = faults::repair_begun(client).await?;
     if let Some(load) = &mut load {
         load.enter("replicas are made");
     }
-    wait(async || Ok(operator.replicas_in_progress().await? == 0 && all_there(client).await?)).await?;
+    faults::repair_ended(client).await?;
     let healing_seconds = first.elapsed().as_secs_f64();
     if let Some(load) = load {
         load.run_phase("no replicas are left to make").await;
     }
-    nodes.start(&node).await??;
-    healthy(client).await?;
+    nodes.start(&victim.name).await??;
+    faults::healthy(client).await?;
     let mib_per_second = mib(bytes) / healing_seconds;
     Ok(Phase {
         what: what.to_owned(),
@@ -186,65 +160,8 @@ async fn heal(client: &Client, nodes: &Nodes, path: &FsPath, mut load: Option<&m
     })
 }
 
-/// Returns whether the masters count `server` as lost.
-pub(crate) async fn is_lost(client: &Client, server: ServerId) -> Result<bool> {
-    let status = client.operator().status().await?;
-    let is = |of: &ServerInfo| of.server == server && of.health == Health::Lost;
-    Ok(status.servers.iter().any(is))
-}
-
-/// Returns whether no chunk has fewer replicas than wanted.
-pub(crate) async fn all_there(client: &Client) -> Result<bool> {
-    let mut after = None;
-    loop {
-        let (under, more) = client.operator().unhealthy_chunks(ChunkProblem::Under, after).await?;
-        if !under.is_empty() || more.is_none() {
-            return Ok(under.is_empty());
-        }
-        after = more;
-    }
-}
-
-pub(crate) async fn wait(is_so: impl AsyncFn() -> Result<bool>) -> Result<()> {
-    let deadline = Instant::now() + TIMEOUT;
-    while !is_so().await? {
-        ensure!(
-            Instant::now() < deadline,
-            "timed out after 30 minutes waiting for the cluster"
-        );
-        tokio::time::sleep(LOOK).await;
-    }
-    Ok(())
-}
-
-/// Waits until no chunk of the file has more replicas than it needs, as it has after a server returned with its own.
-async fn wait_for_surplus_removed(client: &Client, path: &FsPath) -> Result<()> {
-    wait(async || {
-        let (entry, extents) = client.locate(path).await?;
-        let wanted = usize::from(entry.replicas);
-        Ok(extents.iter().all(|extent| extent.replicas.len() == wanted))
-    })
-    .await
-}
-
-/// Returns the server that holds most of the file's bytes, and how many.
-async fn fullest(client: &Client, path: &FsPath) -> Result<(ServerId, u64)> {
-    let (_, extents) = client.locate(path).await?;
-    let mut held = std::collections::BTreeMap::<ServerId, u64>::new();
-    for extent in &extents {
-        for replica in &extent.replicas {
-            *held.entry(replica.server).or_default() += extent.chunk_length;
-        }
-    }
-    let fullest = held.into_iter().max_by_key(|(_, bytes)| *bytes);
-    fullest.context("the file has no chunks")
-}
-
-/// Returns the results as text in `format`.
-pub(crate) fn show(format: Format, healed: &RepairResult) -> String {
-    if format != Format::Table {
-        return report::json(healed);
-    }
+/// Returns the results as a table.
+pub(crate) fn table(healed: &RepairResult) -> String {
     let phases = Columns::of(&healed.phases)
         .words("healing", |phase| &phase.what)
         .rounded("MiB", 0, |phase| mib(phase.bytes))

@@ -23,6 +23,9 @@
 //! | [`erasure`] | erasure-coded files, compared with replicated ones |
 //! | [`local`] | a temporary cluster for one measurement |
 //! | [`nodes`] | finding, killing and starting the processes of a cluster |
+//! | [`faults`] | killing a chunkserver, and waiting for the cluster to recover |
+//! | [`files`] | the directories and files that the benchmarks create in the cluster |
+//! | [`wait`] | polling with a time limit |
 //! | [`rates`] | many clients at once, each operation timed |
 //! | [`failover`] | stalls of a writer and a reader while processes are killed, stopped or cut off |
 //! | [`goals`] | all measurements with an expected figure, in one table |
@@ -34,6 +37,8 @@ mod beside;
 mod data;
 mod erasure;
 mod failover;
+mod faults;
+mod files;
 mod fill;
 mod fleet;
 mod goals;
@@ -52,6 +57,7 @@ mod roofline;
 mod s3;
 mod small;
 mod tls;
+mod wait;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -63,7 +69,8 @@ use gabion_client::terminal::{Columns, Format};
 use gabion_client::{Client, Config};
 use gabion_protocol::output::note;
 
-use crate::report::mib;
+use crate::failover::Fault;
+use crate::report::{Output, mib, throughput};
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -196,16 +203,6 @@ Examples:
     Usage(UsageArguments),
 }
 
-impl Benchmark {
-    /// Returns which addresses the nodes of a temporary cluster need for this measurement.
-    fn hosts(&self) -> local::Hosts {
-        match self {
-            Self::Failover(failover) if failover.fault == failover::Fault::Cut => local::Hosts::Own,
-            _ => local::Hosts::Shared,
-        }
-    }
-}
-
 #[derive(Debug, Clone, Args)]
 struct UsageArguments {
     /// The directory of a cluster created by ops/cluster or gabion-local
@@ -253,7 +250,8 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
         match arguments.local {
             // With `all` and `fleet`, each measurement makes a cluster for itself.
             Some(shape) if !matches!(arguments.what, Benchmark::All(_) | Benchmark::Fleet(_)) => {
-                local::run(shape, arguments.what.hosts(), &arguments.script).await
+                let cuts = matches!(&arguments.what, Benchmark::Failover(faults) if faults.fault == Fault::Cut);
+                local::run(shape, cuts, &arguments.script).await
             }
             _ => measure(arguments).await.map(|()| ExitCode::SUCCESS),
         }
@@ -276,45 +274,39 @@ fn failed(error: &anyhow::Error) -> ExitCode {
 }
 
 async fn measure(arguments: &Arguments) -> Result<()> {
-    let (format, script) = (arguments.format, &arguments.script);
+    let (output, script) = (Output(arguments.format), &arguments.script);
+    let shape = arguments.local.unwrap_or_default();
+    // Only the benchmarks that need a cluster await this.
+    let client = connect();
     let text = match &arguments.what {
-        Benchmark::All(all) => goals::run(format, all, arguments.local.unwrap_or_default(), script).await?,
-        Benchmark::Roofline(sizes) => report::throughput(format, &data::roofline(sizes).await?),
-        Benchmark::Write(sizes) => report::throughput(format, &data::write(&connect().await?, sizes).await?),
-        Benchmark::Read(sizes) => report::throughput(format, &data::read(&connect().await?, sizes).await?),
-        Benchmark::InFlight(sizes) => report::throughput(format, &in_flight(sizes).await?),
-        Benchmark::Small(small) => rates::show(format, &small::run(&connect().await?, small).await?),
-        Benchmark::Append(append) => rates::show(format, &append::run(&connect().await?, append).await?),
-        Benchmark::Meta(meta) => rates::show(format, &meta::run(&connect().await?, meta).await?),
-        Benchmark::Mount(sizes) => mount::show(format, &mount::run(&connect().await?, sizes).await?),
-        Benchmark::S3(objects) => s3::show(format, &s3::run(&connect().await?, objects).await?),
-        Benchmark::Random(random) => report::throughput(format, &random::run(&connect().await?, random).await?),
-        Benchmark::Failover(faults) => failover::show(format, &failover::run(connect().await?, faults, script).await?),
-        Benchmark::Fill(files) => fill::show(format, &fill::run(&connect().await?, files, script).await?),
-        Benchmark::Heal(sizes) => heal::show(format, &heal::run(&connect().await?, sizes, script).await?),
-        Benchmark::Erasure(files) => erasure::show(format, &erasure::run(&connect().await?, files, script).await?),
-        Benchmark::Reclaim(tree) => reclaim::show(format, &reclaim::run(&connect().await?, tree).await?),
-        Benchmark::Tls(work) => report::throughput(format, &tls::run(&connect().await?, work).await?),
-        Benchmark::Grants(work) => grants::show(format, &grants::run(&connect().await?, work).await?),
-        Benchmark::Fleet(options) => fleet::show(format, &Box::pin(fleet::run(options)).await?),
-        Benchmark::Usage(usage) => show_usage(format, &watch(usage).await?),
+        Benchmark::All(all) => output.show(goals::table, &goals::run(all, shape, script).await),
+        Benchmark::Roofline(sizes) => output.show(throughput, &data::roofline(sizes).await?),
+        Benchmark::Write(sizes) => output.show(throughput, &data::write(&client.await?, sizes).await?),
+        Benchmark::Read(sizes) => output.show(throughput, &data::read(&client.await?, sizes).await?),
+        Benchmark::InFlight(sizes) => output.show(throughput, &data::in_flight(&client.await?, sizes).await?),
+        Benchmark::Small(small) => output.show(rates::table, &small::run(&client.await?, small).await?),
+        Benchmark::Append(append) => output.show(rates::table, &append::run(&client.await?, append).await?),
+        Benchmark::Meta(meta) => output.show(rates::table, &meta::run(&client.await?, meta).await?),
+        Benchmark::Mount(sizes) => output.show(mount::table, &mount::run(&client.await?, sizes).await?),
+        Benchmark::S3(objects) => output.show(s3::table, &s3::run(&client.await?, objects).await?),
+        Benchmark::Random(random) => output.show(throughput, &random::run(&client.await?, random).await?),
+        Benchmark::Failover(faults) => {
+            output.show(failover::table, &failover::run(&client.await?, faults, script).await?)
+        }
+        Benchmark::Fill(files) => output.show(fill::table, &fill::run(&client.await?, files, script).await?),
+        Benchmark::Heal(sizes) => output.show(heal::table, &heal::run(&client.await?, sizes, script).await?),
+        Benchmark::Erasure(files) => output.show(erasure::table, &erasure::run(&client.await?, files, script).await?),
+        Benchmark::Reclaim(tree) => output.show(reclaim::table, &reclaim::run(&client.await?, tree).await?),
+        Benchmark::Tls(work) => output.show(throughput, &tls::run(&client.await?, work).await?),
+        Benchmark::Grants(work) => output.show(grants::table, &grants::run(&client.await?, work).await?),
+        Benchmark::Fleet(options) => output.show(fleet::table, &Box::pin(fleet::run(options)).await?),
+        Benchmark::Usage(usage) => output.show(usage_table, &watch(usage).await?),
     };
     gabion_protocol::output::data(&text).map_err(|_| anyhow::anyhow!("cannot write the report"))
 }
 
 async fn connect() -> Result<Client> {
     Ok(Client::connect(Config::discover()?).await?)
-}
-
-/// Compares clients that differ only in how many reads of one download they have in flight.
-async fn in_flight(sizes: &data::Sizes) -> Result<Vec<report::Row>> {
-    let mut clients = Vec::new();
-    for reads in [1, 2, 4, 8, 16] {
-        let mut config = Config::discover()?;
-        config.reads_in_flight = reads;
-        clients.push((format!("{reads} in flight"), Client::connect(config).await?));
-    }
-    data::compare_downloads(&clients, sizes).await
 }
 
 /// The use of CPU and memory by one process over a period.
@@ -342,10 +334,7 @@ async fn watch(arguments: &UsageArguments) -> Result<Vec<Watched>> {
         .collect())
 }
 
-fn show_usage(format: Format, watched: &[Watched]) -> String {
-    if format != Format::Table {
-        return report::json(&watched);
-    }
+fn usage_table(watched: &[Watched]) -> String {
     Columns::of(watched)
         .words("node", |process| &process.node)
         .numbers("cpu", |process| format!("{:.1} %", process.cpu_percent))

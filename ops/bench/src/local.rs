@@ -12,6 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use gabion_protocol::output::note;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
+use tokio::process::ChildStdout;
 
 use crate::nodes::Nodes;
 
@@ -60,27 +61,19 @@ impl std::str::FromStr for Shape {
     }
 }
 
-/// The addresses that the nodes of a temporary cluster have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Hosts {
-    /// All nodes share one address, as most measurements want it.
-    Shared,
-    /// Each node has an address of its own, so that its packets can be dropped.
-    Own,
-}
-
 /// Makes a cluster, runs the rest of the command line against it in a child process, and returns the child's exit code.
-pub(crate) async fn run(shape: Shape, hosts: Hosts, script: &Path) -> Result<ExitCode> {
+/// With `own_addresses`, each node has an address of its own, so that its packets can be dropped.
+pub(crate) async fn run(shape: Shape, own_addresses: bool, script: &Path) -> Result<ExitCode> {
     let dir = std::env::current_dir()?.join(format!("gabion-bench-cluster-{}", std::process::id()));
     let nodes = Nodes::new(&dir, script);
-    if hosts == Hosts::Own && nodes.is_gabion_local() {
+    if own_addresses && nodes.is_gabion_local() {
         bail!(
             "gabion-local cannot cut nodes off from the network; run this benchmark in a source checkout, or pass the \
              path of ops/cluster with --script"
         );
     }
     let cluster = Local(nodes);
-    cluster.up(shape, hosts)?;
+    cluster.up(shape, own_addresses)?;
     // The output of `ops/cluster env` is quoted for a shell, so a shell must evaluate it.
     let mut command = Command::new("bash");
     command
@@ -104,27 +97,22 @@ impl Measurement {
         Ok(Self(started.context("cannot start the benchmark process")?))
     }
 
+    fn output(&mut self) -> Result<&mut ChildStdout> {
+        let output = self.0.stdout.as_mut();
+        output.context("the output of the benchmark process was not captured")
+    }
+
     /// Returns all that the process writes to its piped standard output.
     pub(crate) async fn said(&mut self) -> Result<String> {
         let mut said = String::new();
-        let mut output = self
-            .0
-            .stdout
-            .take()
-            .context("the output of the benchmark process was not captured")?;
-        output.read_to_string(&mut said).await?;
+        self.output()?.read_to_string(&mut said).await?;
         Ok(said)
     }
 
     /// Returns the first line of its piped standard output, which stays open. What came together with the line is lost.
     pub(crate) async fn first_line(&mut self) -> Result<String> {
         let mut line = String::new();
-        let output = self
-            .0
-            .stdout
-            .as_mut()
-            .context("the output of the benchmark process was not captured")?;
-        BufReader::new(output).read_line(&mut line).await?;
+        BufReader::new(self.output()?).read_line(&mut line).await?;
         Ok(line)
     }
 
@@ -161,12 +149,12 @@ impl Local {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    fn up(&self, shape: Shape, hosts: Hosts) -> Result<()> {
+    fn up(&self, shape: Shape, own_addresses: bool) -> Result<()> {
         let (masters, chunkservers) = (shape.masters.to_string(), shape.chunkservers.to_string());
         let port = free_base_port()?.to_string();
         let mut words = vec!["up", "--masters", &masters, "--chunkservers", &chunkservers];
         words.extend(["--base-port", &port]);
-        words.extend((hosts == Hosts::Own).then_some("--hosts"));
+        words.extend(own_addresses.then_some("--hosts"));
         self.script(&words)?;
         Ok(())
     }

@@ -10,7 +10,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use gabion_client::{Client, Config, CreateOptions, FsPath};
 
-use crate::fill::directory;
+use crate::files::{directory, in_directory};
 use crate::rates::{self, Rates};
 
 /// What is measured.
@@ -39,17 +39,9 @@ pub(crate) async fn run(client: &Client, arguments: &Meta) -> Result<Vec<Rates>>
     let mut all = vec![fdatasync(&arguments.dir)?];
     for clients in &arguments.clients {
         ensure!(*clients > 0, "--clients must be at least 1");
-        let count = if *clients == 1 {
-            arguments.count / 10
-        } else {
-            arguments.count
-        };
-        let top = FsPath::parse(&format!("/gabion-bench/meta-{}-{clients}", std::process::id()))?;
-        client.create_dir_all(&top).await?;
+        let count = arguments.count / if *clients == 1 { 10 } else { 1 };
         let clients = rates::connect_many(&Config::discover()?, *clients, arguments.sessions).await?;
-        let steps = steps(&top, clients, count).await;
-        client.delete_all(&top).await?;
-        all.extend(steps?);
+        all.extend(in_directory(client, "meta", async |top| steps(top, clients, count).await).await?);
     }
     Ok(all)
 }
@@ -70,12 +62,8 @@ pub(crate) fn fdatasync(dir: &Path) -> Result<Rates> {
             file.sync_data()?;
             millis.push(at.elapsed().as_secs_f64() * 1000.0);
         }
-        anyhow::Ok(Rates::new(
-            "fdatasync of 4 KiB",
-            1,
-            began.elapsed().as_secs_f64(),
-            &millis,
-        ))
+        let seconds = began.elapsed().as_secs_f64();
+        anyhow::Ok(Rates::new("fdatasync of 4 KiB", 1, seconds, &millis))
     })();
     std::fs::remove_file(&path)?;
     timed
@@ -115,7 +103,7 @@ enum Step {
 
 impl Step {
     /// Carries out operation `number` of this step below `top`. Fails as the client's call does.
-    async fn run(self, client: Client, top: FsPath, number: u64) -> Result<(), gabion_client::Error> {
+    async fn run(self, client: Client, top: FsPath, number: u64) -> Result<()> {
         let file = |name: &str| directory(&top, number / u64::from(PAGE)).join(&format!("{name}{number:08}"));
         match self {
             Self::Create => drop(client.create_empty(&file("f")?, CreateOptions::default()).await?),

@@ -18,7 +18,8 @@ use gabion_protocol::config::Size;
 
 use crate::data;
 use crate::machine;
-use crate::report::{Row, rotation};
+use crate::rates::share;
+use crate::report::{Row, interleave};
 use crate::roofline::{Crc, send_range};
 
 /// The roofline copies ranges up to this length, as a chunkserver does.
@@ -63,7 +64,7 @@ pub(crate) async fn run(client: &Client, arguments: &Random) -> Result<Vec<Row>>
     );
     let scratch = data::Scratch::new(&arguments.dir)?;
     let source = scratch.make_source(size)?;
-    let path = FsPath::parse(&format!("/gabion-bench/random-{}", std::process::id()))?;
+    let path = crate::files::own_path("random")?;
     data::upload(client, &source, &path, data::with_parents()).await?;
     let rows = rounds(client, arguments, &source, &path).await;
     client.delete(&path).await?;
@@ -77,13 +78,11 @@ async fn rounds(client: &Client, arguments: &Random, source: &Path, path: &FsPat
     while whole.next().await?.is_some() {}
     machine::warm(source)?;
     let offsets: Arc<[u64]> = offsets(arguments).into();
-    let (mut bare, mut ours) = (Vec::new(), Vec::new());
-    for turn in (0..arguments.rounds).flat_map(|round| rotation(round, 2)) {
-        match turn {
-            0 => bare.push(roofline(source, &offsets, arguments)?),
-            _ => ours.push(gabion(&file, &offsets, arguments).await?),
-        }
-    }
+    let run = async |turn| match turn {
+        0 => roofline(source, &offsets, arguments),
+        _ => gabion(&file, &offsets, arguments).await,
+    };
+    let [bare, ours] = interleave(arguments.rounds, run).await?;
     let total = arguments.range.0 * arguments.count as u64;
     let bare = Row::new("sendfile + loopback TCP +crc", total, bare, None);
     let ours = Row::new("gabion range reads, verified", total, ours, Some(&bare));
@@ -154,24 +153,16 @@ fn ask(mut socket: TcpStream, next: &AtomicUsize, offsets: &[u64], range: usize)
 }
 
 async fn gabion(file: &FileReader, offsets: &Arc<[u64]>, arguments: &Random) -> Result<f64> {
-    let (range, next) = (arguments.range.0, Arc::new(AtomicUsize::new(0)));
+    let (range, offsets) = (arguments.range.0, Arc::clone(offsets));
+    let read = move |file: FileReader, number: u64| {
+        let offset = offsets[number as usize];
+        async move {
+            let length = file.read_at(offset, range).await?.len() as u64;
+            ensure!(length == range, "a read returned fewer bytes than requested");
+            Ok(file)
+        }
+    };
     let began = Instant::now();
-    let mut readers = tokio::task::JoinSet::new();
-    for _ in 0..arguments.in_flight {
-        let (file, offsets, next) = (file.clone(), Arc::clone(offsets), Arc::clone(&next));
-        readers.spawn(async move {
-            while let Some(offset) = offsets.get(next.fetch_add(1, Ordering::Relaxed)) {
-                let bytes = file.read_at(*offset, range).await?;
-                ensure!(
-                    bytes.len() as u64 == range,
-                    "a read returned fewer bytes than requested"
-                );
-            }
-            Ok(())
-        });
-    }
-    while let Some(reader) = readers.join_next().await {
-        reader??;
-    }
+    share(vec![file.clone(); arguments.in_flight], arguments.count as u64, read).await?;
     Ok(began.elapsed().as_secs_f64())
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use anyhow::{Context, Result};
-use gabion_client::terminal::{Columns, Format};
+use anyhow::Result;
+use gabion_client::terminal::Columns;
 use gabion_client::{Client, Config};
 
 use crate::report;
@@ -68,38 +68,56 @@ pub(crate) async fn drive<C, F, Fut>(what: &str, clients: &[C], count: u64, oper
 where
     C: Clone + Send + 'static,
     F: Fn(C, u64) -> Fut + Send + Sync + 'static,
-    Fut: Future<Output = Result<(), gabion_client::Error>> + Send,
+    Fut: Future<Output = Result<()>> + Send + 'static,
 {
-    let (next, operation) = (Arc::new(AtomicU64::new(0)), Arc::new(operation));
+    let timed = move |(client, mut millis): (C, Vec<f64>), number: u64| {
+        let (began, running) = (Instant::now(), operation(client.clone(), number));
+        async move {
+            running.await?;
+            millis.push(began.elapsed().as_secs_f64() * 1000.0);
+            Ok((client, millis))
+        }
+    };
+    let workers = clients.iter().map(|client| (client.clone(), Vec::new())).collect();
     let began = Instant::now();
-    let mut workers = tokio::task::JoinSet::new();
-    for client in clients {
-        let (client, next, operation) = (client.clone(), Arc::clone(&next), Arc::clone(&operation));
-        workers.spawn(async move {
-            let mut millis = Vec::new();
-            loop {
-                let number = next.fetch_add(1, Ordering::Relaxed);
-                if number >= count {
-                    return Ok::<_, gabion_client::Error>(millis);
-                }
-                let at = Instant::now();
-                operation(client.clone(), number).await?;
-                millis.push(at.elapsed().as_secs_f64() * 1000.0);
-            }
-        });
-    }
-    let mut millis = Vec::new();
-    while let Some(worker) = workers.join_next().await {
-        millis.extend(worker.context("a client panicked")??);
-    }
+    let workers = share(workers, count, timed).await?;
+    let millis: Vec<_> = workers.into_iter().flat_map(|(_, millis)| millis).collect();
     Ok(Rates::new(what, clients.len(), began.elapsed().as_secs_f64(), &millis))
 }
 
-/// Returns the steps as text in `format`.
-pub(crate) fn show(format: Format, rates: &[Rates]) -> String {
-    if format != Format::Table {
-        return report::json(&rates);
+/// Runs `operation` for every number below `count`, shared among `workers`, and returns the workers. An operation takes a worker
+/// and gives it back. The first failure ends all.
+pub(crate) async fn share<W, F>(
+    workers: Vec<W>,
+    count: u64,
+    operation: impl Fn(W, u64) -> F + Send + Sync + 'static,
+) -> Result<Vec<W>>
+where
+    W: Send + 'static,
+    F: Future<Output = Result<W>> + Send,
+{
+    let shared = Arc::new((AtomicU64::new(0), operation));
+    let mut tasks = tokio::task::JoinSet::new();
+    for mut worker in workers {
+        let shared = Arc::clone(&shared);
+        tasks.spawn(async move {
+            loop {
+                match shared.0.fetch_add(1, Ordering::Relaxed) {
+                    number if number < count => worker = shared.1(worker, number).await?,
+                    _ => return anyhow::Ok(worker),
+                }
+            }
+        });
     }
+    let mut workers = Vec::new();
+    while let Some(ended) = tasks.join_next().await {
+        workers.push(ended??);
+    }
+    Ok(workers)
+}
+
+/// Returns the steps as a table.
+pub(crate) fn table(rates: &[Rates]) -> String {
     Columns::of(rates)
         .words("what", |step| &step.what)
         .numbers("clients", |step| step.clients)

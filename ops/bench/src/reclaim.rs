@@ -7,12 +7,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use gabion_client::terminal::{Columns, Format};
+use gabion_client::terminal::Columns;
 use gabion_client::{Client, Config, FsPath};
 
 use crate::beside::{self, Load, LoadArguments, READ_BYTES_MAX};
-use crate::failover::put;
-use crate::report;
+use crate::files::{self, in_directory};
 use crate::{data, rates};
 
 /// What is measured.
@@ -34,14 +33,15 @@ pub(crate) struct Reclaimed {
     files: u64,
     /// Milliseconds until the removal was answered.
     pub(crate) answer_ms: f64,
-    steps: Vec<Step>,
+    steps: [Step; 2],
     clients: Vec<beside::Clients>,
 }
 
 impl Reclaimed {
     /// Returns the seconds from the answer to the removal until the last step had ended.
-    pub(crate) fn seconds_until_free(&self) -> Option<f64> {
-        self.steps.last().map(|step| step.after_seconds + step.seconds)
+    pub(crate) fn seconds_until_free(&self) -> f64 {
+        let [_, last] = &self.steps;
+        last.after_seconds + last.seconds
     }
 }
 
@@ -56,7 +56,6 @@ struct Step {
 }
 
 const FILE_BYTES: u64 = 4 << 10;
-const PER_DIRECTORY: u64 = 1000;
 const FILES_MIN: u64 = 1000;
 /// Pause between two readings of the counts, which are half a second old themselves.
 const LOOK: Duration = Duration::from_millis(250);
@@ -78,10 +77,7 @@ pub(crate) async fn run(client: &Client, arguments: &Reclaim) -> Result<Reclaime
         "--files must be at least {FILES_MIN}; with fewer files, the clients' background writes would distort the \
          measurement"
     );
-    let top = FsPath::parse(&format!("/gabion-bench/reclaim-{}", std::process::id()))?;
-    let reclaimed = measure(client, arguments, &top).await;
-    client.delete_all(&top).await?;
-    reclaimed
+    in_directory(client, "reclaim", async |top| measure(client, arguments, top).await).await
 }
 
 async fn measure(client: &Client, arguments: &Reclaim, top: &FsPath) -> Result<Reclaimed> {
@@ -93,7 +89,9 @@ async fn measure(client: &Client, arguments: &Reclaim, top: &FsPath) -> Result<R
     }
     file.finish().await?;
     let before = held(client).await?;
-    store(client, arguments, &tree).await?;
+    let writers = rates::connect_many(&Config::discover()?, arguments.clients, 4).await?;
+    files::put_many("put", &writers, &tree, arguments.files, FILE_BYTES).await?;
+    drop(writers);
     let mut load = Load::begin(client, &arguments.beside, top, &read, READ_BYTES_MAX).await?;
     load.wait().await;
     load.enter("nothing is removed");
@@ -109,25 +107,9 @@ async fn measure(client: &Client, arguments: &Reclaim, top: &FsPath) -> Result<R
     Ok(Reclaimed {
         files: arguments.files,
         answer_ms: (answered - began).as_secs_f64() * 1000.0,
-        steps: vec![chunks, replicas],
+        steps: [chunks, replicas],
         clients: load.end("nothing is removed").await?,
     })
-}
-
-async fn store(client: &Client, arguments: &Reclaim, tree: &FsPath) -> Result<()> {
-    let clients = rates::connect_many(&Config::discover()?, arguments.clients, 4).await?;
-    let directory = |number: u64| tree.join(&format!("{:03}", number / PER_DIRECTORY));
-    for number in (0..arguments.files).step_by(PER_DIRECTORY as usize) {
-        client.create_dir_all(&directory(number)?).await?;
-    }
-    let (tree, content) = (tree.clone(), vec![3; FILE_BYTES as usize]);
-    let stored = rates::drive("put", &clients, arguments.files, move |client, number| {
-        let directory = tree.join(&format!("{:03}", number / PER_DIRECTORY));
-        let path = directory.and_then(|directory| directory.join(&number.to_string()));
-        let content = content.clone();
-        async move { put(&client, &path.expect("digits are a name"), &content).await }
-    });
-    stored.await.map(drop)
 }
 
 /// What a step counts, and how many there were before the tree was stored.
@@ -176,11 +158,8 @@ async fn watch(client: &Client, load: &mut Load, of: Of, files: u64, answered: I
     }
 }
 
-/// Returns the results as text in `format`.
-pub(crate) fn show(format: Format, reclaimed: &Reclaimed) -> String {
-    if format != Format::Table {
-        return report::json(reclaimed);
-    }
+/// Returns the results as a table.
+pub(crate) fn table(reclaimed: &Reclaimed) -> String {
     let steps = Columns::of(&reclaimed.steps)
         .words("reclaimed", |step| &step.what)
         .rounded("start delay s", 1, |step| step.after_seconds)

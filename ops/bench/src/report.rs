@@ -53,6 +53,18 @@ pub(crate) fn rotation(round: usize, count: usize) -> impl Iterator<Item = usize
     (0..count).map(move |turn| (turn + round) % count)
 }
 
+/// Calls `run` for each of `N` competitors in every round, in [`rotation`]. Returns the results of each competitor.
+pub(crate) async fn interleave<const N: usize, T>(
+    rounds: usize,
+    mut run: impl AsyncFnMut(usize) -> Result<T>,
+) -> Result<[Vec<T>; N]> {
+    let mut results = [const { Vec::new() }; N];
+    for competitor in (0..rounds).flat_map(|round| rotation(round, N)) {
+        results[competitor].push(Box::pin(run(competitor)).await?);
+    }
+    Ok(results)
+}
+
 impl Row {
     /// Returns the row of a step whose rounds took `seconds`, compared with the same rounds of `base`, if given.
     pub(crate) fn new(what: impl Into<String>, bytes: u64, seconds: Vec<f64>, base: Option<&Self>) -> Self {
@@ -96,11 +108,8 @@ pub(crate) fn percentile(values: &[f64], share: f64) -> f64 {
     below + (above - below) * at.fract()
 }
 
-/// Returns throughput rows as text in `format`.
-pub(crate) fn throughput(format: Format, rows: &[Row]) -> String {
-    if format != Format::Table {
-        return json(&rows);
-    }
+/// Returns throughput rows as a table.
+pub(crate) fn throughput(rows: &[Row]) -> String {
     let optional = |number: Option<f64>| number.map_or_else(String::new, |number| format!("{number:.2}"));
     Columns::of(rows)
         .words("what", |row| &row.what)
@@ -118,6 +127,19 @@ pub(crate) fn throughput(format: Format, rows: &[Row]) -> String {
 /// Returns `bytes` in MiB.
 pub(crate) fn mib(bytes: u64) -> f64 {
     bytes as f64 / f64::from(1 << 20)
+}
+
+/// The format in which results are printed.
+pub(crate) struct Output(pub(crate) Format);
+
+impl Output {
+    /// Returns `results` as the text of `table`, or as JSON.
+    pub(crate) fn show<T: Serialize + ?Sized>(&self, table: fn(&T) -> String, results: &T) -> String {
+        match self.0 {
+            Format::Table => table(results),
+            _ => json(&results),
+        }
+    }
 }
 
 /// Returns `value` as one JSON document with a schema number.

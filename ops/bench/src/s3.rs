@@ -2,22 +2,23 @@
 //!
 //! All take each step in turn, in every round, and are compared within each round. Bytes come from memory and go nowhere.
 
-mod endpoint;
-mod target;
+pub(crate) mod endpoint;
+pub(crate) mod target;
 
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use gabion_client::terminal::{Columns, Format};
-use gabion_client::{Client, Config, Error, ErrorCode, FsPath};
+use gabion_client::terminal::Columns;
+use gabion_client::{Client, Config, FsPath};
 use gabion_protocol::config::Size;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use hyper::Method;
 
 use self::endpoint::{AccessKey, Bucket, Payload};
 use self::target::{Operation, Target};
+use crate::files::in_directory;
 use crate::local::Measurement;
 use crate::rates::{self, Rates};
 use crate::report::Spread;
@@ -86,21 +87,15 @@ pub(crate) async fn run(client: &Client, arguments: &S3) -> Result<Vec<Row>> {
         (1..=5 << 30).contains(&arguments.size.0),
         "--size must be between 1 byte and 5GiB, the limit for a single request"
     );
-    let top = FsPath::parse(&format!("/gabion-bench/s3-{}", std::process::id()))?;
-    let directory = top.join("native")?;
-    client.create_dir_all(&directory).await?;
-    let rows = compare(&top, &directory, arguments).await;
-    client.delete_all(&top).await?;
-    rows
+    in_directory(client, "s3", async |top| compare(client, top, arguments).await).await
 }
 
-async fn compare(top: &FsPath, directory: &FsPath, arguments: &S3) -> Result<Vec<Row>> {
-    let (clients, name) = (
-        usize::from(arguments.clients),
-        format!("gabion-bench-{}", std::process::id()),
-    );
-    let (_gateway, url, key) = start_gateway(top).await?;
-    let mut buckets = vec![("gateway", Arc::new(Bucket::create(&url, &name, key).await?))];
+async fn compare(client: &Client, top: &FsPath, arguments: &S3) -> Result<Vec<Row>> {
+    let (clients, directory) = (usize::from(arguments.clients), top.join("native")?);
+    client.create_dir(&directory).await?;
+    let name = format!("gabion-bench-{}", std::process::id());
+    let (_gateway, bucket) = start_gateway(top, &name).await?;
+    let mut buckets = vec![("gateway", bucket)];
     if let Some(url) = &arguments.compare {
         let variable =
             |name| std::env::var(name).with_context(|| format!("--compare requires the environment variable {name}"));
@@ -125,39 +120,8 @@ async fn compare(top: &FsPath, directory: &FsPath, arguments: &S3) -> Result<Vec
     Ok(rows)
 }
 
-/// A gateway of its own with one bucket, for small objects. It ends when this is dropped.
-pub(crate) struct SmallObjects {
-    _gateway: Measurement,
-    target: Target,
-    payload: Payload,
-}
-
-impl SmallObjects {
-    /// Starts the gateway on the directory `root`.
-    pub(crate) async fn start(root: &FsPath) -> Result<Self> {
-        let (_gateway, url, key) = start_gateway(root).await?;
-        let target = Target::S3(Arc::new(Bucket::create(&url, "objects", key).await?));
-        let payload = Payload::new(random_bytes(SMALL_BYTES), true);
-        Ok(Self {
-            _gateway,
-            target,
-            payload,
-        })
-    }
-
-    pub(crate) async fn put(&self, key: &str) -> Result<()> {
-        self.target
-            .run(Operation::Put { is_signed: true }, key, self.payload.clone())
-            .await
-    }
-
-    pub(crate) async fn get(&self, key: &str) -> Result<()> {
-        self.target.run(Operation::Get, key, self.payload.clone()).await
-    }
-}
-
-/// Starts the gateway that lies beside this program, and returns it with its URL and key.
-async fn start_gateway(root: &FsPath) -> Result<(Measurement, String, AccessKey)> {
+/// Starts the gateway from this program's directory on `root`, and creates the bucket `name`.
+pub(crate) async fn start_gateway(root: &FsPath, name: &str) -> Result<(Measurement, Arc<Bucket>)> {
     let program = std::env::current_exe()?.with_file_name("gabion-s3");
     let start = |words: &[&str]| {
         let mut command = Command::new(&program);
@@ -175,7 +139,7 @@ async fn start_gateway(root: &FsPath) -> Result<(Measurement, String, AccessKey)
         .trim_end()
         .strip_prefix("S3 endpoint: ")
         .context("the S3 gateway did not start")?;
-    Ok((gateway, url.to_owned(), key))
+    Ok((gateway, Arc::new(Bucket::create(url, name, key).await?)))
 }
 
 /// Returns the steps of a round, which leave no object behind.
@@ -256,23 +220,13 @@ async fn take(step: &Step, targets: &[Target]) -> Result<Rates> {
     };
     let once = move |target: Target, number| {
         let (key, payload) = (format!("object-{number:08}"), payload.clone());
-        async move {
-            let done = target.run(operation, &key, payload).await;
-            done.map_err(|error| {
-                error
-                    .downcast()
-                    .unwrap_or_else(|other| Error::new(ErrorCode::Internal, format!("{other:#}")))
-            })
-        }
+        async move { target.run(operation, &key, payload).await }
     };
     rates::drive("", targets, step.count, once).await
 }
 
-/// Returns the rows as text in `format`.
-pub(crate) fn show(format: Format, rows: &[Row]) -> String {
-    if format != Format::Table {
-        return report::json(&rows);
-    }
+/// Returns the rows as a table.
+pub(crate) fn table(rows: &[Row]) -> String {
     Columns::of(rows)
         .words("what", |row| &row.what)
         .words("through", |row| &row.through)

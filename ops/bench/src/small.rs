@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use gabion_client::{Client, Config, FsPath};
 use gabion_protocol::config::Size;
 
-use crate::fill::{PER_DIRECTORY, directory, file, put};
+use crate::files::{self, file, in_directory};
 use crate::rates::{self, Rates};
 
 /// The default size of a file, bytes.
@@ -53,26 +53,15 @@ pub(crate) async fn run(client: &Client, arguments: &Small) -> Result<Vec<Rates>
         arguments.count > 0 && arguments.clients > 0,
         "--count and --clients must be at least 1"
     );
-    let top = FsPath::parse(&format!("/gabion-bench/small-{}", std::process::id()))?;
-    let steps = steps(&Config::discover()?, &top, arguments).await;
-    client.delete_all(&top).await?;
-    steps
+    let config = Config::discover()?;
+    in_directory(client, "small", async |top| steps(&config, top, arguments).await).await
 }
 
 /// Writes the files below `top` and reads them back, with clients that use `config`.
 pub(crate) async fn steps(config: &Config, top: &FsPath, arguments: &Small) -> Result<Vec<Rates>> {
     let clients = rates::connect_many(config, arguments.clients, arguments.sessions).await?;
-    for number in 0..arguments.count.div_ceil(PER_DIRECTORY) {
-        clients[0].create_dir_all(&directory(top, number)).await?;
-    }
-    let content: std::sync::Arc<[u8]> = (0..arguments.size.0).map(|at| (at % 251) as u8).collect();
     let (in_top, length) = (top.clone(), arguments.size.0);
-    let put = rates::drive("put", &clients, arguments.count, move |client, number| {
-        let (content, path) = (std::sync::Arc::clone(&content), file(&in_top, number));
-        async move { put(&client, &path, &content).await }
-    });
-    let put = put.await?;
-    let in_top = top.clone();
+    let put = files::put_many("put", &clients, top, arguments.count, length).await?;
     let get = rates::drive("get", &clients, arguments.count, move |client, number| {
         let path = file(&in_top, number);
         async move {
@@ -81,6 +70,5 @@ pub(crate) async fn steps(config: &Config, top: &FsPath, arguments: &Small) -> R
             Ok(())
         }
     });
-    let get = get.await?;
-    Ok(vec![put, get])
+    Ok(vec![put, get.await?])
 }

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use gabion_client::{Client, ClientTls, Config, TlsMode};
 
 use crate::data::{Bench, Sizes, Step, row};
-use crate::report::Row;
+use crate::report::{Row, interleave};
 use crate::small::{self, Small};
 
 /// What is measured.
@@ -29,25 +29,17 @@ pub(crate) async fn run(client: &Client, arguments: &Tls) -> Result<Vec<Row>> {
          --local 3x3"
     );
     let bench = Bench::new(&arguments.sizes)?;
-    let mut steps: [[Vec<Step>; MODES.len()]; STEPS.len()] = Default::default();
-    let rounds = async {
-        for round in 0..arguments.sizes.rounds {
-            // Each mode comes first in every other round, because each step leaves garbage for the next.
-            for side in [round % 2, 1 - round % 2] {
-                operator.set_tls_mode(MODES[side], false, true).await?;
-                for (all, step) in steps.iter_mut().zip(measure(&bench, arguments.count).await?) {
-                    all[side].push(step);
-                }
-            }
-        }
-        anyhow::Ok(())
+    let run = async |side: usize| {
+        operator.set_tls_mode(MODES[side], false, true).await?;
+        measure(&bench, arguments.count).await
     };
-    let measured = rounds.await;
+    let measured = interleave(arguments.sizes.rounds, run).await;
     operator.set_tls_mode(TlsMode::Off, false, true).await?;
-    measured?;
+    let modes: [_; 2] = measured?;
     let small = arguments.count * small::DEFAULT_BYTES;
     let named = STEPS.into_iter().zip([bench.total(), bench.total(), small, small]);
-    let rows = named.zip(steps).flat_map(|((name, bytes), [plain, tls])| {
+    let rows = named.enumerate().flat_map(|(step, (name, bytes))| {
+        let [plain, tls] = [0, 1].map(|side| Vec::from_iter(modes[side].iter().map(|round| round[step])));
         let plain = row(&format!("{name}, plain"), bytes, &plain, None);
         let tls = row(&format!("{name}, TLS"), bytes, &tls, Some(&plain));
         [plain, tls]

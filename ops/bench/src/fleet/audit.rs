@@ -10,9 +10,9 @@ use gabion_protocol::{ChunkId, ErrorCode};
 use super::caller::{Caller, unexpected};
 use super::cluster::{Cluster, seconds_until};
 use super::figures::Figures;
-use super::options::DEADLINE;
+use super::options::{DEADLINE, POLL};
 use super::simulator::Simulator;
-use super::writer::share;
+use crate::rates::share;
 
 /// All chunks that have changed in the scenario are compared, and at most this many of the others.
 const UNCHANGED_MAX: usize = 100_000;
@@ -87,16 +87,9 @@ pub(super) async fn warm_up(cluster: &Cluster) -> Result<()> {
 
 /// Waits until every chunk has exactly three replicas, and the masters are making no more.
 pub(super) async fn wait_until_settled(cluster: &Cluster) -> Result<()> {
-    let began = Instant::now();
-    let is_whole = || cluster.simulator.ledger.lock().with_fewer_than(3) == 0;
-    let whole = seconds_until(began, DEADLINE, is_whole).await;
-    whole.context("the masters have not given every chunk three replicas")?;
-    while cluster.operator.replicas_in_progress().await? > 0 || cluster.simulator.ledger.lock().has_surplus() {
-        ensure!(
-            began.elapsed() < DEADLINE,
-            "the masters keep copying or dropping replicas"
-        );
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-    Ok(())
+    let ledger = &cluster.simulator.ledger;
+    let is_whole = async || Ok(ledger.lock().with_fewer_than(3) == 0);
+    POLL.until("every chunk has three replicas", is_whole).await?;
+    let is_idle = async || Ok(cluster.operator.replicas_in_progress().await? == 0 && !ledger.lock().has_surplus());
+    POLL.until("no replicas are copied or dropped", is_idle).await
 }

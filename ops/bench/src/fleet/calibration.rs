@@ -2,16 +2,16 @@
 //! intervals, so this fails when the two drift apart.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::setup::ChunkserverFile;
 
 use super::cluster::{Cluster, Origin};
 use super::figures::Figures;
 use super::masters::{MASTERS, Process};
-use super::options::{DEADLINE, Fleet};
+use super::options::{Fleet, POLL};
 
 /// Number of chunkservers in each of the two clusters.
 const SERVERS: usize = 4;
@@ -33,19 +33,11 @@ pub(super) async fn run(options: &Fleet, work: &Path, figures: &mut Figures) -> 
     let real = Cluster::start(options, &work.join("real"), Origin::Empty(0)).await?;
     let processes = (1..=SERVERS).map(|number| start_chunkserver(&real, number));
     let processes = processes.collect::<Result<Vec<_>>>()?;
-    let began = Instant::now();
-    while real
-        .operator
-        .scrub_status()
-        .await?
-        .iter()
-        .filter_map(|scrub| scrub.age_ms)
-        .count()
-        < SERVERS
-    {
-        ensure!(began.elapsed() < DEADLINE, "the real chunkservers have not started");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    let have_reported = async || {
+        let scrubs = real.operator.scrub_status().await?;
+        Ok(scrubs.iter().filter_map(|scrub| scrub.age_ms).count() >= SERVERS)
+    };
+    POLL.until("the real chunkservers have started", have_reported).await?;
     for period in 1..=PERIODS_MAX {
         let (ours, theirs) = tokio::try_join!(requests_in_a_period(&simulated), requests_in_a_period(&real))?;
         let ratios = [0, 1].map(|operation| ours[operation] / theirs[operation]);
@@ -97,13 +89,9 @@ async fn requests_in_a_period(cluster: &Cluster) -> Result<[f64; 2]> {
 async fn requests(cluster: &Cluster) -> Result<[f64; 2]> {
     let mut counts = [0.0; 2];
     for master in 0..MASTERS {
-        let metrics = cluster.masters.page(master, "/metrics").await?;
         for (count, (operation, _)) in counts.iter_mut().zip(OPERATIONS) {
-            let name = format!("gabion_master_request_duration_seconds_count{{operation=\"{operation}\"}} ");
-            let value = metrics.lines().find_map(|line| line.strip_prefix(&name));
-            *count += value
-                .with_context(|| format!("the metric {name}is missing"))?
-                .parse::<f64>()?;
+            let name = format!("gabion_master_request_duration_seconds_count{{operation=\"{operation}\"}}");
+            *count += cluster.masters.metric(master, &name).await?;
         }
     }
     Ok(counts)

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use gabion_client::{Client, Config, Operator};
 use gabion_protocol::ServerId;
 use gabion_protocol::keys::{Identity, Role};
@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use super::caller::{Caller, dialer};
 use super::masters::{Host, MASTERS, Masters, Purpose, ROOT_KEY};
-use super::options::{DEADLINE, Fleet};
+use super::options::{Fleet, POLL};
 use super::simulator::{Description, Simulator};
 use super::writer::Writer;
 
@@ -86,16 +86,12 @@ impl Cluster {
     /// Starts the simulated chunkservers from the position `first` on, and waits until they are alive.
     pub(super) async fn start_servers(&mut self, first: usize) -> Result<()> {
         self.simulator.start(first, &mut self.tasks).await?;
-        let began = Instant::now();
-        while !self.simulator.have_all_reported() || !self.suspects().await?.is_empty() {
+        let are_alive = async || {
             self.masters.check_running()?;
-            ensure!(
-                began.elapsed() < DEADLINE,
-                "the leader has not heard from all chunkservers"
-            );
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-        Ok(())
+            Ok(self.simulator.have_all_reported() && self.suspects().await?.is_empty())
+        };
+        POLL.until("the leader has heard from all chunkservers", are_alive)
+            .await
     }
 
     /// Stops the simulated chunkservers.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gabion_client::terminal::{Columns, Format, or_dash};
+use gabion_client::terminal::{Columns, or_dash};
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -17,7 +17,7 @@ const LATENESS_MS_MAX: f64 = 100.0;
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Figure {
     scenario: String,
-    what: &'static str,
+    what: String,
     /// `None` if what was to be measured failed, or did not happen in time.
     value: Option<f64>,
     at_most: Option<f64>,
@@ -27,14 +27,6 @@ pub(crate) struct Figure {
 }
 
 impl Figure {
-    pub(super) fn at_most(&mut self, goal: f64) {
-        self.at_most = Some(goal);
-    }
-
-    pub(super) fn at_least(&mut self, goal: f64) {
-        self.at_least = Some(goal);
-    }
-
     fn goal(&self) -> String {
         let most = self.at_most.map(|goal| format!("at most {goal}"));
         let goal = most.or_else(|| self.at_least.map(|goal| format!("at least {goal}")));
@@ -68,18 +60,28 @@ impl Figures {
         }
     }
 
-    /// Adds a result, and returns it so that it can be given a goal.
-    pub(super) fn add(&mut self, what: &'static str, value: impl Into<Option<f64>>) -> &mut Figure {
+    /// Adds a result without a goal, and returns it.
+    pub(super) fn add(&mut self, what: &str, value: impl Into<Option<f64>>) -> &mut Figure {
         let at = self.list.len();
         self.list.push(Figure {
             scenario: self.scenario.to_string(),
-            what,
+            what: what.to_owned(),
             value: value.into().filter(|value| value.is_finite()),
             at_most: None,
             at_least: None,
             is_inconclusive: false,
         });
         &mut self.list[at]
+    }
+
+    /// Adds a result that should be at most `goal`.
+    pub(super) fn add_at_most(&mut self, what: &str, value: impl Into<Option<f64>>, goal: f64) {
+        self.add(what, value).at_most = Some(goal);
+    }
+
+    /// Adds a result that should be at least `goal`.
+    pub(super) fn add_at_least(&mut self, what: &str, value: impl Into<Option<f64>>, goal: f64) {
+        self.add(what, value).at_least = Some(goal);
     }
 
     /// Adds how late the simulator's timers were, from samples in milliseconds.
@@ -93,7 +95,7 @@ impl Figures {
 
     /// Returns the results so far as a table.
     pub(super) fn draft(&self) -> String {
-        show(Format::Table, &self.list)
+        table(&self.list)
     }
 
     pub(super) fn into_list(self) -> Vec<Figure> {
@@ -120,15 +122,12 @@ pub(super) fn watch_timers() -> Arc<Mutex<Vec<f64>>> {
     samples
 }
 
-/// Returns the results as text in `format`.
-pub(crate) fn show(format: Format, figures: &[Figure]) -> String {
-    if format != Format::Table {
-        return report::json(&figures);
-    }
+/// Returns the results as a table.
+pub(crate) fn table(figures: &[Figure]) -> String {
     let number = |value: f64| format!("{value:.*}", if value.fract() == 0.0 || value >= 100.0 { 0 } else { 2 });
     Columns::of(figures)
         .words("scenario", |figure| &figure.scenario)
-        .words("what", |figure| figure.what)
+        .words("what", |figure| &figure.what)
         .numbers("measured", |figure| or_dash(figure.value.map(number)))
         .words("goal", Figure::goal)
         .words("result", Figure::verdict)
@@ -143,9 +142,9 @@ mod tests {
     fn a_goal_is_met_only_by_a_value_from_a_punctual_simulator() {
         let verdicts = |late_ms| {
             let mut figures = Figures::of(Scenario::Idle);
-            figures.add("", 2.0).at_most(2.0);
-            figures.add("", 2.0).at_least(3.0);
-            figures.add("", None).at_most(2.0);
+            figures.add_at_most("", 2.0, 2.0);
+            figures.add_at_least("", 2.0, 3.0);
+            figures.add_at_most("", None, 2.0);
             figures.judge_timers(&[late_ms]);
             Vec::from_iter(figures.into_list().iter().map(Figure::verdict))
         };

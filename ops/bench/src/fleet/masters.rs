@@ -264,13 +264,12 @@ impl Masters {
         machine::usage(process.context("the master is not running")?.0.id())
     }
 
-    /// Returns the number of clients that are connected to a master.
-    pub(super) async fn client_connections(&self, master: usize) -> Result<usize> {
+    /// Returns the value of a master's metric. `name` includes the labels.
+    pub(super) async fn metric(&self, master: usize, name: &str) -> Result<f64> {
         let metrics = self.page(master, "/metrics").await?;
-        let mut lines = metrics.lines();
-        let count = lines.find_map(|line| line.strip_prefix("gabion_connections{role=\"client\"} "));
-        let count: f64 = count.context("the metrics do not count the clients")?.parse()?;
-        Ok(count as usize)
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name));
+        let value = value.with_context(|| format!("the metric {name} is missing"))?;
+        Ok(value.trim().parse()?)
     }
 
     /// Returns the page at `path` of a master's HTTP port.

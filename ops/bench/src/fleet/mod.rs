@@ -28,12 +28,11 @@ mod simulator;
 mod writer;
 
 use anyhow::Result;
-use gabion_client::terminal::Format;
 use gabion_protocol::output::note;
 
 use crate::data::Scratch;
 use cluster::Cluster;
-pub(crate) use figures::show;
+pub(crate) use figures::table;
 use figures::{Figure, Figures};
 pub(crate) use options::Fleet;
 use options::Scenario;
@@ -81,7 +80,7 @@ pub(crate) async fn run(options: &Fleet) -> Result<Vec<Figure>> {
         if let Err(error) = result {
             // The earlier scenarios may have taken hours.
             if !all.is_empty() {
-                note(show(Format::Table, &all));
+                note(table(&all));
             }
             return Err(error.context(format!("the scenario {scenario} failed")));
         }

@@ -9,8 +9,12 @@ use gabion_protocol::config::Size;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, CHUNK_BYTES_MAX, CHUNK_BYTES_MIN};
 use serde::{Deserialize, Serialize};
 
+use crate::wait::Poll;
+
 /// Longest wait for anything that must happen. It only ends a run that hangs.
 pub(super) const DEADLINE: Duration = Duration::from_secs(600);
+/// The wait for a state of the cluster.
+pub(super) const POLL: Poll = Poll::new(Duration::from_millis(200), DEADLINE);
 /// The smallest number of servers.
 const FEW_SERVERS: usize = 10;
 

@@ -17,7 +17,9 @@ use super::caller::random;
 use super::cluster::{Cluster, Origin, copy_masters};
 use super::options::{DEADLINE, Fleet, Shape};
 use super::simulator::{Description, LARGE, SHARDS};
-use super::writer::{Writer, path, share};
+use super::writer::{Writer, path};
+use crate::rates::share;
+use crate::wait::Poll;
 
 /// The file that describes a saved cluster. It is written last.
 const MANIFEST: &str = "fleet.json";
@@ -108,10 +110,7 @@ async fn load(options: &Fleet, dir: &Path, work: &Path) -> Result<()> {
     cluster.masters.wait_until_idle().await?;
     let adding = Instant::now();
     cluster.masters.add_others(&cluster.operator).await?;
-    note(format_args!(
-        "added the other masters in {:.0} s",
-        adding.elapsed().as_secs_f64()
-    ));
+    note(format_args!("added the other masters in {:.0?}", adding.elapsed()));
     cluster.masters.stop().await?;
     copy_masters(&cluster.masters.dir, dir)?;
     cluster.simulator.write_replicas(dir)?;
@@ -122,10 +121,7 @@ async fn load(options: &Fleet, dir: &Path, work: &Path) -> Result<()> {
         servers: cluster.simulator.half_full(),
     };
     std::fs::write(dir.join(MANIFEST), serde_json::to_vec(&saved)?)?;
-    note(format_args!(
-        "loaded and saved in {:.0} s",
-        began.elapsed().as_secs_f64()
-    ));
+    note(format_args!("loaded and saved in {:.0?}", began.elapsed()));
     Ok(std::fs::remove_dir_all(&cluster.masters.dir)?)
 }
 
@@ -153,36 +149,22 @@ async fn write_chunks(cluster: &Cluster, top: &'static str, chunks: u64) -> Resu
 /// Has the masters encode the only files of the cluster, which have so many `chunks`, and waits until their replicas are gone.
 async fn encode(cluster: &Cluster, chunks: u64) -> Result<()> {
     let (top, began) = (FsPath::parse("/encoded")?, Instant::now());
-    let policy = cluster.operator.set_erasure_policy(
-        &top,
-        Some("4+2".parse().map_err(anyhow::Error::msg)?),
-        Duration::ZERO,
-        false,
-    );
+    let (operator, scheme) = (&cluster.operator, "4+2".parse().map_err(anyhow::Error::msg)?);
+    let policy = operator.set_erasure_policy(&top, Some(scheme), Duration::ZERO, false);
     policy.await?;
-    loop {
-        // Counting the files is not cheap, so it waits until the number of replicas is right.
-        let has_only_shards = cluster.simulator.replicas_from(0) == SHARDS * chunks;
-        if has_only_shards
-            && cluster.operator.erasure_usage(&top).await?.1.encoded == chunks * cluster.options.shape.chunk_size.0
-        {
-            break;
-        }
-        ensure!(
-            began.elapsed() < DEADLINE + Duration::from_millis(10 * chunks),
-            "the masters have not encoded all chunks"
-        );
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    let bytes = chunks * cluster.options.shape.chunk_size.0;
+    // Counting the files is not cheap, so it waits until the number of replicas is right.
+    let has_only_shards = || cluster.simulator.replicas_from(0) == SHARDS * chunks;
+    let is_encoded = async || Ok(has_only_shards() && operator.erasure_usage(&top).await?.1.encoded == bytes);
+    let limit = DEADLINE + Duration::from_millis(10 * chunks);
+    let poll = Poll::new(Duration::from_millis(200), limit);
+    poll.until("all chunks are encoded", is_encoded).await?;
     let wrongly_dropped = cluster.simulator.ledger.lock().wrongly_dropped;
     ensure!(
         wrongly_dropped.is_none(),
         "the masters dropped the replicas of a chunk before its stripe was complete"
     );
-    note(format_args!(
-        "encoded {chunks} chunks in {:.0} s",
-        began.elapsed().as_secs_f64()
-    ));
+    note(format_args!("encoded {chunks} chunks in {:.0?}", began.elapsed()));
     Ok(())
 }
 

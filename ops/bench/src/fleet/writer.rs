@@ -2,7 +2,6 @@
 //! masters trust a client's seals.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::Result;
 use gabion_protocol::checksum::RunningCrc;
@@ -128,35 +127,4 @@ impl Writer {
         self.caller.query(locate).await?;
         Ok(())
     }
-}
-
-/// Runs `operation` for every number below `count`, shared among `workers`, and returns the workers. An operation takes a worker
-/// and gives it back. The first failure ends all.
-pub(super) async fn share<W, F>(
-    workers: Vec<W>,
-    count: u64,
-    operation: impl Fn(W, u64) -> F + Send + Sync + 'static,
-) -> Result<Vec<W>>
-where
-    W: Send + 'static,
-    F: Future<Output = Result<W>> + Send,
-{
-    let shared = Arc::new((AtomicU64::new(0), operation));
-    let mut tasks = tokio::task::JoinSet::new();
-    for mut worker in workers {
-        let shared = Arc::clone(&shared);
-        tasks.spawn(async move {
-            loop {
-                match shared.0.fetch_add(1, Ordering::Relaxed) {
-                    number if number < count => worker = shared.1(worker, number).await?,
-                    _ => return anyhow::Ok(worker),
-                }
-            }
-        });
-    }
-    let mut workers = Vec::new();
-    while let Some(ended) = tasks.join_next().await {
-        workers.push(ended??);
-    }
-    Ok(workers)
 }

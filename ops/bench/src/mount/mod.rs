@@ -9,13 +9,13 @@ use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
-use gabion_client::terminal::{Columns, Format};
-use gabion_client::{Client, CreateOptions, DownloadOptions, FsPath};
+use gabion_client::terminal::Columns;
+use gabion_client::{Client, CreateOptions, FsPath};
 use gabion_protocol::config::Size;
 use serde::Serialize;
 
-use crate::data::{Scratch, on_threads};
-use crate::fill::put;
+use crate::data::{Scratch, download, on_threads};
+use crate::files::{own_path, put};
 use crate::{rates, report};
 
 static SMALL: [u8; 4096] = [7; 4096];
@@ -110,7 +110,7 @@ struct Bench<'a> {
 
 /// Measures all steps, and removes their files.
 pub(crate) async fn run(client: &Client, arguments: &Mount) -> Result<Vec<Step>> {
-    let top = FsPath::parse(&format!("/gabion-bench/mount-{}", std::process::id()))?;
+    let top = own_path("mount")?;
     client.create_dir_all(&top).await?;
     let mut bench = Bench {
         client,
@@ -157,20 +157,14 @@ impl Bench<'_> {
             copy(File::open(source)?, &file, bytes)?;
             file.sync_all()
         });
-        self.record(
-            "MiB written and synced",
-            units,
-            Goal::Ratio(0.8),
-            library,
-            written.await?,
-        );
+        let seconds = written.await?;
+        self.record("MiB written and synced", units, Goal::Ratio(0.8), library, seconds);
 
         // Both find it in the memory of the chunkservers, and both fill the page cache of this machine with it.
         let file = self.client.open(&path).await?;
         let mut stream = file.stream();
         while stream.next().await?.is_some() {}
-        let download = file.download_file(&downloaded, DownloadOptions::default(), |_| ());
-        let library = timed(Box::pin(async { Ok(download.await?) })).await?;
+        let library = timed(Box::pin(download(&file, &downloaded))).await?;
         std::fs::remove_file(downloaded)?;
         let read = mount.time(move |top| copy(File::open(top.join("round/uploaded"))?, io::sink(), bytes));
         self.record("MiB read", units, Goal::Ratio(0.7), library, read.await?);
@@ -206,13 +200,8 @@ impl Bench<'_> {
 
     async fn names(&mut self, mount: &Mounted) -> Result<()> {
         let (entries, calls) = (self.arguments.entries, self.arguments.entries.min(2000));
-        let library = timed(async {
-            for number in 0..calls {
-                self.client.stat(&self.path(&format!("names/{number}"))?).await?;
-            }
-            Ok(())
-        });
-        let library = library.await?;
+        let paths = self.paths(calls, |number| format!("names/{number}"))?;
+        let library = time_each(&paths, async |path| self.client.stat(path).await).await?;
         for (what, files, millis) in [("stat", calls, 0.25), ("stat from the cache", 1, 0.01)] {
             // In ascending order, the mount would answer from listings.
             let stat = move |top: &Path, call| {
@@ -231,13 +220,8 @@ impl Bench<'_> {
                 .read_dir()?
                 .try_for_each(|entry| entry?.metadata().map(drop))
         });
-        self.record(
-            "entries listed, each with stat",
-            entries as f64,
-            Goal::Millis(0.015),
-            library,
-            listed.await?,
-        );
+        let what = "entries listed, each with stat";
+        self.record(what, entries as f64, Goal::Millis(0.015), library, listed.await?);
         Ok(())
     }
 
@@ -259,6 +243,10 @@ impl Bench<'_> {
 
     fn path(&self, below: &str) -> Result<FsPath> {
         Ok(FsPath::parse(&format!("{}/{below}", self.top))?)
+    }
+
+    fn paths(&self, count: u64, name: impl Fn(u64) -> String) -> Result<Vec<FsPath>> {
+        (0..count).map(|number| self.path(&name(number))).collect()
     }
 
     fn record(&mut self, what: &str, units: f64, goal: Goal, library: f64, mount: f64) {
@@ -283,6 +271,15 @@ async fn timed<T>(work: impl Future<Output = Result<T>>) -> Result<f64> {
     work.await.map(|_| began.elapsed().as_secs_f64())
 }
 
+/// Returns the seconds that it takes to call `call` for one path after the other.
+async fn time_each<T>(paths: &[FsPath], call: impl AsyncFn(&FsPath) -> Result<T, gabion_client::Error>) -> Result<f64> {
+    let began = Instant::now();
+    for path in paths {
+        Box::pin(call(path)).await?;
+    }
+    Ok(began.elapsed().as_secs_f64())
+}
+
 /// Copies exactly `bytes` bytes, a MiB at a time.
 fn copy(mut from: impl Read, mut to: impl Write, bytes: u64) -> io::Result<()> {
     let mut buffer = vec![0; MIB];
@@ -293,11 +290,8 @@ fn copy(mut from: impl Read, mut to: impl Write, bytes: u64) -> io::Result<()> {
     })
 }
 
-/// Returns the steps as text in `format`.
-pub(crate) fn show(format: Format, steps: &[Step]) -> String {
-    if format != Format::Table {
-        return report::json(&steps);
-    }
+/// Returns the steps as a table.
+pub(crate) fn table(steps: &[Step]) -> String {
     let library = |step: &Step| step.units / report::median(&step.library_seconds);
     let mount = |step: &Step| step.units / report::median(&step.mount_seconds);
     let ratio = |step: &Step| mount(step) / library(step);

@@ -9,7 +9,7 @@ use std::time::SystemTime;
 
 use anyhow::Result;
 
-use super::{Bench, Goal, Mounted, SMALL, timed};
+use super::{Bench, Goal, Mounted, SMALL, time_each};
 
 /// Source trees have about this many files in a directory.
 const FILES_PER_DIRECTORY: u64 = 8;
@@ -28,81 +28,34 @@ impl Bench<'_> {
     pub(super) async fn tree(&mut self, mountpoints: &Path) -> Result<()> {
         let (client, count, top) = (self.client, self.arguments.count, self.path("round")?);
         let mount = |step: &str| Mounted::new(&top, mountpoints.join(step));
-        let paths: Vec<_> = (0..count)
-            .map(|number| self.path(&format!("round/put/{}", file(number))))
-            .collect::<Result<_>>()?;
+        let name = |number| format!("round/put/{}", file(number));
+        let parent = |index| format!("round/put/{}", directory(index * FILES_PER_DIRECTORY));
+        let paths = self.paths(count, name)?;
+        let directories = self.paths(count.div_ceil(FILES_PER_DIRECTORY), parent)?;
 
-        let mut library = 0.0;
-        for number in (0..count).step_by(FILES_PER_DIRECTORY as usize) {
-            let path = self.path(&format!("round/put/{}", directory(number)))?;
-            library += timed(async { Ok(client.create_dir_all(&path).await?) }).await?;
-        }
-        library += self
-            .put_many(1, count, &SMALL, |number| format!("round/put/{}", file(number)))
-            .await?;
-        let seconds = mount("unpack")?
-            .time(move |top| unpack(&top.join("tree"), count))
-            .await?;
-        self.record(
-            "files unpacked, as by tar",
-            count as f64,
-            Goal::Ratio(0.5),
-            library,
-            seconds,
-        );
+        let library = time_each(&directories, async |path| client.create_dir_all(path).await).await?;
+        let library = library + self.put_many(1, count, &SMALL, name).await?;
+        let mut record =
+            |what, ratio, library, seconds| self.record(what, count as f64, Goal::Ratio(ratio), library, seconds);
+        let tar = move |top: &Path| unpack(&top.join("tree"), count);
+        let seconds = mount("unpack")?.time(tar).await?;
+        record("files unpacked, as by tar", 0.5, library, seconds);
 
-        let library = timed(async {
-            for path in &paths {
-                client.stat(path).await?;
-            }
-            Ok(())
-        });
-        let library = library.await?;
+        let library = time_each(&paths, async |path| client.stat(path).await).await?;
         let check = move |top: &Path| {
             (0..count).try_for_each(|number| top.join("tree").join(file(number)).symlink_metadata().map(drop))
         };
         let seconds = mount("status")?.time(check).await?;
-        self.record(
-            "files checked, as by git status",
-            count as f64,
-            Goal::Ratio(1.0),
-            library,
-            seconds,
-        );
+        record("files checked, as by git status", 1.0, library, seconds);
 
-        let library = timed(async {
-            for path in &paths {
-                client.read(path).await?;
-            }
-            Ok(())
-        });
-        let library = Box::pin(library).await?;
+        let library = time_each(&paths, async |path| client.read(path).await).await?;
         let seconds = mount("read")?.time(|top| read_all(&top.join("tree"))).await?;
-        self.record(
-            "files read, as by grep -r",
-            count as f64,
-            Goal::Ratio(0.3),
-            library,
-            seconds,
-        );
+        record("files read, as by grep -r", 0.3, library, seconds);
 
-        let library = timed(async {
-            for path in &paths {
-                client.delete(path).await?;
-            }
-            Ok(())
-        });
-        let library = library.await?;
-        let seconds = mount("remove")?
-            .time(|top| std::fs::remove_dir_all(top.join("tree")))
-            .await?;
-        self.record(
-            "files removed, as by rm -r",
-            count as f64,
-            Goal::Ratio(0.5),
-            library,
-            seconds,
-        );
+        let library = time_each(&paths, async |path| client.delete(path).await).await?;
+        let remove = |top: &Path| std::fs::remove_dir_all(top.join("tree"));
+        let seconds = mount("remove")?.time(remove).await?;
+        record("files removed, as by rm -r", 0.5, library, seconds);
         Ok(())
     }
 }

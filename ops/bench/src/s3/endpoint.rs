@@ -26,7 +26,7 @@ pub(super) struct AccessKey {
 
 /// The body of a request.
 #[derive(Clone, Default)]
-pub(super) struct Payload {
+pub(crate) struct Payload {
     pub(super) bytes: Bytes,
     /// The SHA-256 of the bytes, if the signature covers them.
     hash: Option<Arc<str>>,
@@ -34,14 +34,14 @@ pub(super) struct Payload {
 
 impl Payload {
     /// Returns `bytes` as a body. The hash is computed here and once, so that only the server's is measured.
-    pub(super) fn new(bytes: Bytes, is_signed: bool) -> Self {
+    pub(crate) fn new(bytes: Bytes, is_signed: bool) -> Self {
         let hash = is_signed.then(|| sha256(&bytes).into());
         Self { bytes, hash }
     }
 }
 
 /// A bucket of an S3 server.
-pub(super) struct Bucket {
+pub(crate) struct Bucket {
     address: String,
     name: String,
     key: AccessKey,

@@ -10,7 +10,7 @@ use super::endpoint::{Bucket, Payload};
 
 /// What is done with a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Operation {
+pub(crate) enum Operation {
     Put {
         is_signed: bool,
     },
@@ -24,7 +24,7 @@ pub(super) enum Operation {
 
 /// Where objects are stored.
 #[derive(Clone)]
-pub(super) enum Target {
+pub(crate) enum Target {
     /// A directory of the cluster.
     Native(Client, FsPath),
     S3(Arc<Bucket>),
@@ -32,7 +32,7 @@ pub(super) enum Target {
 
 impl Target {
     /// Runs `operation` on the object `key`, whose content is `payload`. An answer that is short is an error.
-    pub(super) async fn run(&self, operation: Operation, key: &str, payload: Payload) -> Result<()> {
+    pub(crate) async fn run(&self, operation: Operation, key: &str, payload: Payload) -> Result<()> {
         let expected = match operation {
             Operation::Get => payload.bytes.len() as u64,
             Operation::List { keys } => keys,
@@ -60,7 +60,7 @@ async fn natively(
 ) -> Result<usize> {
     let (path, mut received) = (directory.join(key)?, 0);
     match operation {
-        Operation::Put { .. } => crate::fill::put(client, &path, &payload.bytes).await?,
+        Operation::Put { .. } => crate::files::put(client, &path, &payload.bytes).await?,
         Operation::Get => {
             let mut stream = client.open(&path).await?.stream();
             while let Some(bytes) = stream.next().await? {
@@ -82,20 +82,14 @@ async fn natively(
 /// Returns the number of bytes or keys that were read.
 async fn through_s3(bucket: &Bucket, operation: Operation, key: &str, payload: Payload) -> Result<usize> {
     let (object, nothing, mut received) = (format!("/{key}"), Payload::default(), 0);
+    let count = |bytes: &[u8]| received += bytes.len();
     match operation {
         Operation::Put { .. } => bucket.call(Method::PUT, &object, payload, |_| ()).await?,
-        Operation::Get => {
-            bucket
-                .call(Method::GET, &object, nothing, |bytes| received += bytes.len())
-                .await?
-        }
+        Operation::Get => bucket.call(Method::GET, &object, nothing, count).await?,
         Operation::List { .. } => {
             let mut xml = Vec::new();
-            bucket
-                .call(Method::GET, "?list-type=2", nothing, |bytes| {
-                    xml.extend_from_slice(bytes)
-                })
-                .await?;
+            let keep = |bytes: &[u8]| xml.extend_from_slice(bytes);
+            bucket.call(Method::GET, "?list-type=2", nothing, keep).await?;
             received = str::from_utf8(&xml)?.matches("<Key>").count();
         }
         Operation::Delete => bucket.call(Method::DELETE, &object, nothing, |_| ()).await?,

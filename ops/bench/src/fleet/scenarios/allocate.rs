@@ -7,7 +7,8 @@ use crate::fleet::audit::warm_up;
 use crate::fleet::cluster::Cluster;
 use crate::fleet::figures::Figures;
 use crate::fleet::saved::Saved;
-use crate::fleet::writer::{Writer, path, share};
+use crate::fleet::writer::{Writer, path};
+use crate::rates::share;
 use crate::report::median;
 
 /// Number of clients of each cluster.
@@ -45,23 +46,9 @@ pub(super) async fn run(cluster: &Cluster, saved: &Saved, figures: &mut Figures)
     // Work that ends during the measurement would be subtracted as if it went on.
     small.masters.wait_until_idle().await?;
     let (mut on_many, mut on_few) = tokio::try_join!(Load::connect(cluster), Load::connect(&small))?;
-    for (operation, [rate, cost, ratio]) in [
-        (
-            Operation::Write,
-            [
-                "files of one chunk written a second",
-                "leader's CPU for each write, µs",
-                "CPU for each write, over that with 10 servers",
-            ],
-        ),
-        (
-            Operation::Locate,
-            [
-                "files located a second",
-                "leader's CPU for each locate, µs",
-                "CPU for each locate, over that with 10 servers",
-            ],
-        ),
+    for (operation, name, rate) in [
+        (Operation::Write, "write", "files of one chunk written a second"),
+        (Operation::Locate, "locate", "files located a second"),
     ] {
         let (mut rates, mut costs, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
         for round in 0..ROUNDS {
@@ -72,10 +59,11 @@ pub(super) async fn run(cluster: &Cluster, saved: &Saved, figures: &mut Figures)
             ratios.push(many.cpu_micros / few.cpu_micros);
         }
         figures.add(rate, median(&rates));
-        figures.add(cost, median(&costs));
+        figures.add(&format!("leader's CPU for each {name}, µs"), median(&costs));
         // A cost that is not positive means that the baseline was wrong.
         let is_valid = ratios.iter().chain(&costs).all(|value| *value > 0.0);
-        figures.add(ratio, is_valid.then(|| median(&ratios))).at_most(1.25);
+        let what = format!("CPU for each {name}, over that with 10 servers");
+        figures.add_at_most(&what, is_valid.then(|| median(&ratios)), 1.25);
     }
     drop(on_few);
     small.stop().await

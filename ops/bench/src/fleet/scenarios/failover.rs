@@ -1,15 +1,15 @@
 //! The leader is killed while many clients are connected, and again during a repair.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 
 use crate::fleet::audit::wait_until_settled;
 use crate::fleet::cluster::{Cluster, seconds_until};
 use crate::fleet::crowd::Crowd;
 use crate::fleet::figures::Figures;
 use crate::fleet::masters::MASTERS;
-use crate::fleet::options::DEADLINE;
+use crate::fleet::options::{DEADLINE, POLL};
 use crate::fleet::simulator::LARGE;
 
 pub(super) async fn run(cluster: &mut Cluster, figures: &mut Figures) -> Result<()> {
@@ -22,10 +22,13 @@ pub(super) async fn run(cluster: &mut Cluster, figures: &mut Figures) -> Result<
 async fn kill_with_clients(cluster: &mut Cluster, figures: &mut Figures) -> Result<()> {
     let mut crowd = Crowd::connect(&cluster.masters, cluster.options.clients).await?;
     let wanted = cluster.options.clients as f64;
-    figures
-        .add("clients connected", crowd.connected as f64)
-        .at_least(wanted);
-    wait_for_spare_connections(cluster, crowd.connected).await?;
+    figures.add_at_least("clients connected", crowd.connected as f64, wanted);
+    // A client connects to the followers once it has run for a while.
+    for master in 0..MASTERS {
+        let metric = "gabion_connections{role=\"client\"}";
+        let has_all = async || Ok(cluster.masters.metric(master, metric).await? >= crowd.connected as f64);
+        POLL.until("the clients are connected to all masters", has_all).await?;
+    }
 
     let first = cluster.leader();
     cluster.simulator.misreport(cluster.simulator.epoch().term);
@@ -39,30 +42,11 @@ async fn kill_with_clients(cluster: &mut Cluster, figures: &mut Figures) -> Resu
     let verified = seconds_until(killed, DEADLINE, || !cluster.simulator.is_any_misreporting());
     let (served, verified) = tokio::join!(served, verified);
     let (served, all_served, cpu_after) = served?;
-    figures
-        .add("clients served by the new leader", served as f64)
-        .at_least(wanted);
-    figures.add("seconds until all are served", all_served).at_most(3.0);
+    figures.add_at_least("clients served by the new leader", served as f64, wanted);
+    figures.add_at_most("seconds until all are served", all_served, 3.0);
     figures.add("masters' CPU seconds until then", cpu_after - cpu_before);
-    figures
-        .add("seconds until all inventories are compared", verified)
-        .at_most(60.0);
+    figures.add_at_most("seconds until all inventories are compared", verified, 60.0);
     cluster.masters.start_one(first)
-}
-
-/// Waits until every master has so many `clients`. A client connects to the followers once it has run for a while.
-async fn wait_for_spare_connections(cluster: &Cluster, clients: usize) -> Result<()> {
-    let began = Instant::now();
-    for master in 0..MASTERS {
-        while cluster.masters.client_connections(master).await? < clients {
-            ensure!(
-                began.elapsed() < DEADLINE,
-                "the clients have not connected to all masters"
-            );
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-    }
-    Ok(())
 }
 
 /// Returns the CPU time that all masters but the one at the position `excluded` have used.
@@ -84,6 +68,6 @@ async fn kill_during_repair(cluster: &mut Cluster, figures: &mut Figures) -> Res
     cluster.masters.kill(leader);
     let has_resumed = || cluster.simulator.progress.lock().term_of_last_order > term;
     let resumed = seconds_until(killed, DEADLINE, has_resumed).await;
-    figures.add("seconds until repair resumes", resumed).at_most(10.0);
+    figures.add_at_most("seconds until repair resumes", resumed, 10.0);
     Ok(())
 }

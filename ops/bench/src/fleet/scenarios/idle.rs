@@ -50,17 +50,11 @@ pub(super) async fn run(cluster: &Cluster, figures: &mut Figures) -> Result<()> 
         resident = resident.max(cluster.masters.usage(cluster.leader())?.resident_bytes);
     }
     let (seconds, cpu_seconds) = cluster.elapsed(&stopwatch)?;
-    figures
-        .add("leader's CPU, % of a core", 100.0 * cpu_seconds / seconds)
-        .at_most(30.0);
-    figures.add("leader's memory, MiB", mib(resident)).at_most(1024.0);
-    figures
-        .add("servers wrongly suspected", suspects.len() as f64)
-        .at_most(0.0);
+    figures.add_at_most("leader's CPU, % of a core", 100.0 * cpu_seconds / seconds, 30.0);
+    figures.add_at_most("leader's memory, MiB", mib(resident), 1024.0);
+    figures.add_at_most("servers wrongly suspected", suspects.len() as f64, 0.0);
     let silence = cluster.simulator.progress.lock().longest_silence;
-    figures
-        .add("longest silence of a server, s", silence.as_secs_f64())
-        .at_most(SUSPECT_SECONDS);
+    figures.add_at_most("longest silence of a server, s", silence.as_secs_f64(), SUSPECT_SECONDS);
     figures.add("compactions", cluster.operator.compaction_status().await?.done as f64);
     Ok(())
 }

@@ -32,15 +32,11 @@ pub(super) async fn run(cluster: &mut Cluster, figures: &mut Figures) -> Result<
         "disks listed",
         disks.map(|servers| servers.iter().map(|server| server.disks.len() as f64).sum()),
     );
-    figures
-        .add("seconds to list all disks", seconds)
-        .at_most(ANSWER_SECONDS);
+    figures.add_at_most("seconds to list all disks", seconds, ANSWER_SECONDS);
     let (_, seconds) = timed(operator.status()).await;
-    figures.add("seconds for the status", seconds).at_most(ANSWER_SECONDS);
+    figures.add_at_most("seconds for the status", seconds, ANSWER_SECONDS);
     let (_, seconds) = timed(cluster.masters.page(cluster.leader(), "/")).await;
-    figures
-        .add("seconds for the status page", seconds)
-        .at_most(ANSWER_SECONDS);
+    figures.add_at_most("seconds for the status page", seconds, ANSWER_SECONDS);
     let exact_plan = async {
         let began = Instant::now();
         loop {
@@ -65,9 +61,7 @@ pub(super) async fn run(cluster: &mut Cluster, figures: &mut Figures) -> Result<
         operator.set_admin_state(large, AdminStateChange::Drain).await
     };
     let (drained, seconds) = timed(drain).await;
-    figures
-        .add("seconds to begin its drain", seconds)
-        .at_most(ANSWER_SECONDS);
+    figures.add_at_most("seconds to begin its drain", seconds, ANSWER_SECONDS);
     if drained.is_some() {
         let made = || cluster.simulator.progress.lock().made;
         let first = seconds_until(Instant::now(), DEADLINE, || made() > 0).await;
@@ -98,12 +92,11 @@ async fn add_servers(cluster: &mut Cluster, figures: &mut Figures) -> Result<()>
     // By default, `balance.budget` allows each server one large chunk at a time.
     let modelled = added as f64 * cluster.options.profile.rates().0;
     figures.add("replicas moved", moved() as f64);
-    figures
-        .add(
-            "rate of the moves, % of one copy to each server",
-            100.0 * bytes_per_second / modelled,
-        )
-        .at_least(80.0);
+    figures.add_at_least(
+        "rate of the moves, % of one copy to each server",
+        100.0 * bytes_per_second / modelled,
+        80.0,
+    );
     Ok(())
 }
 

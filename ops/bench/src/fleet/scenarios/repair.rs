@@ -18,7 +18,7 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) async fn lose_server(cluster: &Cluster, figures: &mut Figures) -> Result<()> {
     cluster.simulator.kill(|at| at == LARGE);
     let (_, rate) = measure_repair(cluster, figures).await?;
-    figures.add("replicas made a second", rate).at_least(1000.0);
+    figures.add_at_least("replicas made a second", rate, 1000.0);
     Ok(())
 }
 
@@ -66,15 +66,13 @@ pub(super) async fn lose_rack(cluster: &Cluster, figures: &mut Figures) -> Resul
     // If repair has ended first, the masters never had anything to report.
     let ended = (left == 0).then(|| began.elapsed().as_secs_f64());
     figures.add("replicas made a second", rate);
-    figures
-        .add("seconds until health is right", health_is_right.or(ended))
-        .at_most(60.0);
-    figures
-        .add("seconds until every chunk has two replicas", two_replicas.or(ended))
-        .at_most(300.0);
-    figures
-        .add("servers wrongly suspected", suspects.len() as f64)
-        .at_most(0.0);
+    figures.add_at_most("seconds until health is right", health_is_right.or(ended), 60.0);
+    figures.add_at_most(
+        "seconds until every chunk has two replicas",
+        two_replicas.or(ended),
+        300.0,
+    );
+    figures.add_at_most("servers wrongly suspected", suspects.len() as f64, 0.0);
     figures.add("files written meanwhile", written as f64);
     Ok(())
 }

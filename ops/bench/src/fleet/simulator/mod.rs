@@ -4,32 +4,35 @@
 //! Servers are known by their position in the order of their creation. Their racks take turns.
 
 mod ledger;
+mod orders;
 mod replicas;
 mod server;
 mod session;
-mod shared;
 mod stripes;
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Read as _, Write as _};
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use anyhow::{Context as _, Result};
 use gabion_protocol::keys::{Role, RootKey};
 use gabion_protocol::{ChunkId, Epoch, ReplicaNumber, ServerId};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::caller::dialer;
 use super::masters::Masters;
-use super::options::Fleet;
+use super::options::{Fleet, Profile};
 pub(super) use ledger::SHARDS;
-use ledger::chunk_id;
+use ledger::{Ledger, chunk_id};
+use orders::Progress;
 pub(super) use server::Description;
 use server::{Server, State};
-use shared::Shared;
 
 /// The position of the server that holds far more replicas than the others.
 pub(super) const LARGE: usize = 0;
@@ -39,28 +42,32 @@ const FIRST_PORT: usize = 10_000;
 /// chunk with that of its first shard, and then for each server each chunk counter with its replica number.
 const REPLICAS_FILE: &str = "replicas";
 
-/// All simulated chunkservers of a cluster.
+/// All simulated chunkservers of a cluster. No server's lock is taken while another's is held, and the ledger's comes last.
 #[derive(Debug)]
 pub(super) struct Simulator {
-    shared: Arc<Shared>,
+    /// The masters' addresses.
+    masters: Arc<[String]>,
+    chunk_bytes: u64,
+    profile: Profile,
+    /// Whether the servers send nothing but rare heartbeats. A large cluster is then loaded sooner.
+    pub(super) is_quiet: AtomicBool,
+    /// When each master last refused a connection.
+    refusals: Mutex<BTreeMap<String, Instant>>,
+    /// When a server was last killed.
+    last_death: Mutex<Option<Instant>>,
+    registered: RwLock<BTreeMap<ServerId, Arc<Server>>>,
+    pub(super) ledger: Mutex<Ledger>,
+    pub(super) progress: Mutex<Progress>,
     servers: Mutex<Vec<Arc<Server>>>,
     root: RootKey,
     ip: Ipv4Addr,
     racks: usize,
 }
 
-impl std::ops::Deref for Simulator {
-    type Target = Shared;
-
-    fn deref(&self) -> &Shared {
-        &self.shared
-    }
-}
-
 impl Simulator {
     /// Returns a simulator without servers.
     pub(super) fn new(options: &Fleet, masters: &Masters) -> Self {
-        let shared = Shared {
+        Self {
             masters: masters.addresses().into(),
             chunk_bytes: options.shape.chunk_size.0,
             profile: options.profile,
@@ -70,9 +77,6 @@ impl Simulator {
             registered: Default::default(),
             ledger: Mutex::default(),
             progress: Mutex::default(),
-        };
-        Self {
-            shared: Arc::new(shared),
             servers: Mutex::default(),
             root: masters.root.clone(),
             ip: masters.host.ip,
@@ -98,18 +102,18 @@ impl Simulator {
     }
 
     /// Starts the servers from the position `first` on.
-    pub(super) async fn start(&self, first: usize, tasks: &mut JoinSet<()>) -> Result<()> {
+    pub(super) async fn start(self: &Arc<Self>, first: usize, tasks: &mut JoinSet<()>) -> Result<()> {
         for server in self.all().into_iter().skip(first) {
             let listener = tokio::net::TcpListener::bind(&server.address).await;
             let listener = listener.with_context(|| format!("cannot listen on {}", server.address))?;
-            tasks.spawn(session::run(Arc::clone(&self.shared), server, listener));
+            tasks.spawn(session::run(Arc::clone(self), server, listener));
         }
         Ok(())
     }
 
     /// Kills the servers at the positions for which `dies` returns true. They keep their replicas, which cannot be read.
     pub(super) fn kill(&self, dies: impl Fn(usize) -> bool) {
-        *self.last_death.lock() = Some(tokio::time::Instant::now());
+        *self.last_death.lock() = Some(Instant::now());
         for (_, server) in self.all().iter().enumerate().filter(|(at, _)| dies(*at)) {
             let state = server.state.lock();
             server.is_dead.send_replace(true);
@@ -159,7 +163,7 @@ impl Simulator {
         let server = self
             .server(id)
             .with_context(|| format!("there is no chunkserver number {id}"))?;
-        self.shared.store(&server, &mut server.state.lock(), chunk, number);
+        self.add_replica(&server, &mut server.state.lock(), chunk, number);
         Ok(())
     }
 
@@ -221,8 +225,7 @@ impl Simulator {
         for server in self.all() {
             let mut state = server.state.lock();
             for _ in 0..next()? {
-                self.shared
-                    .store(&server, &mut state, chunk_id(next()?), ReplicaNumber(next()?));
+                self.add_replica(&server, &mut state, chunk_id(next()?), ReplicaNumber(next()?));
             }
             state.written_bytes = 0;
         }

@@ -18,8 +18,8 @@ use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 
+use super::Simulator;
 use super::server::Server;
-use super::shared::Shared;
 use super::stripes::Stripes;
 use crate::fleet::caller::{Caller, ask_once, random, unexpected};
 
@@ -57,19 +57,19 @@ const LISTS_PER_HEARTBEAT: usize = 16;
 const MISREPORTED: u16 = BUCKETS - 1;
 
 /// Registers `server`, and runs it until it dies.
-pub(super) async fn run(shared: Arc<Shared>, server: Arc<Server>, listener: TcpListener) {
+pub(super) async fn run(simulator: Arc<Simulator>, server: Arc<Server>, listener: TcpListener) {
     let talk = async {
         // Real servers do not start in step.
         sleep(Duration::from_millis(random() % HEARTBEAT.as_millis() as u64)).await;
-        let (id, incarnation) = register(&shared, &server).await;
+        let (id, incarnation) = register(&simulator, &server).await;
         let session = |master: usize| Session {
-            shared: &shared,
+            simulator: &simulator,
             server: &server,
             id,
             incarnation,
-            master: &shared.masters[master],
+            master: &simulator.masters[master],
         };
-        join_all((0..shared.masters.len()).map(|master| session(master).run())).await;
+        join_all((0..simulator.masters.len()).map(|master| session(master).run())).await;
     };
     let mut is_dead = server.is_dead.subscribe();
     tokio::select! {
@@ -103,7 +103,7 @@ async fn answer_probes(server: &Server, listener: TcpListener) {
 }
 
 /// Returns the number and the incarnation of `server`.
-async fn register(shared: &Shared, server: &Arc<Server>) -> (ServerId, Incarnation) {
+async fn register(simulator: &Simulator, server: &Arc<Server>) -> (ServerId, Incarnation) {
     let description = server.state.lock().description;
     let request = Request::Register(Registration {
         server: description.id,
@@ -112,11 +112,11 @@ async fn register(shared: &Shared, server: &Arc<Server>) -> (ServerId, Incarnati
         address: server.address.clone(),
         rack: server.rack.clone(),
     });
-    let mut caller = Caller::new(server.dialer.clone(), Arc::clone(&shared.masters), 0);
+    let mut caller = Caller::new(server.dialer.clone(), Arc::clone(&simulator.masters), 0);
     loop {
         if let Ok(Response::Registered { server: id }) = caller.ask(&request).await {
             server.state.lock().description.id = Some(id);
-            shared.registered.write().insert(id, Arc::clone(server));
+            simulator.registered.write().insert(id, Arc::clone(server));
             return (id, description.incarnation);
         }
         sleep(RETRY_DELAY).await;
@@ -126,7 +126,7 @@ async fn register(shared: &Shared, server: &Arc<Server>) -> (ServerId, Incarnati
 /// The talk between one server and one master.
 #[derive(Clone, Copy)]
 struct Session<'a> {
-    shared: &'a Shared,
+    simulator: &'a Simulator,
     server: &'a Server,
     id: ServerId,
     incarnation: Incarnation,
@@ -135,7 +135,7 @@ struct Session<'a> {
 
 impl Session<'_> {
     async fn run(self) {
-        let is_quiet = self.shared.is_quiet();
+        let is_quiet = self.simulator.is_quiet();
         loop {
             if let Some(connection) = self.connect().await {
                 if !is_quiet {
@@ -157,13 +157,13 @@ impl Session<'_> {
     /// Connects to the master, unless it has just refused another server. A stopped master does not notice the attempts, and real
     /// servers make them on their own machines, so they must not take CPU time from the other masters here.
     async fn connect(self) -> Option<Connection> {
-        let refused = self.shared.refusals.lock().get(self.master).copied();
+        let refused = self.simulator.refusals.lock().get(self.master).copied();
         if refused.is_some_and(|at| at.elapsed() < RETRY_DELAY / 2) {
             return None;
         }
         let dialed = net::dial(self.master, &self.server.dialer, TIMEOUT).await;
         if dialed.as_ref().is_err_and(|error| error.code == ErrorCode::Unreachable) {
-            let mut refusals = self.shared.refusals.lock();
+            let mut refusals = self.simulator.refusals.lock();
             refusals.insert(self.master.to_owned(), Instant::now());
         }
         dialed.ok()
@@ -172,7 +172,7 @@ impl Session<'_> {
     /// Sends heartbeats until one fails. Signals `led` after each that a leader has answered.
     async fn send_heartbeats(self, connection: &Connection, stripes: &Stripes, led: &Notify) -> Result<(), WireError> {
         // A quiet server has only one master.
-        let is_quiet = self.shared.is_quiet();
+        let is_quiet = self.simulator.is_quiet();
         let (mut leads, mut skipped, mut sent) = (is_quiet, false, Instant::now());
         let mut ticks = interval(if is_quiet { QUIET_HEARTBEAT } else { HEARTBEAT });
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -198,7 +198,7 @@ impl Session<'_> {
             let (before, has_led) = (std::mem::replace(&mut sent, Instant::now()), leads);
             let answer = self.send_heartbeat(connection, stripes).await;
             if has_led {
-                let mut progress = self.shared.progress.lock();
+                let mut progress = self.simulator.progress.lock();
                 progress.longest_silence = progress.longest_silence.max(before.elapsed());
             }
             leads = answer?;
@@ -212,12 +212,12 @@ impl Session<'_> {
     async fn send_heartbeat(self, connection: &Connection, stripes: &Stripes) -> Result<bool, WireError> {
         let heartbeat = {
             let mut state = self.server.state.lock();
-            self.shared.finish_transfers(self.server, &mut state);
+            self.simulator.finish_transfers(self.server, &mut state);
             Heartbeat {
                 server: self.id,
                 incarnation: self.incarnation,
                 epoch: state.epoch,
-                load: state.load(self.shared.chunk_bytes),
+                load: state.load(self.simulator.chunk_bytes),
                 done: state.done.clone(),
                 damaged: Vec::new(),
             }
@@ -238,17 +238,17 @@ impl Session<'_> {
                 return Ok(true);
             }
             state.epoch = epoch;
-            let mut progress = self.shared.progress.lock();
+            let mut progress = self.simulator.progress.lock();
             progress.epoch = progress.epoch.max(epoch);
         }
         for order in orders {
-            let stripe = match Shared::shard_to_decode(self.server, &order).map(|shard| stripes.take(shard)) {
+            let stripe = match Simulator::shard_to_decode(self.server, &order).map(|shard| stripes.take(shard)) {
                 Some(Some(stripe)) => stripe,
                 // The leader repeats the order.
                 Some(None) => continue,
                 None => None,
             };
-            self.shared.obey(self.server, order, stripe.as_deref(), epoch.term);
+            self.simulator.obey(self.server, order, stripe.as_deref(), epoch.term);
         }
         // Only now, because the drop of an abandoned copy may come with the answer to its report.
         let mut state = self.server.state.lock();
@@ -309,12 +309,12 @@ impl Session<'_> {
             server,
             incarnation,
             address: self.server.address.clone(),
-            masters: self.shared.masters.to_vec(),
+            masters: self.simulator.masters.to_vec(),
         });
         let disks = disks.then(|| DiskReport {
             server,
             incarnation,
-            disks: state.disks(self.shared.chunk_bytes),
+            disks: state.disks(self.simulator.chunk_bytes),
             leaving: Vec::new(),
         });
         let traffic = has_traffic.then(|| TrafficReport {

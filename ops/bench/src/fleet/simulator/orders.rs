@@ -1,8 +1,7 @@
-//! What the simulated chunkservers share: the list of all of them, the ledger, and the way they carry out orders.
+//! How the simulated chunkservers carry out orders.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use gabion_protocol::checksum::joined;
@@ -12,12 +11,10 @@ use gabion_protocol::messages::master::{
 };
 use gabion_protocol::token::Token;
 use gabion_protocol::{ChunkId, Epoch, ReplicaNumber, ServerId};
-use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
-use super::ledger::Ledger;
+use super::Simulator;
 use super::server::{Server, State, Transfer};
-use crate::fleet::options::Profile;
 
 /// For so long after a server has died, drop orders may arrive that the masters decided while they still had reason to count on it.
 /// Repair begins later, after `timing.lost`.
@@ -40,25 +37,7 @@ pub(in crate::fleet) struct Progress {
     pub(in crate::fleet) longest_silence: Duration,
 }
 
-/// The state of the whole simulation. No lock is taken while that of another server is held, and the ledger's comes last.
-#[derive(Debug)]
-pub(in crate::fleet) struct Shared {
-    /// The masters' addresses.
-    pub(super) masters: Arc<[String]>,
-    pub(super) chunk_bytes: u64,
-    pub(super) profile: Profile,
-    /// Whether the servers send nothing but rare heartbeats. A large cluster is then loaded sooner.
-    pub(in crate::fleet) is_quiet: AtomicBool,
-    /// When each master last refused a connection.
-    pub(super) refusals: Mutex<BTreeMap<String, Instant>>,
-    /// When a server was last killed.
-    pub(super) last_death: Mutex<Option<Instant>>,
-    pub(super) registered: RwLock<BTreeMap<ServerId, Arc<Server>>>,
-    pub(in crate::fleet) ledger: Mutex<Ledger>,
-    pub(in crate::fleet) progress: Mutex<Progress>,
-}
-
-impl Shared {
+impl Simulator {
     pub(super) fn server(&self, id: ServerId) -> Option<Arc<Server>> {
         self.registered.read().get(&id).cloned()
     }
@@ -68,7 +47,7 @@ impl Shared {
     }
 
     /// Puts a replica on `server`, whose state is `state`.
-    pub(super) fn store(&self, server: &Server, state: &mut State, chunk: ChunkId, number: ReplicaNumber) {
+    pub(super) fn add_replica(&self, server: &Server, state: &mut State, chunk: ChunkId, number: ReplicaNumber) {
         if state.replicas.insert(chunk, number) {
             state.written_bytes += self.chunk_bytes;
             self.ledger.lock().add(chunk.counter, !*server.is_dead.borrow());
@@ -86,7 +65,7 @@ impl Shared {
             if self.ledger.lock().is_short(chunk.counter) {
                 state.repairs.insert((chunk, replica));
             }
-            self.store(server, state, chunk, replica);
+            self.add_replica(server, state, chunk, replica);
             self.progress.lock().made += 1;
             state.done.push(OrderResult::Replicated {
                 chunk,
