@@ -24,6 +24,9 @@ pub(crate) struct Stat {
     pub(crate) metadata: Arc<Metadata>,
     /// How long the kernel may use it.
     pub(crate) lifetime: Duration,
+    /// How long the kernel may rely on the name that has led to the node. That is zero outside of snapshots, because a program that
+    /// follows an outdated name would change the wrong file.
+    pub(crate) name_lifetime: Duration,
     /// The link count. For a directory, 1 tells `find` that the number of subdirectories is unknown.
     pub(crate) links: u64,
     pub(crate) special: Option<SpecialFile>,
@@ -43,6 +46,7 @@ impl Stat {
         Self {
             node,
             lifetime,
+            name_lifetime: Duration::ZERO,
             links: posix.map_or(1, |posix| posix.links),
             special: posix.and_then(|posix| posix.special),
             times: Times::of(&metadata),
@@ -50,6 +54,12 @@ impl Stat {
             hole_bytes: metadata.hole_bytes(),
             metadata,
         }
+    }
+
+    /// Returns the same answer, which the kernel must not keep.
+    pub(crate) fn uncached(mut self) -> Self {
+        self.lifetime = Duration::ZERO;
+        self
     }
 
     /// Returns how many bytes of a file are stored, at most. Programs look for holes if that is less than its length.

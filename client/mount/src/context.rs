@@ -203,15 +203,19 @@ impl Context {
 
     /// Waits until the changes that `--write-back` has queued are stored: those of `only` one inode, or else all.
     pub(crate) async fn store_queue(&self, only: Option<Ino>) -> Result<(), Error> {
-        match (&self.write_back, only) {
-            (Some(write_back), Some(ino)) => write_back.sync_inode(ino).await,
-            (Some(write_back), None) => write_back.sync().await,
-            (None, _) => Ok(()),
+        match &self.write_back {
+            Some(write_back) => write_back.sync(only).await,
+            None => Ok(()),
         }
     }
 
     /// Returns what the masters have at `place`. Fails as [`gabion_client::At::stat`] does.
-    pub(crate) async fn stat(&self, place: &Place, filter: AttributeFilter) -> Result<Metadata, Error> {
+    pub(crate) async fn stat(&self, place: &Place) -> Result<Metadata, Error> {
+        self.stat_with(place, AttributeFilter::for_stat()).await
+    }
+
+    /// Does what [`Self::stat`] does, and returns the attributes that `filter` selects.
+    pub(crate) async fn stat_with(&self, place: &Place, filter: AttributeFilter) -> Result<Metadata, Error> {
         let found = match &self.write_back {
             Some(write_back) => write_back.stat(place.base, &place.path, filter).await,
             None => self.client.at(place.base).stat(&place.path, filter).await,

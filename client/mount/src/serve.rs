@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::context::Context;
 use crate::filesystem::Filesystem;
-use crate::mount_table::{self, Announcer, Claim, Options, OwnMount};
+use crate::mount_table::{self, Announcer, Claim, OwnMount};
 use crate::options::{MEMORY_BYTES_MIN, MountOptions};
 use crate::session;
 
@@ -61,6 +61,7 @@ impl Connected {
             .build()
             .map_err(|error| Failure::local("start", "the async runtime", &error))?;
         let filesystem = Arc::new(Filesystem::new(Arc::new(runtime.block_on(Context::connect(&options))?)));
+        options.read_only = filesystem.context.is_read_only;
         runtime.spawn(Arc::clone(&filesystem).sweep());
         runtime.spawn(Arc::clone(&filesystem).refresh_memory_maps());
         runtime.spawn(Arc::clone(&filesystem).follow_notices(options.cache));
@@ -79,12 +80,7 @@ impl Connected {
     pub(crate) fn mount(self) -> Result<Mount, Failure> {
         let (options, context) = (&self.options, &self.filesystem.context);
         let mut claim = Claim::new(&options.mountpoint)?;
-        let device = claim.replace_dead(&Options {
-            directory: options.directory.as_str(),
-            is_read_only: context.is_read_only,
-            allow_other: options.allow_other,
-            flags: &options.flags,
-        })?;
+        let device = claim.replace_dead(options)?;
         let mounted = session::mount(&self.filesystem, options, device, self.runtime.handle());
         let (session, device) = mounted.map_err(|error| {
             let shown = options.mountpoint.display();

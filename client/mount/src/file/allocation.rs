@@ -5,30 +5,23 @@
 
 use std::time::Instant;
 
-use gabion_client::{
-    AttributeFilter, AttributeUpdate, ChangeOptions, Client, Error, ErrorCode, FsPath, Ino, Metadata, Precondition,
-};
-use gabion_protocol::messages::master::{Allocation, Edit, EditAction, MutationTimes};
+use gabion_client::{AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FsPath, Metadata, Precondition};
+use gabion_protocol::messages::master::{Allocation, Edit, EditAction};
 
+use super::changes::Changes;
 use crate::context::Context;
 
-/// Sends allocations for one file.
-#[derive(Debug)]
-pub(super) struct Allocator<'a> {
-    pub(super) context: &'a Context,
-    pub(super) client: &'a Client,
-    pub(super) file: Ino,
-    /// What is set in the same step.
-    pub(super) attributes: &'a AttributeUpdate,
-    pub(super) times: Option<MutationTimes>,
-}
-
-impl Allocator<'_> {
+impl Changes {
     /// Stores `allocation`, and returns the file as it is then. A hole that replaces too many extents takes several steps.
-    pub(super) async fn store(&self, allocation: Allocation) -> Result<Metadata, Error> {
+    pub(super) async fn allocate(
+        &self,
+        context: &Context,
+        client: &Client,
+        allocation: Allocation,
+    ) -> Result<Metadata, Error> {
         let (mut step, mut later) = (allocation, Vec::new());
         loop {
-            match (self.store_step(step).await, step) {
+            match (self.allocate_once(context, client, step).await, step) {
                 (Err(error), Allocation::Punch { start, end })
                     if error.code() == ErrorCode::LimitExceeded && end - start > 1 =>
                 {
@@ -44,44 +37,33 @@ impl Allocator<'_> {
         }
     }
 
-    async fn store_step(&self, allocation: Allocation) -> Result<Metadata, Error> {
-        if self.context.has_atomic_calls() {
-            return self.send(EditAction::Allocate(allocation), None).await;
-        }
-        // Below feature level 4, the mount reads the length, and the write fails if the file has changed since.
+    async fn allocate_once(&self, context: &Context, client: &Client, step: Allocation) -> Result<Metadata, Error> {
         let began = Instant::now();
-        loop {
-            let file = self
-                .client
-                .at(self.file)
-                .stat(&FsPath::root(), AttributeFilter::None)
-                .await?;
-            let write = EditAction::Write(allocation.as_write(file.entry.length));
-            match self.send(write, Some(Precondition::Version(file.version()))).await {
-                Err(error) if error.code() == ErrorCode::PreconditionFailed => {}
-                stored => return stored,
+        let mut edit = Edit {
+            base: self.file,
+            path: FsPath::root(),
+            action: EditAction::Allocate(step),
+            options: ChangeOptions::default(),
+        };
+        edit.options.attributes = self.attributes.clone();
+        let has_atomic_calls = context.has_atomic_calls();
+        let answer = loop {
+            if !has_atomic_calls {
+                // Below feature level 4, the mount reads the length, and the write fails if the file has changed since.
+                let file = client.at(self.file).stat(&edit.path, AttributeFilter::None).await?;
+                edit.action = EditAction::Write(step.as_write(file.entry.length));
+                edit.options.precondition = Some(Precondition::Version(file.version()));
             }
-            if began.elapsed() >= self.context.wait {
+            match client.mutate(edit.clone(), self.times).await {
+                Err(error) if error.code() == ErrorCode::PreconditionFailed => {}
+                answer => break answer?,
+            }
+            if began.elapsed() >= context.wait {
                 let message = "cannot allocate a range: other clients keep changing the file";
                 return Err(Error::new(ErrorCode::Conflict, message));
             }
-        }
-    }
-
-    async fn send(&self, action: EditAction, precondition: Option<Precondition>) -> Result<Metadata, Error> {
-        let edit = Edit {
-            base: self.file,
-            path: FsPath::root(),
-            action,
-            options: ChangeOptions {
-                precondition,
-                attributes: self.attributes.clone(),
-                ..ChangeOptions::default()
-            },
         };
-        let answer = self.client.mutate(edit, self.times).await?;
-        answer
-            .entry
-            .ok_or_else(|| Error::new(ErrorCode::Protocol, "the masters' answer does not describe the file"))
+        let message = "the masters' answer does not describe the file";
+        answer.entry.ok_or_else(|| Error::new(ErrorCode::Protocol, message))
     }
 }

@@ -5,13 +5,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use gabion_client::{
-    AttributeChange, AttributeUpdate, ChangeOptions, Error, ErrorCode, File, Ino, Metadata, Precondition, RangeWrite,
-};
-use gabion_protocol::messages::master::{Allocation, FileTime, MutationTimes};
+use gabion_client::{AttributeChange, Error, File, Ino};
+use gabion_protocol::messages::master::{Allocation, FileTime};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::allocation::Allocator;
+use super::changes::{Changes, Stored};
 use super::write_buffer::WriteBuffer;
 use crate::attributes::Update;
 use crate::context::Context;
@@ -94,13 +92,6 @@ pub(super) struct Batch {
     bytes: u64,
     began: Instant,
     memory: Option<OwnedSemaphorePermit>,
-}
-
-/// What the masters say of a batch that they have committed, or will say of one that is queued.
-#[derive(Debug)]
-pub(super) enum Stored {
-    Ranges(Metadata),
-    Appended(Range<u64>),
 }
 
 impl Batch {
@@ -189,6 +180,7 @@ impl Batch {
         let (ranges, length) = self.ranges.into_ranges();
         let (attributes, times) = self.attributes.stamp(&context.clock);
         let changes = Changes {
+            file: ino,
             appended: self.appended.into(),
             cut,
             ranges,
@@ -203,23 +195,19 @@ impl Batch {
                     return changes.store(file, turn).await;
                 };
                 turn.await?;
-                let allocator = Allocator {
-                    context,
-                    client: &clients.names,
-                    file: ino,
-                    attributes: &changes.attributes,
-                    times: changes.times,
-                };
-                Box::pin(allocator.store(allocation)).await.map(Stored::Ranges)
+                let allocating = changes.allocate(context, &clients.names, allocation);
+                Box::pin(allocating).await.map(Stored::Ranges)
             }
         };
         let Some(write_back) = &context.write_back else {
             return context.locks.change(&self.authors, attempt).await;
         };
-        let is_small = !self.is_awaited && write_back.is_new(ino);
-        if let Some(write) = is_small.then(|| changes.small_write()).flatten() {
+        if !self.is_awaited
+            && write_back.is_new(ino)
+            && let Some(write) = SmallWrite::new(&changes)
+        {
             turn.clone().await?;
-            if let Some(file) = write_back.queue_write(&self.authors, ino, &write).await? {
+            if let Some(file) = write_back.queue_write(&self.authors, &write).await? {
                 return Ok(Stored::Ranges(file));
             }
         }
@@ -227,64 +215,5 @@ impl Batch {
         let result = context.locks.change(&self.authors, attempt).await;
         direct.end_write(result.as_ref().err());
         result
-    }
-}
-
-/// A batch in the form in which it is sent. An attempt that has failed halfway can be repeated.
-#[derive(Debug)]
-struct Changes {
-    appended: Bytes,
-    /// The least length to which the file was truncated.
-    cut: Option<u64>,
-    ranges: Vec<RangeWrite>,
-    length: Option<u64>,
-    attributes: AttributeUpdate,
-    times: Option<MutationTimes>,
-}
-
-impl Changes {
-    fn small_write(&self) -> Option<SmallWrite> {
-        SmallWrite::new(
-            &self.appended,
-            (&self.ranges, self.length),
-            &self.attributes,
-            self.times?,
-        )
-    }
-
-    async fn store(
-        &self,
-        file: File,
-        turn: impl Future<Output = Result<(), Error>> + Clone + Send,
-    ) -> Result<Stored, Error> {
-        if !self.appended.is_empty() {
-            turn.await?;
-            let offset = file.append(self.appended.clone()).await?;
-            return Ok(Stored::Appended(offset..offset + self.appended.len() as u64));
-        }
-        let options = ChangeOptions {
-            attributes: self.attributes.clone(),
-            ..ChangeOptions::default()
-        };
-        if let Some(cut) = self.cut {
-            // A precondition makes the write atomic, or refuses it as too large.
-            let atomic = ChangeOptions {
-                precondition: Some(Precondition::Exists),
-                ..options.clone()
-            };
-            match file
-                .mutate_ranges(self.ranges.clone(), self.length, atomic, self.times, turn.clone())
-                .await
-            {
-                Err(error) if error.code() == ErrorCode::LimitExceeded => {}
-                stored => return stored.map(Stored::Ranges),
-            }
-            // It takes several steps. The old bytes go first, so that no step shows them beside new ones.
-            turn.clone().await?;
-            file.truncate(cut).await?;
-        }
-        file.mutate_ranges(self.ranges.clone(), self.length, options, self.times, turn)
-            .await
-            .map(Stored::Ranges)
     }
 }

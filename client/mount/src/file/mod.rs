@@ -5,7 +5,7 @@
 //! | [`write_buffer`] | pure: the changed ranges of a file |
 //! | [`view`] | pure: what the file looks like here, and whether the kernel's pages agree |
 //! | [`batch`] | the changes that go to the cluster together |
-//! | [`allocation`] | the change that `fallocate` makes |
+//! | [`changes`], [`allocation`] | storing a batch; storing the change that `fallocate` makes |
 //! | [`open`] | what all handles of a file share: its view, and its queue of batches |
 //! | [`read_ahead`] | fetching what a program will probably read next |
 //! | [`handle`] | one `open` of a program |
@@ -13,6 +13,7 @@
 
 mod allocation;
 mod batch;
+mod changes;
 mod handle;
 mod handle_counts;
 mod open;
@@ -21,5 +22,6 @@ mod view;
 mod write_buffer;
 
 pub(crate) use batch::{Edit, EditOptions};
+pub(crate) use changes::Changes;
 pub(crate) use handle::Handle;
 pub(crate) use open::{OpenFile, OpenFiles};

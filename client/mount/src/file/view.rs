@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 use gabion_client::{Entry, Metadata};
 use gabion_protocol::messages::master::FileTime;
 
-use super::batch::{Edit, Stored};
+use super::batch::Edit;
+use super::changes::Stored;
 use crate::attributes::{Stat, Update};
 use crate::nodes::Node;
 use crate::times::Times;
@@ -71,7 +72,7 @@ struct Unstored {
 }
 
 impl View {
-    /// Returns the view of a file that is being opened, of which the kernel has pages of the generation `pages`.
+    /// Creates the view for a file that is being opened. `pages` is the generation of the kernel's cached pages.
     pub(super) fn new(known: Metadata, asked: Instant, pages: Option<u32>) -> Self {
         Self {
             asked: Some(asked),

@@ -73,7 +73,7 @@ impl Filesystem {
         let mut update = Update::default();
         update.drop_privileges(file.stat().metadata.entry.mode, self.context.has_atomic_calls());
         if update != Update::default() {
-            file.update(author, update).await?;
+            self.update_after_edits(author, file.node, update).await?;
             self.context.kernel.drop_attributes(file.node);
         }
         Ok(())

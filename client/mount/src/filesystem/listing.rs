@@ -2,13 +2,12 @@
 //! other one appear twice or not at all.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use gabion_client::{Error, Metadata, MetadataPage};
 use gabion_protocol::Feature;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 
-use super::lookup::Found;
 use super::tables::{Filesystem, Listing};
 use crate::attributes::Stat;
 use crate::caller::Caller;
@@ -93,7 +92,7 @@ impl Filesystem {
         directory: Node,
         handle: u64,
         position: u64,
-        mut add: impl FnMut(u64, &str, &Found) -> bool,
+        mut add: impl FnMut(u64, &str, &Stat) -> bool,
     ) -> Result<()> {
         let place = self.context.nodes.place(directory)?;
         let listing = self.listings.get(handle)?;
@@ -106,12 +105,8 @@ impl Filesystem {
                 .parent
                 .map_or(directory, |ino| self.context.nodes.live(ino));
             for (next, name, node) in [(1, ".", directory), (FIRST, "..", parent)] {
-                // Of these two the kernel takes nothing but number and kind.
-                let found = Found {
-                    stat: Stat { node, ..own.clone() },
-                    lifetime: Duration::ZERO,
-                };
-                if position < next && !add(next, name, &found) {
+                // The kernel uses only the number and the kind of these two.
+                if position < next && !add(next, name, &Stat { node, ..own.clone() }) {
                     return Ok(());
                 }
             }
@@ -127,7 +122,7 @@ impl Filesystem {
                     continue;
                 };
                 if !add(position, &metadata.entry.name, &found) {
-                    self.context.nodes.forget(found.stat.node, 1);
+                    self.context.nodes.forget(found.node, 1);
                     return Ok(());
                 }
                 is_answered = true;
@@ -151,7 +146,7 @@ impl Filesystem {
         (directory, above): (Node, &Place),
         metadata: &Metadata,
         asked: Instant,
-    ) -> Result<Option<Found>> {
+    ) -> Result<Option<Stat>> {
         let (entry, context) = (&metadata.entry, &self.context);
         let (place, node) = (above.child(&entry.name)?, context.nodes.live(entry.ino));
         if place.is_in_snapshot() || !context.cache.contradicts(directory, entry, node, asked) {

@@ -17,31 +17,22 @@ use crate::nodes::{Node, Place};
 /// How long a lookup waits for the kernel to drop the old name of a directory. The request itself may hold the lock that this needs.
 const DROP_NAME_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// What a name leads to.
-#[derive(Debug)]
-pub(crate) struct Found {
-    pub(crate) stat: Stat,
-    /// How long the kernel may rely on the name. That is zero outside of snapshots: a program that follows an outdated name
-    /// would change the wrong file.
-    pub(crate) lifetime: Duration,
-}
-
 impl Filesystem {
     /// Looks a name up.
-    pub(crate) async fn look_up(&self, directory: Node, name: &str, caller: Caller) -> Result<Found> {
+    pub(crate) async fn look_up(&self, directory: Node, name: &str, caller: Caller) -> Result<Stat> {
         let result = self.resolve(directory, name, caller).await;
         self.or_rival(caller.thread, (directory, name), result).await
     }
 
-    async fn resolve(&self, directory: Node, name: &str, caller: Caller) -> Result<Found> {
+    async fn resolve(&self, directory: Node, name: &str, caller: Caller) -> Result<Stat> {
         let (earlier, previous) = (self.walks.take(caller.thread), self.last_lookups.take(caller.thread));
         let was_known = previous.is_some() && self.context.cache.name(directory, name).is_some();
         if let Some(write_back) = &self.context.write_back {
             let (place, asked) = (self.child(directory, name)?, Instant::now());
             if write_back.knows(place.base, &place.path) {
                 let found = self.found(directory, &place, self.find(&place).await?, asked).await;
-                self.context.recent_lookups.keep(&found.stat);
-                self.check_rename_lookup(caller, previous, (place, was_known), &found.stat)
+                self.context.recent_lookups.keep(&found);
+                self.check_rename_lookup(caller, previous, (place, was_known), &found)
                     .await?;
                 return Ok(found);
             }
@@ -49,7 +40,7 @@ impl Filesystem {
                 && let Some(stat) = self.cached(directory, name)
                 && stat.lifetime >= self.context.cache.left(since)
             {
-                return Ok(self.for_kernel(directory, stat, Duration::ZERO).await);
+                return Ok(self.for_kernel(directory, stat).await);
             }
         }
         let cache = &self.context.cache;
@@ -72,7 +63,7 @@ impl Filesystem {
                 None
             };
             if let Some(stat) = known {
-                return Ok(self.for_kernel(directory, stat, Duration::ZERO).await);
+                return Ok(self.for_kernel(directory, stat).await);
             }
         }
         let (place, is_cached) = (self.child(directory, name)?, self.cached(directory, name).is_some());
@@ -92,8 +83,8 @@ impl Filesystem {
             if !is_cached {
                 self.context.list_ahead.missed(directory, name, asked);
             }
-            self.context.recent_lookups.keep(&found.stat);
-            self.check_rename_lookup(caller, previous, (place, was_known), &found.stat)
+            self.context.recent_lookups.keep(&found);
+            self.check_rename_lookup(caller, previous, (place, was_known), &found)
                 .await?;
         }
         Ok(found)
@@ -110,7 +101,7 @@ impl Filesystem {
         }
         let page = self.page_to_read(directory, name)?;
         self.context.list_ahead.begin(directory, &page, Instant::now());
-        self.list_ahead(directory, page).await;
+        self.list_ahead(directory, page).await?;
         self.cached(directory, name)
     }
 
@@ -130,27 +121,19 @@ impl Filesystem {
     }
 
     /// Fills the cache with a page of `directory`. If that fails, the lookups go to the masters.
-    async fn list_ahead(&self, directory: Node, page: Page) {
-        let Ok(place) = self.context.nodes.place(directory) else {
-            return;
-        };
-        let page = self
-            .read_page((directory, &place), page.after.as_deref(), PAGE_ENTRIES)
-            .await;
-        let Some((page, asked)) = page
-            .ok()
-            .filter(|(_, asked)| !self.context.cache.has_changed(directory, *asked))
-        else {
-            return;
-        };
-        for metadata in &page.entries {
-            self.context
-                .cache
-                .keep_name(directory, &metadata.entry.name, &metadata.entry);
-            // An open file is left alone, because the kernel would not hear of its change.
-            let node = self.context.nodes.live(metadata.entry.ino);
-            self.context.cache.keep_answer(node, Arc::new(metadata.clone()), asked);
+    async fn list_ahead(&self, directory: Node, page: Page) -> Option<()> {
+        let (cache, nodes) = (&self.context.cache, &self.context.nodes);
+        let (place, after) = (nodes.place(directory).ok()?, page.after.as_deref());
+        let (page, asked) = self.read_page((directory, &place), after, PAGE_ENTRIES).await.ok()?;
+        if cache.has_changed(directory, asked) {
+            return None;
         }
+        for metadata in &page.entries {
+            cache.keep_name(directory, &metadata.entry.name, &metadata.entry);
+            // An open file is left alone, because the kernel would not hear of its change.
+            cache.keep_answer(nodes.live(metadata.entry.ino), Arc::new(metadata.clone()), asked);
+        }
+        Some(())
     }
 
     /// Returns the node that had this name within the cache time.
@@ -167,7 +150,7 @@ impl Filesystem {
     }
 
     /// Returns the answer to a lookup in `directory`, once the kernel's pages and names agree with it.
-    pub(super) async fn for_kernel(&self, directory: Node, mut stat: Stat, lifetime: Duration) -> Found {
+    pub(super) async fn for_kernel(&self, directory: Node, mut stat: Stat) -> Stat {
         if let Some(file) = self.files.get(stat.node) {
             file.prepare_lookup(&mut stat).await;
         }
@@ -191,11 +174,11 @@ impl Filesystem {
             let mut dropping = self.dropping_names.subscribe();
             drop(tokio::time::timeout(DROP_NAME_TIMEOUT, dropping.wait_for(|count| *count == 0)).await);
         }
-        Found { stat, lifetime }
+        stat
     }
 
     /// Takes what the masters have at `place` in `directory`, and counts a lookup of it.
-    pub(super) async fn found(&self, directory: Node, place: &Place, metadata: Metadata, asked: Instant) -> Found {
+    pub(super) async fn found(&self, directory: Node, place: &Place, metadata: Metadata, asked: Instant) -> Stat {
         let node = self.context.nodes.look_up(place, &metadata);
         if let Some(name) = place.path.name().filter(|_| !place.is_in_snapshot()) {
             self.context.cache.keep_name(directory, name, &metadata.entry);
@@ -203,11 +186,11 @@ impl Filesystem {
         // A snapshot may be replaced by another of the same name. Its files notice that when they are opened, but only for one of
         // their names.
         let has_links = !metadata.entry.is_directory() && metadata.posix().is_some_and(|posix| posix.links > 1);
-        let lifetime = match place.is_in_snapshot() && metadata.entry.target().is_none() && !has_links {
-            true => self.context.cache.left(asked),
-            false => Duration::ZERO,
-        };
-        self.for_kernel(directory, self.learn(node, metadata, asked), lifetime)
-            .await
+        let keeps_name = place.is_in_snapshot() && metadata.entry.target().is_none() && !has_links;
+        let mut stat = self.learn(node, metadata, asked);
+        if keeps_name {
+            stat.name_lifetime = self.context.cache.left(asked);
+        }
+        self.for_kernel(directory, stat).await
     }
 }

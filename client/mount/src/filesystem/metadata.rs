@@ -1,7 +1,7 @@
 //! Attributes, extended attributes and free space.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use gabion_client::{AttributeChange, AttributeFilter, FsPath, Metadata};
 use gabion_protocol::access::Right;
@@ -20,27 +20,6 @@ use crate::nodes::{Node, ROOT};
 const XATTR_PREFIX: &str = "user.";
 /// The number of further files that is shown where no quota limits it.
 const FILES_FREE: u64 = 1 << 31;
-
-/// What a program sets.
-#[derive(Debug)]
-pub(crate) struct NewAttributes {
-    pub(crate) length: Option<u64>,
-    pub(crate) mode: Option<u32>,
-    pub(crate) uid: Option<u32>,
-    pub(crate) gid: Option<u32>,
-    pub(crate) modified: Option<SystemTime>,
-    pub(crate) accessed: Option<SystemTime>,
-    /// Whether the file loses setuid and setgid.
-    pub(crate) drops_privileges: bool,
-}
-
-/// What a program expects of an extended attribute that it sets.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum XattrMode {
-    Any,
-    Create,
-    Replace,
-}
 
 /// How much there is of something, and how much of that is free.
 #[derive(Debug, Clone, Copy)]
@@ -130,7 +109,7 @@ impl Filesystem {
 
     async fn ask(&self, node: Node, filter: AttributeFilter) -> Result<Metadata> {
         let place = self.context.nodes.place(node)?;
-        let found = self.context.stat(&place, filter).await.map_err(by_inode)?;
+        let found = self.context.stat_with(&place, filter).await.map_err(by_inode)?;
         place.check(&found).map(|()| found)
     }
 
@@ -171,59 +150,51 @@ impl Filesystem {
     /// machines write, whose bytes a late truncation would remove.
     pub(crate) async fn set_attributes(
         &self,
-        node: Node,
-        new: NewAttributes,
-        handle: Option<u64>,
+        (node, handle): (Node, Option<u64>),
+        length: Option<u64>,
+        mut update: Update,
+        drops_privileges: bool,
         user: u32,
     ) -> Result<Stat> {
         let author = self.context.locks.admit(user).await?;
         let mut truncating = None;
-        if let Some(length) = new.length {
+        if let Some(length) = length {
             let handle = truncating.insert(match handle {
                 Some(number) => self.handles.get(number)?,
                 None => self.handle(node, OFlag::O_WRONLY, user, None).await?.into(),
             });
             let options = EditOptions {
-                drops_privileges: new.drops_privileges,
+                drops_privileges,
                 ..EditOptions::default()
             };
             self.edit(handle, Edit::Truncate(length), options).await?;
             handle.sync().await?;
         }
-        let storable = |time| self.context.clock.storable(time);
-        let mut update = Update {
-            mode: new.mode,
-            modified: new.modified.map(storable),
-            accessed: new.accessed.filter(|_| self.context.has_posix()).map(storable),
-            changes: Vec::new(),
-        };
-        let (changes_owner, has_atomic_calls) =
-            (new.uid.is_some() || new.gid.is_some(), self.context.has_atomic_calls());
-        if new.drops_privileges && new.mode.is_none() {
+        if drops_privileges && update.mode.is_none() {
+            let (changes_owner, has_atomic_calls) = (!update.changes.is_empty(), self.context.has_atomic_calls());
             match changes_owner && has_atomic_calls {
                 // Another client may be setting the bits at this moment, and they must not apply to the new owner.
                 true => update.changes.push(AttributeChange::DropPrivileges),
                 false => update.drop_privileges(self.stat(node).await?.metadata.entry.mode, has_atomic_calls),
             }
         }
-        if changes_owner {
-            update.changes.push(self.context.owners.change(new.uid, new.gid));
-        }
         if update == Update::default() {
             return self.stat(node).await;
         }
-        self.context.nodes.place(node)?.writable()?;
-        if let Some(file) = self.files.get(node) {
-            // The answer may have revealed stale pages, which cannot be dropped now: the next read shall ask again.
-            return file.update(author, update).await.map(|()| Stat {
-                lifetime: Duration::ZERO,
-                ..file.stat()
-            });
+        let stat = self.update_after_edits(author, node, update).await?;
+        // The answer may have revealed stale pages, which cannot be dropped during this request. So the next read must ask again.
+        let is_open = self.files.get(node).is_some();
+        Ok(if is_open { stat.uncached() } else { stat })
+    }
+
+    /// Sets attributes after the buffered edits of `node`, in the same command if possible.
+    pub(super) async fn update_after_edits(&self, author: Author, node: Node, update: Update) -> Result<Stat> {
+        if let Some(file) = self.files.get(node)
+            && file.update_with_edits(author, &update).await?
+        {
+            return Ok(file.stat());
         }
-        // The file may have been opened meanwhile, so the same applies.
-        let stat = self.update(author, node, update).await?;
-        let lifetime = self.files.get(node).map_or(stat.lifetime, |_| Duration::ZERO);
-        Ok(Stat { lifetime, ..stat })
+        self.update(author, node, update).await
     }
 
     async fn update(&self, author: Author, node: Node, update: Update) -> Result<Stat> {
@@ -252,23 +223,24 @@ impl Filesystem {
             .filter(|name| name.starts_with(XATTR_PREFIX)))
     }
 
+    /// Sets an extended attribute. With `must_exist`, that fails unless the attribute exists (`true`) or is missing (`false`).
     pub(crate) async fn set_xattr(
         &self,
         node: Node,
         name: &str,
         value: &[u8],
-        mode: XattrMode,
+        must_exist: Option<bool>,
         user: u32,
     ) -> Result<()> {
         let (name, value) = (supported(name)?, value.to_vec());
-        let change = match (mode, self.context.has_atomic_calls()) {
-            (XattrMode::Any, _) => AttributeChange::Set { name, value },
-            (XattrMode::Create, true) => AttributeChange::Create { name, value },
-            (XattrMode::Replace, true) => AttributeChange::Replace { name, value },
+        let change = match (must_exist, self.context.has_atomic_calls()) {
+            (None, _) => AttributeChange::Set { name, value },
+            (Some(false), true) => AttributeChange::Create { name, value },
+            (Some(true), true) => AttributeChange::Replace { name, value },
             // Below feature level 4, another client can get between the check and the change.
-            (_, false) => match (mode, self.xattr(node, &name).await) {
-                (XattrMode::Create, Ok(_)) => return Err(Errno::EEXIST),
-                (XattrMode::Create, Err(Errno::ENODATA)) | (_, Ok(_)) => AttributeChange::Set { name, value },
+            (Some(must_exist), false) => match (must_exist, self.xattr(node, &name).await) {
+                (false, Ok(_)) => return Err(Errno::EEXIST),
+                (false, Err(Errno::ENODATA)) | (true, Ok(_)) => AttributeChange::Set { name, value },
                 (_, Err(errno)) => return Err(errno),
             },
         };
@@ -286,7 +258,7 @@ impl Filesystem {
         self.change_xattr(node, AttributeChange::Remove { name }, user).await
     }
 
-    /// Never goes with buffered edits, which a refusal would take along.
+    /// Sends `change` apart from buffered edits, because a refusal would discard those too.
     async fn change_xattr(&self, node: Node, change: AttributeChange, user: u32) -> Result<()> {
         let author = self.context.locks.admit(user).await?;
         let is_about_existing = matches!(change, AttributeChange::Replace { .. } | AttributeChange::Remove { .. });

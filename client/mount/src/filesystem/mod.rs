@@ -35,8 +35,6 @@ mod tables;
 mod walking;
 
 pub(crate) use copying::RangeCopy;
-pub(crate) use lookup::Found;
-pub(crate) use metadata::{NewAttributes, XattrMode};
-pub(crate) use names::{Made, NewEntry};
+pub(crate) use names::new_file;
 pub(crate) use opening::Creation;
 pub(crate) use tables::Filesystem;

@@ -1,33 +1,21 @@
 //! Creating and linking. Each change is one command, and is durable when it is answered unless `--write-back` has queued it.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use gabion_client::{AttributeChange, AttributeFilter, CreateOptions, Metadata};
-use gabion_protocol::messages::master::{EditAction, Mutated, SpecialFile};
+use gabion_client::{AttributeChange, CreateOptions, Metadata};
+use gabion_protocol::messages::master::{EditAction, Mutated};
 
-use super::lookup::Found;
 use super::tables::Filesystem;
-use crate::attributes::{SETGID, Update};
+use crate::attributes::{SETGID, Stat, Update};
 use crate::context::Change;
 use crate::errors::{Errno, Result, by_name};
 use crate::locks::Author;
 use crate::nodes::{Node, Place};
 
-/// An entry to create.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum NewEntry<'a> {
-    File { mode: u32 },
-    Directory { mode: u32 },
-    Symlink { target: &'a str },
-    Special { kind: SpecialFile, mode: u32 },
-}
-
-/// An entry that the mount has just made.
-#[derive(Debug)]
-pub(crate) struct Made {
-    pub(crate) found: Found,
-    /// When the command was sent, if the masters have answered that no quota applies to the new file.
-    pub(crate) without_quota_at: Option<Instant>,
+/// Returns the action that creates an empty file.
+pub(crate) fn new_file(mode: u32) -> EditAction {
+    let options = CreateOptions::default().mode(mode).into();
+    EditAction::CreateFile { options, chunk: None }
 }
 
 /// Returns the error of a call that needs a free name. The masters report `EISDIR` if a directory has it, whereas POSIX has `EEXIST` for
@@ -45,10 +33,7 @@ impl Filesystem {
     }
 
     pub(super) async fn find(&self, place: &Place) -> Result<Metadata> {
-        self.context
-            .stat(place, AttributeFilter::for_stat())
-            .await
-            .map_err(by_name)
+        self.context.stat(place).await.map_err(by_name)
     }
 
     /// Makes `change` at `place`, which changes the entries of `directories`.
@@ -80,53 +65,46 @@ impl Filesystem {
         }
     }
 
-    /// Returns the attributes of a new entry of `directory` with `mode` for the user and group `owner`. Also returns the bits that
-    /// a new subdirectory must add to its mode.
-    async fn inherited(&self, directory: Node, mode: u32, owner: (u32, u32)) -> Result<(Update, u32)> {
+    /// Returns the change by which `action` creates something in `directory` for the user and group `owner`.
+    async fn creation(&self, directory: Node, mut action: EditAction, owner: (u32, u32)) -> Result<Change> {
         let (owners, mut update) = (&self.context.owners, Update::default());
+        let mode = match &action {
+            EditAction::CreateFile { options, .. } => options.mode,
+            EditAction::Mkdir { mode, .. }
+            | EditAction::CreateSpecial { mode, .. }
+            | EditAction::CreateUnnamed { mode } => *mode,
+            _ => 0,
+        };
         // The kernel has allowed a setgid file for the group that it has seen. The masters must not choose another one.
         if self.context.has_atomic_calls() && mode & SETGID == 0 {
-            update.changes = vec![
-                owners.change(Some(owner.0), Some(owner.1)),
-                AttributeChange::InheritGroup,
-            ];
-            return Ok((update, 0));
+            update.changes.push(owners.change(Some(owner.0), Some(owner.1)));
+            update.changes.push(AttributeChange::InheritGroup);
+        } else {
+            let above = self.stat(directory).await?.metadata;
+            update.changes.push(owners.for_new(owner, &above));
+            if let EditAction::Mkdir { mode, .. } = &mut action {
+                *mode |= above.entry.mode & SETGID;
+            }
         }
-        let above = self.stat(directory).await?.metadata;
-        update.changes = vec![owners.for_new(owner, &above)];
-        Ok((update, above.entry.mode & SETGID))
+        Ok(Change::new(action).with(update))
     }
 
-    /// Makes an entry for the user and group `owner`. It exists at once, so that `O_EXCL` holds among all clients.
+    /// Creates an entry for the user and group `owner`. It exists immediately, so that `O_EXCL` holds among all clients. If the masters
+    /// have found that no quota applies to it, this also returns when they were asked.
     pub(crate) async fn make(
         &self,
         directory: Node,
         name: &str,
-        new: NewEntry<'_>,
+        action: EditAction,
         owner: (u32, u32),
         user: u32,
-    ) -> Result<Made> {
+    ) -> Result<(Stat, Option<Instant>)> {
         let author = self.context.locks.admit(user).await?;
         let place = self.child(directory, name)?.writable()?;
-        let mode = match new {
-            NewEntry::File { mode } | NewEntry::Directory { mode } | NewEntry::Special { mode, .. } => mode,
-            NewEntry::Symlink { .. } => 0,
-        };
-        let (update, setgid) = self.inherited(directory, mode, owner).await?;
-        let action = match new {
-            NewEntry::File { mode } => EditAction::CreateFile {
-                options: CreateOptions::default().mode(mode).into(),
-                chunk: None,
-            },
-            NewEntry::Directory { mode } => EditAction::Mkdir {
-                parents: false,
-                mode: mode | setgid,
-            },
-            NewEntry::Symlink { target } => EditAction::Symlink { target: target.into() },
-            NewEntry::Special { .. } if !self.context.has_posix() => return Err(Errno::EPERM),
-            NewEntry::Special { kind, mode } => EditAction::CreateSpecial { kind, mode },
-        };
-        let (change, sent) = (Change::new(action).with(update), Instant::now());
+        if matches!(action, EditAction::CreateSpecial { .. }) && !self.context.has_posix() {
+            return Err(Errno::EPERM);
+        }
+        let (change, sent) = (self.creation(directory, action, owner).await?, Instant::now());
         let made = self.context.change(author, &place, change).await;
         let mut made = made.map_err(by_name).map_err(name_is_taken)?;
         let entry = made.entry.take().ok_or(Errno::EIO)?;
@@ -135,36 +113,27 @@ impl Filesystem {
             None => self.context.cache.added_entry(directory, entry.changed_ms),
         }
         let found = self.found(directory, &place, entry, sent).await;
-        self.context.cache.created(found.stat.node);
-        Ok(Made {
-            found,
-            without_quota_at: made.is_without_quota.then_some(sent),
-        })
+        self.context.cache.created(found.node);
+        Ok((found, made.is_without_quota.then_some(sent)))
     }
 
     /// Creates a file without a name, as `O_TMPFILE` does. The caller must open it and keep it.
-    pub(crate) async fn make_unnamed(&self, directory: Node, mode: u32, owner: (u32, u32), user: u32) -> Result<Found> {
+    pub(crate) async fn make_unnamed(&self, directory: Node, mode: u32, owner: (u32, u32), user: u32) -> Result<Stat> {
         if !self.context.has_posix() {
             return Err(Errno::EOPNOTSUPP);
         }
         let author = self.context.locks.admit(user).await?;
         let place = self.context.nodes.place(directory)?.writable()?;
-        let (update, _) = self.inherited(directory, mode, owner).await?;
-        let (change, sent) = (
-            Change::new(EditAction::CreateUnnamed { mode }).with(update),
-            Instant::now(),
-        );
+        let action = EditAction::CreateUnnamed { mode };
+        let (change, sent) = (self.creation(directory, action, owner).await?, Instant::now());
         let made = self.context.change(author, &place, change).await.map_err(by_name)?;
         let stat = self.answered(made.entry.ok_or(Errno::EIO)?, sent);
         self.context.cache.created(stat.node);
-        Ok(Found {
-            stat,
-            lifetime: Duration::ZERO,
-        })
+        Ok(stat)
     }
 
     /// Gives `node` the further name `name` in `directory`.
-    pub(crate) async fn link(&self, node: Node, directory: Node, name: &str, user: u32) -> Result<Found> {
+    pub(crate) async fn link(&self, node: Node, directory: Node, name: &str, user: u32) -> Result<Stat> {
         if !self.context.has_posix() {
             return Err(Errno::EPERM);
         }
@@ -196,6 +165,6 @@ impl Filesystem {
             self.answered(linked.entry.ok_or(Errno::EIO)?, sent)
         };
         self.context.cache.keep_name(directory, name, &stat.metadata.entry);
-        Ok(self.for_kernel(directory, stat, Duration::ZERO).await)
+        Ok(self.for_kernel(directory, stat).await)
     }
 }

@@ -8,13 +8,12 @@
 //! * If the name is taken between the lookup and the creation, the mount opens that *rival* itself. Only the kernel can follow a
 //!   symlink, open a FIFO or check all permissions. For those, the second attempt's lookup finds the rival even if it has gone again.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use gabion_client::{AttributeFilter, Right};
+use gabion_client::Right;
 use nix::fcntl::OFlag;
 
-use super::lookup::Found;
-use super::names::NewEntry;
+use super::names::new_file;
 use super::removal::ATTEMPTS;
 use super::tables::{Filesystem, Rival};
 use super::walking::Answer;
@@ -118,14 +117,10 @@ impl Filesystem {
                 .write_back_says(|write_back| write_back.is_pending(node.ino()));
             let is_at_hand = is_queued || self.context.recent_content.contains(node);
             if is_at_hand || flags.intersects(OFlag::O_WRONLY | OFlag::O_TRUNC) {
-                if let Some((found, asked)) = looked_up.and_then(|answer| answer.about(&self.context, node)) {
-                    return Ok((None, found, asked));
-                }
-                return Ok((
-                    None,
-                    self.context.stat(&place, AttributeFilter::for_stat()).await?,
-                    asked,
-                ));
+                return Ok(match looked_up.and_then(|answer| answer.about(&self.context, node)) {
+                    Some((found, asked)) => (None, found, asked),
+                    None => (None, self.context.stat(&place).await?, asked),
+                });
             }
             let (reader, found) = self.context.open(&place).await?;
             Ok((Some(reader), found, asked))
@@ -180,20 +175,20 @@ impl Filesystem {
     }
 
     /// Creates and opens a file that the kernel has not found. Without `O_EXCL`, this opens a rival instead.
-    pub(crate) async fn create(&self, call: Creation<'_>) -> Result<(Found, Handle)> {
+    pub(crate) async fn create(&self, call: Creation<'_>) -> Result<(Stat, Handle)> {
         let (is_repeated, user) = (
             self.end_attempt(call.caller.thread),
             call.caller.user.unwrap_or_default(),
         );
         for _ in 0..ATTEMPTS {
-            let new = NewEntry::File { mode: call.mode };
+            let new = new_file(call.mode);
             match self.make(call.directory, call.name, new, call.owner, user).await {
-                Ok(made) => {
-                    let handle = self.open_new(&made.found.stat, call.flags, user)?;
-                    if let Some(asked) = made.without_quota_at {
+                Ok((made, without_quota_at)) => {
+                    let handle = self.open_new(&made, call.flags, user)?;
+                    if let Some(asked) = without_quota_at {
                         self.context.space.found_no_quota(&handle.file.quota, asked).await;
                     }
-                    return Ok((made.found, handle));
+                    return Ok((made, handle));
                 }
                 Err(Errno::EEXIST) if !call.flags.contains(OFlag::O_EXCL) => {}
                 Err(errno) => return Err(errno),
@@ -209,7 +204,7 @@ impl Filesystem {
     ///
     /// The kernel takes the result for a new file, and checks no permissions. In any doubt this therefore asks for the kernel's
     /// second attempt, unless this `is_repeated` already.
-    async fn open_rival(&self, call: Creation<'_>, is_repeated: bool) -> Result<Option<(Found, Handle)>> {
+    async fn open_rival(&self, call: Creation<'_>, is_repeated: bool) -> Result<Option<(Stat, Handle)>> {
         let Creation { directory, flags, .. } = call;
         let (place, asked) = (self.child(directory, call.name)?, Instant::now());
         let found = match self.find(&place).await {
@@ -241,19 +236,15 @@ impl Filesystem {
             self.repeated_opens.keep(call.caller.thread, ());
             return Err(Errno::ESTALE);
         }
-        let mut found = self.found(directory, &place, found, asked).await;
-        self.context.recent_lookups.keep(&found.stat);
+        let found = self.found(directory, &place, found, asked).await;
+        self.context.recent_lookups.keep(&found);
         let user = call.caller.user.unwrap_or_default();
-        let handle = self.handle(found.stat.node, flags, user, None).await?;
+        let handle = self.handle(found.node, flags, user, None).await?;
         if would_lose_writes(&handle) {
             return Ok(None);
         }
         let handle = self.prepare(handle, flags, call.drops_privileges).await?;
-        found.stat = Stat {
-            lifetime: Duration::ZERO,
-            ..handle.file.stat()
-        };
-        Ok(Some((found, handle)))
+        Ok(Some((handle.file.stat().uncached(), handle)))
     }
 
     /// Returns the result of a lookup by `thread`. If the name is missing, but has just had a rival, this returns the rival.
@@ -261,8 +252,8 @@ impl Filesystem {
         &self,
         thread: u32,
         (directory, name): (Node, &str),
-        result: Result<Found>,
-    ) -> Result<Found> {
+        result: Result<Stat>,
+    ) -> Result<Stat> {
         let Some(rival) = self.rivals.take(thread) else {
             return result;
         };
@@ -277,8 +268,8 @@ impl Filesystem {
             }
             found => found?,
         };
-        self.context.recent_lookups.keep(&found.stat);
-        if found.stat.special.is_some() || found.stat.metadata.entry.is_directory() {
+        self.context.recent_lookups.keep(&found);
+        if found.special.is_some() || found.metadata.entry.is_directory() {
             // The kernel finishes the call without another request.
             self.end_attempt(thread);
         }

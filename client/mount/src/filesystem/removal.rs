@@ -49,17 +49,10 @@ impl Filesystem {
         }
     }
 
-    /// Removes a file or symlink for `thread`, or with `is_directory` an empty directory.
-    pub(crate) async fn remove(
-        &self,
-        directory: Node,
-        name: &str,
-        is_directory: bool,
-        thread: u32,
-        user: u32,
-    ) -> Result<()> {
-        let unchecked = self.unchecked_directories.take(thread).filter(|_| is_directory);
-        let author = self.context.locks.admit(user).await?;
+    /// Removes a file or symlink, or with `is_directory` an empty directory.
+    pub(crate) async fn remove(&self, directory: Node, name: &str, is_directory: bool, caller: Caller) -> Result<()> {
+        let unchecked = self.unchecked_directories.take(caller.thread).filter(|_| is_directory);
+        let author = self.context.locks.admit(caller.user.unwrap_or_default()).await?;
         let place = self.child(directory, name)?.writable()?;
         let cached = self.context.cache.take_name(directory, name);
         let cached = cached.filter(|guess| guess.is_directory == is_directory);

@@ -25,7 +25,7 @@ impl Answer {
     /// Asks what is at `place`, which is a name in `directory`.
     pub(super) async fn ask(context: &Context, directory: Node, place: Place) -> Self {
         let asked = Instant::now();
-        let found = context.stat(&place, AttributeFilter::for_stat()).await;
+        let found = context.stat(&place).await;
         Self {
             directory,
             place,

@@ -25,11 +25,10 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use crate::options::KernelFlag;
+use crate::options::{KernelFlag, MountOptions};
 use entries::Entry;
 pub(crate) use outcome::Announcer;
 use outcome::Outcome;
-pub(crate) use replace::Options;
 
 /// Longest wait for the lock of a mount point. Gabion holds it only briefly, but any other program can take it too.
 const LOCK_WAIT: Duration = Duration::from_secs(10);
@@ -75,7 +74,7 @@ impl Claim {
 
     /// Replaces the dead mount, if there is one, and returns the FUSE device of the new mount. If it returns `None`, the
     /// mount point is free, and the caller must mount there immediately.
-    pub(crate) fn replace_dead(&mut self, options: &Options<'_>) -> Result<Option<OwnedFd>, Failure> {
+    pub(crate) fn replace_dead(&mut self, options: &MountOptions) -> Result<Option<OwnedFd>, Failure> {
         if self.dead.is_some() {
             let replaced = replace::mount(&self.path, options);
             let device = replaced.map_err(|error| Failure::local("mount at", self.path.display(), &error))?;

@@ -15,24 +15,15 @@ use rustix::mount::{
 };
 use rustix::process::{getgid, getuid};
 
-use crate::options::KernelFlag;
+use crate::options::{KernelFlag, MountOptions};
 
 /// The longest value that `fsconfig(2)` takes.
 const VALUE_BYTES_MAX: usize = 255;
 
-/// The options of a mount. They have the same effect as those that `session::mount` gives to `fuser`.
-#[derive(Debug)]
-pub(crate) struct Options<'a> {
-    /// The mounted directory of the cluster.
-    pub(crate) directory: &'a str,
-    pub(crate) is_read_only: bool,
-    pub(crate) allow_other: bool,
-    pub(crate) flags: &'a [KernelFlag],
-}
-
 /// Mounts beneath the topmost mount at `path`, or on top of it before Linux 6.5. Returns the FUSE device, or `None` if
-/// this process may not mount by itself or the kernel is older than Linux 5.2.
-pub(super) fn mount(path: &Path, options: &Options<'_>) -> io::Result<Option<OwnedFd>> {
+/// this process may not mount by itself or the kernel is older than Linux 5.2. The options have the same effect as in
+/// `session::mount`.
+pub(super) fn mount(path: &Path, options: &MountOptions) -> io::Result<Option<OwnedFd>> {
     let context = match fsopen("fuse", FsOpenFlags::FSOPEN_CLOEXEC) {
         Err(Errno::PERM | Errno::NOSYS) => return Ok(None),
         opened => opened?,
@@ -57,7 +48,7 @@ pub(super) fn mount(path: &Path, options: &Options<'_>) -> io::Result<Option<Own
     for (key, is_set) in [
         ("default_permissions", true),
         ("allow_other", options.allow_other),
-        ("ro", options.is_read_only),
+        ("ro", options.read_only),
         ("sync", has(KernelFlag::Sync)),
     ] {
         if is_set {
@@ -67,7 +58,7 @@ pub(super) fn mount(path: &Path, options: &Options<'_>) -> io::Result<Option<Own
     fsconfig_create(&context)?;
 
     let mut attributes = MountAttrFlags::MOUNT_ATTR_NODEV | MountAttrFlags::MOUNT_ATTR_NOATIME;
-    attributes.set(MountAttrFlags::MOUNT_ATTR_RDONLY, options.is_read_only);
+    attributes.set(MountAttrFlags::MOUNT_ATTR_RDONLY, options.read_only);
     attributes.set(MountAttrFlags::MOUNT_ATTR_NOEXEC, has(KernelFlag::Noexec));
     attributes.set(MountAttrFlags::MOUNT_ATTR_NOSUID, !has(KernelFlag::Suid));
     let mount = fsmount(&context, FsMountFlags::FSMOUNT_CLOEXEC, attributes)?;

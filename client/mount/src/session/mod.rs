@@ -18,7 +18,7 @@ use futures_util::future::BoxFuture;
 use gabion_client::{EntryKind, on_behalf_of};
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use gabion_protocol::locks::{LockClass, LockRange, LockScope, LockTarget};
-use gabion_protocol::messages::master::{DeviceNumber, SpecialFile};
+use gabion_protocol::messages::master::{DeviceNumber, EditAction, SpecialFile};
 use gabion_protocol::mounts::SOURCE_PREFIX;
 use nix::fcntl::OFlag;
 use nix::sys::stat::makedev;
@@ -26,7 +26,7 @@ use nix::sys::stat::makedev;
 use crate::attributes::Stat;
 use crate::caller::Caller;
 use crate::file::Handle;
-use crate::filesystem::{Filesystem, Found, Made, NewEntry};
+use crate::filesystem::Filesystem;
 use crate::locks::{LockCall, Locker, wal};
 use crate::nodes::Node;
 use crate::options::{KernelFlag, MountOptions};
@@ -58,7 +58,7 @@ pub(crate) fn mount(
         MountOption::CUSTOM("subtype=gabion".to_owned()),
         MountOption::DefaultPermissions,
         MountOption::NoAtime,
-        if context.is_read_only {
+        if options.read_only {
             MountOption::RO
         } else {
             MountOption::RW
@@ -146,19 +146,7 @@ fn lock_response(range: LockRange, pid: u32) -> LockResponse {
     LockResponse::new(range.start, range.end, kind, pid)
 }
 
-/// A request to lock, unlock or test a range.
-#[derive(Debug, Clone, Copy)]
-struct LockArguments {
-    class: LockClass,
-    handle: FileHandle,
-    owner: u64,
-    pid: u32,
-    range: (u64, u64),
-    kind: LockType,
-}
-
-/// Does `work` unless the program is killed. That is limit enough for what waits for nothing but flushes: those end by
-/// themselves, and may rightly take long on a slow network.
+/// Does `work` unless the program is killed. Work that only waits for flushes needs no time limit, because each flush has its own.
 async fn killable<T>(request: &Request, work: BoxFuture<'_, errors::Result<T>>) -> Result<T> {
     let interrupted = request.interruptible(std::future::pending::<()>());
     waiting::killable(request.pid(), interrupted, work).await.map_err(errno)
@@ -190,36 +178,41 @@ impl Requests {
         self.fs.handles.get(handle.0).map_err(errno)
     }
 
-    /// Returns the handle and the call that a request about locks stands for.
-    fn lock_call(&self, request: &Request, arguments: LockArguments) -> Result<(Arc<Handle>, LockCall)> {
-        let (handle, (start, end)) = (self.handle(arguments.handle)?, arguments.range);
+    /// Returns the call that a request about an `fcntl` lock stands for.
+    fn lock_call(
+        &self,
+        request: &Request,
+        (number, owner, pid): (FileHandle, u64, u32),
+        (start, end): (u64, u64),
+        kind: LockType,
+    ) -> Result<LockCall> {
+        let handle = self.handle(number)?;
+        let (file, is_local) = (&handle.file, handle.file.is_in_snapshot());
         let range = LockRange {
             start,
             end,
-            is_exclusive: arguments.kind == LockType::Write,
+            is_exclusive: kind == LockType::Write,
         };
-        let call = LockCall {
+        Ok(LockCall {
             target: LockTarget {
-                file: handle.file.node.ino(),
-                class: arguments.class,
+                file: file.node.ino(),
+                class: LockClass::Fcntl,
             },
-            is_local: handle.file.is_in_snapshot(),
+            is_local,
             locker: Locker {
-                owner: arguments.owner,
-                handle: arguments.handle.0,
-                pid: arguments.pid,
+                owner,
+                handle: number.0,
+                pid,
                 users: [user(request), handle.user],
             },
             range,
-            is_wal_connection: !handle.file.is_in_snapshot()
-                && wal::is_connection_lock(range, || handle.file.location().1),
-        };
-        Ok((handle, call))
+            is_wal_connection: !is_local && wal::is_connection_lock(range, || file.location().1),
+        })
     }
 
-    async fn set_lock(&self, request: &Request, arguments: LockArguments, waits: bool) -> Result<()> {
-        let (handle, call) = self.lock_call(request, arguments)?;
-        if arguments.kind == LockType::Unlock {
+    async fn set_lock(&self, request: &Request, call: LockCall, kind: LockType, waits: bool) -> Result<()> {
+        let handle = self.handle(FileHandle(call.locker.handle))?;
+        if kind == LockType::Unlock {
             return killable(request, self.fs.unlock(&handle.file, &call).boxed()).await;
         }
         let locking = self.fs.lock(&handle.file, &call, waits, caller(request)).boxed();
@@ -268,13 +261,8 @@ impl Requests {
         }
     }
 
-    fn entry(&self, found: &Found) -> EntryResponse {
-        EntryResponse::new(
-            found.stat.lifetime,
-            found.lifetime,
-            self.attributes(&found.stat),
-            GENERATION,
-        )
+    fn entry(&self, found: &Stat) -> EntryResponse {
+        EntryResponse::new(found.lifetime, found.name_lifetime, self.attributes(found), GENERATION)
     }
 
     fn opened(&self, handle: Handle) -> OpenResponse {
@@ -292,13 +280,13 @@ impl Requests {
         request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        new: NewEntry<'_>,
+        new: EditAction,
         by: Owner,
-    ) -> Result<Made> {
+    ) -> Result<EntryResponse> {
         let name = stored(name)?;
         let making = self
             .fs
             .make(Node(parent.0), &name, new, (by.uid, by.gid), user(request));
-        self.serve(request, making).await
+        Ok(self.entry(&self.serve(request, making).await?.0))
     }
 }

@@ -3,7 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use fuser::asynchronous::{
@@ -17,15 +17,14 @@ use fuser::{
 use futures_util::FutureExt as _;
 use gabion_protocol::limits::{NAME_BYTES_MAX, PACKET_BYTES};
 use gabion_protocol::locks::{LOCK_END, LockClass, LockScope};
-use gabion_protocol::messages::master::{DeviceNumber, SpecialFile};
+use gabion_protocol::messages::master::{DeviceNumber, EditAction, SpecialFile};
 use nix::fcntl::OFlag;
 use nix::sys::stat::{major, minor};
 
-use super::{
-    BLOCK_BYTES, LockArguments, Requests, caller, errno, killable, lock_response, open_flags, stored, text, user,
-};
+use super::{BLOCK_BYTES, Requests, caller, errno, killable, lock_response, open_flags, stored, text, user};
+use crate::attributes::{Stat, Update};
 use crate::file::{Edit, EditOptions};
-use crate::filesystem::{Creation, Found, NewAttributes, NewEntry, RangeCopy, XattrMode};
+use crate::filesystem::{Creation, RangeCopy, new_file};
 use crate::nodes::Node;
 use crate::write_back::WriteBack;
 use crate::{errors, kernel, name_encoding};
@@ -96,27 +95,21 @@ impl AsyncFilesystem for Requests {
         handle: Option<FileHandle>,
         drops_privileges: bool,
     ) -> Result<AttrResponse> {
-        let now = SystemTime::now();
-        let resolve = |time| match time {
-            TimeOrNow::SpecificTime(time) => time,
+        let (context, now) = (&self.fs.context, self.fs.context.clock.now());
+        let storable = |time| match time {
+            TimeOrNow::SpecificTime(time) => context.clock.storable(time),
             TimeOrNow::Now => now,
         };
-        let new = NewAttributes {
-            length: set.size,
+        let owner = set.uid.or(set.gid).map(|_| context.owners.change(set.uid, set.gid));
+        let update = Update {
             mode: set.mode.map(|mode| mode.bits().into()),
-            uid: set.uid,
-            gid: set.gid,
-            modified: set.mtime.map(resolve),
-            accessed: set.atime.map(resolve),
-            drops_privileges,
+            changes: owner.into_iter().collect(),
+            modified: set.mtime.map(storable),
+            accessed: set.atime.filter(|_| context.has_posix()).map(storable),
         };
-        let handle = handle.map(|handle| handle.0);
-        let stat = self
-            .serve(
-                request,
-                self.fs.set_attributes(Node(node.0), new, handle, user(request)),
-            )
-            .await?;
+        let (file, user) = ((Node(node.0), handle.map(|handle| handle.0)), user(request));
+        let setting = self.fs.set_attributes(file, set.size, update, drops_privileges, user);
+        let stat = self.serve(request, setting).await?;
         Ok(AttrResponse::new(stat.lifetime, self.attributes(&stat)))
     }
 
@@ -142,16 +135,16 @@ impl AsyncFilesystem for Requests {
             minor: minor(device.into()) as u32,
         };
         let mode = mode.bits().into();
-        let special = |kind| NewEntry::Special { kind, mode };
+        let special = |kind| EditAction::CreateSpecial { kind, mode };
         let new = match kind {
-            FileType::RegularFile => NewEntry::File { mode },
+            FileType::RegularFile => new_file(mode),
             FileType::NamedPipe => special(SpecialFile::Fifo),
             FileType::Socket => special(SpecialFile::Socket),
             FileType::CharDevice => special(SpecialFile::CharacterDevice(device)),
             FileType::BlockDevice => special(SpecialFile::BlockDevice(device)),
             FileType::Directory | FileType::Symlink => return Err(Errno::EINVAL),
         };
-        Ok(self.entry(&self.make(request, parent, name, new, owner).await?.found))
+        self.make(request, parent, name, new, owner).await
     }
 
     async fn mkdir(
@@ -164,8 +157,8 @@ impl AsyncFilesystem for Requests {
         owner: Owner,
     ) -> Result<EntryResponse> {
         let mode = mode.bits().into();
-        let new = NewEntry::Directory { mode };
-        Ok(self.entry(&self.make(request, parent, name, new, owner).await?.found))
+        let new = EditAction::Mkdir { parents: false, mode };
+        self.make(request, parent, name, new, owner).await
     }
 
     async fn symlink(
@@ -176,9 +169,9 @@ impl AsyncFilesystem for Requests {
         target: &Path,
         owner: Owner,
     ) -> Result<EntryResponse> {
-        let target = &stored(target.as_os_str())?;
-        let new = NewEntry::Symlink { target };
-        Ok(self.entry(&self.make(request, parent, name, new, owner).await?.found))
+        let target = stored(target.as_os_str())?.into_owned();
+        let new = EditAction::Symlink { target };
+        self.make(request, parent, name, new, owner).await
     }
 
     async fn link(&self, request: &Request, node: INodeNo, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {
@@ -206,7 +199,7 @@ impl AsyncFilesystem for Requests {
         let made = self.serve(request, making).await?;
         let handle = self
             .fs
-            .open_new(&made.stat, open_flags(flags), user(request))
+            .open_new(&made, open_flags(flags), user(request))
             .map_err(errno)?;
         handle.file.keep();
         Ok((self.entry(&made), self.opened(handle)))
@@ -238,21 +231,15 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<()> {
-        self.serve_for_user(
-            request,
-            self.fs
-                .remove(Node(parent.0), &stored(name)?, false, request.pid(), user(request)),
-        )
-        .await
+        let name = stored(name)?;
+        let removing = self.fs.remove(Node(parent.0), &name, false, caller(request));
+        self.serve_for_user(request, removing).await
     }
 
     async fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<()> {
-        self.serve_for_user(
-            request,
-            self.fs
-                .remove(Node(parent.0), &stored(name)?, true, request.pid(), user(request)),
-        )
-        .await
+        let name = stored(name)?;
+        let removing = self.fs.remove(Node(parent.0), &name, true, caller(request));
+        self.serve_for_user(request, removing).await
     }
 
     async fn rename(
@@ -373,15 +360,8 @@ impl AsyncFilesystem for Requests {
         end: u64,
         kind: LockType,
     ) -> Result<Option<LockResponse>> {
-        let arguments = LockArguments {
-            class: LockClass::Fcntl,
-            handle,
-            owner: owner.0,
-            pid: 0,
-            range: (start, end),
-            kind,
-        };
-        let ((handle, call), locks) = (self.lock_call(request, arguments)?, &self.fs.context.locks);
+        let call = self.lock_call(request, (handle, owner.0, 0), (start, end), kind)?;
+        let (handle, locks) = (self.handle(handle)?, &self.fs.context.locks);
         let found = match kind {
             // This is how `F_OFD_GETLK` asks for the caller's own locks.
             LockType::Unlock => locks.own_lock(&call).map(|range| (range, 0)),
@@ -404,15 +384,8 @@ impl AsyncFilesystem for Requests {
         pid: u32,
         non_blocking: bool,
     ) -> Result<()> {
-        let arguments = LockArguments {
-            class: LockClass::Fcntl,
-            handle,
-            owner: owner.0,
-            pid,
-            range: (start, end),
-            kind,
-        };
-        self.set_lock(request, arguments, !non_blocking).await
+        let call = self.lock_call(request, (handle, owner.0, pid), (start, end), kind)?;
+        self.set_lock(request, call, kind, !non_blocking).await
     }
 
     async fn flock(
@@ -426,15 +399,9 @@ impl AsyncFilesystem for Requests {
         non_blocking: bool,
     ) -> Result<()> {
         // The lock belongs to the handle, whose number is never reused.
-        let arguments = LockArguments {
-            class: LockClass::Flock,
-            handle,
-            owner: handle.0,
-            pid,
-            range: (0, LOCK_END),
-            kind,
-        };
-        self.set_lock(request, arguments, !non_blocking).await
+        let mut call = self.lock_call(request, (handle, handle.0, pid), (0, LOCK_END), kind)?;
+        call.target.class = LockClass::Flock;
+        self.set_lock(request, call, kind, !non_blocking).await
     }
 
     async fn fsync(&self, request: &Request, _: INodeNo, handle: FileHandle, _: bool) -> Result<()> {
@@ -517,7 +484,7 @@ impl AsyncFilesystem for Requests {
         position: u64,
         mut entries: DirEntPlusListBuilder,
     ) -> Result<DirEntPlusList> {
-        let add = |next, name: &str, found: &Found| {
+        let add = |next, name: &str, found: &Stat| {
             entries
                 .add(next, name_encoding::decode(name), &self.entry(found))
                 .is_ok()
@@ -565,14 +532,15 @@ impl AsyncFilesystem for Requests {
         value: &[u8],
         flags: XattrFlags,
     ) -> Result<()> {
-        let mode = match flags {
-            _ if flags.contains(XattrFlags::XATTR_CREATE) => XattrMode::Create,
-            _ if flags.contains(XattrFlags::XATTR_REPLACE) => XattrMode::Replace,
-            _ => XattrMode::Any,
+        let must_exist = match flags {
+            _ if flags.contains(XattrFlags::XATTR_CREATE) => Some(false),
+            _ if flags.contains(XattrFlags::XATTR_REPLACE) => Some(true),
+            _ => None,
         };
         self.serve(
             request,
-            self.fs.set_xattr(Node(node.0), text(name)?, value, mode, user(request)),
+            self.fs
+                .set_xattr(Node(node.0), text(name)?, value, must_exist, user(request)),
         )
         .await
     }

@@ -22,24 +22,6 @@ const ROOM_LEFT_MIN: [u64; 2] = [WriteBack::BYTES_LEFT_MIN, 4 * CHANGES_MAX as u
 /// How long no directory is asked for after a direct change with an unknown outcome. The masters may apply it for some time yet.
 const DOUBT: Duration = Duration::from_secs(60);
 
-/// What keeps an attempt from queueing its change.
-#[derive(Debug, PartialEq, Eq)]
-enum Hindrance {
-    Obstacle(Obstacle),
-    /// The queue is full. That does not hold up a removal if the queue waits for space.
-    QueueFull {
-        is_removal: bool,
-    },
-    /// The room under the quotas of this anchor is not known.
-    Room(Ino),
-}
-
-impl From<Obstacle> for Hindrance {
-    fn from(obstacle: Obstacle) -> Self {
-        Self::Obstacle(obstacle)
-    }
-}
-
 /// A change that goes to the masters directly. If this is dropped before its end, the change counts as having an unknown outcome.
 #[derive(Debug)]
 pub(crate) struct DirectChange<'a> {
@@ -62,14 +44,13 @@ impl WriteBack {
         self.queue(&[author], &change, user, path_of).await
     }
 
-    /// Queues a write to `file` and returns the file as it will be, or returns `None` if the write must be sent directly.
+    /// Queues a write and returns the file as it will be, or returns `None` if the write must be sent directly.
     pub(crate) async fn queue_write(
         &self,
         authors: &[Author],
-        file: Ino,
-        write: &SmallWrite,
+        write: &SmallWrite<'_>,
     ) -> Result<Option<Metadata>, Error> {
-        let change = |tree: &Tree| write.to_change(tree, file, write_time_us());
+        let change = |tree: &Tree| write.to_change(tree, write_time_us());
         let queued = self.queue(authors, &change, None, &|_| None).await?;
         Ok(queued.and_then(|answer| answer.entry))
     }
@@ -84,39 +65,39 @@ impl WriteBack {
         let mut asked = Vec::new();
         loop {
             self.locks.check_authors(authors)?;
-            let hindrance = {
+            let obstacle = {
                 let state = &mut *self.state.lock();
                 state.check()?;
                 match self.attempt(state, change, user) {
                     Ok(answer) => return Ok(Some(answer)),
-                    Err(hindrance) => hindrance,
+                    Err(obstacle) => obstacle,
                 }
             };
             // The answer to a question has not helped if it comes up again.
-            if asked.contains(&hindrance) || asked.len() == QUESTIONS_MAX {
+            if asked.contains(&obstacle) || asked.len() == QUESTIONS_MAX {
                 return Ok(None);
             }
             // A question that fails leaves it to the masters to say why.
-            match &hindrance {
-                Hindrance::QueueFull { is_removal } => {
+            match &obstacle {
+                Obstacle::QueueFull { is_removal } => {
                     self.until(|state| !self.is_queue_full(state) || (*is_removal && state.lacks_space()))
                         .await?;
                     continue;
                 }
-                Hindrance::Room(anchor) => Box::pin(self.learn_room(*anchor)).await,
-                Hindrance::Obstacle(Obstacle::Outside(directory)) => Box::pin(self.reach(path_of(*directory))).await,
-                Hindrance::Obstacle(Obstacle::Unknown(base, path)) => {
+                Obstacle::Room(anchor) => Box::pin(self.learn_room(*anchor)).await,
+                Obstacle::Outside(directory) => Box::pin(self.reach(path_of(*directory))).await,
+                Obstacle::Unknown(base, path) => {
                     drop(Box::pin(self.stat(*base, path, AttributeFilter::for_stat())).await);
                 }
-                Hindrance::Obstacle(Obstacle::Unlisted(directory)) => {
+                Obstacle::Unlisted(directory) => {
                     drop(Box::pin(self.list(*directory, &FsPath::root(), None, LIST_PAGE_MAX as u32)).await);
                 }
-                Hindrance::Obstacle(Obstacle::NotEmpty) => {
+                Obstacle::NotEmpty => {
                     return Err(Error::new(ErrorCode::NotEmpty, "the directory is not empty"));
                 }
-                Hindrance::Obstacle(Obstacle::Direct) => return Ok(None),
+                Obstacle::Direct => return Ok(None),
             }
-            asked.push(hindrance);
+            asked.push(obstacle);
         }
     }
 
@@ -125,10 +106,10 @@ impl WriteBack {
         state: &mut State,
         change: &dyn Fn(&Tree) -> Result<QueuedChange, Obstacle>,
         user: Option<&str>,
-    ) -> Result<Mutated, Hindrance> {
+    ) -> Result<Mutated, Obstacle> {
         if !state.tree.roots.is_empty() && (!state.is_trusted() || self.is_tree_full(state)) {
             self.work.notify_one();
-            return Err(Obstacle::Direct.into());
+            return Err(Obstacle::Direct);
         }
         let (mut change, now) = (change(&state.tree)?, Instant::now());
         let Demand {
@@ -139,27 +120,27 @@ impl WriteBack {
         let removed = removed_by(&change.mutation.mutation.edit);
         match removed.filter(|_| state.lacks_space()) {
             // It frees space only if it overtakes the queue.
-            Some(removed) if state.queue.last_of(removed) == 0 => return Err(Obstacle::Direct.into()),
+            Some(removed) if state.queue.last_of(removed) == 0 => return Err(Obstacle::Direct),
             // It must follow the queued changes of its file. There are only so many such files, so the queue stays bounded.
             Some(_) => {}
             None if !state.in_use.contains_key(&root) || (needs_number && state.numbers.is_empty()) => {
                 self.work.notify_one();
-                return Err(Obstacle::Direct.into());
+                return Err(Obstacle::Direct);
             }
             None if self.is_queue_full(state) => {
                 let is_removal = removed.is_some();
-                return Err(Hindrance::QueueFull { is_removal });
+                return Err(Obstacle::QueueFull { is_removal });
             }
             None => {}
         }
         let added_before = state.added;
         if let Some((anchor, bytes)) = growth {
             let room = state.rooms.get(&anchor).filter(|room| now < room.until);
-            let room = room.ok_or(Hindrance::Room(anchor))?;
+            let room = room.ok_or(Obstacle::Room(anchor))?;
             let added = [state.added[0].saturating_add(bytes), state.added[1] + 1];
             let is_uncertain = room.is_limited() && state.tree.has_direct_changes();
             if is_uncertain || added[0] > room.limits[0] || added[1] > room.limits[1] {
-                return Err(Obstacle::Direct.into());
+                return Err(Obstacle::Direct);
             }
             state.added = added;
         }
@@ -278,11 +259,8 @@ impl WriteBack {
                 is_in_doubt: false,
             }
         };
-        let last = {
-            let queue = &mut self.state.lock().queue;
-            queue.hurry(queue.last());
-            queue.last()
-        };
+        let last = self.state.lock().queue.last();
+        self.state.lock().queue.hurry(last);
         let overtakes = |state: &State| state.lacks_space() && removed.is_some_and(|ino| state.queue.last_of(ino) == 0);
         self.until(|state| state.queue.has_stored(last) || overtakes(state))
             .await?;

@@ -18,6 +18,7 @@ use gabion_protocol::messages::master::{
 
 use super::tree::{Directory, Inode, Slot, Tree, entries_of};
 use crate::attributes::SETGID;
+use crate::file::Changes;
 
 /// A file with more names or extents is changed directly. One command then stays far below the masters' limits.
 const NAMES_MAX: usize = 4;
@@ -34,6 +35,10 @@ pub(super) enum Obstacle {
     Unlisted(Ino),
     /// The directory to remove has entries.
     NotEmpty,
+    /// The queue is full. That does not hold up a removal if the queue waits for space.
+    QueueFull { is_removal: bool },
+    /// The room under the quotas of this anchor is not known.
+    Room(Ino),
     /// Only the masters can make the change.
     Direct,
 }
@@ -50,23 +55,18 @@ pub(super) struct Demand {
 
 /// A flush that is simple enough to be queued: at most one small range, and no holes.
 #[derive(Debug)]
-pub(crate) struct SmallWrite {
+pub(crate) struct SmallWrite<'a> {
+    changes: &'a Changes,
+
     /// `None` for the end of the file.
     offset: Option<u64>,
     bytes: Bytes,
-    length: Option<u64>,
-    attributes: AttributeUpdate,
-    times: MutationTimes,
 }
 
-impl SmallWrite {
-    /// Returns the write that appends `appended`, or else changes `ranges` and sets `length`, if it is simple enough.
-    pub(crate) fn new(
-        appended: &Bytes,
-        (ranges, length): (&[RangeWrite], Option<u64>),
-        attributes: &AttributeUpdate,
-        times: MutationTimes,
-    ) -> Option<Self> {
+impl<'a> SmallWrite<'a> {
+    /// Returns the write that makes `changes`, if they are simple enough.
+    pub(crate) fn new(changes: &'a Changes) -> Option<Self> {
+        let Changes { appended, ranges, .. } = changes;
         let (mut start, mut size, mut pieces) = (None, appended.len() as u64, vec![&appended[..]]);
         for range in ranges {
             match range {
@@ -81,14 +81,13 @@ impl SmallWrite {
             offset: start,
             // The copy also frees the larger buffers in which the kernel's requests have arrived.
             bytes: pieces.concat().into(),
-            length,
-            attributes: attributes.clone(),
-            times,
+            changes,
         })
     }
 
-    /// Returns the change that makes this write to `file` at the time `written_us`.
-    pub(super) fn to_change(&self, tree: &Tree, file: Ino, written_us: u64) -> Result<QueuedChange, Obstacle> {
+    /// Returns the change that makes this write at the time `written_us`.
+    pub(super) fn to_change(&self, tree: &Tree, written_us: u64) -> Result<QueuedChange, Obstacle> {
+        let (file, times) = (self.changes.file, self.changes.times.ok_or(Obstacle::Direct)?);
         let inode = tree.inode(file).ok_or(Obstacle::Direct)?;
         let (offset, length) = (
             self.offset.unwrap_or(inode.metadata.entry.length),
@@ -108,7 +107,7 @@ impl SmallWrite {
             replicas: inode.metadata.entry.replicas,
             position: Position::Ranges {
                 ranges: vec![written],
-                length: self.length,
+                length: self.changes.length,
             },
             name: name.map(FileName::absolute),
         };
@@ -120,16 +119,16 @@ impl SmallWrite {
                 lease: None,
                 chunk: None,
                 ranges: Vec::from_iter((length > 0).then_some(ChangedRange { offset, length, crc })),
-                length: self.length,
+                length: self.changes.length,
             }),
             options: ChangeOptions {
-                attributes: self.attributes.clone(),
+                attributes: self.changes.attributes.clone(),
                 ..ChangeOptions::default()
             },
         };
         Ok(QueuedChange {
             content: (length > 0).then(|| (self.bytes.clone(), origin)),
-            ..plain(edit, self.times)
+            ..plain(edit, times)
         })
     }
 }
@@ -145,12 +144,6 @@ pub(super) fn plain(edit: Edit, times: MutationTimes) -> QueuedChange {
 
 fn require(condition: bool) -> Result<(), Obstacle> {
     if condition { Ok(()) } else { Err(Obstacle::Direct) }
-}
-
-/// A directory entry that a change names.
-struct Named<'a> {
-    directory: &'a Directory,
-    inode: Option<&'a Inode>,
 }
 
 /// Checks.
@@ -172,7 +165,7 @@ impl Tree {
         let Some((base, name)) = entries.next() else {
             return self.check_inode(edit);
         };
-        let Named { directory, inode } = self.entry(base, name)?;
+        let (directory, inode) = self.entry(base, name)?;
         require(match edit.options.precondition {
             Some(Precondition::Inode(expected)) => inode.is_some_and(|inode| inode.metadata.entry.ino == expected),
             Some(Precondition::Absent) | None => inode.is_none(),
@@ -209,12 +202,12 @@ impl Tree {
             }
             (EditAction::Rename { replace, .. }, replaced) => {
                 let (from_base, from) = entries.next().ok_or(Obstacle::Direct)?;
-                let source = self.entry(from_base, from)?;
-                let moved = &source.inode.ok_or(Obstacle::Direct)?.metadata.entry;
-                require(source.directory.root == directory.root && !moved.is_directory())?;
+                let (source, moved) = self.entry(from_base, from)?;
+                let moved = &moved.ok_or(Obstacle::Direct)?.metadata.entry;
+                require(source.root == directory.root && !moved.is_directory())?;
                 let is_replaceable = |old: &Entry| *replace && !old.is_directory() && old.ino != moved.ino;
                 require(replaced.is_none_or(|old| is_replaceable(&old.metadata.entry)))?;
-                let changes_quotas = source.directory.anchor != directory.anchor;
+                let changes_quotas = source.anchor != directory.anchor;
                 Ok(needs(changes_quotas.then_some(moved.length), false))
             }
             _ => Err(Obstacle::Direct),
@@ -260,8 +253,8 @@ impl Tree {
         }
     }
 
-    /// Returns the entry `name` of `base`, once the tree knows it and the directory's own inode.
-    fn entry(&self, base: Ino, name: &str) -> Result<Named<'_>, Obstacle> {
+    /// Returns the directory `base` and its entry `name`, once the tree knows that entry and the directory's own inode.
+    fn entry(&self, base: Ino, name: &str) -> Result<(&Directory, Option<&Inode>), Obstacle> {
         let directory = self.directories.get(&base).ok_or(Obstacle::Outside(base))?;
         require(!self.is_busy(base) && directory.path.join(name).is_ok())?;
         if self.inode(base).is_none() {
@@ -277,7 +270,7 @@ impl Tree {
             Slot::Absent => None,
             Slot::Unknown => return Err(unknown()),
         };
-        Ok(Named { directory, inode })
+        Ok((directory, inode))
     }
 }
 
@@ -341,13 +334,6 @@ impl Tree {
             ..Mutated::default()
         };
         (answer, touched)
-    }
-
-    fn found_at(&self, (directory, name): (Ino, &str)) -> Option<Ino> {
-        match self.directories[&directory].slot(name) {
-            Slot::Present(ino) => Some(ino),
-            Slot::Absent | Slot::Unknown => None,
-        }
     }
 
     fn create(&mut self, ino: Ino, action: &EditAction, (base, name): (Ino, &str), now: FileTime) {

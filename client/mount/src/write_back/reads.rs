@@ -7,7 +7,7 @@ use gabion_client::{AttributeFilter, Error, ErrorCode, FsPath, Ino, Metadata, Me
 use gabion_protocol::limits::LIST_PAGE_MAX;
 
 use super::state::WriteBack;
-use super::tree::{Moment, Slot, Tree, only_name};
+use super::tree::{Moment, Slot, Tree, continuation, only_name};
 
 impl WriteBack {
     /// Returns whether the tree knows what is at `path` below `base`.
@@ -170,11 +170,7 @@ impl WriteBack {
                 },
                 page => page?,
             };
-            let next = page
-                .entries
-                .last()
-                .filter(|_| page.more)
-                .map(|last| last.entry.name.clone());
+            let next = continuation(&page);
             let overlaid = self.state.lock().tree.overlay(directory, after.as_deref(), page, asked);
             let Some(mut entries) = overlaid else { return Ok(None) };
             // A page whose entries have all been removed would give the caller no name to continue with.

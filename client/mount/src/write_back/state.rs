@@ -152,15 +152,12 @@ impl WriteBack {
         self.state.lock().has_failed
     }
 
-    /// Waits until all changes that have been queued so far are stored.
-    pub(crate) async fn sync(&self) -> Result<(), Error> {
-        let last = self.state.lock().queue.last();
-        self.store_up_to(last).await
-    }
-
-    /// Waits until the queued changes of `ino` are stored.
-    pub(crate) async fn sync_inode(&self, ino: Ino) -> Result<(), Error> {
-        let last = self.state.lock().queue.last_of(ino);
+    /// Waits until all changes that have been queued so far are stored, or `only` those of one inode.
+    pub(crate) async fn sync(&self, only: Option<Ino>) -> Result<(), Error> {
+        let last = match only {
+            Some(ino) => self.state.lock().queue.last_of(ino),
+            None => self.state.lock().queue.last(),
+        };
         self.store_up_to(last).await
     }
 
@@ -173,7 +170,7 @@ impl WriteBack {
             state.give_back_all();
         }
         self.work.notify_one();
-        if self.sync().await.is_err() && !self.has_failed() {
+        if self.sync(None).await.is_err() && !self.has_failed() {
             tracing::warn!(
                 "the queued changes are not stored yet; the mount keeps trying until it gets another SIGTERM"
             );
@@ -187,7 +184,7 @@ impl WriteBack {
 
     /// Does what [`Self::sync`] does, however long it takes. Returns whether the changes are stored.
     pub(crate) async fn sync_patiently(&self) -> bool {
-        while self.sync().await.is_err() && !self.has_failed() {}
+        while self.sync(None).await.is_err() && !self.has_failed() {}
         !self.has_failed()
     }
 

@@ -9,8 +9,8 @@ use std::ops::Bound;
 use gabion_client::{FsPath, Ino, Metadata, MetadataPage};
 use gabion_protocol::messages::master::{Delegated, Edit, EditAction, Mutated, Precondition};
 
-/// Inodes share so many moments of their last direct change. A collision costs one query.
-const STRIPES: usize = 1024;
+/// The number of groups of inodes for which the last direct change is recorded. A collision costs one query.
+const STRIPES: u64 = 1024;
 /// Bytes of memory that an inode or a name takes at most, besides its texts.
 const ITEM_BYTES: usize = 768;
 
@@ -18,7 +18,7 @@ const ITEM_BYTES: usize = 768;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Moment(u64);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Tree {
     /// The delegated directories.
     pub(super) roots: HashMap<Ino, Delegated>,
@@ -31,7 +31,7 @@ pub(super) struct Tree {
     moving: usize,
     now: Moment,
     /// When a direct change of an inode of each stripe has last ended.
-    changed: Vec<Moment>,
+    changed: HashMap<u64, Moment>,
     /// When the set of delegations has last changed, or everything was forgotten.
     reset: Moment,
     /// Set once the queue has stalled. Other clients may then remove every inode but these, so the tree holds no others.
@@ -96,6 +96,11 @@ pub(super) fn only_name(path: &FsPath) -> Option<&str> {
         .filter(|name| name.len() + 1 == path.as_str().len() && !path.is_in_snapshot())
 }
 
+/// Returns the name after which the next page begins, if there is one.
+pub(super) fn continuation(page: &MetadataPage) -> Option<String> {
+    Some(page.entries.last().filter(|_| page.more)?.entry.name.clone())
+}
+
 /// Returns the inode that `edit` removes, if it is a removal.
 pub(super) fn removed_by(edit: &Edit) -> Option<Ino> {
     match (&edit.action, &edit.options.precondition) {
@@ -149,23 +154,6 @@ impl Inode {
         metadata.parent = Some(directory);
         name.clone_into(&mut metadata.entry.name);
         metadata
-    }
-}
-
-impl Default for Tree {
-    fn default() -> Self {
-        Self {
-            roots: HashMap::new(),
-            directories: HashMap::new(),
-            inodes: HashMap::new(),
-            busy: HashMap::new(),
-            moving: 0,
-            now: Moment::default(),
-            changed: vec![Moment::default(); STRIPES],
-            reset: Moment::default(),
-            protected: None,
-            bytes: 0,
-        }
     }
 }
 
@@ -254,6 +242,11 @@ impl Tree {
         self.directories.get(&ino).filter(|_| !self.is_busy(ino))
     }
 
+    /// Returns the inode that an entry is known to lead to.
+    pub(super) fn found_at(&self, (directory, name): (Ino, &str)) -> Option<Ino> {
+        *self.directories.get(&directory)?.entries.get(name)?
+    }
+
     /// Returns what is at `path` below `base`, or `Some(None)` if nothing is. Returns `None` if only the masters know.
     pub(super) fn find(&self, base: Ino, path: &FsPath) -> Option<Option<&Inode>> {
         if path.is_root() {
@@ -311,11 +304,7 @@ impl Tree {
             .directories
             .get(&directory)
             .filter(|_| self.is_current(directory, asked))?;
-        let end = page
-            .entries
-            .last()
-            .filter(|_| page.more)
-            .map(|last| last.entry.name.clone());
+        let end = continuation(&page);
         let remaining = page
             .entries
             .into_iter()
@@ -353,7 +342,7 @@ impl Tree {
 
     /// Returns whether no direct change of `ino` can have overtaken the answer to a question from the moment `asked`.
     fn is_current(&self, ino: Ino, asked: Moment) -> bool {
-        !self.is_busy(ino) && self.reset.max(self.changed[ino.0 as usize % STRIPES]) <= asked
+        !self.is_busy(ino) && self.reset <= asked && self.changed.get(&(ino.0 % STRIPES)) <= Some(&asked)
     }
 
     /// Takes the masters' answer that `found` is in `parent`.
@@ -457,10 +446,7 @@ impl Tree {
         let mut inodes = vec![edit.base];
         let mut last = None;
         for (directory, name) in entries_of(edit) {
-            last = match self.directories.get(&directory).map(|known| known.slot(name)) {
-                Some(Slot::Present(ino)) => Some(ino),
-                Some(Slot::Absent | Slot::Unknown) | None => None,
-            };
+            last = self.found_at((directory, name));
             inodes.extend([directory].into_iter().chain(last));
         }
         if let Some(Precondition::Inode(ino)) = edit.options.precondition {
@@ -495,7 +481,7 @@ impl Tree {
         let arrived = answered.map(|found| found.entry.ino);
         for ino in concerned.inodes.iter().chain(&arrived) {
             self.inodes.remove(ino);
-            self.changed[ino.0 as usize % STRIPES] = now;
+            self.changed.insert(ino.0 % STRIPES, now);
         }
         let Some((edit, _)) = succeeded else { return };
         let is_directory = answered.is_some_and(|found| found.entry.is_directory());

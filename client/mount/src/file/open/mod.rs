@@ -17,7 +17,6 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::{BoxFuture, Shared};
 use gabion_client::{File, FileReader, HolderId, Ino, KeptOpen, Metadata};
-use gabion_protocol::messages::master::EditAction;
 use parking_lot::Mutex;
 
 use super::batch::Batch;
@@ -25,7 +24,7 @@ use super::handle_counts::HandleCounts;
 use super::read_ahead::Reader;
 use super::view::View;
 use crate::attributes::{Stat, Update};
-use crate::context::{Change, Context};
+use crate::context::Context;
 use crate::errors::{Errno, Result, by_inode};
 use crate::kernel;
 use crate::locks::Author;
@@ -355,38 +354,28 @@ impl OpenFile {
         self.kept.lock().is_some()
     }
 
-    /// Sets attributes after the edits that were made so far, in the same step if possible. Times wait for the flush of those edits.
-    /// So do a mode and an owner that this mount has just created the file with, which `tar` sets for every file.
-    pub(crate) async fn update(self: &Arc<Self>, author: Author, update: Update) -> Result<()> {
-        let (flushed, left) = {
+    /// Adds `update` to the buffered edits, and returns whether they have taken it. If not, they are stored, and the caller must send it.
+    ///
+    /// Times wait for the next flush. So do a mode and an owner that this mount has just created the file with, which `tar` sets for
+    /// every file.
+    pub(crate) async fn update_with_edits(self: &Arc<Self>, author: Author, update: &Update) -> Result<bool> {
+        let (flushed, is_taken) = {
             let state = &mut *self.state.lock();
-            let left = match state.batch.as_mut().filter(|batch| !batch.is_append()) {
-                Some(batch) => {
-                    let cache = &self.context.cache;
-                    let is_new =
-                        cache.is_young(self.node) && state.view.asked.is_some_and(|asked| !cache.left(asked).is_zero());
-                    let can_wait = (update.mode.is_none() && update.changes.is_empty())
-                        || (is_new && update.changes_only_times_of(&state.view.known));
-                    state.view.set_attributes(&update, self.context.clock.now());
-                    batch.update(update, author);
-                    if can_wait {
-                        return Ok(());
-                    }
-                    None
+            let batch = state.batch.as_mut().filter(|batch| !batch.is_append());
+            let (cache, is_taken) = (&self.context.cache, batch.is_some());
+            if let Some(batch) = batch {
+                let is_current = state.view.asked.is_some_and(|asked| !cache.left(asked).is_zero());
+                let can_wait = (update.mode.is_none() && update.changes.is_empty())
+                    || (cache.is_young(self.node) && is_current && update.changes_only_times_of(&state.view.known));
+                state.view.set_attributes(update, self.context.clock.now());
+                batch.update(update.clone(), author);
+                if can_wait {
+                    return Ok(true);
                 }
-                None => Some(update),
-            };
-            (self.send(state), left)
+            }
+            (self.send(state), is_taken)
         };
-        outcome(flushed).await?;
-        let Some(update) = left else {
-            return Ok(());
-        };
-        let (change, sent) = (Change::new(EditAction::Update).with(update), Instant::now());
-        let answer = self.context.change(author, &self.place, change).await;
-        self.context.cache.changed(self.node);
-        self.answered(answer.map_err(by_inode)?.entry.ok_or(Errno::EIO)?, sent);
-        Ok(())
+        outcome(flushed).await.map(|()| is_taken)
     }
 }
 

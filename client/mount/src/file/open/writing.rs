@@ -5,14 +5,15 @@ use std::time::Instant;
 
 use futures_util::future::try_join;
 use futures_util::{FutureExt as _, TryFutureExt as _};
-use gabion_client::{AttributeFilter, Defaults, Error, File, Metadata};
+use gabion_client::{Defaults, Error, File, Metadata};
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Done, Flight, OpenFile, State, outcome};
 use crate::attributes::Update;
 use crate::errors::{Errno, Result, by_inode};
-use crate::file::batch::{Batch, Edit, EditOptions, Stored};
+use crate::file::batch::{Batch, Edit, EditOptions};
+use crate::file::changes::Stored;
 use crate::locks::{Author, Clients};
 use crate::space::Demand;
 use crate::times::{SeenTimes, Times};
@@ -193,7 +194,7 @@ impl OpenFile {
             Stored::Ranges(file) => Some(of(file)),
             Stored::Appended(range) => {
                 self.state.lock().view.seen_times()?;
-                let file = self.context.stat(&self.place, AttributeFilter::for_stat()).await.ok()?;
+                let file = self.context.stat(&self.place).await.ok()?;
                 (file.entry.length == range.end).then(|| of(&file))
             }
         }

@@ -28,7 +28,7 @@ fn claiming(client: &mut Client, action: EditAction) -> Command {
     let mut removal = mutation(Ino::ROOT, "/f", action);
     removal.edit.options.keep_open = true;
     let command = client.command(ClientCommand::Mutate(vec![removal]));
-    let (key, user) = (crate::access::identity("root"), None);
+    let (key, user) = (access::identity("root"), None);
     Command::ClientWithFields {
         sender: Sender { key, user },
         request: command.client_request().unwrap().clone(),
