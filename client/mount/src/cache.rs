@@ -10,14 +10,14 @@ use gabion_protocol::limits::DEPTH_MAX;
 use lru::LruCache;
 use parking_lot::Mutex;
 
-use crate::nodes::Node;
+use crate::nodes::{Node, ROOT};
 use crate::times::{SeenTimes, Times};
 
 /// Most entries in each table about files.
 const FILES_MAX: usize = 50_000;
 /// Bytes of memory that a file with a name of usual length takes in all tables together.
 const FILE_BYTES: usize = 2048;
-/// Nodes share so many times of change. A collision costs one query.
+/// The number of groups of nodes for which the last change is recorded. A collision costs one query.
 const STRIPES: usize = 4096;
 /// A file that is removed sooner than this after it was made is taken for a lock or a temporary file.
 const YOUNG: Duration = Duration::from_secs(60);
@@ -248,31 +248,18 @@ impl Cache {
         self.kernel_names.lock().pop(&directory);
     }
 
-    /// Returns the names that lead from `top` to `directory` as the kernel last learnt them, each after a slash. Returns
-    /// `None` if one of them is forgotten.
-    pub(crate) fn path_from(&self, top: Node, directory: Node) -> Option<String> {
-        let (mut names, mut at, mut path) = (self.kernel_names.lock(), directory, String::new());
-        // Outdated entries can form a circle.
-        for _ in 0..=DEPTH_MAX {
-            if at == top {
-                return Some(path);
-            }
-            let (parent, name) = names.get(&at)?;
-            (at, path) = (*parent, format!("/{name}{path}"));
+    /// Returns the entries that lead from the mounted directory to `directory`, as the kernel last learnt them. Each is a parent and a
+    /// name. Returns `None` if one of them is forgotten.
+    pub(crate) fn path_to(&self, mut directory: Node) -> Option<Vec<(Node, Box<str>)>> {
+        let (mut names, mut path) = (self.kernel_names.lock(), Vec::new());
+        while directory != ROOT {
+            // Outdated entries can form a cycle.
+            let entry = names.get(&directory).filter(|_| path.len() < DEPTH_MAX)?;
+            directory = entry.0;
+            path.push(entry.clone());
         }
-        None
-    }
-
-    /// Returns the directories that lead from `top` to `directory` as the kernel last learnt them, with both ends. Returns `None` if
-    /// one of them is forgotten.
-    pub(crate) fn directories_from(&self, top: Node, directory: Node) -> Option<Vec<Node>> {
-        let mut names = self.kernel_names.lock();
-        let parent = |at: &Node| Some(names.get(at).filter(|_| *at != top)?.0);
-        let mut path: Vec<_> = std::iter::successors(Some(directory), parent)
-            .take(DEPTH_MAX + 1)
-            .collect();
         path.reverse();
-        (path[0] == top).then_some(path)
+        Some(path)
     }
 
     /// Returns where a name led last.

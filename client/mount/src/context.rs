@@ -20,7 +20,7 @@ use crate::files_ahead::FilesAhead;
 use crate::kernel::Kernel;
 use crate::list_ahead::ListAhead;
 use crate::locks::{Author, Clients, Locks};
-use crate::nodes::{Nodes, Place, ROOT};
+use crate::nodes::{Nodes, Place};
 use crate::options::MountOptions;
 use crate::recent_content::RecentContent;
 use crate::recent_listings::RecentListings;
@@ -168,8 +168,8 @@ impl Context {
 
     /// Returns the path in the cluster that the directory `ino` probably has, without asking the masters.
     pub(crate) fn probable_path(&self, ino: Ino) -> Option<FsPath> {
-        let below = self.cache.path_from(ROOT, self.nodes.live(ino))?;
-        FsPath::parse(&format!("{}{below}", self.directory)).ok()
+        let mut entries = self.cache.path_to(self.nodes.live(ino))?.into_iter();
+        entries.try_fold(self.directory.clone(), |path, (_, name)| path.join(&name).ok())
     }
 
     /// Returns whether the cluster has hard links, special files and the other features of level 3.
@@ -283,9 +283,8 @@ impl Context {
 
     /// Returns the directories that probably lead from the mounted one to `directory`, with both ends.
     fn probable_directories(&self, directory: Ino) -> Option<Vec<Ino>> {
-        let path = self.cache.directories_from(ROOT, self.nodes.live(directory))?;
-        path.into_iter()
-            .map(|node| Some(self.nodes.place(node).ok()?.base))
-            .collect()
+        let entries = self.cache.path_to(self.nodes.live(directory))?.into_iter();
+        let above = entries.map(|(parent, _)| Some(self.nodes.place(parent).ok()?.base));
+        above.chain([Some(directory)]).collect()
     }
 }

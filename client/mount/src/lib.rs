@@ -26,6 +26,7 @@
 //! | [`context`], [`nodes`], [`cache`], [`attributes`] | what all requests share |
 //! | [`space`], [`times`] | whether a write may be buffered; the clock, and times that do not move when a write is flushed |
 //! | [`list_ahead`], [`files_ahead`], [`recent_content`], [`recent_listings`] | saving the queries of `stat`, the wait for small files, and repeated listings |
+//! | [`weighted_lru`] | the memory limit for recent content and listings |
 //! | [`recent_lookups`] | opening a file that another client has just removed or replaced |
 //! | [`name_encoding`] | names that are not UTF-8 |
 //!
@@ -61,6 +62,7 @@ mod session;
 mod space;
 mod times;
 mod waiting;
+mod weighted_lru;
 mod write_back;
 
 pub use mount_table::{remount, unmount};

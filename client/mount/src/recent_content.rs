@@ -6,73 +6,41 @@
 use bytes::Bytes;
 use gabion_client::Metadata;
 use gabion_protocol::checksum;
-use lru::LruCache;
 use parking_lot::Mutex;
 
 use crate::nodes::Node;
+use crate::weighted_lru::WeightedLru;
 
 /// Bytes of memory that an entry takes besides its content.
 const ENTRY_BYTES: usize = 128;
 
+/// The generation and the content of each file.
 #[derive(Debug)]
-pub(crate) struct RecentContent {
-    bytes_max: usize,
-    files: Mutex<Files>,
-}
-
-#[derive(Debug)]
-struct Files {
-    /// The generation and the content of each file.
-    entries: LruCache<Node, (u32, Bytes)>,
-    bytes: usize,
-}
-
-impl Files {
-    fn remove(&mut self, node: Node) {
-        if let Some((_, content)) = self.entries.pop(&node) {
-            self.bytes -= content.len() + ENTRY_BYTES;
-        }
-    }
-}
+pub(crate) struct RecentContent(Mutex<WeightedLru<(u32, Bytes)>>);
 
 impl RecentContent {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        let files = Files {
-            entries: LruCache::unbounded(),
-            bytes: 0,
-        };
-        Self {
-            bytes_max,
-            files: Mutex::new(files),
-        }
+        Self(Mutex::new(WeightedLru::new(bytes_max)))
     }
 
     /// Keeps `content` if the masters' answer proves that it is the whole `file`.
     pub(crate) fn keep(&self, node: Node, file: &Metadata, content: Bytes) {
-        if (file.entry.length, file.entry.known_crc()) != (content.len() as u64, Some(checksum::crc(&content))) {
-            return;
-        }
-        let files = &mut *self.files.lock();
-        files.remove(node);
-        files.bytes += content.len() + ENTRY_BYTES;
-        files.entries.put(node, (file.generation, content));
-        while files.bytes > self.bytes_max
-            && let Some((&oldest, _)) = files.entries.peek_lru()
-        {
-            files.remove(oldest);
+        if (file.entry.length, file.entry.known_crc()) == (content.len() as u64, Some(checksum::crc(&content))) {
+            let bytes = content.len() + ENTRY_BYTES;
+            self.0.lock().put(node, (file.generation, content), bytes);
         }
     }
 
     /// Returns whether the content of some generation of `node` is here.
     pub(crate) fn contains(&self, node: Node) -> bool {
-        self.files.lock().entries.contains(&node)
+        self.0.lock().get(node).is_some()
     }
 
     /// Returns the content of `node` at `generation`, for a read that ends at the offset `end`. After a read that reaches the end of
     /// the file the kernel has its pages, so the entry is dropped.
     pub(crate) fn read(&self, node: Node, generation: u32, end: u64) -> Option<Bytes> {
-        let files = &mut *self.files.lock();
-        let (kept, content) = files.entries.peek(&node)?.clone();
+        let files = &mut *self.0.lock();
+        let (kept, content) = files.get(node)?.clone();
         if kept != generation || end >= content.len() as u64 {
             files.remove(node);
         }

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use gabion_client::MetadataPage;
-use lru::LruCache;
 use parking_lot::Mutex;
 
 use crate::nodes::Node;
+use crate::weighted_lru::WeightedLru;
 
 /// Approximate bytes of memory for an entry with a name of usual length.
 const ENTRY_BYTES: usize = 512;
@@ -24,52 +24,24 @@ pub(crate) struct RecentListing {
     pub(crate) asked: Instant,
 }
 
-impl RecentListing {
-    /// Returns how many entries it counts as, including the directory.
-    fn weight(&self) -> usize {
-        self.page.entries.len() + 1
-    }
-}
-
+/// The listings, each with its stamp.
 #[derive(Debug)]
-pub(crate) struct RecentListings {
-    weight_max: usize,
-    state: Mutex<State>,
-}
-
-#[derive(Debug)]
-struct State {
-    /// The listings, each with its stamp.
-    listings: LruCache<Node, (u64, RecentListing)>,
-    weight: usize,
-}
+pub(crate) struct RecentListings(Mutex<WeightedLru<(u64, RecentListing)>>);
 
 impl RecentListings {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        let listings = LruCache::unbounded();
-        Self {
-            weight_max: ENTRIES_MAX.min(bytes_max / ENTRY_BYTES),
-            state: Mutex::new(State { listings, weight: 0 }),
-        }
+        Self(Mutex::new(WeightedLru::new(ENTRIES_MAX.min(bytes_max / ENTRY_BYTES))))
     }
 
     /// Keeps `listing` of `directory`, which had `stamp` before the masters were asked for the listing.
     pub(crate) fn keep(&self, directory: Node, stamp: u64, listing: RecentListing) {
-        let State { listings, weight } = &mut *self.state.lock();
-        *weight += listing.weight();
-        *weight -= listings
-            .put(directory, (stamp, listing))
-            .map_or(0, |(_, old)| old.weight());
-        while *weight > self.weight_max
-            && let Some((_, (_, oldest))) = listings.pop_lru()
-        {
-            *weight -= oldest.weight();
-        }
+        let entries = listing.page.entries.len() + 1;
+        self.0.lock().put(directory, (stamp, listing), entries);
     }
 
     /// Returns the last listing of `directory` with its stamp.
     pub(crate) fn get(&self, directory: Node) -> Option<(u64, RecentListing)> {
-        self.state.lock().listings.peek(&directory).cloned()
+        self.0.lock().get(directory).cloned()
     }
 }
 

@@ -21,7 +21,7 @@ use crate::recent_listings::RecentListing;
 
 /// Time between two looks at all handles.
 const SWEEP: Duration = Duration::from_millis(500);
-/// Nodes share so many locks.
+/// The number of locks that order the opening and the removal of nodes.
 const STRIPES: usize = 1024;
 
 /// A mounted directory.
