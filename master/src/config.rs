@@ -9,16 +9,17 @@ mod tables;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use gabion_protocol::config::{self, ConfigError, Override, Size};
+use gabion_protocol::config::{self, Override, Size};
+use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::http_port;
 use gabion_protocol::ids::MasterId;
-use gabion_protocol::keys::{KeyFileError, RootKey};
+use gabion_protocol::keys::RootKey;
 use gabion_status::HttpSettings;
 use serde::{Deserialize, Serialize};
 
+use gabion_raft::MasterNode;
 use gabion_raft::root_keys::{RootFiles, RootsError};
 
-pub use check::CheckError;
 pub(crate) use check::involves;
 pub use tables::{
     BalanceSettings, ClusterSettings, HealthSettings, InventorySettings, MemorySettings, RaftSettings, RepairSettings,
@@ -86,34 +87,40 @@ pub struct Member {
     pub client: String,
 }
 
-/// Why a master cannot start with these settings.
-#[derive(Debug, thiserror::Error)]
-pub enum SettingsError {
-    /// They cannot be read.
-    #[error(transparent)]
-    Load(#[from] ConfigError),
-    /// They make no sense.
-    #[error("invalid configuration: {0}")]
-    Check(#[from] CheckError),
-    /// The key cannot be used.
-    #[error(transparent)]
-    Key(#[from] KeyFileError),
+impl Member {
+    /// Returns its addresses as Raft records them.
+    pub(crate) fn node(&self) -> MasterNode {
+        MasterNode {
+            raft_address: self.raft.clone(),
+            client_address: self.client.clone(),
+        }
+    }
+}
+
+/// Returns the error for a configuration that cannot be used.
+fn invalid(why: impl std::fmt::Display) -> WireError {
+    WireError::new(ErrorCode::InvalidArgument, why.to_string().trim_end()).help(
+        "see the configuration page of the manual for all settings; `gabion-master cluster new` generates working \
+         configuration files",
+    )
 }
 
 impl Config {
     /// Loads and checks the settings.
     ///
     /// # Errors
-    /// [`SettingsError`] names the key that is wrong.
-    pub fn load(file: Option<&Path>, flags: &[Override]) -> Result<Self, SettingsError> {
-        // That one names the file, and is no setting in it.
+    /// [`ErrorCode::InvalidArgument`] names the key that is wrong.
+    pub fn load(file: Option<&Path>, flags: &[Override]) -> Result<Self, WireError> {
+        // The variable that names the file is not a setting.
         let variables = std::env::vars().filter(|(name, _)| name != FILE_VARIABLE);
         let mut overrides = config::from_environment(ENVIRONMENT_PREFIX, variables);
         overrides.extend_from_slice(flags);
-        let mut config: Self = config::load(file, &overrides)?;
-        config.check()?;
+        let mut config: Self = config::load(file, &overrides).map_err(invalid)?;
+        config
+            .check()
+            .map_err(|why| invalid(format!("invalid configuration: {why}")))?;
         // A pipe cannot be read twice.
-        let given: toml::Table = config::load(file.filter(|file| file.is_file()), &overrides)?;
+        let given: toml::Table = config::load(file.filter(|file| file.is_file()), &overrides).map_err(invalid)?;
         for (name, table) in &given {
             let keys = table.as_table().into_iter().flat_map(toml::Table::keys);
             config.given.extend(keys.map(|key| format!("{name}.{key}")));

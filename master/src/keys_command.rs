@@ -1,9 +1,11 @@
 //! The subcommand `gabion-master keys`: creates the root keys of a cluster, and issues keys from them. It works on
 //! files alone; no master needs to run.
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use clap::{Subcommand, ValueEnum};
+use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::keys::{Identity, KeyFileError, Role, RootKey, hex, is_key_name};
 use gabion_protocol::limits::KEY_NAME_BYTES_MAX;
 
@@ -79,32 +81,25 @@ impl From<IssuedRole> for Role {
     }
 }
 
-/// Why no key was created or issued.
-#[derive(Debug, thiserror::Error)]
-pub enum KeysError {
-    /// A key file cannot be read, created or used.
-    #[error(transparent)]
-    File(#[from] KeyFileError),
-    /// `--id` is empty, too long, or has characters that are not allowed.
-    #[error(
-        "--id {0:?} is not a valid name: use 1 to {KEY_NAME_BYTES_MAX} letters, digits, dots, dashes or underscores"
-    )]
-    Id(String),
-    /// The root key in this file has the highest possible number.
-    #[error("the root key in {0} has the highest possible number, so it cannot be replaced")]
-    LastRoot(PathBuf),
+fn file_error(error: KeyFileError) -> WireError {
+    let code = match &error {
+        KeyFileError::Io { source, .. } if source.kind() == ErrorKind::AlreadyExists => ErrorCode::Exists,
+        KeyFileError::Io { source, .. } if source.kind() == ErrorKind::NotFound => ErrorCode::NotFound,
+        _ => ErrorCode::WrongKey,
+    };
+    WireError::new(code, error.to_string())
 }
 
 /// Executes `command` and returns a sentence for the operator that says which key was written to which file.
 ///
 /// # Errors
-/// [`KeysError::Id`] if the holder's name is not valid, [`KeysError::File`] if a key file cannot be read, is not the
-/// root key, or exists already. Nothing was written then.
-pub fn run(command: &KeysCommand) -> Result<String, KeysError> {
+/// If the holder's name is not valid, or a key file cannot be read, is not the root key, or already exists. Nothing is written then.
+pub fn run(command: &KeysCommand) -> Result<String, WireError> {
+    let invalid = |message| WireError::new(ErrorCode::InvalidArgument, message);
     match command {
         KeysCommand::New { out } => {
             let root = RootKey::random();
-            root.create(out)?;
+            root.create(out).map_err(file_error)?;
             Ok(format!(
                 "created the root key for cluster {} in {}",
                 root.cluster,
@@ -112,9 +107,10 @@ pub fn run(command: &KeysCommand) -> Result<String, KeysError> {
             ))
         }
         KeysCommand::Next { root, out } => {
-            let next = RootKey::load(root)?.next();
-            let next = next.ok_or_else(|| KeysError::LastRoot(root.clone()))?;
-            next.create(out)?;
+            let next = RootKey::load(root).map_err(file_error)?.next();
+            let why = "has the highest possible number, so it cannot be replaced";
+            let next = next.ok_or_else(|| invalid(format!("the root key in {} {why}", root.display())))?;
+            next.create(out).map_err(file_error)?;
             Ok(format!(
                 "created root key {} (fingerprint {}) for cluster {} in {}",
                 next.number,
@@ -125,14 +121,15 @@ pub fn run(command: &KeysCommand) -> Result<String, KeysError> {
         }
         KeysCommand::Issue { root, role, id, out } => {
             if !is_key_name(id) {
-                return Err(KeysError::Id(id.clone()));
+                let advice = format!("use 1 to {KEY_NAME_BYTES_MAX} letters, digits, dots, dashes or underscores");
+                return Err(invalid(format!("--id {id:?} is not a valid name: {advice}")));
             }
             let identity = Identity {
                 role: (*role).into(),
                 id: id.clone(),
             };
-            let issued = RootKey::load(root)?.issue(&identity);
-            issued.create(out)?;
+            let issued = RootKey::load(root).map_err(file_error)?.issue(&identity);
+            issued.create(out).map_err(file_error)?;
             Ok(format!("issued a key for {} in {}", issued.holder, out.display()))
         }
     }
@@ -169,13 +166,13 @@ mod tests {
             run(&issue("root.key", "ann", "ann.key")).is_err(),
             "nor is an issued one"
         );
-        assert!(matches!(
+        let not_root = RootKey::load(&path("ann.key")).unwrap_err();
+        assert!(matches!(not_root, KeyFileError::WrongHolder { .. }));
+        assert_eq!(
             run(&issue("ann.key", "bob", "bob.key")),
-            Err(KeysError::File(KeyFileError::WrongHolder { .. }))
-        ));
-        assert!(matches!(
-            run(&issue("root.key", "../x", "x.key")),
-            Err(KeysError::Id(_))
-        ));
+            Err(WireError::new(ErrorCode::WrongKey, not_root.to_string()))
+        );
+        let bad_name = run(&issue("root.key", "../x", "x.key")).unwrap_err();
+        assert_eq!(bad_name.code, ErrorCode::InvalidArgument);
     }
 }

@@ -1,18 +1,17 @@
 //! `gabion-master`: one master of a Gabion cluster.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use gabion_protocol::config::{Override, describe_checked};
 use gabion_protocol::error::{ErrorCode, WireError};
-use gabion_protocol::keys::KeyFileError;
 use gabion_protocol::{output, process, service};
 
 use crate::cluster_command::{self, ClusterCommand};
-use crate::config::{self, Config, SettingsError};
-use crate::keys_command::{self, KeysCommand, KeysError};
+use crate::config::{self, Config};
+use crate::keys_command::{self, KeysCommand};
 use crate::recovery::command::RestoreArguments;
 use crate::{check_directory, recovery, server};
 
@@ -103,9 +102,9 @@ pub fn command() -> clap::Command {
 pub fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let done = match arguments.command {
-        Some(Command::Keys(command)) => keys(&command).map(|()| ExitCode::SUCCESS),
+        Some(Command::Keys(command)) => report(keys_command::run(&command)),
         Some(Command::Restore(restore)) => self::restore(&restore).map(|()| ExitCode::SUCCESS),
-        Some(Command::Cluster(command)) => cluster(&command).map(|()| ExitCode::SUCCESS),
+        Some(Command::Cluster(command)) => report(cluster_command::run(&command)),
         Some(Command::Run(run)) => self::run(&run),
         None => run(&arguments.run),
     };
@@ -120,51 +119,21 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn keys(command: &KeysCommand) -> anyhow::Result<()> {
-    let done = keys_command::run(command).map_err(|error| {
-        let code = match &error {
-            KeysError::Id(_) | KeysError::LastRoot(_) => ErrorCode::InvalidArgument,
-            KeysError::File(KeyFileError::Io { source, .. }) if source.kind() == std::io::ErrorKind::AlreadyExists => {
-                ErrorCode::Exists
-            }
-            KeysError::File(KeyFileError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {
-                ErrorCode::NotFound
-            }
-            KeysError::File(_) => ErrorCode::WrongKey,
-        };
-        WireError::new(code, error.to_string())
-    })?;
-    output::note(done);
-    Ok(())
-}
-
-fn cluster(command: &ClusterCommand) -> anyhow::Result<()> {
-    output::note(cluster_command::run(command)?);
-    Ok(())
+/// Prints what a subcommand has done.
+fn report(done: Result<String, WireError>) -> anyhow::Result<ExitCode> {
+    output::note(done?);
+    Ok(ExitCode::SUCCESS)
 }
 
 fn restore(arguments: &RestoreArguments) -> anyhow::Result<()> {
-    let config = load(arguments.config.as_deref(), &arguments.set)?;
+    let config = Config::load(arguments.config.as_deref(), &arguments.set)?;
     // RocksDB keeps every table file open.
     process::raise_file_limit();
     Ok(recovery::command::run(arguments, &config)?)
 }
 
-fn load(file: Option<&Path>, changes: &[Override]) -> Result<Config, WireError> {
-    Config::load(file, changes).map_err(|error| {
-        let code = match &error {
-            SettingsError::Key(_) => ErrorCode::WrongKey,
-            _ => ErrorCode::InvalidArgument,
-        };
-        WireError::new(code, error.to_string().trim_end()).help(
-            "see the configuration page of the manual for all settings; `gabion-master cluster new` generates working \
-             configuration files",
-        )
-    })
-}
-
 fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
-    let config = load(arguments.config.as_deref(), &arguments.set)?;
+    let config = Config::load(arguments.config.as_deref(), &arguments.set)?;
     if arguments.print_config {
         output::data(&toml::to_string(&config).context("cannot print the configuration")?)?;
         return Ok(ExitCode::SUCCESS);
@@ -174,7 +143,7 @@ fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
     }
     if arguments.check_config {
         config.http_settings().check()?;
-        let keyring = server::open_keyring(&config).map_err(|error| error.to_wire())?;
+        let keyring = server::open_keyring(&config)?;
         for warning in check_directory::warnings(&config, &keyring) {
             output::note(format_args!("warning: {warning}"));
         }
@@ -206,7 +175,7 @@ fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
 async fn serve(config: &Config) -> anyhow::Result<()> {
     // Signals are watched before the start, so that one that comes while the master starts stops it in order, too.
     let stop = tokio::spawn(process::stop_requested());
-    let running = server::start(config).await.map_err(|error| error.to_wire())?;
+    let running = server::start(config).await?;
     tracing::info!(
         "master m{} ready, client address {}, raft address {}",
         config.id,

@@ -43,7 +43,7 @@ mod shared;
 mod workers;
 mod write_back;
 
-pub use run::{Running, StartError, open_keyring, start};
+pub use run::{Running, open_keyring, start};
 
 #[cfg(test)]
 mod tests;

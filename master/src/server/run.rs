@@ -1,6 +1,5 @@
 //! Starts and stops a master.
 
-use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::sync::Arc;
 
@@ -8,7 +7,7 @@ use futures_util::future::BoxFuture;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::Incarnation;
 use gabion_protocol::machine;
-use gabion_protocol::mounts::{self, MISSING_MOUNT_HELP, MissingMount};
+use gabion_protocol::mounts::{self, MISSING_MOUNT_HELP};
 use gabion_protocol::net::{ConnectionLimiter, ConnectionLimits};
 use gabion_protocol::process::monotonic;
 use gabion_status::HttpPort;
@@ -32,12 +31,12 @@ use crate::grant_rows::GrantRowsCache;
 use crate::replica_digests::ReplicaDigests;
 use gabion_raft::directory::DirectoryError;
 use gabion_raft::fleet::FleetMonitor;
-use gabion_raft::root_keys::{Keyring, RootsError};
+use gabion_raft::root_keys::Keyring;
 use gabion_raft::space::is_full;
 use gabion_raft::store::memory::MemoryLimits;
 use gabion_raft::store::staged_write::StagedWrite;
 use gabion_raft::{
-    self, Failure, Machine, MasterNode, OwnAddress, Profile, RaftHandle, RaftOptions, STALE_HELP, STALE_WHY, Timings,
+    self, Failure, Machine, OwnAddress, Profile, RaftHandle, RaftOptions, STALE_HELP, STALE_WHY, StartError, Timings,
     Tuning,
 };
 use gabion_state::rows::{Batch, Changes, REPLACE_MASTER_HELP, Rows, RowsError};
@@ -45,74 +44,34 @@ use gabion_state::{LogAt, Reply, apply_bytes, level};
 
 const NEWER_HELP: &str = "run the same release on this master as on the others; its directory has not been modified";
 
-/// The reason why a master does not start.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    /// A root key cannot be read or is not valid.
-    #[error(transparent)]
-    Key(#[from] RootsError),
-    /// The master cannot listen at one of its addresses.
-    #[error("cannot listen on {address} ({key}): {source}")]
-    Listen {
-        /// The setting that holds the address.
-        key: &'static str,
-        /// The address.
-        address: String,
-        /// The error of the operating system.
-        source: std::io::Error,
-    },
-    /// The master's directory is new, and the disk that it belongs on is not mounted.
-    #[error(transparent)]
-    Mount(#[from] MissingMount),
-    /// The HTTP port cannot be opened.
-    #[error(transparent)]
-    Http(WireError),
-    /// Raft does not start, or the master's directory cannot be used.
-    #[error(transparent)]
-    Raft(#[from] gabion_raft::StartError),
+/// Returns the message for a master that does not start because of `cause`.
+fn cannot_start(cause: impl std::fmt::Display) -> String {
+    format!("cannot start the master: {cause}")
 }
 
-impl StartError {
-    /// Returns the error as it is shown to an operator, with its exit code and what helps.
-    #[must_use]
-    pub fn to_wire(&self) -> WireError {
-        let error = |code| WireError::new(code, format!("cannot start the master: {self}"));
-        match self {
-            Self::Key(cause) => cause.to_wire(format!("cannot start the master: {self}")),
-            Self::Listen { source, .. } if source.kind() == std::io::ErrorKind::AddrInUse => error(ErrorCode::Busy)
-                .why("another process is listening on that address")
-                .help("stop that process, or configure another port for this master"),
-            Self::Listen { .. } => {
-                error(ErrorCode::Unreachable).help("configure an address that belongs to this machine")
-            }
-            Self::Mount(_) => error(ErrorCode::DiskFailed).help(MISSING_MOUNT_HELP),
-            Self::Http(error) => error.clone(),
-            Self::Raft(cause) if is_full(cause) => error(ErrorCode::NoSpace)
-                .why("the disk is full, and the space that the master had reserved for emergencies is used up")
-                .help("free up space on the disk, or stop the master and move its directory to a larger disk"),
-            Self::Raft(gabion_raft::StartError::Forgotten { .. }) => {
-                error(ErrorCode::StaleDirectory).why(STALE_WHY).help(STALE_HELP)
-            }
-            Self::Raft(gabion_raft::StartError::Stopped(Failure::Replaced { .. })) => {
-                error(ErrorCode::StaleDirectory).help(gabion_raft::REPLACED_HELP)
-            }
-            Self::Raft(gabion_raft::StartError::Directory(DirectoryError::InUse { .. })) => error(ErrorCode::Conflict),
-            Self::Raft(gabion_raft::StartError::Directory(DirectoryError::NotOurs { .. })) => {
-                error(ErrorCode::WrongCluster)
-            }
-            Self::Raft(gabion_raft::StartError::Directory(DirectoryError::Incomplete { .. })) => {
-                error(ErrorCode::StaleDirectory).help(REPLACE_MASTER_HELP)
-            }
-            Self::Raft(cause) if cause.needs_newer_release() => error(ErrorCode::WrongVersion).help(NEWER_HELP),
-            Self::Raft(cause) if cause.is_damage() => error(ErrorCode::Corrupt).help(REPLACE_MASTER_HELP),
-            Self::Raft(gabion_raft::StartError::Tuning(_)) => error(ErrorCode::InvalidArgument),
-            Self::Raft(
-                gabion_raft::StartError::Log(_)
-                | gabion_raft::StartError::Stopped(_)
-                | gabion_raft::StartError::Raft(_),
-            ) => error(ErrorCode::DiskFailed).help(format!("if the disk is healthy, {REPLACE_MASTER_HELP}")),
-            Self::Raft(_) => error(ErrorCode::DiskFailed),
+/// Explains why Raft does not start, or why the master's directory cannot be used.
+fn raft_error(cause: &StartError) -> WireError {
+    let error = |code| WireError::new(code, cannot_start(cause));
+    match cause {
+        _ if is_full(cause) => error(ErrorCode::NoSpace)
+            .why("the disk is full, and the space that the master had reserved for emergencies is used up")
+            .help("free up space on the disk, or stop the master and move its directory to a larger disk"),
+        StartError::Forgotten { .. } => error(ErrorCode::StaleDirectory).why(STALE_WHY).help(STALE_HELP),
+        StartError::Stopped(Failure::Replaced { .. }) => {
+            error(ErrorCode::StaleDirectory).help(gabion_raft::REPLACED_HELP)
         }
+        StartError::Directory(DirectoryError::InUse { .. }) => error(ErrorCode::Conflict),
+        StartError::Directory(DirectoryError::NotOurs { .. }) => error(ErrorCode::WrongCluster),
+        StartError::Directory(DirectoryError::Incomplete { .. }) => {
+            error(ErrorCode::StaleDirectory).help(REPLACE_MASTER_HELP)
+        }
+        _ if cause.needs_newer_release() => error(ErrorCode::WrongVersion).help(NEWER_HELP),
+        _ if cause.is_damage() => error(ErrorCode::Corrupt).help(REPLACE_MASTER_HELP),
+        StartError::Tuning(_) => error(ErrorCode::InvalidArgument),
+        StartError::Log(_) | StartError::Stopped(_) | StartError::Raft(_) => {
+            error(ErrorCode::DiskFailed).help(format!("if the disk is healthy, {REPLACE_MASTER_HELP}"))
+        }
+        _ => error(ErrorCode::DiskFailed),
     }
 }
 
@@ -165,10 +124,10 @@ pub struct Running {
 /// Starts a master with the settings `config`. Its requests are served on the current runtime; Raft brings its own.
 ///
 /// # Errors
-/// [`StartError`]; nothing is left running then.
+/// The reason for the operator. Nothing is left running then.
 // Boxed here, so that all that a master does is compiled with this crate: an `async fn` is compiled once more with each
 // program that awaits it.
-pub fn start(config: &Config) -> BoxFuture<'_, Result<Running, StartError>> {
+pub fn start(config: &Config) -> BoxFuture<'_, Result<Running, WireError>> {
     let limits = ConnectionLimits::with_clients(config.client_connections);
     tracing::info!(
         client_connections = limits.clients,
@@ -178,19 +137,18 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<Running, StartError>> {
 }
 
 /// As [`start`], with the connection limits `seats`.
-pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Result<Running, StartError> {
+pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Result<Running, WireError> {
     let ring = open_keyring(config)?;
     if !gabion_raft::directory::has_identity(&config.dir) {
-        mounts::require_mounted(&config.dir)?;
+        mounts::require_mounted(&config.dir)
+            .map_err(|cause| WireError::new(ErrorCode::DiskFailed, cannot_start(cause)).help(MISSING_MOUNT_HELP))?;
     }
     // Ports first: a second process on the same settings fails before it touches the directory.
     let raft_listener = bind("raft_listen", &config.raft_listen)?;
     let client_listener = bind("client_listen", &config.client_listen)?;
     let client_listener =
-        tokio::net::TcpListener::from_std(client_listener).map_err(gabion_raft::StartError::System)?;
-    let http = HttpPort::open(&config.http_settings())
-        .await
-        .map_err(StartError::Http)?;
+        tokio::net::TcpListener::from_std(client_listener).map_err(|cause| raft_error(&StartError::System(cause)))?;
+    let http = HttpPort::open(&config.http_settings()).await?;
     let incarnation = Incarnation::random();
     let replica_digests = Arc::<ReplicaDigests>::default();
     let grant_rows = Arc::<GrantRowsCache>::default();
@@ -203,6 +161,9 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     let watchers = Arc::<Watchers>::default();
     let fleet = Arc::new(FleetMonitor::new(liveness_timeouts(config)));
     let tls = tls::first_policy(&config.dir);
+    // A master that joins a running cluster does not form one.
+    let founders = config.members.iter().filter(|_| !config.join);
+    let members = founders.map(|member| (member.id, member.node())).collect();
     let raft = gabion_raft::start(RaftOptions {
         id: config.id,
         cluster: keys.cluster,
@@ -211,7 +172,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         tls: tls.clone(),
         dir: config.dir.clone(),
         listener: raft_listener,
-        members: members(config),
+        members,
         listed: config
             .members
             .iter()
@@ -228,7 +189,8 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         tuning: tuning(config),
         reserve: config.reserve.map(|size| size.0),
     })
-    .await?;
+    .await
+    .map_err(|cause| raft_error(&cause))?;
     let master = Arc::new(Master {
         id: config.master_id(),
         keys,
@@ -288,34 +250,28 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
 /// Reads the root keys that `config` names, and what the master's directory says about their retirement.
 ///
 /// # Errors
-/// [`StartError::Key`].
-pub fn open_keyring(config: &Config) -> Result<Keyring, StartError> {
-    Ok(Keyring::open(config.root_keys()?, &config.dir)?)
+/// If a root key cannot be read or is not valid.
+pub fn open_keyring(config: &Config) -> Result<Keyring, WireError> {
+    let ring = config.root_keys().and_then(|files| Keyring::open(files, &config.dir));
+    ring.map_err(|cause| cause.to_wire(cannot_start(&cause)))
 }
 
 /// Binds a listener for an async runtime to `address`, which is the value of the setting `key`.
-fn bind(key: &'static str, address: &str) -> Result<TcpListener, StartError> {
+fn bind(key: &'static str, address: &str) -> Result<TcpListener, WireError> {
     let bound = TcpListener::bind(address).and_then(|listener| {
         listener.set_nonblocking(true)?;
         Ok(listener)
     });
-    bound.map_err(|source| StartError::Listen {
-        key,
-        address: address.to_owned(),
-        source,
+    bound.map_err(|cause| {
+        let message = cannot_start(format!("cannot listen on {address} ({key}): {cause}"));
+        match cause.kind() {
+            std::io::ErrorKind::AddrInUse => WireError::new(ErrorCode::Busy, message)
+                .why("another process is listening on that address")
+                .help("stop that process, or configure another port for this master"),
+            _ => WireError::new(ErrorCode::Unreachable, message)
+                .help("configure an address that belongs to this machine"),
+        }
     })
-}
-
-/// Returns the first members of the cluster; none for a master that is to be added to a running one.
-fn members(config: &Config) -> BTreeMap<u64, MasterNode> {
-    if config.join {
-        return BTreeMap::new();
-    }
-    let node = |member: &crate::config::Member| MasterNode {
-        raft_address: member.raft.clone(),
-        client_address: member.client.clone(),
-    };
-    config.members.iter().map(|member| (member.id, node(member))).collect()
 }
 
 /// Returns what this master reports to the others about its configuration.

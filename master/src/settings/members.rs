@@ -41,10 +41,7 @@ pub(crate) fn member_warnings(config: &Config, recorded: &BTreeMap<u64, MasterNo
     }
     for member in config.members.iter().filter(|member| member.id != config.id) {
         let id = member.id;
-        let listed = MasterNode {
-            raft_address: member.raft.clone(),
-            client_address: member.client.clone(),
-        };
+        let listed = member.node();
         match recorded.get(&id) {
             None => warnings.push(format!(
                 "the members list contains m{id}, which is not a member of the cluster, so the entry is ignored. \

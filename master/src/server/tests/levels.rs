@@ -334,7 +334,7 @@ fn a_master_below_the_cluster_s_level_does_not_start_and_says_what_to_do() {
         stop(cluster.start().await).await;
         let set_level = |level| set_row(&cluster, &LevelKey, Some(Level { level }));
         set_level(LEVEL_KNOWN + 1);
-        let refused = start(&cluster.configs[0]).await.unwrap_err().to_wire();
+        let refused = start(&cluster.configs[0]).await.unwrap_err();
         assert_eq!(refused.code, ErrorCode::WrongVersion, "{}", refused.report());
         assert!(
             refused.message.contains("install the newer release"),
