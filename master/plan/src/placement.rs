@@ -10,6 +10,7 @@
 //!
 //! Pure: the random seed comes with the request.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use gabion_protocol::error::{ErrorCode, WireError};
@@ -197,20 +198,6 @@ struct Choice<'a> {
     streams: u32,
 }
 
-impl Choice<'_> {
-    /// Returns whether this server is the better of two: not full, then with fewer streams, then with more free space.
-    fn beats(&self, other: &Self, chunk_bytes: u64) -> bool {
-        let key = |choice: &Self| {
-            (
-                choice.bytes_free >= chunk_bytes,
-                std::cmp::Reverse(choice.streams),
-                choice.bytes_free,
-            )
-        };
-        key(self) > key(other)
-    }
-}
-
 /// Returns the servers that can take a replica, each once.
 fn usable<'a>(request: &Placement, candidates: &'a [Candidate]) -> Vec<Choice<'a>> {
     let (avoid, mut seen) = (BTreeSet::from_iter(&request.avoid), BTreeSet::new());
@@ -258,45 +245,27 @@ fn grow<'a>(
     usable: &mut [Choice<'a>],
     random: &mut Random,
 ) -> Vec<ServerId> {
-    let mut chain: Vec<usize> = Vec::new();
+    let mut chain = Vec::new();
     while chain.len() < usize::from(request.wanted) {
-        let to_leave = wants_new_rack(used.len(), racks).then_some(&used);
-        let Some(next) = pick(request, usable, &chain, to_leave, random) else {
+        // The lowest rank is taken first. A slow server in another rack comes after a good one in the same rack, because repair can
+        // spread the replicas later, while a slow chain costs time now.
+        let needs_rack = wants_new_rack(used.len(), racks);
+        let rank = |of: &Choice<'_>| (of.avoided, needs_rack && used.contains(of.candidate.rack.as_str()));
+        let mut best = Vec::from_iter((0..usable.len()).filter(|at| !chain.contains(&usable[*at].candidate.server)));
+        let Some(lowest) = best.iter().map(|at| rank(&usable[*at])).min() else {
             break;
         };
-        used.insert(usable[next].candidate.rack.as_str());
-        usable[next].bytes_free = usable[next].bytes_free.saturating_sub(request.chunk_bytes);
-        usable[next].streams = usable[next].streams.saturating_add(1);
-        chain.push(next);
+        best.retain(|at| rank(&usable[*at]) == lowest);
+        let (first, second) = (best[random.below(best.len())], best[random.below(best.len())]);
+        let merit = |of: &Choice<'_>| (of.bytes_free >= request.chunk_bytes, Reverse(of.streams), of.bytes_free);
+        let is_second_better = merit(&usable[second]) > merit(&usable[first]);
+        let next = &mut usable[if is_second_better { second } else { first }];
+        used.insert(next.candidate.rack.as_str());
+        next.bytes_free = next.bytes_free.saturating_sub(request.chunk_bytes);
+        next.streams = next.streams.saturating_add(1);
+        chain.push(next.candidate.server);
     }
-    chain.into_iter().map(|at| usable[at].candidate.server).collect()
-}
-
-/// Returns the index of the next server in `usable` for a chain; `None` if all are in it.
-fn pick(
-    request: &Placement,
-    usable: &[Choice<'_>],
-    chain: &[usize],
-    racks_to_leave: Option<&BTreeSet<&str>>,
-    random: &mut Random,
-) -> Option<usize> {
-    let free: Vec<usize> = (0..usable.len()).filter(|at| !chain.contains(at)).collect();
-    let best = free.iter().map(|at| rank(&usable[*at], racks_to_leave)).min()?;
-    let equals: Vec<usize> = free
-        .into_iter()
-        .filter(|at| rank(&usable[*at], racks_to_leave) == best)
-        .collect();
-    let first = equals[random.below(equals.len())];
-    let second = equals[random.below(equals.len())];
-    let better = usable[second].beats(&usable[first], request.chunk_bytes);
-    Some(if better { second } else { first })
-}
-
-/// Returns the rank of a server; the lowest is taken first. A slow server in another rack comes after a good one in the
-/// same rack: repair can spread the racks later, a slow chain costs time at once.
-fn rank(choice: &Choice<'_>, racks_to_leave: Option<&BTreeSet<&str>>) -> (bool, bool) {
-    let same_rack = racks_to_leave.is_some_and(|racks| racks.contains(choice.candidate.rack.as_str()));
-    (choice.avoided, same_rack)
+    chain
 }
 
 /// The SplitMix64 generator: enough to spread load, and the same on every machine.

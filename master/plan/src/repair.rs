@@ -99,10 +99,7 @@ impl Progress {
                 lengths.insert((view.id, replica.number), length);
                 let is_repair = !view.is_moved_by(replica.number);
                 if is_repair {
-                    *self.targets.entry(replica.server).or_default() += weight(length);
-                    self.cluster += weight(length);
-                    self.replicas += 1;
-                    self.charge_decoding(view, &fleet.decoding_sources(view));
+                    self.charge(view, replica.server, &fleet.decoding_sources(view));
                 }
                 let had = before
                     .remove(&(view.id, replica.server))
@@ -119,9 +116,12 @@ impl Progress {
         lengths
     }
 
-    /// Charges the servers whose shards are read to make one replica of the chunk `view`.
-    fn charge_decoding(&mut self, view: &ChunkView, sources: &[ServerId]) {
-        for source in sources {
+    /// Charges a new replica of the chunk `view` to the cluster, to its `target`, and to the servers whose `shards` are read.
+    fn charge(&mut self, view: &ChunkView, target: ServerId, shards: &[ServerId]) {
+        *self.targets.entry(target).or_default() += weight(view.chunk.length);
+        self.cluster += weight(view.chunk.length);
+        self.replicas += 1;
+        for source in shards {
             *self.sources.entry(*source).or_default() += weight(shard_bytes(view));
         }
     }
@@ -256,11 +256,10 @@ impl Planner<'_> {
                 planned: chunk.replicas.clone(),
                 targets,
             });
-        } else if self.has_no_other_target(&taken) {
-            match self.damaged_replica_to_replace(view, seen) {
-                Some(server) => self.make_room(view, seen, server),
-                None => self.repair_in_place(view, seen, &taken),
-            }
+        } else if self.has_no_other_target(&taken)
+            && let Some(server) = self.damaged_replica_to_replace(view, seen)
+        {
+            self.make_room(view, seen, server);
         } else {
             self.repair_in_place(view, seen, &taken);
         }
@@ -418,10 +417,7 @@ impl Planner<'_> {
             self.plan.sources.insert((view.id, target), from);
             *self.progress.sources.entry(from).or_default() += weight(length);
         }
-        self.progress.charge_decoding(view, &shards);
-        *self.progress.targets.entry(target).or_default() += weight(length);
-        self.progress.cluster += weight(length);
-        self.progress.replicas += 1;
+        self.progress.charge(view, target, &shards);
         let has_budget = fits(&self.progress.targets, target, 0, self.fleet.budget_of(target).target);
         self.targets.charge(target, length, has_budget);
         true

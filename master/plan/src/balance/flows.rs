@@ -61,17 +61,25 @@ impl PendingTransfers {
     /// [`RowsError`] if the rows cannot be read.
     pub fn read(rows: &dyn Rows, servers: &[ServerId]) -> Result<Self, RowsError> {
         let mut flows = Self::default();
+        let mut add = |replica: ReplicaId, server, is_incoming| {
+            let flow = read::chunk(rows, replica.0)?.map(|chunk| Flow {
+                server,
+                bytes: chunk.length,
+                is_incoming,
+                moved: false,
+            });
+            flows.replicas.extend(flow.map(|flow| (replica, flow)));
+            Ok::<_, RowsError>(())
+        };
         for key in repair::replications(rows, REPLICATIONS_MAX)? {
-            flows.add(rows, (key.chunk, key.number), key.server, true)?;
+            add((key.chunk, key.number), key.server, true)?;
         }
         for server in servers {
             let drops = read::drop_orders(rows, *server, DROPS_MAX + 1)?;
             if drops.len() > DROPS_MAX {
                 flows.unclear.insert(*server);
             }
-            for (chunk, number) in drops {
-                flows.add(rows, (chunk, number), *server, false)?;
-            }
+            drops.into_iter().try_for_each(|replica| add(replica, *server, false))?;
         }
         for (id, row, chunk) in balance::moves(rows, MOVES_MAX)? {
             flows.moving += 1;
@@ -89,26 +97,6 @@ impl PendingTransfers {
             }
         }
         Ok(flows)
-    }
-
-    /// Adds the replica `replica`, which is made on `server` or removed from it.
-    fn add(
-        &mut self,
-        rows: &dyn Rows,
-        replica: ReplicaId,
-        server: ServerId,
-        is_incoming: bool,
-    ) -> Result<(), RowsError> {
-        if let Some(chunk) = read::chunk(rows, replica.0)? {
-            let flow = Flow {
-                server,
-                bytes: chunk.length,
-                is_incoming,
-                moved: false,
-            };
-            self.replicas.insert(replica, flow);
-        }
-        Ok(())
     }
 
     /// Returns the bytes that are on their way to each server, and those that are about to leave it.

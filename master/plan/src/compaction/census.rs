@@ -15,7 +15,7 @@ pub(super) const CHUNKS_MAX: usize = 1 << 16;
 const WASTE_MIN: u64 = 64 << 10;
 
 /// The used bytes of some of a file's chunks.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Census {
     /// Chunks with lower ids have been counted by an earlier census.
     from: Option<ChunkId>,
@@ -41,11 +41,8 @@ impl Census {
     pub(super) fn new(from: Option<ChunkId>, limit: usize) -> Self {
         Self {
             from,
-            until: None,
             limit,
-            uses: BTreeMap::new(),
-            wasteful: HashSet::new(),
-            wasted_bytes: 0,
+            ..Self::default()
         }
     }
 

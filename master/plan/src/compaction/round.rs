@@ -65,12 +65,20 @@ pub fn load(length: u64) -> usize {
 }
 
 /// The reason why a compaction cannot begin.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) enum Obstacle {
     /// Other compactions must end first.
     Queue,
     /// Too few servers are available, or they lack space.
     Servers,
+    /// The rows cannot be read.
+    Rows(RowsError),
+}
+
+impl From<RowsError> for Obstacle {
+    fn from(error: RowsError) -> Self {
+        Self::Rows(error)
+    }
 }
 
 /// A round in progress.

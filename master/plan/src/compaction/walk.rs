@@ -92,7 +92,7 @@ struct Batch {
 }
 
 /// The result of a step that plans compactions.
-type Planned = Result<Result<(), Obstacle>, RowsError>;
+type Planned = Result<(), Obstacle>;
 
 impl Subject<'_> {
     fn is_busy(&self, round: &Round<'_>) -> bool {
@@ -147,7 +147,7 @@ impl Walk {
                     extents.iter().for_each(|(_, extent)| census.count(extent, snapshot));
                     match extents.get(PAGE - 1) {
                         Some((offset, _)) => self.next = offset + 1,
-                        None => self.stage = Stage::Judging(std::mem::replace(census, Census::new(None, 0))),
+                        None => self.stage = Stage::Judging(std::mem::take(census)),
                     }
                 }
                 Stage::Judging(census) => {
@@ -168,7 +168,8 @@ impl Walk {
                 }
                 Stage::Planning(batch) => {
                     let mut batch = std::mem::take(batch);
-                    match (self.plan_page(round, subject, &mut batch)?, batch.next_census) {
+                    match (self.plan_page(round, subject, &mut batch), batch.next_census) {
+                        (Err(Obstacle::Rows(error)), _) => return Err(error),
                         (Ok(true), _) => self.stage = Stage::Planning(batch),
                         (Ok(false), None) => return Ok(self.end(subject)),
                         (Ok(false), from) => {
@@ -204,12 +205,7 @@ impl Walk {
     }
 
     /// Plans the compactions of the next page of extents. Returns whether another page follows.
-    fn plan_page(
-        &mut self,
-        round: &mut Round<'_>,
-        subject: Subject<'_>,
-        batch: &mut Batch,
-    ) -> Result<Result<bool, Obstacle>, RowsError> {
+    fn plan_page(&mut self, round: &mut Round<'_>, subject: Subject<'_>, batch: &mut Batch) -> Result<bool, Obstacle> {
         let extents = subject.page(round, self.next)?;
         let taken = round.taken(subject.file);
         let part = |(offset, extent): &(u64, Extent)| {
@@ -223,23 +219,19 @@ impl Walk {
         let mut parts: Vec<RunExtent> = extents.iter().map(part).collect();
         // Extents that are being compacted may be compacted further afterwards.
         self.found |= parts.iter().any(|part| !part.is_free);
-        if let Err(obstacle) = self.merge(round, subject, &extents, &mut parts)? {
-            return Ok(Err(obstacle));
-        }
+        self.merge(round, subject, &extents, &mut parts)?;
         // A run may continue on the next page, so the pages overlap.
         let overlap = (extents.len() == PAGE).then_some(PAGE - COMPACTION_INPUTS_MAX);
         let own = &extents[..overlap.unwrap_or(extents.len())];
         for ((offset, extent), _) in own.iter().zip(&parts).filter(|(_, part)| part.is_free) {
-            if let Err(obstacle) = self.collect(round, subject, batch, (*offset, extent))? {
-                self.next = *offset;
-                return Ok(Err(obstacle));
-            }
+            self.collect(round, subject, batch, (*offset, extent))
+                .inspect_err(|_| self.next = *offset)?;
         }
         let Some(overlap) = overlap else {
-            return Ok(self.flush(round, subject, batch).map(|()| false));
+            return self.flush(round, subject, batch).map(|()| false);
         };
         self.next = extents[overlap].0;
-        Ok(Ok(true))
+        Ok(true)
     }
 
     /// Plans to merge the runs among `extents`, and marks those in `parts`.
@@ -260,7 +252,7 @@ impl Walk {
             extents.len() as u64
         };
         if is_busy && waiting < PAGE as u64 {
-            return Ok(Ok(()));
+            return Ok(());
         }
         let limits = RunLimits {
             least: if is_busy { BUSY_RUN_MIN } else { RUN_MIN },
@@ -284,15 +276,13 @@ impl Walk {
             }
             let last = parts[run.end - 1];
             let range = parts[run.start].offset..last.offset + last.length;
-            if let Err(obstacle) = round.plan(subject.file, subject.content, std::slice::from_ref(&range)) {
-                return Ok(Err(obstacle));
-            }
+            round.plan(subject.file, subject.content, std::slice::from_ref(&range))?;
             (self.found, self.runs, self.runs_from) = (true, self.runs + 1, range.end);
             for at in run {
                 (parts[at].is_free, candidates[at].is_free) = (false, false);
             }
         }
-        Ok(Ok(()))
+        Ok(())
     }
 
     /// Adds an extent to `batch` if its chunk is wasteful.
@@ -305,20 +295,19 @@ impl Walk {
     ) -> Planned {
         let fits = extent.length <= compaction::bytes_max(subject.content);
         if offset < batch.end || !fits || !batch.wasteful.contains(&extent.chunk) {
-            return Ok(Ok(()));
+            return Ok(());
         }
         if !round.is_sound(extent.chunk)? {
             self.held_up = true;
-            return Ok(Ok(()));
+            return Ok(());
         }
-        let is_full = batch.ranges.len() == COMPACTION_INPUTS_MAX || batch.bytes + extent.length > subject.bytes_max();
-        if is_full && let Err(obstacle) = self.flush(round, subject, batch) {
-            return Ok(Err(obstacle));
+        if batch.ranges.len() == COMPACTION_INPUTS_MAX || batch.bytes + extent.length > subject.bytes_max() {
+            self.flush(round, subject, batch)?;
         }
         batch.end = offset + extent.length;
         batch.bytes += extent.length;
         batch.ranges.push(offset..batch.end);
-        Ok(Ok(()))
+        Ok(())
     }
 
     /// Plans a new chunk for the extents in `batch`, if there are any.
