@@ -76,14 +76,14 @@ fn the_cache_grows_only_if_its_size_is_not_set() {
 fn repair_budgets_follow_the_cluster_only_if_they_are_not_set() {
     let repair = load(EXAMPLE, &[]).unwrap().repair;
     assert_eq!(
-        [false, true].map(|is_large| repair.cluster_budget(is_large)),
+        [false, true].map(|is_large| repair.budget(is_large).cluster),
         [8 << 30, u64::MAX]
     );
     assert!(repair.follows_disks());
     let repair = load(EXAMPLE, &["repair.cluster=8GiB", "repair.target=128MiB"])
         .unwrap()
         .repair;
-    assert_eq!((repair.cluster_budget(true), repair.follows_disks()), (8 << 30, false));
+    assert_eq!((repair.budget(true).cluster, repair.follows_disks()), (8 << 30, false));
 }
 
 #[test]

@@ -143,11 +143,6 @@ impl ReplicaDigests {
         Ok(())
     }
 
-    /// Returns the digest of a server's bucket; `None` while its digests are not ready.
-    pub(crate) fn known(&self, server: ServerId, bucket: Bucket) -> Option<BucketDigest> {
-        self.0.lock().servers.get(&server)?.known(bucket)
-    }
-
     /// Returns how many replicas `server` should hold; `None` while its digests are not ready.
     pub(crate) fn expected_replicas(&self, server: ServerId) -> Option<u64> {
         match self.0.lock().servers.get(&server)? {
@@ -156,7 +151,7 @@ impl ReplicaDigests {
         }
     }
 
-    /// Calls `work` with a function like [`Self::known`] for `server`, which takes the lock once for all buckets.
+    /// Calls `work` with a function that returns the digest of each bucket of `server`, or `None` while they are not ready.
     pub(crate) fn with_known(&self, server: ServerId, work: impl FnOnce(&dyn Fn(Bucket) -> Option<BucketDigest>)) {
         let inner = self.0.lock();
         let digests = inner.servers.get(&server);
@@ -165,11 +160,7 @@ impl ReplicaDigests {
 
     /// Returns whether the verification of `server` in the server session `stay` has begun.
     pub(crate) fn has_session(&self, server: ServerId, stay: ServerSession) -> bool {
-        let inner = self.0.lock();
-        inner
-            .verifications
-            .get(&server)
-            .is_some_and(|audit| audit.session == stay)
+        self.0.lock().verification(server, stay).is_some()
     }
 
     /// Begins the verification of `server` in the server session `stay`, unless it has begun. `next` is the next replica number
@@ -184,11 +175,8 @@ impl ReplicaDigests {
     /// Compares the digests `told` that a server has reported in the server session `stay` with those of the rows. Returns
     /// whether more replicas are verified than before.
     pub(crate) fn compare(&self, server: ServerId, stay: ServerSession, told: &ReportedDigests) -> bool {
-        let mut inner = self.0.lock();
-        let Inner {
-            servers, verifications, ..
-        } = &mut *inner;
-        let (account, audit) = (servers.get(&server), verifications.get_mut(&server));
+        let inner = &mut *self.0.lock();
+        let (account, audit) = (inner.servers.get(&server), inner.verifications.get_mut(&server));
         let audit = audit.filter(|audit| audit.session == stay);
         audit.is_some_and(|audit| audit.compare(told, |bucket| account?.known(bucket)))
     }
@@ -196,21 +184,15 @@ impl ReplicaDigests {
     /// Records that a server's list of the replicas in `bucket` was requested at `asked` or later and compared with the rows,
     /// and that the missing ones are logged.
     pub(crate) fn listed(&self, server: ServerId, stay: ServerSession, bucket: Bucket, asked: Duration) {
-        if let Some(audit) = self
-            .0
-            .lock()
-            .verifications
-            .get_mut(&server)
-            .filter(|audit| audit.session == stay)
-        {
+        if let Some(audit) = self.0.lock().verification(server, stay) {
             audit.listed(bucket, asked);
         }
     }
 
     /// Returns the verified replicas of a server in the server session `stay`.
     pub(crate) fn verified_replicas(&self, server: ServerId, stay: ServerSession) -> VerifiedReplicas {
-        let inner = self.0.lock();
-        let audit = inner.verifications.get(&server).filter(|audit| audit.session == stay);
+        let mut inner = self.0.lock();
+        let audit = inner.verification(server, stay);
         audit.map(|audit| audit.verified_replicas.clone()).unwrap_or_default()
     }
 
@@ -254,6 +236,11 @@ impl ReplicaDigests {
 }
 
 impl Inner {
+    /// Returns the verification of `server`, if it belongs to `session`.
+    fn verification(&mut self, server: ServerId, session: ServerSession) -> Option<&mut VerificationState> {
+        self.verifications.get_mut(&server).filter(|of| of.session == session)
+    }
+
     /// Updates `kept` after a change of `servers`.
     fn keep(&mut self) {
         self.kept = Arc::new(self.servers.keys().copied().collect());

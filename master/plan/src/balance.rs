@@ -39,16 +39,6 @@ use gabion_state::repair::REPLICAS_MAX;
 /// A server's whole space, in millionths of it.
 pub const WHOLE_PPM: u32 = 1_000_000;
 
-/// How evenly the servers shall be filled, and at what cost.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Policy {
-    /// How far from the mean a server's fill may be, in millionths of its space.
-    pub threshold_ppm: u32,
-    /// Most bytes of moves in progress from one server, and to one. A server that has none in progress may always begin
-    /// one.
-    pub budget: u64,
-}
-
 /// How much of a server's space is used.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerUsage {

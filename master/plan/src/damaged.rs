@@ -54,9 +54,9 @@ impl Retries {
         self.pauses.insert(chunk, (self.now + pause, pause));
     }
 
-    /// Forgets `chunk` because an attempt has succeeded, and returns whether it was remembered.
-    pub fn forget(&mut self, chunk: ChunkId) -> bool {
-        self.pauses.remove(&chunk).is_some()
+    /// Forgets `chunk` because an attempt has succeeded.
+    pub fn forget(&mut self, chunk: ChunkId) {
+        self.pauses.remove(&chunk);
     }
 }
 

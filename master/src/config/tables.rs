@@ -1,5 +1,7 @@
 //! The tables of a master's configuration. [`mod@gabion_protocol::settings`] explains the declarations.
 
+use gabion_plan::balance::WHOLE_PPM;
+use gabion_plan::cluster_view::Budget;
 use gabion_protocol::config::{AutoSize, Size, Span};
 use gabion_protocol::health::Thresholds;
 use gabion_protocol::locks::LockScope;
@@ -149,26 +151,20 @@ settings! {
 }
 
 impl RepairSettings {
-    /// Returns the bytes that may be in flight from a chunkserver with few disks.
-    pub(crate) fn source_budget(&self) -> u64 {
-        self.source.or(SERVER_BUDGET).0
+    /// Returns the budgets for chunkservers with few disks, in a cluster that `is_large` or not.
+    pub(crate) fn budget(&self, is_large: bool) -> Budget {
+        // Unless its budget is set, a large cluster is limited only by its servers' budgets.
+        let cluster = if is_large { Size(u64::MAX) } else { CLUSTER_BUDGET };
+        Budget {
+            source: self.source.or(SERVER_BUDGET).0,
+            target: self.target.or(SERVER_BUDGET).0,
+            cluster: self.cluster.or(cluster).0,
+        }
     }
 
-    /// Returns the bytes that may be in flight to a chunkserver with few disks.
-    pub(crate) fn target_budget(&self) -> u64 {
-        self.target.or(SERVER_BUDGET).0
-    }
-
-    /// Returns whether those two budgets grow with the disks of a chunkserver.
+    /// Returns whether the budgets grow with the disks of a chunkserver.
     pub(crate) fn follows_disks(&self) -> bool {
         self.source == AutoSize::AUTO && self.target == AutoSize::AUTO
-    }
-
-    /// Returns the budget of the whole cluster. Unless it is set, a large cluster is limited only by its servers' budgets.
-    pub(crate) fn cluster_budget(&self, is_large: bool) -> u64 {
-        self.cluster
-            .or(if is_large { Size(u64::MAX) } else { CLUSTER_BUDGET })
-            .0
     }
 }
 
@@ -182,6 +178,13 @@ settings! {
         // This is half of what repair may take, because nobody waits for a move.
         /// The maximum amount of rebalancing data in flight to or from one chunkserver, counted separately for each direction.
         budget: Size = Size(64 << 20) => at_least(Size(1)).change(Online),
+    }
+}
+
+impl BalanceSettings {
+    /// Returns the threshold in millionths.
+    pub(crate) fn threshold_ppm(&self) -> u32 {
+        u32::from(self.threshold) * (WHOLE_PPM / 100)
     }
 }
 

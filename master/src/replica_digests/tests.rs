@@ -286,3 +286,11 @@ fn a_million_copies() {
     );
     assert_eq!(found.missing.len(), 10);
 }
+
+impl ReplicaDigests {
+    pub(crate) fn known(&self, server: ServerId, bucket: Bucket) -> Option<BucketDigest> {
+        let mut digest = None;
+        self.with_known(server, |known| digest = known(bucket));
+        digest
+    }
+}

@@ -17,8 +17,8 @@ use std::time::Duration;
 use gabion_protocol::config::Span;
 use gabion_protocol::ids::{ChunkId, ClusterId, ReplicaNumber, ServerId, SessionId, StateTime, Timeline};
 use gabion_protocol::keys::{Identity, Key, Role, Ticket, wrap_connection_key};
-use gabion_protocol::limits::TICKET_MS;
-use gabion_protocol::messages::master::{ChunkGrant, Entry, Located, Replica, ServerAccess, ServerInfo};
+use gabion_protocol::limits::{REPLICATION_SOURCES_MAX, TICKET_MS};
+use gabion_protocol::messages::master::{ChunkGrant, Entry, Located, Replica, ReplicaSource, ServerAccess, ServerInfo};
 use gabion_protocol::token::{Grant, Mode, Token};
 
 use crate::grant_rows::GrantRowsCache;
@@ -334,6 +334,15 @@ impl OrderAccess {
         }
         Ok(sources)
     }
+}
+
+/// Returns as many of `replicas` as an order may name, each with the way to reach its server.
+pub(super) fn with_accesses(replicas: Vec<Replica>, accesses: &[ServerAccess]) -> Vec<ReplicaSource> {
+    let sources = replicas.into_iter().filter_map(|Replica { server, token, .. }| {
+        let access = accesses.iter().find(|access| access.server == server)?.clone();
+        Some(ReplicaSource { access, token })
+    });
+    sources.take(REPLICATION_SOURCES_MAX).collect()
 }
 
 /// The heartbeats of all chunkservers, and the monotonic time at which they are judged.

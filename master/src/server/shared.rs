@@ -12,11 +12,12 @@ use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::messages::master::Defaults;
 use gabion_protocol::net::TlsPolicy;
 use gabion_protocol::process::monotonic;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::access::{FleetAtTime, Keys};
+use super::chunkservers::memory::processes::Processes;
 use super::memory::Memory;
 use crate::config::Config;
 use crate::grant_rows::{GrantRows, GrantRowsCache};
@@ -28,7 +29,7 @@ use gabion_raft::store::state_db::View;
 use gabion_raft::{MasterNode, ProposeError, RaftHandle};
 use gabion_state::key::Server;
 use gabion_state::rows::RowsError;
-use gabion_state::{Command, Outcome, Refusal, Reply, read};
+use gabion_state::{Command, Outcome, Refusal, Reply, Settings};
 
 /// Longest wait for a majority to agree to a command. After it, the client repeats the command under the same request id.
 const PROPOSE_MAX: Duration = Duration::from_secs(5);
@@ -66,6 +67,11 @@ impl Master {
     /// Returns this master's configuration with the changes that operators have made to the cluster's settings.
     pub(super) fn settings(&self) -> Arc<Config> {
         Arc::clone(&self.in_effect.lock().1)
+    }
+
+    /// Returns what this master knows about the processes of chunkservers.
+    pub(super) fn processes(&self) -> MutexGuard<'_, Processes> {
+        self.memory.servers.processes.lock()
     }
 
     /// Returns the identity by which this master introduces itself.
@@ -276,23 +282,15 @@ impl Master {
                      `members` in the masters' configuration files",
                 )
         };
-        let own = format!("{}, term {}, applied {}", metrics.role, metrics.term, metrics.applied);
-        error = match &metrics.refused {
-            Some(refused) => error.tried(
-                format!("m{}", self.id),
-                format!("{own}, rejected by other masters: {refused}"),
-            ),
-            None => error.tried(format!("m{}", self.id), own),
-        };
+        let mut own = format!("{}, term {}, applied {}", metrics.role, metrics.term, metrics.applied);
+        own.extend(metrics.refused.map(|why| format!(", rejected by other masters: {why}")));
+        error = error.tried(format!("m{}", self.id), own);
         let peers = self.raft.peer_reports();
-        metrics
-            .voters
-            .iter()
-            .filter(|(id, _)| **id != self.id.0)
-            .fold(error, |error, (id, node)| {
-                let report = peers.get(id).map_or("not contacted yet", String::as_str);
-                error.tried(format!("m{id} {}", node.raft_address), report)
-            })
+        for (id, node) in metrics.voters.iter().filter(|(id, _)| **id != self.id.0) {
+            let report = peers.get(id).map_or("not contacted yet", String::as_str);
+            error = error.tried(format!("m{id} {}", node.raft_address), report);
+        }
+        error
     }
 
     /// Turns the error `error` of a proposal or read into one that tells the client whether to retry, and where. Its message
@@ -334,16 +332,23 @@ pub(super) fn liveness_timeouts(config: &Config) -> LivenessTimeouts {
 }
 
 /// Returns the replicas and the chunk size that new files get unless the client asks for others.
-///
-/// # Errors
-/// [`ErrorCode::NoLeader`] while the cluster has no state yet.
-pub(super) fn defaults(view: &View) -> Result<Defaults, WireError> {
-    let cluster = read::cluster(view)?;
-    let settings = cluster.ok_or_else(just_beginning)?.settings;
-    Ok(Defaults {
+pub(super) fn defaults(settings: &Settings) -> Defaults {
+    Defaults {
         replicas: settings.replicas,
         chunk_bytes: settings.chunk_bytes,
-    })
+    }
+}
+
+/// Returns the refusal of a request that only an operator's action can make succeed. `help` names that action.
+pub(super) fn conflict(message: String, help: &str) -> WireError {
+    WireError::new(ErrorCode::Conflict, message)
+        .action(Action::GiveUp)
+        .help(help)
+}
+
+/// Returns the error for a chunkserver number that is not registered.
+pub(super) fn no_such_server(server: ServerId) -> WireError {
+    WireError::new(ErrorCode::NotFound, format!("there is no chunkserver number {server}"))
 }
 
 /// Returns the error for a request that comes before the first commands of a new cluster are applied. Clients repeat it.
@@ -369,6 +374,17 @@ pub(super) async fn read_view<T: Send + 'static>(
         return done;
     }
     read_many(view, read).await
+}
+
+/// As [`read_view`], and returns the view, so that more can be read from the same state.
+pub(super) async fn read_few_with<T: Send + 'static>(
+    mut view: View,
+    read: impl Fn(&View) -> T + Send + 'static,
+) -> Result<(View, T), WireError> {
+    match view.in_memory(&read) {
+        Some(done) => Ok((view, done)),
+        None => read_with(view, read).await,
+    }
 }
 
 /// Reads many rows, on a thread that may wait for the disk.

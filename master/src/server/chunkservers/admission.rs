@@ -87,7 +87,7 @@ impl Master {
         let (name, address, now) = (&row.name, &row.address, monotonic());
         let has_just_started = now < self.memory.probes.lock().listening_since + RECONNECT;
         let (rival, since, was_displaced) = {
-            let mut processes = self.memory.servers.processes.lock();
+            let mut processes = self.processes();
             let rival = processes.last_heartbeat_of_rival(server, peer.incarnation);
             let attempt = processes.attempt(peer.incarnation, now);
             (rival, attempt.since, attempt.was_displaced)
@@ -129,7 +129,7 @@ impl Master {
     ) -> Result<(), WireError> {
         let now = monotonic();
         let since = {
-            let mut processes = self.memory.servers.processes.lock();
+            let mut processes = self.processes();
             let attempt = processes.attempt(peer.incarnation, now);
             attempt.returning_as = asked.server;
             attempt.since
@@ -174,12 +174,7 @@ impl Master {
                 "mount its disks and restart it; if the disks are permanently lost, run {}",
                 removals.join(" and ")
             ));
-        self.memory
-            .servers
-            .processes
-            .lock()
-            .attempt(peer.incarnation, monotonic())
-            .predecessors = predecessors;
+        self.processes().attempt(peer.incarnation, monotonic()).predecessors = predecessors;
         Err(self.refuse(peer, asked, error))
     }
 
@@ -190,7 +185,7 @@ impl Master {
             subject(peer.identity.name_and_root().0, &asked.address),
             format!("{}; {help}", error.message),
         ));
-        let mut processes = self.memory.servers.processes.lock();
+        let mut processes = self.processes();
         let attempt = processes.attempt(peer.incarnation, monotonic());
         if attempt.refusal != refusal {
             tracing::warn!(address = asked.address, %error, help, "rejected a chunkserver registration");
@@ -205,15 +200,9 @@ impl Master {
     /// # Errors
     /// As [`Self::displace`].
     pub(super) fn check_process(&self, peer: &PeerInfo, server: ServerId) -> Result<(), WireError> {
-        let answering = self
-            .memory
-            .probes
-            .lock()
-            .servers
-            .get(&server)
-            .and_then(|probe| probe.answered_by);
+        let answering = self.memory.probes.lock().process_at(server);
         let rival = answering.filter(|run| *run != peer.incarnation);
-        let heard = rival.and_then(|run| self.memory.servers.processes.lock().last_heartbeat(run));
+        let heard = rival.and_then(|run| self.processes().last_heartbeat(run));
         if heard.is_some_and(|heard| self.is_recent(heard, monotonic())) {
             return Err(self.displace(peer));
         }
@@ -222,12 +211,7 @@ impl Master {
 
     /// Returns the error that makes `peer` register again, because a copy of it has registered in its place.
     pub(in crate::server) fn displace(&self, peer: &PeerInfo) -> WireError {
-        self.memory
-            .servers
-            .processes
-            .lock()
-            .attempt(peer.incarnation, monotonic())
-            .was_displaced = true;
+        self.processes().attempt(peer.incarnation, monotonic()).was_displaced = true;
         let message = format!("another process has registered as {}", peer.identity);
         WireError::new(ErrorCode::Conflict, message)
             .action(Action::Refresh)

@@ -14,9 +14,7 @@ use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{DiskReport, DiskState, Order, Response, ServerDisks};
 use gabion_protocol::process::monotonic;
 
-use super::heartbeat;
 use crate::server::shared::Master;
-use gabion_plan::balance::WHOLE_PPM;
 use gabion_state::balance;
 
 /// Most bytes of disks in one answer. The rest of the message is for the answer around them.
@@ -43,8 +41,7 @@ impl Master {
         let leaves = !report.leaving.is_empty();
         let orders = self.memory.servers.disks.orders(server, &report.disks, monotonic());
         let may_balance = report.disks.len() > 1 && self.read_stale(|view| balance::runs(view)).await?;
-        self.memory.servers.disks.take(report, monotonic());
-        self.memory.servers.disks.set_balancing(server, may_balance);
+        self.memory.servers.disks.take(report, may_balance, monotonic());
         if leaves {
             self.memory.repairs.wake();
         }
@@ -58,7 +55,7 @@ impl Master {
     pub(super) fn disk_balance_order(&self, server: ServerId) -> Option<Order> {
         let applies = self.memory.servers.disks.is_balancing(server) && !self.memory.repairs.is_busy();
         applies.then(|| Order::BalanceDisks {
-            threshold_ppm: u32::from(self.settings().balance.threshold) * (WHOLE_PPM / 100),
+            threshold_ppm: self.settings().balance.threshold_ppm(),
         })
     }
 
@@ -76,33 +73,23 @@ impl Master {
         force: bool,
     ) -> Result<Response, WireError> {
         let refuse = |code, message: String, help: &str| Err(WireError::new(code, message).help(help));
-        let name = hex(&disk);
+        let (name, list) = (hex(&disk), "list the disks with `gabion admin disk list`");
         match self.memory.servers.disks.state(server, disk) {
             None => {
                 let message = format!("chunkserver number {server} has not reported disk {name} to the current leader");
-                return refuse(
-                    ErrorCode::NotFound,
-                    message,
-                    "list the disks with `gabion admin disk list`",
-                );
+                return refuse(ErrorCode::NotFound, message, list);
             }
             Some(DiskState::OutOfService) => {
                 let message = format!(
                     "disk {name} of chunkserver number {server} is out of service, so its replicas are already being \
                      re-replicated"
                 );
-                return refuse(
-                    ErrorCode::NotFound,
-                    message,
-                    "list the disks with `gabion admin disk list`",
-                );
+                return refuse(ErrorCode::NotFound, message, list);
             }
             Some(_) => {}
         }
         if drain && !force {
-            let view = self.view().await?;
-            let plan = self.estimate(view, server).await?;
-            let (plan, _) = plan.ok_or_else(|| heartbeat::unknown(server))?;
+            let (plan, _) = self.estimate(self.view().await?, server).await?;
             // The chunks on the disk are only some of the server's, so this may refuse more than necessary.
             let (others, wanted) = (plan.others.len(), plan.wanted_max);
             if others < usize::from(wanted) {
@@ -145,14 +132,10 @@ impl Master {
 
     /// Returns a page of the chunkservers' disks, and whether more follow.
     async fn disks_after(&self, after: Option<ServerId>) -> Result<(Vec<ServerDisks>, bool), WireError> {
-        let (rows, now) = (self.server_rows().await?, monotonic());
+        let (rows, disks, now) = (self.server_rows().await?, &self.memory.servers.disks, monotonic());
         let (mut page, mut bytes) = (Vec::new(), 0);
         for (server, row) in rows.list.iter().filter(|(id, row)| Some(*id) > after && !row.retired) {
-            let shown = self
-                .memory
-                .servers
-                .disks
-                .shown(*server, row.name.clone(), row.incarnation, now);
+            let shown = disks.shown(*server, row.name.clone(), row.incarnation, now);
             bytes += encode(&shown).len();
             if bytes > PAGE_BYTES_MAX && !page.is_empty() {
                 return Ok((page, true));

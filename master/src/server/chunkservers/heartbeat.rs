@@ -23,7 +23,7 @@ use gabion_protocol::ids::{Epoch, Incarnation, ServerId};
 use gabion_protocol::keys::{FIRST_ROOT, Identity};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{Damage, Heartbeat, Order, OrderResult, Registration, Response};
+use gabion_protocol::messages::master::{Heartbeat, Order, Registration, Response};
 use gabion_protocol::process::monotonic;
 use tokio::time::{Instant, timeout_at};
 
@@ -36,7 +36,7 @@ use crate::server::shared::{Master, read_view};
 use crate::server::workers::compaction::orders::compact_orders;
 use crate::server::workers::encoder::orders::stripe_orders;
 use crate::server::workers::repair::orders::replicate_orders;
-use crate::server::workers::{compaction, encoder, repair};
+use crate::server::workers::{builds, repair};
 use gabion_plan::hold_back::SMALL_FLEET_MAX;
 use gabion_plan::search::REPLICATIONS_MAX;
 use gabion_state::key::{Condition, Server};
@@ -101,11 +101,7 @@ impl Master {
         }
         drop((level_stays, admitted));
         let subject = subject(name, &address);
-        self.memory
-            .servers
-            .processes
-            .lock()
-            .registered(peer.incarnation, &subject);
+        self.processes().registered(peer.incarnation, &subject);
         self.memory.probes.lock().servers.remove(&server);
         if boot_before.is_none() {
             self.fleet.joined(server, monotonic());
@@ -189,11 +185,7 @@ impl Master {
             let obeyed = &self.memory.obeyed_terms;
             obeyed.record(server, heartbeat.epoch.term, own.term, monotonic());
         }
-        self.memory
-            .servers
-            .processes
-            .lock()
-            .heard(peer.incarnation, server, monotonic());
+        self.processes().heard(peer.incarnation, server, monotonic());
         self.fleet
             .record_heartbeat(server, heartbeat.incarnation, heartbeat.load, monotonic());
         if epoch.is_none() {
@@ -207,17 +199,10 @@ impl Master {
             let has_results = !heartbeat.done.is_empty() || !heartbeat.damaged.is_empty();
             if has_results {
                 // The rare steps are boxed, which keeps the future of an ordinary heartbeat small.
-                Box::pin(self.log_results(server, heartbeat.done, &heartbeat.damaged)).await?;
+                let others = Box::pin(builds::take(self, server, heartbeat.done)).await?;
+                Box::pin(repair::results::log(self, server, others, &heartbeat.damaged)).await?;
             }
             let mut orders = self.verify_orders(server).await?;
-            let rereads = self
-                .memory
-                .repairs
-                .rereads
-                .on(server)
-                .into_iter()
-                .take(ORDERS_MAX.saturating_sub(orders.len()));
-            orders.extend(rereads.map(|(chunk, replica)| Order::Verify { chunk, replica }));
             if heartbeat.load.disks_ok > 1 && servers.level >= Feature::DiskBalance.level() {
                 orders.extend(self.disk_balance_order(server));
             }
@@ -239,13 +224,6 @@ impl Master {
         }
     }
 
-    /// Passes each result that a heartbeat reports to the worker that gave the order.
-    async fn log_results(&self, server: ServerId, done: Vec<OrderResult>, damaged: &[Damage]) -> Result<(), WireError> {
-        let done = encoder::results::take(self, server, done).await?;
-        let done = compaction::results::take(self, done).await?;
-        repair::results::log(self, server, done, damaged).await
-    }
-
     /// Checks that a report comes from the directory that is registered as `server`.
     ///
     /// # Errors
@@ -257,12 +235,8 @@ impl Master {
         incarnation: Incarnation,
     ) -> Result<(), WireError> {
         let servers = self.server_rows().await?;
-        check(
-            identity,
-            servers.get(server).ok_or_else(|| unknown(server))?,
-            server,
-            incarnation,
-        )
+        let row = servers.get(server).ok_or_else(|| unknown(server))?;
+        check(identity, row, server, incarnation)
     }
 
     /// Returns the answer to a heartbeat. `epoch` is `None` if this master does not lead.
@@ -407,12 +381,7 @@ fn check_program(peer: &PeerInfo, level: u32) -> Result<(), WireError> {
 /// # Errors
 /// [`ErrorCode::WrongRole`] if `identity` has another name than the server; [`ErrorCode::StaleDirectory`] if another directory
 /// is registered.
-pub(in crate::server) fn check(
-    identity: &Identity,
-    row: &Server,
-    server: ServerId,
-    incarnation: Incarnation,
-) -> Result<(), WireError> {
+fn check(identity: &Identity, row: &Server, server: ServerId, incarnation: Incarnation) -> Result<(), WireError> {
     if row.name != identity.name_and_root().0 {
         let message = format!(
             "{identity} is sending heartbeats as chunkserver number {server}, but that number belongs to {}",

@@ -12,12 +12,11 @@
 //! | a replica that was never given out | an alarm; it is never removed |
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use gabion_protocol::config::Span;
-use gabion_protocol::error::{Action, ErrorCode, WireError};
-use gabion_protocol::ids::{ChunkId, Incarnation, ReplicaId, ServerId};
-use gabion_protocol::inventory::{BUCKETS, Bucket};
+use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::ids::{Incarnation, ServerId};
+use gabion_protocol::inventory::BUCKETS;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, INVENTORY_PAGE};
 use gabion_protocol::messages::master::{BucketPage, Damage, InventoryReport, Response, ServerInventory};
@@ -25,7 +24,7 @@ use gabion_protocol::process::monotonic;
 
 use super::memory::inventories::tracker::Tracker;
 use crate::replica_digests::ServerSession;
-use crate::server::shared::{Master, read_many};
+use crate::server::shared::{Master, batches, conflict, read_many};
 use gabion_plan::inventory::{Differences, compare};
 use gabion_raft::blocking::blocking;
 use gabion_state::{Command, inventory, read, restored};
@@ -120,8 +119,7 @@ impl Master {
     /// Has the replica digests of `server` computed from its rows, unless they are ready. One task scans the waiting servers in
     /// turn.
     pub(super) fn prepare_digests(&self, server: ServerId) {
-        let any_bucket = Bucket::of(ChunkId::from_bytes([0; ChunkId::BYTES]));
-        if self.replica_digests.known(server, any_bucket).is_some() {
+        if self.replica_digests.expected_replicas(server).is_some() {
             return;
         }
         let inventories = &self.memory.servers.inventories;
@@ -195,21 +193,49 @@ impl Master {
             log_differences(server, proven, complete);
         }
         self.adopt_replicas(server, proven, term).await?;
-        let stopped = async || self.read_stale(move |view| inventory::doubt(view, server)).await;
-        for command in commands(
+        // After a restore there may be millions of missing replicas, and a server re-checks only a few dozen a second.
+        let (needs_check, keep_ms) = (
+            complete && !is_restored,
+            self.settings().inventory.keep_unknown.millis(),
+        );
+        let what = match complete {
+            true => "missing from its chunkserver's inventory",
+            false => "unavailable: a disk on its chunkserver is out of service",
+        };
+        let damage = |(chunk, replica)| Damage {
+            chunk,
+            replica,
+            what: what.to_owned(),
+        };
+        // Forgotten replicas get no command, because they must not be touched.
+        let [doubted, missing, unknown] =
+            [&proven.doubted, &proven.missing, &proven.unknown].map(|set| Vec::from_iter(set.iter().copied()));
+        let most = BATCH_ROWS_MAX;
+        let doubted = batches(&doubted, most, |replicas| Command::DamageDoubted { server, replicas });
+        let missing = batches(&missing, most, |lost| match needs_check {
+            true => Command::DamageSuspected {
+                found: lost.into_iter().map(|id| (server, damage(id))).collect(),
+            },
+            false => Command::DamageFound {
+                server,
+                found: lost.into_iter().map(damage).collect(),
+            },
+        });
+        let unknown = batches(&unknown, most, |found| Command::UnknownFound {
             server,
-            proven,
-            replicas,
-            (complete, is_restored),
-            self.settings().inventory.keep_unknown.0,
-        ) {
+            held: replicas,
+            keep_ms,
+            replicas: found,
+        });
+        for command in Vec::from_iter(doubted.chain(missing).chain(unknown)) {
             self.propose_in_term(term, &command).await?;
         }
         if !proven.missing.is_empty() {
             self.note_lost_replicas().await?;
         }
         if !proven.unknown.is_empty()
-            && let Some(doubt) = stopped().await?.filter(|doubt| doubt.stopped)
+            && let Some(doubt) = self.read_stale(move |view| inventory::doubt(view, server)).await?
+            && doubt.stopped
         {
             let believed = inventory::unknown_limit(replicas);
             tracing::error!(
@@ -275,9 +301,8 @@ impl Master {
                     "there is nothing to accept for chunkserver number {server}: no replica removals are waiting for \
                      approval"
                 );
-                let error = WireError::new(ErrorCode::Conflict, message).action(Action::GiveUp);
-                return Err(error
-                    .help("run `gabion admin inventory status` to see which chunkservers are waiting for approval"));
+                let help = "run `gabion admin inventory status` to see which chunkservers are waiting for approval";
+                return Err(conflict(message, help));
             }
         }
         self.propose(&Command::UnknownAccepted { server }).await?;
@@ -320,52 +345,4 @@ fn log_differences(server: ServerId, proven: &Differences, complete: bool) {
              outdated copies of their directories; the chunks will not be removed"
         );
     }
-}
-
-/// Returns the commands that log the proven differences. A replica that was never given out gets none: it must not be touched.
-fn commands(
-    server: ServerId,
-    proven: &Differences,
-    held: u64,
-    (complete, is_restored): (bool, bool),
-    keep: Duration,
-) -> Vec<Command> {
-    let batches = |replicas: &std::collections::BTreeSet<ReplicaId>| -> Vec<Vec<ReplicaId>> {
-        let replicas: Vec<_> = replicas.iter().copied().collect();
-        replicas.chunks(BATCH_ROWS_MAX).map(<[_]>::to_vec).collect()
-    };
-    let mut commands = Vec::new();
-    for replicas in batches(&proven.doubted) {
-        commands.push(Command::DamageDoubted { server, replicas });
-    }
-    for replicas in batches(&proven.missing) {
-        let what = if complete {
-            "missing from its chunkserver's inventory"
-        } else {
-            "unavailable: a disk on its chunkserver is out of service"
-        };
-        let damage = |(chunk, replica)| Damage {
-            chunk,
-            replica,
-            what: what.to_owned(),
-        };
-        let found = replicas.into_iter().map(damage);
-        // After a restore there may be millions, and a server looks at only a few dozen a second.
-        commands.push(if complete && !is_restored {
-            let found = found.map(|damage| (server, damage)).collect();
-            Command::DamageSuspected { found }
-        } else {
-            let found = found.collect();
-            Command::DamageFound { server, found }
-        });
-    }
-    for replicas in batches(&proven.unknown) {
-        commands.push(Command::UnknownFound {
-            server,
-            held,
-            keep_ms: Span(keep).millis(),
-            replicas,
-        });
-    }
-    commands
 }

@@ -12,6 +12,7 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{Health, Response, ScrubReport};
 use gabion_protocol::process::monotonic;
 
+use super::heartbeat::unknown;
 use crate::server::shared::Master;
 
 /// Longest wait for servers to begin a pass: the time of some of their reports.
@@ -58,11 +59,7 @@ impl Master {
         let epoch = self.leading()?;
         let serving = self.serving().await?;
         if let Some(stranger) = asked.iter().find(|server| !serving.contains_key(server)) {
-            let error = WireError::new(
-                ErrorCode::NotFound,
-                format!("chunkserver number {stranger} is not registered"),
-            );
-            return Err(error
+            return Err(unknown(*stranger)
                 .action(Action::GiveUp)
                 .help("list the chunkservers with `gabion admin server list`"));
         }
@@ -71,25 +68,23 @@ impl Master {
         } else {
             asked
         };
-        let mut reports = self.memory.servers.scrubs.reported.subscribe();
-        self.memory.servers.scrubs.want(&servers, request, epoch.term);
+        let scrubs = &self.memory.servers.scrubs;
+        let mut reports = scrubs.reported.subscribe();
+        scrubs.want(&servers, request, epoch.term);
+        let has_begun = |server: &ServerId| scrubs.has_begun(*server, request);
         let fleet = self.fleet_now();
         let is_alive =
             |server: &&ServerId| fleet.fleet.health(**server, serving[*server].incarnation, fleet.now) == Health::Alive;
         let alive: Vec<_> = servers.iter().filter(is_alive).copied().collect();
         let all_begin = async {
-            while !alive
-                .iter()
-                .all(|server| self.memory.servers.scrubs.has_begun(*server, request))
-            {
+            while !alive.iter().all(has_begun) {
                 // The sender lives in self, so waiting cannot fail.
                 let _ = reports.changed().await;
             }
         };
         // After the timeout, the answer names the servers that have not begun.
         let _ = tokio::time::timeout(BEGIN_MAX, all_begin).await;
-        let begins = |server: &ServerId| self.memory.servers.scrubs.has_begun(*server, request);
-        let (begun, waiting) = servers.into_iter().partition(begins);
+        let (begun, waiting) = servers.into_iter().partition(has_begun);
         Ok(Response::ScrubStarted { begun, waiting })
     }
 

@@ -13,7 +13,7 @@ use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::count;
 
 use crate::server::requests::query::refused;
-use crate::server::shared::{Master, read_many};
+use crate::server::shared::{Master, conflict, read_many};
 use gabion_plan::erasure::eligibility::Survey;
 use gabion_plan::erasure::placement::Racks;
 use gabion_state::erasure::ErasureStep;
@@ -216,8 +216,7 @@ fn refuse_policies(rows: &dyn Rows, tree: &Tree, path: &FsPath) -> Result<(), Wi
         return Ok(());
     };
     let message = format!("cannot decode {path}: the policy of {directory} would encode the files again");
-    let error = WireError::new(ErrorCode::Conflict, message).action(Action::GiveUp);
-    Err(error.help("remove that policy first with `gabion ec clear`"))
+    Err(conflict(message, "remove that policy first with `gabion ec clear`"))
 }
 
 /// Returns the scheme that was `asked` for if it fits the cluster, or the best one if none was asked for.

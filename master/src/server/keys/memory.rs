@@ -1,6 +1,6 @@
-//! What a master remembers about keys: which are revoked, what each may do, and which are in use.
+//! What a master remembers about keys: which are revoked, and which are in use.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
@@ -8,8 +8,6 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{ConnectionKind, KeyUse, RevocationList};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-
-use gabion_state::access::keys::Standing;
 
 /// How often the use of a key is logged at most.
 const RECORD_PERIOD: Duration = Duration::from_secs(3600);
@@ -19,9 +17,6 @@ const RECORD_PERIOD: Duration = Duration::from_secs(3600);
 pub(crate) struct KeyMemory {
     /// The revoked keys. Each connection watches them, and ends when its key appears.
     pub(crate) revoked: watch::Sender<RevokedKeys>,
-    /// What each key may do, with the version of the access policy that this was read at. It saves a query from decoding the
-    /// key's grants.
-    pub(crate) standings: Mutex<HashMap<Identity, (u64, Standing)>>,
     pub(crate) uses: Mutex<KeysInUse>,
     /// Whether this master has seen rows in which the client keys are not suspended.
     pub(crate) admits_clients: AtomicBool,

@@ -10,7 +10,7 @@
 //! | `uses` | logs which keys are in use |
 //! | `admin` | answers operators' requests about keys and the audit trail |
 //! | `plan` | describes a change to keys before it is made |
-//! | `memory` | the revoked keys, the cached rights, and the keys in use |
+//! | `memory` | the revoked keys, and the keys in use |
 
 mod admin;
 mod health;

@@ -138,17 +138,10 @@ fn describe_default(plan: &mut KeyPlan, wanted: DefaultAccess, known: &[KeyInfo]
     plan.changes.push(format!(
         "client keys that have never been granted a directory get {what}"
     ));
-    let is_affected = |key: &&KeyInfo| key.identity.role == Role::Client && key.grants.is_none() && !key.is_revoked;
-    let affected: Vec<String> = known
-        .iter()
-        .filter(is_affected)
-        .map(|key| key.identity.id.clone())
-        .collect();
-    if !affected.is_empty() {
-        plan.warnings.push(format!(
-            "these keys have been used, and {effect}: {}",
-            listed(&affected)
-        ));
+    let is_affected = |key: &KeyInfo| key.identity.role == Role::Client && key.grants.is_none() && !key.is_revoked;
+    if let Some(names) = names_of(known, is_affected) {
+        plan.warnings
+            .push(format!("these keys have been used, and {effect}: {names}"));
     }
 }
 
@@ -162,15 +155,7 @@ pub(super) fn describe_resumption(rows: &dyn Rows) -> Result<KeyPlan, RowsError>
     plan.changes
         .push("client keys work again, with the access that `gabion admin key list` shows".to_owned());
     let names = |is_wanted: fn(&KeyInfo) -> bool| {
-        let wanted = known
-            .iter()
-            .filter(|key| key.identity.role == Role::Client && is_wanted(key));
-        let names: Vec<_> = wanted.map(|key| key.identity.id.clone()).collect();
-        if names.is_empty() {
-            "none".to_owned()
-        } else {
-            listed(&names)
-        }
+        names_of(&known, |key| key.identity.role == Role::Client && is_wanted(key)).unwrap_or_else(|| "none".to_owned())
     };
     let has_grants = |key: &KeyInfo| !key.is_revoked && key.grants.as_ref().is_some_and(|grants| !grants.is_empty());
     let others = match default {
@@ -191,21 +176,12 @@ pub(super) fn describe_resumption(rows: &dyn Rows) -> Result<KeyPlan, RowsError>
 /// Returns a warning if other keys than `names` have a grant on `directory` or below it. Those grants may date from an earlier
 /// directory with the same path.
 fn other_holders(directory: &FsPath, names: &[String], known: &[KeyInfo]) -> Option<String> {
-    let is_holder = |key: &&KeyInfo| {
+    let is_holder = |key: &KeyInfo| {
         let mut grants = key.grants.iter().flatten();
         !key.is_revoked && !names.contains(&key.identity.id) && grants.any(|grant| directory.holds(&grant.path))
     };
-    let others: Vec<_> = known
-        .iter()
-        .filter(is_holder)
-        .map(|key| key.identity.id.clone())
-        .collect();
-    (!others.is_empty()).then(|| {
-        format!(
-            "these keys already have a grant on {directory} or below it: {}",
-            listed(&others)
-        )
-    })
+    names_of(known, is_holder)
+        .map(|names| format!("these keys already have a grant on {directory} or below it: {names}"))
 }
 
 /// Returns warnings about the old contents of `directory` that a grant exposes: its snapshots, and its entries in the trash.
@@ -261,4 +237,11 @@ fn listed(names: &[String]) -> String {
         0 => shown,
         more => format!("{shown} and {more} more"),
     }
+}
+
+/// Lists the names of the `keys` that are selected; `None` if there are none.
+fn names_of(keys: &[KeyInfo], is_selected: impl Fn(&KeyInfo) -> bool) -> Option<String> {
+    let selected = keys.iter().filter(|key| is_selected(key));
+    let names = Vec::from_iter(selected.map(|key| key.identity.id.clone()));
+    (!names.is_empty()).then(|| listed(&names))
 }

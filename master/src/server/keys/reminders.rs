@@ -82,10 +82,7 @@ impl Master {
         for key in forgotten {
             let text = format!("revoked the key for {key} again, because a chunkserver had stored its revocation");
             let command = Command::ChangeKeys {
-                by: Identity {
-                    role: Role::Master,
-                    id: self.id.to_string(),
-                },
+                by: self.identity(),
                 change: KeyChange::Revoke(key),
                 event: note_event("KEYS_CHANGED", &text, None),
             };

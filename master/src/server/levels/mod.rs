@@ -12,14 +12,14 @@ pub(in crate::server) mod memory;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use gabion_protocol::error::{Action, ErrorCode, WireError};
+use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::hello::cluster_level_for_chunkserver;
 use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::{MasterLevel, ServerProgram, UpgradeStatus};
 use gabion_protocol::process::wall_ms;
 
 use crate::first_commands;
-use crate::server::shared::{Master, just_beginning, read_view};
+use crate::server::shared::{Master, conflict, just_beginning, read_view};
 use crate::server::workers::worker::{Pace, Round, Worker};
 use gabion_state::{Command, LEVEL_FIRST, LEVEL_KNOWN, Refusal, read};
 
@@ -46,8 +46,8 @@ impl Master {
 
     /// As [`Self::check_level`], for anything that `needs` a level. The message of an error begins with `cannot`.
     pub(in crate::server) async fn require_level(&self, needs: u32, cannot: &str) -> Result<(), WireError> {
-        // Asked first: the other way round, a cluster that rises in between would seem to stay low.
-        let will_rise = self.will_rise_to(needs).await?;
+        // A new cluster rises without an operator. This is checked first, or a rise in between would be missed.
+        let will_rise = self.is_new_and_low().await? && needs <= self.reachable_level().await?;
         let level = self.cluster_level().await?;
         if needs <= level {
             return Ok(());
@@ -65,12 +65,6 @@ impl Master {
                 ));
         }
         Err(Refusal::Level { needs, level }.to_wire(cannot))
-    }
-
-    /// Returns whether the cluster is expected to reach `level` without an operator: it is new, and no server is known to be
-    /// too old.
-    async fn will_rise_to(&self, level: u32) -> Result<bool, WireError> {
-        Ok(self.is_new_and_low().await? && level <= self.reachable_level().await?)
     }
 
     /// Raises the level of a new cluster that has begun too low, because a master answered late or the leader changed. Gives up
@@ -188,12 +182,8 @@ impl Master {
 
     /// Returns the highest level that a new cluster can have with the servers that this master has heard from.
     async fn reachable_level(&self) -> Result<u32, WireError> {
-        let programs = self
-            .server_programs()
-            .await?
-            .into_iter()
-            .filter_map(|server| server.program);
-        let limits = programs.map(|program| cluster_level_for_chunkserver(program.level));
+        let servers = self.server_programs().await?.into_iter();
+        let limits = servers.filter_map(|server| Some(cluster_level_for_chunkserver(server.program?.level)));
         let limits = limits.chain(self.raft.lowest_peer_level());
         Ok(limits.fold(self.level_for_new_clusters(), u32::min))
     }
@@ -238,46 +228,26 @@ fn refusal(cannot: &str, status: &UpgradeStatus, servers: &[ServerProgram], leve
             |known| format!("supports feature level {known}"),
         )
     };
-    let masters = status.in_the_way(level).map(|master| {
-        let silent = master
-            .silent
-            .as_ref()
-            .map(|why| format!(" and is not responding: {why}"));
-        (
-            format!("m{}", master.id),
-            knows(master.known) + &silent.unwrap_or_default(),
-        )
-    });
-    let servers = servers.iter().map(|server| {
-        let known = server.program.as_ref().map(|program| program.level);
-        let silent = if server.is_silent {
-            " and is not sending heartbeats"
-        } else {
-            ""
-        };
-        (server.name.clone(), knows(known) + silent)
-    });
-    let obstacles: Vec<_> = masters.chain(servers).collect();
+    let mut obstacles = Vec::new();
+    for MasterLevel { id, known, silent } in status.in_the_way(level) {
+        let mut state = knows(*known);
+        state.extend(silent.as_ref().map(|why| format!(" and is not responding: {why}")));
+        obstacles.push((format!("m{id}"), state));
+    }
+    for server in servers {
+        let mut state = knows(server.program.as_ref().map(|program| program.level));
+        state.extend(server.is_silent.then_some(" and is not sending heartbeats"));
+        obstacles.push((server.name.clone(), state));
+    }
     if obstacles.is_empty() {
         return None;
     }
-    let names: Vec<_> = obstacles.iter().map(|(name, _)| name.as_str()).collect();
-    let message = format!(
-        "{cannot}: these servers run an older release or are not responding: {}",
-        names.join(", ")
-    );
-    let error = WireError::new(ErrorCode::Conflict, message)
-        // A retry does not help: an operator has to update or start those servers first.
-        .action(Action::GiveUp)
-        .help(
-            "install the newer release on those servers and start them, then try again; `gabion admin upgrade status` \
-             shows the progress",
-        );
-    Some(
-        obstacles
-            .into_iter()
-            .fold(error, |error, (name, why)| error.tried(name, why)),
-    )
+    let names = Vec::from_iter(obstacles.iter().map(|(name, _)| name.as_str())).join(", ");
+    let message = format!("{cannot}: these servers run an older release or are not responding: {names}");
+    let help = "install the newer release on those servers and start them, then try again; `gabion admin upgrade \
+                status` shows the progress";
+    let add = |error: WireError, (name, why)| error.tried(name, why);
+    Some(obstacles.into_iter().fold(conflict(message, help), add))
 }
 
 /// Raises the level of a cluster that holds nothing but its root as far as its servers allow, up to the configured one, so that new

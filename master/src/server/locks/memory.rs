@@ -38,7 +38,7 @@ pub(crate) struct Holders {
     ends: watch::Sender<()>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Contact {
     heard: Duration,
     /// Whether the leader has decided to evict the holder. From then on, nothing may tell the holder that it still exists.
@@ -93,10 +93,7 @@ impl Holders {
     fn contact(&mut self, holder: HolderId) -> &mut Contact {
         self.contacts.entry(holder).or_insert_with(|| Contact {
             heard: self.clock,
-            is_condemned: false,
-            recalls: BTreeMap::new(),
-            directories: BTreeSet::new(),
-            news: Arc::default(),
+            ..Contact::default()
         })
     }
 

@@ -4,7 +4,6 @@
 //! answer. A leader that fails between the two leaves a change without its event. Quotas are left out: they are about
 //! paths, and events are shown where paths must not be.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gabion_protocol::ids::{ServerId, StateTime};
@@ -13,6 +12,7 @@ use gabion_protocol::messages::master::{Admin, Call, ErasureRequest, Op};
 use gabion_protocol::text::rough_span;
 
 use crate::server::shared::Master;
+use crate::server_rows::ServerRows;
 use gabion_state::key::Condition;
 use gabion_state::rows::{Rows, RowsError};
 use gabion_state::{balance, conditions, read};
@@ -59,7 +59,7 @@ impl Setting {
 pub(in crate::server) struct Audit {
     now: StateTime,
     /// The settings with their names and old values. One that stays as it is gets no event, so a repeated request has none.
-    settings: Vec<(Setting, (String, String))>,
+    before: Vec<(Setting, (String, String))>,
     /// What the request does, if it is more than a setting.
     action: Option<String>,
 }
@@ -81,38 +81,26 @@ impl Master {
                 self.log_note(CODE, &text, Some(operator)).await;
             }
             Call::Admin(Admin::RemoveMaster { id } | Admin::AddMaster { replaces: Some(id), .. }) if *id == self.id => {
-                self.log_note(
-                    CODE,
-                    &format!("asked the leader (m{id}) to leave the cluster"),
-                    Some(operator),
-                )
-                .await;
+                let text = format!("asked the leader (m{id}) to leave the cluster");
+                self.log_note(CODE, &text, Some(operator)).await;
             }
             Call::Admin(admin) if !admin.is_read_only() => {
-                let names = self.serving().await.ok()?.into_iter().map(|(id, row)| (id, row.name));
-                action = describe(admin, &names.collect());
+                action = describe(admin, &*self.server_rows().await.ok()?);
             }
             _ if settings.is_empty() => return None,
             _ => {}
         }
-        let audit = self.read_stale(move |view| {
-            let now = read::now(view)?;
-            let old = settings
-                .iter()
-                .map(|setting| Ok((*setting, setting.describe(view, now)?)));
-            let settings = old.collect::<Result<_, RowsError>>()?;
-            Ok(Audit {
-                now,
-                settings,
-                action: action.clone(),
-            })
-        });
-        audit.await.ok()
+        let (now, mut before) = (self.read_stale(|view| read::now(view)).await.ok()?, Vec::new());
+        for setting in settings {
+            let old = self.read_stale(move |view| setting.describe(view, now)).await;
+            before.push((setting, old.ok()?));
+        }
+        Some(Audit { now, before, action })
     }
 
     /// Logs the events of a request that has succeeded.
-    pub(in crate::server) async fn finish_audit(&self, operator: &Identity, Audit { now, settings, action }: Audit) {
-        for (setting, (name, old)) in settings {
+    pub(in crate::server) async fn finish_audit(&self, operator: &Identity, Audit { now, before, action }: Audit) {
+        for (setting, (name, old)) in before {
             if let Ok((_, new)) = self.read_stale(move |view| setting.describe(view, now)).await
                 && new != old
             {
@@ -128,12 +116,10 @@ impl Master {
 }
 
 /// Says what `admin` has done; `None` if that is no change, or gets its event elsewhere.
-fn describe(admin: &Admin, names: &BTreeMap<ServerId, String>) -> Option<String> {
-    let name = |id: &ServerId| {
-        names
-            .get(id)
-            .cloned()
-            .unwrap_or_else(|| format!("chunkserver number {id}"))
+fn describe(admin: &Admin, servers: &ServerRows) -> Option<String> {
+    let name = |id: &ServerId| match servers.get(*id) {
+        Some(row) if !row.retired => row.name.clone(),
+        _ => format!("chunkserver number {id}"),
     };
     Some(match admin {
         Admin::AddMaster {

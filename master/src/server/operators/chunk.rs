@@ -4,7 +4,7 @@
 //! so that their chunkservers read them again and confirm or clear the report; and the next rounds of repair look at this
 //! chunk first.
 
-use gabion_protocol::error::{Action, ErrorCode, WireError};
+use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::ChunkId;
 use gabion_protocol::messages::master::{
     ChunkReport, Damage, ReplicaRepairState, ReplicaReport, ReplicaState, Response,
@@ -12,7 +12,7 @@ use gabion_protocol::messages::master::{
 use gabion_protocol::process::monotonic;
 
 use crate::server::access::FleetAtTime;
-use crate::server::shared::{Master, read_many};
+use crate::server::shared::{Master, conflict, read_many};
 use gabion_plan::cluster_view::{ChunkView, ClusterView, Leaving, ServerAvailability};
 use gabion_plan::search::chunk_view;
 use gabion_state::key::Replica;
@@ -44,18 +44,14 @@ impl Master {
             let message = format!("cannot repair chunk {chunk}: it is not sealed");
             let help =
                 "only sealed chunks can be repaired; this chunk is either still being written or waiting to be deleted";
-            return Err(WireError::new(ErrorCode::Conflict, message)
-                .action(Action::GiveUp)
-                .help(help));
+            return Err(conflict(message, help));
         }
         let row = self.read_stale(move |view| read::chunk(view, chunk)).await?;
         if let Some(stripe) = row.as_ref().filter(|row| row.is_encoded()).and_then(|row| row.stripe()) {
             let shards: Vec<_> = stripe.ids().map(|shard| shard.to_string()).collect();
             let message = format!("cannot repair chunk {chunk}: it is erasure-coded, so it has no replicas");
             let help = format!("repair its shards instead: {}", shards.join(", "));
-            return Err(WireError::new(ErrorCode::Conflict, message)
-                .action(Action::GiveUp)
-                .help(help));
+            return Err(conflict(message, &help));
         }
         let live = report.info.replicas.iter();
         let live = live.filter(|(_, _, state)| *state == ReplicaState::Live);

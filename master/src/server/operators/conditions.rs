@@ -17,7 +17,7 @@ use gabion_protocol::process::monotonic;
 
 use super::server_scans::Circumstances;
 use crate::server::access::FleetAtTime;
-use crate::server::shared::{Master, read_many, read_with};
+use crate::server::shared::{Master, no_such_server, read_many, read_with};
 use gabion_plan::cluster_view::ClusterView;
 use gabion_plan::search::chunk_view;
 use gabion_raft::store::state_db::View;
@@ -63,25 +63,21 @@ impl Master {
     /// # Errors
     /// [`ErrorCode::NotFound`] if there is no such server; or as [`Self::complete`].
     pub(in crate::server) async fn server_plan(&self, view: View, server: ServerId) -> Result<Response, WireError> {
-        let sample = self.sample(view, server).await?.ok_or_else(|| not_found(server))?;
+        let sample = self.sample(view, server).await?.ok_or_else(|| no_such_server(server))?;
         Ok(Response::ServerPlan(Box::new(self.complete(sample).await?)))
     }
 
     /// As [`Self::server_plan`], but the counts of a large server are estimated.
     pub(in crate::server) async fn server_estimate(&self, view: View, server: ServerId) -> Result<Response, WireError> {
-        let (plan, is_exact) = self.estimate(view, server).await?.ok_or_else(|| not_found(server))?;
+        let (plan, is_exact) = self.estimate(view, server).await?;
         let plan = Box::new(plan);
         Ok(Response::ServerEstimate { plan, is_exact })
     }
 
-    /// Returns a plan from a bounded number of replicas, and whether it is exact; `None` if there is no such chunkserver.
-    pub(in crate::server) async fn estimate(
-        &self,
-        view: View,
-        server: ServerId,
-    ) -> Result<Option<(ServerPlan, bool)>, WireError> {
-        let sample = self.sample(view, server).await?;
-        Ok(sample.map(|sample| (self.allowing_for_successor(sample.plan), sample.is_exact)))
+    /// Returns a plan from a bounded number of replicas, and whether it is exact.
+    pub(in crate::server) async fn estimate(&self, view: View, id: ServerId) -> Result<(ServerPlan, bool), WireError> {
+        let sample = self.sample(view, id).await?.ok_or_else(|| no_such_server(id))?;
+        Ok((self.allowing_for_successor(sample.plan), sample.is_exact))
     }
 
     async fn sample(&self, view: View, server: ServerId) -> Result<Option<Sample>, WireError> {
@@ -122,31 +118,22 @@ impl Master {
     /// # Errors
     /// [`ErrorCode::Busy`] while its replicas are being scanned.
     async fn complete(&self, sample: Sample) -> Result<ServerPlan, WireError> {
-        let Sample {
-            plan,
-            is_exact,
-            view,
-            fleet,
-            circumstances,
-        } = sample;
-        if is_exact {
+        let plan = sample.plan;
+        if sample.is_exact {
             return Ok(self.allowing_for_successor(plan));
         }
         let (server, state, stopping) = (plan.server.info.server, plan.server.clone(), self.stopping.clone());
-        let scan = self
-            .memory
-            .server_scans
-            .join(server, circumstances, monotonic(), |ended| {
-                tokio::task::spawn_blocking(move || {
-                    match walk(&view, &fleet, state, usize::MAX, || {
-                        stopping.is_cancelled() || ended.is_closed()
-                    }) {
-                        Ok((plan, true)) => drop(ended.send_replace(Some((monotonic(), Ok(plan))))),
-                        Ok((_, false)) => {}
-                        Err(error) => drop(ended.send_replace(Some((monotonic(), Err(error.into()))))),
-                    }
-                });
+        let scans = &self.memory.server_scans;
+        let scan = scans.join(server, sample.circumstances, monotonic(), |ended| {
+            tokio::task::spawn_blocking(move || {
+                let must_stop = || stopping.is_cancelled() || ended.is_closed();
+                let result = match walk(&sample.view, &sample.fleet, state, usize::MAX, must_stop) {
+                    Ok((_, false)) => return,
+                    result => result.map(|(plan, _)| plan).map_err(WireError::from),
+                };
+                ended.send_replace(Some((monotonic(), result)));
             });
+        });
         let ended = async { scan?.wait_for(Option::is_some).await.ok()?.clone() };
         let Ok(Some((_, scanned))) = tokio::time::timeout(SCAN_WAIT, ended).await else {
             let message = format!("the leader is still examining the replicas of chunkserver number {server}");
@@ -173,7 +160,7 @@ impl Master {
     /// The log keeps their rows until they are repaired.
     fn allowing_for_successor(&self, mut plan: ServerPlan) -> ServerPlan {
         let server = plan.server.info.server;
-        if self.memory.servers.processes.lock().has_successor(server, monotonic()) {
+        if self.processes().has_successor(server, monotonic()) {
             (plan.needed, plan.needed_ids) = (plan.last, plan.last_ids.clone());
         }
         plan
@@ -203,9 +190,7 @@ impl Master {
             return Ok(());
         }
         let view = self.view().await?;
-        if *change == AdminStateChange::Remove
-            && self.memory.servers.processes.lock().is_returning(*server, monotonic())
-        {
+        if *change == AdminStateChange::Remove && self.processes().is_returning(*server, monotonic()) {
             let message = format!("cannot remove chunkserver number {server}: it is running, and is about to rejoin");
             return Err(WireError::new(ErrorCode::Conflict, message)
                 .why("a chunkserver has started with the disks of that number")
@@ -236,18 +221,6 @@ impl Master {
 /// Returns whether `op` changes the admin state of a chunkserver.
 pub(in crate::server) fn changes_admin_state(op: &Op) -> bool {
     matches!(op, Op::SetCondition { .. })
-}
-
-/// Returns the error for a change of an admin state that follows another one in the same batch. The client then sends it again.
-pub(in crate::server) fn one_change_at_a_time() -> WireError {
-    WireError::new(
-        ErrorCode::Busy,
-        "the admin state of another chunkserver is being changed",
-    )
-}
-
-fn not_found(server: ServerId) -> WireError {
-    WireError::new(ErrorCode::NotFound, format!("there is no chunkserver number {server}"))
 }
 
 /// Returns the state of the chunkserver `id` from its rows and its heartbeats.

@@ -13,17 +13,6 @@ use gabion_state::events::note;
 use gabion_state::events::{self, HealthChange};
 use gabion_state::{Command, Refusal, read};
 
-/// Returns the command that logs a note about this moment, which `operator` has caused if there is one.
-pub(in crate::server) fn note_command(
-    code: &str,
-    text: &str,
-    operator: Option<&Identity>,
-    change: HealthChange,
-) -> Command {
-    let event = note_event(code, text, operator);
-    Command::RecordEvent { event, change }
-}
-
 /// Returns a note about this moment, which `operator` has caused if there is one.
 pub(in crate::server) fn note_event(code: &str, text: &str, operator: Option<&Identity>) -> Event {
     Event {
@@ -36,10 +25,8 @@ impl Master {
     /// Logs a note about something that is done. If that fails, the event is lost and nothing else is: below the feature
     /// level of events, or because this master has stopped leading.
     pub(in crate::server) async fn log_note(&self, code: &str, text: &str, operator: Option<&Identity>) {
-        if let Err(error) = self
-            .propose(&note_command(code, text, operator, HealthChange::Nothing))
-            .await
-        {
+        let (event, change) = (note_event(code, text, operator), HealthChange::Nothing);
+        if let Err(error) = self.propose(&Command::RecordEvent { event, change }).await {
             tracing::debug!(%error, code, text, "cannot record an event");
         }
     }
@@ -64,15 +51,12 @@ impl Master {
             self.require_level(events::LEVEL, CANNOT).await?;
         }
         let level = self.read_stale(|view| read::level(view)).await?;
+        let needs = events::LEVEL;
         match level {
             // This master has no state yet.
             0 => Err(self.no_leader()),
-            events::LEVEL.. => self.events(from).await.map(Response::Events),
-            _ => Err(Refusal::Level {
-                needs: events::LEVEL,
-                level,
-            }
-            .to_wire(CANNOT)),
+            _ if level < needs => Err(Refusal::Level { needs, level }.to_wire(CANNOT)),
+            _ => self.events(from).await.map(Response::Events),
         }
     }
 }

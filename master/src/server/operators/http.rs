@@ -8,12 +8,12 @@ use futures_util::future::BoxFuture;
 use gabion_protocol::WireError;
 use gabion_protocol::health::{Event, EventsFrom, Overview};
 use gabion_protocol::limits::ERASURE_POLICIES_MAX;
-use gabion_protocol::messages::master::{Defaults, Programs};
+use gabion_protocol::messages::master::Programs;
 use gabion_protocol::net::ConnectionLimiter;
 use gabion_status::metrics::{Scrape, measure_connections};
 use gabion_status::{ClusterDetails, ClusterSource, Source, Subject};
 
-use crate::server::shared::Master;
+use crate::server::shared::{Master, defaults};
 use gabion_state::erasure::policies;
 
 /// Longest wait for a new count of the chunks while the status page is made.
@@ -119,24 +119,15 @@ impl ClusterSource for MasterSource {
     fn details(&self) -> BoxFuture<'_, Result<ClusterDetails, WireError>> {
         let master = &self.master;
         Box::pin(async move {
-            let (at, view) = (master.fleet_now(), master.raft.stale_view().await);
-            let counts = master
-                .memory
-                .replica_counts
-                .count(view, &at.fleet, at.now, COUNT_MAX)
-                .await;
             let policies = master.read_stale(|view| policies::page(view, None, ERASURE_POLICIES_MAX));
             let schemes = policies.await?.into_iter().map(|(_, policy)| policy.scheme).collect();
-            let layout = Defaults {
-                replicas: master.settings().cluster.replicas,
-                chunk_bytes: at.chunk_bytes,
-            };
+            let layout = defaults(&master.settings().cluster_settings());
             Ok(ClusterDetails {
                 capacity: master.capacity(layout).await?,
                 backup_age: master.backup_age().await?,
                 tls: master.tls.setting().mode,
                 schemes,
-                savings: counts.savings,
+                savings: master.count_chunks(COUNT_MAX).await.savings,
             })
         })
     }

@@ -12,21 +12,22 @@ use gabion_protocol::health::{
     self, BackgroundWork, Finding, FleetSummary, MasterDisk, MasterFacts, Observations, Overview, checks,
 };
 use gabion_protocol::ids::{MasterId, ServerId, Timeline};
-use gabion_protocol::messages::master::{AdminState, Defaults, Health};
+use gabion_protocol::messages::master::{Defaults, Health};
 use gabion_protocol::process::{monotonic, wall_ms};
 
-use crate::server::shared::{Master, read_many};
+use crate::server::shared::{Master, defaults, read_many};
 use crate::server::workers::health::memory::RepairPace;
 use crate::server::workers::health::replica_counts::ReplicaCounts;
+use crate::server_rows::ServerRows;
 use gabion_plan::events::{covers, days_left};
 use gabion_plan::search::REPLICATIONS_MAX;
 use gabion_raft::PeerLevel;
 use gabion_raft::space::Level;
 use gabion_raft::space::judge::{Voter, WritePolicy};
 use gabion_state::access::keys;
-use gabion_state::key::{Condition, HealthLog, Server};
+use gabion_state::key::{Condition, HealthLog};
 use gabion_state::rows::{Rows, RowsError};
-use gabion_state::{LEVEL_KNOWN, balance, compaction, conditions, events, read, repair};
+use gabion_state::{LEVEL_KNOWN, balance, compaction, events, read, repair};
 
 /// How long an overview is used again, so that a hundred open pages cost what one does.
 const KEEP: Duration = Duration::from_secs(1);
@@ -37,15 +38,14 @@ const LEADER_MAX: Duration = Duration::from_secs(2);
 
 /// What an overview takes from the rows besides the status.
 struct Stored {
-    servers: BTreeMap<ServerId, Server>,
-    conditions: BTreeMap<ServerId, Condition>,
+    servers: Arc<ServerRows>,
     defaults: Option<Defaults>,
     work: BackgroundWork,
     log: HealthLog,
 }
 
 impl Stored {
-    fn read(rows: &dyn Rows) -> Result<Self, RowsError> {
+    fn read(rows: &dyn Rows, servers: Arc<ServerRows>) -> Result<Self, RowsError> {
         let mut work = BackgroundWork {
             compactions: compaction::under_way(rows)?.len() as u64,
             is_balance_stopped: !balance::runs(rows)?,
@@ -58,12 +58,8 @@ impl Stored {
             }
         }
         Ok(Self {
-            servers: read::servers(rows)?.into_iter().collect(),
-            conditions: conditions::all(rows)?,
-            defaults: read::cluster(rows)?.map(|cluster| Defaults {
-                replicas: cluster.settings.replicas,
-                chunk_bytes: cluster.settings.chunk_bytes,
-            }),
+            servers,
+            defaults: read::cluster(rows)?.map(|cluster| defaults(&cluster.settings)),
             work,
             log: events::health_log(rows)?,
         })
@@ -71,8 +67,9 @@ impl Stored {
 
     /// Returns the names and numbers of the retired chunkservers that no operator has removed.
     fn retired(&self) -> Vec<(String, ServerId)> {
-        let is_removed = |id| matches!(self.conditions.get(id), Some(Condition::Removing { .. }));
-        let retired = self.servers.iter().filter(|(id, row)| row.retired && !is_removed(*id));
+        let is_removed = |id| matches!(self.servers.conditions.get(id), Some(Condition::Removing { .. }));
+        let servers = self.servers.list.iter();
+        let retired = servers.filter(|(id, row)| row.retired && !is_removed(id));
         retired.map(|(id, row)| (row.name.clone(), *id)).collect()
     }
 }
@@ -119,6 +116,12 @@ impl Master {
         matches!(tokio::time::timeout(GATHER_MAX, self.proven_view()).await, Ok(Ok(_)))
     }
 
+    /// Returns the counts of the chunks. If they are not fresh, it waits up to `wait` for new ones.
+    pub(in crate::server) async fn count_chunks(&self, wait: Duration) -> Arc<ReplicaCounts> {
+        let (at, view) = (self.fleet_now(), self.raft.stale_view().await);
+        self.memory.replica_counts.count(view, &at.fleet, at.now, wait).await
+    }
+
     /// Notes that the rows have just lost replicas. Health is not "ok" until the chunks have been counted again.
     pub(in crate::server) async fn note_lost_replicas(&self) -> Result<(), WireError> {
         let index = self.raft.stale_view().await.applied_index()?;
@@ -146,16 +149,15 @@ impl Master {
     /// `recount`, the chunks are as they were last counted.
     pub(in crate::server) async fn make_overview(&self, recount: bool) -> Result<(Overview, HealthLog), WireError> {
         let counting = async {
-            let counter = &self.memory.replica_counts;
-            if !recount {
-                return counter.last();
+            match recount {
+                true => self.count_chunks(GATHER_MAX).await,
+                false => self.memory.replica_counts.last(),
             }
-            let (at, view) = (self.fleet_now(), self.raft.stale_view().await);
-            counter.count(view, &at.fleet, at.now, GATHER_MAX).await
         };
         let (counts, peers) = tokio::join!(counting, self.raft.peer_levels(GATHER_MAX));
-        let status = self.status_with(Arc::clone(&counts), self.fleet_now()).await?;
-        let stored = read_many(self.raft.stale_view().await, |view| Ok(Stored::read(view)?)).await?;
+        let status = self.status_with(&counts).await?;
+        let (servers, view) = (self.server_rows().await?, self.raft.stale_view().await);
+        let stored = read_many(view, |view| Ok(Stored::read(view, servers)?)).await?;
         let mut overview = Overview {
             leader: self.working_leader(),
             defaults: stored.defaults,
@@ -211,26 +213,18 @@ impl Master {
         // Only the leader has inventories and current reports.
         let inventories = self.inventories().await.unwrap_or_default();
         let inventories: BTreeMap<_, _> = inventories.iter().map(|of| (of.server, of)).collect();
-        let now = monotonic();
+        let (rows, reports, now) = (&stored.servers, &self.memory.servers, monotonic());
         overview.servers.retain_mut(|server| {
             let id = server.info.server;
-            let Some(row) = stored.servers.get(&id).filter(|row| !row.retired) else {
+            let Some(row) = rows.get(id).filter(|row| !row.retired) else {
                 return false;
             };
-            server.admin_state = stored
-                .conditions
-                .get(&id)
-                .map_or(AdminState::InService, |of| (*of).into());
+            server.admin_state = rows.conditions.get(&id).copied().map(Into::into).unwrap_or_default();
             server.damaged = counts.confirmed_damage.get(&id).copied().unwrap_or(0);
             if let Some(inventory) = inventories.get(&id) {
                 (server.is_inventory_stopped, server.forgotten) = (inventory.stopped, inventory.forgotten);
-                server.disks = self
-                    .memory
-                    .servers
-                    .disks
-                    .shown(id, String::new(), row.incarnation, now)
-                    .disks;
-                let scrub = self.memory.servers.scrubs.shown(id, String::new(), overview.term, now);
+                server.disks = reports.disks.shown(id, String::new(), row.incarnation, now).disks;
+                let scrub = reports.scrubs.shown(id, String::new(), overview.term, now);
                 let since = scrub.progress.last.map(|pass| pass.ended).or(scrub.progress.started);
                 // As of the report, which may be from an earlier term of this master.
                 let reported = overview.now.0.saturating_sub(scrub.age_ms.unwrap_or(0));
@@ -292,7 +286,7 @@ impl Master {
     fn add_findings(&self, overview: &mut Overview, stored: &Stored, others: Vec<Finding>) {
         // A server that is about to get its number back must not be proposed for removal.
         let mut retired = stored.retired();
-        retired.retain(|(_, server)| !self.memory.servers.processes.lock().is_returning(*server, monotonic()));
+        retired.retain(|(_, server)| !self.processes().is_returning(*server, monotonic()));
         let observations = Observations {
             retired,
             ..self.observations(overview)

@@ -7,9 +7,8 @@ use gabion_protocol::hello::PeerInfo;
 use gabion_protocol::messages::master::{ProgramReport, Programs, Response, ServerProgram};
 use gabion_protocol::process::monotonic;
 
-use crate::server::shared::{Master, read_many};
+use crate::server::shared::Master;
 use gabion_state::key::Condition;
-use gabion_state::{conditions, read};
 
 /// Longest wait for the other masters.
 const ASK: Duration = Duration::from_secs(1);
@@ -48,14 +47,11 @@ impl Master {
     /// # Errors
     /// If this master cannot read its rows.
     pub(in crate::server) async fn server_programs(&self) -> Result<Vec<ServerProgram>, WireError> {
-        let rows = read_many(self.raft.stale_view().await, |view| {
-            let (mut rows, conditions) = (read::servers(view)?, conditions::all(view)?);
-            rows.retain(|(id, row)| !row.retired && !matches!(conditions.get(id), Some(Condition::Removing { .. })));
-            Ok(rows)
-        });
-        let rows = rows.await?;
+        let rows = self.server_rows().await?;
+        let is_removed = |id| matches!(rows.conditions.get(id), Some(Condition::Removing { .. }));
+        let serving = rows.list.iter().filter(|(id, row)| !row.retired && !is_removed(id));
         let (at, programs) = (self.fleet_now(), self.memory.servers.programs.lock());
-        let servers = rows.into_iter().map(|(server, row)| {
+        let servers = serving.cloned().map(|(server, row)| {
             let seen = at.fleet.seen(server, row.incarnation);
             let is_silent = !seen.is_some_and(|seen| at.fleet.is_usable(seen, at.now));
             let mut program = programs.of(server, at.now);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::Feature;
-use gabion_protocol::error::{Action, ErrorCode, WireError};
+use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::health::AccessFacts;
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
@@ -19,7 +19,7 @@ use gabion_protocol::tls::{TlsMode, TlsSetting};
 
 use super::events::note_event;
 use crate::first_commands::set_tls;
-use crate::server::shared::{Master, read_many};
+use crate::server::shared::{Master, conflict, read_many};
 use crate::settings::TLS_KEY;
 use gabion_raft::blocking::blocking;
 use gabion_raft::store::durable;
@@ -92,14 +92,9 @@ impl Master {
     /// because the feature level already guarantees that they can use it.
     async fn plain_keys(&self) -> Result<Vec<PlainKey>, WireError> {
         self.record_key_uses().await?;
-        let (all, now_ms) = (
-            read_many(self.view().await?, |view| Ok(keys::all(view)?)).await?,
-            wall_ms(),
-        );
-        let plain = all
-            .into_iter()
-            .filter(|key| key.identity.role != Role::Chunkserver && !key.is_revoked);
-        let mut plain: Vec<_> = plain.filter_map(|key| plain_use(key, now_ms)).collect();
+        let mut all = read_many(self.view().await?, |view| Ok(keys::all(view)?)).await?;
+        all.retain(|key| key.identity.role != Role::Chunkserver && !key.is_revoked);
+        let mut plain = Vec::from_iter(all.into_iter().filter_map(|key| plain_use(key, wall_ms())));
         plain.sort_by_key(|key| (key.level, key.ago_ms));
         plain.truncate(BATCH_ROWS_MAX);
         Ok(plain)
@@ -171,9 +166,8 @@ fn check_servers(cannot: &str, status: &TlsStatus) -> Result<(), WireError> {
     }
     let names = status.old_servers.join(", ");
     let message = format!("{cannot}: these chunkservers run a release without TLS: {names}");
-    Err(WireError::new(ErrorCode::Conflict, message)
-        .action(Action::GiveUp)
-        .help("upgrade or remove them, and then run `gabion admin upgrade finish --apply`"))
+    let help = "upgrade or remove them, and then run `gabion admin upgrade finish --apply`";
+    Err(conflict(message, help))
 }
 
 /// Refuses to require TLS while keys might be locked out.
@@ -182,13 +176,9 @@ fn check_keys(cannot: &str, status: &TlsStatus) -> Result<(), WireError> {
         return Ok(());
     }
     let message = format!("{cannot}: some keys have connected without TLS within the last day");
-    let error = WireError::new(ErrorCode::Conflict, message)
-        .action(Action::GiveUp)
-        .help(
-            "see `gabion admin tls status`; upgrade the programs that use these keys and wait for a day in the mode \
-         prefer, or add --force to refuse old programs now",
-        );
-    Err(status.plain_keys.iter().fold(error, |error, key| {
+    let help = "see `gabion admin tls status`; upgrade the programs that use these keys and wait for a day in the mode \
+                prefer, or add --force to refuse old programs now";
+    Err(status.plain_keys.iter().fold(conflict(message, help), |error, key| {
         let ago = rough_span(Duration::from_millis(key.ago_ms));
         error.tried(key.identity.to_string(), format!("{ago} ago, from {}", key.address))
     }))

@@ -14,7 +14,6 @@ use crate::server::shared::{Master, read_many};
 use gabion_plan::cluster_view::ChunkView;
 use gabion_plan::search::chunk_view;
 use gabion_raft::store::state_db::View;
-use gabion_state::erasure::stripes::Shard;
 use gabion_state::key::{Phase, ReplicaState};
 use gabion_state::read;
 use gabion_state::rows::{Rows, RowsError};
@@ -33,69 +32,50 @@ impl Master {
         after: Option<ChunkId>,
     ) -> Result<Response, WireError> {
         let fleet = self.fleet_now();
-        read_many(view, move |view| {
-            let (chunks, next) = page(view, &fleet, trouble, after)?;
-            Ok(Response::ChunkPage { chunks, next })
-        })
-        .await
+        read_many(view, move |view| Ok(page(view, &fleet, trouble, after)?)).await
     }
 }
 
-/// Returns the health of `server`; a server that is not registered any more is lost.
-fn health(rows: &dyn Rows, at: &FleetAtTime, server: ServerId) -> Result<Health, RowsError> {
-    let row = read::server(rows, server)?.filter(|row| !row.retired);
-    Ok(row.map_or(Health::Lost, |row| at.fleet.health(server, row.incarnation, at.now)))
-}
-
-/// Returns one page, and the chunk after which the next one begins; `None` after the last page.
+/// Returns the page that follows the chunk `after`.
 fn page(
     rows: &dyn Rows,
-    fleet: &FleetAtTime,
+    at: &FleetAtTime,
     trouble: ChunkProblem,
     after: Option<ChunkId>,
-) -> Result<(Vec<UnhealthyChunk>, Option<ChunkId>), RowsError> {
-    let mut found = Vec::new();
-    let read = read::chunks(rows, after, ROWS)?;
-    let end = read.last().map(|(id, _)| *id).filter(|_| read.len() == ROWS);
-    for (id, chunk) in read {
-        if chunk.phase != Phase::Sealed {
-            continue;
-        }
+) -> Result<Response, RowsError> {
+    let servers = read::servers(rows)?.into_iter().filter(|(_, row)| !row.retired);
+    let healths = BTreeMap::from_iter(servers.map(|(id, row)| (id, at.fleet.health(id, row.incarnation, at.now))));
+    let (mut chunks, read) = (Vec::new(), read::chunks(rows, after, ROWS)?);
+    let mut next = read.last().map(|(id, _)| *id).filter(|_| read.len() == ROWS);
+    for (id, _) in read.into_iter().filter(|(_, chunk)| chunk.phase == Phase::Sealed) {
         let Some(view) = chunk_view(rows, id)? else { continue };
-        found.extend(classify(rows, fleet, trouble, &view)?);
-        if found.len() == CHUNKS {
-            return Ok((found, Some(id)));
+        chunks.extend(classify(rows, &healths, trouble, &view)?);
+        if chunks.len() == CHUNKS {
+            next = Some(id);
+            break;
         }
     }
-    Ok((found, end))
+    Ok(Response::ChunkPage { chunks, next })
 }
 
 /// Returns the chunk `view` with its reachable replicas and damage reports if it has the problem `trouble`, else `None`.
 fn classify(
     rows: &dyn Rows,
-    fleet: &FleetAtTime,
+    healths: &BTreeMap<ServerId, Health>,
     trouble: ChunkProblem,
     view: &ChunkView,
 ) -> Result<Option<UnhealthyChunk>, RowsError> {
     let live = view.chunk.replicas_in(ReplicaState::Live);
-    let (mut reachable, mut hoped) = (Vec::new(), 0);
-    for replica in live.filter(|replica| !view.damaged.contains(&replica.server)) {
-        match health(rows, fleet, replica.server)? {
-            Health::Alive => reachable.push(replica.server),
-            Health::Suspect => hoped += 1,
-            Health::Lost => {}
-        }
-    }
-    let (mut good, mut expected, mut wanted) = (reachable.len(), reachable.len() + hoped, view.chunk.wanted);
+    let intact = live.map(|of| of.server).filter(|of| !view.damaged.contains(of));
+    let is_alive = |server| healths.get(&server) == Some(&Health::Alive);
+    let may_return = |server| healths.get(&server).is_some_and(|health| *health != Health::Lost);
+    let mut reachable = Vec::from_iter(intact.clone().filter(|server| is_alive(*server)));
+    let mut expected = intact.filter(|server| may_return(*server)).count();
+    let (mut good, mut wanted) = (reachable.len(), view.chunk.wanted);
     if let Some(stripe) = view.stripe.as_ref().filter(|_| !view.chunk.is_shard()) {
-        let mut healths = BTreeMap::new();
-        for replica in stripe.shards.iter().flat_map(Shard::intact) {
-            healths.insert(replica.server, health(rows, fleet, replica.server)?);
-        }
-        let is_alive = |server| healths.get(&server) == Some(&Health::Alive);
         reachable.extend(stripe.readable(is_alive));
         good = good.max(stripe.worth(is_alive));
-        expected = expected.max(stripe.worth(|server| healths.get(&server) != Some(&Health::Lost)));
+        expected = expected.max(stripe.worth(may_return));
         wanted = wanted.max(stripe.stripe.equivalent_replicas());
     }
     let is_in_trouble = match trouble {

@@ -2,31 +2,20 @@
 //! its answer.
 
 use gabion_protocol::error::{ErrorCode, WireError};
-use gabion_protocol::ids::{RequestId, ServerId, SessionId};
+use gabion_protocol::ids::{RequestId, ServerId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, GRANT_CHUNKS_MAX, REPLY_SLOTS};
-use gabion_protocol::messages::master::{
-    ChunkGrant, CommandCall, Op, PlacementRequest, Response, ServerAccess, SessionCommand,
-};
-use gabion_protocol::process::wall_ms;
+use gabion_protocol::messages::master::{ChunkGrant, CommandCall, Op, Response, ServerAccess, SessionCommand};
 
 use super::placement::write_seed;
 use crate::server::access::Signer;
-use crate::server::operators::conditions::{changes_admin_state, one_change_at_a_time};
+use crate::server::operators::conditions::changes_admin_state;
 use crate::server::shared::{Master, read_view};
 use gabion_plan::placement::Placement;
 use gabion_state::client_command::rules;
-use gabion_state::command::{ClientCommand, ClientRequest};
 use gabion_state::reply::{GrantedChunk, Outcome};
 use gabion_state::rows::Batch;
 use gabion_state::{Command, LogAt, Reply, read};
-
-/// The chunks that a client command allocates, with their size and number of replicas.
-struct ChunkRequest {
-    request: PlacementRequest,
-    replicas: u8,
-    chunk_bytes: u64,
-}
 
 /// Matches an outcome: those that are listed first are answered with the response of the same name and fields, the others as
 /// the arms behind say.
@@ -45,31 +34,21 @@ impl Master {
     /// # Errors
     /// The refusal of the command; or an error whose action tells the client how to have the same command carried
     /// out, for example by asking the leader.
-    pub(in crate::server) async fn command(
-        &self,
-        asker: &Identity,
-        CommandCall { command, user, fields }: CommandCall,
-    ) -> Result<Response, WireError> {
-        let SessionCommand {
-            request,
-            answered_below,
-            op,
-        } = command;
-        let _admin_states = self.lock_admin_states(changes_admin_state(&op)).await;
-        self.admit(request, &op).await?;
-        let source = self.command_source(asker, user.as_deref(), fields).await?;
-        let logged = |op| {
-            source.command(ClientRequest {
-                request,
-                answered_below,
-                wall_ms: wall_ms(),
-                op,
-            })
+    pub(in crate::server) async fn command(&self, asker: &Identity, call: CommandCall) -> Result<Response, WireError> {
+        let (request, op) = (call.command.request, &call.command.op);
+        let _admin_states = self.lock_admin_states(changes_admin_state(op)).await;
+        self.admit(request, op).await?;
+        let chains = match self.chunks_needed(op).await? {
+            None => Vec::new(),
+            // Small files that are written at the same time share the requests and the syncs of one chain.
+            Some(wanted) if matches!(op, Op::OpenChunkPool { .. }) => {
+                let (count, one) = (wanted.count, Placement { count: 1, ..wanted });
+                let chain = self.place_chunks(asker, &call, one).await?.pop();
+                chain.map(|chain| vec![chain; count]).unwrap_or_default()
+            }
+            Some(wanted) => self.place_chunks(asker, &call, wanted).await?,
         };
-        let command = match self.chunks_needed(&op).await? {
-            None => logged(op.into_logged(asker, Vec::new())),
-            Some(wish) => self.place_chunks(asker, request.session, op, wish, logged).await?,
-        };
+        let command = self.logged_command(asker, call, chains).await?;
         let outcome = self.propose_after_recalls(&command).await?;
         self.respond(asker, request, outcome).await
     }
@@ -97,50 +76,34 @@ impl Master {
         }
         let needs_lock = commands.iter().any(|named| changes_admin_state(&named.command.op));
         let (_admin_states, mut has_changed_state) = (self.lock_admin_states(needs_lock).await, false);
-        let (mut logged, mut refused) = (Vec::new(), Vec::new());
-        for CommandCall { command, user, fields } in commands {
-            let SessionCommand {
-                request,
-                answered_below,
-                op,
-            } = command;
-            let source = self.command_source(asker, user.as_deref(), fields).await?;
-            let admitted = match changes_admin_state(&op) && std::mem::replace(&mut has_changed_state, true) {
-                true => Err(one_change_at_a_time()),
-                false => self.admit(request, &op).await,
+        let (mut logged, mut admissions) = (Vec::new(), Vec::new());
+        for call in commands {
+            let (request, op) = (call.command.request, &call.command.op);
+            // The check of a second change would not see the first one, so the client must send it again.
+            let busy = "the admin state of another chunkserver is being changed";
+            let admitted = match changes_admin_state(op) && std::mem::replace(&mut has_changed_state, true) {
+                true => Err(WireError::new(ErrorCode::Busy, busy)),
+                false => self.admit(request, op).await,
             };
-            let command = source.command(ClientRequest {
-                request,
-                answered_below,
-                wall_ms: wall_ms(),
-                op: op.into_logged(asker, Vec::new()),
-            });
-            // One that needs a higher feature level must not keep the others out of the log.
-            match admitted.and(self.check_level(&command).await) {
-                Ok(()) => {
-                    logged.push(command);
-                    refused.push((request, None));
-                }
-                Err(error) => refused.push((request, Some(error))),
-            }
+            let command = self.logged_command(asker, call, Vec::new()).await?;
+            // A command that needs a higher feature level must not keep the others out of the log.
+            let admitted = admitted.and(self.check_level(&command).await);
+            logged.extend(admitted.is_ok().then_some(command));
+            admissions.push((request, admitted));
         }
-        let outcomes = self.propose_each(&logged).await?;
-        let mut outcomes = outcomes.into_iter();
-        let mut answers = Vec::with_capacity(refused.len());
-        for (request, refused) in refused {
+        let mut outcomes = self.propose_each(&logged).await?.into_iter();
+        let mut answers = Vec::with_capacity(admissions.len());
+        for (request, admitted) in admissions {
             let missing = || WireError::new(ErrorCode::Internal, "a command in the batch returned no result");
-            answers.push(match refused {
-                Some(error) => Err(error),
-                None => match outcomes.next().unwrap_or_else(|| Err(missing())) {
-                    Ok(outcome) => self.respond(asker, request, outcome).await,
-                    Err(error) => Err(error),
-                },
+            answers.push(match admitted.and_then(|()| outcomes.next().ok_or_else(missing)?) {
+                Ok(outcome) => self.respond(asker, request, outcome).await,
+                Err(error) => Err(error),
             });
         }
         Ok(Response::Answers(answers))
     }
 
-    /// Refuses a command that need not be logged for that.
+    /// Makes the checks that can refuse a command without logging it.
     async fn admit(&self, request: RequestId, op: &Op) -> Result<(), WireError> {
         check(op)?;
         self.check_space(request, op).await?;
@@ -150,7 +113,7 @@ impl Master {
 
     /// Returns what placement must provide for `op`; `None` if it allocates no chunks, or if its upload does not
     /// exist, which the log refuses.
-    async fn chunks_needed(&self, op: &Op) -> Result<Option<ChunkRequest>, WireError> {
+    async fn chunks_needed(&self, op: &Op) -> Result<Option<Placement>, WireError> {
         let Some(request) = op.placement_request().filter(|request| request.chunks > 0).cloned() else {
             return Ok(None);
         };
@@ -178,55 +141,39 @@ impl Master {
                 )
             })
         };
-        Ok(sizes.map(|(replicas, chunk_bytes)| ChunkRequest {
-            request,
-            replicas,
+        Ok(sizes.map(|(replicas, chunk_bytes)| Placement {
+            wanted: replicas,
+            count: request.chunks.into(),
             chunk_bytes,
+            avoid: request.avoid,
+            seed: write_seed(),
         }))
     }
 
-    /// Returns the command with chunkservers for its chunks, waiting for them if there are too few. The command has
-    /// none if it would be refused anyway, or ran before and has an answer.
+    /// Returns chunkservers for the chunks of `call`, and waits for them if there are too few. It returns none if the command would
+    /// be refused anyway, or has run before.
     async fn place_chunks(
         &self,
         asker: &Identity,
-        session: SessionId,
-        op: Op,
-        wish: ChunkRequest,
-        logged: impl Fn(ClientCommand) -> Command,
-    ) -> Result<Command, WireError> {
+        call: &CommandCall,
+        mut wanted: Placement,
+    ) -> Result<Vec<Vec<ServerId>>, WireError> {
         self.ensure_ids_unused().await?;
-        // Small files that are written at the same time then share the requests and the syncs of one chain.
-        let same = match op {
-            Op::OpenChunkPool { .. } => usize::from(wish.request.chunks),
-            _ => 1,
-        };
-        let of_all = |chains: Vec<Vec<ServerId>>| -> Vec<Vec<ServerId>> {
-            let repeated = chains.into_iter().flat_map(|chain| std::iter::repeat_n(chain, same));
-            repeated.collect()
-        };
-        let mut wanted = Placement {
-            wanted: wish.replicas,
-            count: usize::from(wish.request.chunks) / same,
-            chunk_bytes: wish.chunk_bytes,
-            avoid: wish.request.avoid,
-            seed: write_seed(),
-        };
         if let Some(chains) = self.place_now(&wanted).await? {
-            return Ok(logged(op.into_logged(asker, of_all(chains))));
+            return Ok(chains);
         }
-        let bare = logged(op.clone().into_logged(asker, Vec::new()));
+        let bare = self.logged_command(asker, call.clone(), Vec::new()).await?;
         if self.is_answered_without_placement(bare.clone()).await? {
-            return Ok(bare);
+            return Ok(Vec::new());
         }
-        if self.stores_queue(session, &op).await? && self.lacks_space_for(&wanted).await? {
+        let SessionCommand { request, op, .. } = &call.command;
+        if self.stores_queue(request.session, op).await? && self.lacks_space_for(&wanted).await? {
             // The chunkservers keep some space for small chunks that they do not report as free.
             wanted.chunk_bytes = 0;
         }
-        let wait = self.settings().timing.placement_wait.0;
+        let (replicas, wait) = (wanted.wanted, self.settings().timing.placement_wait.0);
         let placed = self.place_or_wait(wanted, &bare.cannot(), wait).await;
-        let chains = placed.inspect_err(|error| self.note_failed_placement(asker, wish.replicas, error))?;
-        Ok(logged(op.into_logged(asker, of_all(chains))))
+        placed.inspect_err(|error| self.note_failed_placement(asker, replicas, error))
     }
 
     /// Applies `command` to a scratch copy of the rows, and returns whether its answer needs no new chunks: because

@@ -37,7 +37,7 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
     let role = connection.peer().introduction.identity.role;
     let chunkserver = (role == Role::Chunkserver).then_some(connection.peer().introduction.incarnation);
     if let Some(run) = chunkserver {
-        master.memory.servers.processes.lock().connected(run);
+        master.processes().connected(run);
     }
     let identity = &connection.peer().introduction.identity;
     let _in_use = (!is_probe(identity)).then(|| InUse::new(&master, connection.peer()));
@@ -85,7 +85,7 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
         }
     }
     if let Some(run) = chunkserver {
-        master.memory.servers.processes.lock().disconnected(run);
+        master.processes().disconnected(run);
     }
 }
 
@@ -98,12 +98,14 @@ fn busy(master: &Master) -> WireError {
 async fn turn_away(master: &Master, connection: &Connection, frame: &Frame) {
     let busy = busy(master);
     master.memory.counters.failures.record(busy.code);
-    let answer: Answer<Response> = Err(busy);
-    if let Err(error) = connection
-        .answer(Kind::MasterResponse, frame.stream, &answer, Bytes::new())
-        .await
-    {
-        tracing::debug!(peer = %connection.peer(), %error, "cannot tell a client that this master is busy");
+    send(connection, frame, &Err(busy)).await;
+}
+
+/// Sends the `answer` to the request in `frame`.
+async fn send(connection: &Connection, frame: &Frame, answer: &Answer<Response>) {
+    let sent = connection.answer(Kind::MasterResponse, frame.stream, answer, Bytes::new());
+    if let Err(error) = sent.await {
+        tracing::debug!(peer = %connection.peer(), %error, "cannot send a response");
     }
 }
 
@@ -128,19 +130,13 @@ async fn carry_out(
             master.memory.counters.failures.record(error.code);
             tracing::debug!(peer = %connection.peer(), %error, "request failed");
         }
-        let answer = form.answer(peer.level, reply);
-        connection
-            .answer(Kind::MasterResponse, frame.stream, &answer, Bytes::new())
-            .await
+        send(&connection, &frame, &form.answer(peer.level, reply)).await;
     };
-    // Once the connection has ended there is no peer for the answer. A command that was logged still counts.
-    let sent = tokio::select! {
+    // Once the connection has ended, nobody can receive the answer. A command that was logged still counts.
+    tokio::select! {
         biased;
-        sent = handled => sent,
-        () = connection.closed() => return,
-    };
-    if let Err(error) = sent {
-        tracing::debug!(peer = %connection.peer(), %error, "cannot send a response");
+        () = handled => {}
+        () = connection.closed() => {}
     }
 }
 
@@ -198,14 +194,9 @@ async fn answer_in_time(
         *permit = limit.try_acquire_owned().map_err(|_| busy(master))?;
     }
     let timeout = || {
-        WireError::new(
-            ErrorCode::Timeout,
-            format!(
-                "master {} did not finish the request within {} s",
-                master.id,
-                REQUEST_MAX.as_secs()
-            ),
-        )
+        let (id, seconds) = (master.id, REQUEST_MAX.as_secs());
+        let message = format!("master {id} did not finish the request within {seconds} s");
+        WireError::new(ErrorCode::Timeout, message)
     };
     let direction = failures::direction(&call);
     let (durations, began) = (master.memory.counters.count(&call), Instant::now());

@@ -14,7 +14,7 @@ use gabion_raft::store::state_db::View;
 use gabion_state::Refusal;
 use gabion_state::read::{self, key_listing, metadata};
 
-/// The most entries of a directory that is listed at once. Handing the work to another thread would take about as long.
+/// The most entries of a directory that is listed without a change of thread. Handing it over would take about as long.
 const SMALL_DIRECTORY_ENTRIES: u64 = 64;
 
 impl Master {

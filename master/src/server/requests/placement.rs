@@ -1,7 +1,7 @@
 //! Finds chunkservers for new chunks, and waits a while if there are too few: a server may be starting, may have missed
 //! heartbeats for a moment only, or may soon have more free space.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -17,9 +17,8 @@ use crate::server::workers::reclaim;
 use crate::server_rows::ServerRows;
 use gabion_plan::draw::{RANKED_MAX, draw};
 use gabion_plan::placement::{Candidate, Placement, PlacementFailure, place};
-use gabion_plan::replacements::Replacements;
 use gabion_raft::fleet::FleetView;
-use gabion_state::key::{Condition, Server};
+use gabion_state::key::Server;
 
 /// Longest wait for space for all replicas where there is space for enough of them.
 const ROOM_FOR_ALL: Duration = Duration::from_secs(4);
@@ -32,7 +31,7 @@ impl Master {
     async fn place(&self, wanted: &Placement) -> Result<Result<PlacedChains, (PlacementFailure, bool)>, WireError> {
         let (rows, now) = (self.server_rows().await?, monotonic());
         let drawn = self.fleet.read(|fleet| {
-            let at = |index: usize| candidate(fleet, &rows.list[index], &rows.conditions, &rows.unconfirmed, now);
+            let at = |index: usize| candidate(fleet, &rows.list[index], &rows, now);
             draw(wanted, rows.list.len(), rows.racks, at)
         });
         if let Some(chains) = drawn.or_else(|| self.place_beside_avoided(wanted, &rows, now)) {
@@ -42,16 +41,19 @@ impl Master {
                 lacks_room: false,
             }));
         }
-        let candidates = self.candidates(&rows.list, &rows.conditions, now);
+        let fleet = self.fleet.read(Clone::clone);
+        let candidates = Vec::from_iter(rows.list.iter().map(|server| candidate(&fleet, server, &rows, now)));
         Ok(match place(wanted, &candidates) {
             Ok(chains) => {
                 let short = chains.iter().any(|chain| chain.len() < usize::from(wanted.wanted));
-                let first_heartbeats_due = short.then(|| self.first_beats_due(&rows.list, now)).flatten();
+                // A new leader waits a while for the chunkservers that it has never heard from.
+                let awaited = rows.list.iter().filter(|(_, row)| short && !row.retired);
+                let waits = awaited.filter_map(|(id, row)| fleet.time_to_first_heartbeat(*id, row.incarnation, now));
                 let is_full = |of: &Candidate| of.is_serving() && of.bytes_free < wanted.chunk_bytes;
                 Ok(PlacedChains {
                     lacks_room: short && candidates.iter().any(is_full),
                     chains,
-                    first_heartbeats_due,
+                    first_heartbeats_due: waits.max(),
                 })
             }
             Err(failure) => {
@@ -71,7 +73,7 @@ impl Master {
         }
         let (avoided, fleet) = (BTreeSet::from_iter(&wanted.avoid), self.fleet.read(Clone::clone));
         let others = rows.list.iter().filter(|(id, _)| !avoided.contains(id));
-        let others = others.map(|server| candidate(&fleet, server, &rows.conditions, &rows.unconfirmed, now));
+        let others = others.map(|server| candidate(&fleet, server, rows, now));
         let others: Vec<_> = others.filter(|other| !other.is_unreachable).collect();
         let request = Placement {
             avoid: Vec::new(),
@@ -170,44 +172,13 @@ impl Master {
         chains.iter().for_each(|chain| self.fleet.placed(chain));
         chains
     }
-
-    /// Returns how long to wait for the first heartbeats of chunkservers that this new leader has never heard from; `None` if
-    /// there are no such servers, or the time for them is over.
-    fn first_beats_due(&self, servers: &[(ServerId, Server)], now: Duration) -> Option<Duration> {
-        let serving = servers.iter().filter(|(_, server)| !server.retired);
-        self.fleet.read(|fleet| {
-            serving
-                .filter_map(|(id, server)| fleet.time_to_first_heartbeat(*id, server.incarnation, now))
-                .max()
-        })
-    }
-
-    /// Returns the registered chunkservers, and the admin state of each that is not simply in service.
-    pub(in crate::server) async fn servers(&self) -> Result<(Vec<(ServerId, Server)>, Conditions), WireError> {
-        let rows = self.server_rows().await?;
-        Ok((rows.list.clone(), rows.conditions.clone()))
-    }
-
-    /// Returns the chunkservers as the planner sees them.
-    pub(in crate::server) fn candidates(
-        &self,
-        servers: &[(ServerId, Server)],
-        conditions: &Conditions,
-        now: Duration,
-    ) -> Vec<Candidate> {
-        let unconfirmed = Replacements::new(servers, conditions).unconfirmed();
-        let fleet = self.fleet.read(Clone::clone);
-        let candidate = |server| candidate(&fleet, server, conditions, &unconfirmed, now);
-        servers.iter().map(candidate).collect()
-    }
 }
 
 /// Returns a chunkserver as the planner sees it. It counts as alive only if a recent heartbeat proves it.
-fn candidate(
+pub(in crate::server) fn candidate(
     fleet: &FleetView,
     (id, server): &(ServerId, Server),
-    conditions: &Conditions,
-    unconfirmed: &BTreeSet<ServerId>,
+    rows: &ServerRows,
     now: Duration,
 ) -> Candidate {
     let seen = fleet.seen(*id, server.incarnation);
@@ -226,14 +197,11 @@ fn candidate(
         health,
         disks_ok: load.disks_ok,
         retired: server.retired,
-        is_unconfirmed: unconfirmed.contains(id),
+        is_unconfirmed: rows.unconfirmed.contains(id),
         is_unreachable: fleet.is_address_unreachable(*id),
-        condition: conditions.get(id).copied().map(Into::into).unwrap_or_default(),
+        condition: rows.conditions.get(id).copied().map(Into::into).unwrap_or_default(),
     }
 }
-
-/// The admin states of chunkservers that are not simply in service.
-pub(in crate::server) type Conditions = BTreeMap<ServerId, Condition>;
 
 /// A chain of chunkservers for each new chunk, and what might make them longer.
 struct PlacedChains {

@@ -13,8 +13,7 @@ use gabion_protocol::messages::master::{Freshness, MasterInfo, Page, Query, Quer
 use gabion_protocol::path::FsPath;
 
 use super::open_files::FilePart;
-use crate::server::access::FleetAtTime;
-use crate::server::shared::{Master, defaults, just_beginning, read_many, read_view, read_with};
+use crate::server::shared::{Master, defaults, just_beginning, no_such_server, read_few_with, read_many, read_view};
 use crate::server::workers;
 use crate::server::workers::health::replica_counts::ReplicaCounts;
 use gabion_plan::search::REPLICATIONS_MAX;
@@ -62,15 +61,15 @@ impl Master {
         if freshness == Freshness::Linearizable && conflicts::reads_files(&query) {
             // If the row is not in memory, the slower way finds out.
             if !matches!(view.in_memory(|view| delegations::exist(view)), Some(Ok(false))) {
-                let answer = |view| self.answer_for(&peer.identity, view, query.clone(), freshness, base);
+                let answer = |view| self.answer(&peer.identity, view, query.clone(), freshness, base);
                 return Box::pin(self.answer_after_recalls(Some(peer.incarnation), &query, view, answer)).await;
             }
         }
-        self.answer_for(&peer.identity, view, query, freshness, base).await
+        self.answer(&peer.identity, view, query, freshness, base).await
     }
 
-    /// Answers `query` from what `asker` may see of `view`.
-    async fn answer_for(
+    /// Answers `query` from what `asker` may see of `view`, which has this `freshness`.
+    async fn answer(
         &self,
         asker: &Identity,
         view: View,
@@ -91,19 +90,6 @@ impl Master {
             (query @ (Query::Locate { .. } | Query::CheckRight { .. }), _) | (query, None) => (view, query),
             (query, Some(ino)) => from_root(view, ino, query).await?,
         };
-        self.answer(asker, view, query, freshness, base).await
-    }
-
-    /// Answers `query` from `view`, which has this `freshness`. `base` is the inode at which the path of [`Query::Locate`] or
-    /// [`Query::CheckRight`] begins, if not at the root.
-    async fn answer(
-        &self,
-        asker: &Identity,
-        view: View,
-        query: Query,
-        freshness: Freshness,
-        base: Option<Ino>,
-    ) -> Result<Response, WireError> {
         let reads_many = matches!(
             query,
             Query::List { .. } | Query::Trash { .. } | Query::Snapshots { .. } | Query::Repairs
@@ -177,18 +163,14 @@ impl Master {
                 return self.locate(asker, view, path, part).await;
             }
             Query::Status => {
-                let fleet = self.fleet_now();
-                let counts = self.replica_counts(asker, view, &fleet).await;
-                return Ok(Response::Status(Box::new(self.status_with(counts, fleet).await?)));
+                let counts = self.replica_counts(asker).await;
+                return Ok(Response::Status(Box::new(self.status_with(&counts).await?)));
             }
             Query::Reclaimable => {
-                let bytes = self.replica_counts(asker, view, &self.fleet_now()).await.reclaimable;
+                let bytes = self.replica_counts(asker).await.reclaimable;
                 return Ok(Response::Reclaimable { bytes });
             }
-            Query::ErasureSavings => {
-                let savings = self.replica_counts(asker, view, &self.fleet_now()).await.savings;
-                return Ok(Response::ErasureSavings(savings));
-            }
+            Query::ErasureSavings => return Ok(Response::ErasureSavings(self.replica_counts(asker).await.savings)),
             Query::Stripe { chunk } => return self.stripe(asker, view, chunk).await,
             Query::Metadata(query) => return self.metadata(asker, view, query).await,
             Query::Keys { path, keys } => return self.list_object_keys(view, path, keys).await,
@@ -220,26 +202,20 @@ impl Master {
     /// Returns what a client needs to open a session. Only the leader answers, because a master that lags could name a state time
     /// so old that the session is refused.
     pub(in crate::server) async fn open_session(&self) -> Result<Response, WireError> {
-        let read = |view: &View| {
+        let (view, masters) = (self.view().await?, self.members());
+        let read = move |view: &View| {
             // The last of a cluster's first commands. A client that came before it would find no trash and a low feature level.
             read::trash_terms(view)?.ok_or_else(just_beginning)?;
             let settings = read::cluster(view)?.ok_or_else(just_beginning)?.settings;
-            Ok((
-                read::now(view)?,
-                defaults(view)?,
-                settings.session_ms,
-                read::level(view)?,
-            ))
+            Ok(Response::TimedSession {
+                now: read::now(view)?,
+                defaults: defaults(&settings),
+                masters: masters.clone(),
+                lifetime_ms: settings.session_ms,
+                level: read::level(view)?,
+            })
         };
-        let (now, defaults, lifetime_ms, level) = read_view(self.view().await?, read).await?;
-        let masters = self.members();
-        Ok(Response::TimedSession {
-            now,
-            defaults,
-            masters,
-            lifetime_ms,
-            level,
-        })
+        read_view(view, read).await
     }
 
     /// Refuses a key that may read nothing. The error's message begins with `cannot`.
@@ -265,10 +241,7 @@ impl Master {
             Some(access) => Ok(Response::Access(access)),
             // This master may lag behind the registration.
             None if self.epoch().is_none() => Err(self.not_leader()),
-            None => Err(WireError::new(
-                ErrorCode::NotFound,
-                format!("there is no chunkserver number {id}"),
-            )),
+            None => Err(no_such_server(id)),
         }
     }
 
@@ -281,21 +254,15 @@ impl Master {
         })
     }
 
-    /// Returns the numbers of chunks by their replicas, which may be a little older than `view`.
-    async fn replica_counts(&self, asker: &Identity, view: View, fleet: &FleetAtTime) -> Arc<ReplicaCounts> {
-        let counter = &self.memory.replica_counts;
-        let waits = asker.role == Role::Operator || counter.last_duration() <= QUICK_COUNT;
-        let wait = if waits { COUNT_WAIT } else { Duration::ZERO };
-        counter.count(view, &fleet.fleet, fleet.now, wait).await
+    /// Returns the numbers of chunks by their replicas, which may be slightly out of date.
+    async fn replica_counts(&self, asker: &Identity) -> Arc<ReplicaCounts> {
+        let waits = asker.role == Role::Operator || self.memory.replica_counts.last_duration() <= QUICK_COUNT;
+        self.count_chunks(if waits { COUNT_WAIT } else { Duration::ZERO }).await
     }
 
-    /// Returns the status of the cluster with these counts of its chunks and these heartbeats.
-    pub(in crate::server) async fn status_with(
-        &self,
-        counts: Arc<ReplicaCounts>,
-        fleet: FleetAtTime,
-    ) -> Result<Status, WireError> {
-        let metrics = self.raft.metrics();
+    /// Returns the status of the cluster with these counts of its chunks.
+    pub(in crate::server) async fn status_with(&self, counts: &Arc<ReplicaCounts>) -> Result<Status, WireError> {
+        let (metrics, fleet, counts) = (self.raft.metrics(), self.fleet_now(), Arc::clone(counts));
         let leader = self.recent_leader().map(|(id, _)| MasterId(id));
         let (id, cluster) = (self.id, self.keys.cluster);
         self.read_stale(move |view| {
@@ -328,17 +295,14 @@ impl Master {
 
 /// Replaces the path of `query`, which begins at the inode `base`, by one from the root. Returns the same view with
 /// it, so that the query is answered from the rows that the path was resolved in.
-async fn from_root(mut view: View, base: Ino, mut query: Query) -> Result<(View, Query), WireError> {
+async fn from_root(view: View, base: Ino, mut query: Query) -> Result<(View, Query), WireError> {
     let Some(path) = path_of(&mut query) else {
         let message = format!("{CANNOT_ASK}: this query takes no path, so it cannot be relative to inode {base}");
         return Err(WireError::new(ErrorCode::InvalidArgument, message));
     };
     let below = path.clone();
     let absolute = move |view: &View| read::absolute(view, base, &below).map_err(|error| refused(CANNOT_ASK, error));
-    let (view, found) = match view.in_memory(&absolute) {
-        Some(found) => (view, found),
-        None => read_with(view, absolute).await?,
-    };
+    let (view, found) = read_few_with(view, absolute).await?;
     *path = found?;
     Ok((view, query))
 }

@@ -7,15 +7,13 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::limits::BATCH_RECORDS_MAX;
 use gabion_protocol::messages::master::{
-    AppendBatch, AppendCommand, Change, CommandFields, FileChange, Op, RecordPosition, Response, SharedChunk,
-    SignedAppend,
+    AppendBatch, AppendCommand, Change, CommandCall, CommandFields, FileChange, Op, RecordPosition, Response,
+    SessionCommand, SharedChunk, SignedAppend,
 };
-use gabion_protocol::process::wall_ms;
 
 use crate::server::chunkservers::heartbeat::unexpected;
 use crate::server::shared::Master;
 use gabion_state::Command;
-use gabion_state::command::ClientRequest;
 use gabion_state::reply::Outcome;
 
 impl Master {
@@ -71,29 +69,21 @@ impl Master {
 
     /// Returns the command that appends a record whose bytes begin at `from` in `chunk`.
     async fn record(&self, order: AppendCommand, chunk: &SharedChunk, from: u64) -> Result<Command, WireError> {
-        let AppendCommand {
-            writer,
-            request,
-            answered_below,
-            file,
-            lease,
-            length,
-            crc,
-        } = order;
+        let AppendCommand { file, lease, .. } = order;
         let what = Change::AppendShared {
             chunk: chunk.clone(),
             from,
-            length,
-            crc,
+            length: order.length,
+            crc: order.crc,
         };
-        let op = Op::ChangeFile(FileChange { file, lease, what });
-        self.check_space(request, &op).await?;
-        let source = self.command_source(&writer, None, CommandFields::default()).await?;
-        Ok(source.command(ClientRequest {
-            request,
-            answered_below,
-            wall_ms: wall_ms(),
-            op: op.into_logged(&writer, Vec::new()),
-        }))
+        let command = SessionCommand {
+            request: order.request,
+            answered_below: order.answered_below,
+            op: Op::ChangeFile(FileChange { file, lease, what }),
+        };
+        self.check_space(command.request, &command.op).await?;
+        let (user, fields) = (None, CommandFields::default());
+        let call = CommandCall { command, user, fields };
+        self.logged_command(&order.writer, call, Vec::new()).await
     }
 }

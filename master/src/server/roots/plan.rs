@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use gabion_protocol::error::{Action, ErrorCode, WireError};
+use gabion_protocol::error::WireError;
 use gabion_protocol::keys::{Identity, Role, hex};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{HeldRoots, KeyInfo, MasterRoots, OldKey, RootStatus};
 use gabion_protocol::text::rough_span;
 
+use crate::server::shared::conflict;
 use gabion_state::access::keys;
 use gabion_state::rows::{Rows, RowsError};
 use gabion_state::{conditions, read, roots};
@@ -133,14 +134,9 @@ fn problems(masters: &[MasterRoots], oldest: u32, needed: &BTreeSet<u32>) -> Vec
 /// Checks that `operator` may retire the root keys before the newest one. `force` overrides only the check of recent uses.
 ///
 /// # Errors
-/// [`ErrorCode::Conflict`], with the masters, chunkservers or keys that would be locked out.
+/// A conflict that names the masters, chunkservers or keys that would be locked out.
 pub(super) fn check_retirement(status: &RootStatus, operator: &Identity, force: bool) -> Result<(), WireError> {
-    let refuse = |reason: String, help: &str| {
-        let message = format!("cannot retire root key {}: {reason}", status.oldest);
-        WireError::new(ErrorCode::Conflict, message)
-            .action(Action::GiveUp)
-            .help(help)
-    };
+    let refuse = |reason: String, help| conflict(format!("cannot retire root key {}: {reason}", status.oldest), help);
     let newest = status.newest;
     // A master that lacks only an old root key is no obstacle, and a retirement is the remedy if that key is lost.
     if let Some(problem) = problems(&status.masters, newest, &[newest].into()).first() {

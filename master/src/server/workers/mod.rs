@@ -8,6 +8,7 @@
 //! | `balance` | moves replicas from full chunkservers to emptier ones |
 //! | `compaction` | replaces many small chunks with one large chunk |
 //! | `encoder` | turns replicated chunks into erasure-coded stripes |
+//! | `builds` | passes the chunks that chunkservers have built to `compaction` and `encoder` |
 //! | `reclaim` | deletes removed data early while chunkservers are short of space |
 //! | `health` | checks the cluster's health once a second, and logs the changes |
 //! | `probes` | connects to advertised addresses as a client would |
@@ -19,6 +20,7 @@
 
 mod addresses;
 pub(super) mod balance;
+pub(super) mod builds;
 pub(super) mod compaction;
 pub(super) mod encoder;
 pub(super) mod failures;

@@ -21,7 +21,13 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(in crate::server) fn run<W: Worker>(master: &Arc<Master>, mut worker: W) -> BoxFuture<'static, ()> {
     let master = Arc::clone(master);
     Box::pin(async move {
-        let mut runner = Runner::new(&master, W::NAME, W::PACE, W::wake(&master.memory));
+        let mut runner = Runner {
+            master: &master,
+            name: W::NAME,
+            pace: W::PACE,
+            wake: W::wake(&master.memory),
+            timer: None,
+        };
         let mut round = Round::begin(false, false);
         while !round.is_last {
             round = runner.next_round(&round).await;
@@ -34,35 +40,19 @@ pub(in crate::server) fn run<W: Worker>(master: &Arc<Master>, mut worker: W) -> 
 struct Runner<'a> {
     master: &'a Master,
     name: &'static str,
-    clock: Clock,
+    pace: Pace,
     wake: Option<&'a Notify>,
+    /// Paces the rounds of a periodic worker.
+    timer: Option<Interval>,
 }
 
-enum Clock {
-    Periodic(Interval),
-    Scanning { rest: Duration, interval: Duration },
-}
-
-impl<'a> Runner<'a> {
-    fn new(master: &'a Master, name: &'static str, pace: Pace, wake: Option<&'a Notify>) -> Self {
-        let clock = match pace {
-            Pace::Every(period) => Clock::Periodic(every(period)),
-            Pace::EveryTick => Clock::Periodic(every(master.config.timing.tick.0)),
-            Pace::Scanning { rest, interval } => Clock::Scanning { rest, interval },
-        };
-        Self {
-            master,
-            name,
-            clock,
-            wake,
-        }
-    }
-
+impl Runner<'_> {
     /// Waits until the round after `last` is due.
     async fn next_round(&mut self, last: &Round) -> Round {
-        let is_woken = match self.clock {
-            Clock::Periodic(ref mut timer) => is_woken_before(self.wake, timer.tick()).await,
-            Clock::Scanning { rest, interval } => loop {
+        let is_woken = match self.pace {
+            Pace::Every(period) => self.next_period(period).await,
+            Pace::EveryTick => self.next_period(self.master.config.timing.tick.0).await,
+            Pace::Scanning { rest, interval } => loop {
                 let (rest, interval, began) = (rest.max(last.rest), interval.min(last.interval), monotonic());
                 sleep(rest).await;
                 let is_woken = is_woken_before(self.wake, sleep(interval)).await;
@@ -74,6 +64,11 @@ impl<'a> Runner<'a> {
         };
         self.master.memory.worker_failures.begin(self.name, monotonic());
         Round::begin(is_woken, self.master.memory.repairs.is_busy())
+    }
+
+    /// Waits for the next `period`, and returns whether the worker was woken before it.
+    async fn next_period(&mut self, period: Duration) -> bool {
+        is_woken_before(self.wake, self.timer.get_or_insert_with(|| every(period)).tick()).await
     }
 
     /// Records and logs the result of a round. Only the first of a series of failures is a warning.

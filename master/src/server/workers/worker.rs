@@ -7,7 +7,9 @@ use gabion_protocol::process::monotonic;
 use tokio::sync::Notify;
 
 use crate::server::memory::Memory;
-use crate::server::shared::Master;
+use crate::server::shared::{Master, read_many};
+use gabion_raft::store::state_db::View;
+use gabion_state::rows::RowsError;
 
 /// A scan is followed by a rest of this many times its duration.
 const REST_TIMES: u32 = 4;
@@ -96,4 +98,16 @@ impl Round {
     pub(in crate::server) fn finish(&mut self) {
         self.is_last = true;
     }
+}
+
+/// Runs `scan` on a thread that may wait for the disk, and lends it a worker's `state`. If the scan fails, the state is reset.
+pub(super) async fn scan_with<S: Default + Send + 'static, T: Send + 'static>(
+    view: View,
+    state: &mut S,
+    scan: impl FnOnce(&View, &mut S) -> Result<T, RowsError> + Send + 'static,
+) -> Result<T, WireError> {
+    let mut lent = std::mem::take(state);
+    let (found, returned) = read_many(view, move |view| Ok((scan(view, &mut lent)?, lent))).await?;
+    *state = returned;
+    Ok(found)
 }

@@ -1,6 +1,6 @@
 //! What chunkservers reported of their disks, and which disks operators want drained.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gabion_protocol::config::Span;
@@ -22,8 +22,6 @@ const WANTED: Duration = Duration::from_secs(60);
 pub(crate) struct Disks {
     servers: Mutex<BTreeMap<ServerId, Known>>,
     wanted: Mutex<Wanted>,
-    /// The servers that may balance their disks, as of their last report. Heartbeats then need not read whether rebalancing runs.
-    balancing: Mutex<BTreeSet<ServerId>>,
 }
 
 /// Whether an operator wants a disk drained (`true`) or in service, and the monotonic time until which its server is told.
@@ -36,11 +34,13 @@ struct Known {
     incarnation: Incarnation,
     disks: Vec<DiskInfo>,
     leaving: BTreeMap<ChunkId, ReplicaNumber>,
+    /// Whether the server could balance its disks when it reported. Heartbeats then need not read whether rebalancing runs.
+    may_balance: bool,
 }
 
 impl Disks {
     /// Records a report. A list of leaving replicas comes in parts: they add up while a disk is failing or draining.
-    pub(crate) fn take(&self, report: DiskReport, now: Duration) {
+    pub(crate) fn take(&self, report: DiskReport, may_balance: bool, now: Duration) {
         let mut servers = self.servers.lock();
         let before = servers.remove(&report.server);
         let leaves = |disk: &DiskInfo| matches!(disk.state, DiskState::Failing | DiskState::Draining);
@@ -56,23 +56,15 @@ impl Disks {
             reported_at: now,
             incarnation: report.incarnation,
             disks: report.disks,
+            may_balance,
             leaving,
         };
         servers.insert(report.server, known);
     }
 
-    /// Records whether `server` may move replicas between its disks.
-    pub(crate) fn set_balancing(&self, server: ServerId, is_allowed: bool) {
-        let mut balancing = self.balancing.lock();
-        match is_allowed {
-            true => balancing.insert(server),
-            false => balancing.remove(&server),
-        };
-    }
-
     /// Returns whether `server` may move replicas between its disks.
     pub(crate) fn is_balancing(&self, server: ServerId) -> bool {
-        self.balancing.lock().contains(&server)
+        self.servers.lock().get(&server).is_some_and(|known| known.may_balance)
     }
 
     /// Notes that an operator wants `disk` drained, or in service again.
@@ -180,20 +172,20 @@ mod tests {
     fn replicas_leave_until_their_rows_are_gone_or_the_disk_is_well() {
         let disks = Disks::default();
         let now = Duration::from_secs(1);
-        disks.take(report(DiskState::Failing, &[1, 2]), now);
-        disks.take(report(DiskState::Failing, &[3]), now);
+        disks.take(report(DiskState::Failing, &[1, 2]), false, now);
+        disks.take(report(DiskState::Failing, &[3]), false, now);
         assert_eq!(known(&disks), [1, 2, 3], "a list is told in parts");
         disks.have_left(&disks.leaving(), &[]);
         assert_eq!(known(&disks), [0; 0], "no row names them");
-        disks.take(report(DiskState::Failing, &[4]), now);
-        disks.take(report(DiskState::Serving, &[]), now);
+        disks.take(report(DiskState::Failing, &[4]), false, now);
+        disks.take(report(DiskState::Serving, &[]), false, now);
         assert_eq!(known(&disks), [0; 0], "another life, or another disk");
         for page in 0..10 {
             let page: Vec<u64> = (page * 256..(page + 1) * 256).collect();
-            disks.take(report(DiskState::Failing, &page), now);
+            disks.take(report(DiskState::Failing, &page), false, now);
         }
         assert_eq!(known(&disks).len(), LEAVING_MAX);
-        disks.take(report(DiskState::Draining, &[]), now);
+        disks.take(report(DiskState::Draining, &[]), false, now);
         assert_eq!(known(&disks).len(), LEAVING_MAX, "whatever the reason is");
         let other = Incarnation([2; 16]);
         assert_eq!(disks.shown(ServerId(1), "c1".into(), other, now).age_ms, None);

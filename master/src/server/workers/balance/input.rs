@@ -1,6 +1,7 @@
 //! Collects what the planner of moves needs to know about the chunkservers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::{ChunkId, ServerId};
@@ -9,44 +10,42 @@ use gabion_protocol::messages::master::AdminState;
 use crate::config::BalanceSettings;
 use crate::server::access::FleetAtTime;
 use crate::server::shared::Master;
+use crate::server_rows::ServerRows;
 use gabion_plan::balance::flows::{PendingTransfers, Sums};
-use gabion_plan::balance::{BalanceTrigger, Balancer, ClusterUsage, Policy, ServerUsage, WHOLE_PPM};
+use gabion_plan::balance::{BalanceTrigger, Balancer, ClusterUsage, ServerUsage};
 use gabion_plan::cluster_view::{ClusterView, ServerAvailability};
 use gabion_plan::placement::{Candidate, condition};
 use gabion_raft::fleet::ServerHeartbeats;
-use gabion_state::key::Server;
 
 /// The chunkservers and the policy, as the planner needs them.
 #[derive(Debug, Clone)]
 pub(super) struct BalanceInput {
     pub(super) fleet: ClusterView,
     pub(super) heartbeats: FleetAtTime,
-    pub(super) servers: BTreeMap<ServerId, Server>,
+    pub(super) servers: Arc<ServerRows>,
     /// The chunks and servers for which making a replica failed a while ago.
     avoid: BTreeSet<(ChunkId, ServerId)>,
-    pub(super) policy: Policy,
+    pub(super) settings: BalanceSettings,
 }
 
 impl BalanceInput {
     pub(super) async fn collect(master: &Master) -> Result<Self, WireError> {
-        let fleet = master.repair_fleet().await?;
-        let (servers, _) = master.servers().await?;
         Ok(Self {
-            fleet,
+            fleet: master.repair_fleet().await?,
+            servers: master.server_rows().await?,
             heartbeats: master.fleet_now(),
-            servers: servers.into_iter().collect(),
             avoid: master.memory.repairs.avoided(),
-            policy: policy(&master.settings().balance),
+            settings: master.settings().balance.clone(),
         })
     }
 
     pub(super) fn ids(&self) -> Vec<ServerId> {
-        self.servers.keys().copied().collect()
+        self.servers.list.iter().map(|(id, _)| *id).collect()
     }
 
     /// Returns what the heartbeats of `server` say; `None` if there are none.
     pub(super) fn seen(&self, server: ServerId) -> Option<&ServerHeartbeats> {
-        let row = self.servers.get(&server)?;
+        let row = self.servers.get(server)?;
         self.heartbeats.fleet.seen(server, row.incarnation)
     }
 
@@ -83,7 +82,7 @@ impl BalanceInput {
             // Another leader may have begun these moves: its aim is kept.
             *trigger = BalanceTrigger::begun();
         }
-        let aim = trigger.target_deviation(&usage, self.policy.threshold_ppm)?;
+        let aim = trigger.target_deviation(&usage, self.settings.threshold_ppm())?;
         Some(Balancer::new(
             &self.fleet,
             usage,
@@ -107,13 +106,5 @@ impl BalanceInput {
             | ServerAvailability::Gone
             | ServerAvailability::Leaving => Some("it is unresponsive or keeps disconnecting"),
         }
-    }
-}
-
-/// Returns the configured policy in the planner's units.
-fn policy(config: &BalanceSettings) -> Policy {
-    Policy {
-        threshold_ppm: u32::from(config.threshold) * (WHOLE_PPM / 100),
-        budget: config.budget.0,
     }
 }

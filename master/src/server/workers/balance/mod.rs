@@ -13,9 +13,9 @@ use tokio::sync::Notify;
 
 use self::input::BalanceInput;
 use super::repair::results::log_refused;
-use super::worker::{Pace, Round, Worker};
+use super::worker::{Pace, Round, Worker, scan_with};
 use crate::server::memory::Memory;
-use crate::server::shared::{Master, batches, read_many};
+use crate::server::shared::{Master, batches};
 use gabion_plan::balance::BalanceTrigger;
 use gabion_plan::balance::flows::{PendingTransfers, RecentTransfers, Sums};
 use gabion_plan::balance::sweep::Sweep;
@@ -35,14 +35,6 @@ struct BalancerState {
     sweep: Sweep,
     trigger: BalanceTrigger,
     recent: RecentTransfers,
-}
-
-/// The result of one round.
-#[derive(Debug, Default)]
-struct BalanceScan {
-    moves: Vec<ReplicaMove>,
-    /// Whether replicas are being moved or searched for.
-    busy: bool,
 }
 
 /// Evens out the utilisation of the chunkservers.
@@ -75,16 +67,14 @@ impl Worker for Rebalancer {
         if round.is_repair_busy {
             return Ok(());
         }
-        // If the scan fails, the state is reset.
-        let mut state = std::mem::take(&mut self.state);
         let (view, input) = (master.raft.stale_view().await, BalanceInput::collect(master).await?);
-        let (scan, state) = read_many(view, move |view| Ok((plan_moves(view, &input, &mut state)?, state))).await?;
-        self.state = state;
+        let scanned = scan_with(view, &mut self.state, move |view, state| state.plan(view, &input)).await;
         round.rest_after_scan();
-        if scan.busy {
+        let (moves, is_busy) = scanned?;
+        if is_busy || !moves.is_empty() {
             round.repeat_within(MOVING_INTERVAL);
         }
-        propose(master, self.term, scan.moves).await
+        propose(master, self.term, moves).await
     }
 }
 
@@ -110,31 +100,22 @@ async fn propose(master: &Master, term: u64, moves: Vec<ReplicaMove>) -> Result<
     Ok(())
 }
 
-/// Returns the moves that should begin. It reads hardly any rows while all servers are evenly filled.
-fn plan_moves(rows: &dyn Rows, input: &BalanceInput, state: &mut BalancerState) -> Result<BalanceScan, RowsError> {
-    if !input.fleet.moves() {
-        return Ok(BalanceScan::default());
+impl BalancerState {
+    /// Returns the moves that should begin, and whether others are in progress or being searched for. It reads hardly any rows while
+    /// all servers are evenly filled.
+    fn plan(&mut self, rows: &dyn Rows, input: &BalanceInput) -> Result<(Vec<ReplicaMove>, bool), RowsError> {
+        let reported = input.levels(&PendingTransfers::default(), &Sums::default());
+        let is_even = self.trigger.is_done(&reported, input.settings.threshold_ppm());
+        if !input.fleet.moves() || (is_even && balance::moves(rows, 1)?.is_empty()) {
+            return Ok((Vec::new(), false));
+        }
+        let (flows, now) = (PendingTransfers::read(rows, &input.ids())?, input.heartbeats.now);
+        let sums = self.recent.update(&flows, |server| Some(input.seen(server)?.last), now);
+        let (levels, is_moving) = (input.levels(&flows, &sums), flows.moving > 0);
+        let (moves, has_more) = match input.balancer(&mut self.trigger, levels, flows, input.settings.budget.0) {
+            Some(mut balancer) => self.sweep.round(rows, &mut balancer, now)?,
+            None => (Vec::new(), false),
+        };
+        Ok((moves, is_moving || has_more))
     }
-    let reported = input.levels(&PendingTransfers::default(), &Sums::default());
-    if state.trigger.is_done(&reported, input.policy.threshold_ppm) && balance::moves(rows, 1)?.is_empty() {
-        return Ok(BalanceScan::default());
-    }
-    let flows = PendingTransfers::read(rows, &input.ids())?;
-    let sums = state.recent.update(
-        &flows,
-        |server| input.seen(server).map(|seen| seen.last),
-        input.heartbeats.now,
-    );
-    let mut scan = BalanceScan {
-        moves: Vec::new(),
-        busy: flows.moving > 0,
-    };
-    let levels = input.levels(&flows, &sums);
-    let Some(mut balancer) = input.balancer(&mut state.trigger, levels, flows, input.policy.budget) else {
-        return Ok(scan);
-    };
-    let (moves, more) = state.sweep.round(rows, &mut balancer, input.heartbeats.now)?;
-    scan.busy |= more || !moves.is_empty();
-    scan.moves = moves;
-    Ok(scan)
 }

@@ -36,7 +36,7 @@ fn plan(rows: &dyn Rows, input: &BalanceInput) -> Result<BalancePlan, RowsError>
     let levels = input.levels(&flows, &flows.sums());
     let fill = |fill: &ServerUsage| {
         let id = fill.candidate.server;
-        let row = input.servers.get(&id)?;
+        let row = input.servers.get(id)?;
         Some(ServerFill {
             info: input.heartbeats.server_info(id, row.clone()),
             bytes_used: fill.bytes_used,
@@ -46,7 +46,7 @@ fn plan(rows: &dyn Rows, input: &BalanceInput) -> Result<BalancePlan, RowsError>
     };
     let mut plan = BalancePlan {
         runs: balance::runs(rows)?,
-        threshold_ppm: input.policy.threshold_ppm,
+        threshold_ppm: input.settings.threshold_ppm(),
         mean_ppm: levels.mean_ppm(),
         servers: levels.fills().filter_map(fill).collect(),
         moves: Vec::new(),
@@ -59,7 +59,7 @@ fn plan(rows: &dyn Rows, input: &BalanceInput) -> Result<BalancePlan, RowsError>
         return Ok(plan);
     };
     let (mut sweep, mut pairs) = (Sweep::default(), BTreeMap::new());
-    for _ in 0..(PLAN_ROUNDS * PLAN_SERVERS).div_ceil(PLAN_SERVERS.max(input.servers.len())) {
+    for _ in 0..(PLAN_ROUNDS * PLAN_SERVERS).div_ceil(PLAN_SERVERS.max(input.servers.list.len())) {
         let (moves, more) = sweep.round(rows, &mut balancer, input.heartbeats.now)?;
         for one in &moves {
             let length = read::chunk(rows, one.chunk)?.map_or(0, |chunk| chunk.length);

@@ -7,7 +7,6 @@
 
 pub(in crate::server) mod memory;
 pub(in crate::server) mod orders;
-pub(in crate::server) mod results;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +18,7 @@ use gabion_protocol::process::{monotonic, write_time_us};
 use tokio::sync::Notify;
 
 use self::memory::CompactionReports;
-use super::worker::{Pace, Round, Worker};
+use super::worker::{Pace, Round, Worker, scan_with};
 use crate::server::memory::Memory;
 use crate::server::requests::placement::seed;
 use crate::server::shared::{Master, read_many};
@@ -76,9 +75,10 @@ impl Worker for Compactor {
     }
 
     async fn round(&mut self, master: &Master, round: &mut Round) -> Result<(), WireError> {
-        let scan = self.scan(master, round).await?;
+        let scanned = self.scan(master, round).await;
         round.rest_for_servers(master.server_rows().await.map_or(0, |servers| servers.list.len()));
         round.rest_after_scan();
+        let scan = scanned?;
         if scan.found.is_unfinished || !scan.ends.is_empty() {
             round.repeat_within(Duration::ZERO);
         }
@@ -97,28 +97,21 @@ impl Compactor {
 
     /// Scans the rows on a thread that may wait for the disk. If that fails, or there is nothing to scan, the state is reset.
     async fn scan(&mut self, master: &Master, round: &Round) -> Result<CompactionScan, WireError> {
-        let mut taken = std::mem::take(&mut self.state);
         let any = master.read_stale(|view| {
             Ok(!compaction::under_way(view)?.is_empty() || !compaction::fragmented(view, None, 1)?.is_empty())
         });
         if !any.await? {
+            self.state = CompactorState::default();
             return Ok(CompactionScan::default());
         }
         let view = master.raft.stale_view().await;
         let results = master.memory.compactions.reports.lock().results.clone();
         let may_begin = !round.is_repair_busy;
         let fleet = master.repair_fleet().await?;
-        let (now, seed) = (monotonic(), seed());
-        let scanning = read_many(view, move |view| {
-            let found = scan(view, &fleet, &results, &mut taken, may_begin, (now, seed))?;
-            Ok((taken, found))
-        });
-        let (taken, scan) = scanning.await?;
-        self.state = taken;
-        let mut reports = master.memory.compactions.reports.lock();
-        reports
-            .results
-            .retain(|(chunk, _), _| self.state.since.contains_key(chunk));
+        let scanning = move |view: &View, state: &mut _| scan(view, &fleet, &results, state, may_begin);
+        let scan = scan_with(view, &mut self.state, scanning).await?;
+        let results = &mut master.memory.compactions.reports.lock().results;
+        results.retain(|(chunk, _), _| self.state.since.contains_key(chunk));
         Ok(scan)
     }
 
@@ -190,17 +183,16 @@ pub(in crate::server) async fn counts(master: &Master, view: View) -> Result<Res
     .await
 }
 
-/// Decides about the compactions in progress, and, if `may_begin`, searches for files that need one. `now` is monotonic.
+/// Decides about the compactions in progress, and, if `may_begin`, searches for files that need one.
 fn scan(
     rows: &dyn Rows,
     fleet: &ClusterView,
     results: &BTreeMap<(ChunkId, ReplicaNumber), ReplicaResult>,
     state: &mut CompactorState,
     may_begin: bool,
-    (now, seed): (Duration, u64),
 ) -> Result<CompactionScan, RowsError> {
     let under_way = compaction::under_way(rows)?;
-    let mut since = BTreeMap::new();
+    let (mut since, now) = (BTreeMap::new(), monotonic());
     let mut building: BTreeMap<ServerId, usize> = BTreeMap::new();
     let mut scan = CompactionScan {
         level: read::level(rows)?,
@@ -237,7 +229,7 @@ fn scan(
             now,
             state_now: read::now(rows)?,
             level: scan.level,
-            seed,
+            seed: seed(),
         };
         scan.found = state.sweep.round(rows, &input)?;
     }

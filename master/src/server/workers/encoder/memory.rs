@@ -3,10 +3,12 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use gabion_protocol::ids::{ChunkId, ServerId};
 use gabion_protocol::limits::FINDING_DETAILS_MAX;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use gabion_plan::compaction::ReplicaResult;
 use gabion_plan::erasure::progress::Reports;
 
 /// How long a failed check is reported as a finding.
@@ -22,6 +24,18 @@ pub(crate) struct Encodings {
 }
 
 impl Encodings {
+    /// Records the result of building `shard`. The first result stands, because the check may already have been ordered with it.
+    pub(crate) fn record_shard(&self, shard: ChunkId, server: ServerId, result: ReplicaResult) {
+        self.reports.lock().built.entry((shard, server)).or_insert(result);
+        self.wake.notify_one();
+    }
+
+    /// Records the result of checking the stripe that begins with `shard`.
+    pub(crate) fn record_check(&self, shard: ChunkId, server: ServerId, failure: Option<String>) {
+        self.reports.lock().checked.entry((shard, server)).or_insert(failure);
+        self.wake.notify_one();
+    }
+
     /// Records that a stripe has failed its check.
     pub(crate) fn reject(&self, description: String, now: Duration) {
         let mut rejections = self.rejections.lock();

@@ -4,7 +4,6 @@
 
 pub(in crate::server) mod memory;
 pub(in crate::server) mod orders;
-pub(in crate::server) mod results;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,10 +14,10 @@ use gabion_protocol::ids::ChunkId;
 use gabion_protocol::process::{monotonic, wall_ms};
 use tokio::sync::Notify;
 
-use super::worker::{Pace, Round, Worker};
+use super::worker::{Pace, Round, Worker, scan_with};
 use crate::server::memory::Memory;
 use crate::server::requests::placement::seed;
-use crate::server::shared::{Master, read_many};
+use crate::server::shared::Master;
 use gabion_plan::cluster_view::{ClusterView, Leaving};
 use gabion_plan::erasure::progress::{Decision, Reports, decide, may_abandon, target};
 use gabion_plan::erasure::sweep::{Sweep, SweepInput};
@@ -26,7 +25,7 @@ use gabion_plan::search::chunk_view;
 use gabion_state::erasure::stripes::{self, StripeRows};
 use gabion_state::erasure::{EncodingPlan, ErasureStep, policies};
 use gabion_state::rows::{Rows, RowsError};
-use gabion_state::{Command, Refusal, read, restored};
+use gabion_state::{Command, Refusal, restored};
 
 /// Interval of the rounds. A report or a new policy starts one earlier.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -121,10 +120,7 @@ impl Encoder {
             may_begin: !round.is_repair_busy && master.overruled().is_none(),
             now: monotonic(),
         };
-        let mut taken = std::mem::take(&mut self.state);
-        let (scan, taken) = read_many(view, move |view| Ok((scan(view, &input, &mut taken)?, taken))).await?;
-        self.state = taken;
-        Ok(scan)
+        scan_with(view, &mut self.state, move |view, state| scan(view, &input, state)).await
     }
 
     /// Proposes the results of a round in the term in which they were planned.
@@ -160,13 +156,10 @@ impl Encoder {
 async fn begin_encoding(master: &Master, term: u64, plan: EncodingPlan) -> Result<bool, WireError> {
     let chunk = plan.chunk;
     tracing::debug!(%chunk, targets = ?plan.targets, "starting to encode a chunk");
-    let reply = master
-        .log(&Command::Erasure(ErasureStep::Begin(plan)), Some(term))
-        .await?;
-    let begun = reply
-        .0
-        .inspect_err(|refusal| tracing::debug!(%chunk, %refusal, "cannot start encoding a chunk"));
-    Ok(begun.is_ok())
+    let command = Command::Erasure(ErasureStep::Begin(plan));
+    let begun = master.log(&command, Some(term)).await?.0;
+    let log = |refusal: &Refusal| tracing::debug!(%chunk, %refusal, "cannot start encoding a chunk");
+    Ok(begun.inspect_err(log).is_ok())
 }
 
 /// Commits or abandons a stripe. Returns whether it was committed.
@@ -198,19 +191,9 @@ async fn end_encoding(master: &Master, term: u64, stripe: &StripeRows, decision:
 
 /// Logs that a stripe is wrong, and keeps that for the health checks.
 async fn report_rejection(master: &Master, stripe: &StripeRows, why: &str) -> Result<(), WireError> {
-    let servers: Vec<_> = stripe
-        .shards
-        .iter()
-        .filter_map(target)
-        .map(|replica| replica.server)
-        .collect();
-    let names = master.read_stale(move |view| {
-        let rows = servers
-            .iter()
-            .filter_map(|server| read::server(view, *server).transpose());
-        rows.map(|row| Ok(row?.name)).collect::<Result<Vec<_>, _>>()
-    });
-    let (chunk, servers) = (stripe.id, names.await?.join(", "));
+    let (rows, targets) = (master.server_rows().await?, stripe.shards.iter().filter_map(target));
+    let names = targets.filter_map(|replica| Some(rows.get(replica.server)?.name.as_str()));
+    let (chunk, servers) = (stripe.id, Vec::from_iter(names).join(", "));
     tracing::warn!(%chunk, servers, why, "a new stripe failed its check; the chunk keeps its replicas");
     let description = format!("the stripe of chunk {chunk} on {servers} failed its check: {why}");
     master.memory.encodings.reject(description, monotonic());

@@ -1,11 +1,10 @@
 //! The orders to build and check the shards of new stripes.
 
 use gabion_protocol::ids::{ChunkId, ServerId};
-use gabion_protocol::limits::REPLICATION_SOURCES_MAX;
-use gabion_protocol::messages::master::{EncodeOrder, Order, ReplicaSource};
+use gabion_protocol::messages::master::{EncodeOrder, Order};
 use parking_lot::Mutex;
 
-use crate::server::access::{OrderAccess, Signer};
+use crate::server::access::{OrderAccess, Signer, with_accesses};
 use gabion_plan::erasure::progress::{Reports, checker, target};
 use gabion_plan::search::chunk_view;
 use gabion_state::erasure::stripes::{Shard, StripeRows};
@@ -48,11 +47,9 @@ pub(in crate::server) fn stripe_orders(
             // The check compares the shards with what their servers have reported, which is what will be committed.
             for (shard, built) in stripe.shards.iter_mut().zip(built) {
                 shard.chunk.crc = built.crc;
-                shard
-                    .chunk
-                    .replicas
-                    .iter_mut()
-                    .for_each(|replica| replica.state = ReplicaState::Live);
+                for replica in &mut shard.chunk.replicas {
+                    replica.state = ReplicaState::Live;
+                }
             }
             orders.push(Order::CheckStripe(signer.stripe(&stripe, &access.fleet)?));
         }
@@ -75,12 +72,6 @@ fn encode_order(
     let turn = shard.index % sources.len().max(1);
     sources.rotate_left(turn);
     sources.sort_by_key(|source| (!source.healthy, source.server != access.target));
-    let accesses = signer.accesses();
-    let sources = sources.into_iter().filter_map(|source| {
-        let access = accesses.iter().find(|access| access.server == source.server)?.clone();
-        let token = source.token;
-        Some(ReplicaSource { access, token })
-    });
     Ok(Some(EncodeOrder {
         shard: shard.id,
         replica: replica.number,
@@ -89,6 +80,6 @@ fn encode_order(
         generation: stripe.chunk.generation,
         crc: stripe.chunk.crc,
         layout: stripe.stripe.layout,
-        sources: sources.take(REPLICATION_SOURCES_MAX).collect(),
+        sources: with_accesses(sources, &signer.accesses()),
     }))
 }

@@ -19,7 +19,7 @@ use gabion_protocol::text::printable;
 
 use self::activity::Reading;
 use super::worker::{Pace, Round, Worker};
-use crate::server::operators::events::note_command;
+use crate::server::operators::events::note_event;
 use crate::server::shared::{Master, read_many};
 use gabion_plan::events::EventPlanner;
 use gabion_state::events::{self, HealthChange};
@@ -215,7 +215,8 @@ impl Master {
                 )
             }
         };
-        self.propose(&note_command(code, &text, Some(operator), change)).await?;
+        let event = note_event(code, &text, Some(operator));
+        self.propose(&Command::RecordEvent { event, change }).await?;
         Ok(Response::Done)
     }
 }

@@ -93,6 +93,11 @@ impl Probes {
         }
     }
 
+    /// Returns the process that answered the last probe of `server`.
+    pub(crate) fn process_at(&self, server: ServerId) -> Option<Run> {
+        self.servers.get(&server)?.answered_by
+    }
+
     /// Records that a chunkserver's configuration names masters at `addresses`.
     pub(crate) fn record_listed(&mut self, addresses: Vec<String>, now: Duration) {
         let (most, reported) = self.most_listed;

@@ -7,7 +7,7 @@
 
 pub(in crate::server) mod memory;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,7 +26,6 @@ use gabion_protocol::process::monotonic;
 use super::worker::{Pace, Round, Worker};
 use crate::grant_rows::GrantRows;
 use crate::server::chunkservers::admission::subject;
-use crate::server::chunkservers::heartbeat::{check, unknown};
 use crate::server::chunkservers::memory::processes::Run;
 use crate::server::shared::Master;
 use gabion_raft::root_keys::{dial_any, probe_identity};
@@ -55,7 +54,7 @@ impl Worker for ServerProbes {
     const PACE: Pace = Pace::Every(ROUND);
 
     async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
-        let (mut servers, _) = master.servers().await?;
+        let mut servers = master.server_rows().await?.list.clone();
         let numbers: Vec<_> = servers.iter().map(|(id, _)| *id).collect();
         master.fleet.set_registered(&numbers, monotonic());
         let is_leading = is_leader(master);
@@ -100,18 +99,13 @@ impl Worker for MemberProbes {
             (id, probe(&address, &dialers).await)
         };
         let results = join_all(due.into_iter().map(probe_one)).await;
-        let mut stopped = BTreeSet::new();
+        let mut peers = BTreeMap::new();
         if results.iter().any(|(id, result)| *id != master.id && result.is_err()) {
-            let peers = master.raft.peer_levels(TIMEOUT).await.into_iter();
-            stopped.extend(
-                peers
-                    .filter(|(_, peer)| peer.silent.is_some())
-                    .map(|(id, _)| MasterId(id)),
-            );
+            peers = master.raft.peer_levels(TIMEOUT).await;
         }
         let histories = &mut master.memory.probes.lock().masters;
         for (id, result) in results {
-            if stopped.contains(&id) {
+            if peers.get(&id.0).is_some_and(|peer| peer.silent.is_some()) {
                 histories.remove(&id);
             } else if let Some(history) = histories.get_mut(&id) {
                 history.record(result, master.settings().timing.suspect.0, monotonic());
@@ -260,10 +254,9 @@ impl Master {
     ) -> Result<Response, WireError> {
         self.leading()?;
         let server = report.server;
+        self.check_reporter(&peer.identity, server, report.incarnation).await?;
         let servers = self.server_rows().await?;
-        let row = servers.get(server).ok_or_else(|| unknown(server))?;
-        check(&peer.identity, row, server, report.incarnation)?;
-        if row.address != report.address {
+        if servers.get(server).is_some_and(|row| row.address != report.address) {
             return Err(self.displace(peer));
         }
         report.masters.retain(|address| address.len() <= NAME_BYTES_MAX);
@@ -285,7 +278,7 @@ impl Master {
 
     /// Returns what the probes and the refused registrations add to `overview`.
     pub(in crate::server) fn observations(&self, overview: &Overview) -> Observations {
-        let refused = self.memory.servers.processes.lock().refusals(monotonic());
+        let refused = self.processes().refusals(monotonic());
         let probes = self.memory.probes.lock();
         let alive = overview
             .servers

@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 
 use super::worker::{Pace, Round, Worker};
 use crate::server::memory::Memory;
+use crate::server::requests::placement::candidate;
 use crate::server::shared::Master;
 use gabion_plan::room::{ServerSpace, shortage};
 use gabion_state::reply::Outcome;
@@ -30,7 +31,7 @@ const COMMANDS_MAX: usize = 20;
 /// # Errors
 /// If the rows cannot be read.
 pub(in crate::server) async fn is_room_coming(master: &Master, with_readers: bool) -> Result<bool, WireError> {
-    if master.memory.reclaims.state.lock().has_effect_to_come() {
+    if master.memory.reclaims.has_effect_to_come() {
         return Ok(true);
     }
     let Waiting { unread, read } = master.read_stale(|view| unlinked::waiting(view)).await?;
@@ -51,13 +52,10 @@ impl Worker for Reclaimer {
     }
 
     async fn round(&mut self, master: &Master, _: &mut Round) -> Result<(), WireError> {
-        let wanted = {
-            let state = master.memory.reclaims.state.lock();
-            if state.has_effect_to_come() {
-                return Ok(());
-            }
-            state.uploads.last_key_value().map(|(bytes, _)| *bytes)
-        };
+        if master.memory.reclaims.has_effect_to_come() {
+            return Ok(());
+        }
+        let wanted = master.memory.reclaims.largest_awaited_chunk();
         let found = master.read_stale(|view| Ok((read::cluster(view)?, unlinked::waiting(view)?)));
         let (Some(cluster), waiting) = found.await? else {
             return Ok(());
@@ -82,7 +80,7 @@ impl Worker for Reclaimer {
                 break;
             };
         }
-        master.memory.reclaims.state.lock().ordered = Some(monotonic());
+        *master.memory.reclaims.ordered.lock() = Some(monotonic());
         // This tick reclaims the files at once, so that the next one, which may be a second away, finds their chunks.
         master
             .propose_in_term(self.term, &Command::Tick { advance_ms: 0 })
@@ -93,13 +91,11 @@ impl Worker for Reclaimer {
 
 /// Returns the free space and the size of the disks of each chunkserver.
 async fn server_spaces(master: &Master) -> Result<Vec<ServerSpace>, WireError> {
-    let (servers, conditions) = master.servers().await?;
-    let candidates = master.candidates(&servers, &conditions, monotonic());
-    let fleet = master.fleet_now().fleet;
-    let spaces = candidates.into_iter().zip(&servers).map(|(candidate, (id, server))| {
-        let seen = fleet.seen(*id, server.incarnation);
+    let (rows, at) = (master.server_rows().await?, master.fleet_now());
+    let spaces = rows.list.iter().map(|entry @ (id, row)| {
+        let seen = at.fleet.seen(*id, row.incarnation);
         ServerSpace {
-            candidate,
+            candidate: candidate(&at.fleet, entry, &rows, at.now),
             bytes_total: seen.map_or(0, |seen| seen.load.bytes_total),
         }
     });

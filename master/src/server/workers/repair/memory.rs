@@ -10,15 +10,10 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::rereads::Rereads;
-use gabion_plan::cluster_view::{ChunkView, ClusterView};
 use gabion_plan::damaged::Retries;
 use gabion_plan::repair::{Assigned, Progress};
 use gabion_state::key::ReplicationKey;
 
-/// Longest time for making a replica, besides the time that it takes at [`SLOW_BYTES_PER_SECOND`].
-const REPLICATION_TIME: Duration = Duration::from_secs(120);
-/// The slowest disk or network that is worth a replica, in bytes per second.
-const SLOW_BYTES_PER_SECOND: u64 = 1 << 20;
 /// How long a server that failed to make a replica of a chunk gets that chunk only if there is no other.
 const AVOID: Duration = Duration::from_secs(60);
 /// Most failures that are remembered.
@@ -44,23 +39,19 @@ pub(crate) struct Repairs {
     in_place: Mutex<BTreeMap<(ServerId, ChunkId, ReplicaNumber), Duration>>,
 }
 
-/// What a leader keeps in memory of repair. A round works on a copy of it.
-#[derive(Debug, Clone, Default)]
+/// What a leader keeps in memory of repair.
+#[derive(Debug, Default)]
 pub(crate) struct RepairState {
     /// The server that each replica in progress is read from first. Every heartbeat with orders shares it.
     pub(crate) assigned: Arc<Assigned>,
     /// What was assigned since the last round has taken its copy.
     assigned_since: Assigned,
-    /// Since when this leader has known each replica in progress.
-    since: BTreeMap<(ChunkId, ReplicaNumber), Duration>,
     /// Until when a server is avoided for a chunk.
     avoid: BTreeMap<(ChunkId, ServerId), Duration>,
     /// Until when a chunk is repaired before all others.
-    pub(crate) asked: BTreeMap<ChunkId, Duration>,
+    asked: BTreeMap<ChunkId, Duration>,
     /// Chunks for which damaged replicas were recently tried.
     pub(crate) retries: Retries,
-    /// The chunks that were removed from `retries` since the last round has taken its copy.
-    recovered_since: Vec<ChunkId>,
 }
 
 impl Repairs {
@@ -121,10 +112,7 @@ impl Repairs {
     /// repair for other chunks.
     pub(crate) fn record_recovered(&self, chunks: impl Iterator<Item = ChunkId>) {
         for chunk in chunks {
-            let mut state = self.state.lock();
-            if state.retries.forget(chunk) {
-                state.recovered_since.push(chunk);
-            }
+            self.state.lock().retries.forget(chunk);
         }
     }
 
@@ -137,49 +125,25 @@ impl Repairs {
 }
 
 impl RepairState {
-    /// Returns the replicas in progress according to this round's rows, and forgets all others.
-    pub(crate) fn count_in_progress(&mut self, fleet: &ClusterView, chunks: &[ChunkView], now: Duration) -> Progress {
+    /// Forgets what has expired at `now`. Returns what a round plans with, and the sources that it is to [put back](Self::put_back).
+    pub(crate) fn begin_round(&mut self, now: Duration) -> (Progress, Arc<Assigned>) {
         self.avoid.retain(|_, until| *until > now);
+        self.asked.retain(|_, until| *until > now);
         self.retries.advance(now);
-        let mut progress = Progress {
+        self.assigned_since.clear();
+        let progress = Progress {
             retries: self.retries.clone(),
             avoid: self.avoid.keys().copied().collect(),
             asked: self.asked.keys().copied().collect(),
             ..Progress::default()
         };
-        let under_way = progress.take_stock(fleet, chunks, Arc::make_mut(&mut self.assigned));
-        self.since.retain(|copy, _| under_way.contains_key(copy));
-        let mut overdue = BTreeSet::new();
-        for (copy, length) in under_way {
-            let since = *self.since.entry(copy).or_insert(now);
-            let most = REPLICATION_TIME + Duration::from_secs(length / SLOW_BYTES_PER_SECOND);
-            if now.saturating_sub(since) > most {
-                overdue.insert(copy);
-            }
-        }
-        progress.overdue = overdue;
-        progress
+        (progress, Arc::clone(&self.assigned))
     }
 
-    /// Returns a copy for a round to work on, and to [put back](Self::put_back).
-    pub(crate) fn copy_for_round(&mut self) -> Self {
-        self.assigned_since.clear();
-        self.recovered_since.clear();
-        self.clone()
-    }
-
-    /// Replaces this by the copy that a round has worked on, and adds what came in meanwhile.
-    /// What has expired at `now` goes.
-    pub(crate) fn put_back(&mut self, worked_on: Self, now: Duration) {
-        let came = std::mem::replace(self, worked_on);
-        Arc::make_mut(&mut self.assigned).extend(came.assigned_since);
-        for chunk in came.recovered_since {
-            self.retries.forget(chunk);
-        }
-        self.avoid
-            .extend(came.avoid.into_iter().filter(|(_, until)| *until > now));
-        self.asked
-            .extend(came.asked.into_iter().filter(|(_, until)| *until > now));
+    /// Replaces the sources with those that a round has `assigned`, and adds those that rebalancing has assigned meanwhile.
+    pub(crate) fn put_back(&mut self, mut assigned: Assigned) {
+        assigned.extend(&self.assigned_since);
+        self.assigned = Arc::new(assigned);
     }
 
     /// Avoids `server` for `chunk` for a while, because it failed to make a replica.
@@ -207,9 +171,9 @@ mod tests {
             };
             assert!(repairs.state.lock().retries.allows(chunk), "chunk {counter}");
             repairs.state.lock().retries.begin(chunk);
-            let round = repairs.state.lock().copy_for_round();
+            repairs.state.lock().begin_round(Duration::ZERO);
             repairs.record_recovered(std::iter::once(chunk));
-            repairs.state.lock().put_back(round, Duration::ZERO);
+            repairs.state.lock().put_back(Assigned::new());
         }
     }
 
@@ -222,10 +186,9 @@ mod tests {
         };
         let repairs = Repairs::default();
         repairs.assign(chunk, ServerId(1), ServerId(9));
-        let mut round = repairs.state.lock().copy_for_round();
-        round.assigned = Arc::default();
+        repairs.state.lock().begin_round(Duration::ZERO);
         repairs.assign(chunk, ServerId(2), ServerId(9));
-        repairs.state.lock().put_back(round, Duration::ZERO);
+        repairs.state.lock().put_back(Assigned::new());
         assert_eq!(
             *repairs.state.lock().assigned,
             [((chunk, ServerId(2)), ServerId(9))].into()

@@ -10,6 +10,7 @@ pub(in crate::server) mod orders;
 mod rereads;
 pub(in crate::server) mod results;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,17 +18,17 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use gabion_protocol::Feature;
 use gabion_protocol::error::WireError;
-use gabion_protocol::ids::ServerId;
+use gabion_protocol::ids::{ReplicaId, ServerId};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::process::monotonic;
 use tokio::sync::Notify;
 
 use self::memory::RepairState;
 use self::results::log_refused;
-use super::worker::{Pace, Round, Worker};
+use super::worker::{Pace, Round, Worker, scan_with};
 use crate::server::memory::Memory;
 use crate::server::requests::placement::seed;
-use crate::server::shared::{Master, batches, read_with};
+use crate::server::shared::{Master, batches};
 use gabion_plan::cluster_view::{ClusterView, ServerAvailability};
 use gabion_plan::recount::Recount;
 use gabion_plan::repair::{self as planner, Plan};
@@ -44,18 +45,23 @@ const WALKING_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval of the searches after one in which nothing could be done, as long as no server changes its availability.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The result of one search.
-struct Scan {
+/// Longest time for making a replica, besides the time that it takes at [`SLOW_BYTES_PER_SECOND`].
+const REPLICATION_TIME: Duration = Duration::from_secs(120);
+/// The slowest disk or network that is worth a replica, in bytes per second.
+const SLOW_BYTES_PER_SECOND: u64 = 1 << 20;
+
+/// What a search takes over from the previous one.
+#[derive(Default)]
+struct SearchState {
     search: Search,
-    plan: Plan,
-    /// Whether replicas are being copied.
-    is_copying: bool,
+    /// Since when this leader has known each replica in progress.
+    since: BTreeMap<ReplicaId, Duration>,
 }
 
 /// Repairs chunks.
 pub(super) struct Repairer {
     term: u64,
-    search: Search,
+    state: SearchState,
     recount: Recount,
     /// The availability of each chunkserver at the last search, and whether moves were allowed.
     searched_with: (Vec<(ServerId, ServerAvailability)>, bool),
@@ -70,7 +76,7 @@ impl Repairer {
         master.memory.repairs.busy.store(true, Ordering::Relaxed);
         Self {
             term,
-            search: Search::default(),
+            state: SearchState::default(),
             recount: Recount::new(monotonic()),
             searched_with: Default::default(),
             idle_until: Duration::ZERO,
@@ -102,13 +108,9 @@ impl Worker for Repairer {
         }
         self.searched_with = current;
         let began = monotonic();
-        let Scan {
-            search,
-            plan,
-            is_copying,
-        } = scan(master, view, std::mem::take(&mut self.search), fleet).await?;
-        let is_walking = search.is_walking();
-        if search.is_backlogged() {
+        let (plan, is_copying) = scan(master, view, &mut self.state, fleet).await?;
+        let is_walking = self.state.search.is_walking();
+        if self.state.search.is_backlogged() {
             // Each finished copy starts a round, so a large repair would otherwise take a whole core from clients.
             round.rest_at_least(monotonic().saturating_sub(began).min(INTERVAL));
         } else if !is_walking {
@@ -117,7 +119,6 @@ impl Worker for Repairer {
         if is_walking {
             round.repeat_within(WALKING_INTERVAL);
         }
-        self.search = search;
         let is_busy = !plan.adds.is_empty() || is_copying || is_walking;
         master.memory.repairs.busy.store(is_busy, Ordering::Relaxed);
         let is_idle = plan.is_empty() && !is_busy;
@@ -130,63 +131,56 @@ impl Worker for Repairer {
     }
 }
 
-/// Searches for chunks and plans their repair, on a thread that may wait for the disk.
-async fn scan(master: &Master, view: View, mut search: Search, fleet: ClusterView) -> Result<Scan, WireError> {
-    let (now, seed) = (monotonic(), seed());
-    let mut state = master.memory.repairs.state.lock().copy_for_round();
-    state.asked.retain(|_, until| *until > now);
+/// Searches for chunks and plans their repair. Also returns whether replicas are being copied.
+async fn scan(
+    master: &Master,
+    view: View,
+    state: &mut SearchState,
+    fleet: ClusterView,
+) -> Result<(Plan, bool), WireError> {
+    let (repairs, now) = (&master.memory.repairs, monotonic());
+    let (mut progress, assigned) = repairs.state.lock().begin_round(now);
+    let (leaving, in_place_left) = (master.memory.servers.disks.leaving(), repairs.in_place_left(now));
+    progress.rereading = repairs.rereads.for_round(now);
     let hints = Hints {
-        leaving: master.memory.servers.disks.leaving(),
-        asked: state.asked.keys().copied().collect(),
+        leaving: leaving.clone(),
+        asked: progress.asked.clone(),
         misplaced: Arc::clone(&master.memory.replica_counts.last().misplaced),
     };
-    let (leaving, in_place_left) = (hints.leaving.clone(), master.memory.repairs.in_place_left(now));
-    let rereading = master.memory.repairs.rereads.for_round(now);
-    let scanning = read_with(view, move |view| {
-        let scanned = search.round(view, &fleet, &hints, now).and_then(|mut chunks| {
-            let mut progress = state.count_in_progress(&fleet, &chunks, now);
-            progress.rereading = rereading;
-            if read::level(view)? >= Feature::RepairInPlace.level() {
-                progress.in_place_left = in_place_left;
+    let scanning = scan_with(view, state, move |view, SearchState { search, since }| {
+        let (mut chunks, mut assigned) = (search.round(view, &fleet, &hints, now)?, Arc::unwrap_or_clone(assigned));
+        let copies = progress.take_stock(&fleet, &chunks, &mut assigned);
+        since.retain(|copy, _| copies.contains_key(copy));
+        for (copy, length) in copies {
+            let allowed = REPLICATION_TIME + Duration::from_secs(length / SLOW_BYTES_PER_SECOND);
+            if now > *since.entry(copy).or_insert(now) + allowed {
+                progress.overdue.insert(copy);
             }
-            let plan = planner::plan(&fleet, &chunks, &progress, seed);
-            plan.last_resorts.iter().for_each(|chunk| state.retries.begin(*chunk));
-            let scan = Scan {
-                search,
-                plan,
-                is_copying: progress.cluster > 0,
-            };
-            // Shards that cannot move would fill the list of leaving replicas. Their servers report them again later.
-            chunks.retain(|view| !view.leaving.is_empty() && !fleet.is_stranded_shard(view));
-            Ok((scan, chunks))
-        });
-        (state, scanned)
+        }
+        if read::level(view)? >= Feature::RepairInPlace.level() {
+            progress.in_place_left = in_place_left;
+        }
+        let plan = planner::plan(&fleet, &chunks, &progress, seed());
+        assigned.extend(&plan.sources);
+        // Shards that cannot move would fill the list of leaving replicas. Their servers report them again later.
+        chunks.retain(|view| !view.leaving.is_empty() && !fleet.is_stranded_shard(view));
+        Ok((plan, progress.cluster > 0, assigned, chunks))
     });
-    let (_, (state, scanned)) = scanning.await?;
-    master.memory.repairs.state.lock().put_back(state, now);
-    let (scan, chunks) = scanned?;
-    master.memory.servers.disks.have_left(&leaving, &chunks);
-    Ok(scan)
+    let (plan, is_copying, assigned, still_leaving) = scanning.await?;
+    repairs.state.lock().put_back(assigned);
+    master.memory.servers.disks.have_left(&leaving, &still_leaving);
+    Ok((plan, is_copying))
 }
 
 /// Proposes `plan` in the term in which it was made.
 async fn propose(master: &Master, term: u64, plan: Plan) -> Result<(), WireError> {
-    let Plan {
-        adds,
-        sources,
-        give_ups,
-        drops,
-        decoded,
-        in_place,
-        rereads,
-        last_resorts,
-    } = plan;
-    for chunk in last_resorts {
+    let (adds, give_ups, drops) = (plan.adds, plan.give_ups, plan.drops);
+    for chunk in plan.last_resorts {
+        master.memory.repairs.state.lock().retries.begin(chunk);
         tracing::warn!(%chunk, "repairing a chunk with the intact blocks of damaged replicas or shards");
     }
-    master.memory.repairs.begin_in_place(&in_place, monotonic());
-    master.memory.repairs.rereads.begin(rereads, monotonic());
-    Arc::make_mut(&mut master.memory.repairs.state.lock().assigned).extend(sources);
+    master.memory.repairs.begin_in_place(&plan.in_place, monotonic());
+    master.memory.repairs.rereads.begin(plan.rereads, monotonic());
     if adds.len() + give_ups.len() + drops.len() > 0 {
         let (added, given_up, dropped) = (adds.len(), give_ups.len(), drops.len());
         tracing::info!(added, given_up, dropped, "repairing chunks");
@@ -209,7 +203,7 @@ async fn propose(master: &Master, term: u64, plan: Plan) -> Result<(), WireError
     });
     let adds = batches(&adds, REPAIR_BATCH_MAX, |plans| Command::AddReplicas { plans });
     let drops = batches(&drops, REPAIR_BATCH_MAX, |drops| Command::DropReplicas { drops });
-    let ends = batches(&decoded, REPAIR_BATCH_MAX, |chunks| {
+    let ends = batches(&plan.decoded, REPAIR_BATCH_MAX, |chunks| {
         Command::Erasure(ErasureStep::End { chunks })
     });
     // The commands do not depend on each other, so they can share the syncs of the log.

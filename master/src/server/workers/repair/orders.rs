@@ -2,10 +2,9 @@
 
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::limits::{REPLICATE_ORDERS_MAX, REPLICATION_SOURCES_MAX};
-use gabion_protocol::messages::master::{Order, ReplicaSource, ReplicateOrder};
-use gabion_protocol::token::Token;
+use gabion_protocol::messages::master::{Order, Replica, ReplicateOrder};
 
-use crate::server::access::{OrderAccess, Signer};
+use crate::server::access::{OrderAccess, Signer, with_accesses};
 use gabion_plan::repair::Assigned;
 use gabion_plan::search::{REPLICATIONS_MAX, chunk_view};
 use gabion_state::key::{self, ReplicaState, ReplicationKey};
@@ -60,18 +59,14 @@ pub(in crate::server) fn replicate_orders(
         found.extend(replicate_order(rows, &key, access, &mut signer, first)?);
     }
     let accesses = signer.accesses();
-    let orders = found.into_iter().map(|(mut order, tokens)| {
-        let sources = tokens.into_iter().filter_map(|token| {
-            let access = accesses.iter().find(|of| of.server == token.grant.server)?.clone();
-            Some(ReplicaSource { access, token })
-        });
-        order.sources = sources.take(REPLICATION_SOURCES_MAX).collect();
+    let orders = found.into_iter().map(|(mut order, sources)| {
+        order.sources = with_accesses(sources, &accesses);
         Order::Replicate(order)
     });
     Ok(orders.collect())
 }
 
-/// Returns the order for the replica `key`, still without sources, and the tokens to read the chunk: healthy servers come first,
+/// Returns the order for the replica `key`, still without sources, and the replicas to read the chunk from: healthy servers come first,
 /// and `first` before others like it. If the chunk has a stripe or is a shard, the target follows them as its own proxy, which tells
 /// it to decode the bytes. Damaged replicas are sources only if no healthy one is left, or if the order is to repair a replica in place.
 fn replicate_order(
@@ -80,7 +75,7 @@ fn replicate_order(
     access: &OrderAccess,
     signer: &mut Signer<'_>,
     first: Option<&ServerId>,
-) -> Result<Option<(ReplicateOrder, Vec<Token>)>, RowsError> {
+) -> Result<Option<(ReplicateOrder, Vec<Replica>)>, RowsError> {
     let Some(view) = chunk_view(rows, key.chunk)? else {
         return Ok(None);
     };
@@ -111,5 +106,5 @@ fn replicate_order(
         crc: view.chunk.crc,
         sources: Vec::new(),
     };
-    Ok(Some((order, sources.into_iter().map(|source| source.token).collect())))
+    Ok(Some((order, sources)))
 }

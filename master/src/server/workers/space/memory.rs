@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use gabion_raft::space::judge::{Voter, WritePolicy};
 
-/// How long a voter's last answer counts while it is silent: a restart is not a lack of space.
+/// How long the last answer of an unresponsive voter counts, so that a restart is not mistaken for a lack of space.
 const SAID: Duration = Duration::from_secs(10);
 
 /// The leader's last decision, and the answers of the voters that led to it.
