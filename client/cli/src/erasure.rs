@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::args::erasure::{Erasure, ErasureClear, ErasureDecode, ErasureSet, ErasureStatus};
 use crate::context::Context;
-use crate::print::print_record;
+use crate::print::print_text;
 
 pub(crate) async fn run(context: &Context, command: Erasure) -> Result<(), Failure> {
     match command {
@@ -105,9 +105,11 @@ async fn status(context: &Context, arguments: ErasureStatus) -> Result<(), Failu
         policies: policies.into_iter().map(PolicyRecord::from).collect(),
         bytes,
     };
-    print_record(arguments.printing.output, &record, &|output| {
-        output.bytes(record.render(arguments.printing.bytes).as_bytes())
-    })
+    print_text(
+        arguments.printing.output,
+        &record,
+        &record.render(arguments.printing.bytes),
+    )
 }
 
 impl From<DirectoryPolicy> for PolicyRecord {

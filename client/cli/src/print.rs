@@ -1,6 +1,6 @@
 //! Prints the result of a command in the format that the user has chosen.
 
-use gabion_client::terminal::{Failure, Format, Output};
+use gabion_client::terminal::{Failure, Format, Output, Table};
 use serde::{Serialize, Serializer};
 
 /// Writes a result for people.
@@ -23,6 +23,21 @@ pub(crate) fn print_record(format: Format, record: &impl Serialize, show: Show<'
         Format::Table => show(&mut output)?,
     }
     output.flush()
+}
+
+/// Prints `record` as one JSON document, or `text` for people.
+pub(crate) fn print_text(format: Format, record: &impl Serialize, text: &str) -> Result<(), Failure> {
+    print_record(format, record, &|output| output.bytes(text.as_bytes()))
+}
+
+/// Prints `record` as one JSON document, or `table` for people.
+pub(crate) fn print_table(format: Format, record: &impl Serialize, table: &Table) -> Result<(), Failure> {
+    print_record(format, record, &|output| output.table(table))
+}
+
+/// Prints `record` only if the user has asked for JSON.
+pub(crate) fn print_json(format: Format, record: &impl Serialize) -> Result<(), Failure> {
+    print_text(format, record, "")
 }
 
 /// Prints as [`print_record`] does, but in JSON lines each record of `list` is a document.

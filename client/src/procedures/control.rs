@@ -106,7 +106,10 @@ impl Control {
     }
 
     /// Fails if the procedure has been cancelled.
-    pub(super) fn check(&self) -> Result<(), Error> {
+    ///
+    /// # Errors
+    /// [`ErrorCode::Interrupted`](crate::ErrorCode::Interrupted).
+    pub fn check(&self) -> Result<(), Error> {
         match self.is_cancelled() {
             true => Err(Error::cancelled()),
             false => Ok(()),
@@ -114,10 +117,10 @@ impl Control {
     }
 
     /// Runs `work` until it ends or the procedure is cancelled.
-    pub(super) async fn until_cancelled<T, E: From<Error>>(
-        &self,
-        work: impl Future<Output = Result<T, E>>,
-    ) -> Result<T, E> {
+    ///
+    /// # Errors
+    /// The error of `work`, or as [`Self::check`].
+    pub async fn until_cancelled<T, E: From<Error>>(&self, work: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         tokio::select! {
             done = work => done,
             () = self.cancelled() => Err(Error::cancelled().into()),

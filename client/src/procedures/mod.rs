@@ -24,7 +24,7 @@
 //!     }
 //! });
 //! let options = sync::Options::default().delete(true);
-//! let plan = sync::plan_upload(&client, "photos".as_ref(), &"/photos".parse()?, &options, &control).await?;
+//! let plan = sync::plan(&client, sync::Direction::Up, "photos".as_ref(), &"/photos".parse()?, &options, &control).await?;
 //! eprintln!("{} changes", plan.steps().count());
 //! plan.apply(&control).await?.outcome.into_result()
 //! # }
@@ -41,6 +41,7 @@ pub mod compare;
 mod control;
 pub mod download;
 mod filter;
+mod next_step;
 mod outcome;
 pub mod root_rotation;
 pub mod salvage;
@@ -53,6 +54,7 @@ pub mod upload;
 
 pub use control::{Control, Event};
 pub use filter::Filter;
+pub use next_step::{Action, NextStep};
 pub use outcome::Outcome;
 pub use tree::listing::Selection;
 pub use tree::place::{Place, Route};
@@ -80,20 +82,19 @@ mod tests {
             let (local, operator) = (std::path::Path::new(""), client.operator());
             upload::plan(client, &[], path, &Default::default(), control).await?;
             download::plan(client, &[], local, &Default::default(), control).await?;
-            sync::plan_upload(client, local, path, &Default::default(), control).await?;
-            let transfer = sync::plan_download(client, path, local, &Default::default(), control).await?;
+            let transfer = sync::plan(client, sync::Direction::Up, local, path, &Default::default(), control).await?;
             drop(transfer.apply(control).await?);
             compare::trees(client, local, path, &Default::default(), control).await?;
             snapshot::diff(client, path, path, control, |_| Ok::<_, Error>(())).await?;
             let restore = snapshot::plan_restore(client, path, "", &Default::default()).await?;
             restore.preview(control, |_| Ok::<_, Error>(())).await?;
             drop(restore.apply(control).await?);
-            drop(backup::create(client, local, &Default::default(), control).await?);
+            drop(backup::create(client, local, None, control).await?);
             let salvage = salvage::plan(client, path, &Default::default()).await?;
             drop(salvage.preview(control, |_| Ok::<_, Error>(())).await?);
             drop(salvage.apply(control, |_| Ok::<_, Error>(())).await?);
             salvage::count_lost_stripes(client, &Default::default(), control).await?;
-            root_rotation::advance(&operator, local, &Default::default(), control).await?;
+            root_rotation::advance(&operator, local, false, Default::default(), control).await?;
             upgrade::status(&operator).await?;
             upgrade::next(&operator, Default::default(), control).await
         }

@@ -6,14 +6,14 @@ use std::fs::{create_dir_all, read, remove_file, write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use gabion_client::procedures::transfer::{Act, Transfer};
+use gabion_client::procedures::transfer::{self, Act, Transfer};
 use gabion_client::procedures::{Control, Event, Filter, Selection, compare, download, snapshot, sync};
 use gabion_client::{Error, ErrorCode, snapshot_path};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::connect;
 
 fn steps(plan: &Transfer) -> Vec<(Act, &str)> {
-    plan.steps().map(|step| (step.act(), step.name())).collect()
+    plan.steps().map(|step| (step.act, step.name.as_str())).collect()
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn a_program_syncs_compares_restores_and_downloads_a_tree() {
         });
         let selection = Selection::default().filter(Filter::default().exclude("*.tmp")?);
         let options = sync::Options::default().delete(true).selection(selection);
-        let plan = sync::plan_upload(&client, &local, &remote, &options, &control).await?;
+        let plan = sync::plan(&client, sync::Direction::Up, &local, &remote, &options, &control).await?;
         assert_eq!(
             steps(&plan),
             [(Act::Make, ""), (Act::Make, "d"), (Act::Copy, "a"), (Act::Copy, "d/b")]
@@ -60,13 +60,13 @@ fn a_program_syncs_compares_restores_and_downloads_a_tree() {
         client.create_snapshot(&remote, "first").await?;
         write(local.join("a"), "two").unwrap();
         remove_file(local.join("d/b")).unwrap();
-        let plan = sync::plan_upload(&client, &local, &remote, &options, &control).await?;
+        let plan = sync::plan(&client, sync::Direction::Up, &local, &remote, &options, &control).await?;
         assert_eq!(steps(&plan), [(Act::Copy, "a"), (Act::Remove, "d/b")]);
         let cancelled = Control::new();
         cancelled.cancel();
         let error = plan.apply(&cancelled).await?.outcome.into_result().unwrap_err();
         assert_eq!(error.code(), ErrorCode::Interrupted);
-        let plan = sync::plan_upload(&client, &local, &remote, &options, &control).await?;
+        let plan = sync::plan(&client, sync::Direction::Up, &local, &remote, &options, &control).await?;
         assert_eq!(steps(&plan).len(), 2, "the cancelled sync has changed nothing");
         plan.apply(&control).await?.outcome.into_result()?;
 
@@ -82,7 +82,7 @@ fn a_program_syncs_compares_restores_and_downloads_a_tree() {
         restore.apply(&control).await?.outcome.into_result()?;
 
         let sources = [remote.into(), fs_path("/absent").into()];
-        let options = download::Options::default().recursive(true).jobs(2);
+        let options = transfer::Options::default().recursive(true).jobs(2);
         let plan = download::plan(&client, &sources, &copy, &options, &control).await?;
         let outcome = plan.apply(&control).await?.outcome;
         assert_eq!((outcome.succeeded, outcome.failures.len()), (2, 1));

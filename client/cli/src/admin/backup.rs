@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::args::recovery::BackupCreate;
 use crate::context::Context;
-use crate::print::print_record;
+use crate::print::print_json;
 
 #[derive(Serialize)]
 struct BackupRecord {
@@ -20,8 +20,13 @@ struct BackupRecord {
 }
 
 pub(crate) async fn create(context: &Context, arguments: BackupCreate) -> Result<(), Failure> {
-    let options = backup::Options::default().keep(arguments.keep);
-    let backup = backup::create(&context.client, &arguments.directory, &options, &context.control()).await?;
+    let backup = backup::create(
+        &context.client,
+        &arguments.directory,
+        arguments.keep,
+        &context.control(),
+    )
+    .await?;
     let number = backup.number;
     if let Some(error) = backup.cleanup_error {
         return Err(Failure::from(error).in_part(format!("backup {number} is complete"), "run the command again"));
@@ -36,7 +41,7 @@ pub(crate) async fn create(context: &Context, arguments: BackupCreate) -> Result
         removed_backups: backup.removed_backups,
     };
     if arguments.printing.output != Format::Table {
-        return print_record(arguments.printing.output, &record, &|_| Ok(()));
+        return print_json(arguments.printing.output, &record);
     }
     let removed = match record.removed_backups {
         0 => String::new(),

@@ -5,7 +5,7 @@ use gabion_client::terminal::{Columns, Failure, Table, or_dash, text};
 use gabion_protocol::messages::master::{BalancePlan, ServerFill, ServerMoves};
 use serde::Serialize;
 
-use crate::args::balance as args;
+use crate::args::{PrintingSizes, balance as args};
 use crate::context::Context;
 use crate::print::print_record;
 use crate::records::health_name;
@@ -128,8 +128,7 @@ impl PlanRecord {
 impl FillRecord {
     fn new(fill: &ServerFill, mean_ppm: u32) -> Self {
         let info = &fill.info;
-        let off = i64::from(fill.used_ppm) - i64::from(mean_ppm);
-        let off = percent(u32::try_from(off.abs()).unwrap_or(u32::MAX)) * if off < 0 { -1.0 } else { 1.0 };
+        let off = percent(fill.used_ppm.abs_diff(mean_ppm)) * if fill.used_ppm < mean_ppm { -1.0 } else { 1.0 };
         Self {
             id: info.server.0,
             name: info.name.clone(),
@@ -144,14 +143,14 @@ impl FillRecord {
     }
 }
 
-pub(crate) async fn plan(context: &Context, arguments: args::BalancePlan) -> Result<(), Failure> {
+pub(crate) async fn plan(context: &Context, printing: PrintingSizes) -> Result<(), Failure> {
     let record = PlanRecord::new(&context.operator.balance_plan().await?);
-    print_record(arguments.printing.output, &record, &|output| {
-        output.table(&fills(&record, arguments.printing.bytes))?;
+    print_record(printing.output, &record, &|output| {
+        output.table(&fills(&record, printing.bytes))?;
         if !record.moves.is_empty() {
             output.bytes(b"\n")?;
         }
-        output.table(&moves(&record, arguments.printing.bytes))
+        output.table(&moves(&record, printing.bytes))
     })?;
     for note in record.notes() {
         context.say(&note);

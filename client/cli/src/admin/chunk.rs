@@ -14,7 +14,7 @@ use super::missing_files::{self, MissingRecord};
 use super::stripe::StripeRecord;
 use crate::args::{ChunkList, ChunkRepair, ChunkShow};
 use crate::context::Context;
-use crate::print::{Named, print_list, print_record};
+use crate::print::{Named, print_list, print_text};
 use crate::records::health_name;
 
 /// Longest wait for the result of a repair.
@@ -257,7 +257,7 @@ impl ReportRecord {
         };
         format!(
             "chunk     {}, {}, generation {}\nlength    {}, CRC {}\nreplicas  {} wanted, {} present\nnamed by  {}\nowner     \
-             {owner}\n\n{}",
+             {owner}\n\n{}{}",
             self.id,
             self.phase,
             self.generation,
@@ -267,6 +267,7 @@ impl ReportRecord {
             self.present,
             text::count(self.references, "extent"),
             self.table(),
+            self.stripe.as_ref().map(StripeRecord::render).unwrap_or_default()
         )
     }
 
@@ -295,22 +296,18 @@ fn present(report: &ChunkReport) -> usize {
 pub(super) async fn show(context: &Context, arguments: ChunkShow) -> Result<(), Failure> {
     let report = context.operator.inspect_chunk(arguments.chunk).await?;
     let stripe = context.operator.stripe(arguments.chunk).await?;
-    let record = ReportRecord {
-        stripe: stripe.map(|stripe| StripeRecord::new(&stripe)),
-        ..ReportRecord::new(&report)
-    };
-    print_record(arguments.printing.output, &record, &|output| {
-        output.bytes(record.render(arguments.printing.bytes).as_bytes())?;
-        record
-            .stripe
-            .as_ref()
-            .map_or(Ok(()), |stripe| output.bytes(stripe.render().as_bytes()))
-    })
+    let mut record = ReportRecord::new(&report);
+    record.stripe = stripe.as_ref().map(StripeRecord::new);
+    print_text(
+        arguments.printing.output,
+        &record,
+        &record.render(arguments.printing.bytes),
+    )
 }
 
-fn print(report: &ChunkReport, format: Format, exact: bool) -> Result<(), Failure> {
+fn print(report: &ChunkReport, format: Format) -> Result<(), Failure> {
     let record = ReportRecord::new(report);
-    print_record(format, &record, &|output| output.bytes(record.render(exact).as_bytes()))
+    print_text(format, &record, &record.render(false))
 }
 
 pub(super) async fn repair(context: &Context, arguments: ChunkRepair) -> Result<(), Failure> {
@@ -327,12 +324,12 @@ pub(super) async fn repair(context: &Context, arguments: ChunkRepair) -> Result<
         }
     ));
     if !arguments.apply {
-        print(&report, format, false)?;
+        print(&report, format)?;
         return context.not_applied();
     }
     context.operator.repair_chunk(chunk).await?;
     let report = wait(context, chunk).await?;
-    print(&report, format, false)?;
+    print(&report, format)?;
     let (present, wanted) = (present(&report), usize::from(report.info.wanted));
     if present >= wanted {
         context.say(&format!(

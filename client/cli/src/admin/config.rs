@@ -4,9 +4,9 @@ use gabion_client::terminal::{Columns, Failure, Format};
 use gabion_client::{SettingInfo, SettingMutability, SettingSource};
 use serde::Serialize;
 
-use crate::args::config::{Config, ConfigGet, ConfigList};
+use crate::args::config::{Config, ConfigGet};
 use crate::context::Context;
-use crate::print::print_record;
+use crate::print::{print_json, print_record};
 
 #[derive(Serialize)]
 struct SettingRecord {
@@ -84,7 +84,7 @@ impl SettingRecord {
 
 pub(crate) async fn run(context: &Context, command: Config) -> Result<(), Failure> {
     match command {
-        Config::List(args) => list(context, args).await,
+        Config::List(printing) => list(context, printing.output).await,
         Config::Get(args) => get(context, args).await,
         Config::Set(set) => change(context, &set.key, Some(&set.value), set.apply, set.printing.output).await,
         Config::Reset(reset) => change(context, &reset.key, None, reset.apply, reset.printing.output).await,
@@ -107,9 +107,9 @@ pub(super) async fn record(context: &Context) -> Result<ListRecord, Failure> {
     })
 }
 
-async fn list(context: &Context, args: ConfigList) -> Result<(), Failure> {
+async fn list(context: &Context, format: Format) -> Result<(), Failure> {
     let record = record(context).await?;
-    print_record(args.printing.output, &record, &|output| {
+    print_record(format, &record, &|output| {
         let columns = Columns::of(&record.settings)
             .names("setting", |setting| &setting.key)
             .names("value", SettingRecord::shown_value)
@@ -149,7 +149,7 @@ async fn change(context: &Context, key: &str, value: Option<&str>, apply: bool, 
         changed: differs && apply,
         warnings: change.warnings,
     };
-    print_record(format, &record, &|_| Ok(()))?;
+    print_json(format, &record)?;
     let key = &record.new.key;
     let [old, new] =
         [&record.old, &record.new].map(|setting| format!("{} ({})", setting.shown_value(), setting.source));

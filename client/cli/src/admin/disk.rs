@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::lookup::find_server;
 use crate::args::{DiskDrain, DiskList};
 use crate::context::Context;
-use crate::print::print_record;
+use crate::print::print_table;
 
 /// Time between two queries whether a chunkserver has carried out the order.
 const LOOK: Duration = Duration::from_millis(200);
@@ -101,9 +101,11 @@ pub(super) async fn list(context: &Context, arguments: DiskList) -> Result<(), F
         servers = vec![find(&servers, wanted)?];
     }
     let found = records(&servers);
-    print_record(arguments.printing.output, &found, &|output| {
-        output.table(&table(&found.disks, arguments.printing.bytes))
-    })?;
+    print_table(
+        arguments.printing.output,
+        &found,
+        &table(&found.disks, arguments.printing.bytes),
+    )?;
     for advice in found.disks.iter().filter_map(DiskRecord::advice) {
         context.say(&advice);
     }
@@ -111,9 +113,13 @@ pub(super) async fn list(context: &Context, arguments: DiskList) -> Result<(), F
         context.say(&note);
     }
     for name in &found.unheard {
-        context.say(&format!("{name} has not reported its disks to the current leader yet"));
+        context.say(&unheard(name));
     }
     Ok(())
+}
+
+fn unheard(name: &str) -> String {
+    format!("{name} has not reported its disks to the current leader yet")
 }
 
 /// Returns a note if `server` has stopped reporting. The table still shows the last state of its disks.
@@ -128,8 +134,7 @@ fn note_on_old_report(server: &ServerDisks) -> Option<String> {
 
 /// Finds a chunkserver by its name or number. If several had the name, it is the newest.
 fn find(servers: &[ServerDisks], wanted: &str) -> Result<ServerDisks, Failure> {
-    let help = "list the chunkservers with `gabion admin server list`";
-    find_server(servers, |server| (server.server, &server.name), wanted, help).cloned()
+    find_server(servers, |server| (server.server, &server.name), wanted).cloned()
 }
 
 /// Finds a disk by its directory or id, and returns it with its id.
@@ -139,17 +144,10 @@ fn find_disk(server: &ServerDisks, wanted: &str) -> Result<([u8; 16], DiskInfo),
         disk.directory == wanted || number.is_some_and(|number| number == wanted)
     };
     let name = text::printable(&server.name);
-    let refuse = |what: String| {
-        Failure::code(
-            ErrorCode::NotFound,
-            what,
-            "list the disks with `gabion admin disk list`",
-        )
-    };
+    let help = "list the disks with `gabion admin disk list`";
+    let refuse = |what: String| Failure::code(ErrorCode::NotFound, what, help);
     if server.age_ms.is_none() {
-        return Err(refuse(format!(
-            "{name} has not reported its disks to the current leader yet"
-        )));
+        return Err(refuse(unheard(&name)));
     }
     let disk = server.disks.iter().find(is_it);
     let disk = disk.ok_or_else(|| refuse(format!("{name} has no disk {}", text::printable(wanted))))?;

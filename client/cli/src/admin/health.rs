@@ -8,7 +8,7 @@ use gabion_protocol::health::{Check, HealthRecord, Overview, Severity, render};
 
 use crate::args::health::{Health, Muting};
 use crate::context::Context;
-use crate::print::print_record;
+use crate::print::print_text;
 
 /// Time between two requests while the command waits: half of the time for which masters keep an overview.
 const POLL: Duration = Duration::from_millis(500);
@@ -19,9 +19,11 @@ pub(crate) async fn run(context: &Context, arguments: Health) -> Result<(), Fail
     }
     let wait = arguments.wait.map_or(Duration::ZERO, |wait| wait.0);
     let overview = context.until_stopped(settled(context, wait)).await?;
-    print_record(arguments.printing.output, &HealthRecord::new(&overview), &|output| {
-        output.bytes(render(&overview, arguments.detail).as_bytes())
-    })?;
+    print_text(
+        arguments.printing.output,
+        &HealthRecord::new(&overview),
+        &render(&overview, arguments.detail),
+    )?;
     let waited_in_vain = arguments.wait.filter(|_| !overview.is_settled());
     if let Some(wait) = waited_in_vain {
         context.say(&format!("the cluster did not recover within {wait}"));

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::args::holder::{Holder, HolderEvict, HolderList};
 use crate::context::Context;
-use crate::print::{Named, print_list, print_record};
+use crate::print::{Named, print_json, print_list};
 
 #[derive(Serialize)]
 struct HolderRecord {
@@ -91,11 +91,7 @@ async fn evict(context: &Context, args: HolderEvict) -> Result<(), Failure> {
         text::printable(&holder.mount),
         count(holder.locks, "lock")
     );
-    print_record(
-        args.applying.printing.output,
-        &EvictionRecord { holder, changed },
-        &|_| Ok(()),
-    )?;
+    print_json(args.applying.printing.output, &EvictionRecord { holder, changed })?;
     context.say(&line);
     if changed { Ok(()) } else { context.not_applied() }
 }

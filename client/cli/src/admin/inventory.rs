@@ -9,7 +9,7 @@ use super::lookup::find_server;
 use crate::args::Printing;
 use crate::args::inventory::InventoryAccept;
 use crate::context::Context;
-use crate::print::print_record;
+use crate::print::print_table;
 
 #[derive(Serialize)]
 pub(super) struct StatusRecord {
@@ -96,7 +96,7 @@ pub(super) async fn record(context: &Context) -> Result<StatusRecord, Failure> {
 
 pub(crate) async fn status(context: &Context, printing: Printing) -> Result<(), Failure> {
     let record = record(context).await?;
-    print_record(printing.output, &record, &|output| output.table(&table(&record)))?;
+    print_table(printing.output, &record, &table(&record))?;
     for advice in record.servers.iter().filter_map(ServerRecord::advice) {
         context.say(&advice);
     }
@@ -120,8 +120,7 @@ fn table(record: &StatusRecord) -> Table {
 
 pub(crate) async fn accept(context: &Context, arguments: InventoryAccept) -> Result<(), Failure> {
     let servers = context.operator.inventories().await?;
-    let (wanted, help) = (&arguments.server, "list the chunkservers with `gabion admin status`");
-    let server = find_server(&servers, |server| (server.server, &server.name), wanted, help)?;
+    let server = find_server(&servers, |server| (server.server, &server.name), &arguments.server)?;
     let name = text::printable(&server.name);
     if !server.stopped {
         return Err(Failure::code(

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::args::access::{Applying, Key};
 use crate::context::Context;
-use crate::print::print_record;
+use crate::print::print_json;
 
 #[derive(Serialize)]
 struct ListRecord<'a> {
@@ -206,7 +206,7 @@ fn show_plan(context: &Context, plan: KeyPlan, applying: &Applying) -> Result<()
         changes: plan.changes,
         warnings: plan.warnings,
     };
-    print_record(applying.printing.output, &record, &|_| Ok(()))?;
+    print_json(applying.printing.output, &record)?;
     // The sentences contain paths, which users have chosen.
     let label = if applying.apply { "done" } else { "plan" };
     for change in &record.changes {

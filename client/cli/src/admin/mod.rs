@@ -15,6 +15,7 @@ mod key;
 mod lookup;
 mod missing_files;
 mod monitoring;
+mod next_step;
 mod raft;
 mod report;
 mod restore;

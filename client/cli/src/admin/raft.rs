@@ -1,14 +1,14 @@
 //! `gabion admin raft`: the Raft group of the masters.
 
 use gabion_client::terminal::{Columns, Failure, Table, or_dash};
-use gabion_protocol::messages::master::{Admin, Status};
+use gabion_protocol::messages::master::Status;
 use gabion_protocol::{ErrorCode, MasterId};
 use serde::Serialize;
 
 use super::status::MasterRecord;
 use crate::args::{Printing, RaftAdd, RaftRemove, TransferLeader};
 use crate::context::Context;
-use crate::print::print_record;
+use crate::print::print_table;
 
 #[derive(Serialize)]
 pub(super) struct RaftRecord {
@@ -63,7 +63,7 @@ pub(super) async fn record(context: &Context) -> Result<RaftRecord, Failure> {
 
 pub(crate) async fn status(context: &Context, printing: Printing) -> Result<(), Failure> {
     let record = record(context).await?;
-    print_record(printing.output, &record, &|output| output.table(&raft_table(&record)))?;
+    print_table(printing.output, &record, &raft_table(&record))?;
     for member in &record.masters {
         if let Some(error) = &member.error {
             context.say(&format!("m{} is not responding: {error}", member.seen_by_leader.id));
@@ -110,13 +110,8 @@ pub(crate) async fn add(context: &Context, add: RaftAdd) -> Result<(), Failure> 
     if !add.apply {
         return context.not_applied();
     }
-    let request = Admin::AddMaster {
-        id: MasterId(add.id),
-        raft_address: add.raft,
-        client_address: add.client,
-        replaces: add.replaces.map(MasterId),
-    };
-    context.client.admin(request).await?;
+    let (id, replaces) = (MasterId(add.id), add.replaces.map(MasterId));
+    context.operator.add_master(id, add.raft, add.client, replaces).await?;
     context.say(&format!("m{} is now a voter", add.id));
     Ok(())
 }
@@ -129,7 +124,7 @@ pub(crate) async fn remove(context: &Context, remove: RaftRemove) -> Result<(), 
     if !remove.apply {
         return context.not_applied();
     }
-    context.client.admin(Admin::RemoveMaster { id }).await?;
+    context.operator.remove_master(id).await?;
     context.say(&format!("removed m{id}; you can now stop it and delete its directory"));
     Ok(())
 }
@@ -169,7 +164,7 @@ pub(crate) async fn transfer_leader(context: &Context, transfer: TransferLeader)
 }
 
 pub(crate) async fn snapshot(context: &Context) -> Result<(), Failure> {
-    context.client.admin(Admin::Snapshot).await?;
+    context.operator.build_snapshot().await?;
     context.say("the leader is creating a Raft snapshot; to check on it, run `gabion admin raft status`");
     Ok(())
 }

@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use super::{disk, events, inventory, raft, scrub, server, status, upgrade};
 use crate::context::Context;
-use crate::print::print_record;
+use crate::print::print_json;
 
 /// The number of events in a report. Without a leader it has only one page of them, because each page waits for a leader first.
 const EVENTS: u32 = 1000;
@@ -44,7 +44,7 @@ fn section<'a, T: Serialize>(name: &str, record: impl Future<Output = Result<T, 
 
 pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     let report = context.until_stopped(collect(context)).await?;
-    print_record(Format::Json, &report, &|_| Ok(()))?;
+    print_json(Format::Json, &report)?;
     context.say(
         "the report contains no keys or file names, but it does include the names of machines, disk directories and \
          operators, so read it before you share it",

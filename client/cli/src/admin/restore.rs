@@ -52,19 +52,12 @@ fn names(servers: &[String]) -> String {
 
 /// Returns sentences about what makes the results uncertain.
 fn doubts(status: &RestoreStatus) -> Vec<String> {
-    let silent = format!(
-        "These chunkservers are down, so their replicas are not counted: {}.",
-        names(&status.silent)
-    );
-    let comparing = format!(
-        "The replicas on these chunkservers are still being compared with the restored metadata: {}.",
-        names(&status.comparing)
-    );
-    let doubts = [(silent, &status.silent), (comparing, &status.comparing)].into_iter();
-    doubts
-        .filter(|(_, servers)| !servers.is_empty())
-        .map(|(doubt, _)| doubt)
-        .collect()
+    let silent = "These chunkservers are down, so their replicas are not counted";
+    let comparing = "The replicas on these chunkservers are still being compared with the restored metadata";
+    let sentence =
+        |(doubt, servers): (&str, &Vec<String>)| (!servers.is_empty()).then(|| format!("{doubt}: {}.", names(servers)));
+    let doubts = [(silent, &status.silent), (comparing, &status.comparing)];
+    doubts.into_iter().filter_map(sentence).collect()
 }
 
 pub(crate) async fn status(context: &Context, arguments: recovery::RestoreStatus) -> Result<(), Failure> {
@@ -132,8 +125,7 @@ fn summary(status: &RestoreStatus, missing: u64) -> Vec<String> {
     if status.is_open && status.unclaimed > 0 {
         lines.push(format!(
             "The chunkservers hold {} of chunks that are unknown to the masters. To recover files from these chunks, \
-             run: gabion \
-             admin salvage --to /salvaged",
+             run: gabion admin salvage --to /salvaged",
             text::count(status.unclaimed, "replica")
         ));
     }
@@ -167,12 +159,8 @@ pub(crate) async fn finish(context: &Context, arguments: RestoreFinish) -> Resul
             let options = salvage::Options::default()
                 .force(arguments.force)
                 .without(arguments.gone.without);
-            Box::pin(salvage::count_lost_stripes(
-                &context.client,
-                &options,
-                &context.control(),
-            ))
-            .await?
+            let control = context.control();
+            Box::pin(salvage::count_lost_stripes(&context.client, &options, &control)).await?
         }
         false => 0,
     };

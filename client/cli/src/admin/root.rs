@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
-use gabion_client::procedures::root_rotation::{self, Action};
+use gabion_client::procedures::root_rotation;
 use gabion_client::terminal::{Columns, Failure, Format};
-use gabion_client::{ErrorCode, MasterRoots, OldKey, RootStatus};
+use gabion_client::{MasterRoots, OldKey, RootStatus};
 use gabion_protocol::keys::hex;
 use gabion_protocol::text::{printable, rough_span};
 use serde::Serialize;
 
+use super::next_step;
 use crate::args::root::{Root, RootRetire, RootRotate};
 use crate::context::Context;
-use crate::print::print_record;
+use crate::print::{print_json, print_record};
 
 #[derive(Serialize)]
 struct StatusRecord {
@@ -56,16 +57,6 @@ struct RetireRecord {
     changed: bool,
     #[serde(flatten)]
     status: StatusRecord,
-}
-
-#[derive(Serialize)]
-struct StepRecord<'a> {
-    action: Action,
-    /// The server to install keys on, or to wait for.
-    server: Option<&'a str>,
-    /// The command to run on this machine.
-    command: Option<&'a str>,
-    message: &'a str,
 }
 
 impl From<MasterRoots> for MasterRecord {
@@ -124,37 +115,15 @@ impl MasterRecord {
 pub(crate) async fn run(context: &Context, command: Root) -> Result<(), Failure> {
     match command {
         Root::Rotate(args) => rotate(context, args).await,
-        Root::Status(args) => status(context, args.printing.output).await,
+        Root::Status(printing) => status(context, printing.output).await,
         Root::Retire(args) => retire(context, args).await,
     }
 }
 
 async fn rotate(context: &Context, args: RootRotate) -> Result<(), Failure> {
     let wait = args.wait.map_or(Duration::ZERO, |wait| wait.0);
-    let options = root_rotation::Options::default().start(args.start).wait(wait);
-    let step = root_rotation::advance(&context.operator, &args.dir, &options, &context.control()).await?;
-    for change in &step.changes {
-        context.say(change);
-    }
-    let record = StepRecord {
-        action: step.action,
-        server: step.server.as_deref(),
-        command: step.command.as_deref(),
-        message: &step.message,
-    };
-    print_record(args.printing.output, &record, &|output| match record.command {
-        _ if step.action == Action::Wait => Ok(()),
-        Some(command) => output.line(&format!("{}:\n    {command}", step.message)),
-        None => output.line(&step.message),
-    })?;
-    match step.action {
-        Action::Wait => Err(Failure::code(
-            ErrorCode::Busy,
-            step.message,
-            step.help.unwrap_or_default(),
-        )),
-        _ => Ok(()),
-    }
+    let step = root_rotation::advance(&context.operator, &args.dir, args.start, wait, &context.control()).await?;
+    next_step::print(context, args.printing.output, step)
 }
 
 async fn status(context: &Context, format: Format) -> Result<(), Failure> {
@@ -205,7 +174,7 @@ async fn retire(context: &Context, args: RootRetire) -> Result<(), Failure> {
     let (old, new) = (before.oldest, status.newest);
     let changed = status.oldest > old;
     let record = RetireRecord { changed, status };
-    print_record(args.printing.output, &record, &|_| Ok(()))?;
+    print_json(args.printing.output, &record)?;
     if old == new {
         context.say(&format!(
             "nothing to change: only keys from root key {new} are accepted"

@@ -1,53 +1,15 @@
 //! `gabion admin salvage`: prints each salvaged file as it is done, and the totals at the end.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
-
 use gabion_client::procedures::salvage::{self, Report, SalvagedFile};
 use gabion_client::terminal::{Failure, Format, Output, text};
+use gabion_protocol::ErrorCode;
 use gabion_protocol::output::note;
-use gabion_protocol::{ErrorCode, FsPath};
-use serde::Serialize;
 
 use crate::args::PrintingSizes;
 use crate::args::salvage::Salvage;
 use crate::context::Context;
 use crate::each::finish;
-use crate::print::print_record;
-
-#[derive(Serialize)]
-struct FileRecord<'a> {
-    path: &'a str,
-    inode: u64,
-    original_path: Option<&'a str>,
-    length: u64,
-    notes: Vec<&'static str>,
-    gaps: Vec<RangeRecord>,
-    pieces: Vec<RangeRecord>,
-}
-
-#[derive(Serialize)]
-struct RangeRecord {
-    offset: u64,
-    length: u64,
-}
-
-#[derive(Serialize)]
-struct TotalsRecord<'a> {
-    applied: bool,
-    files: u64,
-    complete_files: u64,
-    unnamed_files: u64,
-    chunks: u64,
-    bytes: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    stripes: Option<u64>,
-    notes: BTreeMap<&'static str, u64>,
-    unreadable_files: u64,
-    waiting_files: u64,
-    servers: &'a [String],
-    incomplete_servers: &'a BTreeMap<String, String>,
-}
+use crate::print::print_json;
 
 pub(crate) async fn run(context: &Context, arguments: Salvage) -> Result<(), Failure> {
     let options = salvage::Options::default()
@@ -66,7 +28,7 @@ pub(crate) async fn run(context: &Context, arguments: Salvage) -> Result<(), Fai
         return finish(report.outcome.into(), "file", "salvaged");
     }
     if arguments.printing.output == Format::Json {
-        print_record(Format::Json, &totals_record(&report, arguments.apply), &|_| Ok(()))?;
+        print_json(Format::Json, &report)?;
     }
     summarise(context, &arguments, &report);
     for (server, why) in &report.incomplete_servers {
@@ -95,10 +57,9 @@ fn print_file(
     file: &SalvagedFile,
     is_first: bool,
 ) -> Result<(), Failure> {
-    let record = file_record(file);
     match printing.output {
         Format::Json => {}
-        Format::Jsonl => output.object(Format::Jsonl, &record)?,
+        Format::Jsonl => output.object(Format::Jsonl, file)?,
         Format::Table => {
             // The widths are fixed, because a list of millions of files cannot wait for its widest cell.
             let row = |size: &str, notes: &str, path: &str| format!("{size:>10}  {notes:<32}  {path}");
@@ -106,47 +67,14 @@ fn print_file(
                 output.line(&row("SIZE", "NOTES", "PATH"))?;
             }
             let size = text::size_or_bytes(file.length, printing.bytes);
-            let notes = match record.notes.is_empty() {
+            let notes = match file.notes.is_empty() {
                 true => "complete".to_owned(),
-                false => record.notes.join(","),
+                false => Vec::from_iter(file.notes.iter().map(|note| note.word())).join(","),
             };
-            output.line(&row(&size, &notes, &text::printable(record.path)))?;
+            output.line(&row(&size, &notes, &text::printable(file.path.as_str())))?;
         }
     }
     output.flush()
-}
-
-fn file_record(file: &SalvagedFile) -> FileRecord<'_> {
-    let range = |range: &Range<u64>| RangeRecord {
-        offset: range.start,
-        length: range.end - range.start,
-    };
-    FileRecord {
-        path: file.path.as_str(),
-        inode: file.ino.0,
-        original_path: file.original_path.as_ref().map(FsPath::as_str),
-        length: file.length,
-        notes: file.notes.iter().map(|note| note.word()).collect(),
-        gaps: file.gaps.iter().map(range).collect(),
-        pieces: file.pieces.iter().map(range).collect(),
-    }
-}
-
-fn totals_record(report: &Report, applied: bool) -> TotalsRecord<'_> {
-    TotalsRecord {
-        applied,
-        files: report.files,
-        complete_files: report.complete_files,
-        unnamed_files: report.unnamed_files,
-        chunks: report.chunks,
-        bytes: report.bytes,
-        stripes: Some(report.stripes).filter(|stripes| *stripes > 0),
-        notes: report.notes.iter().map(|(note, files)| (note.word(), *files)).collect(),
-        unreadable_files: report.unreadable_files,
-        waiting_files: report.waiting_files,
-        servers: &report.servers,
-        incomplete_servers: &report.incomplete_servers,
-    }
 }
 
 /// Prints the totals in words.

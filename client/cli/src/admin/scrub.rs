@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::lookup::find_server;
 use crate::args::{PrintingSizes, ScrubStart};
 use crate::context::Context;
-use crate::print::print_record;
+use crate::print::print_table;
 
 pub(crate) async fn start(context: &Context, arguments: ScrubStart) -> Result<(), Failure> {
     if let Some(path) = &arguments.path {
@@ -24,16 +24,11 @@ pub(crate) async fn start(context: &Context, arguments: ScrubStart) -> Result<()
     let servers = arguments.server.iter().map(|wanted| find(&known, wanted));
     let servers: Vec<_> = servers.collect::<Result<_, _>>()?;
     let started = context.operator.start_scrub(&servers).await?;
-    let names = |servers: &[ServerId]| {
-        let name = |id: &ServerId| known.iter().find(|server| server.server == *id);
-        let names = servers.iter().map(|id| {
-            name(id).map_or_else(
-                || format!("chunkserver number {id}"),
-                |server| text::printable(&server.name).into_owned(),
-            )
-        });
-        names.collect::<Vec<_>>().join(", ")
+    let name = |id: &ServerId| match known.iter().find(|server| server.server == *id) {
+        Some(server) => text::printable(&server.name).into_owned(),
+        None => format!("chunkserver number {id}"),
     };
+    let names = |servers: &[ServerId]| Vec::from_iter(servers.iter().map(name)).join(", ");
     if !started.begun.is_empty() {
         context.say(&format!(
             "started a scrub on {}; to see its progress, run `gabion admin scrub status`",
@@ -53,8 +48,7 @@ pub(crate) async fn start(context: &Context, arguments: ScrubStart) -> Result<()
 
 /// Finds a chunkserver by its name or number.
 fn find(known: &[ServerInfo], wanted: &str) -> Result<ServerId, Failure> {
-    let help = "list the chunkservers with `gabion admin status`";
-    Ok(find_server(known, |server| (server.server, &server.name), wanted, help)?.server)
+    Ok(find_server(known, |server| (server.server, &server.name), wanted)?.server)
 }
 
 /// The results of reading replicas below a path.
@@ -239,9 +233,7 @@ pub(super) async fn record(context: &Context) -> Result<StatusRecord, Failure> {
 pub(crate) async fn status(context: &Context, printing: PrintingSizes) -> Result<(), Failure> {
     let record = record(context).await?;
     let now = StateTime(record.state_time_ms);
-    print_record(printing.output, &record, &|output| {
-        output.table(&table(&record, now, printing.bytes))
-    })
+    print_table(printing.output, &record, &table(&record, now, printing.bytes))
 }
 
 fn table(record: &StatusRecord, now: StateTime, exact: bool) -> Table {

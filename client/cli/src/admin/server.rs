@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::lookup::find_server;
 use crate::args::{PrintingSizes, ServerDrain, ServerMaintenance, ServerRemove, ServerShow};
 use crate::context::Context;
-use crate::print::{Named, print_record};
+use crate::print::{Named, print_table, print_text};
 use crate::records::health_name;
 
 /// The advice for a drain that leaves too few chunkservers, if none can be added.
@@ -110,9 +110,11 @@ pub(super) async fn record(context: &Context) -> Result<Vec<ServerRecord>, Failu
 
 pub(crate) async fn list(context: &Context, printing: PrintingSizes) -> Result<(), Failure> {
     let records = record(context).await?;
-    print_record(printing.output, &Named("servers", &records), &|output| {
-        output.table(&table(&records, printing.bytes))
-    })
+    print_table(
+        printing.output,
+        &Named("servers", &records),
+        &table(&records, printing.bytes),
+    )
 }
 
 fn table(records: &[ServerRecord], exact: bool) -> Table {
@@ -140,9 +142,11 @@ fn condition(record: &ServerRecord) -> String {
 
 pub(crate) async fn show(context: &Context, arguments: ServerShow) -> Result<(), Failure> {
     let plan = plan(context, &arguments.server).await?;
-    print_record(arguments.printing.output, &PlanRecord::new(&plan), &|output| {
-        output.bytes(render(&plan, arguments.printing.bytes).as_bytes())
-    })
+    print_text(
+        arguments.printing.output,
+        &PlanRecord::new(&plan),
+        &render(&plan, arguments.printing.bytes),
+    )
 }
 
 fn render(plan: &ServerPlan, exact: bool) -> String {
@@ -331,8 +335,7 @@ async fn number(context: &Context, wanted: &str) -> Result<ServerId, Failure> {
 
 /// Finds a chunkserver by its name or number. If several had the name, it is the newest.
 fn find(known: &[ServerState], wanted: &str) -> Result<ServerId, Failure> {
-    let help = "list the chunkservers with `gabion admin server list`";
-    let found = find_server(known, |server| (server.info.server, &server.info.name), wanted, help)?;
+    let found = find_server(known, |server| (server.info.server, &server.info.name), wanted)?;
     Ok(found.info.server)
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use gabion_client::CompactionStatus;
 use gabion_client::terminal::{Column, Columns, Failure, Format, Output, Table, ago, or_dash, text};
 use gabion_protocol::health::{self, Finding, FindingRecord, Overview, assess_status};
@@ -132,11 +133,6 @@ impl MasterRecord {
     }
 }
 
-fn master_records(status: &Status) -> Vec<MasterRecord> {
-    let record = |master| MasterRecord::new(master, status);
-    status.masters.iter().map(record).collect()
-}
-
 impl ServerRecord {
     fn new(server: &ServerInfo) -> Self {
         let load = server.load;
@@ -196,10 +192,7 @@ pub(crate) async fn run(context: &Context, arguments: args::Status) -> Result<()
     let redraw = arguments.printing.output == Format::Table && isatty(std::io::stdout());
     let mut is_first = true;
     loop {
-        tokio::select! {
-            _ = beats.tick() => {}
-            () = context.stop.cancelled() => return Err(Failure::interrupted()),
-        }
+        context.until_stopped(beats.tick().map(Ok)).await?;
         // First, because it is answered without a leader, for which all else would wait.
         let asked = match context.operator.overview().await {
             Ok(overview) if overview.leader.is_none() => Err(health::render(&overview, true)),
@@ -364,7 +357,8 @@ fn masters(status: &Status, overview: &Overview, programs: &Programs, exact: boo
         let known = overview.masters.iter().find(|known| known.info.id.0 == master.id)?;
         Some(text::size_or_bytes(known.disk.as_ref()?.bytes_free, exact))
     };
-    Columns::of(&master_records(status))
+    let records = Vec::from_iter(status.masters.iter().map(|master| MasterRecord::new(master, status)));
+    Columns::of(&records)
         .words("master", |master| format!("m{}", master.id))
         .words("role", |master| master.role)
         .numbers("matched", |master| or_dash(master.matched))

@@ -7,9 +7,10 @@ use gabion_client::{PlainKey, TlsMode};
 use gabion_protocol::text::rough_span;
 use serde::Serialize;
 
-use crate::args::tls::{Tls, TlsChange};
+use crate::args::access::Applying;
+use crate::args::tls::Tls;
 use crate::context::Context;
-use crate::print::print_record;
+use crate::print::{print_json, print_record};
 
 #[derive(Serialize)]
 struct StatusRecord {
@@ -51,7 +52,7 @@ impl From<PlainKey> for KeyRecord {
 
 pub(crate) async fn run(context: &Context, command: Tls) -> Result<(), Failure> {
     match command {
-        Tls::Status(args) => status(context, args.printing.output).await,
+        Tls::Status(printing) => status(context, printing.output).await,
         Tls::Off(args) => change(context, TlsMode::Off, false, args).await,
         Tls::Prefer(args) => change(context, TlsMode::Prefer, false, args).await,
         Tls::Require(args) => change(context, TlsMode::Require, args.force, args.change).await,
@@ -95,10 +96,10 @@ async fn status(context: &Context, format: Format) -> Result<(), Failure> {
     })
 }
 
-async fn change(context: &Context, new: TlsMode, force: bool, args: TlsChange) -> Result<(), Failure> {
+async fn change(context: &Context, new: TlsMode, force: bool, args: Applying) -> Result<(), Failure> {
     let old = context.operator.set_tls_mode(new, force, args.apply).await?.mode;
     let changed = old != new && args.apply;
-    print_record(args.printing.output, &ChangeRecord { old, new, changed }, &|_| Ok(()))?;
+    print_json(args.printing.output, &ChangeRecord { old, new, changed })?;
     if old == new {
         context.say(&format!("nothing to change: the TLS mode is already {new}"));
         return Ok(());

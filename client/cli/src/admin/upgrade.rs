@@ -2,81 +2,41 @@
 
 use std::time::Duration;
 
-use gabion_client::procedures::upgrade::{self, Action, Readiness, State, Status};
+use gabion_client::procedures::upgrade::{self, Readiness, State, Status};
 use gabion_client::terminal::{Columns, Failure, or_dash, text};
-use gabion_protocol::ErrorCode;
-use serde::Serialize;
 
-use crate::args::upgrade as args;
+use super::next_step;
+use crate::args::access::Applying;
+use crate::args::{Printing, upgrade as args};
 use crate::context::Context;
-use crate::print::print_record;
-
-#[derive(Serialize)]
-struct StepRecord<'a> {
-    action: &'static str,
-    server: Option<&'a str>,
-    host: Option<&'a str>,
-    command: Option<&'a str>,
-    message: &'a str,
-}
+use crate::print::{print_json, print_text};
 
 pub(crate) async fn next(context: &Context, arguments: args::UpgradeNext) -> Result<(), Failure> {
     let wait = arguments.wait.map_or(Duration::ZERO, |wait| wait.0);
     let step = upgrade::next(&context.operator, wait, &context.control()).await?;
-    let record = StepRecord {
-        action: match step.action {
-            Action::RestartMaster | Action::RestartChunkserver => "restart",
-            Action::Finish => "finish",
-            Action::Done => "done",
-            _ => "wait",
-        },
-        server: step.server.as_deref(),
-        host: step.host.as_deref(),
-        command: step.command,
-        message: &step.message,
-    };
-    print_record(arguments.printing.output, &record, &|output| match step.command {
-        _ if step.action == Action::Wait => Ok(()),
-        Some(command) => output.line(&format!("{}:\n    {command}", step.message)),
-        None => output.line(&step.message),
-    })?;
-    if step.action == Action::Wait {
-        return Err(Failure::code(
-            ErrorCode::Busy,
-            step.message,
-            step.help.unwrap_or_default(),
-        ));
-    }
-    if let Some(warning) = step.warning {
-        context.say(&format!("warning: {warning}"));
-    }
-    Ok(())
+    next_step::print(context, arguments.printing.output, step)
 }
 
 pub(super) async fn record(context: &Context) -> Result<Status, Failure> {
     Ok(upgrade::status(&context.operator).await?)
 }
 
-pub(crate) async fn status(context: &Context, arguments: args::UpgradeStatus) -> Result<(), Failure> {
+pub(crate) async fn status(context: &Context, printing: Printing) -> Result<(), Failure> {
     let record = record(context).await?;
-    print_record(arguments.printing.output, &record, &|output| {
-        output.bytes(render(&record).as_bytes())
-    })?;
+    print_text(printing.output, &record, &render(&record))?;
     context.say(&record.advice());
     Ok(())
 }
 
 fn render(record: &Status) -> String {
-    let masters = Columns::of(&record.masters)
-        .words("master", |master| format!("m{}", master.id))
-        .numbers("knows level", |master| or_dash(master.readiness.level))
-        .words("state", |master| describe(&master.readiness))
-        .table();
-    let servers = Columns::of(&record.servers)
-        .names("server", |server| &server.name)
-        .numbers("knows level", |server| or_dash(server.readiness.level))
-        .words("state", |server| describe(&server.readiness))
-        .table();
+    let table = |heading, servers: &[Readiness]| {
+        Columns::of(servers)
+            .words(heading, Readiness::label)
+            .numbers("knows level", |server| or_dash(server.level))
+            .words("state", describe)
+            .table()
+    };
+    let (masters, servers) = (table("master", &record.masters), table("server", &record.servers));
     let head = format!(
         "feature level {}, highest supported {}",
         record.level, record.newest_level
@@ -100,7 +60,7 @@ fn describe(readiness: &Readiness) -> String {
     }
 }
 
-pub(crate) async fn finish(context: &Context, arguments: args::UpgradeFinish) -> Result<(), Failure> {
+pub(crate) async fn finish(context: &Context, arguments: Applying) -> Result<(), Failure> {
     let mut record = record(context).await?;
     let (level, newest) = (record.level, record.newest_level);
     if level >= newest {
@@ -121,7 +81,7 @@ pub(crate) async fn finish(context: &Context, arguments: args::UpgradeFinish) ->
             context.not_applied()?;
         }
     }
-    print_record(arguments.printing.output, &record, &|_| Ok(()))
+    print_json(arguments.printing.output, &record)
 }
 
 #[cfg(test)]
@@ -235,10 +195,7 @@ c3                -  silent: no heartbeats
         // A leader of the first release knows of itself alone, and another one leads while it is exchanged.
         let first = record(1, &[(Some(1), None), (None, None)]);
         assert_eq!(first.advice(), "next: install the newer release on m1");
-        assert_eq!(
-            (first.masters[1].readiness.state, first.can_finish),
-            (State::Unknown, false)
-        );
+        assert_eq!((first.masters[1].state, first.can_finish), (State::Unknown, false));
         // An older program was started after the level had risen: it has stopped.
         let back = record(2, &[(Some(2), None), (Some(1), Some("refused"))]);
         assert!(back.advice().contains("newer release on m2"), "{}", back.advice());

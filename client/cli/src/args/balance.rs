@@ -7,7 +7,18 @@ use super::common::PrintingSizes;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Balance {
     /// Show each chunkserver's utilisation and how much data rebalancing would move
-    Plan(BalancePlan),
+    #[command(after_help = "\
+A chunkserver's utilisation is its used space divided by its capacity. Rebalancing starts
+automatically when a chunkserver's utilisation differs from the cluster's mean by more than the
+`balance.threshold` setting. It stops when every difference is within half of that threshold.
+
+Rebalancing skips chunkservers that are draining, in maintenance or unresponsive, and those with a
+failed disk.
+
+Examples:
+  # Check how evenly the chunkservers are filled
+  gabion admin balance plan")]
+    Plan(PrintingSizes),
     /// Turn automatic rebalancing on (dry run without --apply)
     #[command(after_help = "\
 Examples:
@@ -22,23 +33,6 @@ Examples:
   # Turn rebalancing off
   gabion admin balance stop --apply")]
     Stop(BalanceSwitch),
-}
-
-#[derive(Debug, Args)]
-#[command(after_help = "\
-A chunkserver's utilisation is its used space divided by its capacity. Rebalancing starts
-automatically when a chunkserver's utilisation differs from the cluster's mean by more than the
-`balance.threshold` setting. It stops when every difference is within half of that threshold.
-
-Rebalancing skips chunkservers that are draining, in maintenance or unresponsive, and those with a
-failed disk.
-
-Examples:
-  # Check how evenly the chunkservers are filled
-  gabion admin balance plan")]
-pub(crate) struct BalancePlan {
-    #[command(flatten)]
-    pub(crate) printing: PrintingSizes,
 }
 
 #[derive(Debug, Args)]

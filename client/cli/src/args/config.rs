@@ -7,17 +7,7 @@ use super::common::Printing;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Config {
     /// List the masters' settings, with the source of each value and how to change it
-    List(ConfigList),
-    /// Print the value of one setting
-    Get(ConfigGet),
-    /// Change a setting for the whole cluster (dry run without --apply)
-    Set(ConfigSet),
-    /// Undo `gabion admin config set` for a setting (dry run without --apply)
-    Reset(ConfigReset),
-}
-
-#[derive(Debug, Args)]
-#[command(after_help = "\
+    #[command(after_help = "\
 Each value has one of these sources:
   command    an operator set it with `gabion admin config set`
   creation   it was stored when the cluster was created
@@ -30,9 +20,13 @@ master to another.
 Examples:
   # List all settings
   gabion admin config list")]
-pub(crate) struct ConfigList {
-    #[command(flatten)]
-    pub(crate) printing: Printing,
+    List(Printing),
+    /// Print the value of one setting
+    Get(ConfigGet),
+    /// Change a setting for the whole cluster (dry run without --apply)
+    Set(ConfigSet),
+    /// Undo `gabion admin config set` for a setting (dry run without --apply)
+    Reset(ConfigReset),
 }
 
 #[derive(Debug, Args)]

@@ -162,31 +162,16 @@ fn days(text: &str) -> Result<Measure, String> {
 
 /// Long options of `find` may have one dash, as fingers know them.
 pub(crate) fn with_two_dashes(arguments: impl Iterator<Item = std::ffi::OsString>) -> Vec<std::ffi::OsString> {
-    let mut is_find = false;
-    let mut doubled = Vec::new();
-    for argument in arguments {
-        let known = [
-            "-name",
-            "-iname",
-            "-path",
-            "-empty",
-            "-type",
-            "-size",
-            "-mtime",
-            "-maxdepth",
-            "-mindepth",
-            "-print0",
-        ];
-        if is_find && known.iter().any(|known| argument == *known) {
-            let mut double = std::ffi::OsString::from("-");
-            double.push(&argument);
-            doubled.push(double);
-            continue;
+    const OPTIONS: [&str; 10] = [
+        "name", "iname", "path", "empty", "type", "size", "mtime", "maxdepth", "mindepth", "print0",
+    ];
+    let mut arguments: Vec<_> = arguments.collect();
+    for argument in arguments.iter_mut().skip_while(|argument| **argument != "find") {
+        if let Some(option) = OPTIONS.iter().find(|option| *argument == *format!("-{option}")) {
+            *argument = format!("--{option}").into();
         }
-        is_find |= argument == "find";
-        doubled.push(argument);
     }
-    doubled
+    arguments
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ Examples:
 Examples:
   # See what is left to do before the old root key can be retired
   gabion admin root status")]
-    Status(RootStatus),
+    Status(Printing),
     /// Permanently refuse every key that was issued from the old root key
     #[command(after_help = "\
 Every master must be running with the new root key. Every chunkserver must use a key that was issued from it, and so must
@@ -50,12 +50,6 @@ pub(crate) struct RootRotate {
     pub(crate) start: bool,
     #[arg(from_global)]
     pub(crate) wait: Option<Span>,
-    #[command(flatten)]
-    pub(crate) printing: Printing,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct RootStatus {
     #[command(flatten)]
     pub(crate) printing: Printing,
 }

@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 
 use super::Printing;
+use super::access::Applying;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Tls {
@@ -11,7 +12,7 @@ pub(crate) enum Tls {
 Examples:
   # See who would be refused if TLS were required
   gabion admin tls status")]
-    Status(TlsStatus),
+    Status(Printing),
     /// Encrypt all connections, but still admit programs that are too old for TLS
     #[command(after_help = "\
 Open connections are replaced without interrupting their work.
@@ -19,7 +20,7 @@ Open connections are replaced without interrupting their work.
 Examples:
   # Turn TLS on in a cluster that was upgraded
   gabion admin tls prefer --apply")]
-    Prefer(TlsChange),
+    Prefer(Applying),
     /// Encrypt all connections, and refuse programs that are too old for TLS
     #[command(after_help = "\
 The command is refused if a key has connected without TLS within the last day, unless you add --force.
@@ -33,22 +34,7 @@ Examples:
 Examples:
   # Turn TLS off on a network that you trust
   gabion admin tls off --apply")]
-    Off(TlsChange),
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct TlsStatus {
-    #[command(flatten)]
-    pub(crate) printing: Printing,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct TlsChange {
-    /// Make the change; without this option, only show the plan
-    #[arg(long)]
-    pub(crate) apply: bool,
-    #[command(flatten)]
-    pub(crate) printing: Printing,
+    Off(Applying),
 }
 
 #[derive(Debug, Args)]
@@ -57,5 +43,5 @@ pub(crate) struct TlsRequire {
     #[arg(long)]
     pub(crate) force: bool,
     #[command(flatten)]
-    pub(crate) change: TlsChange,
+    pub(crate) change: Applying,
 }

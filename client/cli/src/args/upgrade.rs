@@ -3,20 +3,13 @@
 use clap::{Args, Subcommand};
 use gabion_protocol::config::Span;
 
+use super::access::Applying;
 use super::common::Printing;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Upgrade {
     /// Show the cluster's feature level, the levels that each server supports, and the next step
-    Status(UpgradeStatus),
-    /// Show which server to upgrade next, or why you need to wait
-    Next(UpgradeNext),
-    /// Raise the feature level once all servers run the new release (dry run without --apply)
-    Finish(UpgradeFinish),
-}
-
-#[derive(Debug, Args)]
-#[command(after_help = "\
+    #[command(after_help = "\
 Servers running the old and new releases are compatible, so you can upgrade them one at a time.
 During the upgrade the cluster keeps its feature level, and you can roll any server back. When all
 masters and chunkservers run the new release, raise the level with `gabion admin upgrade finish`.
@@ -26,9 +19,20 @@ A new cluster raises its level automatically, up to the limit in the `cluster.le
 Examples:
   # Check how far an upgrade has progressed
   gabion admin upgrade status")]
-pub(crate) struct UpgradeStatus {
-    #[command(flatten)]
-    pub(crate) printing: Printing,
+    Status(Printing),
+    /// Show which server to upgrade next, or why you need to wait
+    Next(UpgradeNext),
+    /// Raise the feature level once all servers run the new release (dry run without --apply)
+    #[command(after_help = "\
+This enables the features of the new release and cannot be undone. Afterwards, no master or
+chunkserver can run the previous release.
+
+Examples:
+  # Show what finishing would do
+  gabion admin upgrade finish
+  # Finish the upgrade
+  gabion admin upgrade finish --apply")]
+    Finish(Applying),
 }
 
 #[derive(Debug, Args)]
@@ -46,24 +50,6 @@ Examples:
 pub(crate) struct UpgradeNext {
     #[arg(from_global)]
     pub(crate) wait: Option<Span>,
-    #[command(flatten)]
-    pub(crate) printing: Printing,
-}
-
-#[derive(Debug, Args)]
-#[command(after_help = "\
-This enables the features of the new release and cannot be undone. Afterwards, no master or
-chunkserver can run the previous release.
-
-Examples:
-  # Show what finishing would do
-  gabion admin upgrade finish
-  # Finish the upgrade
-  gabion admin upgrade finish --apply")]
-pub(crate) struct UpgradeFinish {
-    /// Make the change; without this option, only show the plan
-    #[arg(long)]
-    pub(crate) apply: bool,
     #[command(flatten)]
     pub(crate) printing: Printing,
 }

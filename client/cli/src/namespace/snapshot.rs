@@ -145,11 +145,11 @@ pub(crate) async fn restore(context: &Context, restore: SnapshotRestore) -> Resu
 }
 
 fn show_step(output: &mut Output, step: &Step) -> Result<(), Failure> {
-    let word = match step.act() {
+    let word = match step.act {
         Act::Clear | Act::Remove => "remove",
         Act::Make => "make",
         Act::Copy | Act::Link => "copy",
         _ => "change",
     };
-    output.line(&format!("{word} /{}", text::printable(step.name())))
+    output.line(&format!("{word} /{}", text::printable(&step.name)))
 }

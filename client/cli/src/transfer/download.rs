@@ -4,9 +4,11 @@ use std::path::{Path, PathBuf};
 
 use gabion_client::procedures::download::{self, Source};
 use gabion_client::procedures::parts::not_resumable;
+use gabion_client::procedures::sync::Direction;
+use gabion_client::procedures::transfer::Options;
 use gabion_client::terminal::{Failure, Progress, show_events, text};
 
-use super::report::{self, Direction};
+use super::report;
 use crate::args::{self, Download};
 use crate::context::Context;
 use crate::data::content;
@@ -28,7 +30,7 @@ pub(crate) async fn run(context: &Context, download: Download) -> Result<(), Fai
     if target == Path::new("-") {
         return download_to_stdout(context, &download, &sources).await;
     }
-    let options = download::Options::default()
+    let options = Options::default()
         .recursive(download.recursive)
         .replace(download.force)
         .preserve(download.moving.preserve)
@@ -40,17 +42,10 @@ pub(crate) async fn run(context: &Context, download: Download) -> Result<(), Fai
     let format = download.printing.output;
     let plan = download::plan(&context.client, &sources, target, &options, &control).await?;
     if download.dry_run {
-        return report::show_plan(&plan, format, "downloaded");
+        return report::show_plan(&plan, format, Direction::Down);
     }
     let report = plan.apply(&control).await?;
-    let kept = "the data downloaded so far has been kept; run the same command again to resume";
-    report::end(
-        context,
-        report,
-        Direction::Down,
-        download.resume.then_some(kept),
-        format,
-    )
+    report::end(context, report, Direction::Down, download.resume, format)
 }
 
 /// Whether `target` is the terminal that standard error writes to: progress bars and content would be mixed.

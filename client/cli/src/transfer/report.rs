@@ -1,5 +1,6 @@
 //! Shows what a command would do, and what it has done.
 
+use gabion_client::procedures::sync::Direction;
 use gabion_client::procedures::transfer::{Act, Report, Step, Transfer, TransferredFile};
 use gabion_client::terminal::failure::PARTIAL;
 use gabion_client::terminal::{Columns, Failure, Format, Table, print, text};
@@ -12,12 +13,8 @@ use crate::each;
 use crate::print::Named;
 use crate::records::{EntryRecord, Totals};
 
-/// Whether files go to the cluster or come from it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Direction {
-    Up,
-    Down,
-}
+/// The most warnings about metadata that are printed.
+const WARNINGS_MAX: usize = 20;
 
 /// A file that was transferred, as JSON.
 #[derive(Debug, Serialize)]
@@ -59,11 +56,11 @@ struct Plans<'a> {
     links: &'a [Planned],
 }
 
-/// Prints what `plan` would do. `verb` says what would be done to files.
+/// Prints what `plan` would do.
 ///
 /// # Errors
 /// What a run of the plan would end with, as far as that is known already.
-pub(super) fn show_plan(plan: &Transfer, format: Format, verb: &str) -> Result<(), Failure> {
+pub(super) fn show_plan(plan: &Transfer, format: Format, direction: Direction) -> Result<(), Failure> {
     let planned = |step: &Step| {
         let route = step.places()?;
         Ok(Planned {
@@ -75,7 +72,7 @@ pub(super) fn show_plan(plan: &Transfer, format: Format, verb: &str) -> Result<(
             },
         })
     };
-    let of = |act| plan.steps().filter(move |step| step.act() == act);
+    let of = |act| plan.steps().filter(move |step| step.act == act);
     let steps = of(Act::Copy).chain(of(Act::Link));
     let all = steps.map(planned).collect::<Result<Vec<_>, Failure>>()?;
     let (files, links) = all.split_at(of(Act::Copy).count());
@@ -87,7 +84,14 @@ pub(super) fn show_plan(plan: &Transfer, format: Format, verb: &str) -> Result<(
         links,
     };
     print(format, &plans, &all, || table(&all))?;
-    each::finish(plan.expected_outcome().into(), "file", verb)
+    each::finish(plan.expected_outcome().into(), "file", verb(direction))
+}
+
+fn verb(direction: Direction) -> &'static str {
+    match direction {
+        Direction::Up => "uploaded",
+        Direction::Down => "downloaded",
+    }
 }
 
 fn table(all: &[Planned]) -> Table {
@@ -118,13 +122,11 @@ pub(super) fn totals(report: &Report) -> Totals {
     totals
 }
 
-impl Direction {
-    /// Returns the line that sums up a transfer.
-    pub(super) fn summary(self, totals: &Totals, report: &Report) -> String {
-        match self {
-            Self::Up => totals.uploaded(report.took),
-            Self::Down => totals.fetched("downloaded", report.took),
-        }
+/// Returns the line that sums up a transfer.
+pub(super) fn summary(direction: Direction, totals: &Totals, report: &Report) -> String {
+    match direction {
+        Direction::Up => totals.uploaded(report.took),
+        Direction::Down => totals.fetched("downloaded", report.took),
     }
 }
 
@@ -134,14 +136,12 @@ impl Direction {
 /// # Errors
 /// The first of these that happened: an entry has failed, a file has too few replicas, or metadata was not preserved.
 pub(super) fn finish(report: Report, verb: &str, replicated: Option<&Totals>) -> Result<(), Failure> {
-    for warning in &report.warnings {
+    for warning in report.warnings.iter().take(WARNINGS_MAX) {
         note(format_args!("warning: {warning}"));
     }
-    if report.omitted_warnings > 0 {
-        note(format_args!(
-            "warning: {} similar warnings were omitted",
-            report.omitted_warnings
-        ));
+    let omitted = report.warnings.len().saturating_sub(WARNINGS_MAX);
+    if omitted > 0 {
+        note(format_args!("warning: {omitted} similar warnings were omitted"));
     }
     each::finish(report.outcome.into(), "file", verb)?;
     replicated.map_or(Ok(()), Totals::check_degraded)?;
@@ -151,8 +151,7 @@ pub(super) fn finish(report: Report, verb: &str, replicated: Option<&Totals>) ->
     }
 }
 
-/// Ends an upload or download: prints the files for programs, and a summary for people. `resume_note` is printed if
-/// anything has failed.
+/// Ends an upload or download: prints the files for programs, and a summary for people.
 ///
 /// # Errors
 /// Those of [`finish`], or the failure to print the files.
@@ -160,7 +159,7 @@ pub(super) fn end(
     context: &Context,
     report: Report,
     direction: Direction,
-    resume_note: Option<&str>,
+    is_resumable: bool,
     format: Format,
 ) -> Result<(), Failure> {
     let is_up = direction == Direction::Up;
@@ -176,21 +175,21 @@ pub(super) fn end(
     let printed = print(format, &Named("files", &records), &records, || Table::new(&[]));
     let totals = totals(&report);
     if !totals.is_empty() {
-        context.say(&direction.summary(&totals, &report));
+        context.say(&summary(direction, &totals, &report));
     }
-    if let Some(note) = resume_note.filter(|_| !report.outcome.is_complete()) {
-        context.say(note);
+    if is_resumable && !report.outcome.is_complete() {
+        context.say(match direction {
+            Direction::Up => "the data uploaded so far is kept for a day; run the same command again to resume",
+            Direction::Down => "the data downloaded so far has been kept; run the same command again to resume",
+        });
     }
     let some_exist = report
         .outcome
         .failures
         .iter()
         .any(|(_, error)| error.code() == ErrorCode::Exists);
-    let result = match direction {
-        Direction::Up => finish(report, "uploaded", Some(&totals)),
-        // A downloaded file is complete, however many replicas it has.
-        Direction::Down => finish(report, "downloaded", None),
-    };
+    // A downloaded file is complete, however many replicas it has.
+    let result = finish(report, verb(direction), is_up.then_some(&totals));
     // A list of failures has no advice, unlike a single failure.
     if some_exist && matches!(result, Err(Failure::Told { .. })) {
         context

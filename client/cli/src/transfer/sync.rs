@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use gabion_client::procedures::compare::Depth;
-use gabion_client::procedures::sync;
+use gabion_client::procedures::sync::{self, Direction};
 use gabion_client::procedures::transfer::{Act, Step, Transfer};
 use gabion_client::terminal::{Columns, Failure, Table, print, text};
 use gabion_protocol::FsPath;
 use serde::Serialize;
 
-use super::report::{self, Direction};
+use super::report;
 use crate::args::{self, Sync};
 use crate::context::Context;
 use crate::each;
@@ -31,7 +31,7 @@ struct Actions<'a> {
 }
 
 pub(crate) async fn run(context: &Context, sync: Sync) -> Result<(), Failure> {
-    let (direction, remote) = remote_side(&sync)?;
+    let (direction, local, remote) = sides(&sync)?;
     let options = sync::Options::default()
         .delete(sync.delete)
         .allow_empty_source(sync.force)
@@ -41,10 +41,7 @@ pub(crate) async fn run(context: &Context, sync: Sync) -> Result<(), Failure> {
         .jobs(sync.parallel.jobs)
         .arguments((sync.source.display().to_string(), sync.target.display().to_string()));
     let (client, control) = (&context.client, &context.control());
-    let plan = match direction {
-        Direction::Up => sync::plan_upload(client, &sync.source, &remote, &options, control).await?,
-        Direction::Down => sync::plan_download(client, &remote, &sync.target, &options, control).await?,
-    };
+    let plan = sync::plan(client, direction, local, &remote, &options, control).await?;
     // The changes are made even if the reader of their list is gone.
     let printed = show(&plan, &sync);
     if sync.dry_run {
@@ -54,7 +51,7 @@ pub(crate) async fn run(context: &Context, sync: Sync) -> Result<(), Failure> {
     let equal = text::count(plan.unchanged(), "file");
     let mut report = plan.apply(control).await?;
     let totals = report::totals(&report);
-    let moved = direction.summary(&totals, &report);
+    let moved = report::summary(direction, &totals, &report);
     context.say(&format!("{moved}; {equal} unchanged, {} removed", report.removed));
     if direction == Direction::Up {
         // For the exit code, directories of the cluster are part of what was done.
@@ -64,7 +61,7 @@ pub(crate) async fn run(context: &Context, sync: Sync) -> Result<(), Failure> {
 }
 
 /// Finds the side that is on the cluster: both are paths, and only a prefix distinguishes them.
-fn remote_side(sync: &Sync) -> Result<(Direction, FsPath), Failure> {
+fn sides(sync: &Sync) -> Result<(Direction, &Path, FsPath), Failure> {
     let remote = |path: &Path| {
         let text = path.to_str().filter(|text| text.starts_with("gabion:"))?;
         let parsed = args::remote_path(text);
@@ -76,8 +73,8 @@ fn remote_side(sync: &Sync) -> Result<(Direction, FsPath), Failure> {
         }))
     };
     match (remote(&sync.source), remote(&sync.target)) {
-        (None, Some(remote)) => Ok((Direction::Up, remote?)),
-        (Some(remote), None) => Ok((Direction::Down, remote?)),
+        (None, Some(remote)) => Ok((Direction::Up, &sync.source, remote?)),
+        (Some(remote), None) => Ok((Direction::Down, &sync.target, remote?)),
         (None, None) => Err(Failure::usage(
             "neither SRC nor DST is on the cluster",
             "prefix the remote path with `gabion:`, as in `gabion sync photos gabion:/photos`",
@@ -91,7 +88,7 @@ fn remote_side(sync: &Sync) -> Result<(Direction, FsPath), Failure> {
 
 fn action(step: &Step) -> Action<'_> {
     let length = step.bytes().unwrap_or_default();
-    let (action, bytes) = match step.act() {
+    let (action, bytes) = match step.act {
         Act::Clear | Act::Remove => ("remove", length),
         Act::Make => ("make", 0),
         Act::Copy => ("copy", length),
@@ -100,19 +97,15 @@ fn action(step: &Step) -> Action<'_> {
     };
     Action {
         action,
-        path: step.name(),
+        path: &step.name,
         bytes,
-        why: step.reason(),
+        why: &step.why,
     }
 }
 
 fn show(plan: &Transfer, sync: &Sync) -> Result<(), Failure> {
     // The two trees themselves are not listed.
-    let actions: Vec<_> = plan
-        .steps()
-        .filter(|step| !step.name().is_empty())
-        .map(action)
-        .collect();
+    let actions: Vec<_> = plan.steps().filter(|step| !step.name.is_empty()).map(action).collect();
     let all = Actions {
         dry_run: sync.dry_run,
         equal: plan.unchanged(),

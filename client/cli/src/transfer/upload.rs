@@ -1,10 +1,12 @@
 //! `gabion upload`.
 
 use gabion_client::Precondition;
+use gabion_client::procedures::sync::Direction;
+use gabion_client::procedures::transfer::Options;
 use gabion_client::procedures::upload;
 use gabion_client::terminal::Failure;
 
-use super::report::{self, Direction};
+use super::report;
 use crate::args::{self, Upload};
 use crate::context::Context;
 
@@ -16,7 +18,7 @@ pub(crate) async fn run(context: &Context, upload: Upload) -> Result<(), Failure
         Some(version) => Some(Precondition::Version(version)),
         None => upload.if_absent.then_some(Precondition::Absent),
     };
-    let options = upload::Options::default()
+    let options = Options::default()
         .recursive(upload.recursive)
         .replace(upload.force)
         .parents(upload.parents)
@@ -33,9 +35,8 @@ pub(crate) async fn run(context: &Context, upload: Upload) -> Result<(), Failure
     let (control, format) = (context.control(), upload.printing.output);
     let plan = upload::plan(&context.client, sources, &target, &options, &control).await?;
     if upload.dry_run {
-        return report::show_plan(&plan, format, "uploaded");
+        return report::show_plan(&plan, format, Direction::Up);
     }
     let report = plan.apply(&control).await?;
-    let kept = "the data uploaded so far is kept for a day; run the same command again to resume";
-    report::end(context, report, Direction::Up, upload.resume.then_some(kept), format)
+    report::end(context, report, Direction::Up, upload.resume, format)
 }

@@ -14,19 +14,10 @@ use self::writer::BackupWriter;
 use super::Control;
 use super::tree::lookup::find_or_nothing;
 use crate::local::on_disk_thread;
-use crate::options::options;
 use crate::{Client, Error, ErrorCode, FsPath, MasterId, Operator, StateExport, Status};
 
 /// Parts of a file that are requested at a time.
 const PARTS_IN_FLIGHT: usize = 8;
-
-options! {
-    /// Options for a backup.
-    Options {
-        /// The number of backups to keep in the directory. By default, all are kept.
-        keep: Option<NonZeroUsize>,
-    }
-}
 
 /// A complete backup.
 #[derive(Debug)]
@@ -51,24 +42,29 @@ pub struct Backup {
     pub cleanup_error: Option<Error>,
 }
 
-/// Adds a backup to `directory`, which is created if necessary. If a master fails, the next one is tried.
+/// Adds a backup to `directory`, which is created if necessary. If a master fails, the next one is tried. With `keep`,
+/// all but that many backups are removed afterwards.
 ///
 /// # Errors
 /// [`ErrorCode::Busy`] if another process uses the directory, [`ErrorCode::WrongCluster`] if it holds backups of another
 /// cluster, [`ErrorCode::Conflict`] if the masters' metadata may be older than the last backup, and any error of writing
 /// to the directory or of reaching the masters. Earlier backups stay intact.
-pub async fn create(client: &Client, directory: &Path, options: &Options, control: &Control) -> Result<Backup, Error> {
+pub async fn create(
+    client: &Client,
+    directory: &Path,
+    keep: Option<NonZeroUsize>,
+    control: &Control,
+) -> Result<Backup, Error> {
     // Most of the work is hashing, writing and syncing files, so the whole backup runs on a thread that may block.
-    let (client, directory, options, control) =
-        (client.clone(), directory.to_owned(), options.clone(), control.clone());
+    let (client, directory, control) = (client.clone(), directory.to_owned(), control.clone());
     let runtime = tokio::runtime::Handle::current();
-    on_disk_thread(move || runtime.block_on(create_blocking(&client, &directory, &options, &control))).await
+    on_disk_thread(move || runtime.block_on(create_blocking(&client, &directory, keep, &control))).await
 }
 
 async fn create_blocking(
     client: &Client,
     directory: &Path,
-    options: &Options,
+    keep: Option<NonZeroUsize>,
     control: &Control,
 ) -> Result<Backup, Error> {
     let operator = &client.operator();
@@ -86,7 +82,7 @@ async fn create_blocking(
         {
             Ok(mut backup) => {
                 let cleaning = async {
-                    backup.removed_backups = writer.prune(options.keep, &|note| control.note(note))?;
+                    backup.removed_backups = writer.prune(keep, &|note| control.note(note))?;
                     record(operator, status.level, control).await
                 };
                 backup.cleanup_error = cleaning.await.err();

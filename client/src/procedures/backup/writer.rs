@@ -5,16 +5,18 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::num::NonZeroUsize;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use crate::Error;
 use gabion_protocol::backup::{BackupDirectory, Manifest, hash_file};
 use gabion_protocol::keys::unhex;
 use gabion_protocol::messages::master::{BackupFile, BackupSource};
 use gabion_protocol::{ClusterId, ErrorCode, MasterId, WireError, durable};
+
+use crate::Error;
+use crate::procedures::tree::local::cannot;
 
 /// The name of a file while it is being written. A later backup overwrites what an interrupted one has left.
 const PARTIAL: &str = "partial";
@@ -39,18 +41,18 @@ impl Incoming {
         let file = private_file()
             .truncate(true)
             .open(&path)
-            .map_err(failed("create", &path))?;
+            .map_err(cannot("create", &path))?;
         Ok(Self { file, path })
     }
 
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
-        self.file.write_all(bytes).map_err(failed("write", &self.path))
+        self.file.write_all(bytes).map_err(cannot("write", &self.path))
     }
 
     /// Syncs the file, and gives it its final name.
     fn publish(self, name: &Path) -> Result<(), Error> {
-        self.file.sync_all().map_err(failed("write", &self.path))?;
-        fs::rename(&self.path, name).map_err(failed("create", name))
+        self.file.sync_all().map_err(cannot("write", &self.path))?;
+        fs::rename(&self.path, name).map_err(cannot("create", name))
     }
 }
 
@@ -66,9 +68,9 @@ impl BackupWriter {
         }
         create_directory(path)?;
         let lock_path = directory.lock_path();
-        let lock = private_file().open(&lock_path).map_err(failed("create", &lock_path))?;
+        let lock = private_file().open(&lock_path).map_err(cannot("create", &lock_path))?;
         lock.try_lock().map_err(|error| match error {
-            TryLockError::Error(error) => failed("lock", &lock_path)(error),
+            TryLockError::Error(error) => cannot("lock", &lock_path)(error),
             TryLockError::WouldBlock => Error::refused(
                 ErrorCode::Busy,
                 format!("another process is writing or reading a backup in {}", path.display()),
@@ -132,7 +134,7 @@ impl BackupWriter {
 
     /// Keeps `incoming` as the copy of `file`, if it has the length and checksum that the master has named.
     pub(super) fn keep_file(&self, incoming: Incoming, file: &BackupFile) -> Result<(), Error> {
-        if hash_file(&incoming.path).map_err(failed("read", &incoming.path))? != (file.bytes, file.sha256) {
+        if hash_file(&incoming.path).map_err(cannot("read", &incoming.path))? != (file.bytes, file.sha256) {
             return Err(Error::refused(
                 ErrorCode::ChecksumMismatch,
                 format!("the master's file {} changed while it was being copied", file.name),
@@ -169,7 +171,7 @@ impl BackupWriter {
         let oldest_kept = keep.and_then(|keep| usable.nth(keep.get() - 1).copied());
         let (old, kept) = numbers.split_at(numbers.partition_point(|number| Some(*number) < oldest_kept));
         for path in old.iter().map(|number| self.directory.manifest_path(*number)) {
-            fs::remove_file(&path).map_err(failed("remove", &path))?;
+            fs::remove_file(&path).map_err(cannot("remove", &path))?;
         }
         sync_directory(&self.directory.manifests())?;
         let mut needed = BTreeSet::new();
@@ -186,8 +188,8 @@ impl BackupWriter {
             }
         }
         let files = self.directory.files();
-        for entry in fs::read_dir(&files).map_err(failed("list", &files))? {
-            let entry = entry.map_err(failed("list", &files))?;
+        for entry in fs::read_dir(&files).map_err(cannot("list", &files))? {
+            let entry = entry.map_err(cannot("list", &files))?;
             // Files with other names are not ours.
             if entry
                 .file_name()
@@ -195,7 +197,7 @@ impl BackupWriter {
                 .and_then(unhex)
                 .is_some_and(|hash| !needed.contains(&hash))
             {
-                fs::remove_file(entry.path()).map_err(failed("remove", &entry.path()))?;
+                fs::remove_file(entry.path()).map_err(cannot("remove", &entry.path()))?;
             }
         }
         Ok(old.len())
@@ -211,14 +213,9 @@ fn private_file() -> fs::OpenOptions {
 
 /// Creates a directory and its missing parents, durably.
 fn create_directory(path: &Path) -> Result<(), Error> {
-    durable::create_dir(path, 0o700).map_err(failed("create", path))
+    durable::create_dir(path, 0o700).map_err(cannot("create", path))
 }
 
 fn sync_directory(path: &Path) -> Result<(), Error> {
-    durable::sync_dir(path).map_err(failed("sync", path))
-}
-
-fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error + use<> {
-    let path = path.to_owned();
-    move |error| Error::file(action, path.display(), &error)
+    durable::sync_dir(path).map_err(cannot("sync", path))
 }

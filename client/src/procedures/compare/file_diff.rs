@@ -5,15 +5,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use gabion_protocol::FsPath;
 use gabion_protocol::checksum::{RunningCrc, crc};
-use gabion_protocol::messages::master::Entry;
 
 use super::difference::{Depth, Difference};
 use crate::procedures::control::Meter;
 use crate::procedures::tree::listing::Node;
 use crate::procedures::tree::local;
-use crate::{Client, Error, local_crc};
+use crate::{Client, Entry, Error, FsPath, local_crc};
 
 /// Two files to compare.
 pub(super) struct FileDiff {
@@ -25,7 +23,7 @@ pub(super) struct FileDiff {
     /// The file on the cluster as it was listed.
     pub(super) there: Node,
     pub(super) depth: Depth,
-    pub(super) bar: Arc<Meter>,
+    pub(super) bar: Meter,
 }
 
 impl FileDiff {
@@ -43,7 +41,10 @@ impl FileDiff {
         let Some(known) = known else {
             return Ok((self.compare_bytes().await?, self.depth != Depth::Bytes));
         };
-        let Some(found) = checksum(&self.local, here.length, &self.bar).await? else {
+        let (cannot, bar) = (local::cannot("read", &self.local), self.bar);
+        let file = Arc::new(File::open(&self.local).map_err(cannot)?);
+        let found = local_crc(file, 0, here.length, move |bytes| bar.advance(bytes)).await;
+        let Some(found) = found.map_err(cannot)? else {
             let why = format!(
                 "the local file was truncated to less than {} bytes during the comparison",
                 here.length
@@ -55,7 +56,7 @@ impl FileDiff {
 
     /// Compares every byte, and the local checksum with the one that the masters have.
     async fn compare_bytes(&self) -> Result<Option<(Difference, String)>, Error> {
-        let cannot = |error: std::io::Error| Error::file("read", self.local.display(), &error);
+        let cannot = local::cannot("read", &self.local);
         let mut local = LocalBytes {
             file: File::open(&self.local).map_err(cannot)?,
             crc: RunningCrc::default(),
@@ -94,7 +95,7 @@ pub(crate) async fn is_same(client: &Client, (local, remote): (&Path, &FsPath), 
         here: Node::from(&found),
         there: entry.clone().into(),
         depth: Depth::Checksums,
-        bar: Arc::default(),
+        bar: Meter::default(),
     };
     let (difference, _) = Box::pin(diff.compare()).await?;
     Ok(difference.is_none())
@@ -103,15 +104,6 @@ pub(crate) async fn is_same(client: &Client, (local, remote): (&Path, &FsPath), 
 fn differs(here: u32, there: u32) -> Option<(Difference, String)> {
     let why = format!("crc32 {here:08x} locally, {there:08x} on the cluster");
     (here != there).then_some((Difference::Checksum, why))
-}
-
-/// Returns the CRC of the first `length` bytes of a local file, or `None` if it has fewer.
-async fn checksum(path: &Path, length: u64, bar: &Arc<Meter>) -> Result<Option<u32>, Error> {
-    let cannot = |error: std::io::Error| Error::file("read", path.display(), &error);
-    let file = File::open(path).map_err(cannot)?;
-    let bar = Arc::clone(bar);
-    let crc = local_crc(Arc::new(file), 0, length, move |bytes| bar.advance(bytes)).await;
-    crc.map_err(cannot)
 }
 
 /// A local file that is read in order, and the CRC of the bytes read so far.

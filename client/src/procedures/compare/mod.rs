@@ -194,16 +194,11 @@ pub(crate) fn pair_up(local: BTreeMap<String, Node>, remote: BTreeMap<String, No
 /// Returns what differs between two entries, as far as it is known without their content.
 fn difference(local: Option<&Node>, remote: Option<&Node>) -> Option<(Difference, String)> {
     let word = |node: &Node| kind_name(&node.kind);
+    let only = |node, side| format!("a {} that exists only {side}", word(node));
     Some(match (local, remote) {
         (None, None) => return None,
-        (Some(local), None) => (
-            Difference::OnlyLocal,
-            format!("a {} that exists only locally", word(local)),
-        ),
-        (None, Some(remote)) => (
-            Difference::OnlyRemote,
-            format!("a {} that exists only on the cluster", word(remote)),
-        ),
+        (Some(local), None) => (Difference::OnlyLocal, only(local, "locally")),
+        (None, Some(remote)) => (Difference::OnlyRemote, only(remote, "on the cluster")),
         (Some(local), Some(remote)) if local.kind == remote.kind => return None,
         (Some(local), Some(remote)) => match (local.target(), remote.target()) {
             (Some(here), Some(there)) => {
@@ -241,24 +236,20 @@ pub(crate) async fn compare_files(
             let progress = &progress;
             async move {
                 let _place = jobs.begin(Some(there.length)).await;
-                let diff = local::join(local, name).and_then(|path| {
-                    Ok(FileDiff {
+                let compared = async {
+                    let diff = FileDiff {
                         client: client.clone(),
-                        local: path,
+                        local: local::join(local, name)?,
                         remote: remote_below(remote, name)?,
                         here: here.clone(),
                         there: there.clone(),
                         depth,
-                        bar: progress.file(name, there.length).into(),
-                    })
-                });
-                let compared = match diff {
-                    // With a task of its own, the checksums of a file are computed on another thread than those of other
-                    // files.
-                    Ok(diff) => tokio::spawn(diff.compare()).await.map_err(Error::defect).flatten(),
-                    Err(failure) => Err(failure),
+                        bar: progress.file(name, there.length),
+                    };
+                    // A task for each file, so that several checksums are computed in parallel.
+                    tokio::spawn(diff.compare()).await.map_err(Error::defect)?
                 };
-                (at, compared)
+                (at, compared.await)
             }
         })
         .buffer_unordered(jobs.most())

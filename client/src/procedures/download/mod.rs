@@ -3,33 +3,12 @@
 use std::path::Path;
 
 use super::Control;
-use super::transfer::sources::{Sources, Taking};
-use super::transfer::{Transfer, context};
-use super::tree::jobs::Jobs;
-use super::tree::listing::{Listing, Selection};
+use super::transfer::sources::Sources;
+use super::transfer::{Options, Transfer};
+use super::tree::listing::Listing;
 use super::tree::place::Place;
-use crate::options::options;
-use crate::{Client, CreateOptions, Error, ErrorCode, FsPath};
-
-options! {
-    /// Options for a download.
-    Options {
-        /// Download directories and their contents.
-        recursive: bool,
-        /// Replace existing local files and symlinks.
-        replace: bool,
-        /// Preserve mode, owner, group, times and `user.*` extended attributes.
-        preserve: bool,
-        /// Keep the data that an interrupted download of the same files has written.
-        resume: bool,
-        /// Flush each file to the local disk before it gets its name.
-        sync: bool,
-        /// Which entries are downloaded.
-        selection: Selection,
-        /// The number of files to download concurrently. The default is 64 small files or 8 large ones.
-        jobs: Option<u8>,
-    }
-}
+use super::tree::remote_root::RemoteRoot;
+use crate::{Client, Error, ErrorCode, FsPath};
 
 /// A file or directory to download. Convert a path into it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,15 +45,9 @@ pub async fn plan(
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
         Err(error) => return Err(Error::file("write to", target.display(), &error)),
     };
-    let must_be_directory = target.as_os_str().as_encoded_bytes().ends_with(b"/") || sources.len() > 1;
-    let taking = Taking {
-        is_recursive: options.recursive,
-        preserves: options.preserve,
-        has_one_source: sources.len() == 1,
-        dash_is_stdin: false,
-        selection: options.selection.clone(),
-    };
-    let mut all = Sources::new(Place::Local(target.to_owned()), is_directory, must_be_directory, taking)?;
+    let mut options = options.clone();
+    options.into_directory |= target.as_os_str().as_encoded_bytes().ends_with(b"/");
+    let mut all = Sources::new(Place::Local(target.to_owned()), is_directory, sources.len(), options)?;
     for source in sources {
         match control.until_cancelled(add(client, &mut all, source)).await {
             Ok(()) => {}
@@ -86,16 +59,8 @@ pub async fn plan(
         }
     }
     all.plan.notes.iter().for_each(|note| control.note(note));
-    Ok(Transfer {
-        client: client.clone(),
-        options: context::Options {
-            create: CreateOptions::default().replace(options.replace),
-            sync: options.sync,
-            is_resumed: options.resume,
-            ..context::Options::new(all.target, Jobs::new(options.jobs))
-        },
-        plan: all.plan,
-    })
+    let remote_root = RemoteRoot::default();
+    Ok(Transfer::new(client, all.options, all.target, remote_root, all.plan))
 }
 
 async fn add(client: &Client, all: &mut Sources, source: &Source) -> Result<(), Error> {
@@ -103,7 +68,7 @@ async fn add(client: &Client, all: &mut Sources, source: &Source) -> Result<(), 
     let (_, entry) = client.resolve(&source.path).await?;
     let listing = if entry.is_directory() {
         all.require_recursive(&place)?;
-        Listing::remote(client, &source.path, &all.taking.selection).await?
+        Listing::remote(client, &source.path, &all.options.selection).await?
     } else {
         Listing::single(entry.into())
     };

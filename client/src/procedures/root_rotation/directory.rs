@@ -20,6 +20,7 @@ use gabion_protocol::setup::shell_word;
 use gabion_protocol::{ErrorCode, durable};
 
 use super::step::Files;
+use crate::procedures::tree::local::cannot;
 use crate::procedures::upgrade::Server;
 use crate::{Error, Identity, KeyFile, KeyFileError, Role, RootId};
 
@@ -143,12 +144,8 @@ impl Directory {
         let machines = self.path.join("machines");
         if machines.exists() {
             for machine in machines.read_dir().map_err(cannot("read", &machines))? {
-                issued.push(
-                    machine
-                        .map_err(cannot("read", &machines))?
-                        .path()
-                        .join("chunkserver.key"),
-                );
+                let machine = machine.map_err(cannot("read", &machines))?;
+                issued.push(machine.path().join("chunkserver.key"));
             }
         }
         for path in issued.iter().filter(|path| path.exists()) {
@@ -200,10 +197,6 @@ fn remove(path: &Path) -> Result<(), Error> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(cannot("remove", path)(error)),
         _ => Ok(()),
     }
-}
-
-fn cannot<'a>(action: &'a str, path: &'a Path) -> impl Fn(io::Error) -> Error + 'a {
-    move |error| Error::file(action, path.display(), &error)
 }
 
 fn unusable(error: KeyFileError) -> Error {

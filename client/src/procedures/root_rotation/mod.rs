@@ -14,83 +14,27 @@ use gabion_protocol::keys::hex;
 use gabion_protocol::setup::shell_word;
 use gabion_protocol::text::printable;
 
-use super::Control;
-use super::upgrade::{self, Obstacle, Server, ServerState as State};
+use super::upgrade::{self, POLL, Server};
+use super::{Action, Control, NextStep};
 use crate::{Error, ErrorCode, Identity, Operator, Role};
 use directory::Directory;
 use step::{Facts, Step};
 
-/// Time between two requests while [`advance`] waits.
-const POLL: Duration = Duration::from_millis(250);
-
-/// The options of [`advance`].
-#[derive(Debug, Clone, Default)]
-pub struct Options {
-    start: bool,
-    wait: Duration,
-}
-
-impl Options {
-    /// Starts a rotation if none is in progress.
-    #[must_use]
-    pub fn start(self, start: bool) -> Self {
-        Self { start, ..self }
-    }
-
-    /// Waits up to this long for the next step to become safe.
-    #[must_use]
-    pub fn wait(self, wait: Duration) -> Self {
-        Self { wait, ..self }
-    }
-}
-
-/// What the operator does next.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
-#[serde(rename_all = "snake_case")]
-#[non_exhaustive]
-pub enum Action {
-    /// Install keys on a server, and restart it.
-    Install,
-    /// Replace the operator's own key.
-    ReplaceOwnKey,
-    /// Give clients and other operators their new keys.
-    ReplaceKeys,
-    /// Retire the old root key, which cannot be undone.
-    Retire,
-    /// Remove the old root key from the masters' machines.
-    CleanUp,
-    /// Nothing: no rotation is in progress.
-    Done,
-    /// Wait, because no step is safe now.
-    Wait,
-}
-
-/// The next step of a rotation.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct NextStep {
-    /// What to do.
-    pub action: Action,
-    /// The server to install keys on, or to wait for.
-    pub server: Option<String>,
-    /// The command to type on this machine.
-    pub command: Option<String>,
-    /// The step, or the reason to wait, in words.
-    pub message: String,
-    /// What may end the wait.
-    pub help: Option<String>,
-    /// What this call has changed in the directory, in words.
-    pub changes: Vec<String>,
-}
-
 /// Carries out the steps of a rotation that concern only the cluster's directory `dir`, and returns the next other step. You can
-/// interrupt it at any point, and call it again.
+/// interrupt it at any point, and call it again. With `start`, it starts a rotation if none is in progress. While no step is
+/// safe, it waits for up to `wait`.
 ///
 /// # Errors
 /// [`ErrorCode::Conflict`] if `dir` does not have the cluster's root keys or does not know a server's machine, any error of
 /// its files, and as [`Operator::root_status`].
-pub async fn advance(operator: &Operator, dir: &Path, options: &Options, control: &Control) -> Result<NextStep, Error> {
-    let (began, directory, mut changes) = (Instant::now(), Directory::open(dir)?, Vec::new());
+pub async fn advance(
+    operator: &Operator,
+    dir: &Path,
+    start: bool,
+    wait: Duration,
+    control: &Control,
+) -> Result<NextStep, Error> {
+    let (began, directory) = (Instant::now(), Directory::open(dir)?);
     let own = operator.config().identity()?;
     let advancing = async {
         loop {
@@ -101,15 +45,14 @@ pub async fn advance(operator: &Operator, dir: &Path, options: &Options, control
                 cluster,
                 files: directory.files()?,
                 own_root: own.name_and_root().1,
-                start: options.start,
+                start,
             };
-            let masters = facts.cluster.followers.iter().chain([&facts.cluster.leader]);
-            let hosts: Vec<_> = masters.map(|master| master.host.clone()).collect();
+            let hosts: Vec<_> = facts.cluster.masters().map(|master| master.host.clone()).collect();
             let next = match step::next(&facts) {
                 Step::WrongDirectory => return Err(wrong_directory(dir)),
                 Step::CreateRoot => {
                     let root = directory.create_next_root()?;
-                    changes.push(format!(
+                    control.note(&format!(
                         "created root key {} (fingerprint {}); keep a copy of {} in a safe place",
                         root.number,
                         hex(&root.fingerprint),
@@ -119,14 +62,17 @@ pub async fn advance(operator: &Operator, dir: &Path, options: &Options, control
                 }
                 Step::DropPreviousRoot => {
                     directory.drop_previous_root(&hosts)?;
-                    changes.push(format!("replaced the old keys in {}", dir.display()));
+                    control.note(&format!("replaced the old keys in {}", dir.display()));
                     continue;
                 }
-                Step::Wait(_) if began.elapsed() < options.wait => {
+                Step::Wait(_) if began.elapsed() < wait => {
                     tokio::time::sleep(POLL).await;
                     continue;
                 }
-                Step::Wait(obstacle) => wait(obstacle, dir),
+                Step::Wait(obstacle) => {
+                    let waiting = format!("gabion admin root rotate --dir {} --wait 10m", word(dir));
+                    NextStep::wait(obstacle, "rotation", "root keys", &waiting)
+                }
                 Step::InstallOnMaster(master) => install_on_master(&directory, master)?,
                 Step::InstallOnChunkserver(server) => install_on_chunkserver(&directory, server)?,
                 Step::ReplaceOwnKey => replace_own_key(&directory, operator, own.holder())?,
@@ -139,43 +85,25 @@ pub async fn advance(operator: &Operator, dir: &Path, options: &Options, control
                     retire(&directory, facts.roots.old_keys.is_empty())
                 }
                 Step::CleanUpMasters => {
-                    let message = "remove the retired root key from the masters' machines".to_owned();
+                    let message = "remove the retired root key from the masters' machines";
                     let words = ["finish"].into_iter().chain(hosts.iter().map(String::as_str));
-                    NextStep::new(Action::CleanUp, message, Some(script(&directory, words)?))
+                    NextStep::new(Action::CleanUp, message).with_command(script(&directory, words)?)
                 }
                 Step::Done => {
                     let newest = facts.roots.newest;
                     let message = format!("no rotation is in progress: only keys from root key {newest} are accepted");
-                    NextStep::new(Action::Done, message, None)
+                    NextStep::new(Action::Done, message)
                 }
             };
             return Ok(next);
         }
     };
-    let next = control.until_cancelled(advancing).await?;
-    Ok(NextStep { changes, ..next })
+    control.until_cancelled(advancing).await
 }
 
-impl NextStep {
-    fn new(action: Action, message: String, command: Option<String>) -> Self {
-        Self {
-            action,
-            server: None,
-            command,
-            message,
-            help: None,
-            changes: Vec::new(),
-        }
-    }
-
-    /// Returns the step that installs `keys` on `server`.
-    fn install(keys: &str, Server { name, .. }: &Server, command: String) -> Self {
-        let message = format!("install {keys} on {name}, and restart it");
-        Self {
-            server: Some(name.clone()),
-            ..Self::new(Action::Install, message, Some(command))
-        }
-    }
+fn install(keys: &str, server: &Server, command: String) -> NextStep {
+    let message = format!("install {keys} on {}, and restart it", server.name);
+    NextStep::new(Action::Install, message).on(server).with_command(command)
 }
 
 fn wrong_directory(dir: &Path) -> Error {
@@ -187,33 +115,10 @@ fn wrong_directory(dir: &Path) -> Error {
     )
 }
 
-fn wait(obstacle: Obstacle<'_>, dir: &Path) -> NextStep {
-    let (server, reason) = match obstacle {
-        // It is ready, but has not answered the question about its root keys.
-        Obstacle::Server(Server {
-            name,
-            state: State::Ready,
-            ..
-        }) => (Some(name), format!("{name} has not reported its root keys")),
-        Obstacle::Server(server) => (Some(&server.name), upgrade::reason(obstacle)),
-        Obstacle::Counting | Obstacle::Repair(_) => (None, upgrade::reason(obstacle)),
-    };
-    let waiting = format!("gabion admin root rotate --dir {} --wait 10m", word(dir));
-    NextStep {
-        server: server.cloned(),
-        help: Some(upgrade::advice(obstacle, &waiting)),
-        ..NextStep::new(
-            Action::Wait,
-            format!("the rotation cannot continue yet: {reason}"),
-            None,
-        )
-    }
-}
-
 fn install_on_master(directory: &Directory, master: &Server) -> Result<NextStep, Error> {
     directory.require_known(Role::Master, master)?;
     let command = script(directory, ["master", &master.host])?;
-    Ok(NextStep::install("both root keys", master, command))
+    Ok(install("both root keys", master, command))
 }
 
 fn install_on_chunkserver(directory: &Directory, server: &Server) -> Result<NextStep, Error> {
@@ -221,19 +126,18 @@ fn install_on_chunkserver(directory: &Directory, server: &Server) -> Result<Next
     directory.require_known(role, server)?;
     directory.issue(&[Identity { role, id }])?;
     let command = script(directory, ["chunkserver", &server.host, &server.name])?;
-    Ok(NextStep::install("a new key", server, command))
+    Ok(install("a new key", server, command))
 }
 
 fn replace_own_key(directory: &Directory, operator: &Operator, own: Identity) -> Result<NextStep, Error> {
     let new = directory.key_of(&own);
     directory.issue(&[own])?;
-    let command = operator
-        .config()
-        .key_file
-        .as_deref()
-        .map(|old| format!("cp {} {}", word(&new), word(old)));
     let message = format!("replace your own key with {}", new.display());
-    Ok(NextStep::new(Action::ReplaceOwnKey, message, command))
+    let step = NextStep::new(Action::ReplaceOwnKey, message);
+    Ok(match &operator.config().key_file {
+        Some(old) => step.with_command(format!("cp {} {}", word(&new), word(old))),
+        None => step,
+    })
 }
 
 /// Issues a new key for every client and operator that the masters know, unless its key is revoked.
@@ -252,7 +156,7 @@ fn replace_keys<'a>(directory: &Directory, holders: impl Iterator<Item = &'a Ide
         directory.keys().display(),
         printable(&holders)
     );
-    NextStep::new(Action::ReplaceKeys, message, None)
+    NextStep::new(Action::ReplaceKeys, message)
 }
 
 fn retire(directory: &Directory, are_old_keys_idle: bool) -> NextStep {
@@ -262,11 +166,7 @@ fn retire(directory: &Directory, are_old_keys_idle: bool) -> NextStep {
         directory.keys().display()
     );
     let force = if are_old_keys_idle { "" } else { " --force" };
-    NextStep::new(
-        Action::Retire,
-        message,
-        Some(format!("gabion admin root retire{force} --apply")),
-    )
+    NextStep::new(Action::Retire, message).with_command(format!("gabion admin root retire{force} --apply"))
 }
 
 /// Writes the script, and returns the command that runs it with `arguments`.

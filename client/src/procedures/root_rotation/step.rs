@@ -2,7 +2,7 @@
 //!
 //! Masters come first, because only a master with the new root key accepts keys from it. The old root key is retired last.
 
-use crate::procedures::upgrade::{Cluster, Obstacle, Server, ServerState as State};
+use crate::procedures::upgrade::{Cluster, Obstacle, Server};
 use crate::{OldKey, RootId, RootStatus};
 
 /// What the cluster's directory contains.
@@ -77,8 +77,8 @@ pub(super) fn next(facts: &Facts) -> Step<'_> {
 fn replace(facts: &Facts, both: [RootId; 2]) -> Step<'_> {
     let Facts { roots, cluster, .. } = facts;
     // A master's machine may also run a chunkserver, which restarts with it.
-    let restart = |step| restart_obstacle(cluster).map_or(step, Step::Wait);
-    for master in cluster.followers.iter().chain([&cluster.leader]) {
+    let restart = |step| cluster.restart_obstacle().map_or(step, Step::Wait);
+    for master in cluster.masters() {
         let report = roots
             .masters
             .iter()
@@ -101,23 +101,6 @@ fn replace(facts: &Facts, both: [RootId; 2]) -> Step<'_> {
         Step::Retire
     } else {
         Step::ReplaceKeys(unreplaced)
-    }
-}
-
-/// Returns why it is not safe to restart a server now.
-fn restart_obstacle(cluster: &Cluster) -> Option<Obstacle<'_>> {
-    let mut servers = cluster
-        .followers
-        .iter()
-        .chain([&cluster.leader])
-        .chain(&cluster.chunkservers);
-    if let Some(server) = servers.find(|server| server.state != State::Ready) {
-        return Some(Obstacle::Server(server));
-    }
-    match cluster.degraded_chunks {
-        None => Some(Obstacle::Counting),
-        Some(0) => None,
-        Some(chunks) => Some(Obstacle::Repair(chunks)),
     }
 }
 

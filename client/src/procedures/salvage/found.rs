@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use gabion_protocol::hint::Hint;
 use gabion_protocol::messages::data::{ReplicaRecord, Stored};
 use gabion_protocol::messages::master::{ChunkLookup, ChunkStanding, FoundChunk, LostStripe};
-use gabion_protocol::{ChunkId, Ino, ServerId};
 
 use super::stripes::ShardGroup;
+use crate::{ChunkId, Ino, ServerId};
 
 /// The memory that a file takes besides its chunks, with its share of the maps that hold it.
 const FILE_BYTES: u64 = 256;

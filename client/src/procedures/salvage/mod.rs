@@ -26,7 +26,7 @@ use crate::{Client, Error, ErrorCode, FsPath, Ino};
 use found::FoundFiles;
 pub use notes::Note;
 use rebuild::{Rebuilder, newest_by_name};
-pub use report::{Report, SalvagedFile};
+pub use report::{ByteRange, Report, SalvagedFile};
 use scan::Scanner;
 
 /// Files that are salvaged at the same time, so that their commands share the masters' syncs.
@@ -117,7 +117,7 @@ impl Salvage {
         while let Some(highest) = owner_max.filter(|_| !report.stopped_early) {
             let found = control.until_cancelled(scanner.scan(highest, memory_bytes)).await?;
             if applies && !self.options.force {
-                check_servers(&scanner)?;
+                check_servers(&scanner, ErrorCode::Unreachable, "cannot salvage")?;
             }
             owner_max = found.left_out;
             for stripes in found.lost_stripes.chunks(SALVAGED_STRIPES_MAX) {
@@ -140,6 +140,7 @@ impl Salvage {
                 .until_cancelled(salvage_all(&rebuilder, found, &mut report, &mut each))
                 .await?;
         }
+        report.applied = applies;
         report.servers = scanner.servers.into_values().collect();
         report.incomplete_servers = scanner.problems;
         Ok(report)
@@ -161,18 +162,10 @@ pub async fn count_lost_stripes(client: &Client, options: &Options, control: &Co
         owner_max = found.left_out;
         count += found.lost_stripes.len() as u64;
     }
-    match scanner
-        .problems
-        .first_key_value()
-        .filter(|_| count == 0 && !options.force)
-    {
-        Some((server, why)) => {
-            let message =
-                format!("the restore cannot be finished yet, because {server} did not list all its replicas ({why})");
-            Err(Error::refused(ErrorCode::Conflict, message, BRING_BACK))
-        }
-        None => Ok(count),
+    if count == 0 && !options.force {
+        check_servers(&scanner, ErrorCode::Conflict, "the restore cannot be finished yet")?;
     }
+    Ok(count)
 }
 
 /// Fails if the cluster cannot salvage files, or if they could not be put where they are wanted.
@@ -198,15 +191,15 @@ async fn check_cluster(client: &Client, to: &FsPath) -> Result<(), Error> {
     Ok(())
 }
 
-/// Fails if the scan has missed replicas.
-fn check_servers(scanner: &Scanner<'_>) -> Result<(), Error> {
+/// Fails if the scan has missed replicas. The message begins with `refusal`.
+fn check_servers(scanner: &Scanner<'_>, code: ErrorCode, refusal: &str) -> Result<(), Error> {
     if scanner.problems.is_empty() {
         return Ok(());
     }
     let problems = scanner.problems.iter().map(|(server, why)| format!("{server} ({why})"));
     let problems = problems.collect::<Vec<_>>().join(", ");
-    let message = format!("cannot salvage, because these chunkservers did not list all their replicas: {problems}");
-    Err(Error::refused(ErrorCode::Unreachable, message, BRING_BACK))
+    let message = format!("{refusal}, because these chunkservers did not list all their replicas: {problems}");
+    Err(Error::refused(code, message, BRING_BACK))
 }
 
 /// Salvages the files of one scan, and counts the results. Stops early if more attempts would be useless.

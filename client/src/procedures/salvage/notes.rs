@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 /// One reason why a salvaged file may differ from the original. A file without notes has exactly the bytes of an upload.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+#[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Note {
     /// It is a concatenation of chunks whose positions are unknown.

@@ -12,11 +12,11 @@ use gabion_protocol::limits::SALVAGED_STRIPES_MAX;
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{FoundChunk, SalvageStep, SalvagedExtent, UNFINISHED_DIRECTORY};
 use gabion_protocol::path::PathError;
-use gabion_protocol::{ChunkId, FsPath, Ino};
 
 use super::found::Piece;
 use super::layout::Content;
 use super::notes::{self, Note};
+use crate::{ChunkId, FsPath, Ino};
 
 /// Most extents in a command. With ten replicas of each chunk, it still fits a message.
 const EXTENTS_MAX: usize = 500;

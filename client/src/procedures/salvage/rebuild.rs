@@ -5,7 +5,6 @@ use std::collections::HashMap;
 use gabion_protocol::hint::{FileName, Origin};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, REPLICAS_MAX};
 use gabion_protocol::messages::master::{ChunkStanding, SalvageStep};
-use gabion_protocol::{ErrorCode, FsPath, Ino};
 
 use super::found::{ChunkSet, FoundFile, FoundFiles};
 use super::layout::{KnownContent, lay_out};
@@ -13,7 +12,7 @@ use super::notes::Note;
 use super::plan::{Original, Plan, lost_chunks};
 use crate::error::Cause;
 use crate::procedures::tree::lookup::find_or_nothing;
-use crate::{Client, Error, Operator};
+use crate::{Client, Error, ErrorCode, FsPath, Ino, Operator};
 
 /// Salvages the files of one scan.
 #[derive(Debug)]
@@ -65,13 +64,8 @@ pub(super) fn newest_by_name(found: &FoundFiles) -> HashMap<FileName, (u64, Ino)
     newest
 }
 
-/// Returns whether a command that failed with `code` may succeed with another path.
-fn is_about_path(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::Exists | ErrorCode::NotDirectory | ErrorCode::IsDirectory
-    )
-}
+/// The errors after which a command may succeed with another path.
+const PATH_IS_TAKEN: [ErrorCode; 3] = [ErrorCode::Exists, ErrorCode::NotDirectory, ErrorCode::IsDirectory];
 
 /// Returns whether `failure` may mean that another run has worked on the same file.
 fn suggests_other_run(failure: &Error) -> bool {
@@ -144,7 +138,7 @@ impl Rebuilder<'_> {
         for paths in plan.paths(self.to) {
             match self.operator.salvage(command(&paths)).await {
                 Ok(()) => return Ok(paths),
-                Err(error) if is_about_path(error.code()) => {}
+                Err(error) if PATH_IS_TAKEN.contains(&error.code()) => {}
                 Err(error) => return Err(error),
             }
         }

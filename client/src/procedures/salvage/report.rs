@@ -1,7 +1,8 @@
-//! The files that salvage has found, and their totals.
+//! The files that salvage has found, and their totals. They serialise to the JSON that the `gabion` command prints.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+
+use serde::Serialize;
 
 use super::layout::Content;
 use super::notes::Note;
@@ -10,13 +11,13 @@ use crate::procedures::Outcome;
 use crate::{FsPath, Ino};
 
 /// A file that salvage has created, or would create.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct SalvagedFile {
     /// Its new path.
     pub path: FsPath,
     /// The inode that its chunks were written for.
-    pub ino: Ino,
+    pub inode: Ino,
     /// Its former path, if that is known.
     pub original_path: Option<FsPath>,
     /// Its length in bytes.
@@ -24,34 +25,48 @@ pub struct SalvagedFile {
     /// How it may differ from the original.
     pub notes: BTreeSet<Note>,
     /// The ranges that read as zeros, because no data was found for them.
-    pub gaps: Vec<Range<u64>>,
+    pub gaps: Vec<ByteRange>,
     /// The range of each chunk in a file with [`Note::Extra`]; empty for other files.
-    pub pieces: Vec<Range<u64>>,
+    pub pieces: Vec<ByteRange>,
+}
+
+/// A part of a [`SalvagedFile`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct ByteRange {
+    /// The offset of its first byte.
+    pub offset: u64,
+    /// Its length in bytes.
+    pub length: u64,
 }
 
 /// What a salvage has found.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize)]
 #[non_exhaustive]
 #[must_use = "single files may have failed; check `outcome`"]
 pub struct Report {
     /// Which inodes succeeded.
+    #[serde(skip)]
     pub outcome: Outcome,
     /// Whether salvage stopped before it had tried all files, because of the failures in `outcome`.
+    #[serde(skip)]
     pub stopped_early: bool,
+    /// Whether the files were created, and not only listed.
+    pub applied: bool,
     /// The number of salvaged files.
     pub files: u64,
     /// The number of those without notes.
     pub complete_files: u64,
     /// The number of those for which no name was found.
     pub unnamed_files: u64,
-    /// The number of files with each note.
-    pub notes: BTreeMap<Note, u64>,
     /// The number of orphaned chunks that are adopted.
     pub chunks: u64,
     /// The bytes of those chunks.
     pub bytes: u64,
     /// The number of chunks in restored files whose shards are reattached.
+    #[serde(skip_serializing_if = "is_zero")]
     pub stripes: u64,
+    /// The number of files with each note.
+    pub notes: BTreeMap<Note, u64>,
     /// The number of inodes that have no usable replica.
     pub unreadable_files: u64,
     /// The number of inodes that can be salvaged only after the lease of their upload has expired.
@@ -83,16 +98,21 @@ impl Report {
 
 fn describe(plan: &Plan, file: &Content, path: FsPath) -> SalvagedFile {
     let pieces = file.extents.values().filter(|_| file.notes.contains(&Note::Extra));
+    let (gaps, range) = (file.gaps().into_iter(), |offset, length| ByteRange { offset, length });
     SalvagedFile {
         path,
-        ino: plan.ino,
+        inode: plan.ino,
         original_path: match &plan.original {
             Original::Path(path) => Some(path.clone()),
             Original::Below(..) | Original::Unknown => None,
         },
         length: file.length,
         notes: file.notes.clone(),
-        gaps: file.gaps(),
-        pieces: pieces.map(|piece| piece.offset..piece.offset + piece.length).collect(),
+        gaps: gaps.map(|gap| range(gap.start, gap.end - gap.start)).collect(),
+        pieces: pieces.map(|piece| range(piece.offset, piece.length)).collect(),
     }
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }

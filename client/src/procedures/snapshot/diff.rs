@@ -53,37 +53,26 @@ pub async fn diff<E: From<Error>>(
     // Directories still to be compared, by their paths below the two roots.
     let (mut todo, mut found) = (vec![String::new()], Vec::new());
     while let Some(below) = todo.pop() {
-        let add = |old, new, is_same| compare(&below, (old, new), is_same, &mut found, &mut todo);
+        let mut record = |change, entry: Entry| {
+            let name = name_of(&below, &entry);
+            found.push(Difference { change, name, entry });
+        };
+        let add = |old: Option<Entry>, new: Option<Entry>, is_same: bool| match (old, new) {
+            (Some(old), Some(new)) if discriminant(&old.kind) == discriminant(&new.kind) => {
+                if old.is_directory() {
+                    todo.push(name_of(&below, &new));
+                }
+                if (old.mode, old.modified_ms) != (new.mode, new.modified_ms) || !is_same {
+                    record(Change::Modified, new);
+                }
+            }
+            (old, new) => {
+                old.into_iter().for_each(|old| record(Change::Removed, old));
+                new.into_iter().for_each(|new| record(Change::Added, new));
+            }
+        };
         control.until_cancelled(states.names(&below, true, add)).await?;
         found.drain(..).try_for_each(&mut each)?;
     }
     Ok(())
-}
-
-/// Records the differences of one name in `found`, and a directory that both states have in `todo`.
-fn compare(
-    below: &str,
-    (old, new): (Option<Entry>, Option<Entry>),
-    is_same: bool,
-    found: &mut Vec<Difference>,
-    todo: &mut Vec<String>,
-) {
-    let mut record = |change, entry: Entry| {
-        let name = name_of(below, &entry);
-        found.push(Difference { change, name, entry });
-    };
-    match (old, new) {
-        (Some(old), Some(new)) if discriminant(&old.kind) == discriminant(&new.kind) => {
-            if old.is_directory() {
-                todo.push(name_of(below, &new));
-            }
-            if (old.mode, old.modified_ms) != (new.mode, new.modified_ms) || !is_same {
-                record(Change::Modified, new);
-            }
-        }
-        (old, new) => {
-            old.into_iter().for_each(|old| record(Change::Removed, old));
-            new.into_iter().for_each(|new| record(Change::Added, new));
-        }
-    }
 }

@@ -166,8 +166,8 @@ impl Restore {
                         break;
                     }
                 }
+                control.check()?;
             }
-            control.check()?;
         }
         Ok(report)
     }
@@ -186,12 +186,8 @@ impl Restore {
                 pending.push((name.clone(), new.as_ref().is_some_and(Entry::is_directory)));
             }
             let difference = (!is_same).then(|| (Difference::Content, "changed".to_owned()));
-            plan.add(
-                &self.policy,
-                name,
-                (old.map(Into::into), new.map(Into::into)),
-                Ok(difference),
-            );
+            let nodes = (old.map(Into::into), new.map(Into::into));
+            plan.add(&self.policy, name, nodes, Ok(difference));
         };
         self.states.names(&below, exists, each).await?;
         Ok(Some(plan))
@@ -221,10 +217,8 @@ impl RestoreReport {
 
 async fn carry_out(states: &States, step: &Step) -> Result<(), Error> {
     let client = &states.client;
-    let (from, to) = (
-        remote_below(&states.older, &step.name)?,
-        remote_below(&states.newer, &step.name)?,
-    );
+    let from = remote_below(&states.older, &step.name)?;
+    let to = remote_below(&states.newer, &step.name)?;
     let creates = matches!(step.act, Act::Copy | Act::Link);
     if creates && step.found.is_some() {
         // The present content exists nowhere else. If the command is killed after this, the next run finds the file

@@ -3,11 +3,9 @@
 //! Invariant: an unknown checksum proves nothing. Files count as different unless the masters' metadata proves that they
 //! are equal.
 
-use crate::{AttributeFilter, Client, Entry, Error, Extent, Ino};
-use gabion_protocol::{ErrorCode, FsPath};
-
 use crate::procedures::tree::lookup::is_absent;
 use crate::procedures::tree::place::remote_below;
+use crate::{AttributeFilter, Client, Entry, Error, ErrorCode, Extent, FsPath, Ino};
 
 /// Whether `old` and `new` have the same content. They are the entries of `name` below the two roots. Directories always
 /// have, and symlinks if their targets are equal.

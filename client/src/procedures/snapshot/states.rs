@@ -1,7 +1,5 @@
 //! Compares two states of a directory, entry by entry.
 
-use std::cmp::Ordering;
-
 use super::same_content::holds_same;
 use crate::procedures::tree::place::remote_below;
 use crate::{Client, Entry, Error, FsPath, Walk};
@@ -32,14 +30,9 @@ impl States {
         let mut news = list(&self.newer, usize::from(is_in_newer))?;
         let (mut old, mut new) = (next(&mut olds).await?, next(&mut news).await?);
         loop {
-            let order = match (&old, &new) {
-                (None, None) => return Ok(()),
-                (Some(old), Some(new)) => old.name.as_bytes().cmp(new.name.as_bytes()),
-                (Some(_), None) => Ordering::Less,
-                (None, Some(_)) => Ordering::Greater,
-            };
-            let left = order.is_le().then(|| old.take()).flatten();
-            let right = order.is_ge().then(|| new.take()).flatten();
+            let first = old.iter().chain(&new).map(|entry| &entry.name).min();
+            let Some(name) = first.cloned() else { return Ok(()) };
+            let [left, right] = [&mut old, &mut new].map(|side| side.take_if(|entry| entry.name == name));
             if left.is_some() {
                 old = next(&mut olds).await?;
             }

@@ -10,14 +10,14 @@ use std::path::Path;
 use super::Control;
 use super::compare::{self, Depth};
 use super::transfer::plan::{Plan, Policy};
-use super::transfer::{Transfer, context};
+use super::transfer::{self, Transfer};
 use super::tree::jobs::Jobs;
 use super::tree::listing::{Listing, Selection};
 use super::tree::lookup::find;
 use super::tree::place::Place;
 use super::tree::remote_root::RemoteRoot;
 use crate::options::options;
-use crate::{Client, CreateOptions, Error, ErrorCode, FsPath};
+use crate::{Client, Error, ErrorCode, FsPath};
 
 options! {
     /// Options for a sync.
@@ -43,114 +43,62 @@ options! {
     }
 }
 
-/// Plans to make the directory `target` on the cluster like the local directory `source`.
+/// Which way files are transferred.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Direction {
+    /// From this machine to the cluster.
+    Up,
+    /// From the cluster to this machine.
+    Down,
+}
+
+impl Direction {
+    /// Returns the source's value, and then the target's.
+    fn in_order<T>(self, local: T, remote: T) -> (T, T) {
+        match self {
+            Self::Up => (local, remote),
+            Self::Down => (remote, local),
+        }
+    }
+}
+
+/// Plans to make the directory `remote` on the cluster like the directory `local`, or the reverse.
 ///
 /// # Errors
 /// [`ErrorCode::NotFound`] if the source does not exist, [`ErrorCode::NotDirectory`] if either side is a file,
 /// [`ErrorCode::NotEmpty`] if an empty source would empty the target, and any error of reaching the masters. Errors of
 /// single entries are part of the plan.
-pub async fn plan_upload(
+pub async fn plan(
     client: &Client,
-    source: &Path,
-    target: &FsPath,
-    options: &Options,
-    control: &Control,
-) -> Result<Transfer, Error> {
-    let trees = Trees {
-        local: source,
-        remote: target,
-        is_up: true,
-    };
-    trees.plan(client, options, control).await
-}
-
-/// Plans to make the local directory `target` like the directory `source` on the cluster.
-///
-/// # Errors
-/// As [`plan_upload`].
-pub async fn plan_download(
-    client: &Client,
-    source: &FsPath,
-    target: &Path,
-    options: &Options,
-    control: &Control,
-) -> Result<Transfer, Error> {
-    let trees = Trees {
-        local: target,
-        remote: source,
-        is_up: false,
-    };
-    trees.plan(client, options, control).await
-}
-
-/// The two trees.
-struct Trees<'a> {
-    local: &'a Path,
-    remote: &'a FsPath,
-    /// Whether the local tree is the source.
-    is_up: bool,
-}
-
-impl Trees<'_> {
-    async fn plan(&self, client: &Client, options: &Options, control: &Control) -> Result<Transfer, Error> {
-        let jobs = Jobs::new(options.jobs);
-        let remote_root = match self.is_up {
-            true => RemoteRoot::resolve(client, self.remote).await?,
-            false => RemoteRoot::default(),
-        };
-        let remote = remote_root.locate(self.remote)?;
-        let deciding = Box::pin(decide(client, options, self, &remote, &jobs, control));
-        let plan = control.until_cancelled(deciding).await?;
-        plan.notes.iter().for_each(|note| control.note(note));
-        let options = context::Options {
-            remote_root,
-            create: CreateOptions::default().replace(true),
-            parents: true,
-            ..context::Options::new(self.places().1, jobs)
-        };
-        let client = client.clone();
-        Ok(Transfer { client, options, plan })
-    }
-
-    /// Returns what belongs to the source and what to the target.
-    fn in_order<T>(&self, local: T, remote: T) -> (T, T) {
-        if self.is_up { (local, remote) } else { (remote, local) }
-    }
-
-    /// Returns the name of the source directory, unless `written`, its argument, ends in `/` or `/.`. With these endings,
-    /// rsync also starts its patterns inside the directory.
-    fn source_name(&self, written: &str) -> Option<&str> {
-        let local = self.local.file_name().and_then(|name| name.to_str());
-        let (name, _) = self.in_order(local, self.remote.name());
-        name.filter(|name| written.ends_with(name))
-    }
-
-    /// Returns the source and the target.
-    fn places(&self) -> (Place, Place) {
-        self.in_order(Place::Local(self.local.to_owned()), Place::Cluster(self.remote.clone()))
-    }
-}
-
-/// Compares the trees and decides what has to be done. `remote` is where the named path on the cluster leads.
-async fn decide(
-    client: &Client,
-    options: &Options,
-    trees: &Trees<'_>,
+    direction: Direction,
+    local: &Path,
     remote: &FsPath,
-    jobs: &Jobs,
+    options: &Options,
     control: &Control,
-) -> Result<Plan, Error> {
-    let local = trees.local;
+) -> Result<Transfer, Error> {
+    let planning = Box::pin(decide(client, direction, local, remote, options, control));
+    control.until_cancelled(planning).await
+}
+
+/// Lists the local tree and the one on the cluster.
+async fn list(
+    client: &Client,
+    direction: Direction,
+    local: &Path,
+    remote: &FsPath,
+    options: &Options,
+) -> Result<(Listing, Listing), Error> {
+    let is_up = direction == Direction::Up;
     // In the target, symlinks are never followed.
     let of_target = options.selection.clone().dereference(false);
-    let (of_local, of_remote) = trees.in_order(&options.selection, &of_target);
+    let (of_local, of_remote) = direction.in_order(&options.selection, &of_target);
     // Only a target may be absent.
-    let has_remote = !trees.is_up || find(client, remote).await?.is_some();
-    let mut here = match trees.is_up || local.symlink_metadata().is_ok() {
-        true => Listing::local_in_background(local, of_local, !trees.is_up).await?,
+    let has_remote = !is_up || find(client, remote).await?.is_some();
+    let here = match is_up || local.symlink_metadata().is_ok() {
+        true => Listing::local_in_background(local, of_local, !is_up).await?,
         false => Listing::default(),
     };
-    let mut there = match has_remote {
+    let there = match has_remote {
         true => Listing::remote(client, remote, of_remote).await?,
         false => Listing::default(),
     };
@@ -163,12 +111,32 @@ async fn decide(
             ));
         }
     }
-    let (in_source, in_target) = trees.in_order(&here, &there);
-    let (source, target) = trees.places();
+    Ok((here, there))
+}
+
+/// Compares the trees, and decides what has to be done. `named` is the path on the cluster as the user has given it.
+async fn decide(
+    client: &Client,
+    direction: Direction,
+    local: &Path,
+    named: &FsPath,
+    options: &Options,
+    control: &Control,
+) -> Result<Transfer, Error> {
+    let remote_root = match direction {
+        Direction::Up => RemoteRoot::resolve(client, named).await?,
+        Direction::Down => RemoteRoot::default(),
+    };
+    let remote = &remote_root.locate(named)?;
+    let (mut here, mut there) = list(client, direction, local, remote, options).await?;
+    let (in_source, in_target) = direction.in_order(&here, &there);
+    let (source, target) = direction.in_order(Place::Local(local.to_owned()), Place::Cluster(named.clone()));
     let arguments = options.arguments.clone();
     let (shown_source, shown_target) = arguments.unwrap_or_else(|| (source.to_string(), target.to_string()));
-    if let Some(name) = trees.source_name(&shown_source) {
-        in_source.require_same_start(&of_local.filter, name, &shown_source)?;
+    let (source_name, _) = direction.in_order(local.file_name().and_then(|name| name.to_str()), named.name());
+    // If the source ends in `/` or `/.`, rsync also starts its patterns inside the directory.
+    if let Some(name) = source_name.filter(|name| shown_source.ends_with(name)) {
+        in_source.require_same_start(&options.selection.filter, name, &shown_source)?;
     }
     if options.delete && !options.allow_empty_source && empty_source::would_empty(in_source, in_target) {
         return Err(Error::refused(
@@ -181,6 +149,7 @@ async fn decide(
         ));
     }
     let mut pairs = compare::pair_up(here.nodes, there.nodes);
+    let jobs = &Jobs::new(options.jobs);
     compare::compare_files(client, (local, remote), &mut pairs, (options.depth, jobs), control).await;
     here.skipped.append(&mut there.skipped);
     let policy = Policy {
@@ -188,16 +157,12 @@ async fn decide(
         clears: options.delete,
         preserves: options.preserve,
         skipped: here.skipped,
-        ..Policy::new(source, target)
+        ..Policy::new(source, target.clone())
     };
     let mut plan = Plan::default();
     for pair in pairs {
-        plan.add(
-            &policy,
-            pair.name,
-            trees.in_order(pair.local, pair.remote),
-            pair.verdict,
-        );
+        let nodes = direction.in_order(pair.local, pair.remote);
+        plan.add(&policy, pair.name, nodes, pair.verdict);
     }
     plan.notes.append(&mut here.notes);
     plan.failures.append(&mut here.failures);
@@ -207,5 +172,7 @@ async fn decide(
         plan.notes
             .push("skipping all deletions, because some entries could not be listed or compared".to_owned());
     }
-    Ok(plan)
+    plan.notes.iter().for_each(|note| control.note(note));
+    let how = transfer::Options::default().recursive(true).replace(true);
+    Ok(Transfer::new(client, how.jobs(options.jobs), target, remote_root, plan))
 }

@@ -2,14 +2,10 @@
 
 use std::path::Path;
 
-use crate::Error;
-use crate::{Client, DirOptions, LinkOptions};
-use gabion_protocol::messages::master::{AttributeUpdate, EntryKind};
-use gabion_protocol::{ErrorCode, FsPath};
-
 use super::conditional::Current;
 use super::plan::{Act, Step};
 use crate::procedures::tree::local;
+use crate::{AttributeUpdate, Client, DirOptions, EntryKind, Error, ErrorCode, FsPath, LinkOptions};
 
 /// Changes `path`, which is on the cluster. `parents` says whether a directory is created with those above it, `links`
 /// what may be done for a symlink.

@@ -4,10 +4,8 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::Error;
-use gabion_protocol::{ErrorCode, FsPath};
-
 use super::context::Context;
+use crate::{Error, ErrorCode, FsPath};
 
 /// Returns why an upload of `source` has failed if `file` is shorter by now than the `length` it had.
 pub(super) fn became_shorter(source: &Path, length: u64, file: &File) -> Option<Error> {

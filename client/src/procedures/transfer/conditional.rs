@@ -2,12 +2,13 @@
 //!
 //! Otherwise another client's content would get our owner and our time, and `sync --quick` would take it for our file.
 
-use crate::{AttributeChange, AttributeFilter, Attributes, Client, Entry, Error, Ino, LinkAttributes};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
-use gabion_protocol::messages::master::{AttributeUpdate, ChangeOptions, Precondition};
-use gabion_protocol::{ErrorCode, FsPath};
 
 use crate::procedures::tree::listing::Node;
+use crate::{
+    AttributeChange, AttributeFilter, AttributeUpdate, Attributes, ChangeOptions, Client, Entry, Error, ErrorCode,
+    FsPath, Ino, LinkAttributes, Precondition,
+};
 
 /// A file, directory or symlink whose attributes are about to be set.
 #[derive(Debug)]
@@ -70,13 +71,7 @@ impl<'a> Current<'a> {
         if self.entry.target().is_some() {
             let owners = update.changes.into_iter().find_map(|change| match change {
                 AttributeChange::Owner { owner, group } => Some((owner, group)),
-                AttributeChange::Set { .. }
-                | AttributeChange::Create { .. }
-                | AttributeChange::Replace { .. }
-                | AttributeChange::Remove { .. }
-                | AttributeChange::DropPrivileges
-                | AttributeChange::InheritGroup
-                | AttributeChange::RequireRevision(_) => None,
+                _ => None,
             });
             let (owner, group) = owners.unwrap_or_default();
             let attributes = LinkAttributes {

@@ -13,13 +13,13 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
-use crate::Error;
-use crate::FileReader;
-use gabion_protocol::ErrorCode;
 use rustix::fs::{CWD, FileType, Mode, OFlags, Stat, fstat, openat, readlinkat, stat};
 use rustix::io::Errno;
 use rustix::process::{PidfdFlags, PidfdGetfdFlags, geteuid, getpid, pidfd_getfd, pidfd_open};
 use tokio::io::AsyncWriteExt as _;
+
+use crate::local::on_disk_thread;
+use crate::{Error, ErrorCode, FileReader};
 
 /// Most symlinks that are followed, the same number as in Linux.
 const LINKS_MAX: usize = 40;
@@ -145,8 +145,7 @@ impl Stream {
     ) -> Result<(), Error> {
         let to = self.clone();
         // Opening a pipe blocks until another process reads from it.
-        let opened = tokio::task::spawn_blocking(move || to.open()).await;
-        let file = opened.map_err(Error::defect)?.map_err(|error| self.failed(&error))?;
+        let file = on_disk_thread(move || to.open().map_err(|error| to.failed(&error))).await?;
         let found = file.metadata().map_err(|error| self.failed(&error))?.file_type();
         let mut file = tokio::fs::File::from_std(file);
         let mut stream = reader.stream();

@@ -6,21 +6,24 @@
 pub(super) mod apply;
 mod changed;
 pub(super) mod conditional;
-pub(super) mod context;
+mod context;
 mod destination;
 mod exact_time;
 pub(super) mod fetch;
+mod options;
 pub(super) mod plan;
 pub(super) mod preserve;
 mod read_only;
 mod run;
-pub(super) mod send;
+mod send;
 pub(super) mod sources;
 pub(super) mod targets;
 
-use super::{Control, Outcome};
+use super::tree::remote_root::RemoteRoot;
+use super::{Control, Outcome, Place};
 use crate::{Client, Error};
-use context::{Context, Options};
+use context::Context;
+pub use options::Options;
 use plan::Plan;
 pub use plan::{Act, Step};
 pub use run::{Report, TransferredFile};
@@ -28,12 +31,23 @@ pub use run::{Report, TransferredFile};
 /// The planned changes of an [upload](super::upload), [download](super::download) or [sync](super::sync).
 #[derive(Debug)]
 pub struct Transfer {
-    pub(super) client: Client,
-    pub(super) options: Options,
-    pub(super) plan: Plan,
+    context: Context,
+    plan: Plan,
 }
 
 impl Transfer {
+    /// Prepares to apply `plan` to the target `named`, which leads to `remote_root`.
+    pub(super) fn new(client: &Client, options: Options, named: Place, remote_root: RemoteRoot, plan: Plan) -> Self {
+        let context = Context {
+            client: remote_root.writer(client),
+            control: Control::new(),
+            options,
+            named,
+            remote_root,
+        };
+        Self { context, plan }
+    }
+
     /// Returns the steps, grouped by what they do and in the order in which the groups are applied.
     pub fn steps(&self) -> impl Iterator<Item = &Step> {
         let acts = [Act::Clear, Act::Make, Act::Copy, Act::Link, Act::Touch, Act::Remove];
@@ -62,11 +76,8 @@ impl Transfer {
     /// # Errors
     /// Errors of single entries are in [`Report::outcome`]. The call itself fails only if it is cancelled, or the cluster
     /// becomes unavailable, while it preserves metadata.
-    pub async fn apply(self, control: &Control) -> Result<Report, Error> {
-        let context = Context {
-            client: self.options.remote_root.writer(&self.client),
-            control: control.clone(),
-        };
-        Box::pin(run::run(&context, &self.options, self.plan)).await
+    pub async fn apply(mut self, control: &Control) -> Result<Report, Error> {
+        self.context.control = control.clone();
+        Box::pin(run::run(&self.context.into(), self.plan)).await
     }
 }

@@ -11,13 +11,10 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::Error;
-use gabion_protocol::ErrorCode;
-use gabion_protocol::messages::master::EntryKind;
-
 use crate::procedures::compare::Verdict;
 use crate::procedures::tree::listing::{Node, kind_name};
 use crate::procedures::tree::place::{Place, Route};
+use crate::{EntryKind, Error, ErrorCode};
 
 /// What a step does to an entry of the target. The order is that in which a plan is carried out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,31 +37,20 @@ pub enum Act {
 /// One change of the target.
 #[derive(Debug, Clone)]
 pub struct Step {
-    pub(crate) act: Act,
-    /// The path below the two trees; empty for the trees themselves.
-    pub(crate) name: String,
+    /// What the step does.
+    pub act: Act,
+    /// The entry's path relative to the source and target trees; it is empty for the trees themselves.
+    pub name: String,
     pub(crate) roots: Arc<Route>,
     /// What the source has; for what is removed, what the target has.
     pub(crate) node: Node,
     /// What the target has, if that is of the same kind.
     pub(crate) found: Option<Node>,
     /// The reason, for the user.
-    pub(crate) why: Cow<'static, str>,
+    pub why: Cow<'static, str>,
 }
 
 impl Step {
-    /// Returns what the step does.
-    #[must_use]
-    pub fn act(&self) -> Act {
-        self.act
-    }
-
-    /// Returns the entry's path relative to the source and target trees; it is empty for the trees themselves.
-    #[must_use]
-    pub fn name(&self) -> &str {
-        &self.name
-    }
-
     /// Returns the places of the entry in both trees.
     ///
     /// # Errors
@@ -83,12 +69,6 @@ impl Step {
     #[must_use]
     pub fn link_target(&self) -> Option<&str> {
         self.node.target()
-    }
-
-    /// Returns the reason for the step, for people.
-    #[must_use]
-    pub fn reason(&self) -> &str {
-        &self.why
     }
 
     /// Whether this is an [`Act::Touch`] of an entry whose time and mode are right. It only checks the other attributes.
@@ -174,6 +154,17 @@ impl Policy {
         next.starts_with(&below).then_some((next, *why))
     }
 
+    fn step(&self, act: Act, name: String, node: Node, found: Option<Node>, why: impl Into<Cow<'static, str>>) -> Step {
+        Step {
+            act,
+            name,
+            roots: Arc::clone(&self.roots),
+            node,
+            found,
+            why: why.into(),
+        }
+    }
+
     fn is_for_cluster(&self) -> bool {
         matches!(self.roots.target, Place::Cluster(_))
     }
@@ -240,25 +231,6 @@ impl Plan {
         }
     }
 
-    fn push(
-        &mut self,
-        policy: &Policy,
-        act: Act,
-        name: String,
-        node: Node,
-        found: Option<Node>,
-        why: Cow<'static, str>,
-    ) {
-        self.steps.push(Step {
-            act,
-            name,
-            roots: Arc::clone(&policy.roots),
-            node,
-            found,
-            why,
-        });
-    }
-
     fn preserve(&mut self, policy: &Policy, name: &str, expected: Option<Node>) {
         if policy.preserves {
             let (roots, name) = (Arc::clone(&policy.roots), name.to_owned());
@@ -288,7 +260,7 @@ impl Plan {
             EntryKind::File => Act::Copy,
             EntryKind::Link { .. } => Act::Link,
         };
-        self.push(policy, act, name, source, found, why);
+        self.steps.push(policy.step(act, name, source, found, why));
     }
 
     /// Adds an entry that is of one kind in the source and of another in the target.
@@ -312,7 +284,8 @@ impl Plan {
             return;
         }
         self.decided.insert(name.clone(), Decision::Cleared);
-        self.push(policy, Act::Clear, name.clone(), target, None, "in the way".into());
+        self.steps
+            .push(policy.step(Act::Clear, name.clone(), target, None, "in the way"));
         self.create(policy, name, source, None, "new".into());
     }
 
@@ -327,7 +300,8 @@ impl Plan {
         let is_touched = differs_in_time_or_mode(&policy.roots, &source, &target);
         if policy.touches_all || is_touched && source.kind == EntryKind::File {
             let why = if is_touched { "time or mode" } else { "" };
-            self.push(policy, Act::Touch, name, source, Some(target), why.into());
+            self.steps
+                .push(policy.step(Act::Touch, name, source, Some(target), why));
         }
     }
 
@@ -350,7 +324,7 @@ impl Plan {
             _ => (Act::Remove, "only there"),
         };
         self.decided.insert(name.clone(), Decision::Removed);
-        self.push(policy, act, name, target, None, why.into());
+        self.steps.push(policy.step(act, name, target, None, why));
     }
 
     /// Returns what was decided about a directory above `name`.

@@ -12,56 +12,29 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use crate::Error;
-use crate::local::on_disk_thread;
-use crate::people::UserNames;
-use crate::{AttributeChange, Attributes, Client};
 use futures_util::StreamExt as _;
 use gabion_protocol::limits::ATTRIBUTES_BYTES_MAX;
-use gabion_protocol::messages::master::{AttributeUpdate, Entry};
-use gabion_protocol::{ErrorCode, FsPath};
 use rustix::fs::{AtFlags, CWD, Gid, Mode, Uid, XattrFlags, chownat};
 
 use super::conditional::Current;
-use super::context::{Context, Options};
+use super::context::Context;
 use super::destination::Destination;
 use super::exact_time;
+use crate::local::on_disk_thread;
+use crate::people::UserNames;
 use crate::procedures::tree::listing::Node;
 use crate::procedures::tree::local;
 use crate::procedures::tree::place::{Place, Route};
+use crate::{AttributeChange, AttributeUpdate, Attributes, Client, Entry, Error, ErrorCode, FsPath};
 
 /// Files that are processed at the same time: each takes a few round trips to the masters.
 const AT_ONCE: usize = 32;
 /// Prefix of extended attributes that belong to users, and not to a machine.
 const OF_USERS: &str = "user.";
-/// Most warnings that are kept.
-const WARNINGS_MAX: usize = 20;
 /// All permission bits.
 const BITS: u32 = 0o7777;
 /// Those of them that give the rights of the owner or group.
 const SET_ID_BITS: u32 = 0o6000;
-
-/// Warnings about metadata that could not be preserved.
-#[derive(Debug, Default)]
-pub(crate) struct SkippedMetadata {
-    pub(super) warnings: Vec<String>,
-    pub(super) more: usize,
-}
-
-impl SkippedMetadata {
-    fn add(&mut self, what: String) {
-        if self.warnings.len() < WARNINGS_MAX {
-            self.warnings.push(what);
-        } else {
-            self.more += 1;
-        }
-    }
-
-    fn append(&mut self, other: Self) {
-        other.warnings.into_iter().for_each(|warning| self.add(warning));
-        self.more += other.more;
-    }
-}
 
 /// The metadata of a file, directory or symlink, on either side.
 #[derive(Debug, Clone)]
@@ -84,7 +57,7 @@ impl FileMetadata {
         }
     }
 
-    fn of_local(path: &Path, is_link: bool, people: &UserNames, losses: &mut SkippedMetadata) -> Result<Self, Error> {
+    fn of_local(path: &Path, is_link: bool, people: &UserNames, losses: &mut Vec<String>) -> Result<Self, Error> {
         let found = match is_link {
             true => std::fs::symlink_metadata(path),
             false => std::fs::metadata(path),
@@ -146,19 +119,19 @@ pub(crate) fn attribute_changes(wanted: Attributes, found: &Attributes) -> Vec<A
 
 /// Returns the extended attributes of users that a local file has. There are none if the file system does not support
 /// them.
-fn local_attributes(path: &Path, losses: &mut SkippedMetadata) -> Vec<(String, Vec<u8>)> {
+fn local_attributes(path: &Path, losses: &mut Vec<String>) -> Vec<(String, Vec<u8>)> {
     let mut attributes = Vec::new();
     let mut names = vec![0; ATTRIBUTES_BYTES_MAX];
     let length = rustix::fs::listxattr(path, &mut *names).unwrap_or_else(|error| {
         if error != rustix::io::Errno::NOTSUP {
-            losses.add(format!("cannot list the attributes of {}: {error}", path.display()));
+            losses.push(format!("cannot list the attributes of {}: {error}", path.display()));
         }
         0
     });
     let names = names[..length].split(|byte| *byte == 0);
     for name in names.filter(|name| name.starts_with(OF_USERS.as_bytes())) {
         let Ok(text) = std::str::from_utf8(name) else {
-            losses.add(format!(
+            losses.push(format!(
                 "skipped an attribute of {}, because its name is not valid UTF-8",
                 path.display()
             ));
@@ -170,7 +143,7 @@ fn local_attributes(path: &Path, losses: &mut SkippedMetadata) -> Vec<(String, V
                 value.truncate(length);
                 attributes.push((text.to_owned(), value));
             }
-            Err(error) => losses.add(format!(
+            Err(error) => losses.push(format!(
                 "cannot read the attribute {text} of {}: {error}",
                 path.display()
             )),
@@ -180,23 +153,22 @@ fn local_attributes(path: &Path, losses: &mut SkippedMetadata) -> Vec<(String, V
 }
 
 /// Gives the targets of `routes` the metadata of their sources. Each route comes with what its target should be.
+/// Returns warnings about the metadata that could not be preserved.
 ///
 /// # Errors
 /// [`Error`] if the user has stopped the command, or if the cluster is not available.
 pub(super) async fn preserve(
     context: &Context,
-    options: &Options,
     routes: impl Iterator<Item = (Route, Node)> + Send,
-    losses: &mut SkippedMetadata,
-) -> Result<(), Error> {
+) -> Result<Vec<String>, Error> {
     let user_names = UserNames::here();
-    let (client, people, root) = (&context.client, &user_names, options.root());
+    let (client, people, root) = (&context.client, &user_names, context.root());
     let mut running = futures_util::stream::iter(routes)
         .map(|(route, expected)| async move {
-            let mut losses = SkippedMetadata::default();
+            let mut losses = Vec::new();
             let done = match (&route.source, &route.target) {
                 (Place::Local(local), Place::Cluster(remote)) => {
-                    store(client, local, (remote, &expected), options, people, &mut losses)
+                    store(context, local, (remote, &expected), people, &mut losses)
                         .await
                         .map(|()| None)
                 }
@@ -210,13 +182,13 @@ pub(super) async fn preserve(
         })
         .buffer_unordered(AT_ONCE)
         .boxed();
-    let mut fetched = Vec::new();
+    let (mut fetched, mut losses) = (Vec::new(), Vec::new());
     while let Some((route, done, found)) = running.next().await {
-        losses.append(found);
+        losses.extend(found);
         match done {
             Ok(found) => fetched.extend(found),
             Err(failure) if failure.concerns_all() => return Err(failure),
-            Err(failure) => losses.add(format!(
+            Err(failure) => losses.push(format!(
                 "cannot preserve the attributes of {}: {}",
                 route.target,
                 failure.line()
@@ -229,33 +201,30 @@ pub(super) async fn preserve(
     drop(running);
     let root = root.to_owned();
     let restoring = on_disk_thread(move || {
-        let mut losses = SkippedMetadata::default();
         for (path, wanted) in fetched {
             match local::refuse_links_between(&root, &path) {
                 Ok(()) => restore(&path, &wanted, &user_names, &mut losses),
-                Err(failure) => losses.add(failure.line()),
+                Err(failure) => losses.push(failure.line()),
             }
         }
         Ok(losses)
     });
-    losses.append(restoring.await?);
-    Ok(())
+    restoring.await
 }
 
 /// Stores the metadata of the file, directory or symlink `local` on the cluster.
 async fn store(
-    client: &Client,
+    context: &Context,
     local: &Path,
     (remote, expected): (&FsPath, &Node),
-    options: &Options,
     people: &UserNames,
-    losses: &mut SkippedMetadata,
+    losses: &mut Vec<String>,
 ) -> Result<(), Error> {
-    let remote = options.remote_root.locate(remote)?;
+    let (client, remote) = (&context.client, context.remote_root.locate(remote)?);
     let resolved;
     let mut current = Current::read(client, &remote, expected).await?;
     // A single file may have been stored through a symlink.
-    if expected.is_file() && current.entry.target().is_some() && options.remote_root.follows_symlinks() {
+    if expected.is_file() && current.entry.target().is_some() && context.remote_root.follows_symlinks() {
         resolved = client.resolve(&remote).await?.0;
         current = Current::read(client, &resolved, expected).await?;
     }
@@ -264,13 +233,8 @@ async fn store(
     // One at a time, so that an attribute that the cluster refuses does not keep the others from being stored.
     for change in attribute_changes(here.attributes_beside(&there.attributes), &there.attributes) {
         let what = match &change {
-            AttributeChange::Owner { .. } | AttributeChange::InheritGroup => "owner".to_owned(),
-            AttributeChange::DropPrivileges => "mode".to_owned(),
-            AttributeChange::RequireRevision(_) => "revision".to_owned(),
-            AttributeChange::Set { name, .. }
-            | AttributeChange::Create { name, .. }
-            | AttributeChange::Replace { name, .. }
-            | AttributeChange::Remove { name } => format!("attribute {name}"),
+            AttributeChange::Set { name, .. } | AttributeChange::Remove { name } => format!("attribute {name}"),
+            _ => "owner".to_owned(),
         };
         let update = AttributeUpdate {
             changes: vec![change],
@@ -281,7 +245,7 @@ async fn store(
             Err(failure) if failure.concerns_all() || failure.code() == ErrorCode::Conflict => {
                 return Err(failure);
             }
-            Err(failure) => losses.add(format!("cannot preserve the {what} of {remote}: {}", failure.line())),
+            Err(failure) => losses.push(format!("cannot preserve the {what} of {remote}: {}", failure.line())),
         }
     }
     let update = AttributeUpdate {
@@ -317,19 +281,19 @@ async fn read_remote(client: &Client, remote: &FsPath, local: PathBuf) -> Result
 }
 
 /// Gives a local file, directory or symlink the metadata `wanted`.
-fn restore(path: &Path, wanted: &FileMetadata, people: &UserNames, losses: &mut SkippedMetadata) {
+fn restore(path: &Path, wanted: &FileMetadata, people: &UserNames, losses: &mut Vec<String>) {
     let shown = path.display();
     let found = match std::fs::symlink_metadata(path) {
         Ok(found) => found,
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
-            return losses.add(format!("cannot preserve the attributes of {shown}: {error}"));
+            return losses.push(format!("cannot preserve the attributes of {shown}: {error}"));
         }
         // The file could not be fetched, which was reported already.
         Err(_) => return,
     };
     // Another program has put something else there meanwhile. Its metadata is not changed, and no symlink is followed.
     if found.is_symlink() != wanted.is_link {
-        losses.add(format!(
+        losses.push(format!(
             "cannot preserve the attributes of {shown}: another program replaced it during the download"
         ));
         return;
@@ -344,12 +308,12 @@ fn restore(path: &Path, wanted: &FileMetadata, people: &UserNames, losses: &mut 
         }
         for (name, value) in extended {
             if let Err(error) = rustix::fs::lsetxattr(path, name, value, XattrFlags::empty()) {
-                losses.add(format!("cannot preserve the attribute {name} of {shown}: {error}"));
+                losses.push(format!("cannot preserve the attribute {name} of {shown}: {error}"));
             }
         }
         let refused = if is_owned { 0 } else { SET_ID_BITS };
         if let Err(error) = rustix::fs::chmod(path, Mode::from_raw_mode(wanted.mode & BITS & !refused)) {
-            losses.add(format!("cannot preserve the mode of {shown}: {error}"));
+            losses.push(format!("cannot preserve the mode of {shown}: {error}"));
         }
     }
     local::set_modified_exactly(path, wanted.modified);
@@ -361,27 +325,27 @@ fn set_owner(
     found: &std::fs::Metadata,
     wanted: &Attributes,
     people: &UserNames,
-    losses: &mut SkippedMetadata,
+    losses: &mut Vec<String>,
 ) -> bool {
     let shown = path.display();
     let mut is_owned = true;
-    // One after the other: a user who may not give a file away can often still choose among his own groups.
-    for (what, name, names, present) in [
-        ("group", &wanted.group, &people.groups, found.gid()),
-        ("owner", &wanted.owner, &people.users, found.uid()),
+    // One after the other: a user who may not give a file away can often still choose among their own groups.
+    for (what, is_group, name, names, present) in [
+        ("group", true, &wanted.group, &people.groups, found.gid()),
+        ("owner", false, &wanted.owner, &people.users, found.uid()),
     ] {
         let set = match names.number(name) {
             _ if name.is_empty() => continue,
             None => Err("that name does not exist on this machine".to_owned()),
             Some(number) if number == present => continue,
             Some(number) => {
-                let uid = (what == "owner").then(|| Uid::from_raw(number));
-                let gid = (what == "group").then(|| Gid::from_raw(number));
+                let uid = (!is_group).then(|| Uid::from_raw(number));
+                let gid = is_group.then(|| Gid::from_raw(number));
                 chownat(CWD, path, uid, gid, AtFlags::SYMLINK_NOFOLLOW).map_err(|error| error.to_string())
             }
         };
         if let Err(why) = set {
-            losses.add(format!("cannot preserve the {what} {name} of {shown}: {why}"));
+            losses.push(format!("cannot preserve the {what} {name} of {shown}: {why}"));
             is_owned = false;
         }
     }
@@ -408,7 +372,7 @@ mod tests {
     fn what_cannot_be_kept_is_reported_and_gives_no_rights() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let people = UserNames::default();
-        let mut losses = SkippedMetadata::default();
+        let mut losses = Vec::new();
         restore(
             file.path(),
             &wanted(0o4755, "nobody of that name"),
@@ -418,12 +382,12 @@ mod tests {
         let found = file.path().metadata().unwrap();
         assert_eq!(found.mode() & BITS, 0o755, "no set-user-id bit for another owner");
         assert_eq!((found.mtime(), found.mtime_nsec()), (1, 500_000_001));
-        assert_eq!(losses.warnings.len(), 1, "{losses:?}");
+        assert_eq!(losses.len(), 1, "{losses:?}");
         // An owner that was never recorded is not reported as lost.
-        let mut losses = SkippedMetadata::default();
+        let mut losses = Vec::new();
         restore(file.path(), &wanted(0o4700, ""), &people, &mut losses);
         assert_eq!(file.path().metadata().unwrap().mode() & BITS, 0o4700);
-        assert!(losses.warnings.is_empty(), "{losses:?}");
+        assert!(losses.is_empty(), "{losses:?}");
     }
 
     #[test]
@@ -434,10 +398,10 @@ mod tests {
         local::set_modified(&victim, 9_000);
         let link = root.path().join("link");
         std::os::unix::fs::symlink(&victim, &link).unwrap();
-        let mut losses = SkippedMetadata::default();
+        let mut losses = Vec::new();
         restore(&link, &wanted(0o777, ""), &UserNames::default(), &mut losses);
         let found = victim.metadata().unwrap();
         assert!(found.mode() & BITS != 0o777 && local::modified_ms(&found) == Some(9_000));
-        assert_eq!(losses.warnings.len(), 1);
+        assert_eq!(losses.len(), 1);
     }
 }

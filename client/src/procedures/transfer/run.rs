@@ -2,23 +2,25 @@
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use tokio_util::sync::CancellationToken;
 
 use super::apply::{change_local, change_remote};
-use super::context::{Context, Options};
+use super::context::Context;
 use super::plan::{Act, Plan, Step};
-use super::preserve::{self, SkippedMetadata};
+use super::preserve;
 use super::read_only::Unlocked;
 use super::{fetch, send};
 use crate::local::on_disk_thread;
 use crate::procedures::Outcome;
-use crate::procedures::control::Phase;
+use crate::procedures::control::{Meter, Phase};
+use crate::procedures::tree::jobs::Jobs;
 use crate::procedures::tree::listing::Node;
 use crate::procedures::tree::place::{Place, Route};
-use crate::{CreateOptions, Entry, Error, ErrorCode, FsPath, LinkOptions};
+use crate::{Entry, Error, ErrorCode, FsPath, LinkOptions};
 
 /// Names of the cluster that are changed at the same time: the commands that one session may have in flight.
 const NAMES_AT_ONCE: usize = 64;
@@ -54,18 +56,15 @@ pub struct Report {
     pub links: u64,
     /// The number of entries that were removed.
     pub removed: u64,
-    /// The first warnings about metadata that could not be preserved.
+    /// Warnings about metadata that could not be preserved.
     pub warnings: Vec<String>,
-    /// The number of further warnings.
-    pub omitted_warnings: u64,
     /// How long the transfer took.
     pub took: Duration,
 }
 
 /// A plan that is being carried out.
 struct Runner<'a> {
-    context: &'a Context,
-    options: &'a Options,
+    context: &'a Arc<Context>,
     report: Report,
     /// Local directories that could not be created: nothing is written below them.
     barred: Vec<PathBuf>,
@@ -77,19 +76,18 @@ struct Runner<'a> {
 ///
 /// # Errors
 /// [`Error`] if the user has stopped the command, or the cluster went away, while metadata was transferred.
-pub(super) async fn run(context: &Context, options: &Options, mut plan: Plan) -> Result<Report, Error> {
+pub(super) async fn run(context: &Arc<Context>, mut plan: Plan) -> Result<Report, Error> {
     let bytes = plan.of(Act::Copy).filter_map(Step::bytes).sum();
     let progress = context.control.phase(plan.of(Act::Copy).count() as u64, bytes);
     let mut runner = Runner {
         context,
-        options,
         report: Report::default(),
         barred: Vec::new(),
         copied: (!plan.preserved.is_empty()).then(HashMap::new),
     };
     runner.report.outcome.succeeded = plan.equal;
     runner.report.outcome.failures = std::mem::take(&mut plan.failures);
-    let unlocked = Unlocked::for_plan(options.root(), &plan, &context.control);
+    let unlocked = Unlocked::for_plan(context.root(), &plan, &context.control);
     let mut removed = runner.change(&plan, Act::Clear).await;
     runner.report.directories = runner.change(&plan, Act::Make).await;
     runner.transfer(&plan, &progress).await;
@@ -112,9 +110,7 @@ pub(super) async fn run(context: &Context, options: &Options, mut plan: Plan) ->
             let expected = entry.expected.or_else(|| copied.remove(&route.target.to_string()))?;
             Some((route, expected))
         });
-        let mut losses = SkippedMetadata::default();
-        preserve::preserve(context, options, routes, &mut losses).await?;
-        (runner.report.warnings, runner.report.omitted_warnings) = (losses.warnings, losses.more as u64);
+        runner.report.warnings = preserve::preserve(context, routes).await?;
     }
     runner.report.took = progress.finish();
     Ok(runner.report)
@@ -126,18 +122,18 @@ impl Runner<'_> {
         if self.report.outcome.is_hopeless() {
             return 0;
         }
-        let at_once = match self.options.named {
+        let at_once = match self.context.named {
             Place::Local(_) => 1,
             Place::Cluster(_) => NAMES_AT_ONCE,
         };
-        let (context, options) = (self.context, self.options);
+        let context = self.context;
         let mut steps: Vec<_> = plan.of(act).collect();
         if matches!(act, Act::Clear | Act::Remove) {
             // Locally, the entries of a directory are removed before it.
             steps.reverse();
         }
         let mut running = futures_util::stream::iter(steps)
-            .map(|step| async move { (step, change(context, options, step).await) })
+            .map(|step| async move { (step, change(context, step).await) })
             .buffer_unordered(at_once)
             .boxed();
         let mut done = 0;
@@ -168,17 +164,17 @@ impl Runner<'_> {
         if self.report.outcome.is_hopeless() {
             hopeless.cancel();
         }
-        let (context, options) = (self.context, self.options);
+        let (context, jobs) = (self.context, &Jobs::new(self.context.options.jobs));
         let (barred, is_hopeless) = (&self.barred, &hopeless);
         let mut running = futures_util::stream::iter(plan.of(Act::Copy))
             .map(|step| async move {
-                let _place = options.jobs.begin(step.bytes()).await;
+                let _place = jobs.begin(step.bytes()).await;
                 if is_hopeless.is_cancelled() || context.control.is_cancelled() {
                     return (step, None);
                 }
-                (step, Some(transfer(context, options, step, barred, progress).await))
+                (step, Some(transfer(context, step, barred, progress).await))
             })
-            .buffer_unordered(options.jobs.most())
+            .buffer_unordered(jobs.most())
             .boxed();
         let Report { files, outcome, .. } = &mut self.report;
         while let Some((step, result)) = running.next().await {
@@ -204,12 +200,12 @@ impl Runner<'_> {
     }
 }
 
-async fn change(context: &Context, options: &Options, step: &Step) -> Result<(), Error> {
+async fn change(context: &Context, step: &Step) -> Result<(), Error> {
     context.control.check()?;
-    let CreateOptions { replace, parents, .. } = options.create;
+    let (replace, parents) = (context.options.replace, context.options.parents);
     match step.places()?.target {
         Place::Local(path) => {
-            let (root, step) = (options.root().to_owned(), step.clone());
+            let (root, step) = (context.root().to_owned(), step.clone());
             on_disk_thread(move || change_local(&root, &path, &step, replace)).await
         }
         Place::Cluster(path) => {
@@ -218,52 +214,45 @@ async fn change(context: &Context, options: &Options, step: &Step) -> Result<(),
                 parents,
                 modified_ms: None,
             };
-            let path = options.remote_root.locate(&path)?;
-            change_remote(&context.client, &path, step, options.parents, links).await
+            // A tree brings its directories with it. Any other target directory is created only if its parent exists.
+            let (path, parents) = (context.remote_root.locate(&path)?, parents || context.options.recursive);
+            change_remote(&context.client, &path, step, parents, links).await
         }
     }
 }
 
-/// Uploads or downloads one file.
+/// Uploads or downloads one file in a task of its own, so that the checksums of several files are computed in parallel.
 async fn transfer(
-    context: &Context,
-    options: &Options,
+    context: &Arc<Context>,
     step: &Step,
     barred: &[PathBuf],
     progress: &Phase<'_>,
 ) -> Result<TransferredFile, Error> {
-    let bar = |remote: &FsPath| progress.file(remote.as_str(), step.bytes().unwrap_or_default());
     let Route { source, target } = step.places()?;
-    let is_stored = matches!(target, Place::Cluster(_));
-    // With a task of its own, the checksums of a file are computed on another thread than those of other files.
-    let (local, remote, moving) = match (source, target) {
-        (Place::Local(local), Place::Cluster(remote)) => {
-            let route = (local.clone(), options.remote_root.locate(&remote)?);
-            let sending = send::send(context.clone(), route, options.clone(), bar(&remote));
-            (local, remote, tokio::spawn(sending))
-        }
-        (Place::Cluster(remote), Place::Local(local)) => {
-            if is_barred(&local, barred) {
-                return Err(Error::refused(
-                    ErrorCode::NotDirectory,
-                    format!(
-                        "cannot write {}: one of its parent directories could not be created",
-                        local.display()
-                    ),
-                    "fix the error that was reported for that directory",
-                ));
-            }
-            let route = (remote.clone(), local.clone());
-            let fetching = fetch::fetch(context.clone(), route, options.clone(), bar(&remote));
-            (local, remote, tokio::spawn(fetching))
-        }
-        (source, target) => {
-            return Err(Error::defect(format!("cannot transfer data from {source} to {target}")));
-        }
+    let ((Place::Local(local), Place::Cluster(remote)) | (Place::Cluster(remote), Place::Local(local))) =
+        (source, target)
+    else {
+        return Err(Error::defect("the source and the target are on the same side"));
     };
-    let (entry, kept_bytes) = moving.await.map_err(Error::defect)??;
-    let degraded_replicas = match entry.degraded && is_stored {
-        true => send::count_replicas(context, &remote, &entry).await,
+    if is_barred(&local, barred) {
+        let local = local.display();
+        let message = format!("cannot write {local}: one of its parent directories could not be created");
+        let help = "fix the error that was reported for that directory";
+        return Err(Error::refused(ErrorCode::NotDirectory, message, help));
+    }
+    let bar = progress.file(remote.as_str(), step.bytes().unwrap_or_default());
+    let task = tokio::spawn(copy(Arc::clone(context), local, remote, bar));
+    task.await.map_err(Error::defect)?
+}
+
+async fn copy(context: Arc<Context>, local: PathBuf, remote: FsPath, bar: Meter) -> Result<TransferredFile, Error> {
+    let is_upload = matches!(context.named, Place::Cluster(_));
+    let (entry, kept_bytes) = match is_upload {
+        true => Box::pin(send::send(&context, &local, &context.remote_root.locate(&remote)?, bar)).await?,
+        false => Box::pin(fetch::fetch(&context, &remote, &local, bar)).await?,
+    };
+    let degraded_replicas = match entry.degraded && is_upload {
+        true => send::count_replicas(&context, &remote, &entry).await,
         false => None,
     };
     Ok(TransferredFile {

@@ -1,22 +1,18 @@
 //! Uploads one file atomically, and resumes an earlier upload on request.
 
 use std::fs::{File, Metadata};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::Path;
 use std::time::Duration;
-
-use crate::Error;
-use crate::procedures::control::Meter;
-use crate::{CreateOptions, Precondition};
-use gabion_protocol::messages::master::Entry;
-use gabion_protocol::{ErrorCode, FsPath};
 
 use super::apply::with_advice;
 use super::changed;
-use super::context::{Context, Options};
+use super::context::Context;
+use crate::local::on_disk_thread;
 use crate::procedures::compare::file_diff::is_same;
+use crate::procedures::control::Meter;
 use crate::procedures::tree::local;
 use crate::procedures::tree::lookup::find_or_nothing;
+use crate::{CreateOptions, Entry, Error, ErrorCode, FsPath};
 
 /// Permission bits of a file that comes from a pipe.
 const FILE_MODE: u32 = 0o644;
@@ -25,29 +21,25 @@ const ABORT_WAIT: Duration = Duration::from_secs(2);
 /// Longest wait for counting replicas for the summary.
 const COUNT_WAIT: Duration = Duration::from_secs(2);
 
-/// Whether `source` is `-`, which can stand for standard input.
-pub(crate) fn is_dash(source: &Path) -> bool {
-    source == Path::new("-")
-}
-
 /// Stores the local file or pipe `source` as `target`. Returns its entry, and how many of its bytes were stored already.
 ///
 /// # Errors
 /// [`Error`] if the file cannot be read or stored, has changed meanwhile, or if the user has stopped the command.
-pub(super) async fn send(
-    context: Context,
-    (source, target): (PathBuf, FsPath),
-    options: Options,
-    bar: Meter,
-) -> Result<(Entry, u64), Error> {
-    let (context, source, target) = (&context, source.as_path(), &target);
-    let mut create = options.create;
-    let (path, from_stdin) = (source.to_owned(), options.dash_is_stdin && is_dash(source));
+pub(super) async fn send(context: &Context, source: &Path, target: &FsPath, bar: Meter) -> Result<(Entry, u64), Error> {
+    let (client, options) = (&context.client, &context.options);
+    let mut create = CreateOptions {
+        replicas: options.replicas,
+        chunk_bytes: options.chunk_bytes,
+        replace: options.replace || options.precondition.is_some(),
+        parents: options.parents,
+        mode: FILE_MODE,
+        ..CreateOptions::default()
+    };
+    let (path, from_stdin) = (source.to_owned(), options.is_stdin(source));
     // On a thread that may block, because a disk that does not answer must not delay the other uploads.
-    let opened = tokio::task::spawn_blocking(move || open(&path, from_stdin)).await;
-    let (file, before) = opened.map_err(Error::defect)??;
+    let (file, before) = on_disk_thread(move || open(&path, from_stdin)).await?;
     let Some(before) = before.filter(Metadata::is_file) else {
-        if options.is_resumed {
+        if options.resume {
             return Err(Error::usage(
                 format!(
                     "cannot resume an upload of {}: it can be read only once",
@@ -56,11 +48,7 @@ pub(super) async fn send(
                 "run the command without --resume, or upload a regular file",
             ));
         }
-        create.mode = FILE_MODE;
-        return Ok((
-            send_stream(context, (source, target), (create, options.precondition), file, &bar).await?,
-            0,
-        ));
+        return Ok((send_stream(context, (source, target), create, file, &bar).await?, 0));
     };
     let length = before.len();
     create.mode = local::mode_of(&before);
@@ -70,31 +58,34 @@ pub(super) async fn send(
         .try_clone()
         .map_err(|error| Error::file("read", source.display(), &error))?;
     if options.precondition.is_some() {
-        let entry = send_stream(context, (source, target), (create, options.precondition), file, &bar).await?;
+        let entry = send_stream(context, (source, target), create, file, &bar).await?;
         changed::require_unchanged(context, (source, target), &before, same_file, entry.crc).await?;
         return Ok((entry, 0));
     }
-    if options.is_resumed
-        && let Some(entry) = stored_before(context, (source, target), length).await?
+    if options.resume
+        && let Some(entry) = stored_before(context, source, target, length).await?
     {
         bar.reach(length);
         return Ok((entry, length));
     }
-    let bar = Arc::new(bar);
-    let reached = Arc::clone(&bar);
-    let progress = move |done| reached.reach(done);
-    let sent = send_bytes(
-        context,
-        (source, target),
-        options.is_resumed,
-        create,
-        (file, length),
-        progress,
-    );
-    let stored = match context.control.until_cancelled(sent).await {
+    let progress = move |done| bar.reach(done);
+    let sent = async {
+        if !options.resume {
+            return Ok((client.upload_file(target, create, file, length, progress).await?, 0));
+        }
+        let (entry, resumed) = client.resume_upload(target, create, file, length, progress).await?;
+        if resumed.source_changed {
+            context.control.note(&format!(
+                "{} has changed since the earlier upload was interrupted, so it was uploaded again from the beginning",
+                source.display()
+            ));
+        }
+        Ok((entry, resumed.kept))
+    };
+    let stored = match context.control.until_cancelled(sent).await.map_err(with_advice) {
         // The commit of an earlier upload that was killed may have arrived only now.
-        Err(failure) if options.is_resumed && failure.code() == ErrorCode::Exists => {
-            let entry = stored_before(context, (source, target), length).await?;
+        Err(failure) if options.resume && failure.code() == ErrorCode::Exists => {
+            let entry = stored_before(context, source, target, length).await?;
             entry.map(|entry| (entry, length)).ok_or(failure)?
         }
         Err(failure) if failure.code() == ErrorCode::Conflict => {
@@ -107,11 +98,7 @@ pub(super) async fn send(
 }
 
 /// Returns the entry at the target if it has the same bytes as the source: then an earlier run has stored the file.
-async fn stored_before(
-    context: &Context,
-    (source, target): (&Path, &FsPath),
-    length: u64,
-) -> Result<Option<Entry>, Error> {
+async fn stored_before(context: &Context, source: &Path, target: &FsPath, length: u64) -> Result<Option<Entry>, Error> {
     let there = find_or_nothing(&context.client, target).await?;
     let Some(entry) = there.filter(|entry| entry.is_file() && entry.length == length) else {
         return Ok(None);
@@ -120,35 +107,11 @@ async fn stored_before(
     Ok(context.control.until_cancelled(compared).await?.then_some(entry))
 }
 
-async fn send_bytes(
-    context: &Context,
-    (source, target): (&Path, &FsPath),
-    is_resumed: bool,
-    options: CreateOptions,
-    (file, length): (File, u64),
-    progress: impl Fn(u64) + Send + Sync + 'static,
-) -> Result<(Entry, u64), Error> {
-    let client = &context.client;
-    if !is_resumed {
-        let stored = client.upload_file(target, options, file, length, progress).await;
-        return Ok((stored.map_err(with_advice)?, 0));
-    }
-    let stored = client.resume_upload(target, options, file, length, progress).await;
-    let (entry, resumed) = stored.map_err(with_advice)?;
-    if resumed.source_changed {
-        context.control.note(&format!(
-            "{} has changed since the earlier upload was interrupted, so it was uploaded again from the beginning",
-            source.display()
-        ));
-    }
-    Ok((entry, resumed.kept))
-}
-
 /// Stores what a pipe or file returns when it is read once, under a precondition if there is one.
 async fn send_stream(
     context: &Context,
     (source, target): (&Path, &FsPath),
-    (options, precondition): (CreateOptions, Option<Precondition>),
+    options: CreateOptions,
     file: File,
     bar: &Meter,
 ) -> Result<Entry, Error> {
@@ -163,19 +126,17 @@ async fn send_stream(
         }
         Ok(())
     };
-    match context.control.until_cancelled(copied).await {
-        // From here on the masters decide, so that an interrupt waits for their answer.
-        Ok(()) => match precondition {
-            Some(precondition) => writer.finish_with(precondition.into()).await.map(|stored| stored.entry),
-            None => writer.finish().await,
-        }
-        .map_err(with_advice),
-        Err(failure) => {
-            // If the masters cannot be reached, the upload ends with its lease.
-            let _ = tokio::time::timeout(ABORT_WAIT, writer.abort()).await;
-            Err(failure)
-        }
+    if let Err(failure) = context.control.until_cancelled(copied).await {
+        // If the masters cannot be reached, the upload ends with its lease.
+        let _ = tokio::time::timeout(ABORT_WAIT, writer.abort()).await;
+        return Err(failure);
     }
+    // From here on the masters decide, so an interrupt waits for their answer.
+    let finished = match context.options.precondition {
+        Some(condition) => writer.finish_with(condition.into()).await.map(|stored| stored.entry),
+        None => writer.finish().await,
+    };
+    finished.map_err(with_advice)
 }
 
 /// Opens a file. Returns no metadata for standard input, which is always read from where it is.

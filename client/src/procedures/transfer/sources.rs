@@ -1,36 +1,22 @@
 //! Decides where the sources of an upload or download go. As with `cp`, a directory takes each of them under its own
 //! name.
 
-use crate::Error;
-use gabion_protocol::ErrorCode;
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
-use gabion_protocol::messages::master::EntryKind;
 
+use super::Options;
 use super::plan::{Plan, Policy, label};
 use super::targets::Targets;
-use crate::procedures::tree::listing::{Listing, Node, Selection};
+use crate::procedures::tree::listing::{Listing, Node};
 use crate::procedures::tree::local;
 use crate::procedures::tree::place::Place;
-
-/// What is taken of the sources.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Taking {
-    /// Whether directories are taken, with what they hold.
-    pub(crate) is_recursive: bool,
-    /// Whether all metadata is transferred.
-    pub(crate) preserves: bool,
-    /// Whether the command has only one source.
-    pub(crate) has_one_source: bool,
-    /// Whether the source `-` is standard input.
-    pub(crate) dash_is_stdin: bool,
-    pub(crate) selection: Selection,
-}
+use crate::{EntryKind, Error, ErrorCode};
 
 /// The sources of one command, and what has to be done for them.
 #[derive(Debug)]
 pub(crate) struct Sources {
     pub(crate) plan: Plan,
-    pub(crate) taking: Taking,
+    pub(crate) options: Options,
+    has_one_source: bool,
     pub(crate) target: Place,
     /// Whether the target is a directory that takes each source under its own name.
     pub(crate) into: bool,
@@ -38,20 +24,19 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
-    /// Prepares to take sources to `target`. `is_directory` says what is there, `None` if there is nothing;
-    /// `must_be_directory` that the user has written it with a slash at its end, or has named several sources.
-    ///
-    /// # Errors
-    /// [`Error`] if a file is where a directory must be.
+    /// Prepares to transfer `count` sources to `target`. `is_directory` says what is there, and is `None` if there is nothing.
+    /// Fails if a file is where a directory must be.
     pub(crate) fn new(
         target: Place,
         is_directory: Option<bool>,
-        must_be_directory: bool,
-        taking: Taking,
+        count: usize,
+        options: Options,
     ) -> Result<Self, Error> {
+        let must_be_directory = options.into_directory || count > 1;
         let mut sources = Self {
             plan: Plan::default(),
-            taking,
+            options,
+            has_one_source: count == 1,
             target,
             into: must_be_directory || is_directory == Some(true),
             targets: Targets::default(),
@@ -81,12 +66,11 @@ impl Sources {
 
     /// Returns an error if the directory `source` is not to be taken.
     pub(crate) fn require_recursive(&self, source: &Place) -> Result<(), Error> {
-        let help = match self.target {
-            _ if self.taking.is_recursive => return Ok(()),
-            Place::Local(_) => "use -r to download the directory and its contents",
-            Place::Cluster(_) => "use -r to upload the directory and its contents",
-        };
+        if self.options.recursive {
+            return Ok(());
+        }
         let what = format!("cannot {} {source}: it is a directory", self.verb());
+        let help = format!("use -r to {} the directory and its contents", self.verb());
         Err(Error::refused(ErrorCode::IsDirectory, what, help))
     }
 
@@ -97,7 +81,7 @@ impl Sources {
     /// [`Error`] if nothing of that name can be in the target. What fails below the source is in the plan.
     pub(crate) fn add(&mut self, source: Place, name: Option<&str>, listing: Listing) -> Result<(), Error> {
         let is_file = !listing.nodes.get("").is_some_and(Node::is_directory);
-        let filter = &self.taking.selection.filter;
+        let filter = &self.options.selection.filter;
         match name {
             Some(name) if is_file && filter.excludes(name, false) => return Ok(()),
             Some(name) if !is_file && self.into && filter.excludes_source(name) => return self.skip(&source),
@@ -112,7 +96,7 @@ impl Sources {
             _ => self.target.clone(),
         };
         let policy = Policy {
-            preserves: self.taking.preserves,
+            preserves: self.options.preserve,
             ..Policy::new(source, target)
         };
         let (roots, verb) = (&policy.roots, self.verb());
@@ -135,18 +119,11 @@ impl Sources {
 
     /// Skips the excluded directory `source`. Fails if it is the only source, because the command would do nothing.
     fn skip(&mut self, source: &Place) -> Result<(), Error> {
-        if self.taking.has_one_source {
-            return Err(Error::refused(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "cannot {} {source}: a pattern excludes the directory itself",
-                    self.verb()
-                ),
-                format!(
-                    "change the pattern, or use the directory's contents as the source: {}",
-                    label(source, ".")
-                ),
-            ));
+        if self.has_one_source {
+            let (verb, contents) = (self.verb(), label(source, "."));
+            let what = format!("cannot {verb} {source}: a pattern excludes the directory itself");
+            let help = format!("change the pattern, or use the directory's contents as the source: {contents}");
+            return Err(Error::refused(ErrorCode::InvalidArgument, what, help));
         }
         self.plan.notes.push(format!("skipped {source}: excluded by a pattern"));
         Ok(())
@@ -160,8 +137,13 @@ mod tests {
 
     #[test]
     fn the_target_decides_whether_names_are_kept() {
-        let open = |is_directory, must| {
-            let sources = Sources::new(Place::Local("t".into()), is_directory, must, Taking::default());
+        let open = |is_directory, must: bool| {
+            let sources = Sources::new(
+                Place::Local("t".into()),
+                is_directory,
+                1,
+                Options::default().into_directory(must),
+            );
             sources.map(|sources| (sources.into, sources.plan.of(Act::Make).count()))
         };
         assert_eq!(open(Some(true), false).unwrap(), (true, 0));

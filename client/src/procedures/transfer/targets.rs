@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use crate::Error;
-use gabion_protocol::ErrorCode;
+use crate::{Error, ErrorCode};
 
 /// Paths that are used as targets already, here or on the cluster.
 #[derive(Debug, Default)]

@@ -2,15 +2,13 @@
 
 use std::path::Path;
 
-use crate::Error;
-use gabion_protocol::ErrorCode;
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
-use gabion_protocol::messages::master::EntryKind;
 use walkdir::{DirEntry, WalkDir};
 
 use super::listing::{Listing, Node, Selection};
 use super::local;
 use crate::local::on_disk_thread;
+use crate::{EntryKind, Error, ErrorCode};
 
 /// Why devices, pipes and sockets are skipped.
 const NO_FILE: &str = "not a regular file";

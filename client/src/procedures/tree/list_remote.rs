@@ -2,11 +2,8 @@
 //!
 //! Invariant: a symlink is not followed if it leads to a directory that is being listed. So every listing ends.
 
-use crate::Error;
-use crate::{Client, Walk};
-use gabion_protocol::{ErrorCode, FsPath};
-
 use super::listing::{Listing, Node, Selection};
+use crate::{Client, Error, ErrorCode, FsPath, Walk};
 
 /// A directory that is being listed.
 struct Level {

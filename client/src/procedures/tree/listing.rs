@@ -7,13 +7,10 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use crate::Error;
-use gabion_protocol::ErrorCode;
-use gabion_protocol::messages::master::{Entry, EntryKind};
-
 use super::local;
 use crate::options::options;
 use crate::procedures::filter::Filter;
+use crate::{Entry, EntryKind, Error, ErrorCode};
 
 /// A file, directory or symlink.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,16 +7,21 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use crate::Error;
-use bytes::{Bytes, BytesMut};
-use gabion_protocol::ErrorCode;
+use bytes::Bytes;
 use gabion_protocol::limits::{PACKET_BYTES, SNAPSHOT_DIRECTORY};
 use gabion_protocol::path::check_name;
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT, renameat, utimensat};
 use tokio::sync::mpsc;
 
+use crate::{Error, ErrorCode};
+
 /// Buffers that are read ahead of the network: enough to hide a pause of the disk, 4 MiB for each file.
 const READ_AHEAD: usize = 4;
+
+/// Returns a function that converts the error of an `action` on `path`.
+pub(crate) fn cannot<'a>(action: &'a str, path: &'a Path) -> impl Fn(io::Error) -> Error + Copy + 'a {
+    move |error| Error::file(action, path.display(), &error)
+}
 
 /// Returns the path of `name`, which came from the cluster, in the local directory `directory`.
 pub(crate) fn below(directory: &Path, name: &str) -> Result<PathBuf, Error> {
@@ -209,14 +214,10 @@ pub(crate) fn read_ahead(mut file: File) -> mpsc::Receiver<io::Result<Bytes>> {
     let (sender, receiver) = mpsc::channel(READ_AHEAD);
     tokio::task::spawn_blocking(move || {
         loop {
-            match read_buffer(&mut file, PACKET_BYTES) {
-                Ok(bytes) if bytes.is_empty() => return,
-                result => {
-                    let failed = result.is_err();
-                    if sender.blocking_send(result).is_err() || failed {
-                        return;
-                    }
-                }
+            let read = read_buffer(&mut file, PACKET_BYTES);
+            let failed = read.is_err();
+            if read.as_ref().is_ok_and(Bytes::is_empty) || sender.blocking_send(read).is_err() || failed {
+                return;
             }
         }
     });
@@ -225,18 +226,9 @@ pub(crate) fn read_ahead(mut file: File) -> mpsc::Receiver<io::Result<Bytes>> {
 
 /// Reads the next `length` bytes of `file`, or fewer at its end.
 pub(crate) fn read_buffer(file: &mut File, length: usize) -> io::Result<Bytes> {
-    let mut buffer = BytesMut::zeroed(length);
-    let mut filled = 0;
-    while filled < buffer.len() {
-        match file.read(&mut buffer[filled..]) {
-            Ok(0) => break,
-            Ok(read) => filled += read,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    buffer.truncate(filled);
-    Ok(buffer.freeze())
+    let mut buffer = Vec::with_capacity(length);
+    file.take(length as u64).read_to_end(&mut buffer)?;
+    Ok(buffer.into())
 }
 
 #[cfg(test)]

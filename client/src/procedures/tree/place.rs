@@ -3,10 +3,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use crate::Error;
-use gabion_protocol::{ErrorCode, FsPath};
-
 use super::local;
+use crate::{Error, ErrorCode, FsPath};
 
 /// The place of a file or tree.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,9 +7,10 @@ mod next;
 mod status;
 mod step;
 
-pub use next::{Action, NextStep, next};
-pub use status::{Chunkserver, Master, Readiness, State, Status, status};
+pub use next::next;
+pub use status::{Readiness, State, Status, status};
 
 // A rotation of the root key restarts the servers one at a time too.
-pub(super) use next::{advice, observe, reason};
+pub(super) use next::{POLL, observe};
+pub(super) use status::REMOVE;
 pub(super) use step::{Cluster, Obstacle, Server, State as ServerState};

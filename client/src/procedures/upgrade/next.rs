@@ -5,54 +5,17 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use gabion_protocol::health::Overview;
 use gabion_protocol::health::checks::{ADDRESS_UNREACHABLE, DISK_FAILED, STRIPES_CROWDED};
-use gabion_protocol::messages::master::{Health, MasterInfo, Program, Programs, ServerInfo, ServerProgram, Status};
 use gabion_protocol::{ErrorCode, MasterId, text};
 
-use super::step::{self, Cluster, Obstacle, Release, Server, State, Step};
-use crate::procedures::Control;
-use crate::{Error, Operator};
+use super::step::{self, Cluster, Release, Server, State, Step};
+use crate::procedures::{Action, Control, NextStep};
+use crate::{Error, Health, MasterInfo, Operator, Program, Programs, ServerInfo, ServerProgram, Status};
 
-/// Time between two requests while [`next`] waits.
-const POLL: Duration = Duration::from_millis(250);
+/// Time between two requests while a procedure waits for the cluster.
+pub(crate) const POLL: Duration = Duration::from_millis(250);
 /// How long a master may take to answer, and to apply the log entries that the leader has applied. A chunkserver gets as long
 /// to send a heartbeat.
 const CATCH_UP_MAX: Duration = Duration::from_secs(3);
-
-/// What the operator does next.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Action {
-    /// Restart a master with the new release.
-    RestartMaster,
-    /// Restart a chunkserver with the new release.
-    RestartChunkserver,
-    /// Raise the feature level. Afterwards, no server can be rolled back.
-    Finish,
-    /// Nothing: the upgrade is complete.
-    Done,
-    /// Wait, because no step is safe now.
-    Wait,
-}
-
-/// The next step of an upgrade.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct NextStep {
-    /// What to do.
-    pub action: Action,
-    /// The server to restart, or to wait for.
-    pub server: Option<String>,
-    /// The machine of that server.
-    pub host: Option<String>,
-    /// The command to type; for a restart, on that machine.
-    pub command: Option<&'static str>,
-    /// The step, or the reason to wait, in words.
-    pub message: String,
-    /// What may end the wait.
-    pub help: Option<String>,
-    /// What clients will notice of the restart.
-    pub warning: Option<&'static str>,
-}
 
 /// Returns the next safe step towards the release of this library, or towards a later one if a server already runs that.
 /// While no step is safe, it waits for up to `wait`.
@@ -69,7 +32,7 @@ pub async fn next(operator: &Operator, wait: Duration, control: &Control) -> Res
             if !matches!(step, Step::Wait(_)) || began.elapsed() >= wait {
                 return Ok(NextStep {
                     warning: warning(step, &overview),
-                    ..NextStep::new(step, &cluster)
+                    ..describe(step, &cluster)
                 });
             }
             tokio::time::sleep(POLL).await;
@@ -185,17 +148,12 @@ async fn master_state(operator: &Operator, id: MasterId, status: &Status) -> Sta
 
 fn chunkserver(server: &ServerProgram, status: &Status, overview: &Overview) -> Server {
     let info = status.servers.iter().find(|info| info.server == server.server);
-    let mut findings = overview.findings.iter();
-    let ignores_disks = findings.any(|finding| finding.code == DISK_FAILED.code && finding.is_muted());
+    let finding = |code| overview.findings.iter().find(|finding| finding.code == code);
+    let ignores_disks = finding(DISK_FAILED.code).is_some_and(|finding| finding.is_muted());
     // FALLBACK for released masters, which report this only as a finding whose subjects read `NAME at ADDRESS`.
     let subject = format!("{} at ", server.name);
-    let unreachable = overview
-        .findings
-        .iter()
-        .filter(|finding| finding.code == ADDRESS_UNREACHABLE.code && !finding.is_muted());
-    let is_unreachable = unreachable
-        .flat_map(|finding| &finding.subjects)
-        .any(|named| named.starts_with(&subject));
+    let is_unreachable = finding(ADDRESS_UNREACHABLE.code)
+        .is_some_and(|finding| !finding.is_muted() && finding.subjects.iter().any(|named| named.starts_with(&subject)));
     Server {
         name: text::printable(&server.name).into_owned(),
         host: info.map(|info| host(&info.address)).unwrap_or_default(),
@@ -214,109 +172,33 @@ fn host(address: &str) -> String {
     text::printable(host.trim_matches(['[', ']'])).into_owned()
 }
 
-impl NextStep {
-    fn new(step: Step<'_>, cluster: &Cluster) -> Self {
-        let new = |action, server: Option<&Server>, command, message| Self {
-            action,
-            server: server.map(|server| server.name.clone()),
-            host: server.map(|server| server.host.clone()),
-            command,
-            message,
-            help: None,
-            warning: None,
-        };
-        let restart = |action, server: &Server, role: &str, command| {
+fn describe(step: Step<'_>, cluster: &Cluster) -> NextStep {
+    let restart = |server: &Server, role: &str, unit: &str| {
+        let message = format!(
+            "restart {role} {}. Install the new release on {}, then run this command on that machine",
+            server.name, server.host
+        );
+        let step = NextStep::new(Action::Restart, message).on(server);
+        step.with_command(format!("systemctl restart {unit}"))
+    };
+    match step {
+        Step::RestartMaster(master) if *master == cluster.leader => restart(master, "the leader", "gabion-master"),
+        Step::RestartMaster(master) => restart(master, "master", "gabion-master"),
+        Step::RestartChunkserver(server) => restart(server, "chunkserver", "gabion-chunkserver"),
+        Step::Finish => {
+            let message = "all servers run the new release. Once you are sure that you will not need to roll back, \
+                           finish the upgrade";
+            NextStep::new(Action::Finish, message).with_command("gabion admin upgrade finish --apply")
+        }
+        Step::Done => {
             let message = format!(
-                "restart {role} {}. Install the new release on {}, then run this command on that machine",
-                server.name, server.host
+                "nothing to upgrade: all servers run version {} or later, at feature level {}",
+                env!("CARGO_PKG_VERSION"),
+                cluster.level
             );
-            new(action, Some(server), Some(command), message)
-        };
-        match step {
-            Step::RestartMaster(master) => {
-                let role = if *master == cluster.leader {
-                    "the leader"
-                } else {
-                    "master"
-                };
-                restart(Action::RestartMaster, master, role, "systemctl restart gabion-master")
-            }
-            Step::RestartChunkserver(server) => {
-                let command = "systemctl restart gabion-chunkserver";
-                restart(Action::RestartChunkserver, server, "chunkserver", command)
-            }
-            Step::Finish => {
-                let message = "all servers run the new release. Once you are sure that you will not need to roll back, \
-                               finish the upgrade";
-                new(
-                    Action::Finish,
-                    None,
-                    Some("gabion admin upgrade finish --apply"),
-                    message.to_owned(),
-                )
-            }
-            Step::Done => {
-                let message = format!(
-                    "nothing to upgrade: all servers run version {} or later, at feature level {}",
-                    env!("CARGO_PKG_VERSION"),
-                    cluster.level
-                );
-                new(Action::Done, None, None, message)
-            }
-            Step::Wait(obstacle) => {
-                let server = match obstacle {
-                    Obstacle::Server(server) => Some(server),
-                    Obstacle::Counting | Obstacle::Repair(_) => None,
-                };
-                let message = format!("the upgrade cannot continue yet: {}", reason(obstacle));
-                Self {
-                    help: Some(advice(obstacle, "gabion admin upgrade next --wait 10m")),
-                    ..new(Action::Wait, server, None, message)
-                }
-            }
+            NextStep::new(Action::Done, message)
         }
-    }
-}
-
-pub(crate) fn reason(obstacle: Obstacle<'_>) -> String {
-    match obstacle {
-        Obstacle::Server(Server { name, host, state, .. }) => match state {
-            State::Down => format!("{name} on {host} is not responding"),
-            State::Unreachable => format!("the leader cannot connect to {name} on {host}"),
-            State::CatchingUp => format!("{name} is still catching up with the leader"),
-            State::DiskFailed => format!("{name} has a failed or missing disk"),
-            State::Ready => format!("{name} has not reported its version yet"),
-        },
-        Obstacle::Counting => "the leader has not counted the replicas yet".to_owned(),
-        Obstacle::Repair(chunks) => format!("replicas of {} are missing or damaged", text::count(chunks, "chunk")),
-    }
-}
-
-/// Returns what may remove `obstacle`. `waiting` is the command that waits for that.
-pub(crate) fn advice(obstacle: Obstacle<'_>, waiting: &str) -> String {
-    match obstacle {
-        Obstacle::Server(Server { state: State::Down, .. }) => format!(
-            "if the server is starting, run `{waiting}` to wait for it. Otherwise start it, or remove it if it is \
-             permanently gone ({})",
-            super::status::REMOVE
-        ),
-        Obstacle::Server(Server {
-            state: State::DiskFailed,
-            ..
-        }) => "mount or replace the disk (see `gabion admin disk list`); to continue without it, run `gabion admin \
-               health mute DISK_FAILED --for 1d`"
-            .to_owned(),
-        Obstacle::Server(Server {
-            state: State::Unreachable,
-            ..
-        }) => "allow the masters to connect to the chunkserver's port, or \
-               correct its `advertise` setting (see `gabion admin health --detail`). If your network does not allow \
-               these connections, set `health.probe_addresses = false` on the masters"
-            .to_owned(),
-        Obstacle::Repair(_) => {
-            format!("run `{waiting}` to wait for the repair. If it does not finish, check `gabion admin health`")
-        }
-        Obstacle::Server(_) | Obstacle::Counting => format!("run `{waiting}` to wait until the cluster is ready"),
+        Step::Wait(obstacle) => NextStep::wait(obstacle, "upgrade", "version", "gabion admin upgrade next --wait 10m"),
     }
 }
 

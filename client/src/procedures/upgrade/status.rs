@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::{Error, ErrorCode, MasterLevel, Operator, Programs, ServerProgram, UpgradeStatus};
 
 /// The commands that remove a chunkserver and a master.
-pub(super) const REMOVE: &str = "`gabion admin server remove` or `gabion admin raft remove`";
+pub(crate) const REMOVE: &str = "`gabion admin server remove` or `gabion admin raft remove`";
 
 /// The cluster's feature level, and whether it can be raised.
 #[derive(Debug, Clone, Serialize)]
@@ -20,39 +20,20 @@ pub struct Status {
     /// Whether the level can be raised to `newest_level` now.
     pub can_finish: bool,
     /// The masters.
-    pub masters: Vec<Master>,
+    pub masters: Vec<Readiness>,
     /// The chunkservers; none if all masters are too old to list them.
-    pub servers: Vec<Chunkserver>,
-}
-
-/// A master in a [`Status`].
-#[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
-pub struct Master {
-    /// Its id.
-    pub id: u64,
-    /// Whether it allows the level to rise.
-    #[serde(flatten)]
-    pub readiness: Readiness,
-}
-
-/// A chunkserver in a [`Status`].
-#[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
-pub struct Chunkserver {
-    /// Its number.
-    pub id: u32,
-    /// Its name.
-    pub name: String,
-    /// Whether it allows the level to rise.
-    #[serde(flatten)]
-    pub readiness: Readiness,
+    pub servers: Vec<Readiness>,
 }
 
 /// Whether a master or chunkserver allows the level to rise.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Readiness {
+    /// The id of the master, or the number of the chunkserver.
+    pub id: u64,
+    /// The name of the chunkserver; `None` for a master.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
     /// The highest level that it supports; `None` if the leader cannot tell.
     pub level: Option<u32>,
     /// Whether it is ready, and if not, why.
@@ -81,15 +62,8 @@ impl Status {
     #[doc(hidden)]
     #[must_use]
     pub fn new(status: &UpgradeStatus, servers: &[ServerProgram]) -> Self {
-        let master = |master: &MasterLevel| Master {
-            id: master.id.0,
-            readiness: Readiness::of_master(master, status.newest),
-        };
-        let server = |server: &ServerProgram| Chunkserver {
-            id: server.server.0,
-            name: server.name.clone(),
-            readiness: Readiness::of_server(server, status.newest),
-        };
+        let master = |master| Readiness::of_master(master, status.newest);
+        let server = |server| Readiness::of_server(server, status.newest);
         let is_ready = status.in_the_way(status.newest).next().is_none()
             && servers.iter().all(|server| server.is_ready(status.newest));
         Self {
@@ -101,20 +75,15 @@ impl Status {
         }
     }
 
-    /// Returns all masters and chunkservers with their printable names.
-    fn all(&self) -> impl Iterator<Item = (String, &Readiness)> {
-        let masters = self.masters.iter();
-        let masters = masters.map(|master| (format!("m{}", master.id), &master.readiness));
-        let servers = self.servers.iter();
-        masters.chain(servers.map(|server| (text::printable(&server.name).into_owned(), &server.readiness)))
+    /// Returns the masters and chunkservers that keep the level from rising.
+    fn unready(&self) -> impl Iterator<Item = &Readiness> {
+        let all = self.masters.iter().chain(&self.servers);
+        all.filter(|server| server.state != State::Ready)
     }
 
-    /// Returns the names of the masters and chunkservers that keep the level from rising and for which `matches` holds.
-    fn named(&self, matches: impl Fn(&Readiness) -> bool) -> Option<String> {
-        let matching = self
-            .all()
-            .filter(|(_, readiness)| readiness.state != State::Ready && matches(readiness));
-        let names: Vec<_> = matching.map(|(name, _)| name).collect();
+    /// Returns the names of those for which `matches` holds.
+    fn named(&self, matches: fn(&&Readiness) -> bool) -> Option<String> {
+        let names: Vec<_> = self.unready().filter(matches).map(Readiness::label).collect();
         (!names.is_empty()).then(|| names.join(", "))
     }
 
@@ -138,9 +107,7 @@ impl Status {
         if self.can_finish || level >= newest {
             return Ok(());
         }
-        let why = self.all().filter(|(_, readiness)| readiness.state != State::Ready);
-        let why: Vec<_> = why.map(|(name, readiness)| readiness.why(&name)).collect();
-        let why = why.join("; ");
+        let why = Vec::from_iter(self.unready().map(Readiness::why)).join("; ");
         let message = format!("cannot raise the feature level from {level} to {newest}: {why}");
         Err(Error::refused(ErrorCode::Conflict, message, self.missing().join("; ")))
     }
@@ -178,6 +145,8 @@ impl Readiness {
             State::Unknown
         };
         Self {
+            id: master.id.0,
+            name: None,
             level: master.known,
             state,
             error: master.silent.clone(),
@@ -195,14 +164,26 @@ impl Readiness {
             State::Unknown
         };
         Self {
+            id: server.server.0.into(),
+            name: Some(server.name.clone()),
             level: server.program.as_ref().map(|program| program.level),
             state,
             error: server.is_silent.then(|| "no heartbeats".to_owned()),
         }
     }
 
-    /// Returns why the server `name` keeps the level from rising.
-    fn why(&self, name: &str) -> String {
+    /// Returns the server's printable name.
+    #[must_use]
+    pub fn label(&self) -> String {
+        match &self.name {
+            Some(name) => text::printable(name).into_owned(),
+            None => format!("m{}", self.id),
+        }
+    }
+
+    /// Returns why the server keeps the level from rising.
+    fn why(&self) -> String {
+        let name = self.label();
         match (self.level, &self.error) {
             (Some(level), None) if self.state == State::Old => {
                 format!("{name} only supports feature levels up to {level}")

@@ -66,6 +66,26 @@ pub(crate) struct Cluster {
     pub(crate) degraded_chunks: Option<u64>,
 }
 
+impl Cluster {
+    /// Returns the masters in the order in which they are restarted.
+    pub(crate) fn masters(&self) -> impl Iterator<Item = &Server> {
+        self.followers.iter().chain([&self.leader])
+    }
+
+    /// Returns why it is not safe to restart a chunkserver now.
+    pub(crate) fn restart_obstacle(&self) -> Option<Obstacle<'_>> {
+        let mut servers = self.masters().chain(&self.chunkservers);
+        if let Some(server) = servers.find(|server| server.state != State::Ready) {
+            return Some(Obstacle::Server(server));
+        }
+        match self.degraded_chunks {
+            None => Some(Obstacle::Counting),
+            Some(0) => None,
+            Some(chunks) => Some(Obstacle::Repair(chunks)),
+        }
+    }
+}
+
 /// What the operator does next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step<'a> {
@@ -91,7 +111,7 @@ pub(crate) enum Obstacle<'a> {
 
 /// Returns the next step towards the release `own`, or towards a later one if a server runs that already.
 pub(crate) fn next(cluster: &Cluster, own: Release) -> Step<'_> {
-    let masters = || cluster.followers.iter().chain([&cluster.leader]);
+    let masters = || cluster.masters();
     let chunkservers = || cluster.chunkservers.iter();
     let releases = masters().chain(chunkservers()).filter_map(|server| server.release);
     let target = releases.fold(own, Release::max);
@@ -109,20 +129,11 @@ pub(crate) fn next(cluster: &Cluster, own: Release) -> Step<'_> {
     {
         return wait_for(server);
     }
-    let Some(old) = chunkservers().find(is_old) else {
-        return if cluster.level < target.level {
-            Step::Finish
-        } else {
-            Step::Done
-        };
-    };
-    if let Some(server) = chunkservers().find(|server| server.state != State::Ready) {
-        return wait_for(server);
-    }
-    match cluster.degraded_chunks {
-        None => Step::Wait(Obstacle::Counting),
-        Some(0) => Step::RestartChunkserver(old),
-        Some(chunks) => Step::Wait(Obstacle::Repair(chunks)),
+    match (chunkservers().find(is_old), cluster.restart_obstacle()) {
+        (Some(_), Some(obstacle)) => Step::Wait(obstacle),
+        (Some(old), None) => Step::RestartChunkserver(old),
+        (None, _) if cluster.level < target.level => Step::Finish,
+        (None, _) => Step::Done,
     }
 }
 

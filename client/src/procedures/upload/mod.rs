@@ -6,48 +6,15 @@ use std::path::{Path, PathBuf};
 
 use super::Control;
 use super::transfer::plan::Plan;
-use super::transfer::send::is_dash;
-use super::transfer::sources::{Sources, Taking};
-use super::transfer::{Transfer, context};
-use super::tree::jobs::Jobs;
-use super::tree::listing::{Listing, Node, Selection};
+use super::transfer::sources::Sources;
+use super::transfer::{Options, Transfer};
+use super::tree::listing::{Listing, Node};
 use super::tree::local;
 use super::tree::lookup::find;
 use super::tree::place::Place;
 use super::tree::remote_root::RemoteRoot;
 use crate::local::on_disk_thread;
-use crate::options::options;
-use crate::{Client, CreateOptions, EntryKind, Error, ErrorCode, FsPath, Precondition};
-
-options! {
-    /// Options for an upload.
-    Options {
-        /// Upload directories and their contents.
-        recursive: bool,
-        /// Replace existing files and symlinks.
-        replace: bool,
-        /// Create missing parent directories of the target.
-        parents: bool,
-        /// Treat the target as a directory, and create it if it does not exist.
-        into_directory: bool,
-        /// Preserve mode, owner, group, times and `user.*` extended attributes.
-        preserve: bool,
-        /// Keep the data that an interrupted upload of the same files has stored.
-        resume: bool,
-        /// Read the source `-` from standard input.
-        dash_is_stdin: bool,
-        /// What must be at the target when the upload completes. It requires a single source.
-        precondition: Option<Precondition>,
-        /// The number of replicas of each chunk. The default is the cluster's setting.
-        replicas: Option<u8>,
-        /// The chunk size. The default is the cluster's setting.
-        chunk_bytes: Option<u64>,
-        /// Which entries are uploaded.
-        selection: Selection,
-        /// The number of files to upload concurrently. The default is 64 small files or 8 large ones.
-        jobs: Option<u8>,
-    }
-}
+use crate::{Client, EntryKind, Error, ErrorCode, FsPath};
 
 /// Plans to upload `sources` to `target`. As with `cp`, a directory at `target` receives each source under its own name.
 /// A source of the form `DIR/.` stands for the contents of that directory.
@@ -62,7 +29,7 @@ pub async fn plan(
     options: &Options,
     control: &Control,
 ) -> Result<Transfer, Error> {
-    if options.resume && options.dash_is_stdin && sources.iter().any(|path| is_dash(path)) {
+    if options.resume && sources.iter().any(|path| options.is_stdin(path)) {
         return Err(Error::usage(
             "cannot resume an upload from standard input, because it can be read only once",
             "run the command without --resume, or upload a regular file",
@@ -77,16 +44,9 @@ pub async fn plan(
         }
         client.require_change_options().await?;
     }
-    let taking = Taking {
-        is_recursive: options.recursive,
-        preserves: options.preserve,
-        has_one_source: sources.len() == 1,
-        dash_is_stdin: options.dash_is_stdin,
-        selection: options.selection.clone(),
-    };
     let is_directory = find(client, target).await?.map(|entry| entry.is_directory());
-    let (paths, to, into) = (sources.to_vec(), target.clone(), options.into_directory);
-    let placing = on_disk_thread(move || place(&paths, &to, is_directory, into, taking));
+    let (paths, to, how) = (sources.to_vec(), target.clone(), options.clone());
+    let placing = on_disk_thread(move || place(&paths, &to, is_directory, how));
     let plan = control.until_cancelled(placing).await?;
     plan.notes.iter().for_each(|note| control.note(note));
     let is_one_file =
@@ -95,37 +55,15 @@ pub async fn plan(
         true => RemoteRoot::resolve(client, target).await?,
         false => RemoteRoot::default(),
     };
-    let options = context::Options {
-        remote_root,
-        create: CreateOptions {
-            replicas: options.replicas,
-            chunk_bytes: options.chunk_bytes,
-            replace: options.replace || options.precondition.is_some(),
-            parents: options.parents,
-            ..CreateOptions::default()
-        },
-        // A tree brings its directories with it. Any other target directory is created only if its parent exists.
-        parents: options.recursive || options.parents,
-        precondition: options.precondition,
-        is_resumed: options.resume,
-        dash_is_stdin: options.dash_is_stdin,
-        ..context::Options::new(Place::Cluster(target.clone()), Jobs::new(options.jobs))
-    };
-    let client = client.clone();
-    Ok(Transfer { client, options, plan })
+    let named = Place::Cluster(target.clone());
+    Ok(Transfer::new(client, options.clone(), named, remote_root, plan))
 }
 
-/// Decides where `sources` go. `is_directory` says what is at `target`, and `into` that it must be a directory. A source
-/// that cannot be uploaded is among the failures of the plan.
-fn place(
-    sources: &[PathBuf],
-    target: &FsPath,
-    is_directory: Option<bool>,
-    into: bool,
-    taking: Taking,
-) -> Result<Plan, Error> {
+/// Decides where `sources` go. `is_directory` says what is at `target`. A source that cannot be uploaded
+/// is among the failures of the plan.
+fn place(sources: &[PathBuf], target: &FsPath, is_directory: Option<bool>, options: Options) -> Result<Plan, Error> {
     let target = Place::Cluster(target.clone());
-    let mut all = Sources::new(target, is_directory, into || sources.len() > 1, taking)?;
+    let mut all = Sources::new(target, is_directory, sources.len(), options)?;
     for source in sources {
         if let Err(failure) = add(&mut all, source) {
             all.plan.failures.push((source.display().to_string(), failure));
@@ -142,7 +80,7 @@ fn add(all: &mut Sources, source: &Path) -> Result<(), Error> {
             ..Node::of(EntryKind::File)
         })
     };
-    if all.taking.dash_is_stdin && is_dash(source) {
+    if all.options.is_stdin(source) {
         if all.into {
             let target = &all.target;
             return Err(Error::refused(
@@ -159,7 +97,7 @@ fn add(all: &mut Sources, source: &Path) -> Result<(), Error> {
     let found = std::fs::metadata(source).map_err(|error| Error::file("read", source.display(), &error))?;
     let listing = if found.is_dir() {
         all.require_recursive(&place)?;
-        Listing::local(source, &all.taking.selection, false)?
+        Listing::local(source, &all.options.selection, false)?
     } else if found.is_file() {
         Listing::single(Node::from(&found))
     } else if found.file_type().is_fifo() {
@@ -187,6 +125,7 @@ mod tests {
     use std::os::unix::ffi::OsStringExt as _;
 
     use super::*;
+    use crate::procedures::Selection;
     use crate::procedures::transfer::plan::{Act, Step};
 
     /// A tree with a file, a nested file, an empty directory, a link and a name that is not UTF-8.
@@ -205,22 +144,22 @@ mod tests {
     }
 
     /// What is taken with `-r`, and with `-L` if `dereference` is set.
-    fn recursive(dereference: bool) -> Taking {
+    fn recursive(dereference: bool) -> Options {
         let selection = Selection {
             dereference,
             ..Selection::default()
         };
-        Taking {
-            is_recursive: true,
+        Options {
+            recursive: true,
             selection,
-            ..Taking::default()
+            ..Options::default()
         }
     }
 
-    fn with_stdin() -> Taking {
-        Taking {
+    fn with_stdin() -> Options {
+        Options {
             dash_is_stdin: true,
-            ..Taking::default()
+            ..Options::default()
         }
     }
 
@@ -237,7 +176,7 @@ mod tests {
     fn a_tree_is_stored_as_it_is() {
         let root = tree();
         let sources = [root.path().join("t")];
-        let plan = place(&sources, &path("/d"), Some(true), false, recursive(false)).unwrap();
+        let plan = place(&sources, &path("/d"), Some(true), recursive(false)).unwrap();
         assert_eq!(targets(&plan, Act::Copy), ["/d/t/a", "/d/t/sub/deep/b"]);
         assert_eq!(
             targets(&plan, Act::Make),
@@ -262,7 +201,7 @@ mod tests {
         std::os::unix::fs::symlink("nowhere", root.path().join("t/dangling")).unwrap();
         std::os::unix::fs::symlink("..", root.path().join("t/sub/back")).unwrap();
         let sources = [root.path().join("t")];
-        let plan = place(&sources, &path("/d"), None, false, recursive(true)).unwrap();
+        let plan = place(&sources, &path("/d"), None, recursive(true)).unwrap();
         assert_eq!(targets(&plan, Act::Copy), ["/d/a", "/d/link", "/d/sub/deep/b"]);
         assert!(targets(&plan, Act::Link).is_empty());
         // One leads nowhere, one back; and the name that is no text.
@@ -274,9 +213,9 @@ mod tests {
         let root = tree();
         let tree = root.path().join("t");
         let file = root.path().join("file");
-        let make = |sources: &[&PathBuf], found, slash| {
+        let make = |sources: &[&PathBuf], found, slash: bool| {
             let sources: Vec<_> = sources.iter().map(|source| (*source).clone()).collect();
-            place(&sources, &path("/d"), found, slash, recursive(false))
+            place(&sources, &path("/d"), found, recursive(false).into_directory(slash))
         };
         let files = |sources: &[&PathBuf], found| targets(&make(sources, found, false).unwrap(), Act::Copy);
         assert_eq!(files(&[&file], None), ["/d"]);
@@ -305,7 +244,7 @@ mod tests {
             PathBuf::from("/dev/null"),
             PathBuf::from("-"),
         ];
-        let plan = place(&sources, &path("/d"), Some(true), false, with_stdin()).unwrap();
+        let plan = place(&sources, &path("/d"), Some(true), with_stdin()).unwrap();
         assert_eq!(targets(&plan, Act::Copy), ["/d/file"]);
         let codes: Vec<_> = plan.failures.iter().map(|(_, failure)| failure.exit_code()).collect();
         // Absent, a directory without -r, the same target twice, a device, standard input without a name.
@@ -315,10 +254,10 @@ mod tests {
     #[test]
     fn standard_input_needs_a_name() {
         let stdin = [PathBuf::from("-")];
-        let named = place(&stdin, &path("/d"), None, false, with_stdin()).unwrap();
+        let named = place(&stdin, &path("/d"), None, with_stdin()).unwrap();
         let source = named.of(Act::Copy).next().unwrap().places().unwrap().source;
         assert_eq!(source, Place::Local(stdin[0].clone()));
-        let nameless = place(&stdin, &path("/"), Some(true), false, with_stdin()).unwrap();
+        let nameless = place(&stdin, &path("/"), Some(true), with_stdin()).unwrap();
         assert!(nameless.failures[0].1.report().contains("/NAME"));
     }
 }

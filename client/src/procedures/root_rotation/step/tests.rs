@@ -1,4 +1,5 @@
 use super::*;
+use crate::procedures::upgrade::ServerState as State;
 use crate::{HeldRoots, Identity, MasterId, MasterRoots, Role};
 
 const OLD: RootId = root(1, 1);
