@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use gabion_client::procedures::Control;
+use gabion_client::procedures::parts::find;
 pub(crate) use gabion_client::procedures::parts::is_absent;
-use gabion_client::procedures::parts::{find, find_or_nothing};
 use gabion_client::terminal::{Failure, show_events};
 use gabion_client::{Client, Config, Error, Operator, Settings};
 use gabion_protocol::FsPath;
@@ -56,25 +56,9 @@ impl Context {
         show_events(&self.stop, self.quiet, true)
     }
 
-    /// Returns a context whose changes follow no symlinks.
-    pub(crate) fn without_symlinks(&self) -> Self {
-        let client = self.client.without_symlinks();
-        Self {
-            operator: client.operator(),
-            client,
-            ..self.clone()
-        }
-    }
-
     /// Returns the entry that `path` leads to after following all symlinks, or `None` if there is nothing.
     pub(crate) async fn find(&self, path: &FsPath) -> Result<Option<Entry>, Failure> {
         Ok(find(&self.client, path).await?)
-    }
-
-    /// Returns the entry at `path`, which may be a symlink. `None` if there is nothing, also if `path` leads over a
-    /// file.
-    pub(crate) async fn find_or_nothing(&self, path: &FsPath) -> Result<Option<Entry>, Failure> {
-        Ok(find_or_nothing(&self.client, path).await?)
     }
 
     /// Passes the entries of `directory` to `take` in name order, and holds one page of them at a time. Fails if a page
@@ -97,10 +81,7 @@ impl Context {
 
     /// Fails if the user has stopped the command.
     pub(crate) fn check_stopped(&self) -> Result<(), Failure> {
-        match self.stop.is_cancelled() {
-            true => Err(Failure::interrupted()),
-            false => Ok(()),
-        }
+        Ok(self.stop.check()?)
     }
 
     /// Waits for `time`. Fails if the user stops the command meanwhile.
@@ -108,18 +89,9 @@ impl Context {
         self.until_stopped(tokio::time::sleep(time).map(Ok)).await
     }
 
-    /// Does one of many things, unless the user has stopped the command: what is not done must appear in its result.
-    pub(crate) async fn unless_stopped<T>(&self, act: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-        self.check_stopped()?;
-        act.await
-    }
-
     /// Does something that may take long, until the user stops the command.
     pub(crate) async fn until_stopped<T>(&self, act: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-        tokio::select! {
-            done = act => done,
-            () = self.stop.cancelled() => Err(Failure::interrupted()),
-        }
+        self.stop.until_cancelled(act).await
     }
 
     /// Prints a note on standard error, unless the user wants to see errors only.

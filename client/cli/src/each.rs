@@ -1,9 +1,12 @@
-//! Things that are done one after the other.
+//! Runs a command on many paths, one after the other, and counts the results.
 
 use std::fmt::Display;
 
 use gabion_client::terminal::{Failure, Tally};
+use gabion_client::{Client, Entry, Error, FsPath, Walk};
 use gabion_protocol::output::note;
+
+use crate::context::Context;
 
 /// Calls `act` for each of `items` and counts the results. After a failure that would affect all of them, such as that of
 /// a cluster that cannot be reached, the others are skipped.
@@ -20,6 +23,37 @@ pub(crate) async fn each<'i, T: Display + 'i>(
         match act(item).await {
             Ok(()) => tally.succeeded(),
             Err(failure) => tally.failed(item.to_string(), failure),
+        }
+    }
+}
+
+/// Calls `act` for each entry below `directory` that is `wanted`, and counts the results. The client that `act` gets follows
+/// no symlinks, so another user cannot redirect the change.
+pub(crate) async fn each_below(
+    context: &Context,
+    directory: &FsPath,
+    wanted: fn(&Entry) -> bool,
+    tally: &mut Tally,
+    mut act: impl AsyncFnMut(&Client, &FsPath, &Entry) -> Result<(), Error>,
+) {
+    let client = context.client.without_symlinks();
+    let mut walk = match client.resolve(directory).await {
+        Ok((resolved, _)) => Walk::new(client.clone(), resolved),
+        Err(error) => return tally.failed(directory.as_str(), error.into()),
+    };
+    while !tally.is_hopeless()
+        && let Some(next) = walk.next().await
+    {
+        let (changed, path) = match context.stop.check().and(next) {
+            Ok((_, entry)) if !wanted(&entry) => continue,
+            Ok((path, entry)) => (act(&client, &path, &entry).await, path),
+            Err(error) => (Err(error), directory.clone()),
+        };
+        match changed {
+            Ok(()) => tally.succeeded(),
+            // It was removed after its name was read.
+            Err(error) if error.is_not_found() => {}
+            Err(error) => tally.failed(path.as_str(), error.into()),
         }
     }
 }

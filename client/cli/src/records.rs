@@ -1,6 +1,7 @@
 //! Entries as JSON: sizes in bytes, times in RFC 3339, checksums as eight hexadecimal digits. Fields are renamed only
 //! with a new schema number.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 pub(crate) use gabion_client::procedures::parts::kind_name as kind;
@@ -89,6 +90,14 @@ pub(crate) fn shown_name(name: &str, entry: &Entry) -> String {
     match entry.target() {
         Some(target) => format!("{name} -> {}", text::printable(target)),
         None => name.into_owned(),
+    }
+}
+
+/// Returns a function that makes the control characters in a name visible, but only if standard output is a terminal.
+pub(crate) fn escaped_on_terminal() -> fn(&str) -> Cow<'_, str> {
+    match rustix::termios::isatty(std::io::stdout()) {
+        true => text::printable,
+        false => |name| name.into(),
     }
 }
 

@@ -208,6 +208,13 @@ impl Failure {
         }
     }
 
+    /// Whether the failure has this code. It is for Gabion's own programs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is(&self, code: ErrorCode) -> bool {
+        self.name() == code.name()
+    }
+
     /// Whether the user stopped the command.
     #[must_use]
     pub fn is_interrupt(&self) -> bool {
@@ -274,13 +281,6 @@ impl Tally {
     #[must_use]
     pub fn is_hopeless(&self) -> bool {
         self.failed.last().is_some_and(|(_, failure)| failure.concerns_all())
-    }
-
-    /// Whether anything has failed with `code`. It is for Gabion's own programs.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_failed_with(&self, code: ErrorCode) -> bool {
-        self.failed.iter().any(|(_, failure)| failure.name() == code.name())
     }
 
     /// Whether nothing has failed or was skipped.

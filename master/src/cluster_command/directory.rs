@@ -20,6 +20,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::host::Host;
+use super::invalid;
 
 pub(super) const ROOT_KEY: &str = "root.key";
 pub(super) const OPERATOR: &str = "operator";
@@ -135,7 +136,7 @@ impl Directory {
         parsed.ok_or_else(|| {
             let file = self.path.join(OPERATOR).join(CLIENT_SETTINGS);
             let message = format!("{} does not list the masters as host:port", file.display());
-            WireError::new(ErrorCode::InvalidArgument, message).help("correct the `masters` setting in that file")
+            invalid(message, "correct the `masters` setting in that file")
         })
     }
 
@@ -183,9 +184,7 @@ impl Directory {
         let KnownChunkserver { name, .. } = read(&settings)?;
         if !is_key_name(&name) || name.starts_with('.') {
             let message = format!("{} does not contain a valid name", settings.display());
-            return Err(
-                WireError::new(ErrorCode::InvalidArgument, message).help("correct the `name` setting in that file")
-            );
+            return Err(invalid(message, "correct the `name` setting in that file"));
         }
         let aside = self.path.join(NAMES).join(&name);
         create_dir(&aside)?;

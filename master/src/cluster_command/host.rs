@@ -3,7 +3,9 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use gabion_protocol::{ErrorCode, WireError};
+use gabion_protocol::WireError;
+
+use super::invalid;
 
 /// The longest name that DNS allows.
 const NAME_BYTES_MAX: usize = 253;
@@ -19,9 +21,7 @@ impl Host {
     /// Parses a name or an IP address. An IPv6 address may be in brackets.
     pub(super) fn parse(text: &str) -> Result<Self, WireError> {
         let text = text.trim();
-        let refuse = |problem: &str, help: &str| {
-            Err(WireError::new(ErrorCode::InvalidArgument, format!("{text:?} {problem}")).help(help))
-        };
+        let refuse = |problem: &str, help: &str| Err(invalid(format!("{text:?} {problem}"), help));
         let help = "use host names or addresses that the other machines can reach, for example \
             a.example.net,10.0.0.2,fd00::3";
         let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));

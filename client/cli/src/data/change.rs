@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 
 use gabion_client::terminal::failure::PARTIAL;
 use gabion_client::terminal::{Failure, FileProgress, Progress, Tally, text};
-use gabion_client::{Appender, CreateOptions, File, Walk};
+use gabion_client::{Appender, Client, CreateOptions, Entry, Error, File};
 use gabion_protocol::limits::PACKET_BYTES;
 use gabion_protocol::{ErrorCode, FsPath};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::args::{Append, SetReplicas, Truncate, remote_path};
 use crate::context::Context;
-use crate::each::{each, finish};
+use crate::each::{each, each_below, finish};
 use crate::namespace::glob;
 
 const USAGE: &str = "usage: gabion append LOCAL_FILE REMOTE_FILE";
@@ -92,13 +92,13 @@ fn with_rest(failure: Failure, appender: &Appender, source: &Path, target: &FsPa
         true => "standard input".to_owned(),
         false => source.display().to_string(),
     };
-    let there = text::count(bytes, "byte");
+    let done = format!(
+        "{} of {shown} had already been appended to {target}",
+        text::count(bytes, "byte")
+    );
     if appender.has_in_doubt_bytes() {
-        let done = format!("{there} of {shown} had already been appended to {target}, and possibly more");
-        return failure.in_part(
-            done,
-            format!("before you continue, run `gabion tail -c 64KiB {target}` to check the end of the file"),
-        );
+        let help = format!("before you continue, run `gabion tail -c 64KiB {target}` to check the end of the file");
+        return failure.in_part(format!("{done}, and possibly more"), help);
     }
     if bytes == 0 {
         return failure;
@@ -108,10 +108,7 @@ fn with_rest(failure: Failure, appender: &Appender, source: &Path, target: &FsPa
         true => format!("to append the rest, run: … | tail -c +{next} | gabion append - {target}"),
         false => format!("to append the rest, run: tail -c +{next} {shown:?} | gabion append - {target}"),
     };
-    failure.in_part(
-        format!("{there} of {shown} had already been appended to {target}"),
-        help,
-    )
+    failure.in_part(done, help)
 }
 
 /// Appends one local file, or standard input.
@@ -179,7 +176,12 @@ pub(crate) async fn truncate(context: &Context, truncate: Truncate) -> Result<()
 pub(crate) async fn set_replicas(context: &Context, set: SetReplicas) -> Result<(), Failure> {
     let mut tally = Tally::default();
     let mut files = Vec::new();
-    let in_trees = context.without_symlinks();
+    let mut set_one = async |client: &Client, path: &FsPath| {
+        context.stop.check()?;
+        client.open_file(path).await?.set_replicas(set.replicas).await?;
+        files.push(path.clone());
+        Ok::<_, Error>(())
+    };
     for path in &glob::expand(context, &set.paths, &mut tally).await {
         if tally.is_hopeless() {
             tally.skipped();
@@ -187,9 +189,15 @@ pub(crate) async fn set_replicas(context: &Context, set: SetReplicas) -> Result<
         }
         match context.find(path).await {
             Ok(Some(entry)) if entry.is_directory() && set.recursive => {
-                set_below(&in_trees, path, set.replicas, &mut tally, &mut files).await;
+                let set_below = async |client: &Client, path: &FsPath, _: &Entry| set_one(client, path).await;
+                each_below(context, path, Entry::is_file, &mut tally, set_below).await;
             }
-            Ok(_) => set_one(context, path.clone(), set.replicas, &mut tally, &mut files).await,
+            Ok(_) => {
+                each([path], &mut tally, async |path| {
+                    Ok(set_one(&context.client, path).await?)
+                })
+                .await
+            }
             Err(failure) => tally.failed(path.as_str(), failure),
         }
     }
@@ -199,40 +207,9 @@ pub(crate) async fn set_replicas(context: &Context, set: SetReplicas) -> Result<
     finish(tally, "file", "changed")
 }
 
-async fn set_below(context: &Context, directory: &FsPath, replicas: u8, tally: &mut Tally, files: &mut Vec<FsPath>) {
-    let mut walk = match context.client.resolve(directory).await {
-        Ok((resolved, _)) => Walk::new(context.client.clone(), resolved),
-        Err(error) => return tally.failed(directory.as_str(), error.into()),
-    };
-    while let Some(next) = walk.next().await {
-        match next {
-            Ok((_, entry)) if !entry.is_file() => {}
-            Ok((path, _)) => set_one(context, path, replicas, tally, files).await,
-            Err(error) => tally.failed(directory.as_str(), error.into()),
-        }
-        if tally.is_hopeless() {
-            return;
-        }
-    }
-}
-
-async fn set_one(context: &Context, path: FsPath, replicas: u8, tally: &mut Tally, files: &mut Vec<FsPath>) {
-    let set = context.unless_stopped(async {
-        let file = context.client.open_file(&path).await?;
-        Ok(file.set_replicas(replicas).await?)
-    });
-    match set.await {
-        Ok(()) => {
-            tally.succeeded();
-            files.push(path);
-        }
-        Err(failure) => tally.failed(path.as_str(), failure),
-    }
-}
-
 /// Whether each chunk of a file has as many replicas as are wanted. The file's entry shows that only for chunks that
 /// were written for it, and not for those that it shares with the file it was copied from.
-async fn has_copies(context: &Context, path: &FsPath) -> Result<bool, gabion_client::Error> {
+async fn has_copies(context: &Context, path: &FsPath) -> Result<bool, Error> {
     if context.client.resolve(path).await?.1.degraded {
         return Ok(false);
     }

@@ -10,7 +10,7 @@ use tokio::io::AsyncWriteExt as _;
 
 use crate::args::{Cat, Checksum, Chunks};
 use crate::context::Context;
-use crate::data::sparse::Holes;
+use crate::data::sparse;
 use crate::each::{each, finish};
 use crate::namespace::glob;
 use crate::print::Named;
@@ -36,21 +36,24 @@ pub(crate) async fn to_stdout(context: &Context, path: &FsPath, bar: &FileProgre
     let mut stdout = tokio::io::stdout();
     let written = async {
         let mut stream = reader.stream();
-        let mut holes = Holes::new();
+        let mut is_in_hole = false;
         while let Some(part) = stream.next_part().await? {
             let bytes = part.bytes.len() as u64;
             if part.is_hole {
                 // Earlier bytes may still be in a buffer.
                 stdout.flush().await.map_err(Failure::stdout)?;
             }
-            if !part.is_hole || !holes.leave(bytes) {
+            is_in_hole = part.is_hole && sparse::leave_hole(bytes).unwrap_or(false);
+            if !is_in_hole {
                 stdout.write_all(&part.bytes).await.map_err(Failure::stdout)?;
-                holes.written();
             }
             bar.advance(bytes);
         }
         stdout.flush().await.map_err(Failure::stdout)?;
-        holes.finish().map_err(|error| Failure::stdout(error.into()))
+        if is_in_hole {
+            sparse::end_with_hole().map_err(|error| Failure::stdout(error.into()))?;
+        }
+        Ok(())
     };
     context.until_stopped(written).await?;
     Ok(reader.entry().clone())
@@ -86,7 +89,7 @@ pub(crate) async fn checksum(context: &Context, checksum: Checksum) -> Result<()
             Format::Table => {
                 let crc = record.crc32.as_deref().unwrap_or("unknown ");
                 output.line(&format!("{crc}  {}", text::printable(&record.path)))?;
-                if crc.trim_end() == "unknown" {
+                if record.crc32.is_none() {
                     context.say(
                         "the checksum is unknown because the file was partly overwritten; use --deep to read the file \
                          and compute it",

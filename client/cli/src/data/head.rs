@@ -48,15 +48,14 @@ async fn show(context: &Context, head: &Head, path: &FsPath, title: Option<Strin
     stdout.flush().await.map_err(Failure::stdout)
 }
 
-/// Returns the first `lines` lines of `bytes`, and reduces `lines` to the number of those still to come.
-fn first_lines<'a>(bytes: &'a [u8], lines: &mut u64) -> &'a [u8] {
-    for (at, _) in bytes.iter().enumerate().filter(|(_, byte)| **byte == b'\n') {
-        *lines -= 1;
-        if *lines == 0 {
-            return &bytes[..=at];
-        }
+/// Returns the first `lines` lines of `bytes`, and subtracts the complete ones from `lines`.
+pub(super) fn first_lines<'a>(bytes: &'a [u8], lines: &mut u64) -> &'a [u8] {
+    let mut length = 0;
+    while *lines > 0 && length < bytes.len() {
+        *lines -= u64::from(bytes[length] == b'\n');
+        length += 1;
     }
-    bytes
+    &bytes[..length]
 }
 
 #[cfg(test)]

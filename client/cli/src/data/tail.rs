@@ -11,10 +11,10 @@ use gabion_client::FileReader;
 use gabion_client::terminal::Failure;
 use gabion_protocol::ErrorCode;
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::Entry;
 use gabion_protocol::output::note;
 use tokio::io::AsyncWriteExt as _;
 
+use super::head::first_lines;
 use crate::args::Tail;
 use crate::context::Context;
 
@@ -111,34 +111,27 @@ async fn follow(context: &Context, tail: &Tail, mut place: Place) -> Result<(), 
             Err(error) => return Err(error.into()),
         };
         is_missing = false;
-        if !is_news(&entry, place) {
+        if (entry.ino, entry.length) == (place.ino, place.at) {
             pause = (pause * 2).min(PAUSE_MAX);
             continue;
         }
         pause = PAUSE_MIN;
-        if let Some(next) = catch_up(context, tail, place).await? {
-            place = next;
-        }
+        catch_up(context, tail, &mut place).await?;
     }
 }
 
-fn is_news(entry: &Entry, place: Place) -> bool {
-    (entry.ino, entry.length) != (place.ino, place.at)
-}
-
-/// Shows the bytes that are new. Returns `None` if the file was removed or has changed meanwhile: the next query shows
-/// what it is then.
-async fn catch_up(context: &Context, tail: &Tail, mut place: Place) -> Result<Option<Place>, Failure> {
+/// Shows the bytes that are new. If the file was removed or has changed meanwhile, the next query finds that out.
+async fn catch_up(context: &Context, tail: &Tail, place: &mut Place) -> Result<(), Failure> {
     let path = &tail.path;
     let reader = match context.client.open(path).await {
         Ok(reader) => reader,
-        Err(error) if matches!(error.code(), ErrorCode::NotFound | ErrorCode::Conflict) => return Ok(None),
+        Err(error) if matches!(error.code(), ErrorCode::NotFound | ErrorCode::Conflict) => return Ok(()),
         Err(error) => return Err(error.into()),
     };
     let entry = reader.entry();
     if entry.ino != place.ino {
         note(format_args!("gabion tail: {path} was replaced; following the new file"));
-        place = Place { ino: entry.ino, at: 0 };
+        *place = Place { ino: entry.ino, at: 0 };
     }
     if entry.length < place.at {
         note(format_args!("gabion tail: {path} was truncated"));
@@ -146,7 +139,7 @@ async fn catch_up(context: &Context, tail: &Tail, mut place: Place) -> Result<Op
     }
     write_out(&reader, place.at).await?;
     place.at = entry.length;
-    Ok(Some(place))
+    Ok(())
 }
 
 /// Writes the file from the offset `from` on to standard output.
@@ -165,19 +158,9 @@ async fn after_lines(reader: &FileReader, mut lines: u64) -> Result<u64, Failure
     while lines > 0
         && let Some(bytes) = stream.next().await?
     {
-        offset += skip_lines(&bytes, &mut lines) as u64;
+        offset += first_lines(&bytes, &mut lines).len() as u64;
     }
     Ok(offset)
-}
-
-/// Returns how many of `bytes` belong to the next `left` lines, and reduces `left` by the lines that end there.
-fn skip_lines(bytes: &[u8], left: &mut u64) -> usize {
-    let is_skipped = |byte: &&u8| {
-        let is_skipped = *left > 0;
-        *left -= u64::from(is_skipped && **byte == b'\n');
-        is_skipped
-    };
-    bytes.iter().take_while(is_skipped).count()
 }
 
 /// Returns the offset at which the last `lines` lines of a file begin. The last line need not end with a newline.
@@ -225,7 +208,10 @@ mod tests {
         for piece in [1, 2, 3, 100] {
             for (mut lines, offset) in [(0, 0), (1, 2), (2, 3), (3, 6), (4, 9), (5, 9)] {
                 let pieces = b"a\n\nbb\nccc".chunks(piece);
-                assert_eq!(pieces.map(|bytes| skip_lines(bytes, &mut lines)).sum::<usize>(), offset);
+                assert_eq!(
+                    pieces.map(|bytes| first_lines(bytes, &mut lines).len()).sum::<usize>(),
+                    offset
+                );
             }
         }
     }

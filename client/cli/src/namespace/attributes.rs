@@ -1,17 +1,18 @@
 //! `gabion chmod`, `gabion chown` and `gabion touch`: attributes of files, not their content.
 
 use gabion_client::terminal::{Failure, Tally};
-use gabion_client::{AttributeChange, CreateOptions, LinkAttributes, Walk};
+use gabion_client::{AttributeChange, Client, CreateOptions, Error, LinkAttributes};
 use gabion_protocol::messages::master::Entry;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::{ErrorCode, FsPath};
 
 use crate::args::{ChangeMode, ChangeOwner, Ownership, Touch};
 use crate::context::Context;
-use crate::each::{each, finish};
+use crate::each::{each, each_below, finish};
 use crate::namespace::glob;
 
 /// A change that is made to many files.
+#[derive(Clone)]
 enum Change {
     Mode(u32),
     Owner(Ownership),
@@ -20,37 +21,24 @@ enum Change {
 }
 
 impl Change {
-    async fn make(&self, context: &Context, path: &FsPath) -> Result<Entry, gabion_client::Error> {
-        match self {
-            Self::Mode(mode) => context.client.set_attributes(path, Some(*mode), None).await,
-            Self::Owner(of) => {
-                let Ownership { owner, group } = of.clone();
+    /// Changes `path`. If a walk has found that it `is_link`, the symlink's own owner is changed.
+    async fn make(&self, client: &Client, path: &FsPath, is_link: bool) -> Result<Entry, Error> {
+        match self.clone() {
+            Self::Mode(mode) => client.set_attributes(path, Some(mode), None).await,
+            Self::Owner(Ownership { owner, group }) if !is_link => {
                 let change = AttributeChange::Owner { owner, group };
-                context.client.change_attributes(path, change).await
+                client.change_attributes(path, change).await
             }
-            Self::OwnerOfLink(of) => own_link(context, path, of).await,
+            Self::Owner(Ownership { owner, group }) | Self::OwnerOfLink(Ownership { owner, group }) => {
+                let attributes = LinkAttributes {
+                    modified_ms: None,
+                    owner,
+                    group,
+                };
+                client.set_link_attributes(path, attributes).await
+            }
         }
     }
-
-    /// Makes the change to something that a walk has found, without following symlinks. As with `chmod -R` and
-    /// `chown -R`, symlinks have no permission bits of their own, but an owner.
-    async fn make_below(&self, context: &Context, path: &FsPath, found: &Entry) -> Result<(), gabion_client::Error> {
-        let is_link = found.target().is_some();
-        match self {
-            Self::Mode(_) if is_link => Ok(()),
-            Self::Owner(of) if is_link => own_link(context, path, of).await.map(drop),
-            _ => self.make(context, path).await.map(drop),
-        }
-    }
-}
-
-async fn own_link(context: &Context, path: &FsPath, of: &Ownership) -> Result<Entry, gabion_client::Error> {
-    let told = LinkAttributes {
-        modified_ms: None,
-        owner: of.owner.clone(),
-        group: of.group.clone(),
-    };
-    context.client.set_link_attributes(path, told).await
 }
 
 pub(crate) async fn change_mode(context: &Context, change: ChangeMode) -> Result<(), Failure> {
@@ -67,45 +55,27 @@ pub(crate) async fn change_owner(context: &Context, change: ChangeOwner) -> Resu
 
 async fn change_all(context: &Context, paths: &[FsPath], recursive: bool, change: Change) -> Result<(), Failure> {
     let mut tally = Tally::default();
-    let in_trees = context.without_symlinks();
+    let change_below = async |client: &Client, path: &FsPath, entry: &Entry| match (&change, entry.target().is_some()) {
+        // As with `chmod -R`, symlinks have no permission bits of their own.
+        (Change::Mode(_), true) => Ok(()),
+        (_, is_link) => change.make(client, path, is_link).await.map(drop),
+    };
     for path in &glob::expand(context, paths, &mut tally).await {
         if tally.is_hopeless() {
             tally.skipped();
             continue;
         }
-        match change.make(context, path).await {
+        match change.make(&context.client, path, false).await {
             Ok(entry) => {
                 tally.succeeded();
                 if recursive && entry.is_directory() {
-                    change_below(&in_trees, path, &change, &mut tally).await;
+                    each_below(context, path, |_| true, &mut tally, &change_below).await;
                 }
             }
             Err(error) => tally.failed(path.as_str(), error.into()),
         }
     }
     finish(tally, "path", "changed")
-}
-
-async fn change_below(context: &Context, directory: &FsPath, change: &Change, tally: &mut Tally) {
-    let mut walk = match context.client.resolve(directory).await {
-        Ok((resolved, _)) => Walk::new(context.client.clone(), resolved),
-        Err(error) => return tally.failed(directory.as_str(), error.into()),
-    };
-    while let Some(next) = walk.next().await {
-        let (changed, path) = match next {
-            Ok((path, entry)) => (change.make_below(context, &path, &entry).await, path),
-            Err(error) => (Err(error), directory.clone()),
-        };
-        match changed {
-            Ok(()) => tally.succeeded(),
-            // It was removed after its name was read.
-            Err(error) if error.code() == ErrorCode::NotFound => {}
-            Err(error) => tally.failed(path.as_str(), error.into()),
-        }
-        if tally.is_hopeless() {
-            return;
-        }
-    }
 }
 
 pub(crate) async fn touch(context: &Context, touch: Touch) -> Result<(), Failure> {

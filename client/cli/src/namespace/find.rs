@@ -20,8 +20,6 @@ use crate::print::Named;
 use crate::records::{self, EntryRecord};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// Entries in one page.
-const PAGE: u32 = 500;
 
 /// Prints the entries that were found: at once, or at the end if they form one JSON document.
 struct Sink {
@@ -148,40 +146,29 @@ fn is_wanted(find: &Find, path: &FsPath, entry: &Entry, now: Duration) -> bool {
 /// A directory of the tree that is being drawn.
 #[derive(Debug)]
 struct Level {
-    path: FsPath,
-    page: std::collections::VecDeque<Entry>,
-    after: Option<String>,
-    more: bool,
+    walk: Walk,
+    /// The next entry. It is read ahead, because the lines in front of an entry show whether another one follows.
+    next: Option<(FsPath, Entry)>,
 }
 
 impl Level {
-    fn new(path: FsPath) -> Self {
-        Self {
-            path,
-            page: Default::default(),
-            after: None,
-            more: true,
-        }
+    async fn open(context: &Context, path: FsPath, only_directories: bool) -> Result<Self, Failure> {
+        let walk = Walk::to_depth(context.client.clone(), path, 1);
+        let mut level = Self { walk, next: None };
+        level.advance(only_directories).await?;
+        Ok(level)
     }
 
-    /// Reads the next entry, if there is one: to draw an entry, it must be known whether another one follows.
-    async fn fill(&mut self, context: &Context, directories: bool) -> Result<(), Failure> {
-        while self.page.is_empty() && self.more {
-            let page = match context.client.list(&self.path, self.after.as_deref(), PAGE).await {
-                Ok(page) => page,
-                // It was removed or replaced after its name was read.
-                Err(error) if !self.path.is_root() && is_absent(&error) => {
-                    self.more = false;
-                    return Ok(());
-                }
-                Err(error) => return Err(error.into()),
-            };
-            self.after = page.entries.last().map(|entry| entry.name.clone());
-            self.more = page.more && self.after.is_some();
-            let wanted = |entry: &Entry| !directories || entry.is_directory();
-            self.page = page.entries.into_iter().filter(wanted).collect();
+    /// Returns the next entry, and reads the one after it.
+    async fn advance(&mut self, only_directories: bool) -> Result<Option<(FsPath, Entry)>, Failure> {
+        loop {
+            match self.walk.next().await.transpose() {
+                Ok(Some((_, entry))) if only_directories && !entry.is_directory() => {}
+                // The directory was removed or replaced after its name was read.
+                Err(error) if is_absent(&error) => {}
+                following => return Ok(std::mem::replace(&mut self.next, following?)),
+            }
         }
-        Ok(())
     }
 }
 
@@ -193,17 +180,14 @@ pub(crate) async fn tree(context: &Context, tree: Tree) -> Result<(), Failure> {
     let deepest = tree.level.map_or(usize::MAX, usize::from);
     let mut levels = Vec::new();
     if root.is_directory() {
-        levels.push(Level::new(tree.path.clone()));
+        levels.push(Level::open(context, tree.path.clone(), tree.directories).await?);
     }
     let (mut files, mut directories) = (0u64, 0u64);
     while let Some(level) = levels.last_mut() {
-        level.fill(context, tree.directories).await?;
-        let Some(entry) = level.page.pop_front() else {
+        let Some((path, entry)) = level.advance(tree.directories).await? else {
             levels.pop();
             continue;
         };
-        level.fill(context, tree.directories).await?;
-        let path = level.path.join(&entry.name).map_err(gabion_client::Error::from)?;
         match entry.kind {
             EntryKind::File | EntryKind::Link { .. } => files += 1,
             EntryKind::Directory => directories += 1,
@@ -215,7 +199,7 @@ pub(crate) async fn tree(context: &Context, tree: Tree) -> Result<(), Failure> {
             sink.take(&path, &entry)?;
         }
         if entry.is_directory() && levels.len() < deepest {
-            levels.push(Level::new(path));
+            levels.push(Level::open(context, path, tree.directories).await?);
         }
     }
     if drawn {
@@ -231,16 +215,13 @@ pub(crate) async fn tree(context: &Context, tree: Tree) -> Result<(), Failure> {
 
 /// Returns the lines in front of a name, which show on which levels more entries follow.
 fn lines(levels: &[Level]) -> String {
-    let Some((last, above)) = levels.split_last() else {
-        return String::new();
+    let piece = |(depth, level): (usize, &Level)| match (depth == levels.len(), level.next.is_some()) {
+        (false, true) => "│   ",
+        (false, false) => "    ",
+        (true, true) => "├── ",
+        (true, false) => "└── ",
     };
-    let has_more = |level: &Level| !level.page.is_empty();
-    let mut drawn: String = above
-        .iter()
-        .map(|level| if has_more(level) { "│   " } else { "    " })
-        .collect();
-    drawn.push_str(if has_more(last) { "├── " } else { "└── " });
-    drawn
+    (1..).zip(levels).map(piece).collect()
 }
 
 #[cfg(test)]

@@ -5,8 +5,9 @@
 //! `report[1].csv` and `song [live].ogg`, and a command that names one which does not exist must not affect
 //! `report1.csv`.
 
-use gabion_client::Entry;
+use gabion_client::procedures::parts::find_or_nothing;
 use gabion_client::terminal::{Failure, Tally};
+use gabion_client::{Entry, Error};
 use gabion_protocol::{ErrorCode, FsPath};
 
 use crate::context::{Context, is_absent};
@@ -132,7 +133,7 @@ pub(crate) async fn expand_with(context: &Context, paths: &[FsPath], may_miss: b
         }
         match expand_one(context, path).await {
             Ok(mut found) => all.append(&mut found),
-            Err(failure) if may_miss && failure.name() == ErrorCode::NotFound.name() => tally.succeeded(),
+            Err(failure) if may_miss && failure.is(ErrorCode::NotFound) => tally.succeeded(),
             Err(failure) => tally.failed(path.as_str(), failure),
         }
     }
@@ -144,10 +145,10 @@ pub(crate) async fn expand_one(context: &Context, path: &FsPath) -> Result<Vec<F
     if path.names().all(|name| pattern_of(name).is_none()) {
         return Ok(vec![path.clone()]);
     }
-    match context.find_or_nothing(path).await {
+    match find_or_nothing(&context.client, path).await {
         Ok(Some(_)) => return Ok(vec![path.clone()]),
         // Taken literally, `/teams/*` lies outside a grant on `/teams/a`.
-        Err(failure) if !is_denial(&failure) => return Err(failure),
+        Err(error) if error.code() != ErrorCode::WrongRole => return Err(error.into()),
         Ok(None) | Err(_) => {}
     }
     // As in a shell, a pattern does not match what the user may not see. A denial is reported only if nothing matches.
@@ -160,31 +161,23 @@ pub(crate) async fn expand_one(context: &Context, path: &FsPath) -> Result<Vec<F
             let searched = if let Some(pattern) = pattern_of(name) {
                 children(context, directory, &pattern, is_last, &mut next).await
             } else {
-                let path = directory.join(name).map_err(gabion_client::Error::from)?;
-                let entry = context.find_or_nothing(&path).await;
+                let path = directory.join(name).map_err(Error::from)?;
+                let entry = find_or_nothing(&context.client, &path).await;
                 entry.map(|entry| next.extend(entry.map(|_| path)))
             };
             match searched {
-                Err(failure) if is_denial(&failure) => denial = denial.or(Some(failure)),
+                Err(error) if error.code() == ErrorCode::WrongRole => denial = denial.or(Some(error)),
                 searched => searched?,
             }
         }
         found = next;
     }
-    if found.is_empty() {
-        return Err(denial.unwrap_or_else(|| {
-            Failure::code(
-                ErrorCode::NotFound,
-                format!("no path matches {path}"),
-                "use `gabion list` to see which paths exist",
-            )
-        }));
+    if !found.is_empty() {
+        return Ok(found);
     }
-    Ok(found)
-}
-
-fn is_denial(failure: &Failure) -> bool {
-    failure.name() == ErrorCode::WrongRole.name()
+    let help = "use `gabion list` to see which paths exist";
+    let no_match = || Failure::code(ErrorCode::NotFound, format!("no path matches {path}"), help);
+    Err(denial.map_or_else(no_match, Failure::from))
 }
 
 /// Adds the entries of a directory that match: all of them at the end of a path, only directories before it. As in a
@@ -195,7 +188,7 @@ async fn children(
     pattern: &str,
     is_last: bool,
     found: &mut Vec<FsPath>,
-) -> Result<(), Failure> {
+) -> Result<(), Error> {
     let mut take = |entry: Entry| {
         let hidden = entry.name.starts_with('.') && !pattern.starts_with('.');
         if !hidden && (is_last || !entry.is_file()) && matches(pattern, &entry.name) {
@@ -206,7 +199,7 @@ async fn children(
     match context.list(directory, &mut take).await {
         // It was removed or replaced after its name was read, or is a symlink that leads to no directory.
         Err(error) if is_absent(&error) || error.code() == ErrorCode::LimitExceeded => Ok(()),
-        listed => Ok(listed?),
+        listed => listed,
     }
 }
 

@@ -2,15 +2,16 @@
 
 use gabion_client::LinkOptions;
 use gabion_client::procedures::parts::with_advice;
-use gabion_client::terminal::{Failure, Tally, text};
+use gabion_client::terminal::{Failure, Tally};
 use gabion_protocol::{ErrorCode, FsPath};
-use rustix::termios::isatty;
 use serde::Serialize;
 
-use crate::args::{self, MakeLinks, ReadLinks};
+use crate::args::{MakeLinks, ReadLinks};
 use crate::context::Context;
 use crate::each::{each, finish};
+use crate::namespace::names;
 use crate::print::{Named, print_list};
+use crate::records;
 
 pub(crate) async fn make(context: &Context, links: MakeLinks) -> Result<(), Failure> {
     const USAGE: &str = "gabion ln -s TARGET… PATH";
@@ -23,14 +24,7 @@ pub(crate) async fn make(context: &Context, links: MakeLinks) -> Result<(), Fail
     let Some((last, targets)) = links.paths.split_last() else {
         return Err(Failure::usage("no paths were given", USAGE));
     };
-    let path = args::remote_path(last).map_err(|why| {
-        let what = format!("{last:?} is not a valid remote path: {why}");
-        Failure::code(
-            ErrorCode::InvalidPath,
-            what,
-            format!("usage: {USAGE}, where PATH is on the cluster"),
-        )
-    })?;
+    let path = names::parse(last, &format!("usage: {USAGE}, where PATH is on the cluster"))?;
     let into = !links.no_target_directory && context.find(&path).await?.is_some_and(|entry| entry.is_directory());
     if !into && (last.ends_with('/') || targets.len() > 1) {
         return Err(Failure::code(
@@ -90,17 +84,12 @@ pub(crate) async fn read(context: &Context, links: ReadLinks) -> Result<(), Fail
     })
     .await;
     print_list(links.printing.output, Named("links", &found), &|output| {
-        let on_terminal = isatty(std::io::stdout());
-        for (i, Record { target, .. }) in found.iter().enumerate() {
-            match on_terminal {
-                true => output.bytes(text::printable(target).as_bytes())?,
-                false => output.bytes(target.as_bytes())?,
-            }
-            if !(links.no_newline && i + 1 == found.len()) {
-                output.bytes(b"\n")?;
-            }
+        let shown = records::escaped_on_terminal();
+        let lines = Vec::from_iter(found.iter().map(|link| shown(&link.target))).join("\n");
+        match links.no_newline || found.is_empty() {
+            true => output.bytes(lines.as_bytes()),
+            false => output.line(&lines),
         }
-        Ok(())
     })?;
     finish(tally, "symlink", "read")
 }

@@ -6,11 +6,10 @@ use gabion_client::Walk;
 use gabion_client::terminal::{Columns, Failure, Format, Output, Table, Tally, or_dash, text};
 use gabion_protocol::messages::master::Entry;
 use gabion_protocol::{ErrorCode, FsPath};
-use rustix::termios::isatty;
 
 use crate::args::List;
 use crate::context::Context;
-use crate::each::finish;
+use crate::each::{each, finish};
 use crate::namespace::glob;
 use crate::print::Named;
 use crate::records::{self, EntryRecord};
@@ -36,17 +35,10 @@ pub(crate) async fn run(context: &Context, list: List) -> Result<(), Failure> {
         }));
     }
     let is_one = roots.len() == 1;
-    for root in &roots {
-        if tally.is_hopeless() {
-            tally.skipped();
-            continue;
-        }
-        let path = &root.path;
-        match gather(context, &list, root, is_one, &mut found).await {
-            Ok(()) => tally.succeeded(),
-            Err(failure) => tally.failed(path.as_str(), failure),
-        }
-    }
+    each(&roots, &mut tally, async |root| {
+        gather(context, &list, root, is_one, &mut found).await
+    })
+    .await;
     sort(&mut found, &list);
     print(&mut output, &list, &found)?;
     output.flush()?;
@@ -59,6 +51,12 @@ struct Root {
     /// Whether a symlink is shown itself, and not the directory that it leads to. As with `ls`, this is so with `-l` or
     /// `-d`, unless the path ends in a slash.
     is_kept: bool,
+}
+
+impl std::fmt::Display for Root {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.path.as_str())
+    }
 }
 
 /// Adds the entries to show for `root`.
@@ -141,11 +139,8 @@ fn print(output: &mut Output, list: &List, found: &[Found]) -> Result<(), Failur
             .iter()
             .try_for_each(|found| output.object(Format::Jsonl, &record(found))),
         Format::Table if list.names => {
-            let on_terminal = isatty(std::io::stdout());
-            found.iter().try_for_each(|found| match on_terminal {
-                true => output.line(&text::printable(&found.shown)),
-                false => output.line(&found.shown),
-            })
+            let shown = records::escaped_on_terminal();
+            found.iter().try_for_each(|found| output.line(&shown(&found.shown)))
         }
         Format::Table => output.table(&table(list, found)),
     }

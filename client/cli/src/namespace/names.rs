@@ -161,6 +161,12 @@ fn size(bytes: u64, exact: bool) -> String {
     format!("{} ({bytes} bytes)", text::size(bytes))
 }
 
+/// Parses an argument that must be a remote path. If it is not, the failure has the advice `help`.
+pub(super) fn parse(path: &str, help: &str) -> Result<FsPath, Failure> {
+    let invalid = |why| format!("{path:?} is not a valid remote path: {why}");
+    args::remote_path(path).map_err(|why| Failure::code(ErrorCode::InvalidPath, invalid(why), help))
+}
+
 /// The target of a verb with the arguments `SRC… DST`.
 pub(crate) struct Target {
     pub(crate) path: FsPath,
@@ -177,18 +183,11 @@ impl Target {
         no_target_directory: bool,
     ) -> Result<(Vec<FsPath>, Self), Failure> {
         let usage = format!("usage: gabion {verb} SRC… DST");
-        let mut sources = Vec::new();
-        for path in paths {
-            let parsed = args::remote_path(path).map_err(|why| {
-                let what = format!("{path:?} is not a valid remote path: {why}");
-                Failure::code(
-                    ErrorCode::InvalidPath,
-                    what,
-                    format!("{usage}, where all paths are on the cluster"),
-                )
-            });
-            sources.push(parsed?);
-        }
+        let help = format!("{usage}, where all paths are on the cluster");
+        let mut sources = paths
+            .iter()
+            .map(|path| parse(path, &help))
+            .collect::<Result<Vec<_>, _>>()?;
         let (Some(path), Some(last)) = (sources.pop(), paths.last()) else {
             return Err(Failure::usage("no paths were given", usage));
         };
@@ -224,7 +223,7 @@ pub(crate) async fn move_all(context: &Context, moves: Move) -> Result<(), Failu
     each(&sources, &mut tally, async |source| {
         match move_one(context, source, &target, moves.force).await {
             // The masters decide this together with the move, so that nothing that appears meanwhile is replaced.
-            Err(failure) if moves.no_clobber && failure.name() == ErrorCode::Exists.name() => Ok(()),
+            Err(failure) if moves.no_clobber && failure.is(ErrorCode::Exists) => Ok(()),
             moved => moved,
         }
     })
@@ -323,9 +322,7 @@ async fn remove_one(context: &Context, path: &FsPath, remove: &Remove) -> Result
         trashed.map_err(|error| help(error).advise(ErrorCode::NoSpace, room))
     };
     match result {
-        Err(Failure::Cluster(error)) if remove.force && error.code == ErrorCode::NotFound => {
-            Ok(for_good(Removed::default()))
-        }
+        Err(failure) if remove.force && failure.is(ErrorCode::NotFound) => Ok(for_good(Removed::default())),
         other => other,
     }
 }

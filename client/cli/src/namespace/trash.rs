@@ -127,7 +127,10 @@ pub(crate) async fn restore(context: &Context, restore: TrashRestore) -> Result<
     // An entry was removed from a path without symlinks. One that is there now would lead it into another directory.
     let context = &match restore.to {
         Some(_) => context.clone(),
-        None => context.without_symlinks(),
+        None => Context {
+            client: context.client.without_symlinks(),
+            ..context.clone()
+        },
     };
     each(&all, &mut tally, async |what| {
         context.check_stopped()?;
@@ -197,15 +200,11 @@ pub(crate) async fn empty(context: &Context, empty: TrashEmpty) -> Result<(), Fa
     if empty.what.is_empty() {
         chosen = context.client.trash_all().await?.entries;
     }
-    for what in &empty.what {
-        match context.client.trash_entry(what).await {
-            Ok(entry) => {
-                tally.succeeded();
-                chosen.push(entry);
-            }
-            Err(error) => tally.failed(what.to_string(), error.into()),
-        }
-    }
+    each(&empty.what, &mut tally, async |what| {
+        chosen.push(context.client.trash_entry(what).await?);
+        Ok(())
+    })
+    .await;
     if !chosen.is_empty() && !empty.force {
         ask(&chosen)?;
     }

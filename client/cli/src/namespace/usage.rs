@@ -9,7 +9,7 @@ use crate::args::{Space, Usage};
 use crate::context::{Context, is_absent};
 use crate::each::{each, finish};
 use crate::namespace::glob;
-use crate::print::{Named, print_record};
+use crate::print::{Named, print_text};
 use crate::records::{self, health_name};
 
 /// The size of a file or directory, as JSON.
@@ -162,14 +162,7 @@ pub(crate) async fn space(context: &Context, space: Space) -> Result<(), Failure
         erasure_coding: savings.filter(|savings| savings.encoded_bytes > 0),
         ..record(&status, room, trash, reclaimable)
     };
-    print_record(space.printing.output, &record, &|output| {
-        output.bytes(shown(&status, room, trash, reclaimable, &space).as_bytes())?;
-        record.erasure_coding.map_or(Ok(()), |savings| {
-            let size = |bytes| text::size_or_bytes(bytes, space.bytes);
-            let (encoded, saved) = (size(savings.encoded_bytes), size(savings.saved_bytes));
-            output.line(&format!("{encoded} is erasure-coded, which saves {saved}"))
-        })
-    })
+    print_text(space.printing.output, &record, &shown(&record, &space))
 }
 
 fn record(status: &Status, room: Room, trash: TrashTotals, reclaimable_bytes: Option<u64>) -> SpaceRecord {
@@ -194,19 +187,13 @@ fn record(status: &Status, room: Room, trash: TrashTotals, reclaimable_bytes: Op
     }
 }
 
-fn shown(status: &Status, room: Room, trash: TrashTotals, reclaimable: Option<u64>, space: &Space) -> String {
-    let mut rows = Vec::new();
-    if space.long {
-        for server in &status.servers {
-            let name = match server.health {
-                Health::Alive => server.name.clone(),
-                other => format!("{} ({})", server.name, health_name(other)),
-            };
-            rows.push((name, Room::of(std::iter::once(server))));
-        }
-    }
-    let servers = text::count(counted(status).count() as u64, "chunkserver");
-    rows.push((servers, room));
+fn shown(record: &SpaceRecord, space: &Space) -> String {
+    let row = |server: &ServerRoom| match server.health == health_name(Health::Alive) {
+        true => (server.name.clone(), server.room),
+        false => (format!("{} ({})", server.name, server.health), server.room),
+    };
+    let mut rows: Vec<_> = record.servers.iter().filter(|_| space.long).map(row).collect();
+    rows.push((text::count(record.servers_counted as u64, "chunkserver"), record.room));
     let table = Columns::of(&rows)
         .names("of", |(name, _)| name)
         .sizes("size", space.bytes, |(_, room)| room.bytes_total)
@@ -215,19 +202,20 @@ fn shown(status: &Status, room: Room, trash: TrashTotals, reclaimable: Option<u6
         .numbers("use", |(_, room)| room.percent_used())
         .table();
     let size = |bytes| text::size_or_bytes(bytes, space.bytes);
-    let coming = match reclaimable {
-        Some(bytes) if bytes > 0 => format!(
-            "{} of deleted data (including replicas) is being reclaimed\n",
-            size(bytes)
-        ),
-        Some(_) | None => String::new(),
-    };
-    format!(
-        "{table}\n{} in {}, before replication; {} in the trash\n{coming}",
-        size(status.bytes),
-        text::count(status.files, "file"),
-        size(trash.bytes)
-    )
+    let mut shown = format!(
+        "{table}\n{} in {}, before replication; {} in the trash\n",
+        size(record.file_bytes),
+        text::count(record.files, "file"),
+        size(record.trash_bytes)
+    );
+    if let Some(bytes) = record.reclaimable_bytes.filter(|bytes| *bytes > 0).map(size) {
+        shown += &format!("{bytes} of deleted data (including replicas) is being reclaimed\n");
+    }
+    if let Some(savings) = record.erasure_coding {
+        let (encoded, saved) = (size(savings.encoded_bytes), size(savings.saved_bytes));
+        shown += &format!("{encoded} is erasure-coded, which saves {saved}\n");
+    }
+    shown
 }
 
 #[cfg(test)]
@@ -282,7 +270,10 @@ mod tests {
 
     /// Shows a cluster in which all free space can be used.
     fn shown(status: &Status, trash: TrashTotals, reclaimable: Option<u64>, space: &Space) -> String {
-        super::shown(status, Room::of_cluster(status, u64::MAX), trash, reclaimable, space)
+        super::shown(
+            &record(status, Room::of_cluster(status, u64::MAX), trash, reclaimable),
+            space,
+        )
     }
 
     fn trash() -> TrashTotals {
