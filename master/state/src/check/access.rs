@@ -1,16 +1,16 @@
-//! Keys, the sessions and unlinked inodes that refer to them, and their audit trails.
+//! Keys, the sessions and servers that refer to them, and their audit trails.
 
 use std::collections::BTreeMap;
 
 use super::{Loaded, Report};
 use crate::access::audit;
 use crate::key::{
-    AccessPolicyKey, AuditCounterKey, AuditKey, AuditTrailKey, FormerPathKey, KeyRestrictionKey, ServerKey,
-    ServerRootKey, SessionKey, SessionOwnerKey,
+    AccessPolicyKey, AuditCounterKey, AuditKey, AuditTrailKey, KeyRestrictionKey, ServerKey, ServerRootKey, SessionKey,
+    SessionOwnerKey,
 };
 
 impl Loaded {
-    /// Checks that the access policy covers every restricted key, and that owners and former paths belong to something.
+    /// Checks that the access policy covers every restricted key, and that the keys of sessions and servers belong to existing ones.
     pub(super) fn check_keys(&self, report: &mut Report) {
         let restricted: Vec<_> = self.all::<KeyRestrictionKey>().map(|(_, row)| row).collect();
         let confined = restricted.iter().filter(|row| row.grants.is_some()).count() as u64;
@@ -29,11 +29,6 @@ impl Loaded {
         for (ServerRootKey(server), _) in self.all() {
             if !self.has(&ServerKey(server)) {
                 report.find(format!("chunkserver number {server} has a root key, but is missing"));
-            }
-        }
-        for (FormerPathKey(ino), _) in self.all() {
-            if !self.unlinked.contains_key(&ino) && !self.is_kept_with_names(ino) {
-                report.find(format!("inode {ino} has a former path, but is not unlinked"));
             }
         }
     }

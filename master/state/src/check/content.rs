@@ -1,4 +1,4 @@
-//! Files: their extents, what their inodes say of these, and the rows that belong to files.
+//! Files: their extents, the sums in their inodes, and their compactions.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use gabion_protocol::checksum::{self, RunningCrc};
 use gabion_protocol::ids::Ino;
 
 use super::{Loaded, Report};
-use crate::key::{Body, CompactionKey, Content, Extent, ExtentKey, FragmentedKey, Inode, Phase, WriteLeaseKey};
+use crate::key::{Body, CompactionKey, Content, Extent, ExtentKey, Inode, Phase};
 
 /// What a walk over a file's extents finds.
 #[derive(Default)]
@@ -124,23 +124,8 @@ impl Loaded {
         }
     }
 
-    /// Checks that each write lease belongs to a file.
-    pub(super) fn check_write_leases(&self, report: &mut Report) {
-        for (WriteLeaseKey(ino), _) in self.all() {
-            if self.inodes.get(&ino).and_then(Inode::file).is_none() {
-                report.find(format!("inode {ino} has a write lease, but is not a file"));
-            }
-        }
-    }
-
-    /// Checks that only files are marked as fragmented, and that the large chunk of a compaction has as many replicas
-    /// as its file wants.
+    /// Checks that the large chunk of a compaction has as many replicas as its file wants.
     pub(super) fn check_merges(&self, report: &mut Report) {
-        for (FragmentedKey(ino), _) in self.all() {
-            if self.inodes.get(&ino).and_then(Inode::file).is_none() {
-                report.find(format!("inode {ino} is marked for compaction, but is not a file"));
-            }
-        }
         for (CompactionKey(id), row) in self.all() {
             let chunk = self.chunks.get(&id);
             if !chunk.is_some_and(|chunk| chunk.owner == row.file && chunk.replicas.len() == usize::from(chunk.wanted))

@@ -1,13 +1,13 @@
-//! Stripes, their shards, and the policies of directories.
+//! Stripes and their shards.
 
 use gabion_protocol::checksum;
 use gabion_protocol::ids::ChunkId;
 
 use super::{Loaded, Report};
-use crate::key::{Chunk, ChunkRole, ErasurePolicyKey, Inode, Phase, Stripe, StripeState};
+use crate::key::{Chunk, ChunkRole, Phase, Stripe, StripeState};
 
 impl Loaded {
-    /// Checks that stripes and shards refer to each other, and that only directories have policies.
+    /// Checks that stripes and shards refer to each other.
     pub(super) fn check_erasure(&self, report: &mut Report) {
         for (id, chunk) in &self.chunks {
             let wrong = match &chunk.role {
@@ -22,13 +22,6 @@ impl Loaded {
             };
             if let Some(what) = wrong {
                 report.find(format!("chunk {id} {what}: {chunk:?}"));
-            }
-        }
-        for (ErasurePolicyKey(ino), _) in self.all() {
-            if !self.inodes.get(&ino).is_some_and(Inode::is_directory) {
-                report.find(format!(
-                    "inode {ino} has an erasure-coding policy, but is not a directory"
-                ));
             }
         }
     }

@@ -1,13 +1,11 @@
-//! Quotas and copies under way: reservations belong to uploads, and are counted correctly.
+//! Quotas and copies under way: reservations are counted correctly.
 
 use std::collections::BTreeMap;
 
 use gabion_protocol::ids::Ino;
 
-use super::{Loaded, Report, is_upload};
-use crate::key::{
-    Body, FileCopyKey, Inode, Parent, QuotaKey, QuotasInUse, QuotasInUseKey, ReservationKey, Total, TreeCopyKey,
-};
+use super::{Loaded, Report};
+use crate::key::{Body, Parent, QuotaKey, QuotasInUse, QuotasInUseKey, ReservationKey, Total, TreeCopyKey};
 
 impl Loaded {
     /// Adds what uploads have reserved to the totals that a walk has found.
@@ -29,23 +27,12 @@ impl Loaded {
         }
     }
 
-    /// Checks that quotas belong to directories and reservations to uploads, and that both are counted correctly.
+    /// Checks that quotas and reservations are counted correctly.
     pub(super) fn check_quotas(&self, report: &mut Report) {
-        let mut found = QuotasInUse::default();
-        for (QuotaKey(ino), _) in self.all() {
-            found.quotas += 1;
-            if !self.inodes.get(&ino).is_some_and(Inode::is_directory) {
-                report.find(format!("inode {ino} has a quota, but is not a directory"));
-            }
-        }
-        for (ReservationKey(ino), held) in self.all() {
-            found.reservations += 1;
-            if !self.inodes.get(&ino).is_some_and(is_upload) {
-                report.find(format!(
-                    "inode {ino} has a quota reservation, but is not an upload: {held:?}"
-                ));
-            }
-        }
+        let found = QuotasInUse {
+            quotas: self.all::<QuotaKey>().count() as u64,
+            reservations: self.all::<ReservationKey>().count() as u64,
+        };
         let counted = self.get(&QuotasInUseKey).unwrap_or_default();
         if found != counted {
             report.find(format!("a scan finds {found:?}, but the stored counts are {counted:?}"));
@@ -59,11 +46,6 @@ impl Loaded {
 
     /// Checks that copies under way belong to uploads, and that each directory's copy has a root without a name.
     pub(super) fn check_tree_copies(&self, report: &mut Report) {
-        for (FileCopyKey(ino), _) in self.all() {
-            if !self.inodes.get(&ino).is_some_and(is_upload) {
-                report.find(format!("a revision is pinned for inode {ino}, which is not an upload"));
-            }
-        }
         for (TreeCopyKey(ino), copy) in self.all() {
             let root = self.inodes.get(&copy.root);
             if root.is_none_or(|root| !root.is_directory() || root.parent.ino != Parent::NOWHERE) {

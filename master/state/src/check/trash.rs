@@ -4,8 +4,8 @@ use gabion_protocol::ids::Ino;
 
 use super::{Loaded, Report, count, is_upload};
 use crate::key::{
-    Body, ClockKey, DentryKey, ExtentKey, KeptOpenKey, Key, ReadersKey, ReclaimProgressKey, TotalKey, TrashKey,
-    TrashPath, TrashPathKey, TrashTotal, TrashTotalKey,
+    Body, ClockKey, DentryKey, ExtentKey, KeptOpenKey, Key, ReclaimProgressKey, TotalKey, TrashKey, TrashPath,
+    TrashPathKey, TrashTotal, TrashTotalKey,
 };
 use crate::namespace::trash;
 
@@ -25,7 +25,7 @@ impl Loaded {
     }
 
     /// Checks the unlinked inodes that wait for readers: each has one row, is complete, has the right size in that row,
-    /// and is not to be reclaimed as well. Rows about readers belong to unlinked inodes.
+    /// and is not to be reclaimed as well.
     pub(super) fn check_unlinked(&self, report: &mut Report) {
         let resizable = self.removed_with_hard_links();
         for (ino, rows) in &self.unlinked {
@@ -42,20 +42,6 @@ impl Loaded {
                 report.find(format!(
                     "deleted inode {ino} with {bytes} bytes is being kept because it is still open, but its rows are \
                      inconsistent: {unlinked:?}"
-                ));
-            }
-        }
-        for (KeptOpenKey(ino), _) in self.all() {
-            if !self.unlinked.contains_key(&ino) && !self.is_kept_with_names(ino) {
-                report.find(format!("inode {ino} is kept open, but is not unlinked"));
-            }
-        }
-        for (ReadersKey(ino), _) in self.all() {
-            let is_lost =
-                self.trash.contains_key(&ino) || self.unlinked.contains_key(&ino) || self.is_kept_with_names(ino);
-            if !is_lost || self.has(&TrashKey(ino)) {
-                report.find(format!(
-                    "inode {ino} is waiting for its readers to finish, but is not permanently deleted"
                 ));
             }
         }
@@ -110,13 +96,9 @@ impl Loaded {
         self.check_taken_apart(report);
     }
 
-    /// Checks that only inodes that are due are partly reclaimed, and that nothing is left before the recorded
-    /// progress.
+    /// Checks that a partly reclaimed inode has no rows left before the recorded progress.
     fn check_taken_apart(&self, report: &mut Report) {
         for (ReclaimProgressKey(ino), progress) in self.all() {
-            if !self.is_coming_apart(ino) {
-                report.find(format!("inode {ino} is partly reclaimed, but has not expired"));
-            }
             let (prefix, last) = match (DentryKey::decode(&progress.last), ExtentKey::decode(&progress.last)) {
                 (Some(last), _) => (DentryKey::prefix(ino), DentryKey::new(ino, &last.name).encode()),
                 (_, Some(last)) => (ExtentKey::prefix(ino), ExtentKey::at(ino, last.offset).encode()),

@@ -1,24 +1,11 @@
-//! Resumable uploads: each row leads to an upload, and an identity has at most one to a path. Target directories are
-//! recorded for uploads only.
+//! Resumable uploads: each row leads to an upload, and an identity has at most one to a path.
 
 use std::collections::BTreeSet;
 
-use super::{Body, Inode, Loaded, Report};
-use crate::key::{ResumableKey, UploadTargetKey};
+use super::{Body, Loaded, Report};
+use crate::key::ResumableKey;
 
 impl Loaded {
-    /// Checks that target directories are recorded for uploads of files only.
-    pub(super) fn check_upload_targets(&self, report: &mut Report) {
-        for (UploadTargetKey(ino), target) in self.all() {
-            let is_upload = |inode: &Inode| matches!(&inode.body, Body::Upload(upload) if !upload.is_chunk_pool());
-            if !self.inodes.get(&ino).is_some_and(is_upload) {
-                report.find(format!(
-                    "inode {ino} has the upload target {target:?}, but is not an upload"
-                ));
-            }
-        }
-    }
-
     /// Checks that each resumable upload exists, and that no identity has two to one path.
     pub(super) fn check_resumable(&self, report: &mut Report) {
         let mut owners = BTreeSet::new();

@@ -7,6 +7,7 @@ mod key_listing;
 mod links;
 mod quotas;
 mod snapshots;
+mod stray_rows;
 mod trash;
 mod tree_copies;
 mod unlinked;
