@@ -95,7 +95,8 @@ impl Update {
             | AttributeChange::Replace { .. }
             | AttributeChange::Remove { .. }
             | AttributeChange::InheritGroup
-            | AttributeChange::RequireRevision(_) => false,
+            | AttributeChange::RequireRevision(_)
+            | AttributeChange::RequireAncestor { .. } => false,
         };
         self.mode.is_none_or(|mode| mode == file.entry.mode) && self.changes.iter().all(changes_nothing)
     }

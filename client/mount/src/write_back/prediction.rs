@@ -158,7 +158,8 @@ impl Tree {
             | AttributeChange::Create { .. }
             | AttributeChange::Replace { .. }
             | AttributeChange::Remove { .. }
-            | AttributeChange::RequireRevision(_) => false,
+            | AttributeChange::RequireRevision(_)
+            | AttributeChange::RequireAncestor { .. } => false,
         }))?;
         require(edit.options.attributes.mode.is_none_or(|mode| mode <= 0o7777))?;
         let mut entries = entries_of(edit);

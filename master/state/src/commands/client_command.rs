@@ -196,9 +196,8 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         Is::ChangeAttributes { path, change } => match change {
             AttributeChange::Owner { .. } | AttributeChange::Set { .. } | AttributeChange::Create { .. }
             | AttributeChange::Replace { .. } | AttributeChange::InheritGroup => on("change ", path).writes(path).needs_space(),
-            AttributeChange::Remove { .. } | AttributeChange::DropPrivileges | AttributeChange::RequireRevision(_) => {
-                on("change ", path).writes(path)
-            }
+            AttributeChange::Remove { .. } | AttributeChange::DropPrivileges | AttributeChange::RequireRevision(_)
+            | AttributeChange::RequireAncestor { .. } => on("change ", path).writes(path),
         }
         .needs_level(attribute_level(change)),
         Is::Link(LinkChange::Make { path, .. }) => on("create the symlink ", path).writes(path).needs_space(),
@@ -318,6 +317,8 @@ fn attribute_level(change: &AttributeChange) -> u32 {
         | AttributeChange::Replace { .. }
         | AttributeChange::DropPrivileges
         | AttributeChange::InheritGroup => Feature::AtomicCalls.level(),
-        AttributeChange::RequireRevision(_) => Feature::HiddenAttributes.level(),
+        AttributeChange::RequireRevision(_) | AttributeChange::RequireAncestor { .. } => {
+            Feature::HiddenAttributes.level()
+        }
     }
 }

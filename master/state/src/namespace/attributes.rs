@@ -21,7 +21,7 @@ const SETGID: u32 = 0o2000;
 pub(crate) fn change(tx: &mut Tx<'_>, path: &FsPath, change: &AttributeChange) -> Result<Outcome, ApplyError> {
     let path = symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, Need::WRITE)?;
     let ino = names::find(tx.rows(), &path)?.ino;
-    revisions::compare(tx, std::slice::from_ref(change), Some(ino))?;
+    revisions::compare(tx, std::slice::from_ref(change), &path, Some(ino))?;
     change_of(tx, &path, ino, std::slice::from_ref(change))?;
     names::answer(tx, &path, ino)
 }
@@ -115,7 +115,7 @@ fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange, l
         // These need the inode, so the caller applies them.
         AttributeChange::DropPrivileges | AttributeChange::InheritGroup => {}
         // This was compared before the command changed anything.
-        AttributeChange::RequireRevision(_) => {}
+        AttributeChange::RequireRevision(_) | AttributeChange::RequireAncestor { .. } => {}
         AttributeChange::Set { name, value }
         | AttributeChange::Create { name, value }
         | AttributeChange::Replace { name, value } => {

@@ -65,7 +65,8 @@ pub(crate) fn apply(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, wall_ms: i
     if let Some(precondition) = edit.options.precondition {
         compare(tx, precondition, target.found)?;
     }
-    revisions::compare(tx, &edit.options.attributes.changes, target.found)?;
+    let path = target.path.as_ref().unwrap_or(&edit.path);
+    revisions::compare(tx, &edit.options.attributes.changes, path, target.found)?;
     let kept = match (target.found, &target.path) {
         (Some(ino), Some(path)) if edit.options.keep_open => {
             matches!(tx.require(&InodeKey(ino))?.body, Body::File(_)).then_some((ino, path))
@@ -84,7 +85,6 @@ pub(crate) fn apply(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, wall_ms: i
         if may_change_nothing(edit) && edit.options.attributes != AttributeUpdate::default() {
             inodes::require(tx.rows(), entry.ino, Right::Write)?;
         }
-        let path = target.path.as_ref().unwrap_or(&edit.path);
         update(tx, path, entry.ino, &edit.options.attributes)?;
     }
     Ok(applied)

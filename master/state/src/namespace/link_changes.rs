@@ -50,7 +50,7 @@ pub(crate) fn change(tx: &mut Tx<'_>, change: &LinkChange, wall_ms: i64) -> Resu
         LinkChange::ChangeAttributes { path, change } => {
             let path = &resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::WRITE)?;
             let ino = names::find(tx.rows(), path)?.ino;
-            super::revisions::compare(tx, std::slice::from_ref(change), Some(ino))?;
+            super::revisions::compare(tx, std::slice::from_ref(change), path, Some(ino))?;
             attributes::change_of(tx, path, ino, std::slice::from_ref(change))?;
             names::answer(tx, path, ino)
         }

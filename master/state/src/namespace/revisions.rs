@@ -2,7 +2,9 @@
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::{AttributeChange, FileVersion, InodeRevision};
+use gabion_protocol::path::FsPath;
 
+use super::names;
 use crate::commands::reply::Refusal;
 use crate::key::{self, Inode, InodeKey, QuotaKey};
 use crate::rows::{Rows, RowsError};
@@ -17,9 +19,20 @@ pub(crate) fn of(rows: &dyn Rows, ino: Ino, inode: &Inode) -> Result<InodeRevisi
     })
 }
 
-/// Refuses a command whose `changes` require another revision than that of the inode `found` at its place.
-pub(super) fn compare(tx: &Tx<'_>, changes: &[AttributeChange], found: Option<Ino>) -> Result<(), ApplyError> {
+/// Refuses a command whose `changes` require another directory above `path`, or another revision of the inode `found` there.
+pub(super) fn compare(
+    tx: &Tx<'_>,
+    changes: &[AttributeChange],
+    path: &FsPath,
+    found: Option<Ino>,
+) -> Result<(), ApplyError> {
     for change in changes {
+        if let AttributeChange::RequireAncestor { depth, directory } = *change {
+            let path = names::prefix(path, depth as usize);
+            if names::find(tx.rows(), &path)?.ino != directory {
+                return Err(Refusal::NotFound { path }.into());
+            }
+        }
         let AttributeChange::RequireRevision(required) = change else {
             continue;
         };

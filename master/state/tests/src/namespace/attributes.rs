@@ -290,3 +290,38 @@ fn an_edit_that_requires_a_revision_fails_after_any_change() {
     assert_eq!(shown(&machine, "/d"), Attributes::default());
     machine.check();
 }
+
+#[test]
+fn an_edit_can_require_the_directory_above_it() {
+    let mut machine = Machine::new();
+    machine.apply(&Command::SetLevel { level: 4 }).0.unwrap();
+    let mut client = Client::new(&machine, 1);
+    let require = |depth, directory| AttributeChange::RequireAncestor { depth, directory };
+    assert_eq!(
+        gabion_protocol::messages::encode(&require(2, Ino(300))),
+        [8, 2, 0xac, 2]
+    );
+    let create = |depth, directory| {
+        let mut options = ChangeOptions::default();
+        options.attributes.changes.push(require(depth, directory));
+        edit(
+            "/d/e/f",
+            EditAction::Mkdir {
+                parents: true,
+                mode: 0o755,
+            },
+            options,
+        )
+    };
+    let old = entry(client.run(&mut machine, mkdir("/d"))).ino;
+    client.run(&mut machine, remove("/d", false)).unwrap();
+    assert_eq!(client.refused(&mut machine, create(1, old)), ErrorCode::NotFound);
+    let new = entry(client.run(&mut machine, mkdir("/d"))).ino;
+    for (depth, directory) in [(1, old), (0, new), (2, new), (u32::MAX, new)] {
+        assert_eq!(
+            client.refused(&mut machine, create(depth, directory)),
+            ErrorCode::NotFound
+        );
+    }
+    client.run(&mut machine, create(1, new)).unwrap();
+}

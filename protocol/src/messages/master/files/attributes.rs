@@ -61,6 +61,14 @@ pub enum AttributeChange {
     /// Changes nothing, but fails the whole command with [`crate::ErrorCode::PreconditionFailed`] unless the inode had this revision
     /// when the command began.
     RequireRevision(InodeRevision),
+    /// Changes nothing, but fails the whole command with [`crate::ErrorCode::NotFound`] unless the beginning of its path leads to
+    /// this directory.
+    RequireAncestor {
+        /// The number of names in the path of the directory.
+        depth: u32,
+        /// The directory.
+        directory: Ino,
+    },
 }
 
 /// Changes with the content, the attributes, the names and the quota of an inode, but not with the entries of a directory
