@@ -66,9 +66,9 @@ pub(in crate::server) fn replicate_orders(
     Ok(orders.collect())
 }
 
-/// Returns the order for the replica `key`, still without sources, and the replicas to read the chunk from: healthy servers come first,
-/// and `first` before others like it. If the chunk has a stripe or is a shard, the target follows them as its own proxy, which tells
-/// it to decode the bytes. Damaged replicas are sources only if no healthy one is left, or if the order is to repair a replica in place.
+/// Returns the order for the replica `key`, and separately its sources. Healthy servers come first, and `first` before others like
+/// it. If the chunk has a stripe or is a shard, the target follows them as its own proxy, which tells it to decode the bytes.
+/// Damaged replicas are sources only if no healthy one is left, or if the order is to repair a replica in place.
 fn replicate_order(
     rows: &dyn Rows,
     key: &ReplicationKey,
