@@ -362,7 +362,7 @@ fn events_keep_their_order_and_expire_across_restores() {
 
 #[test]
 fn a_restore_replaces_the_tokens_but_an_upgrade_does_not() {
-    let signed_for = |machine: &Machine| gabion_state::restored::token_timeline(&machine.rows).unwrap();
+    let signed_for = |machine: &Machine| restored::token_timeline(&machine.rows).unwrap();
     let mut machine = Machine::new();
     machine.apply(&Command::SetLevel { level: 3 }).0.unwrap();
     restore_in(&mut machine, TIMELINE);
