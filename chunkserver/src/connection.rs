@@ -18,7 +18,7 @@ use gabion_protocol::messages::{Answer, encode};
 use gabion_protocol::net::{Connection, Incoming, Outgoing};
 use gabion_protocol::token::{Grant, Mode, Token};
 use gabion_protocol::{ErrorCode, WireError};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -133,13 +133,13 @@ impl ConnectionHandler {
         let room = Arc::clone(&self.room)
             .try_acquire_owned()
             .map_err(|_| broken("too many concurrent requests"))?;
-        let stream = frame.stream;
+        let (stream, pipeline) = (frame.stream, self.pipeline.clone());
         if self.stopping {
             self.spawn(Operation::Other, room, stream, async { Err(stopping()) });
             return Ok(());
         }
-        let pipeline = self.pipeline.clone();
-        let sender = match self.connection.peer().introduction.identity.role {
+        let peer = &self.connection.peer().introduction.identity;
+        let sender = match peer.role {
             Role::Chunkserver => Sender::Chunkserver,
             _ => Sender::Client,
         };
@@ -167,18 +167,13 @@ impl ConnectionHandler {
             }
             Request::PutSmall { spec, crcs } => {
                 let share = share_for_small();
-                self.spawn(
-                    Operation::SmallWrite,
-                    (room, pipeline.clients.begin()),
-                    stream,
-                    async move { Box::pin(pipeline.put_small(spec, crcs, frame.payload, (sender, &share))).await },
-                );
+                self.spawn(Operation::SmallWrite, room, stream, async move {
+                    Box::pin(pipeline.put_small(spec, crcs, frame.payload, (sender, &share))).await
+                });
             }
             Request::PutEach(chunks) => {
                 let share = share_for_small();
-                let working = pipeline.clients.begin();
                 self.spawn(Operation::SmallWrite, room, stream, async move {
-                    let _working = working;
                     Box::pin(pipeline.put_each(chunks, frame.payload, (sender, &share))).await
                 });
             }
@@ -190,19 +185,15 @@ impl ConnectionHandler {
                 order,
             } => {
                 let share = self.share.clone();
-                let writer = self.connection.peer().introduction.identity.clone();
+                let writer = peer.clone();
                 let brought = AppendRequest {
-                    spec,
                     stock,
                     stock_generation,
                     order,
                 };
-                self.spawn(
-                    Operation::SmallWrite,
-                    (room, pipeline.clients.begin()),
-                    stream,
-                    async move { Box::pin(pipeline.append(writer, brought, crcs, frame.payload, &share)).await },
-                );
+                self.spawn(Operation::SmallWrite, room, stream, async move {
+                    Box::pin(pipeline.append(writer, brought, spec, crcs, frame.payload, &share)).await
+                });
             }
             Request::Read { token, offset, length } => {
                 // Chunkservers read to create replicas; all other readers are clients.
@@ -238,7 +229,7 @@ impl ConnectionHandler {
                 });
             }
             Request::DescribeReplica { token } => {
-                let asker = self.connection.peer().introduction.identity.clone();
+                let asker = peer.clone();
                 self.spawn(Operation::Other, room, stream, async move {
                     // The hint names the file that the chunk was written for, which a reader of a copy need not know.
                     if asker.role == Role::Client {
@@ -257,7 +248,7 @@ impl ConnectionHandler {
                 limit,
             } => {
                 self.check_ticket()?;
-                let asker = self.connection.peer().introduction.identity.clone();
+                let asker = peer.clone();
                 self.spawn(Operation::Other, room, stream, async move {
                     // The records name files, and no token limits which of them are listed.
                     if asker.role != Role::Operator {
@@ -277,12 +268,12 @@ impl ConnectionHandler {
         Ok(())
     }
 
-    /// Runs a read, and holds `held` until its reply is sent.
-    fn spawn_read(&self, held: impl Send + 'static, stream: u64, wanted: (Token, u64, u32), purpose: Purpose) {
+    /// Runs a read, and holds its `room` until its reply is sent.
+    fn spawn_read(&self, room: OwnedSemaphorePermit, stream: u64, wanted: (Token, u64, u32), purpose: Purpose) {
         let (pipeline, proxy, connection) = (self.pipeline.clone(), self.proxy.clone(), self.connection.clone());
         let working = (purpose == Purpose::Client).then(|| pipeline.clients.begin());
         self.tasks.spawn(async move {
-            let _held = (held, working);
+            let _held = (room, working);
             // The reading server knows how urgent the replica is, and limits how often it asks. A proxy must not take the turn,
             // because it needs one to read its own shard.
             let _turn = if purpose == Purpose::Background && wanted.0.grant.replica != PROXY {
@@ -312,18 +303,19 @@ impl ConnectionHandler {
         }
     }
 
-    /// Runs a request that has one reply without payload, and holds `held` until that is sent.
+    /// Runs a request that has one reply without payload, and holds its `room` until that is sent.
     fn spawn(
         &self,
         operation: Operation,
-        held: impl Send + 'static,
+        room: OwnedSemaphorePermit,
         stream: u64,
         work: impl Future<Output = Answer<Response>> + Send + 'static,
     ) {
         let connection = self.connection.clone();
         let (counters, began) = (Arc::clone(&self.pipeline.counters), Instant::now());
+        let working = matches!(operation, Operation::SmallWrite).then(|| self.pipeline.clients.begin());
         self.tasks.spawn(async move {
-            let _held = held;
+            let _held = (room, working);
             let answer = work.await;
             counters.record(operation, began, &answer);
             ignore_lost(reply(&connection, stream, &answer).await);

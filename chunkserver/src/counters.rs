@@ -1,6 +1,6 @@
 //! What a chunkserver counts for its metrics, since the start of the process.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::time::Instant;
 
 use gabion_protocol::WireError;
@@ -22,6 +22,8 @@ pub(crate) enum Operation {
 pub(crate) struct RequestCounters {
     durations: [Durations; 4],
     pub(crate) failures: Failures,
+    /// The write streams that are open now.
+    pub(crate) streams: AtomicU32,
     /// Bytes read for clients.
     pub(crate) client_bytes: AtomicU64,
     /// Bytes read for chunkservers that create replicas.

@@ -67,7 +67,7 @@ impl Source for ChunkserverSource {
         read.with(&[("purpose", "replication")], counters.replication_bytes.load(Relaxed));
         scrape
             .gauge("gabion_chunkserver_write_streams", "Number of chunks being written")
-            .is(self.pipeline.streams.load(Relaxed));
+            .is(counters.streams.load(Relaxed));
         scrape
             .gauge(
                 "gabion_chunkserver_write_memory_free_bytes",

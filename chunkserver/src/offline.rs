@@ -170,26 +170,18 @@ fn check_chunks(dir: &Path, index: &Index, report: &mut Report) -> Result<(), Di
         Err(why) => report.add(FindingKind::Record, Some(chunk), None, None, why),
     })?;
     for_each_file(dir, |chunk, path| {
-        match chunk {
-            None => report.add(
+        let (kind, what) = match chunk {
+            None => (
                 FindingKind::Stranger,
-                None,
-                None,
-                Some(path),
                 "unexpected file; it does not belong to any chunk",
             ),
-            Some(chunk) if matches!(index.record(chunk), Ok(None)) => {
-                let kind = FindingKind::FileWithoutRecord;
-                report.add(
-                    kind,
-                    Some(chunk),
-                    None,
-                    Some(path),
-                    "the chunk file is not listed in the index",
-                );
-            }
-            Some(_) => {}
-        }
+            Some(chunk) if !matches!(index.record(chunk), Ok(None)) => return Ok(()),
+            Some(_) => (
+                FindingKind::FileWithoutRecord,
+                "the chunk file is not listed in the index",
+            ),
+        };
+        report.add(kind, chunk, None, Some(path), what);
         Ok(())
     })
 }
@@ -210,7 +202,7 @@ fn check_chunk(dir: &Path, index: &Index, pool: &Pool, chunk: ChunkId, record: &
 
 fn check_sealed(dir: &Path, index: &Index, pool: &Pool, chunk: ChunkId, record: &Record, report: &mut Report) {
     let (verdict, kind, path) = match record.place {
-        Place::Blob => (check_blob(index.blob(chunk), record), FindingKind::Blob, None),
+        Place::Blob => (check_blob(index, chunk, record), FindingKind::Blob, None),
         Place::File => {
             let path = chunk_path(dir, chunk);
             let kind = if path.exists() {
@@ -218,7 +210,7 @@ fn check_sealed(dir: &Path, index: &Index, pool: &Pool, chunk: ChunkId, record: 
             } else {
                 FindingKind::FileMissing
             };
-            (check_file(&path, record, pool), kind, Some(path))
+            (check_file(path.clone(), record, pool), kind, Some(path))
         }
     };
     let (kind, what) = match verdict {

@@ -1,7 +1,6 @@
 //! The chunkserver as a whole: opens its disks, registers, listens, and stops cleanly.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -84,9 +83,8 @@ impl Server {
                 "disk opened"
             );
         }
-        let boot = store.identity()?.boot;
+        let boot = store.identity().boot;
         let incarnation = Incarnation::random();
-        let streams = Arc::new(AtomicU32::new(0));
         let tls = TlsPolicy::default();
         tls.learn(store.tls_setting().await);
         // The masters must know which root key the key is from. Peers ask for this server by its name alone.
@@ -113,7 +111,7 @@ impl Server {
             advertise: config.address().to_owned(),
             rack: config.rack.clone(),
         };
-        let masters = Masters::new(options, store.clone(), Arc::clone(&streams)).await?;
+        let masters = Masters::new(options, store.clone()).await?;
         let admitting = masters.clone();
         let acceptor = Acceptor {
             cluster: key.cluster,
@@ -124,7 +122,7 @@ impl Server {
             check: None,
             tls,
         };
-        let pipeline = Pipeline::new(store, masters, config.write_memory().0, streams);
+        let pipeline = Pipeline::new(store, masters, config.write_memory().0);
         Ok(Self {
             listener,
             http,
@@ -170,49 +168,31 @@ impl Server {
         let (store, masters) = (self.store(), self.masters());
         let throttle = || Throttle::new(&self.pipeline.clients, Duration::ZERO);
         let tasks = TaskTracker::new();
-        let talking = masters.clone();
-        let dropping = throttle();
-        let stopping = stop.clone();
-        // Heartbeats go on while writes end, so that the masters do not take a stopping server for a dead one too early.
-        let silent = CancellationToken::new();
-        let hush = silent.clone();
-        let watched = store.clone();
-        let watching = tokio::spawn(
-            silent
-                .clone()
-                .run_until_cancelled_owned(async move { watched.watch().await }),
-        );
-        let talk = tokio::spawn(async move {
-            let result = talking.run(hush, dropping).await;
-            if result.is_err() {
-                stopping.cancel();
-            }
-            result
-        });
+        // Heartbeats continue while the last writes finish, so that the masters do not take this server for a dead one too early.
+        let finished = CancellationToken::new();
+        let (talking, dropping, stopping, silence) = (masters.clone(), throttle(), stop.clone(), finished.clone());
+        let talk = tokio::spawn(async move { talking.run(silence, dropping).await.inspect_err(|_| stopping.cancel()) });
+        let (background, watched) = (TaskTracker::new(), store.clone());
+        let watching = async move { watched.watch().await };
+        background.spawn(finished.clone().run_until_cancelled_owned(watching));
         let (peers, stripes) = (self.pipeline.peers.clone(), self.pipeline.stripes.clone());
         let writing = throttle().with_lanes(store.disks().len());
         let balancing = balance::run(store.clone(), masters.clone(), writing.clone());
-        let balancing = tokio::spawn(stop.clone().run_until_cancelled_owned(balancing));
+        background.spawn(stop.clone().run_until_cancelled_owned(balancing));
         let context = RepairContext::new(store.clone(), peers, stripes, writing);
         let repairing = repair::run(masters.repair_orders(), context);
-        let repairing = tokio::spawn(stop.clone().run_until_cancelled_owned(repairing));
-        let scrubbing = scrub::run(store.clone(), masters.clone(), self.scrub, stop.clone());
-        let scrubbing = tokio::spawn(scrubbing);
-        let connections = CancellationToken::new();
-        self.listen(&stop, &connections, &tasks).await;
+        background.spawn(stop.clone().run_until_cancelled_owned(repairing));
+        background.spawn(scrub::run(store.clone(), masters.clone(), self.scrub, stop.clone()));
+        self.listen(&stop, &finished, &tasks).await;
         tasks.close();
         if tokio::time::timeout(STOP, tasks.wait()).await.is_err() {
             tracing::warn!("shutting down with writes still in progress; their chunks will be left unsealed");
         }
-        connections.cancel();
-        silent.cancel();
+        finished.cancel();
         let talked = talk.await.unwrap_or(Ok(()));
-        // It ended with `stop`, and the replicas it was creating with it: they begin anew after a start.
-        let _ = repairing.await;
-        let _ = balancing.await;
-        // The scrub ends with `stop`, and must have ended before the disks are closed.
-        let _ = scrubbing.await;
-        let _ = watching.await;
+        // The background work must end before the disks are closed. Unfinished replicas are ordered again after the next start.
+        background.close();
+        background.wait().await;
         self.http.close().await;
         drop(self.pipeline);
         store.close().await;
@@ -241,7 +221,7 @@ impl Server {
                     Err(error) => tracing::debug!(%error, "rejected incoming connection"),
                 }
             };
-            // Not tracked: a connection lives as long as its peer likes. What must end in order are the requests on it.
+            // Only the requests are tracked, because a connection stays open for as long as its peer wants.
             tokio::spawn(connections.clone().run_until_cancelled_owned(handle));
         }
     }

@@ -219,14 +219,14 @@ async fn a_directory_serves_one_process_one_cluster_and_remembers() {
         leader: MasterId(1),
     };
     store.set_epoch(epoch).await.unwrap();
-    let before = store.identity().unwrap();
+    let before = store.identity();
     store.close().await;
     drop(store);
     let mut elsewhere = options(dir.path());
     elsewhere.cluster = gabion_protocol::ClusterId([8; 16]);
     assert!(matches!(Store::open(&elsewhere), Err(DiskError::WrongCluster { .. })));
     let store = open(dir.path());
-    let after = store.identity().unwrap();
+    let after = store.identity();
     assert_eq!((after.boot, after.server), (before.boot + 1, Some(ServerId(3))));
     assert_eq!(after.incarnation, before.incarnation);
     assert_eq!(store.epoch().await.unwrap(), epoch);

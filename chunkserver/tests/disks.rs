@@ -143,7 +143,7 @@ async fn a_disk_that_is_gone_for_good_is_replaced_by_word() {
     refused(&dirs, &b);
     let store = Store::open(&on(&[&a, &b])).unwrap().0;
     assert_eq!(disks(&store), (2, 0));
-    assert_eq!(store.identity().unwrap().disks.len(), 2, "the lost disk is let go of");
+    assert_eq!(store.identity().disks.len(), 2, "the lost disk is let go of");
     close(store).await;
     // So the next new disk needs no word.
     let c = base.path().join("c");
@@ -153,7 +153,7 @@ async fn a_disk_that_is_gone_for_good_is_replaced_by_word() {
     // The lost disk was not lost: it is one of the server's again.
     let store = Store::open(&on(&[&a, &b, &c, &lost])).unwrap().0;
     assert_eq!(disks(&store), (4, 0));
-    assert_eq!(store.identity().unwrap().disks.len(), 4);
+    assert_eq!(store.identity().disks.len(), 4);
 }
 
 #[tokio::test]

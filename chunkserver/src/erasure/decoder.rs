@@ -309,7 +309,8 @@ impl<'a> Decoder<'a> {
         // Without an intact footer nothing can be decoded, but the shard's own blocks may do.
         let crcs = match crcs {
             Ok(crcs) => crcs,
-            Err(error) => return self.read_itself(index, range).await.ok_or_else(|| error.into()),
+            Err(error) if self.may_copy => return self.read_one(&[index], range).await.map_err(|_| error.into()),
+            Err(error) => return Err(error.into()),
         };
         let bytes = self.compute(sources, index, range).await?;
         Packet::verify(self.id, range.start, crcs, bytes).map_err(|error| {
@@ -323,17 +324,11 @@ impl<'a> Decoder<'a> {
         })
     }
 
-    /// Reads `range` from the shard `index` itself, unless that is not allowed.
-    async fn read_itself(&self, index: usize, range: &Range<u64>) -> Option<Packet> {
-        if !self.may_copy {
-            return None;
-        }
-        let only = [index];
-        let reading = self
-            .stripes
-            .shards
-            .gather((&self.known.info, self.purpose), &only, (1, None), range);
-        Box::pin(reading).await.ok()?.pop().map(|(_, packet)| packet)
+    /// Reads `range` from the first of the shards `candidates` that has it.
+    async fn read_one(&self, candidates: &[usize], range: &Range<u64>) -> Result<Packet, Unreadable> {
+        let stripe = (&self.known.info, self.purpose);
+        let reading = self.stripes.shards.gather(stripe, candidates, (1, None), range);
+        Ok(Box::pin(reading).await?.swap_remove(0).1)
     }
 
     /// Reads `range` from the shard `index` itself, if that is worth trying and succeeds soon. A client avoids a server for a while
@@ -344,12 +339,8 @@ impl<'a> Decoder<'a> {
             return None;
         }
         let only = [index];
-        let reading = shards.gather((stripe, self.purpose), &only, (1, None), range);
-        let (_, packet) = tokio::time::timeout(2 * self.purpose.patience(), reading)
-            .await
-            .ok()?
-            .ok()?
-            .pop()?;
+        let reading = tokio::time::timeout(2 * self.purpose.patience(), self.read_one(&only, range));
+        let packet = reading.await.ok()?.ok()?;
         // The client may have come here because the shard has wrong bytes with matching CRCs.
         let is_right = is_whole
             || self
@@ -417,16 +408,11 @@ impl<'a> Decoder<'a> {
     async fn read_footer(&self) -> Result<Arc<[u32]>, WireError> {
         let (shards, stripe, layout) = (&self.stripes.shards, &self.known.info, self.layout());
         let parity = shards.ranked(stripe, layout.scheme().data()..layout.scheme().shards());
-        let found = shards
-            .gather((stripe, self.purpose), &parity, (1, None), &layout.footer_range())
-            .await?;
-        let footer = found
-            .first()
-            .and_then(|(_, packet)| Footer::decode(packet.bytes()))
-            .filter(|footer| {
-                (footer.chunk, footer.layout) == (stripe.chunk, layout)
-                    && checksum::combine_blocks(&footer.block_crcs, layout.length()) == stripe.crc
-            });
+        let packet = self.read_one(&parity, &layout.footer_range()).await?;
+        let footer = Footer::decode(packet.bytes()).filter(|footer| {
+            (footer.chunk, footer.layout) == (stripe.chunk, layout)
+                && checksum::combine_blocks(&footer.block_crcs, layout.length()) == stripe.crc
+        });
         footer.map(|footer| footer.block_crcs.into()).ok_or_else(|| {
             let message = format!(
                 "cannot decode chunk {}: the footer of a parity shard does not match it",

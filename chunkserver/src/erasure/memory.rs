@@ -12,10 +12,7 @@ pub(crate) struct Memory {
 }
 
 /// Memory that is reserved until this is dropped.
-#[derive(Debug)]
-pub(crate) struct Reservation {
-    _permit: Option<OwnedSemaphorePermit>,
-}
+pub(crate) type Reservation = Option<OwnedSemaphorePermit>;
 
 impl Memory {
     pub(super) fn new(bytes: u32) -> Self {
@@ -29,7 +26,6 @@ impl Memory {
     pub(crate) async fn reserve(&self, bytes: u64) -> Reservation {
         let bytes = bytes.min(self.bytes.into()) as u32;
         // The semaphore is never closed.
-        let permit = Arc::clone(&self.free).acquire_many_owned(bytes).await.ok();
-        Reservation { _permit: permit }
+        Arc::clone(&self.free).acquire_many_owned(bytes).await.ok()
     }
 }

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::masters::Masters;
 use crate::peers::Peers;
-use crate::sources::{Failure, ask, background_read, read_blocks};
+use crate::sources::{Failure, ask, read_blocks};
 use crate::storage::{Packet, Store};
 
 /// How long a chunkserver that has failed or was slow is asked only after the others.
@@ -41,10 +41,11 @@ impl Purpose {
         }
     }
 
-    fn request(self) -> fn(Token, u64, u32) -> Request {
+    /// Returns the request for a read. The source may throttle it unless a client waits.
+    pub(crate) fn request(self, token: Token, offset: u64, length: u32) -> Request {
         match self {
-            Self::Client => |token, offset, length| Request::ReadForClient { token, offset, length },
-            Self::Background => background_read,
+            Self::Client => Request::ReadForClient { token, offset, length },
+            Self::Background => Request::Read { token, offset, length },
         }
     }
 }
@@ -200,7 +201,7 @@ impl ShardReader {
             }
             let failure = match self.connect(stripe, replica).await {
                 Ok(connection) => {
-                    match read_blocks(&connection, purpose.request(), (replica.token, known), range.clone()).await {
+                    match read_blocks(&connection, purpose, (replica.token, known), range.clone()).await {
                         Ok(packet) => {
                             self.note_answer(replica);
                             return Ok(packet);

@@ -26,7 +26,7 @@ impl Masters {
         *last = Some(Instant::now());
         let request = Request::Addresses(Box::new(AddressReport {
             server,
-            incarnation: self.0.store.identity()?.incarnation,
+            incarnation: self.0.store.identity().incarnation,
             address: self.0.options.advertise.clone(),
             masters: self.0.options.addresses.clone(),
         }));

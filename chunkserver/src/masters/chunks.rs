@@ -3,7 +3,7 @@
 use gabion_protocol::messages::master::{ChunkInfo, ChunkState, Freshness, Query, ReplicaState, Request, Response};
 use gabion_protocol::{ChunkId, ErrorCode, ReplicaNumber, ServerId, WireError};
 
-use super::handle::{ANSWER, Masters, ask, unexpected};
+use super::handle::{ANSWER, Masters};
 
 impl Masters {
     /// Asks the leading master how a sealed replica with the length and CRC `sum` differs from what it has; `None` if it does
@@ -18,36 +18,20 @@ impl Masters {
         sum: (u64, u32),
     ) -> Result<Option<String>, WireError> {
         let (server, _) = self.standing()?;
-        match self.chunk(chunk).await {
+        let (query, freshness) = (Query::Chunk { chunk }, Freshness::Linearizable);
+        let (what, request) = (
+            format!("look up chunk {chunk}"),
+            (Request::Query { query, freshness }, ANSWER),
+        );
+        let pick = |reply| match reply {
+            Response::Chunk(row) => Some(row),
+            _ => None,
+        };
+        match self.ask_in_turn(&what, request, Some(ErrorCode::NotFound), pick).await {
             Ok(row) => Ok(difference(&row, (server, replica), sum)),
             Err(error) if error.code == ErrorCode::NotFound => Ok(None),
             Err(error) => Err(error),
         }
-    }
-
-    /// Returns what the leading master has stored about `chunk`.
-    ///
-    /// # Errors
-    /// [`ErrorCode::NotFound`] if the leader knows no such chunk; any other error says nothing about the chunk.
-    async fn chunk(&self, chunk: ChunkId) -> Result<ChunkInfo, WireError> {
-        let connections: Vec<_> = self.0.connections.lock().values().cloned().collect();
-        let mut failed = WireError::new(
-            ErrorCode::NoLeader,
-            format!("cannot look up chunk {chunk}: no master is responding"),
-        );
-        let request = Request::Query {
-            query: Query::Chunk { chunk },
-            freshness: Freshness::Linearizable,
-        };
-        for connection in connections {
-            match ask(&connection, &request, ANSWER).await {
-                Ok(Response::Chunk(row)) => return Ok(row),
-                Ok(_) => failed = unexpected(&connection),
-                Err(error) if error.code == ErrorCode::NotFound => return Err(error),
-                Err(error) => failed = error,
-            }
-        }
-        Err(failed)
     }
 }
 

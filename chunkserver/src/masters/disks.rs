@@ -63,7 +63,7 @@ impl Masters {
         let (leaving, next) = store.leaving(reports.leaving, LEAVING_PAGE).await.unwrap_or_default();
         let request = Request::Disks(Box::new(DiskReport {
             server,
-            incarnation: store.identity()?.incarnation,
+            incarnation: store.identity().incarnation,
             disks,
             leaving,
         }));

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -82,8 +82,7 @@ pub(super) struct Inner {
     pub(super) refused: AtomicU64,
     /// Drops executed that no leader has acknowledged yet; no more than the masters send in one batch.
     pub(super) dropped: PendingReplicas,
-    pub(super) repairs: RepairOrders,
-    pub(super) streams: Arc<AtomicU32>,
+    pub(super) repairs: Arc<RepairOrders>,
     /// Replicas that the masters want re-read.
     pub(super) rechecks: PendingReplicas,
     pub(super) recheck_ordered: Notify,
@@ -102,7 +101,7 @@ impl Masters {
     ///
     /// # Errors
     /// [`WireError`] if no disk can read the epoch.
-    pub async fn new(options: MastersOptions, store: Store, streams: Arc<AtomicU32>) -> Result<Self, WireError> {
+    pub async fn new(options: MastersOptions, store: Store) -> Result<Self, WireError> {
         let epoch = store.epoch().await?;
         Ok(Self(Arc::new(Inner {
             token_key: watch::Sender::new((Timeline::FIRST, options.dialer.key.clone())),
@@ -122,8 +121,7 @@ impl Masters {
             displaced: Notify::new(),
             refused: AtomicU64::new(0),
             dropped: PendingReplicas::new(BATCH_ROWS_MAX),
-            repairs: RepairOrders::default(),
-            streams,
+            repairs: Arc::default(),
             rechecks: PendingReplicas::new(RECHECKS_MAX),
             recheck_ordered: Notify::new(),
             intact: PendingReplicas::new(RECHECKS_MAX),
@@ -190,8 +188,8 @@ impl Masters {
     }
 
     /// Returns the orders to create replicas.
-    pub(crate) fn repair_orders(&self) -> RepairOrders {
-        self.0.repairs.clone()
+    pub(crate) fn repair_orders(&self) -> Arc<RepairOrders> {
+        Arc::clone(&self.0.repairs)
     }
 
     /// Returns the identity and key with which this server connects to others.
@@ -200,12 +198,34 @@ impl Masters {
         &self.0.options.dialer
     }
 
-    /// Returns the connections to the masters by address, the leader's first.
-    fn leader_first(&self) -> Vec<(String, Connection)> {
+    /// Asks the masters in turn, the leader first, and returns the first reply that `pick` accepts.
+    ///
+    /// # Errors
+    /// An error with the code `final_code` at once. Otherwise one that has the code of the last master's and lists all that were asked, or
+    /// [`ErrorCode::NoLeader`] if there is no connection.
+    pub(super) async fn ask_in_turn<T>(
+        &self,
+        what: &str,
+        (request, timeout): (Request, Duration),
+        final_code: Option<ErrorCode>,
+        pick: fn(Response) -> Option<T>,
+    ) -> Result<T, WireError> {
         let mut connections: Vec<_> = self.0.connections.lock().clone().into_iter().collect();
         let leading = self.0.leading.lock().clone();
         connections.sort_by_key(|(address, _)| Some(address) != leading.as_ref());
-        connections
+        let mut failed = WireError::new(ErrorCode::NoLeader, format!("cannot {what}: no master is responding"));
+        for (address, connection) in connections {
+            match ask(&connection, &request, timeout).await.map(pick) {
+                Ok(Some(reply)) => return Ok(reply),
+                Ok(None) => failed = failed.tried(address, "unexpected reply"),
+                Err(error) if Some(error.code) == final_code => return Err(error),
+                Err(error) => {
+                    (failed.code, failed.action) = (error.code, error.action);
+                    failed = failed.tried(address, error.to_string());
+                }
+            }
+        }
+        Err(failed)
     }
 
     /// Asks the masters for the address of `server` and a ticket for it. The leader is asked first, because a master that a
@@ -215,24 +235,13 @@ impl Masters {
     /// [`ErrorCode::NoLeader`] if there is no connection to a master; otherwise the error of the last master, with a list of all
     /// that were asked.
     pub async fn access(&self, server: ServerId) -> Result<ServerAccess, WireError> {
-        let connections = self.leader_first();
-        let mut failed = WireError::new(
-            ErrorCode::NoLeader,
-            format!("cannot look up the address of chunkserver number {server}: no master is responding"),
-        );
-        for (address, connection) in connections {
-            match ask(&connection, &Request::Access { server }, ANSWER).await {
-                Ok(Response::Access(access)) => return Ok(access),
-                Ok(_) => failed = failed.tried(address, "unexpected reply"),
-                Err(error) => {
-                    let tried = error.to_string();
-                    failed.code = error.code;
-                    failed.action = error.action;
-                    failed = failed.tried(address, tried);
-                }
-            }
-        }
-        Err(failed)
+        let what = format!("look up the address of chunkserver number {server}");
+        let pick = |reply| match reply {
+            Response::Access(access) => Some(access),
+            _ => None,
+        };
+        let request = (Request::Access { server }, ANSWER);
+        self.ask_in_turn(&what, request, None, pick).await
     }
 
     /// Has the leading master append `records`, and returns the position or the error of each.
@@ -240,22 +249,13 @@ impl Masters {
     /// # Errors
     /// If no master replies with the results: the records may have been appended all the same.
     pub async fn append(&self, records: AppendBatch) -> Result<Vec<Result<RecordPosition, WireError>>, WireError> {
-        let connections = self.leader_first();
-        let mut failed = WireError::new(ErrorCode::NoLeader, "cannot append: no master is responding");
-        let request = Request::Append(Box::new(records));
-        for (address, connection) in connections {
-            match ask(&connection, &request, APPENDED).await {
-                Ok(Response::Records(places)) => {
-                    *self.0.leading.lock() = Some(address);
-                    return Ok(places);
-                }
-                Ok(_) => failed = failed.tried(address, "unexpected reply"),
-                // The outcome is in doubt. Each writer asks the masters for its own record, and knows better how.
-                Err(error) if error.code == ErrorCode::Timeout => return Err(error),
-                Err(error) => failed = failed.tried(address, error.to_string()),
-            }
-        }
-        Err(failed)
+        let pick = |reply| match reply {
+            Response::Records(places) => Some(places),
+            _ => None,
+        };
+        // After a timeout the outcome is in doubt, and each writer asks the masters about its own record.
+        let (request, in_doubt) = ((Request::Append(Box::new(records)), APPENDED), Some(ErrorCode::Timeout));
+        self.ask_in_turn("append", request, in_doubt, pick).await
     }
 }
 

@@ -10,21 +10,19 @@ use std::time::Duration;
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{CompactOrder, Heartbeat, Order, OrderResult, Registration, Request, Response};
 use gabion_protocol::net::{Connection, dial};
-use gabion_protocol::{Action, ChunkId, Epoch, ErrorCode, ReplicaNumber, ServerId, WireError};
+use gabion_protocol::{Action, ChunkId, Epoch, ErrorCode, ReplicaNumber, ServerId, Timeline, WireError};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::handle::{ANSWER, Masters, ask, unexpected};
-use crate::repair::StripeOrder;
+use crate::repair::RepairOrder;
 use crate::storage::DiskError;
 use crate::throttle::{Priority, Throttle};
 
 /// Time between two heartbeats to the leader: a server that is gone is noticed within a few of them.
 const LEADER_INTERVAL: Duration = Duration::from_millis(500);
-/// Time between two heartbeats to a follower, which needs them for the case that it becomes leader.
-const FOLLOWER_INTERVAL: Duration = Duration::from_millis(1000);
 /// Shortest time between a heartbeat to the leader and one that is sent early, because the leader waits for reports.
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// Time between two attempts to reach a master or to register.
@@ -176,7 +174,7 @@ impl Masters {
     /// Registers this server at the master at `address` and returns its number.
     pub(super) async fn register_at(&self, address: &str) -> Result<ServerId, WireError> {
         let connection = dial(address, &self.0.options.dialer, DIAL).await?;
-        let identity = self.0.store.identity()?;
+        let identity = self.0.store.identity();
         let registration = Request::Register(Registration {
             server: identity.server,
             incarnation: identity.incarnation,
@@ -199,7 +197,7 @@ impl Masters {
     ) -> Result<bool, WireError> {
         let inner = &self.0;
         let dropped = inner.dropped.list();
-        let replicated = inner.repairs.reports();
+        let replicated = inner.repairs.queue.lock().reports();
         let intact = inner.intact.list();
         let as_dropped = |&(chunk, replica)| OrderResult::Dropped { chunk, replica };
         let as_intact = |&(chunk, replica)| OrderResult::Intact { chunk, replica };
@@ -208,10 +206,10 @@ impl Masters {
         done.extend(intact.iter().map(as_intact));
         let damaged = inner.store.damage();
         let mut load = inner.store.load();
-        load.streams = inner.streams.load(Ordering::Relaxed);
+        load.streams = inner.counters.streams.load(Ordering::Relaxed);
         let request = Request::Beat(Heartbeat {
             server,
-            incarnation: inner.store.identity()?.incarnation,
+            incarnation: inner.store.identity().incarnation,
             epoch: *inner.epoch.lock(),
             load,
             done,
@@ -247,7 +245,7 @@ impl Masters {
             inner.dropped.remove(&dropped);
             inner.intact.remove(&intact);
             inner.store.damage_taken(&damaged);
-            inner.repairs.confirmed(&replicated);
+            inner.repairs.queue.lock().confirmed(&replicated);
             self.take_orders(ordered, orders);
         }
         Ok(true)
@@ -276,24 +274,27 @@ impl Masters {
 
     /// Passes the orders of a reply on to those that execute them; drop orders go to `dropping`.
     fn take_orders(&self, orders: Vec<Order>, dropping: &mpsc::Sender<Orders>) {
-        let (mut drops, mut verifications) = (Vec::new(), Vec::new());
-        let (mut replications, mut compactions, mut stripes) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut drops, mut verifications, mut repairs) = (Vec::new(), Vec::new(), Vec::new());
         let mut disk_balance = None;
         for order in orders {
             match order {
                 Order::BalanceDisks { threshold_ppm } => disk_balance = Some((threshold_ppm, Instant::now())),
                 Order::Drop { chunk, replica } if drops.len() < BATCH_ROWS_MAX => drops.push((chunk, replica)),
                 Order::Drop { .. } | Order::RetireRoots { .. } | Order::TokenTimeline(_) => {}
-                Order::Replicate(order) => replications.push(order),
-                Order::Compact(order) => compactions.push(order),
-                Order::CompactWithHint(order, hint) => compactions.push(CompactOrder { hint, ..order }),
+                Order::Replicate(order) => repairs.push(RepairOrder::Replicate(order)),
+                Order::Compact(order) => repairs.push(RepairOrder::Compact(order)),
+                Order::CompactWithHint(order, hint) => {
+                    repairs.push(RepairOrder::Compact(CompactOrder { hint, ..order }))
+                }
                 Order::Verify { chunk, replica } => verifications.push((chunk, replica)),
-                Order::Encode(order) => stripes.push(StripeOrder::Encode(order)),
-                Order::CheckStripe(stripe) => stripes.push(StripeOrder::Check(stripe)),
+                Order::Encode(order) => repairs.push(RepairOrder::Encode(order)),
+                Order::CheckStripe(stripe) => repairs.push(RepairOrder::Check(stripe)),
             }
         }
         *self.0.disk_balance.lock() = disk_balance;
-        self.0.repairs.replace(replications, compactions, stripes);
+        if self.0.repairs.queue.lock().replace_orders(repairs) {
+            self.0.repairs.changed.notify_one();
+        }
         if self.0.rechecks.add(&verifications) {
             self.0.recheck_ordered.notify_one();
         }
@@ -440,12 +441,12 @@ async fn send_heartbeats(
     loop {
         let early = async {
             sleep_until(sent + INTERVAL_MIN).await;
-            masters.0.repairs.wait_idle().await;
+            masters.0.repairs.idle.notified().await;
         };
         tokio::select! {
             _ = ticks.tick() => {
-                // Ticks come at the interval for the leader; a follower gets a heartbeat at every second one.
-                skipped = !leads && !skipped && FOLLOWER_INTERVAL > LEADER_INTERVAL;
+                // A follower gets every second heartbeat, so that it knows this server if it becomes the leader.
+                skipped = !leads && !skipped;
                 if skipped {
                     continue;
                 }

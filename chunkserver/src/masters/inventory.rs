@@ -36,8 +36,7 @@ impl Masters {
     pub(super) async fn report_highest_ids(&self, server: ServerId, connection: &Connection) {
         let mut round = Round::default();
         let report = self.inventory_report(server, (0, Vec::new()), None, &mut round);
-        let sent = async { ask(connection, &Request::Inventory(Box::new(report?)), ANSWER).await };
-        if let Err(error) = sent.await {
+        if let Err(error) = ask(connection, &Request::Inventory(Box::new(report)), ANSWER).await {
             tracing::debug!(%error, "cannot send the first inventory report to a master");
         }
     }
@@ -59,7 +58,7 @@ impl Masters {
         let (mut digests, mut listed) = (self.digests(round, pace.digests), None);
         round.finished = None;
         for _ in 0..=LISTS_PER_HEARTBEAT {
-            let report = self.inventory_report(server, std::mem::take(&mut digests), listed.take(), round)?;
+            let report = self.inventory_report(server, std::mem::take(&mut digests), listed.take(), round);
             let request = Request::Inventory(Box::new(report));
             let Response::InventoryAnswer { epoch, list } = ask(connection, &request, LISTED).await? else {
                 return Err(unexpected(connection));
@@ -100,7 +99,7 @@ impl Masters {
         (first, digests): (u16, Vec<[u8; 8]>),
         listed: Option<BucketPage>,
         round: &mut Round,
-    ) -> Result<InventoryReport, WireError> {
+    ) -> InventoryReport {
         // After the list was made: if a disk went out of service meanwhile, the masters must know.
         let stock = self.0.store.stock();
         if round
@@ -110,9 +109,9 @@ impl Masters {
         {
             round.serving = Some((stock.serving, Instant::now()));
         }
-        Ok(InventoryReport {
+        InventoryReport {
             server,
-            incarnation: self.0.store.identity()?.incarnation,
+            incarnation: self.0.store.identity().incarnation,
             replicas: stock.replicas,
             highest: stock.highest,
             highest_number: stock.highest_number,
@@ -121,7 +120,7 @@ impl Masters {
             first,
             digests,
             listed,
-        })
+        }
     }
 
     /// Returns the page of replicas that `ask` requests; `None` if there is no such bucket, or the files are not checked yet.

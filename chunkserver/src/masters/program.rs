@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use gabion_protocol::messages::master::{Program, ProgramReport, Request};
 use gabion_protocol::net::Connection;
-use gabion_protocol::{Feature, ServerId, WireError};
+use gabion_protocol::{Feature, ServerId};
 
 use super::handle::{ANSWER, Masters, ask};
 
@@ -17,18 +17,17 @@ impl Masters {
         if connection.peer().introduction.level < Feature::Programs.level() {
             return;
         }
-        while let Err(error) = self.send_program(server, connection).await {
+        loop {
+            let report = ProgramReport {
+                server,
+                incarnation: self.0.store.identity().incarnation,
+                program: Program::own(self.0.started.elapsed()),
+            };
+            let Err(error) = ask(connection, &Request::Program(report), ANSWER).await else {
+                return;
+            };
             tracing::debug!(%error, "cannot report this chunkserver's version to a master; retrying");
             tokio::time::sleep(RETRY_DELAY).await;
         }
-    }
-
-    async fn send_program(&self, server: ServerId, connection: &Connection) -> Result<(), WireError> {
-        let report = ProgramReport {
-            server,
-            incarnation: self.0.store.identity()?.incarnation,
-            program: Program::own(self.0.started.elapsed()),
-        };
-        ask(connection, &Request::Program(report), ANSWER).await.map(drop)
     }
 }

@@ -33,7 +33,7 @@ impl Masters {
         *last = Some(Instant::now());
         let request = Request::ScrubReport(ScrubReport {
             server,
-            incarnation: self.0.store.identity()?.incarnation,
+            incarnation: self.0.store.identity().incarnation,
             last_request_done: obeyed,
             progress,
         });

@@ -20,7 +20,7 @@ impl Masters {
         let store = &self.0.store;
         let report = TrafficReport {
             server,
-            incarnation: store.identity()?.incarnation,
+            incarnation: store.identity().incarnation,
             read_bytes: self.0.counters.client_bytes.load(Relaxed),
             written_bytes: store
                 .disks()

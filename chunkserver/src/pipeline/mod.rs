@@ -19,7 +19,6 @@ mod small;
 mod stream;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use gabion_protocol::limits::{CHAIN_HOPS_MAX, CHUNK_BYTES_MAX, HINT_BYTES_MAX};
@@ -58,7 +57,6 @@ pub(crate) struct Pipeline {
     pub(crate) masters: Masters,
     pub(crate) peers: Peers,
     pub(crate) stripes: Stripes,
-    pub(crate) streams: Arc<AtomicU32>,
     pub(crate) counters: Arc<RequestCounters>,
     /// Clients' requests in progress.
     pub(crate) clients: Arc<Foreground>,
@@ -89,7 +87,7 @@ pub(crate) struct Reserved {
 
 impl Pipeline {
     /// Returns a pipeline whose streams together hold at most `memory` bytes of packets.
-    pub(crate) fn new(store: Store, masters: Masters, memory: u64, streams: Arc<AtomicU32>) -> Self {
+    pub(crate) fn new(store: Store, masters: Masters, memory: u64) -> Self {
         let units = usize::try_from(memory / UNIT_BYTES).unwrap_or(Semaphore::MAX_PERMITS);
         let units = units.min(Semaphore::MAX_PERMITS);
         let clients = Arc::new(Foreground::default());
@@ -102,7 +100,6 @@ impl Pipeline {
             store,
             counters: masters.counters(),
             masters,
-            streams,
             records: Arc::default(),
             chunks: Arc::default(),
             overdue: TaskTracker::new(),
@@ -149,9 +146,8 @@ impl Pipeline {
         units as u64 * UNIT_BYTES
     }
 
-    /// Checks that a write is well-formed and that its token allows it, before any IO. Returns this server's number and the
-    /// grant.
-    fn admit(&self, spec: &WriteSpec) -> Result<(ServerId, Grant), WireError> {
+    /// Checks that a write is well-formed and that its token allows it, before any IO.
+    fn admit(&self, spec: &WriteSpec) -> Result<Grant, WireError> {
         let (own, now) = self.masters.standing()?;
         let malformed = |why: &str| {
             WireError::new(
@@ -185,7 +181,7 @@ impl Pipeline {
         if spec.hint.0.len() > HINT_BYTES_MAX {
             return Err(malformed("its salvage hint is too long"));
         }
-        Ok((own, grant))
+        Ok(grant)
     }
 }
 

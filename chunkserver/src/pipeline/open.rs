@@ -96,9 +96,9 @@ impl Pipeline {
             .answer(Kind::DataResponse, writer.stream, &answer, Bytes::new())
             .await;
         if let (Ok(()), Ok((running, _))) = (sent, opened) {
-            self.streams.fetch_add(1, Ordering::Relaxed);
+            self.counters.streams.fetch_add(1, Ordering::Relaxed);
             Box::pin(running.run()).await;
-            self.streams.fetch_sub(1, Ordering::Relaxed);
+            self.counters.streams.fetch_sub(1, Ordering::Relaxed);
         }
     }
 
@@ -110,7 +110,7 @@ impl Pipeline {
         writer: Writer,
         inbox: InboxReader,
     ) -> Result<(WriteStream, u64), WireError> {
-        let (_, grant) = self.admit(spec)?;
+        let grant = self.admit(spec)?;
         // When memory is short, windows get smaller before writers are refused.
         let window = (self.memory_free(&writer.share) / 4).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES);
         let memory = self.reserve(&writer.share, window)?;

@@ -18,10 +18,10 @@ use gabion_protocol::batcher::{self, BatchItem, SendBatch};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::data::{Response, WriteSpec};
 use gabion_protocol::messages::master::{AppendBatch, Seal, SharedChunk, SignedAppend};
-use gabion_protocol::token::Grant;
 use gabion_protocol::{ErrorCode, Ino, ServerId, UploadGeneration, WireError};
 use tokio::sync::oneshot;
 
+use super::small::Admitted;
 use super::{MemoryShare, Pipeline, Reserved, servers, stopping};
 use crate::storage::Packet;
 
@@ -32,10 +32,9 @@ const REFILL_WAIT: Duration = Duration::from_millis(1);
 /// Records that wait for a batch, by their file, the servers of their chain and the key of their writer.
 pub(super) type Records = batcher::Batcher<(Ino, Vec<ServerId>, Identity), Record>;
 
-/// A writer's request to append a record, without its bytes.
+/// A writer's request to append a record, without its chunk and its bytes.
 #[derive(Debug)]
 pub(crate) struct AppendRequest {
-    pub(crate) spec: WriteSpec,
     /// The chunk pool that the chunk belongs to.
     pub(crate) stock: Ino,
     pub(crate) stock_generation: UploadGeneration,
@@ -46,15 +45,14 @@ pub(crate) struct AppendRequest {
 #[derive(Debug)]
 pub(super) struct Record {
     brought: AppendRequest,
-    grant: Grant,
-    packet: Packet,
+    chunk: Admitted,
     _memory: Reserved,
     reply: oneshot::Sender<Result<Response, WireError>>,
 }
 
 impl BatchItem for Record {
     fn bytes(&self) -> u64 {
-        self.packet.bytes().len() as u64
+        self.chunk.packet.bytes().len() as u64
     }
 
     fn has_waiter(&self) -> bool {
@@ -69,17 +67,17 @@ impl Pipeline {
         &self,
         writer: Identity,
         brought: AppendRequest,
+        spec: WriteSpec,
         crcs: Vec<u32>,
         payload: Bytes,
         share: &MemoryShare,
     ) -> Result<Response, WireError> {
-        let (grant, packet, memory) = self.admit_small(&brought.spec, crcs, payload, share)?;
+        let (chunk, memory) = self.admit_small(spec, crcs, payload, share)?;
         let (reply, answer) = oneshot::channel();
-        let key = (brought.spec.owner, servers(&brought.spec), writer);
+        let key = (chunk.spec.owner, servers(&chunk.spec), writer);
         let record = Record {
             brought,
-            grant,
-            packet,
+            chunk,
             _memory: memory,
             reply,
         };
@@ -100,6 +98,9 @@ impl Pipeline {
 
     /// Stores a batch along the chain, has the masters append its records, and sends each writer its result.
     async fn forward_batch(&self, group: Vec<Record>) {
+        if group.is_empty() {
+            return;
+        }
         let stored = self.store_group(&group).await;
         let (chunk, appended) = match stored {
             Ok(chunk) => {
@@ -109,20 +110,16 @@ impl Pipeline {
             }
             Err(error) => return fail_records(group, &error),
         };
-        let mut places = appended.map(Vec::into_iter);
+        let mut places = appended
+            .unwrap_or_else(|error| vec![Err(error); group.len()])
+            .into_iter();
         for record in group {
-            let place = match &mut places {
-                Ok(places) => places.next().unwrap_or_else(|| {
-                    Err(WireError::new(
-                        ErrorCode::Protocol,
-                        "the masters' reply has no result for this record",
-                    ))
-                }),
-                Err(error) => Err(error.clone()),
+            // No server of the chain is at fault. The writer asks the masters itself, and gets the result again.
+            let answer = match places.next() {
+                Some(Ok(place)) => Ok(Response::Appended { chunk, place }),
+                Some(Err(error)) => Err(unsettled(&error.to_string())),
+                None => Err(unsettled("the masters' reply has no result for this record")),
             };
-            let answer = place.map(|place| Response::Appended { chunk, place });
-            // Not an error of a server in the chain: the writer asks the masters itself and gets the result again.
-            let answer = answer.map_err(|error| unsettled(&error.to_string()));
             // The writer may have stopped waiting.
             let _ = record.reply.send(answer);
         }
@@ -130,15 +127,15 @@ impl Pipeline {
 
     /// Writes the records of a batch along the chain, into the chunk of the first one.
     async fn store_group(&self, group: &[Record]) -> Result<SharedChunk, WireError> {
-        let Some(Record { brought, grant, .. }) = group.first() else {
-            return Err(WireError::new(
-                ErrorCode::Internal,
-                "internal error: a batch of appends contains no records",
-            ));
+        let Record { brought, chunk, .. } = &group[0];
+        let spec = &chunk.spec;
+        let packet = Packet::joined(spec.chunk, group.iter().map(|record| &record.chunk.packet))?;
+        let joined = Admitted {
+            spec: spec.clone(),
+            grant: chunk.grant,
+            packet,
         };
-        let spec = &brought.spec;
-        let packet = Packet::joined(spec.chunk, group.iter().map(|record| &record.packet))?;
-        let (length, crc) = self.put_one_along(spec.clone(), *grant, packet).await?;
+        let (length, crc) = self.put_along(&[joined]).await.swap_remove(0)?;
         Ok(SharedChunk {
             stock: brought.stock,
             generation: brought.stock_generation,

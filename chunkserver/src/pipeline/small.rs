@@ -8,7 +8,7 @@ use gabion_protocol::frame::Kind;
 use gabion_protocol::limits::{PUT_CHUNKS_MAX, SMALL_CHUNK_BYTES};
 use gabion_protocol::messages::data::{Request, Response, SmallChunk, WriteSpec};
 use gabion_protocol::token::Grant;
-use gabion_protocol::{ErrorCode, Feature, WireError};
+use gabion_protocol::{ErrorCode, Feature, ServerId, WireError};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{MemoryShare, Pipeline, Reserved, from_below, new_chunk, rest_of};
@@ -23,19 +23,14 @@ fn patience(later: usize) -> Duration {
 
 /// Length and CRC of a sealed chunk.
 pub(super) type Sealed = (u64, u32);
-
-fn no_result() -> WireError {
-    WireError::new(
-        ErrorCode::Internal,
-        "internal error: a chunk write finished without a result",
-    )
-}
+/// The result for one chunk. Every function that takes several chunks returns one for each, in the same order.
+type Outcome = Result<Sealed, WireError>;
 
 /// A small chunk whose token and bytes were checked.
 #[derive(Debug)]
 pub(super) struct Admitted {
     pub(super) spec: WriteSpec,
-    grant: Grant,
+    pub(super) grant: Grant,
     pub(super) packet: Packet,
 }
 
@@ -57,9 +52,8 @@ impl Pipeline {
         payload: Bytes,
         (sender, share): (Sender, &MemoryShare),
     ) -> Result<Response, WireError> {
-        let (grant, packet, _memory) = self.admit_small(&spec, crcs, payload, share)?;
-        let mut stored = self.put_from(sender, vec![Admitted { spec, grant, packet }]).await;
-        let (length, crc) = stored.pop().unwrap_or_else(|| Err(no_result()))?;
+        let (chunk, _memory) = self.admit_small(spec, crcs, payload, share)?;
+        let (length, crc) = self.put_from(sender, vec![chunk]).await.swap_remove(0)?;
         Ok(Response::Sealed { length, crc })
     }
 
@@ -69,12 +63,12 @@ impl Pipeline {
     /// [`ErrorCode::InvalidArgument`] if it is too long for one request; any error of the token, the memory and the checksums.
     pub(super) fn admit_small(
         &self,
-        spec: &WriteSpec,
+        spec: WriteSpec,
         crcs: Vec<u32>,
         payload: Bytes,
         share: &MemoryShare,
-    ) -> Result<(Grant, Packet, Reserved), WireError> {
-        let (_, grant) = self.admit(spec)?;
+    ) -> Result<(Admitted, Reserved), WireError> {
+        let grant = self.admit(&spec)?;
         if payload.len() as u64 > SMALL_CHUNK_BYTES {
             let message = format!(
                 "chunk {} has {} bytes, which is too large for a single request; use a write stream",
@@ -86,7 +80,7 @@ impl Pipeline {
         let memory = self.reserve(share, payload.len() as u64)?;
         // They are checked once, here, before anything is forwarded.
         let packet = Packet::verify(spec.chunk, 0, crcs, payload)?;
-        Ok((grant, packet, memory))
+        Ok((Admitted { spec, grant, packet }, memory))
     }
 
     /// Stores the small chunks of a client's request here and on every later hop, each for itself: one that is refused does not
@@ -116,65 +110,49 @@ impl Pipeline {
             return Err(WireError::new(ErrorCode::InvalidArgument, message));
         }
         let (mut admitted, mut reserved, mut refused) = (Vec::new(), Vec::new(), Vec::new());
-        for SmallChunk { spec, length, crcs } in chunks {
-            let bytes = payload.split_to(length as usize);
-            refused.push(match self.admit_small(&spec, crcs, bytes, share) {
-                Ok((grant, packet, memory)) => {
-                    admitted.push(Admitted { spec, grant, packet });
+        for (position, SmallChunk { spec, length, crcs }) in chunks.into_iter().enumerate() {
+            match self.admit_small(spec, crcs, payload.split_to(length as usize), share) {
+                Ok((chunk, memory)) => {
+                    admitted.push(chunk);
                     reserved.push(memory);
-                    None
                 }
-                Err(error) => Some(error),
-            });
+                Err(error) => refused.push((position, error)),
+            }
         }
-        let mut stored = self.put_from(sender, admitted).await.into_iter();
-        let each = refused.into_iter().map(|refused| match refused {
-            Some(error) => Err(error),
-            None => stored.next().unwrap_or_else(|| Err(no_result())),
-        });
-        Ok(Response::SealedEach(each.collect()))
+        let mut results = self.put_from(sender, admitted).await;
+        for (position, error) in refused {
+            results.insert(position, Err(error));
+        }
+        Ok(Response::SealedEach(results))
     }
 
     /// As [`Self::put_along`]; the chunks of a client go together with those of others.
-    async fn put_from(&self, sender: Sender, chunks: Vec<Admitted>) -> Vec<Result<Sealed, WireError>> {
+    async fn put_from(&self, sender: Sender, chunks: Vec<Admitted>) -> Vec<Outcome> {
         match sender {
             Sender::Client => self.put_merged(chunks).await,
             Sender::Chunkserver => self.put_along(&chunks).await,
         }
     }
 
-    /// Stores a whole chunk here and on every later hop in parallel, and returns its length and CRC.
-    ///
-    /// # Errors
-    /// The error of this server's disk, or else of the rest of the chain.
-    pub(super) async fn put_one_along(
-        &self,
-        spec: WriteSpec,
-        grant: Grant,
-        packet: Packet,
-    ) -> Result<Sealed, WireError> {
-        let stored = self.put_along(&[Admitted { spec, grant, packet }]).await.pop();
-        stored.unwrap_or_else(|| Err(no_result()))
-    }
-
     /// Stores whole chunks of one chain here and on every later hop in parallel, and returns the length and CRC of each.
     ///
     /// # Errors
     /// For each chunk the error of this server's disk, or else of the rest of the chain.
-    pub(super) async fn put_along(&self, chunks: &[Admitted]) -> Vec<Result<Sealed, WireError>> {
+    pub(super) async fn put_along(&self, chunks: &[Admitted]) -> Vec<Outcome> {
         let later = chunks
             .first()
             .map_or(0, |chunk| chunk.spec.chain.len().saturating_sub(1));
         let (own, below) = tokio::join!(self.put_here(chunks, later), self.put_below(chunks, patience(later)));
+        let Some((server, below)) = below else {
+            return own.into_iter().map(|own| own.map_err(WireError::from)).collect();
+        };
         let both = own.into_iter().zip(below).map(|(own, below)| {
             let sealed = own?;
-            match below? {
-                Some(theirs) if theirs != sealed => Err(WireError::new(
-                    ErrorCode::Protocol,
-                    "the next chunkserver in the chain sealed the chunk with a different length or checksum",
-                )),
-                _ => Ok(sealed),
+            if below.map_err(|error| from_below(server, error))? != sealed {
+                let message = "the next chunkserver in the chain sealed the chunk with a different length or checksum";
+                return Err(WireError::new(ErrorCode::Protocol, message));
             }
+            Ok(sealed)
         });
         both.collect()
     }
@@ -184,7 +162,7 @@ impl Pipeline {
         let new = |chunk: &Admitted| (new_chunk(&chunk.spec, &chunk.grant), chunk.packet.clone());
         let (store, each) = (self.store.clone(), chunks.iter().map(new).collect());
         let mut storing = Box::pin(async move { store.put_each_small(each).await });
-        // The last server is watched by the one before it, and the only one has nobody to make way for.
+        // The last server needs no timeout of its own, because whoever sent the chunks can tell that it is at fault.
         if later == 0 {
             return storing.await;
         }
@@ -197,13 +175,11 @@ impl Pipeline {
         vec![Err(DiskError::Timeout); chunks.len()]
     }
 
-    /// Sends chunks to the next hop, for itself and the rest of the chain, and returns the length and CRC that it has sealed of
-    /// each; `None` at the end of the chain.
-    async fn put_below(&self, chunks: &[Admitted], wait: Duration) -> Vec<Result<Option<Sealed>, WireError>> {
+    /// Sends chunks to the next hop, for itself and the rest of the chain, and returns that hop with its result for each chunk;
+    /// `None` at the end of the chain.
+    async fn put_below(&self, chunks: &[Admitted], wait: Duration) -> Option<(ServerId, Vec<Outcome>)> {
         let rests: Vec<_> = chunks.iter().filter_map(|chunk| rest_of(&chunk.spec)).collect();
-        let Some(server) = rests.first().map(|(server, _)| *server) else {
-            return chunks.iter().map(|_| Ok(None)).collect();
-        };
+        let server = rests.first()?.0;
         let deadline = Instant::now() + wait;
         let late = || {
             WireError::new(
@@ -214,7 +190,7 @@ impl Pipeline {
         let connected = timeout_at(deadline, self.peers.connection(server, None)).await;
         let connection = match connected.unwrap_or_else(|_| Err(late())) {
             Ok(connection) => connection,
-            Err(error) => return chunks.iter().map(|_| Err(from_below(server, error.clone()))).collect(),
+            Err(error) => return Some((server, vec![Err(error); chunks.len()])),
         };
         let call = async |request: Request, payload: Bytes| {
             let message = request.with_hints();
@@ -227,37 +203,32 @@ impl Pipeline {
             .into_iter()
             .zip(chunks)
             .map(|((_, spec), chunk)| (spec, &chunk.packet));
-        let sealed: Vec<Result<Sealed, WireError>> =
-            if chunks.len() > 1 && connection.peer().introduction.level >= Feature::Batches.level() {
-                let mut payload = BytesMut::with_capacity(chunks.iter().map(|chunk| chunk.packet.bytes().len()).sum());
-                let each = rests.map(|(spec, packet)| {
-                    payload.extend_from_slice(packet.bytes());
-                    SmallChunk {
-                        spec,
-                        length: packet.bytes().len() as u32,
-                        crcs: packet.crcs().to_vec(),
-                    }
-                });
-                let request = Request::PutEach(each.collect());
-                match call(request, payload.freeze()).await {
-                    Ok(Response::SealedEach(each)) if each.len() == chunks.len() => each,
-                    Ok(_) => chunks.iter().map(|_| Err(unexpected(server))).collect(),
-                    Err(error) => chunks.iter().map(|_| Err(error.clone())).collect(),
+        let sealed = if chunks.len() > 1 && connection.peer().introduction.level >= Feature::Batches.level() {
+            let mut payload = BytesMut::with_capacity(chunks.iter().map(|chunk| chunk.packet.bytes().len()).sum());
+            let each = rests.map(|(spec, packet)| {
+                payload.extend_from_slice(packet.bytes());
+                SmallChunk {
+                    spec,
+                    length: packet.bytes().len() as u32,
+                    crcs: packet.crcs().to_vec(),
                 }
-            } else {
-                let single = async |spec: WriteSpec, packet: &Packet| {
-                    let crcs = packet.crcs().to_vec();
-                    match call(Request::PutSmall { spec, crcs }, packet.bytes().clone()).await? {
-                        Response::Sealed { length, crc } => Ok((length, crc)),
-                        _ => Err(unexpected(server)),
-                    }
-                };
-                join_all(rests.map(|(spec, packet)| single(spec, packet))).await
+            });
+            let request = Request::PutEach(each.collect());
+            match call(request, payload.freeze()).await {
+                Ok(Response::SealedEach(each)) if each.len() == chunks.len() => each,
+                Ok(_) => vec![Err(unexpected(server)); chunks.len()],
+                Err(error) => vec![Err(error); chunks.len()],
+            }
+        } else {
+            let single = async |spec: WriteSpec, packet: &Packet| {
+                let crcs = packet.crcs().to_vec();
+                match call(Request::PutSmall { spec, crcs }, packet.bytes().clone()).await? {
+                    Response::Sealed { length, crc } => Ok((length, crc)),
+                    _ => Err(unexpected(server)),
+                }
             };
-        let noted = sealed.into_iter().map(|one| match one {
-            Ok(sealed) => Ok(Some(sealed)),
-            Err(error) => Err(from_below(server, error)),
-        });
-        noted.collect()
+            join_all(rests.map(|(spec, packet)| single(spec, packet))).await
+        };
+        Some((server, sealed))
     }
 }

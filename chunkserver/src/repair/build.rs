@@ -4,34 +4,33 @@
 //!
 //! No known CRC covers all parts together; the masters compare the results of all servers that create the chunk.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use gabion_protocol::checksum::{self, RunningCrc, block_crcs};
-use gabion_protocol::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX, COMPACTION_INPUTS_MAX, READ_BYTES_MAX, SMALL_CHUNK_BYTES};
-use gabion_protocol::messages::data::{Request, Response};
+use gabion_protocol::checksum::{self, RunningCrc};
+use gabion_protocol::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX, COMPACTION_INPUTS_MAX, READ_BYTES_MAX};
 use gabion_protocol::messages::master::{CompactOrder, CompactionInput};
-use gabion_protocol::net::Connection;
 use gabion_protocol::token::Token;
-use tokio::sync::watch;
 
 use super::context::{PacketSource, RepairContext};
-use super::orders::ReplicaOrder as _;
-use crate::peers::unexpected;
-use crate::sources::{Attempts, Failure, SuspectSource, ask, check_indexed};
+use super::orders::{Latest, RepairOrder, compacted_length};
+use super::source::{Attempts, Source};
+use crate::sources::Failure;
 use crate::storage::{NewChunk, Packet};
 use crate::throttle::Priority;
 
-/// Creates the chunk of the order in `latest` and returns its length and CRC. Sources that sent wrong bytes are added to
+/// Creates the chunk of `order` and returns its length and CRC. Sources that sent wrong bytes are added to
 /// `suspects`.
 pub(super) async fn run(
     context: &RepairContext,
-    latest: &watch::Receiver<CompactOrder>,
-    suspects: &mut Vec<SuspectSource>,
+    order: &CompactOrder,
+    latest: &Latest,
+    suspects: &mut Vec<Source>,
 ) -> Result<(u64, u32), Failure> {
-    let order = latest.borrow().clone();
-    check(&order).map_err(Failure::Wrong)?;
-    let CompactOrder { chunk, replica, .. } = order;
-    let length = order.length();
+    check(order).map_err(Failure::Wrong)?;
+    let CompactOrder { chunk, replica, .. } = *order;
+    let length = compacted_length(order);
     if let Some(there) = context.store.sealed(chunk, replica).await?
         && there.0 == length
     {
@@ -49,7 +48,7 @@ pub(super) async fn run(
     let new = new.with_hint(order.hint.clone());
     let mut pieces = Pieces {
         context,
-        order: &order,
+        order,
         latest,
         at: 0,
         read: RunningCrc::default(),
@@ -63,7 +62,7 @@ pub(super) async fn run(
 
 /// Checks that an order can be executed at all; an error says why not.
 fn check(order: &CompactOrder) -> Result<(), String> {
-    let length = order.length();
+    let length = compacted_length(order);
     if length == 0 || length > CHUNK_BYTES_MAX || order.pieces.len() > COMPACTION_INPUTS_MAX {
         return Err(format!(
             "invalid compaction instruction: cannot build a chunk of {length} bytes from {} parts",
@@ -87,26 +86,22 @@ fn check(order: &CompactOrder) -> Result<(), String> {
 struct Pieces<'a> {
     context: &'a RepairContext,
     order: &'a CompactOrder,
-    /// The same order with the tokens that the masters sent last.
-    latest: &'a watch::Receiver<CompactOrder>,
+    latest: &'a Latest,
     /// The index of the part that is being read, and the CRC of what was read of it.
     at: usize,
     read: RunningCrc,
-    suspects: &'a mut Vec<SuspectSource>,
+    suspects: &'a mut Vec<Source>,
 }
 
 impl Pieces<'_> {
-    /// Returns the next packet of the new chunk, which begins at `offset` and consists of whole blocks, except at the
-    /// end of the chunk.
-    async fn next(&mut self, offset: u64) -> Result<Packet, Failure> {
-        let most = (self.context.throttle.piece_bytes() as u64).max(SMALL_CHUNK_BYTES);
-        let wanted = (self.order.length() - offset).min(most) as usize;
+    /// Returns the next `range` of the new chunk.
+    async fn next(&mut self, range: Range<u64>) -> Result<Packet, Failure> {
+        let wanted = (range.end - range.start) as usize;
         let mut bytes = Vec::with_capacity(wanted);
         while bytes.len() < wanted {
             self.read_on(&mut bytes, wanted).await?;
         }
-        let bytes = Bytes::from(bytes);
-        Ok(Packet::verify(self.order.chunk, offset, block_crcs(&bytes), bytes)?)
+        Ok(Packet::computed(range.start, bytes.into()))
     }
 
     /// Reads more of the current part into `bytes`, which gets no longer than `wanted` bytes.
@@ -140,70 +135,38 @@ impl Pieces<'_> {
     async fn fetch(&mut self, piece: &CompactionInput, offset: u64, length: u64) -> Result<Bytes, Failure> {
         let sources = self.sources(piece);
         let known = (piece.chunk_length, piece.chunk_crc);
-        let mut attempts = Attempts::new(&self.context.peers, piece.chunk, known, self.suspects);
-        for source in sources {
+        let start = offset - offset % BLOCK_BYTES as u64;
+        let end = (offset + length).next_multiple_of(BLOCK_BYTES as u64);
+        let wanted = (offset - start) as usize..(offset + length - start) as usize;
+        let mut attempts = Attempts::new(&self.context.peers, self.latest, known, self.suspects);
+        for token in sources {
             let mut accesses = self.order.accesses.iter();
-            let Some(access) = accesses.rfind(|access| access.server == source.grant.server) else {
-                continue;
-            };
-            let Some(connection) = attempts.connect(access).await else {
-                continue;
-            };
-            match read(&connection, &source, piece, offset, length).await {
-                Ok(bytes) => return Ok(bytes),
-                Err(failure) => attempts.failed(connection, source, failure)?,
+            if let Some(access) = accesses.rfind(|access| access.server == token.grant.server)
+                && let Some(source) = attempts.connect(access, token).await
+            {
+                match source.read(start..end.min(piece.chunk_length)).await {
+                    Ok(blocks) => return Ok(blocks.bytes().slice(wanted)),
+                    Err(failure) => attempts.failed(source, failure)?,
+                }
             }
         }
-        Err(attempts.into_failure())
+        Err(attempts.into_failure(piece.chunk))
     }
 
     /// Returns the latest tokens for reading a part.
     fn sources(&self, piece: &CompactionInput) -> Vec<Token> {
-        let newest = self.latest.borrow();
+        let RepairOrder::Compact(newest) = &*self.latest.borrow() else {
+            return piece.sources.clone();
+        };
         let same = newest.pieces.get(self.at).filter(|newest| newest.chunk == piece.chunk);
         same.unwrap_or(piece).sources.clone()
     }
 }
 
 impl PacketSource for Pieces<'_> {
-    fn packet(&mut self, offset: u64) -> BoxFuture<'_, Result<Packet, Failure>> {
-        Box::pin(self.next(offset))
+    fn packet(&mut self, range: Range<u64>) -> BoxFuture<'_, Result<Packet, Failure>> {
+        Box::pin(self.next(range))
     }
-}
-
-/// Reads from one source and checks the bytes against their CRCs.
-async fn read(
-    connection: &Connection,
-    source: &Token,
-    piece: &CompactionInput,
-    offset: u64,
-    length: u64,
-) -> Result<Bytes, Failure> {
-    let request = Request::Read {
-        token: *source,
-        offset,
-        length: length as u32,
-    };
-    let (answer, payload) = ask(connection, &request).await?;
-    let Response::Blocks {
-        offset: from,
-        crcs,
-        chunk_length,
-        chunk_crc,
-    } = answer
-    else {
-        return Err(unexpected(source.grant.server).into());
-    };
-    check_indexed((chunk_length, chunk_crc), (piece.chunk_length, piece.chunk_crc))?;
-    let end = from.saturating_add(payload.len() as u64);
-    if from > offset || offset + length > end {
-        return Err(Failure::Wrong(format!(
-            "requested {length} bytes at offset {offset}, but received bytes {from} to {end}"
-        )));
-    }
-    let blocks = Packet::verify(piece.chunk, from, crcs, payload).map_err(|error| Failure::Wrong(error.to_string()))?;
-    let begin = (offset - from) as usize;
-    Ok(blocks.bytes().slice(begin..begin + length as usize))
 }
 
 #[cfg(test)]

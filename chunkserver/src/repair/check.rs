@@ -9,10 +9,9 @@ use std::time::Duration;
 use gabion_protocol::checksum::RunningCrc;
 use gabion_protocol::erasure::Layout;
 use gabion_protocol::messages::master::{OrderResult, StripeInfo};
-use tokio::sync::watch;
 
 use super::context::RepairContext;
-use super::orders::{ReplicaOrder as _, StripeOrder};
+use super::orders::{Latest, RepairOrder};
 use super::parity::BlockCrcs;
 use crate::erasure::{Purpose, compute_on_thread};
 use crate::sources::Failure;
@@ -24,12 +23,8 @@ const ATTEMPTS_MAX: u32 = 3;
 /// The longest wait for the masters to repeat the order. They stop doing so when they abandon the stripe.
 const NEXT_ORDER: Duration = Duration::from_secs(5);
 
-/// Checks `stripe` and returns the verdict. `latest` has the same order with the tokens that the masters sent last.
-pub(super) async fn run(
-    context: &RepairContext,
-    stripe: &StripeInfo,
-    latest: &watch::Receiver<StripeOrder>,
-) -> OrderResult {
+/// Checks `stripe` and returns the verdict.
+pub(super) async fn run(context: &RepairContext, stripe: &StripeInfo, latest: &Latest) -> OrderResult {
     let (first_shard, _) = latest.borrow().key();
     let failure = check(context, stripe, latest)
         .await
@@ -41,11 +36,7 @@ pub(super) async fn run(
     OrderResult::StripeChecked { first_shard, failure }
 }
 
-async fn check(
-    context: &RepairContext,
-    stripe: &StripeInfo,
-    latest: &watch::Receiver<StripeOrder>,
-) -> Result<(), Failure> {
+async fn check(context: &RepairContext, stripe: &StripeInfo, latest: &Latest) -> Result<(), Failure> {
     let (layout, scheme) = (stripe.layout, stripe.layout.scheme());
     let (mut blocks, mut sums) = (BlockCrcs::new(layout), vec![RunningCrc::default(); scheme.shards()]);
     let mut add = |pieces: &[Packet]| {
@@ -80,14 +71,10 @@ async fn check(
 
 /// Reads `range` from every shard. A read that fails is repeated with the masters' next order, because its tokens may have expired, and
 /// a failed check makes the operator suspect the hardware.
-async fn read_all(
-    context: &RepairContext,
-    latest: &watch::Receiver<StripeOrder>,
-    range: &Range<u64>,
-) -> Result<Vec<Packet>, Failure> {
+async fn read_all(context: &RepairContext, latest: &Latest, range: &Range<u64>) -> Result<Vec<Packet>, Failure> {
     let (mut latest, mut attempts) = (latest.clone(), 0);
     loop {
-        let StripeOrder::Check(stripe) = latest.borrow_and_update().clone() else {
+        let RepairOrder::Check(stripe) = latest.borrow_and_update().clone() else {
             return Err(Failure::Dropped);
         };
         let error = match context.stripes.read_all(&stripe, range).await {

@@ -1,18 +1,19 @@
 //! What every creation of a replica shares: writing bytes that come from elsewhere, and the result to report.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
-use gabion_protocol::messages::master::OrderResult;
-use gabion_protocol::{ChunkId, checksum};
+use gabion_protocol::messages::master::{OrderResult, ReplicateOrder};
+use gabion_protocol::{ChunkId, Ino, checksum};
 
 use super::orders::Key;
 use super::small_replicas::SmallReplicaBatcher;
 use crate::erasure::Stripes;
 use crate::peers::Peers;
 use crate::sources::Failure;
-use crate::storage::{HintedChunk, Packet, Store};
+use crate::storage::{HintedChunk, NewChunk, Packet, Store};
 use crate::throttle::{Priority, Throttle};
 
 /// What the creation of replicas needs.
@@ -32,8 +33,8 @@ pub(crate) struct RepairContext {
 
 /// The bytes of a replica that is to be created.
 pub(super) trait PacketSource: Send {
-    /// Reads and checks the packet that begins at `offset`.
-    fn packet(&mut self, offset: u64) -> BoxFuture<'_, Result<Packet, Failure>>;
+    /// Reads and checks `range`, which consists of whole blocks. The packet may end earlier if the replica is not a small one.
+    fn packet(&mut self, range: Range<u64>) -> BoxFuture<'_, Result<Packet, Failure>>;
 }
 
 impl RepairContext {
@@ -71,7 +72,7 @@ impl RepairContext {
     ) -> Result<(u64, u32), Failure> {
         let length = new.bytes_max;
         if length <= SMALL_CHUNK_BYTES {
-            let packet = source.packet(0).await?;
+            let packet = source.packet(0..length).await?;
             let crc = checksum::combine_blocks(packet.crcs(), length);
             check_whole(known, length, crc)?;
             self.small.put(priority, new, packet).await?;
@@ -80,7 +81,8 @@ impl RepairContext {
         let opening = self.throttle.turn(priority).await;
         let mut chunk = self.store.open_write(new).await?;
         drop(opening);
-        let mut next = Some(source.packet(0).await?);
+        let piece = |offset: u64| offset..length.min(offset + self.throttle.piece_bytes() as u64);
+        let mut next = Some(source.packet(piece(0)).await?);
         while let Some(packet) = next {
             let at = chunk.length();
             let appended = chunk.append(&packet);
@@ -96,7 +98,7 @@ impl RepairContext {
                     storing.await?;
                     return Ok(None);
                 }
-                let (stored, read) = tokio::join!(storing, source.packet(end));
+                let (stored, read) = tokio::join!(storing, source.packet(piece(end)));
                 stored?;
                 read.map(Some)
             };
@@ -132,6 +134,18 @@ impl RepairContext {
         };
         tracing::warn!(%chunk, %replica, why, "cannot create replica");
         Some(OrderResult::ReplicationFailed { chunk, replica, why })
+    }
+}
+
+/// Returns the replica of `order`, whose chunk was written at `file_offset` of the file `owner`.
+pub(super) fn new_replica(order: &ReplicateOrder, owner: Ino, file_offset: u64) -> NewChunk {
+    NewChunk {
+        chunk: order.chunk,
+        generation: order.generation,
+        replica: order.replica,
+        owner,
+        file_offset,
+        bytes_max: order.length,
     }
 }
 

@@ -5,19 +5,15 @@
 use std::ops::Range;
 
 use futures_util::future::{BoxFuture, try_join_all};
-use gabion_protocol::erasure::ShardHint;
-use gabion_protocol::messages::data::{ReplicaRecord, Request, Response};
-use gabion_protocol::messages::master::{EncodeOrder, ReplicaSource, SHARD_GENERATION};
-use gabion_protocol::net::Connection;
-use gabion_protocol::token::Token;
-use tokio::sync::watch;
+use gabion_protocol::erasure::{Layout, ShardHint};
+use gabion_protocol::messages::master::{EncodeOrder, SHARD_GENERATION};
 
 use super::context::{PacketSource, RepairContext};
-use super::orders::StripeOrder;
+use super::orders::Latest;
 use super::parity::{DataShards, Parity};
+use super::source::{Attempts, Source};
 use crate::erasure::within_shard;
-use crate::peers::unexpected;
-use crate::sources::{Attempts, Failure, SuspectSource, ask, background_read, check_indexed, read_blocks};
+use crate::sources::Failure;
 use crate::storage::{NewChunk, Packet};
 use crate::throttle::Priority;
 
@@ -25,8 +21,9 @@ use crate::throttle::Priority;
 /// sent wrong bytes are added to `suspects`.
 pub(super) async fn run(
     context: &RepairContext,
-    (order, latest): (&EncodeOrder, &watch::Receiver<StripeOrder>),
-    suspects: &mut Vec<SuspectSource>,
+    order: &EncodeOrder,
+    latest: &Latest,
+    suspects: &mut Vec<Source>,
 ) -> Result<(u64, u32), Failure> {
     if usize::from(order.index) >= order.layout.scheme().shards() {
         let message = format!("invalid encoding instruction: the stripe has no shard {}", order.index);
@@ -36,133 +33,79 @@ pub(super) async fn run(
         // The order has been repeated.
         return Ok(sealed);
     }
-    let mut attempts = Attempts::new(
-        &context.peers,
-        order.chunk,
-        (order.layout.length(), order.crc),
-        suspects,
-    );
+    let mut attempts = Attempts::new(&context.peers, latest, (order.layout.length(), order.crc), suspects);
     for source in &order.sources {
-        let Some(connection) = attempts.connect(&source.access).await else {
+        let Some(source) = attempts.connect(&source.access, source.token).await else {
             continue;
         };
-        let mut reader = Reader {
-            context,
-            order,
-            latest,
-            source,
-            connection: &connection,
-        };
-        match reader.create().await {
+        match create(context, order, &source).await {
             Ok(sealed) => {
                 tracing::info!(shard = %order.shard, chunk = %order.chunk, index = order.index, "shard created");
                 return Ok(sealed);
             }
-            Err(failure) => attempts.failed(connection, source.token, failure)?,
+            Err(failure) => attempts.failed(source, failure)?,
         }
     }
-    Err(attempts.into_failure())
+    Err(attempts.into_failure(order.chunk))
 }
 
-/// Reads the chunk from one source.
-struct Reader<'a> {
-    context: &'a RepairContext,
-    order: &'a EncodeOrder,
-    /// The same order with the tokens that the masters sent last.
-    latest: &'a watch::Receiver<StripeOrder>,
-    source: &'a ReplicaSource,
-    connection: &'a Connection,
+/// Creates the shard of `order` from one source.
+async fn create(context: &RepairContext, order: &EncodeOrder, source: &Source) -> Result<(u64, u32), Failure> {
+    let (layout, index) = (order.layout, usize::from(order.index));
+    let (owner, file_offset, written) = source.describe().await?;
+    let place = ShardHint {
+        chunk: order.chunk,
+        generation: order.generation,
+        crc: order.crc,
+        layout,
+        index: order.index,
+        written,
+    };
+    let new = NewChunk {
+        chunk: order.shard,
+        generation: SHARD_GENERATION,
+        replica: order.replica,
+        owner,
+        file_offset,
+        bytes_max: layout.shard_length(index),
+    };
+    let (new, mut shards) = (new.with_hint(place.to_hint()), Shards { source, layout, index });
+    if layout.is_parity(index) {
+        let mut parity = Parity::new(context, Priority::Encoding, &place, &mut shards);
+        return context.create(Priority::Encoding, new, None, &mut parity).await;
+    }
+    context.create(Priority::Encoding, new, None, &mut shards).await
 }
 
-impl Reader<'_> {
-    /// Creates the shard from this source.
-    async fn create(&mut self) -> Result<(u64, u32), Failure> {
-        let (context, order, record) = (self.context, self.order, self.describe().await?);
-        let place = ShardHint {
-            chunk: order.chunk,
-            generation: order.generation,
-            crc: order.crc,
-            layout: order.layout,
-            index: order.index,
-            written: record.hint,
-        };
-        let new = NewChunk {
-            chunk: order.shard,
-            generation: SHARD_GENERATION,
-            replica: order.replica,
-            owner: record.owner,
-            file_offset: record.file_offset,
-            bytes_max: order.layout.shard_length(order.index.into()),
-        };
-        let new = new.with_hint(place.to_hint());
-        if order.layout.is_parity(order.index.into()) {
-            let mut parity = Parity::new(context, Priority::Encoding, &place, self);
-            return context.create(Priority::Encoding, new, None, &mut parity).await;
-        }
-        context.create(Priority::Encoding, new, None, self).await
-    }
+/// The data shards of a stripe, read from a replica of the whole chunk.
+struct Shards<'a> {
+    source: &'a Source,
+    layout: Layout,
+    /// The shard that is being built.
+    index: usize,
+}
 
-    /// Asks the source which file the chunk was written for. Salvage needs that in every shard.
-    async fn describe(&self) -> Result<ReplicaRecord, Failure> {
-        let request = Request::DescribeReplica { token: self.token() };
-        let (Response::Replica(record), _) = ask(self.connection, &request).await? else {
-            return Err(unexpected(self.source.access.server).into());
-        };
-        check_indexed(
-            (record.length, record.crc),
-            (self.order.layout.length(), self.order.crc),
-        )?;
-        Ok(record)
-    }
-
-    /// Reads what the data shard `index` holds of `range`; `None` if that is nothing.
-    async fn read_shard(&self, index: usize, range: &Range<u64>) -> Result<Option<Packet>, Failure> {
-        let layout = self.order.layout;
-        let (start, range) = (layout.range(index).start, within_shard(layout, index, range));
+impl Shards<'_> {
+    /// Reads what the data shard `index` holds of `range`, which may be nothing.
+    async fn read_shard(&self, index: usize, range: Range<u64>) -> Result<Packet, Failure> {
+        let (start, range) = (self.layout.range(index).start, within_shard(self.layout, index, &range));
         if range.is_empty() {
-            return Ok(None);
+            return Ok(Packet::default());
         }
-        let source = (self.token(), (layout.length(), self.order.crc));
-        let reading = read_blocks(
-            self.connection,
-            background_read,
-            source,
-            start + range.start..start + range.end,
-        );
-        reading.await.map(Some)
-    }
-
-    /// Returns the latest token for reading from this source.
-    fn token(&self) -> Token {
-        let is_this = |other: &&ReplicaSource| other.access.server == self.source.access.server;
-        match &*self.latest.borrow() {
-            StripeOrder::Encode(newest) => newest.sources.iter().find(is_this).unwrap_or(self.source).token,
-            StripeOrder::Check(_) => self.source.token,
-        }
+        let packet = self.source.read(start + range.start..start + range.end).await?;
+        Ok(packet.moved_to(range.start))
     }
 }
 
-impl PacketSource for Reader<'_> {
-    fn packet(&mut self, offset: u64) -> BoxFuture<'_, Result<Packet, Failure>> {
-        Box::pin(async move {
-            let range = offset..offset + self.context.throttle.piece_bytes() as u64;
-            let read = self.read_shard(self.order.index.into(), &range).await?;
-            let read = read.ok_or_else(|| Failure::Wrong(format!("the shard has no data at offset {offset}")))?;
-            Ok(read.moved_to(offset))
-        })
+impl PacketSource for Shards<'_> {
+    fn packet(&mut self, range: Range<u64>) -> BoxFuture<'_, Result<Packet, Failure>> {
+        Box::pin(self.read_shard(self.index, range))
     }
 }
 
-impl DataShards for Reader<'_> {
+impl DataShards for Shards<'_> {
     fn read<'a>(&'a mut self, range: &'a Range<u64>) -> BoxFuture<'a, Result<Vec<Packet>, Failure>> {
-        Box::pin(async move {
-            let reader = &*self;
-            let reads = (0..reader.order.layout.scheme().data()).map(|index| reader.read_shard(index, range));
-            Ok(try_join_all(reads)
-                .await?
-                .into_iter()
-                .map(Option::unwrap_or_default)
-                .collect())
-        })
+        let reads = (0..self.layout.scheme().data()).map(|index| self.read_shard(index, range.clone()));
+        Box::pin(try_join_all(reads))
     }
 }

@@ -7,6 +7,7 @@
 //! * [`encode`] creates a shard of a new stripe, and [`check`] proves such a stripe;
 //! * [`rebuild`] creates a shard or a whole replica by decoding a stripe;
 //! * [`parity`] computes a parity shard for both of them;
+//! * [`source`] reads a chunk from the servers that have it;
 //! * [`context`] writes what was read, and has the result to report;
 //! * [`small_replicas`] lets small ones share throttle permits and syncs;
 //! * [`RepairOrders`] is shared by heartbeats and worker, and [`run`] is the worker.
@@ -25,74 +26,65 @@ mod orders;
 mod parity;
 mod pull;
 mod rebuild;
-mod shared_orders;
 mod small_replicas;
+mod source;
 
-use gabion_protocol::messages::master::OrderResult;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 pub(crate) use context::RepairContext;
-pub(crate) use orders::StripeOrder;
-pub(crate) use shared_orders::RepairOrders;
+pub(crate) use orders::RepairOrder;
+use orders::{Latest, OrderQueue};
 
-use crate::sources::SuspectSource;
-use orders::Key;
+/// Most replicas of one class in progress at a time, by weight: eight large ones, or 64 small ones. This keeps a disk busy beside
+/// its foreground work, and needs little memory.
+const RUNNING_WEIGHT: usize = 64;
 
-/// The result of a task of the worker.
-enum Ended {
-    /// An order was executed; sources sent wrong bytes.
-    Order(Key, Option<OrderResult>, Vec<SuspectSource>),
-    /// A source was asked to re-read its replica.
-    Verified(Option<OrderResult>),
+/// The orders that heartbeats bring and the worker executes, and their results.
+#[derive(Debug, Default)]
+pub(crate) struct RepairOrders {
+    pub(crate) queue: Mutex<OrderQueue>,
+    /// Signalled when another order may be able to start.
+    pub(crate) changed: Notify,
+    /// Signalled when all orders have been executed.
+    pub(crate) idle: Notify,
 }
 
 /// Creates replicas. It never returns.
-pub(crate) async fn run(orders: RepairOrders, context: RepairContext) {
-    let mut tasks: JoinSet<Ended> = JoinSet::new();
+pub(crate) async fn run(orders: Arc<RepairOrders>, context: RepairContext) {
+    let mut tasks = JoinSet::new();
+    let next = || orders.queue.lock().start(RUNNING_WEIGHT);
     loop {
-        while let Some((key, order)) = orders.next_replication() {
-            let context = context.for_chunk(key.0);
-            tasks.spawn(async move {
-                let mut suspects = Vec::new();
-                let created = Box::pin(pull::run(&context, &order, &mut suspects)).await;
-                Ended::Order(key, context.result(key, created), suspects)
-            });
+        while let Some(((chunk, _), latest)) = next() {
+            tasks.spawn(execute(Arc::clone(&orders), context.for_chunk(chunk), latest));
         }
-        while let Some((key, order)) = orders.next_compaction() {
-            let context = context.for_chunk(key.0);
-            tasks.spawn(async move {
-                let mut suspects = Vec::new();
-                let created = Box::pin(build::run(&context, &order, &mut suspects)).await;
-                Ended::Order(key, context.result(key, created), suspects)
-            });
-        }
-        while let Some((key, latest)) = orders.next_stripe() {
-            let (context, order) = (context.for_chunk(key.0), latest.borrow().clone());
-            tasks.spawn(async move {
-                let mut suspects = Vec::new();
-                let result = match &order {
-                    StripeOrder::Encode(order) => context.result(
-                        key,
-                        Box::pin(encode::run(&context, (order, &latest), &mut suspects)).await,
-                    ),
-                    StripeOrder::Check(stripe) => Some(Box::pin(check::run(&context, stripe, &latest)).await),
-                };
-                Ended::Order(key, result, suspects)
-            });
-        }
-        tokio::select! {
-            Some(ended) = tasks.join_next() => match ended {
-                Ok(Ended::Order(key, result, suspects)) => {
-                    orders.end(key, result);
-                    for suspect in suspects {
-                        tasks.spawn(async move { Ended::Verified(suspect.verify_source().await) });
-                    }
-                }
-                Ok(Ended::Verified(difference)) => orders.report(difference),
-                // A panic ends the process; otherwise the worker itself is being stopped.
-                Err(error) => tracing::error!(%error, "replication task ended unexpectedly"),
-            },
-            () = orders.wait_ordered() => {}
-        }
+        // The tasks return nothing, and a panic ends the process.
+        while tasks.try_join_next().is_some() {}
+        orders.changed.notified().await;
+    }
+}
+
+/// Executes an order, and then asks the sources that have sent wrong bytes to verify their replicas.
+async fn execute(orders: Arc<RepairOrders>, context: RepairContext, latest: Latest) {
+    let order = latest.borrow().clone();
+    let (key, suspects) = (order.key(), &mut Vec::new());
+    let report = |created| context.result(key, created);
+    let result = match &order {
+        RepairOrder::Replicate(order) => report(Box::pin(pull::run(&context, order, &latest, suspects)).await),
+        RepairOrder::Compact(order) => report(Box::pin(build::run(&context, order, &latest, suspects)).await),
+        RepairOrder::Encode(order) => report(Box::pin(encode::run(&context, order, &latest, suspects)).await),
+        RepairOrder::Check(stripe) => Some(Box::pin(check::run(&context, stripe, &latest)).await),
+    };
+    orders.queue.lock().end(key, result);
+    if orders.queue.lock().is_idle() {
+        orders.idle.notify_one();
+    }
+    orders.changed.notify_one();
+    for difference in join_all(suspects.drain(..).map(source::Source::verify)).await {
+        orders.queue.lock().add(difference);
     }
 }

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use gabion_protocol::erasure::PROXY;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, SMALL_CHUNK_BYTES};
-use gabion_protocol::messages::master::{CompactOrder, EncodeOrder, OrderResult, ReplicateOrder, StripeInfo};
-use gabion_protocol::{ChunkId, ReplicaNumber};
+use gabion_protocol::messages::master::{
+    CompactOrder, EncodeOrder, OrderResult, ReplicaSource, ReplicateOrder, StripeInfo,
+};
+use gabion_protocol::{ChunkId, ReplicaNumber, ServerId};
 use tokio::sync::watch;
 
 /// The key of an order: chunk and number of the new replica.
@@ -14,109 +16,91 @@ pub(super) type Key = (ChunkId, ReplicaNumber);
 /// The weight of a replica with a file of its own; that of a small one is 1.
 const LARGE_WEIGHT: usize = 8;
 /// Most orders kept: a leader sends fewer.
-const ORDERS_MAX: usize = 1024;
+const ORDERS_MAX: usize = 3 * 1024;
 
-/// An order to create a replica.
-pub(super) trait ReplicaOrder {
-    /// Returns the replica to create.
-    fn key(&self) -> Key;
+/// The latest repetition of an order in progress. Its tokens are valid longest.
+pub(super) type Latest = watch::Receiver<RepairOrder>;
 
-    /// Returns its length in bytes.
-    fn length(&self) -> u64;
-
-    /// Returns its priority: the lowest number comes first.
-    fn priority(&self) -> usize;
-
-    /// Returns its weight in the limit of replicas in progress.
-    fn weight(&self) -> usize {
-        if self.length() <= SMALL_CHUNK_BYTES {
-            1
-        } else {
-            LARGE_WEIGHT
-        }
-    }
-}
-
-impl ReplicaOrder for ReplicateOrder {
-    fn key(&self) -> Key {
-        (self.chunk, self.replica)
-    }
-
-    fn length(&self) -> u64 {
-        self.length
-    }
-
-    /// The chunk with the fewest sources left comes first.
-    fn priority(&self) -> usize {
-        self.sources.len()
-    }
-}
-
-impl ReplicaOrder for CompactOrder {
-    fn key(&self) -> Key {
-        (self.chunk, self.replica)
-    }
-
-    fn length(&self) -> u64 {
-        self.pieces
-            .iter()
-            .map(|piece| piece.length)
-            .fold(0, u64::saturating_add)
-    }
-
-    fn priority(&self) -> usize {
-        0
-    }
-}
-
-/// An order for a stripe that is not committed yet.
-#[derive(Debug, Clone)]
-pub(crate) enum StripeOrder {
-    /// Build one shard.
+/// An order that reads from other servers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum RepairOrder {
+    /// Copy a replica.
+    Replicate(ReplicateOrder),
+    /// Build a chunk from parts of others.
+    Compact(CompactOrder),
+    /// Build one shard of a new stripe.
     Encode(EncodeOrder),
-    /// Check all shards.
+    /// Check all shards of a new stripe.
     Check(StripeInfo),
 }
 
-impl ReplicaOrder for StripeOrder {
-    /// A check creates no replica, so its key has a number that no replica has.
-    fn key(&self) -> Key {
+/// The classes of orders. Each has its own limit on the work in progress.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Class {
+    Replication,
+    Compaction,
+    Stripe,
+}
+
+/// Returns the length of the chunk that a compaction builds.
+pub(super) fn compacted_length(order: &CompactOrder) -> u64 {
+    let lengths = order.pieces.iter().map(|piece| piece.length);
+    lengths.fold(0, u64::saturating_add)
+}
+
+impl RepairOrder {
+    /// Returns the replica to create. A check creates none, so its key has a number that no replica has.
+    pub(super) fn key(&self) -> Key {
         match self {
+            Self::Replicate(order) => (order.chunk, order.replica),
+            Self::Compact(order) => (order.chunk, order.replica),
             Self::Encode(order) => (order.shard, order.replica),
             Self::Check(stripe) => (stripe.shard(0).map_or(stripe.chunk, |shard| shard.chunk), PROXY),
         }
     }
 
-    fn length(&self) -> u64 {
+    /// Returns the source on `server`, if the order reads a single chunk.
+    pub(super) fn source_on(&self, server: ServerId) -> Option<&ReplicaSource> {
+        let (Self::Replicate(ReplicateOrder { sources, .. }) | Self::Encode(EncodeOrder { sources, .. })) = self else {
+            return None;
+        };
+        sources.iter().find(|source| source.access.server == server)
+    }
+
+    fn class(&self) -> Class {
         match self {
-            Self::Encode(order) => order.layout.shard_bytes(),
-            Self::Check(stripe) => stripe.layout.length(),
+            Self::Replicate(_) => Class::Replication,
+            Self::Compact(_) => Class::Compaction,
+            Self::Encode(_) | Self::Check(_) => Class::Stripe,
         }
     }
 
-    /// Checks come first, because they complete stripes and so free space.
+    /// The lowest number starts first: the chunk with the fewest sources, or a check, which completes a stripe and so frees space.
     fn priority(&self) -> usize {
-        usize::from(matches!(self, Self::Encode(_)))
+        match self {
+            Self::Replicate(order) => order.sources.len(),
+            Self::Compact(_) | Self::Check(_) => 0,
+            Self::Encode(_) => 1,
+        }
+    }
+
+    fn weight(&self) -> usize {
+        let length = match self {
+            Self::Replicate(order) => order.length,
+            Self::Compact(order) => compacted_length(order),
+            Self::Encode(order) => order.layout.shard_bytes(),
+            Self::Check(stripe) => stripe.layout.length(),
+        };
+        if length <= SMALL_CHUNK_BYTES { 1 } else { LARGE_WEIGHT }
     }
 }
 
 /// Replicas that are ordered, in progress, or created and not reported yet.
-#[derive(Debug)]
-pub(super) struct OrderQueue<O> {
-    waiting: BTreeMap<Key, O>,
-    /// The latest order for each replica, because its tokens are valid longest.
-    running: BTreeMap<Key, watch::Sender<O>>,
+#[derive(Debug, Default)]
+pub(crate) struct OrderQueue {
+    waiting: BTreeMap<Key, RepairOrder>,
+    running: BTreeMap<Key, watch::Sender<RepairOrder>>,
     reports: Vec<OrderResult>,
-}
-
-impl<O> Default for OrderQueue<O> {
-    fn default() -> Self {
-        Self {
-            waiting: BTreeMap::new(),
-            running: BTreeMap::new(),
-            reports: Vec::new(),
-        }
-    }
 }
 
 /// Returns the replica that a result is about; `None` if the result is not that of an order in a queue.
@@ -130,9 +114,9 @@ fn reported(done: &OrderResult) -> Option<Key> {
     }
 }
 
-impl<O: ReplicaOrder> OrderQueue<O> {
+impl OrderQueue {
     /// Replaces the waiting orders by those of a leader, and updates the ones in progress. Returns whether any order waits.
-    pub(super) fn replace_orders(&mut self, orders: Vec<O>) -> bool {
+    pub(crate) fn replace_orders(&mut self, orders: Vec<RepairOrder>) -> bool {
         self.waiting.clear();
         for order in orders.into_iter().take(ORDERS_MAX) {
             let key = order.key();
@@ -145,15 +129,20 @@ impl<O: ReplicaOrder> OrderQueue<O> {
         !self.waiting.is_empty()
     }
 
-    /// Starts the most urgent order, if replicas of less than the weight `most` are in progress. The receiver returned always has
-    /// the latest order.
-    pub(super) fn start(&mut self, most: usize) -> Option<(Key, watch::Receiver<O>)> {
-        let running = self.running.values().map(|order| order.borrow().weight());
-        if running.sum::<usize>() >= most {
-            return None;
+    /// Starts the most urgent order whose class has less than the weight `most` in progress. Under-replicated chunks come first, so
+    /// nothing else starts while a replication waits or is in progress.
+    pub(super) fn start(&mut self, most: usize) -> Option<(Key, Latest)> {
+        let mut weights = [0; 3];
+        for order in self.running.values().map(watch::Sender::borrow) {
+            weights[order.class() as usize] += order.weight();
         }
+        let is_replicating = weights[Class::Replication as usize] > 0
+            || self.waiting.values().any(|order| order.class() == Class::Replication);
+        let may_start =
+            |class: Class| weights[class as usize] < most && (class == Class::Replication || !is_replicating);
+        let ready = self.waiting.iter().filter(|(_, order)| may_start(order.class()));
         // Among equal priorities the oldest chunk comes first.
-        let neediest = self.waiting.iter().min_by_key(|(key, order)| (order.priority(), **key));
+        let neediest = ready.min_by_key(|(key, order)| (order.priority(), **key));
         let key = neediest.map(|(key, _)| *key)?;
         let order = self.waiting.remove(&key)?;
         let (sender, receiver) = watch::channel(order);
@@ -161,11 +150,10 @@ impl<O: ReplicaOrder> OrderQueue<O> {
         Some((key, receiver))
     }
 
-    /// Ends an order, if it is in progress here, and keeps its result, if there is one to report.
+    /// Ends an order, and keeps its result, if there is one to report.
     pub(super) fn end(&mut self, key: Key, done: Option<OrderResult>) {
-        if self.running.remove(&key).is_some() {
-            self.add(done);
-        }
+        self.running.remove(&key);
+        self.add(done);
     }
 
     /// Returns whether no order waits or is in progress.
@@ -181,23 +169,24 @@ impl<O: ReplicaOrder> OrderQueue<O> {
     }
 
     /// Returns the results that no leader has accepted yet.
-    pub(super) fn reports(&self) -> Vec<OrderResult> {
+    pub(crate) fn reports(&self) -> Vec<OrderResult> {
         self.reports.clone()
     }
 
     /// Removes the results in `taken`, which a leader has accepted.
-    pub(super) fn confirmed(&mut self, taken: &[OrderResult]) {
+    pub(crate) fn confirmed(&mut self, taken: &[OrderResult]) {
         self.reports.retain(|done| !taken.contains(done));
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::RepairOrder::Replicate;
     use super::*;
     use gabion_protocol::keys::{Identity, KeyFile, Role, Ticket};
-    use gabion_protocol::messages::master::{ReplicaSource, ServerAccess};
+    use gabion_protocol::messages::master::ServerAccess;
     use gabion_protocol::token::{Grant, Mode, Token};
-    use gabion_protocol::{Generation, ServerId, SessionId, StateTime};
+    use gabion_protocol::{Generation, Ino, SessionId, StateTime};
 
     use crate::storage::testing::chunk;
 
@@ -223,23 +212,23 @@ mod tests {
 
     #[test]
     fn an_order_repeated_is_one_replica_until_its_report_is_confirmed() {
-        let mut queue = OrderQueue::<ReplicateOrder>::default();
-        assert!(queue.replace_orders(vec![order(1), order(1), order(2)]));
+        let mut queue = OrderQueue::default();
+        assert!(queue.replace_orders([order(1), order(1), order(2)].map(Replicate).into()));
         let (key, newest) = queue.start(1).unwrap();
         assert!(queue.start(1).is_none(), "one at a time");
         let mut renewed = order(1);
         renewed.crc = 2;
-        queue.replace_orders(vec![renewed.clone(), order(2)]);
+        queue.replace_orders([renewed.clone(), order(2)].map(Replicate).into());
         assert_eq!(
             *newest.borrow(),
-            renewed,
+            Replicate(renewed),
             "the replica under way sees the newest tokens"
         );
         assert!(!queue.is_idle(), "another waits");
         queue.end(key, Some(replicated(key)));
-        assert!(queue.replace_orders(vec![order(1), order(2)]));
+        assert!(queue.replace_orders([order(1), order(2)].map(Replicate).into()));
         let (second, _) = queue.start(9).unwrap();
-        assert_eq!(second, order(2).key());
+        assert_eq!(second, Replicate(order(2)).key());
         assert!(queue.start(9).is_none(), "the first is made and reported");
         assert_eq!(queue.reports(), queue.reports(), "reports are repeated");
         queue.confirmed(&[replicated(second)]);
@@ -289,36 +278,59 @@ mod tests {
         two.sources = vec![source(&two, 1), source(&two, 2)];
         one.sources = vec![source(&one, 1)];
         younger.sources = vec![source(&younger, 1)];
-        let mut queue = OrderQueue::<ReplicateOrder>::default();
-        queue.replace_orders(vec![two.clone(), younger.clone(), one.clone()]);
+        let mut queue = OrderQueue::default();
+        queue.replace_orders([two.clone(), younger.clone(), one.clone()].map(Replicate).into());
         let begun: Vec<Key> = std::iter::from_fn(|| queue.start(9)).map(|(key, _)| key).collect();
-        assert_eq!(begun, [one.key(), younger.key(), two.key()]);
+        assert_eq!(begun, [one, younger, two].map(|order| Replicate(order).key()));
+    }
+
+    #[test]
+    fn a_compaction_waits_for_replications_but_does_not_hold_them_up() {
+        let compaction = RepairOrder::Compact(CompactOrder {
+            chunk: chunk(1),
+            generation: Generation(1),
+            replica: ReplicaNumber(1),
+            owner: Ino(5),
+            file_offset: 0,
+            pieces: Vec::new(),
+            accesses: Vec::new(),
+            hint: Default::default(),
+        });
+        let mut queue = OrderQueue::default();
+        queue.replace_orders(vec![compaction.clone(), Replicate(order(2))]);
+        let (first, _) = queue.start(9).unwrap();
+        assert_eq!(first.0, chunk(2));
+        assert!(queue.start(9).is_none());
+        queue.end(first, None);
+        assert_eq!(queue.start(1).unwrap().0, compaction.key());
+        queue.replace_orders(vec![compaction, Replicate(order(3))]);
+        assert_eq!(queue.start(1).unwrap().0.0, chunk(3));
     }
 
     #[test]
     fn many_small_replicas_or_few_large_ones_are_under_way() {
-        let mut queue = OrderQueue::<ReplicateOrder>::default();
+        let mut queue = OrderQueue::default();
         let large = |counter| ReplicateOrder {
             length: SMALL_CHUNK_BYTES + 1,
             ..order(counter)
         };
-        queue.replace_orders((1..=20).map(large).collect());
+        queue.replace_orders((1..=20).map(large).map(Replicate).collect());
         assert_eq!(std::iter::from_fn(|| queue.start(4 * LARGE_WEIGHT)).count(), 4);
-        let mut queue = OrderQueue::<ReplicateOrder>::default();
-        queue.replace_orders((1..=20).map(order).collect());
+        let mut queue = OrderQueue::default();
+        queue.replace_orders((1..=20).map(order).map(Replicate).collect());
         assert_eq!(std::iter::from_fn(|| queue.start(LARGE_WEIGHT)).count(), LARGE_WEIGHT);
     }
 
     #[test]
     fn what_is_ordered_no_more_is_not_begun() {
-        let mut queue = OrderQueue::<ReplicateOrder>::default();
-        queue.replace_orders(vec![order(1), order(2)]);
-        queue.replace_orders(vec![order(2)]);
-        assert_eq!(queue.start(9).unwrap().0, order(2).key());
+        let mut queue = OrderQueue::default();
+        queue.replace_orders([order(1), order(2)].map(Replicate).into());
+        queue.replace_orders([order(2)].map(Replicate).into());
+        assert_eq!(queue.start(9).unwrap().0, Replicate(order(2)).key());
         assert!(queue.start(9).is_none());
         assert!(!queue.replace_orders(Vec::new()));
         for counter in 0..2 * BATCH_ROWS_MAX as u64 {
-            queue.add(Some(replicated(order(counter).key())));
+            queue.add(Some(replicated(Replicate(order(counter)).key())));
         }
         assert_eq!(queue.reports().len(), BATCH_ROWS_MAX, "bounded");
     }

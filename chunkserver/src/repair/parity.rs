@@ -89,13 +89,10 @@ impl<'a> Parity<'a> {
         }
     }
 
-    async fn next(&mut self, offset: u64) -> Result<Packet, Failure> {
+    async fn next(&mut self, wanted: Range<u64>) -> Result<Packet, Failure> {
         let (context, place) = (self.context, self.place);
-        let range = offset
-            ..place
-                .layout
-                .shard_bytes()
-                .min(offset + context.throttle.piece_bytes() as u64);
+        // The parity ends at a block boundary, and the footer is a packet of its own.
+        let range = wanted.start..wanted.end.min(place.layout.shard_bytes());
         let bytes = if range.is_empty() {
             self.crcs.footer((place.chunk, place.crc), place.index)?
         } else {
@@ -106,12 +103,12 @@ impl<'a> Parity<'a> {
             let target = (place.index.into(), range.end - range.start);
             compute_on_thread(Some(&throttle), place.layout, sources.collect(), target).await?
         };
-        Ok(Packet::computed(offset, bytes))
+        Ok(Packet::computed(range.start, bytes))
     }
 }
 
 impl PacketSource for Parity<'_> {
-    fn packet(&mut self, offset: u64) -> BoxFuture<'_, Result<Packet, Failure>> {
-        Box::pin(self.next(offset))
+    fn packet(&mut self, range: Range<u64>) -> BoxFuture<'_, Result<Packet, Failure>> {
+        Box::pin(self.next(range))
     }
 }

@@ -8,11 +8,11 @@ use std::ops::Range;
 use futures_util::future::BoxFuture;
 use gabion_protocol::messages::master::ReplicateOrder;
 
-use super::context::{PacketSource, RepairContext};
+use super::context::{PacketSource, RepairContext, new_replica};
 use super::parity::{DataShards, Parity};
 use crate::erasure::{Decoder, Purpose};
 use crate::sources::Failure;
-use crate::storage::{NewChunk, Packet};
+use crate::storage::Packet;
 use crate::throttle::Priority;
 
 /// Creates the replica of `order`.
@@ -32,41 +32,25 @@ pub(super) async fn run(context: &RepairContext, order: &ReplicateOrder) -> Resu
         }
         None => place.written.clone(),
     };
-    let new = NewChunk {
-        chunk: order.chunk,
-        generation: order.generation,
-        replica: order.replica,
-        owner: record.owner,
-        file_offset: record.file_offset,
-        bytes_max: order.length,
-    };
-    let is_parity = index.is_some_and(|index| decoder.layout().is_parity(index));
-    let (new, mut source) = (new.with_hint(hint), Decoded { context, decoder });
-    if is_parity {
-        let mut parity = Parity::new(context, priority, &place, &mut source);
+    let new = new_replica(order, record.owner, record.file_offset).with_hint(hint);
+    if index.is_some_and(|index| decoder.layout().is_parity(index)) {
+        let mut parity = Parity::new(context, priority, &place, &mut decoder);
         context.create(priority, new, known, &mut parity).await?;
     } else {
-        context.create(priority, new, known, &mut source).await?;
+        context.create(priority, new, known, &mut decoder).await?;
     }
     tracing::info!(chunk = %order.chunk, replica = %order.replica, length = order.length, "replica created by decoding");
     Ok(())
 }
 
-/// The data of a stripe.
-struct Decoded<'a> {
-    context: &'a RepairContext,
-    decoder: Decoder<'a>,
-}
-
-impl PacketSource for Decoded<'_> {
-    fn packet(&mut self, offset: u64) -> BoxFuture<'_, Result<Packet, Failure>> {
-        let most = self.context.throttle.piece_bytes() as u64;
-        Box::pin(async move { Ok(self.decoder.read(offset, most).await?) })
+impl PacketSource for Decoder<'_> {
+    fn packet(&mut self, range: Range<u64>) -> BoxFuture<'_, Result<Packet, Failure>> {
+        Box::pin(async move { Ok(Self::read(self, range.start, range.end - range.start).await?) })
     }
 }
 
-impl DataShards for Decoded<'_> {
+impl DataShards for Decoder<'_> {
     fn read<'a>(&'a mut self, range: &'a Range<u64>) -> BoxFuture<'a, Result<Vec<Packet>, Failure>> {
-        Box::pin(async move { Ok(self.decoder.data_shards(range).await?) })
+        Box::pin(async move { Ok(self.data_shards(range).await?) })
     }
 }

@@ -147,7 +147,7 @@ impl Scrub {
         if asked != 0 && asked != pass.mark().asked {
             pass.ask(asked, self.disk.last_chunk().await?, now);
         }
-        let step = pass.next(now, self.disk.sealed_bytes());
+        let step = pass.next(now, self.disk.holdings.bytes());
         self.show(pass);
         match step {
             Step::Save => {
@@ -171,7 +171,7 @@ impl Scrub {
     fn show(&self, pass: &Pass) {
         self.masters
             .scrub()
-            .show(self.number, *pass.mark(), self.disk.sealed_bytes());
+            .show(self.number, *pass.mark(), self.disk.holdings.bytes());
     }
 
     /// Examines the next chunk after `after`, up to `until`, and records the result in `pass`.
@@ -243,7 +243,7 @@ impl Scrub {
             return Duration::ZERO;
         }
         self.owed = 0;
-        Duration::from_millis(pass.max_yield_ms(now, self.disk.sealed_bytes()))
+        Duration::from_millis(pass.max_yield_ms(now, self.disk.holdings.bytes()))
     }
 
     /// Returns how a replica whose bytes fit its record differs from what the masters have, if it does. It waits for a leader: a

@@ -175,7 +175,7 @@ pub enum DiskError {
         /// The chunk.
         chunk: ChunkId,
     },
-    /// What does not fit.
+    /// The data that was received does not match its checksums, its position or its seal.
     #[error("chunk {chunk}: {what}")]
     Mismatch {
         /// The chunk.
@@ -203,6 +203,11 @@ impl DiskError {
         Self::Io { what, path, why }
     }
 
+    /// Returns whether the file system has no space. RocksDB reports that only as text.
+    pub(super) fn is_full(&self) -> bool {
+        matches!(self, Self::Full { .. }) || gabion_protocol::process::is_disk_full_message(&self.to_string())
+    }
+
     /// Returns the error as it is sent to a peer: with its code, its message and a hint of what to do next.
     #[must_use]
     pub fn to_wire(&self) -> WireError {
@@ -225,8 +230,7 @@ impl DiskError {
             Self::MissingMount(_) => (ErrorCode::DiskFailed, MISSING_MOUNT_HELP),
             Self::SameDirectory { .. } => (
                 ErrorCode::InvalidArgument,
-                "remove one of the two directories from the \
-                `dirs` setting",
+                "remove one of the two directories from the `dirs` setting",
             ),
             Self::Adopt { .. } => (
                 ErrorCode::InvalidArgument,

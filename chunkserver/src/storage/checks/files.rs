@@ -64,8 +64,8 @@ impl Store {
         let dir = disk.dir.clone();
         let step = move |index: &Index| {
             let mut records = Vec::new();
-            index.records_from(after, |chunk, record| {
-                records.extend((Some(chunk) != after).then_some((chunk, record)));
+            index.records_after(after, |chunk, record| {
+                records.push((chunk, record));
                 records.len() < STEP_RECORDS
             })?;
             let mut damaged = Vec::new();
@@ -152,7 +152,7 @@ mod tests {
                 digests,
                 store.stock().highest,
                 store.stock().highest_number,
-                disk.sealed_bytes(),
+                disk.holdings.bytes(),
             )
         };
         assert_eq!(totals(&store), totals(&plain), "summaries say the same as records");

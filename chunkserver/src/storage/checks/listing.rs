@@ -1,6 +1,5 @@
 //! Lists the records of all replicas on a server, page by page, for salvage. It reads the indexes and no chunk.
 
-use gabion_protocol::inventory::next_id;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::data::{ReplicaPage, ReplicaRecord, Stored};
 use gabion_protocol::{ChunkId, Ino};
@@ -52,17 +51,14 @@ fn list(
     limit: usize,
 ) -> Result<(Vec<ReplicaRecord>, Option<ChunkId>), DiskError> {
     let (mut records, mut stopped_at, mut read) = (Vec::new(), None, 0);
-    let from = after.map(next_id);
-    if from != Some(None) {
-        index.records_from(from.flatten(), |chunk, record| {
-            if record.owner <= owner_max {
-                records.push(described(chunk, record));
-            }
-            read += 1;
-            stopped_at = (records.len() == limit || read == READ_MAX).then_some(chunk);
-            stopped_at.is_none()
-        })?;
-    }
+    index.records_after(after, |chunk, record| {
+        if record.owner <= owner_max {
+            records.push(described(chunk, record));
+        }
+        read += 1;
+        stopped_at = (records.len() == limit || read == READ_MAX).then_some(chunk);
+        stopped_at.is_none()
+    })?;
     Ok((records, stopped_at))
 }
 

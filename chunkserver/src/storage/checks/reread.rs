@@ -1,31 +1,27 @@
 //! Re-reading a chunk from its disk and checking every block, for scrub, repair and the verification tools.
 
-use std::fs::{File, OpenOptions};
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::fs::File;
+use std::io::ErrorKind;
+use std::path::PathBuf;
 
 use gabion_protocol::buffer::{ALIGNMENT, Pool};
-use gabion_protocol::checksum::{self, RunningCrc};
 use gabion_protocol::limits::{BLOCK_BYTES, PACKET_BYTES};
 use gabion_protocol::messages::data::ReplicaCheck;
-use rustix::fs::OFlags;
+use gabion_protocol::{ChunkId, checksum};
+use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::io::Errno;
 
+use crate::storage::chunks::checked::block_crcs_in;
 use crate::storage::chunks::page_cache::drop_cache;
+use crate::storage::chunks::read::whole_blob;
 use crate::storage::error::{DiskError, is_lack};
+use crate::storage::index::Index;
 use crate::storage::index::record::Record;
 
 /// Compares the bytes of a small chunk with its record.
-pub(crate) fn check_blob(blob: Result<bytes::Bytes, DiskError>, record: &Record) -> Result<ReplicaCheck, DiskError> {
-    match blob {
-        Ok(bytes) if bytes.len() as u64 == record.length => {
-            let mut check = Check::default();
-            Ok(check.take(record, &bytes).unwrap_or_else(|| check.end(record)))
-        }
-        Ok(bytes) => Ok(ReplicaCheck::Damaged {
-            offset: 0,
-            what: format!("its stored data has {} bytes instead of {}", bytes.len(), record.length),
-        }),
+pub(crate) fn check_blob(index: &Index, chunk: ChunkId, record: &Record) -> Result<ReplicaCheck, DiskError> {
+    match whole_blob(index, chunk, record.length) {
+        Ok(bytes) => Ok(bad_block(record, 0, &bytes).unwrap_or_else(|| check_whole(record))),
         Err(DiskError::Damaged { what, .. }) => Ok(ReplicaCheck::Damaged { offset: 0, what }),
         Err(DiskError::SetAside { what, .. }) => Ok(ReplicaCheck::Unreadable { what }),
         Err(e) => Err(e),
@@ -36,11 +32,8 @@ pub(crate) fn check_blob(blob: Result<bytes::Bytes, DiskError>, record: &Record)
 ///
 /// # Errors
 /// [`DiskError::ResourceExhausted`] if this process lacked resources, which says nothing about the file.
-pub(crate) fn check_file(path: &Path, record: &Record, pool: &Pool) -> Result<ReplicaCheck, DiskError> {
-    let mut reread = match Reread::open(path, record)? {
-        Ok(reread) => reread,
-        Err(verdict) => return Ok(verdict),
-    };
+pub(crate) fn check_file(path: PathBuf, record: &Record, pool: &Pool) -> Result<ReplicaCheck, DiskError> {
+    let mut reread = Reread::new(path);
     loop {
         if let Some(verdict) = reread.step(record, pool)? {
             return Ok(verdict);
@@ -52,41 +45,19 @@ pub(crate) fn check_file(path: &Path, record: &Record, pool: &Pool) -> Result<Re
 #[derive(Debug)]
 pub(crate) struct Reread {
     path: PathBuf,
-    file: File,
-    /// Whether it is read past the page cache; else the file is dropped from the cache before and after.
-    direct: bool,
-    check: Check,
+    /// Opened by the first step.
+    file: Option<File>,
+    /// The offset up to which all blocks have been checked.
+    at: u64,
 }
 
 impl Reread {
-    /// Opens the file, or returns the result at once if it is missing, has a wrong length or cannot be read.
-    ///
-    /// # Errors
-    /// [`DiskError::ResourceExhausted`] if this process lacked resources.
-    pub(crate) fn open(path: &Path, record: &Record) -> Result<Result<Self, ReplicaCheck>, DiskError> {
-        let damaged = |offset, what: String| Ok(Err(ReplicaCheck::Damaged { offset, what }));
-        let (file, direct) = match open_past_cache(path) {
-            Ok(opened) => opened,
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
-                return damaged(0, "the chunk file is missing".to_owned());
-            }
-            Err(e) => return unreadable(path, 0, e).map(Err),
-        };
-        match file.metadata() {
-            Ok(meta) if meta.len() == record.length => {}
-            Ok(meta) => {
-                let offset = meta.len().min(record.length) / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
-                let what = format!("the chunk file has {} bytes instead of {}", meta.len(), record.length);
-                return damaged(offset, what);
-            }
-            Err(e) => return unreadable(path, 0, e).map(Err),
+    pub(crate) fn new(path: PathBuf) -> Self {
+        Self {
+            path,
+            file: None,
+            at: 0,
         }
-        Ok(Ok(Self {
-            path: path.to_owned(),
-            file,
-            direct,
-            check: Check::default(),
-        }))
     }
 
     /// Reads and checks the next piece. Returns the result after the last one, or at the first damage; `None` if there is more to
@@ -95,63 +66,56 @@ impl Reread {
     /// # Errors
     /// [`DiskError::ResourceExhausted`] if this process lacked resources.
     pub(crate) fn step(&mut self, record: &Record, pool: &Pool) -> Result<Option<ReplicaCheck>, DiskError> {
-        let at = self.check.at;
-        if at >= record.length {
-            return Ok(Some(self.check.end(record)));
+        match self.read_next(record, pool) {
+            Ok(verdict) => Ok(verdict),
+            Err(error) if is_lack(&error) => Err(DiskError::io("read", &self.path, error)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Some(damaged(0, "the chunk file is missing"))),
+            Err(error) => Ok(Some(ReplicaCheck::Unreadable {
+                what: format!("cannot read the chunk file at offset {}: {error}", self.at),
+            })),
         }
+    }
+
+    fn read_next(&mut self, record: &Record, pool: &Pool) -> std::io::Result<Option<ReplicaCheck>> {
+        let Some(file) = &self.file else {
+            return match self.open(record)? {
+                None => self.read_next(record, pool),
+                damage => Ok(damage),
+            };
+        };
         let mut buffer = pool.take(PACKET_BYTES);
-        let read = match read_full(&self.file, buffer.as_mut(), at, record.length) {
-            // Some file systems take the flag at open and refuse the read.
-            Err(Errno::INVAL) if self.direct => match File::open(&self.path) {
-                Ok(file) => {
-                    drop_cache(&file);
-                    (self.file, self.direct) = (file, false);
-                    read_full(&self.file, buffer.as_mut(), at, record.length)
-                }
-                Err(e) => return unreadable(&self.path, at, e).map(Some),
-            },
-            read => read,
-        };
-        let verdict = match read {
-            Ok(0) => Some(ReplicaCheck::Damaged {
-                offset: at,
-                what: "the chunk file is truncated".to_owned(),
-            }),
-            Ok(len) => {
-                let bad = self.check.take(record, &buffer.as_ref()[..len]);
-                bad.or_else(|| (self.check.at >= record.length).then(|| self.check.end(record)))
+        let len = match read_full(file, buffer.as_mut(), self.at, record.length) {
+            // Some file systems accept O_DIRECT, and then refuse the read.
+            Err(Errno::INVAL) => {
+                fcntl_setfl(file, OFlags::empty())?;
+                drop_cache(file);
+                read_full(file, buffer.as_mut(), self.at, record.length)?
             }
-            Err(e) => Some(unreadable(&self.path, at, e.into())?),
+            read => read?,
         };
-        if verdict.is_some() && !self.direct {
-            drop_cache(&self.file);
+        let end = self.at + len as u64;
+        let verdict = match bad_block(record, self.at, &buffer.as_ref()[..len]) {
+            None if end == record.length => Some(check_whole(record)),
+            None if len == 0 => Some(damaged(end, "the chunk file is truncated")),
+            bad => bad,
+        };
+        if verdict.is_some() && !fcntl_getfl(file)?.contains(OFlags::DIRECT) {
+            drop_cache(file);
         }
+        self.at = end;
         Ok(verdict)
     }
-}
 
-/// Returns the result for a system call that failed on the file, or an error if this process lacked resources.
-fn unreadable(path: &Path, at: u64, error: std::io::Error) -> Result<ReplicaCheck, DiskError> {
-    if is_lack(&error) {
-        return Err(DiskError::io("read", path, error));
-    }
-    let what = format!("cannot read the chunk file at offset {at}: {error}");
-    Ok(ReplicaCheck::Unreadable { what })
-}
-
-fn open_past_cache(path: &Path) -> std::io::Result<(File, bool)> {
-    let direct = OpenOptions::new()
-        .read(true)
-        .custom_flags(OFlags::DIRECT.bits() as i32)
-        .open(path);
-    match direct {
-        Ok(file) => Ok((file, true)),
-        Err(e) if e.raw_os_error() == Some(Errno::INVAL.raw_os_error()) => {
-            let file = File::open(path)?;
-            drop_cache(&file);
-            Ok((file, false))
+    /// Opens the file so that reads come from the disk. Returns the damage if the file has the wrong length.
+    fn open(&mut self, record: &Record) -> std::io::Result<Option<ReplicaCheck>> {
+        let file = &*self.file.insert(File::open(&self.path)?);
+        if fcntl_setfl(file, OFlags::DIRECT).is_err() {
+            drop_cache(file);
         }
-        Err(e) => Err(e),
+        let len = file.metadata()?.len();
+        let offset = len.min(record.length) / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
+        let what = || format!("the chunk file has {len} bytes instead of {}", record.length);
+        Ok((len != record.length).then(|| damaged(offset, &what())))
     }
 }
 
@@ -174,41 +138,25 @@ fn read_full(file: &File, buffer: &mut [u8], at: u64, end: u64) -> Result<usize,
     Ok(done.min(wanted))
 }
 
-/// The state of comparing a chunk's bytes, in order, with its record.
-#[derive(Debug, Default)]
-struct Check {
-    at: u64,
-    running: RunningCrc,
+/// Returns the first damage in `bytes`, which are the chunk's blocks from the offset `at` on.
+fn bad_block(record: &Record, at: u64, bytes: &[u8]) -> Option<ReplicaCheck> {
+    let bad = checksum::first_bad_block(bytes, block_crcs_in(record, &(at..at + bytes.len() as u64)))?;
+    Some(damaged(at + (bad * BLOCK_BYTES) as u64, "block checksum mismatch"))
 }
 
-impl Check {
-    /// Checks the next bytes, which are whole blocks except for the chunk's last. Returns what is wrong with them, if anything.
-    fn take(&mut self, record: &Record, bytes: &[u8]) -> Option<ReplicaCheck> {
-        for block in bytes.chunks(BLOCK_BYTES) {
-            let stored = record.crcs.get((self.at / BLOCK_BYTES as u64) as usize);
-            let crc = checksum::crc(block);
-            if stored != Some(&crc) {
-                return Some(ReplicaCheck::Damaged {
-                    offset: self.at,
-                    what: "block checksum mismatch".to_owned(),
-                });
-            }
-            self.running.append(crc, block.len() as u64);
-            self.at += block.len() as u64;
-        }
-        None
+/// Returns the result for a replica in which every block matches its CRC.
+fn check_whole(record: &Record) -> ReplicaCheck {
+    let Record { length, crc, .. } = *record;
+    if checksum::combine_blocks(&record.crcs, length) == crc {
+        return ReplicaCheck::Good { length, crc };
     }
+    damaged(
+        length,
+        "the block checksums do not match the checksum of the whole chunk",
+    )
+}
 
-    fn end(&self, record: &Record) -> ReplicaCheck {
-        if (self.running.len(), self.running.crc()) == (record.length, record.crc) {
-            return ReplicaCheck::Good {
-                length: record.length,
-                crc: record.crc,
-            };
-        }
-        ReplicaCheck::Damaged {
-            offset: self.at,
-            what: "the block checksums do not match the checksum of the whole chunk".to_owned(),
-        }
-    }
+fn damaged(offset: u64, what: &str) -> ReplicaCheck {
+    let what = what.to_owned();
+    ReplicaCheck::Damaged { offset, what }
 }

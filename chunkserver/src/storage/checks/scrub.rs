@@ -38,10 +38,7 @@ impl Disk {
     ) -> Result<Next, DiskError> {
         let look = move |index: &Index| {
             let (mut next, mut looked) = (Next::End, 0);
-            index.records_from(after, |chunk, record| {
-                if Some(chunk) == after {
-                    return true;
-                }
+            index.records_after(after, |chunk, record| {
                 if until.is_some_and(|until| chunk > until) {
                     return false;
                 }
@@ -110,7 +107,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = stored(dir.path()).await;
         let disk = Arc::clone(&store.disks()[0]);
-        assert_eq!(disk.sealed_bytes(), 5000 + (1 << 20));
+        assert_eq!(disk.holdings.bytes(), 5000 + (1 << 20));
         assert_eq!(disk.last_chunk().await.unwrap(), Some(chunk(3)));
         let next = async |after: Option<u64>, until: Option<u64>| {
             let next = disk.next_to_scrub(after.map(chunk), until.map(chunk)).await.unwrap();
@@ -128,9 +125,9 @@ mod tests {
         assert_eq!(next(Some(3), None).await, "end");
         store.set_aside(chunk(2), ReplicaNumber(2), "test").await;
         assert_eq!(next(Some(1), None).await, "reported 2");
-        assert_eq!(disk.sealed_bytes(), 5000);
+        assert_eq!(disk.holdings.bytes(), 5000);
         store.drop_replicas(&[(chunk(1), ReplicaNumber(1))]).await;
-        assert_eq!(disk.sealed_bytes(), 0);
+        assert_eq!(disk.holdings.bytes(), 0);
         assert_eq!(disk.scrub_mark().await.unwrap(), None);
         disk.set_scrub_mark(vec![1, 2]).await.unwrap();
         assert_eq!(disk.scrub_mark().await.unwrap(), Some(vec![1, 2]));

@@ -1,5 +1,5 @@
-//! Re-reading replicas, for the scrub and for whoever doubts one: piece by piece, so that foreground work comes in between. A
-//! damaged one is set aside.
+//! Re-reads replicas for the scrub and on request, piece by piece, so that foreground work can run in between. A damaged
+//! replica is quarantined.
 //!
 //! Large chunks are read past the page cache, so that this neither trusts nor displaces it.
 
@@ -46,7 +46,7 @@ impl Store {
             });
         }
         let verdict = match self.read_again(chunk, &found, Duration::ZERO).await?.0 {
-            // Good or good again: its disk has failed it before, so the masters must not count on it.
+            // The replica has failed before, so the masters must not count on it even if it reads correctly now.
             ReplicaCheck::Good { .. } if found.record.state == State::SetAside => ReplicaCheck::Unreadable {
                 what: "the replica was quarantined earlier because it was damaged or unreadable".to_owned(),
             },
@@ -100,14 +100,10 @@ impl Store {
         let mut waits = u64::from(disk.foreground.wait_until_idle(patience).await);
         let owned = Arc::clone(record);
         if record.place == Place::Blob {
-            let check = move |index: &Index| check_blob(index.blob(chunk), &owned);
+            let check = move |index: &Index| check_blob(index, chunk, &owned);
             return Ok((disk.read_index(&disk.scrubs, check).await?, waits));
         }
-        let path = chunk_path(&disk.dir, chunk);
-        let mut reread = match disk.scrubs.run(move || Reread::open(&path, &owned)).await? {
-            Ok(reread) => reread,
-            Err(verdict) => return Ok((verdict, waits)),
-        };
+        let mut reread = Reread::new(chunk_path(&disk.dir, chunk));
         loop {
             let found = found.clone();
             // With the last step the file is closed, on the thread that has read it.

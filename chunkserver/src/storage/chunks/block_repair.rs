@@ -14,6 +14,7 @@ use super::checked::{block_crcs_in, has_sound_checksums};
 use super::data_dirs::chunk_path;
 use super::lookup::Found;
 use super::write::Packet;
+use crate::storage::disks::disk::Disk;
 use crate::storage::disks::durable::{new_file, sync_parent};
 use crate::storage::error::DiskError;
 use crate::storage::index::change::{Change, put};
@@ -103,20 +104,12 @@ impl BlockRepair {
         if let Some(file) = self.file.clone() {
             // Overwriting a block takes no space, so a disk that is down to its reserve can do it too.
             disk.check_not_failing()?;
-            let (path, bytes, held) = (
-                chunk_path(&disk.dir, chunk),
-                block.bytes().clone(),
-                Arc::clone(&self.claim),
-            );
-            let write = move || {
-                let _claim = held;
-                file.write_all_at(&bytes, offset)
-                    .map_err(|error| DiskError::io("write", &path, error))
+            let bytes = block.bytes().clone();
+            let write = move |disk: &Disk| {
+                let written = file.write_all_at(&bytes, offset);
+                written.map_err(|error| DiskError::io("write", &chunk_path(&disk.dir, chunk), error))
             };
-            disk.writes
-                .run(write)
-                .await
-                .inspect_err(|error| disk.record_write_error(error))?;
+            disk.write(Some(&self.claim), write).await?;
         }
         self.advance(block);
         Ok(())
@@ -155,17 +148,13 @@ impl BlockRepair {
         });
         let changes = match self.file {
             Some(file) => {
-                let (path, length, held) = (chunk_path(&disk.dir, chunk), record.length, Arc::clone(&self.claim));
-                let sync = move || {
-                    let _claim = held;
+                let (path, length) = (chunk_path(&disk.dir, chunk), record.length);
+                let sync = move |_: &Disk| {
                     let synced = file.set_len(length).and_then(|()| file.sync_data());
                     synced.map_err(|error| DiskError::io("sync", &path, error))?;
                     sync_parent(&path)
                 };
-                disk.writes
-                    .run(sync)
-                    .await
-                    .inspect_err(|error| disk.record_write_error(error))?;
+                disk.write(Some(&self.claim), sync).await?;
                 vec![put(chunk, Arc::clone(&record))]
             }
             None => {

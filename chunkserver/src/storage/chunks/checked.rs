@@ -25,7 +25,7 @@ pub(super) fn has_sound_checksums(record: &Record) -> bool {
 }
 
 /// Returns the stored CRCs of `range`, which consists of whole blocks of the chunk.
-pub(super) fn block_crcs_in<'a>(record: &'a Record, range: &Range<u64>) -> &'a [u32] {
+pub(in crate::storage) fn block_crcs_in<'a>(record: &'a Record, range: &Range<u64>) -> &'a [u32] {
     let block = |offset: u64| offset.div_ceil(BLOCK_BYTES as u64) as usize;
     &record.crcs[block(range.start)..block(range.end)]
 }

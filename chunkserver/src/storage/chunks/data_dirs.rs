@@ -12,25 +12,26 @@ pub(in crate::storage) const DATA: &str = "data";
 
 /// Returns the path of the file of `chunk` on the disk in `dir`.
 pub(crate) fn chunk_path(dir: &Path, chunk: ChunkId) -> PathBuf {
-    dir.join(DATA)
-        .join(format!("{:02x}", chunk.counter as u8))
-        .join(chunk.to_string())
+    data_dir(dir, chunk.counter as u8).join(chunk.to_string())
+}
+
+fn data_dir(dir: &Path, low: u8) -> PathBuf {
+    dir.join(DATA).join(format!("{low:02x}"))
 }
 
 /// Creates the 256 directories for the chunks' files, durably.
 pub(in crate::storage) fn make_data_dirs(dir: &Path) -> Result<(), DiskError> {
-    let data = dir.join(DATA);
     for low in 0..=u8::MAX {
-        let sub = data.join(format!("{low:02x}"));
+        let sub = data_dir(dir, low);
         std::fs::create_dir_all(&sub).map_err(|e| DiskError::io("create", &sub, e))?;
     }
-    sync_dir(&data)
+    sync_dir(&dir.join(DATA))
 }
 
 /// Checks that all data directories can be opened, and calls `progress` after each.
 pub(in crate::storage) fn open_data_dirs(dir: &Path, progress: impl Fn()) -> Result<(), DiskError> {
     for low in 0..=u8::MAX {
-        let sub = dir.join(DATA).join(format!("{low:02x}"));
+        let sub = data_dir(dir, low);
         std::fs::read_dir(&sub).map_err(|e| DiskError::io("list", &sub, e))?;
         progress();
     }
@@ -44,7 +45,7 @@ pub(crate) fn for_each_file(
     mut see: impl FnMut(Option<ChunkId>, &Path) -> Result<(), DiskError>,
 ) -> Result<(), DiskError> {
     for low in 0..=u8::MAX {
-        let sub = dir.join(DATA).join(format!("{low:02x}"));
+        let sub = data_dir(dir, low);
         for entry in std::fs::read_dir(&sub).map_err(|e| DiskError::io("list", &sub, e))? {
             let path = entry.map_err(|e| DiskError::io("list", &sub, e))?.path();
             let chunk = path.file_name().and_then(|name| name.to_str()?.parse::<ChunkId>().ok());

@@ -13,7 +13,7 @@
 //! | `removal`, `dropped` | drops replicas on the masters' order; remembers recent drops |
 
 pub(super) mod block_repair;
-mod checked;
+pub(super) mod checked;
 pub(super) mod data_dirs;
 pub(super) mod dropped;
 pub(super) mod file;

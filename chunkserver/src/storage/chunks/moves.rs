@@ -14,8 +14,6 @@ use std::sync::atomic::Ordering;
 use futures_util::future::join_all;
 use gabion_protocol::ChunkId;
 
-use super::data_dirs::chunk_path;
-use super::file::ChunkFile;
 use super::lookup::Found;
 use super::removal::remove_file;
 use crate::storage::disks::disk::Disk;
@@ -194,8 +192,8 @@ type Batch = (Vec<(ChunkId, Record)>, Option<ChunkId>);
 /// Returns the next batch of sealed replicas after `after`.
 fn choose(index: &Index, after: Option<ChunkId>, bytes_max: u64) -> Result<Batch, DiskError> {
     let (mut chosen, mut next, mut bytes, mut examined) = (Vec::new(), None, 0, 0);
-    index.records_from(after, |chunk, record| {
-        if Some(chunk) != after && record.state == State::Sealed && bytes + record.length <= bytes_max {
+    index.records_after(after, |chunk, record| {
+        if record.state == State::Sealed && bytes + record.length <= bytes_max {
             bytes += record.length;
             chosen.push((chunk, record));
         }
@@ -220,11 +218,8 @@ async fn copy(leaving: &Leaving, to: &Arc<Disk>, throttle: &Throttle) -> Result<
             .map(|packet| packet.bytes().clone());
         return Ok(blob.is_some().then_some(Change::Put { chunk, record, blob }));
     }
-    let create = move |to: &Disk| {
-        let file = ChunkFile::create(chunk_path(&to.dir, chunk), length, to.direct_io)?;
-        Ok(to.open_files.add(file))
-    };
-    let (file, mut offset) = (write(to, leaving, create).await?, 0);
+    let create = move |to: &Disk| to.create_file(chunk, length);
+    let (file, mut offset) = (to.write(Some(&leaving.claim), create).await?, 0);
     while offset < length {
         let _turn = throttle.turn(Priority::Normal).await;
         let end = length.min(offset + throttle.piece_bytes() as u64);
@@ -237,28 +232,11 @@ async fn copy(leaving: &Leaving, to: &Arc<Disk>, throttle: &Throttle) -> Result<
             to.allocate_space(&file, end)?;
             file.write(&to.pool, offset, std::slice::from_ref(packet.bytes()))
         };
-        write(to, leaving, store).await?;
+        to.write(Some(&leaving.claim), store).await?;
         offset = end;
     }
-    write(to, leaving, move |_| file.finish(length)).await?;
+    to.write(Some(&leaving.claim), move |_| file.finish(length)).await?;
     Ok(Some(put(chunk, record)))
-}
-
-/// Runs `job` on a thread of the disk `to`, and keeps the chunk locked until the job has ended.
-async fn write<T: Send + 'static>(
-    to: &Arc<Disk>,
-    leaving: &Leaving,
-    job: impl FnOnce(&Disk) -> Result<T, DiskError> + Send + 'static,
-) -> Result<T, DiskError> {
-    let (disk, claim) = (Arc::clone(to), Arc::clone(&leaving.claim));
-    let locked = move || {
-        let _claim = claim;
-        job(&disk)
-    };
-    to.writes
-        .run(locked)
-        .await
-        .inspect_err(|error| to.record_write_error(error))
 }
 
 /// Returns whether a replica is sealed, and has its whole file if it needs one.

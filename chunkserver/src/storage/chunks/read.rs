@@ -36,9 +36,11 @@ use super::data_dirs::chunk_path;
 use super::handle_cache::Entry;
 use super::lookup::Found;
 use super::page_cache::{READ_AHEAD_BYTES, cached, copied, is_warm, load_into_page_cache};
+use crate::storage::checks::listing::described;
 use crate::storage::chunks::write::Packet;
 use crate::storage::disks::disk::Disk;
 use crate::storage::error::{DiskError, is_lack};
+use crate::storage::index::Index;
 use crate::storage::index::record::{Place, Record, State};
 use crate::storage::store::Store;
 
@@ -63,6 +65,18 @@ pub struct Blocks {
     pub chunk_crc: u32,
     /// The bytes.
     pub data: Data,
+}
+
+impl Blocks {
+    fn new(record: &Record, range: &Range<u64>, data: Data) -> Self {
+        Self {
+            offset: range.start,
+            crcs: block_crcs_in(record, range).to_vec(),
+            chunk_length: record.length,
+            chunk_crc: record.crc,
+            data,
+        }
+    }
 }
 
 /// The bytes of [`Blocks`], in memory or in a file.
@@ -116,14 +130,8 @@ impl Store {
         if !has_sound_checksums(&found.record) {
             return None;
         }
-        let packet = found.read_checked(chunk, range).await.ok()?;
-        Some(Blocks {
-            offset: packet.offset,
-            crcs: packet.crcs().to_vec(),
-            chunk_length: found.record.length,
-            chunk_crc: found.record.crc,
-            data: Data::Bytes(packet.bytes().clone()),
-        })
+        let packet = found.read_checked(chunk, range.clone()).await.ok()?;
+        Some(Blocks::new(&found.record, &range, Data::Bytes(packet.bytes().clone())))
     }
 
     /// As [`Self::read`], but the reader checks the blocks, and a damaged replica is refused.
@@ -151,13 +159,7 @@ impl Store {
                 }
             },
         };
-        Ok(Blocks {
-            offset: from,
-            crcs: block_crcs_in(record, &(from..to)).to_vec(),
-            chunk_length: record.length,
-            chunk_crc: record.crc,
-            data,
-        })
+        Ok(Blocks::new(record, &(from..to), data))
     }
 
     /// Returns the whole blocks in `range`, verified and in memory. Returns `None` after any failure: a read through a connection
@@ -190,13 +192,6 @@ impl Store {
             return Ok(entry);
         }
         let forgotten = self.0.warm.forgotten();
-        let entry = self.cold_entry(chunk, replica).await?;
-        self.0.warm.keep(chunk, entry.clone(), forgotten);
-        Ok(entry)
-    }
-
-    /// Looks a sealed replica up on the disks and opens its file.
-    async fn cold_entry(&self, chunk: ChunkId, replica: ReplicaNumber) -> Result<Entry, DiskError> {
         let found = self.find_to_read(chunk, replica, |_| false).await?;
         let file = match found.record.place {
             Place::Blob => None,
@@ -212,12 +207,13 @@ impl Store {
                 Some(file)
             }
         };
-        Ok(Entry {
+        let entry = Entry {
             found,
             file,
             streamed_to: Arc::default(),
-            used: 0,
-        })
+        };
+        self.0.warm.keep(chunk, entry.clone(), forgotten);
+        Ok(entry)
     }
 
     /// Returns the bytes of a small chunk, from memory or the disk.
@@ -230,14 +226,7 @@ impl Store {
         {
             return Ok(bytes);
         }
-        let read = disk.read_index(&disk.reads, move |index| {
-            let bytes = index.blob(chunk)?;
-            if bytes.len() as u64 == length {
-                return Ok(bytes);
-            }
-            let what = format!("its stored data has {} bytes instead of {length}", bytes.len());
-            Err(DiskError::Damaged { chunk, what })
-        });
+        let read = disk.read_index(&disk.reads, move |index| whole_blob(index, chunk, length));
         self.set_aside_on_damage(chunk, &entry.found, read.await).await
     }
 
@@ -322,10 +311,6 @@ impl Store {
         let warmed = warmed.await;
         self.set_aside_on_damage(chunk, &entry.found, warmed).await
     }
-}
-
-/// Lookups of stored replicas for repair.
-impl Store {
     /// Returns length and CRC of replica `replica` of `chunk`; `None` if it is not here or not sealed.
     ///
     /// # Errors
@@ -343,10 +328,7 @@ impl Store {
     /// set aside and of no use; any error of its disk.
     pub async fn describe(&self, chunk: ChunkId, replica: ReplicaNumber) -> Result<ReplicaRecord, DiskError> {
         let record = self.find_to_read(chunk, replica, has_sound_checksums).await?.record;
-        Ok(crate::storage::checks::listing::described(
-            chunk,
-            Record::clone(&record),
-        ))
+        Ok(described(chunk, Record::clone(&record)))
     }
 
     /// Finds a replica that can be read. One that is set aside counts only if it `is_of_use`.
@@ -407,6 +389,16 @@ fn unless_stalled<T>(entry: &Entry, probe: impl FnOnce() -> Option<T>) -> Option
 /// Returns whether a range of a replica's `file` can be sent without a disk thread.
 fn is_ready(entry: &Entry, file: &File, from: u64, to: u64) -> bool {
     !entry.found.disk.reads.is_stalled() && is_warm(file, from, to)
+}
+
+/// Returns the bytes of a small chunk, and checks that they have this `length`.
+pub(in crate::storage) fn whole_blob(index: &Index, chunk: ChunkId, length: u64) -> Result<Bytes, DiskError> {
+    let bytes = index.blob(chunk)?;
+    if bytes.len() as u64 == length {
+        return Ok(bytes);
+    }
+    let what = format!("its stored data has {} bytes instead of {length}", bytes.len());
+    Err(DiskError::Damaged { chunk, what })
 }
 
 /// Opens the file of a sealed chunk and checks its length.

@@ -89,7 +89,7 @@ impl Store {
                 }
             }
             disk.commit(vec![Change::Delete { chunk, place }]).await?;
-            disk.count_unsealed(chunk, &found.record);
+            disk.holdings.unsealed(chunk, &found.record);
             Ok(())
         };
         self.0.warm.forget(chunk);

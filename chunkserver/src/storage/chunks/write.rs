@@ -9,7 +9,6 @@ use gabion_protocol::hint::Hint;
 use gabion_protocol::limits::{BLOCK_BYTES, SMALL_CHUNK_BYTES};
 use gabion_protocol::{ChunkId, Generation, Ino, ReplicaNumber};
 
-use super::data_dirs::chunk_path;
 use super::file::ChunkFile;
 use crate::storage::disks::disk::Disk;
 use crate::storage::error::DiskError;
@@ -189,21 +188,16 @@ impl Packet {
         let mut checked = RunningCrc::default();
         let mut bytes = BytesMut::with_capacity(parts.clone().map(|part| part.bytes.len()).sum());
         for part in parts {
-            let len = part.bytes.len() as u64;
-            checked.append(checksum::combine_blocks(&part.crcs, len), len);
+            checked.append_blocks(&part.crcs, part.bytes.len() as u64);
             bytes.extend_from_slice(&part.bytes);
         }
-        // Blocks begin at other offsets: their CRCs are new, and are verified by those of the parts.
-        let crcs = checksum::block_crcs(&bytes);
-        if checksum::combine_blocks(&crcs, bytes.len() as u64) != checked.crc() {
+        // The blocks now begin at other offsets, so their CRCs are new. Those of the parts verify them.
+        let joined = Self::computed(0, bytes.freeze());
+        if checksum::combine_blocks(&joined.crcs, checked.len()) != checked.crc() {
             let what = "the combined data does not match the checksums of its parts".to_owned();
             return Err(DiskError::Mismatch { chunk, what });
         }
-        Ok(Self {
-            offset: 0,
-            crcs,
-            bytes: bytes.freeze(),
-        })
+        Ok(joined)
     }
 
     /// Returns the bytes.
@@ -251,20 +245,15 @@ impl Store {
         let is_new = found.is_none();
         let disk = found.map_or_else(|| self.disk_for(new.chunk), |found| Ok(found.disk))?;
         disk.ask_room(new.bytes_max.min(SMALL_CHUNK_BYTES)).await?;
-        let path = chunk_path(&disk.dir, new.chunk);
-        let (held, this, bytes_max) = (Arc::clone(&claim), Arc::clone(&disk), new.bytes_max);
-        let create = disk.writes.run(move || {
-            let _claim = held;
-            let file = ChunkFile::create(path, bytes_max, this.direct_io)?;
-            Ok(this.open_files.add(file))
-        });
+        let NewChunk { chunk, bytes_max, .. } = *new;
+        let create = disk.write(Some(&claim), move |disk| disk.create_file(chunk, bytes_max));
         let record = new.record(State::Open, Place::File, Vec::new(), 0, 0);
         let (file, committed) = tokio::join!(create, disk.commit(vec![put(new.chunk, record)]));
         // The record counts, even if the file could not be created.
         if is_new && committed.is_ok() {
             disk.chunks.fetch_add(1, Ordering::Relaxed);
         }
-        let file = file.inspect_err(|error| disk.record_write_error(error))?;
+        let file = file?;
         committed?;
         Ok(OpenChunk {
             store: self,
@@ -322,19 +311,16 @@ impl OpenChunk {
     /// end, also if the chunk is given up. After an I/O error the replica is set aside.
     pub fn write(&self, offset: u64, parts: Vec<Bytes>) -> impl Future<Output = Result<(), DiskError>> + Send + use<> {
         let (disk, file, claim) = (Arc::clone(&self.disk), Arc::clone(&self.file), Arc::clone(&self.claim));
-        let (store, new) = (self.store.clone(), self.new.clone());
+        let new = self.new.clone();
         async move {
-            let this = Arc::clone(&disk);
-            let job = move || {
-                let _claim = claim;
+            let job = move |disk: &Disk| {
                 let end = offset + parts.iter().map(|part| part.len() as u64).sum::<u64>();
-                this.allocate_space(&file, end)?;
-                file.write(&this.pool, offset, &parts)
+                disk.allocate_space(&file, end)?;
+                file.write(&disk.pool, offset, &parts)
             };
-            let result = disk.writes.run(job).await;
-            if let Err(error @ (DiskError::Io { what, .. } | DiskError::ResourceExhausted { what, .. })) = &result {
-                disk.record_write_error(error);
-                store.poison(&disk, &new, what).await;
+            let result = disk.write(Some(&claim), job).await;
+            if let Err(DiskError::Io { what, .. } | DiskError::ResourceExhausted { what, .. }) = &result {
+                poison(&disk, &new, what).await;
             }
             result
         }
@@ -375,17 +361,14 @@ impl OpenChunk {
         let Self {
             disk, file, claim, new, ..
         } = self;
-        let (this, held) = (Arc::clone(&disk), Arc::clone(&claim));
-        let finish = move || {
-            let _claim = held;
+        let finish = move |disk: &Disk| {
             let finished = file.finish(length);
             drop(file);
-            this.open_files.close_unused();
+            disk.open_files.close_unused();
             finished
         };
-        if let Err(error) = disk.writes.run(finish).await {
-            disk.record_write_error(&error);
-            self.store.poison(&disk, &new, "sync").await;
+        if let Err(error) = disk.write(Some(&claim), finish).await {
+            poison(&disk, &new, "sync").await;
             return Err(error);
         }
         let record = new.record(State::Sealed, Place::File, self.crcs, length, crc);
@@ -395,17 +378,13 @@ impl OpenChunk {
     }
 }
 
-impl Store {
-    /// Sets the file of an open chunk aside after a failed write or sync. The caller holds the chunk's lock. If the record cannot
-    /// be written either, the open record stays, and no reader uses it.
-    async fn poison(&self, disk: &Arc<Disk>, new: &HintedChunk, what: &str) {
-        tracing::error!(
-            chunk = %new.chunk, replica = %new.replica, what,
-            "cannot write or sync chunk file; quarantining it"
-        );
-        let record = new.record(State::SetAside, Place::File, Vec::new(), 0, 0);
-        if let Err(error) = disk.commit(vec![put(new.chunk, record)]).await {
-            tracing::warn!(chunk = %new.chunk, %error, "cannot mark the replica as quarantined in the index");
-        }
+/// Quarantines an open chunk after a failed write or sync. The caller holds the chunk's lock. If the record cannot be written
+/// either, the open record stays, and no reader uses it.
+async fn poison(disk: &Disk, new: &HintedChunk, what: &str) {
+    let NewChunk { chunk, replica, .. } = **new;
+    tracing::error!(%chunk, %replica, what, "cannot write or sync chunk file; quarantining it");
+    let record = new.record(State::SetAside, Place::File, Vec::new(), 0, 0);
+    if let Err(error) = disk.commit(vec![put(chunk, record)]).await {
+        tracing::warn!(%chunk, %error, "cannot mark the replica as quarantined in the index");
     }
 }

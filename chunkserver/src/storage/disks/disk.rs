@@ -1,13 +1,13 @@
 //! One disk: a directory with its lock, identity, index and threads.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use gabion_protocol::buffer::Pool;
 use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
-use gabion_protocol::{ChunkId, DiskId, ServerId};
+use gabion_protocol::{ChunkId, DiskId};
 use parking_lot::Mutex;
 
 use super::drain::{is_draining, store_draining};
@@ -21,7 +21,7 @@ use super::threads::ThreadPool;
 use crate::counters::DiskCounters;
 use crate::foreground::Foreground;
 use crate::storage::checks::disk_inventory::DiskInventory;
-use crate::storage::chunks::data_dirs::{DATA, make_data_dirs};
+use crate::storage::chunks::data_dirs::{DATA, chunk_path, make_data_dirs};
 use crate::storage::chunks::file::ChunkFile;
 use crate::storage::chunks::open_files::OpenFiles;
 use crate::storage::chunks::page_cache::kernel_reads_ahead;
@@ -29,11 +29,12 @@ use crate::storage::error::DiskError;
 use crate::storage::index::Index;
 use crate::storage::index::change::Change;
 use crate::storage::index::database;
-use crate::storage::index::record::{Record, State};
+use crate::storage::index::record::Record;
 use crate::storage::options::StoreOptions;
 use crate::storage::start::layout;
 use crate::storage::start::parallel::ProgressCounter;
 use crate::storage::start::recover::{Recovered, recover};
+use crate::storage::store::ChunkLock;
 
 /// Threads that write and sync: enough to keep a disk's queue filled while one of them waits for a sync.
 const WRITE_THREADS: usize = 4;
@@ -102,10 +103,7 @@ impl Claimed {
             .unwrap_or_else(|| RESERVE_MAX.min(space.last().total / 20));
         let kept = ReserveFile::new(&dir, reserve);
         if identity.indexed {
-            match identity.store_again(&dir) {
-                Err(DiskError::Full { .. }) if kept.release() => identity.store_again(&dir)?,
-                stored => stored?,
-            }
+            identity.store_again(&dir)?;
         } else {
             identity.store(&dir)?;
             make_data_dirs(&dir)?;
@@ -125,7 +123,7 @@ impl Claimed {
             let started = ThreadPool::start(name, count, options.patience);
             started.map_err(|e| DiskError::io("start threads for", &dir, e))
         };
-        let foreground = std::sync::Arc::new(Foreground::default());
+        let foreground = Arc::new(Foreground::default());
         let disk = Disk {
             writes: threads("disk-write", WRITE_THREADS)?.before_background(&foreground),
             reads: threads("disk-read", READ_THREADS)?.before_background(&foreground),
@@ -136,7 +134,6 @@ impl Claimed {
             holdings,
             has_unchecked_files: recovered.has_unchecked_files.into(),
             counters: DiskCounters::default(),
-            sealed_bytes: AtomicU64::new(recovered.sealed_bytes),
             identity: Mutex::new(identity),
             failed: Mutex::new(None),
             hangs: AtomicBool::new(false),
@@ -144,7 +141,7 @@ impl Claimed {
             failing: AtomicBool::new(false),
             draining: AtomicBool::new(draining),
             room: Mutex::new(()),
-            index: Mutex::new(Some(std::sync::Arc::new(index))),
+            index: Mutex::new(Some(Arc::new(index))),
             open_files: OpenFiles::default(),
             pool: options.pool.clone(),
             reserve,
@@ -158,14 +155,6 @@ impl Claimed {
         };
         Ok((disk, recovered))
     }
-}
-
-/// Subtracts `less` from `counter`, which does not get below 0.
-fn subtract(counter: &AtomicU64, less: u64) {
-    // It cannot fail: the closure always returns a value.
-    let _ = counter.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |now| {
-        Some(now.saturating_sub(less))
-    });
 }
 
 /// Returns whether `dir` is on another device than the directory above it.
@@ -190,22 +179,20 @@ pub(crate) struct Disk {
     /// The free space of its file system.
     pub(in crate::storage) space: Gauge,
     /// Work in progress for which the scrub waits.
-    pub(crate) foreground: std::sync::Arc<Foreground>,
+    pub(crate) foreground: Arc<Foreground>,
     pub(crate) chunks: AtomicU64,
     pub(crate) counters: DiskCounters,
     /// Digests and number of its sealed replicas.
     pub(crate) holdings: DiskInventory,
     /// Whether its files have not all been compared with their records since the start.
     pub(in crate::storage) has_unchecked_files: AtomicBool,
-    /// Bytes of sealed chunks: what a scrub pass reads.
-    sealed_bytes: AtomicU64,
     /// The files of chunks that are being written or read.
     pub(in crate::storage) open_files: OpenFiles,
     pub(crate) pool: Pool,
     /// Bytes kept free in all, the reserve file included.
     reserve: u64,
     /// The file that holds a part of them, so that no other program can take it.
-    kept: std::sync::Arc<ReserveFile>,
+    kept: Arc<ReserveFile>,
     pub(crate) direct_io: bool,
     pub(crate) kernel_reads_ahead: bool,
     identity: Mutex<DiskIdentity>,
@@ -221,7 +208,7 @@ pub(crate) struct Disk {
     /// Held while free space is checked and allocated, so that no two files take the same bytes.
     room: Mutex<()>,
     /// Taken by `close`, when nothing uses the index.
-    index: Mutex<Option<std::sync::Arc<Index>>>,
+    index: Mutex<Option<Arc<Index>>>,
     _lock: DirLock,
 }
 
@@ -230,7 +217,7 @@ impl Disk {
     ///
     /// # Errors
     /// [`DiskError::Failed`] if it is out of service; [`DiskError::Stopping`] if it was closed.
-    pub(crate) fn index(&self) -> Result<std::sync::Arc<Index>, DiskError> {
+    pub(crate) fn index(&self) -> Result<Arc<Index>, DiskError> {
         if let Some(why) = &*self.failed.lock() {
             return Err(self.refusal(why));
         }
@@ -471,61 +458,53 @@ impl Disk {
         self.identity.lock().disk
     }
 
-    /// Stores the server's number in `disk.id`.
-    pub(crate) fn set_server(&self, server: ServerId) -> Result<(), DiskError> {
-        self.set_identity(DiskIdentity {
-            server: Some(server),
-            ..self.identity()
-        })
+    /// Applies `change` to `disk.id`. The identity is not locked during the write, so that others can read it while the disk is slow.
+    pub(crate) async fn change_identity(
+        self: Arc<Self>,
+        change: impl FnOnce(&mut DiskIdentity) + Send + 'static,
+    ) -> Result<(), DiskError> {
+        let store = |disk: &Self| {
+            let mut identity = disk.identity();
+            change(&mut identity);
+            identity.store_again(&disk.dir)?;
+            *disk.identity.lock() = identity;
+            Ok(())
+        };
+        self.write(None, store).await
     }
 
-    /// Raises the number of starts in `disk.id` to at least `boot`.
-    pub(crate) fn raise_boot(&self, boot: u64) -> Result<(), DiskError> {
-        let identity = self.identity();
-        let boot = boot.max(identity.boot);
-        self.set_identity(DiskIdentity { boot, ..identity })
+    /// Runs `job` on a thread for writes, and keeps the chunk of `claim` locked until the job has ended. After an I/O error the disk
+    /// takes no new chunks.
+    pub(crate) async fn write<T: Send + 'static>(
+        self: &Arc<Self>,
+        claim: Option<&Arc<ChunkLock>>,
+        job: impl FnOnce(&Self) -> Result<T, DiskError> + Send + 'static,
+    ) -> Result<T, DiskError> {
+        let (disk, claim) = (Arc::clone(self), claim.cloned());
+        let locked = self.writes.run(move || {
+            let _claim = claim;
+            job(&disk)
+        });
+        locked.await.inspect_err(|error| self.record_write_error(error))
     }
 
-    /// Takes `gone` off the list of the server's disks in `disk.id`. This disk itself always stays on it.
-    pub(super) fn forget_disks(&self, gone: &BTreeSet<DiskId>) -> Result<(), DiskError> {
-        let mut identity = self.identity();
-        identity
-            .disks
-            .retain(|disk| *disk == identity.disk || !gone.contains(disk));
-        self.set_identity(identity)
-    }
-
-    /// Replaces `disk.id`. The identity is not locked meanwhile, so that others can read it while the disk is slow.
-    fn set_identity(&self, identity: DiskIdentity) -> Result<(), DiskError> {
-        identity.store_again(&self.dir)?;
-        *self.identity.lock() = identity;
-        Ok(())
+    /// Creates the file of a large chunk. It blocks: do not call it on a runtime thread.
+    pub(in crate::storage) fn create_file(&self, chunk: ChunkId, bytes_max: u64) -> Result<Arc<ChunkFile>, DiskError> {
+        let file = ChunkFile::create(chunk_path(&self.dir, chunk), bytes_max, self.direct_io)?;
+        Ok(self.open_files.add(file))
     }
 
     /// Subtracts a dropped chunk from the chunk count.
     pub(crate) fn count_dropped(&self) {
-        subtract(&self.chunks, 1);
+        let less = |count: u64| count.checked_sub(1);
+        // The count stays at zero if a failed commit has left a record that was never counted.
+        let _ = self.chunks.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
     }
 
     /// Adds a chunk that was sealed to the inventory and the byte count.
     pub(crate) fn count_sealed(&self, chunk: ChunkId, record: &Record) {
         self.counters.written_bytes.fetch_add(record.length, Ordering::Relaxed);
-        self.holdings.sealed(chunk, record.replica);
-        self.sealed_bytes.fetch_add(record.length, Ordering::Relaxed);
-    }
-
-    /// Subtracts a chunk that was dropped or set aside from the inventory and the byte count, if `record`, its former record, was
-    /// sealed.
-    pub(crate) fn count_unsealed(&self, chunk: ChunkId, record: &Record) {
-        if record.state == State::Sealed {
-            self.holdings.unsealed(chunk, record.replica);
-            subtract(&self.sealed_bytes, record.length);
-        }
-    }
-
-    /// Returns the number of bytes of sealed chunks on this disk.
-    pub(crate) fn sealed_bytes(&self) -> u64 {
-        self.sealed_bytes.load(Ordering::Relaxed)
+        self.holdings.sealed(chunk, record);
     }
 
     /// Returns the number of chunks on this disk, small ones included.
@@ -536,7 +515,7 @@ impl Disk {
     /// Flushes and closes the index unless an operation still uses it.
     pub(crate) fn close(&self) {
         let index = self.index.lock().take();
-        if let Some(mut index) = index.and_then(std::sync::Arc::into_inner)
+        if let Some(mut index) = index.and_then(Arc::into_inner)
             && let Err(error) = index.close()
         {
             tracing::warn!(%error, "cannot flush the index; its log will be replayed at the next start");

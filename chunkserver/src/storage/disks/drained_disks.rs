@@ -1,4 +1,4 @@
-//! Emptied disks: an operator has one drained, and takes it out of the server when it is empty.
+//! Drains disks, so that an operator can remove them from the server once they are empty.
 //!
 //! A disk that is drained and empty when the server stops is taken off the list of the server's disks
 //! ([`crate::storage::start::disk_set`]): if the next start finds it, it is back on the list; if not, nothing is missing.
@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::identity::DiskIdentity;
 use crate::storage::error::DiskError;
 use crate::storage::store::Store;
 
@@ -39,8 +40,11 @@ impl Store {
             return;
         }
         for disk in self.serving() {
-            let (forgetting, gone) = (Arc::clone(disk), drained.clone());
-            if let Err(error) = disk.writes.run(move || forgetting.forget_disks(&gone)).await {
+            // A disk always stays on its own list.
+            let (own, gone) = (disk.id(), drained.clone());
+            let forget =
+                move |identity: &mut DiskIdentity| identity.disks.retain(|id| *id == own || !gone.contains(id));
+            if let Err(error) = Arc::clone(disk).change_identity(forget).await {
                 tracing::warn!(
                     dir = %disk.dir.display(), %error,
                     "cannot remove drained disks from this chunkserver's saved list of disks; they will be reported as \

@@ -48,8 +48,8 @@ impl Store {
         for disk in self.serving().filter(|disk| disk.is_failing() || disk.is_draining()) {
             let list = move |index: &Index| {
                 let mut found = Vec::new();
-                index.records_from(after, |chunk, record| {
-                    if record.state == State::Sealed && Some(chunk) != after {
+                index.records_after(after, |chunk, record| {
+                    if record.state == State::Sealed {
                         found.push((chunk, record.replica));
                     }
                     found.len() < limit

@@ -7,7 +7,7 @@
 
 use std::ffi::c_int;
 use std::ops::Deref;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DB, Env, Options};
@@ -80,29 +80,25 @@ pub(super) fn room_to_flush(db: &DB) -> u64 {
     held.ok().flatten().unwrap_or(2 * WRITE_BUFFER_BYTES as u64) + ROOM_BYTES
 }
 
-fn failed(disk_dir: &Path, why: String) -> DiskError {
-    DiskError::Index {
+fn open_with(disk_dir: &Path, open: impl FnOnce(PathBuf) -> Result<DB, rocksdb::Error>) -> Result<Database, DiskError> {
+    let threads = Share::take();
+    let db = open(disk_dir.join(DIR_NAME)).map_err(|error| DiskError::Index {
         dir: disk_dir.to_owned(),
-        why,
-    }
+        why: error.into_string(),
+    })?;
+    Ok(Database { db, _threads: threads })
 }
 
 /// Opens the RocksDB of the disk in `disk_dir` for reading: no log is replayed into tables and nothing changes.
 pub(super) fn open_db_to_read(disk_dir: &Path) -> Result<Database, DiskError> {
-    let threads = Share::take();
-    let opened = DB::open_for_read_only(&options(), disk_dir.join(DIR_NAME), false);
-    let db = opened.map_err(|e| failed(disk_dir, e.into_string()))?;
-    Ok(Database { db, _threads: threads })
+    open_with(disk_dir, |path| DB::open_for_read_only(&options(), path, false))
 }
 
 /// Opens the RocksDB of the disk in `disk_dir` for writing; it is created only if `make` is set.
 pub(super) fn open_db(disk_dir: &Path, make: bool) -> Result<Database, DiskError> {
-    let threads = Share::take();
     let mut options = options();
     options.create_if_missing(make);
-    let opened = DB::open(&options, disk_dir.join(DIR_NAME));
-    let db = opened.map_err(|e| failed(disk_dir, e.into_string()))?;
-    Ok(Database { db, _threads: threads })
+    open_with(disk_dir, |path| DB::open(&options, path))
 }
 
 /// Returns all settings except whether a missing database is created.
@@ -111,8 +107,7 @@ fn options() -> Options {
     tables.set_block_cache(&Cache::new_lru_cache(CACHE_BYTES));
     tables.set_cache_index_and_filter_blocks(true);
     tables.set_bloom_filter(10.0, false);
-    // In parts: with a small chunk in nearly every block, the index of one table outgrows the cache's shards, and was read and
-    // unpacked again for each read that followed: five times the CPU.
+    // The index of a table is partitioned. As a whole it outgrows a shard of the cache, and is then decoded again for every read.
     tables.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     tables.set_partition_filters(true);
     tables.set_pin_top_level_index_and_filter(true);
@@ -150,14 +145,14 @@ mod tests {
     use crate::storage::index::rows::without_log;
 
     /// Has every write of a table there hang until [`relieve`]: whoever opens such a file waits for a reader.
-    fn hang_at_tables(disk_dir: &Path) -> Vec<std::path::PathBuf> {
+    fn hang_at_tables(disk_dir: &Path) -> Vec<PathBuf> {
         let tables = (1..40).map(|number| disk_dir.join(DIR_NAME).join(format!("{number:06}.sst")));
         let tables: Vec<_> = tables.filter(|path| !path.exists()).collect();
         assert!(Command::new("mkfifo").args(&tables).status().unwrap().success());
         tables
     }
 
-    fn relieve(tables: &[std::path::PathBuf]) {
+    fn relieve(tables: &[PathBuf]) {
         for path in tables {
             // Both ends, so that this waits for nobody.
             let both = std::fs::File::options().read(true).write(true).open(path);

@@ -26,10 +26,10 @@ pub(super) mod writer;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bytes::Bytes;
-use gabion_protocol::process::is_disk_full_message;
 use gabion_protocol::{ChunkId, Epoch, MasterId};
 use parking_lot::MappedRwLockReadGuard;
 use rocksdb::{ReadOptions, ReadTier};
@@ -44,8 +44,8 @@ use change::{Change, CommitRequest};
 use database::DIR_NAME;
 use index_state::{Opened, Shared, open_to_read, open_to_write};
 use reclaim::{Cleaner, CleanerHandle, waker};
-use record::{KeyKind, Record, chunk_key, chunk_of, setting_key};
-use rows::{Reach, Rows};
+use record::{KeyKind, Record, chunk_key, setting_key};
+use rows::Rows;
 use summary::Summary;
 use writer::{QUEUE_MAX, Writer};
 
@@ -56,8 +56,8 @@ const FEW_RECORDS: usize = 1000;
 pub(crate) struct Index {
     shared: Arc<Shared>,
     queue: Option<mpsc::Sender<CommitRequest>>,
-    writer: Option<std::thread::JoinHandle<()>>,
-    cleaner: Option<std::thread::JoinHandle<()>>,
+    writer: Option<JoinHandle<()>>,
+    cleaner: Option<JoinHandle<()>>,
     waker: Option<CleanerHandle>,
 }
 
@@ -77,12 +77,7 @@ impl Index {
         kept: &Arc<ReserveFile>,
         pulse: &ProgressCounter,
     ) -> Result<Self, DiskError> {
-        let is_full = |opened: &Result<Opened, DiskError>| {
-            let error = opened.as_ref().err();
-            error.is_some_and(|error| {
-                matches!(error, DiskError::Full { .. }) || is_disk_full_message(&error.to_string())
-            })
-        };
+        let is_full = |opened: &Result<Opened, DiskError>| opened.as_ref().is_err_and(DiskError::is_full);
         let mut log = Log::open(disk_dir)?;
         let mut opened = open_to_write(disk_dir, make, &log, pulse);
         if is_full(&opened) && kept.release() {
@@ -127,11 +122,7 @@ impl Index {
         Ok(index)
     }
 
-    fn thread(
-        &self,
-        name: &str,
-        run: impl FnOnce() + Send + 'static,
-    ) -> Result<std::thread::JoinHandle<()>, DiskError> {
+    fn thread(&self, name: &str, run: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, DiskError> {
         let thread = std::thread::Builder::new().name(name.to_owned()).spawn(run);
         thread.map_err(|e| self.failed(e))
     }
@@ -205,9 +196,8 @@ impl Index {
 
     /// Returns the record of `chunk`, if there is one. It may read the disk.
     pub(crate) fn record(&self, chunk: ChunkId) -> Result<Option<Record>, DiskError> {
-        let decode =
-            |value: Vec<u8>| Record::decode(&value).map_err(|why| self.failed(format!("chunk {chunk}: {why}")));
-        self.get(&chunk_key(KeyKind::Record, chunk))?.map(decode).transpose()
+        let row = self.get(&chunk_key(KeyKind::Record, chunk))?;
+        row.map(|row| self.decode(chunk, &row)).transpose()
     }
 
     /// Looks the record of `chunk` up in memory: `Some(None)` if there is certainly none, `None` if the disk must be read to
@@ -294,12 +284,12 @@ impl Index {
         let Some(value) = self.get(&setting_key("epoch"))? else {
             return Ok(Epoch::default());
         };
-        let (Some(term), Some(leader), 16) = (u64_at(&value, 0), u64_at(&value, 8), value.len()) else {
+        let (&[term, leader], []) = value.as_chunks::<8>() else {
             return Err(self.failed("cannot decode the saved Raft term and ID of the last known leader"));
         };
         Ok(Epoch {
-            term,
-            leader: MasterId(leader),
+            term: u64::from_be_bytes(term),
+            leader: MasterId(u64::from_be_bytes(leader)),
         })
     }
 
@@ -308,9 +298,9 @@ impl Index {
         &self,
         mut see: impl FnMut(ChunkId, Result<Record, String>),
     ) -> Result<(), DiskError> {
-        self.scan_records(None, |chunk, record| {
-            see(chunk, record);
-            true
+        self.rows()?.scan_chunks(KeyKind::Record, None, |chunk, row| {
+            see(chunk, Record::decode(row));
+            Ok(true)
         })
     }
 
@@ -339,18 +329,11 @@ impl Index {
     }
 
     fn scan_summaries(&self, rows: &Rows, mut see: impl FnMut(ChunkId, Summary)) -> Result<(), DiskError> {
-        let ((first, end), mut is_sound) = (KeyKind::Summary.range(), true);
-        rows.scan(&first, &end, Reach::Long, |key, row| {
-            match chunk_of(key).zip(Summary::decode(row)) {
-                Some((chunk, summary)) => see(chunk, summary),
-                None => is_sound = false,
-            }
-            is_sound
-        })?;
-        if !is_sound {
-            return Err(self.failed("the index contains a damaged summary"));
-        }
-        Ok(())
+        let damaged = || self.failed("the index contains a damaged summary");
+        rows.scan_chunks(KeyKind::Summary, None, |chunk, row| {
+            see(chunk, Summary::decode(row).ok_or_else(damaged)?);
+            Ok(true)
+        })
     }
 
     /// Returns the encoded scrub cursor that [`Change::Scrub`] stored last.
@@ -367,39 +350,21 @@ impl Index {
         from: Option<ChunkId>,
         mut take: impl FnMut(ChunkId, Record) -> bool,
     ) -> Result<(), DiskError> {
-        let mut bad = None;
-        self.scan_records(from, |chunk, record| match record {
-            Ok(record) => take(chunk, record),
-            Err(why) => {
-                bad = Some(format!("chunk {chunk}: {why}"));
-                false
-            }
-        })?;
-        bad.map_or(Ok(()), |why| Err(self.failed(why)))
+        let see = |chunk, row: &[u8]| Ok(take(chunk, self.decode(chunk, row)?));
+        self.rows()?.scan_chunks(KeyKind::Record, from, see)
     }
 
-    /// Calls `see` with each record from chunk `from` on, or from the first, in key order, until it returns false.
-    fn scan_records(
+    /// As [`Self::records_from`], but without the chunk `after` itself.
+    pub(crate) fn records_after(
         &self,
-        from: Option<ChunkId>,
-        mut see: impl FnMut(ChunkId, Result<Record, String>) -> bool,
+        after: Option<ChunkId>,
+        mut take: impl FnMut(ChunkId, Record) -> bool,
     ) -> Result<(), DiskError> {
-        let (first, end) = KeyKind::Record.range();
-        let reach = if from.is_none() { Reach::Long } else { Reach::Short };
-        let from = from.map_or_else(|| first.to_vec(), |chunk| chunk_key(KeyKind::Record, chunk).to_vec());
-        let mut stranger = false;
-        self.rows()?
-            .scan(&from, &end, reach, |key, value| match chunk_of(key) {
-                Some(chunk) => see(chunk, Record::decode(value)),
-                None => {
-                    stranger = true;
-                    false
-                }
-            })?;
-        if stranger {
-            return Err(self.failed("the index contains a key that is not a valid chunk ID"));
-        }
-        Ok(())
+        self.records_from(after, |chunk, record| Some(chunk) == after || take(chunk, record))
+    }
+
+    fn decode(&self, chunk: ChunkId, row: &[u8]) -> Result<Record, DiskError> {
+        Record::decode(row).map_err(|why| self.failed(format!("chunk {chunk}: {why}")))
     }
 
     /// Returns the highest chunk id that has a record. After a start on a full disk it may be one that was removed.
@@ -426,8 +391,7 @@ impl Index {
     /// Stops the writer after the changes that are queued, and flushes all rows to tables, so that the next start replays
     /// nothing.
     pub(crate) fn close(&mut self) -> Result<(), DiskError> {
-        self.queue = None;
-        self.join_writer();
+        self.stop_writer();
         let flushed = self.rows()?.db().flush().map_err(|e| self.failed(e));
         self.stop();
         flushed
@@ -435,8 +399,7 @@ impl Index {
 
     /// Stops both threads. A RocksDB compaction in progress is cancelled.
     fn stop(&mut self) {
-        self.queue = None;
-        self.join_writer();
+        self.stop_writer();
         self.waker = None;
         self.shared.give_up_compactions();
         if self.cleaner.take().is_some_and(|cleaner| cleaner.join().is_err()) {
@@ -447,7 +410,8 @@ impl Index {
         }
     }
 
-    fn join_writer(&mut self) {
+    fn stop_writer(&mut self) {
+        self.queue = None;
         if self.writer.take().is_some_and(|writer| writer.join().is_err()) {
             tracing::error!(dir = %self.shared.dir.display(), "the index writer thread panicked");
         }
@@ -458,8 +422,4 @@ impl Drop for Index {
     fn drop(&mut self) {
         self.stop();
     }
-}
-
-fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
-    Some(u64::from_be_bytes(bytes.get(at..at + 8)?.try_into().ok()?))
 }

@@ -1,6 +1,7 @@
-//! The chunks with the highest ids that were written to a disk, by which most new chunks need no lookup in its index.
+//! Remembers the highest chunk ids that were written to a disk, so that most new chunks need no lookup in its index. A new chunk
+//! is looked up on every disk, so this also keeps writes from waiting for a slow disk that they do not use.
 //!
-//! Masters number chunks in order, and clients write them in about that order: each has some granted ahead.
+//! The masters number chunks in order, and clients write them in about that order.
 //!
 //! Invariant: every chunk that was ever written here is at most `floor`, or in `above`.
 

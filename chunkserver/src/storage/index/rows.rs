@@ -178,10 +178,7 @@ impl Rows {
     /// Returns the highest chunk id that has a record. It may be one that only the overlay has as deleted.
     pub(in crate::storage) fn last_chunk(&self) -> Result<Option<ChunkId>, DiskError> {
         let (first, end) = KeyKind::Record.range();
-        let chunk = |key: Vec<u8>| {
-            chunk_of(&key).ok_or_else(|| self.failed("the index contains a key that is not a valid chunk ID"))
-        };
-        self.last(&first, &end)?.map(chunk).transpose()
+        self.last(&first, &end)?.map(|key| self.chunk_in(&key)).transpose()
     }
 
     fn bad_spot(&self, chunk: ChunkId) -> DiskError {
@@ -196,17 +193,33 @@ impl Rows {
 
     /// Calls `see` with the location of each small chunk's bytes in the log.
     pub(in crate::storage) fn spots(&self, mut see: impl FnMut(BlobLocation)) -> Result<(), DiskError> {
-        let (first, end) = KeyKind::Spot.range();
-        let mut bad = None;
-        self.scan(&first, &end, Reach::Long, |key, value| {
-            let chunk = chunk_of(key).unwrap_or_else(|| ChunkId::from_bytes([0; ChunkId::BYTES]));
-            match BlobLocation::decode(value) {
-                Some(spot) => see(spot),
-                None => bad = Some(self.bad_spot(chunk)),
-            }
-            bad.is_none()
+        self.scan_chunks(KeyKind::Spot, None, |chunk, row| {
+            see(BlobLocation::decode(row).ok_or_else(|| self.bad_spot(chunk))?);
+            Ok(true)
+        })
+    }
+
+    /// Calls `see` with each row of this `kind` from the chunk `from` on, or from the first, until it returns false or fails.
+    pub(super) fn scan_chunks(
+        &self,
+        kind: KeyKind,
+        from: Option<ChunkId>,
+        mut see: impl FnMut(ChunkId, &[u8]) -> Result<bool, DiskError>,
+    ) -> Result<(), DiskError> {
+        let ((first, end), mut outcome) = (kind.range(), Ok(true));
+        let (from, reach) = match from {
+            Some(chunk) => (chunk_key(kind, chunk).to_vec(), Reach::Short),
+            None => (first.to_vec(), Reach::Long),
+        };
+        self.scan(&from, &end, reach, |key, row| {
+            outcome = self.chunk_in(key).and_then(|chunk| see(chunk, row));
+            matches!(outcome, Ok(true))
         })?;
-        bad.map_or(Ok(()), Err)
+        outcome.map(drop)
+    }
+
+    fn chunk_in(&self, key: &[u8]) -> Result<ChunkId, DiskError> {
+        chunk_of(key).ok_or_else(|| self.failed("the index contains a key that is not a valid chunk ID"))
     }
 
     /// Returns the last key from `from` on and before `until`. It may be one that only the overlay has as deleted.

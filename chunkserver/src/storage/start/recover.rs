@@ -26,8 +26,6 @@ pub(in crate::storage) const FILES_AT_START_MAX: usize = 1000;
 pub struct Recovered {
     /// Number of records.
     pub chunks: u64,
-    /// Bytes of the sealed chunks among them.
-    pub sealed_bytes: u64,
     /// Number of open chunks among them: their writers are gone.
     pub open: u64,
     /// Number of files without a record.
@@ -55,11 +53,7 @@ pub(in crate::storage) fn recover(
         found.chunks += 1;
         pulse.tick();
         holdings.found(chunk, summary);
-        match summary.state {
-            State::Open => found.open += 1,
-            State::Sealed => found.sealed_bytes += summary.length,
-            State::SetAside => {}
-        }
+        found.open += u64::from(summary.state == State::Open);
         if summary.has_sealed_file() && files.len() <= FILES_AT_START_MAX {
             files.push(chunk);
         }

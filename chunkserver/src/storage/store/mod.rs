@@ -128,7 +128,7 @@ impl Store {
             allow_shared_disks: options.allow_shared_disks,
             claims: Mutex::default(),
             dropped: Mutex::default(),
-            warm: HandleCache::default(),
+            warm: HandleCache::new(),
             damage: Mutex::default(),
             verifying: tokio::sync::Semaphore::new(1),
             listing: tokio::sync::RwLock::default(),
@@ -163,15 +163,10 @@ impl Store {
     }
 
     /// Returns the identity of the first disk; cluster, server and incarnation are the same on all of them.
-    ///
-    /// # Errors
-    /// [`DiskError::NoDisk`] if the store has no disk.
-    pub fn identity(&self) -> Result<DiskIdentity, DiskError> {
-        self.0
-            .disks
-            .first()
-            .map(|disk| disk.identity())
-            .ok_or(DiskError::NoDisk)
+    #[must_use]
+    pub fn identity(&self) -> DiskIdentity {
+        // A store cannot be opened without a disk.
+        self.0.disks[0].identity()
     }
 
     /// Stores the number that the masters gave this server in the `disk.id` of each disk in service, and returns as soon as one
@@ -180,12 +175,8 @@ impl Store {
     /// # Errors
     /// The error of a disk if every one failed to store it.
     pub async fn set_server(&self, server: ServerId) -> Result<(), DiskError> {
-        let remember = |disk: Arc<Disk>| async move {
-            let this = Arc::clone(&disk);
-            let stored = disk.writes.run(move || this.set_server(server)).await;
-            stored.inspect_err(|error| disk.record_write_error(error))
-        };
-        self.on_all_disks(remember).await
+        let change = move |identity: &mut DiskIdentity| identity.server = Some(server);
+        self.on_all_disks(|disk| disk.change_identity(change)).await
     }
 
     /// Counts `starts` more starts of this server, and returns as soon as one disk has stored that.
@@ -193,13 +184,9 @@ impl Store {
     /// # Errors
     /// The error of a disk if every one failed to store it.
     pub async fn skip_starts(&self, starts: u64) -> Result<(), DiskError> {
-        let boot = self.identity()?.boot.saturating_add(starts);
-        let remember = |disk: Arc<Disk>| async move {
-            let this = Arc::clone(&disk);
-            let stored = disk.writes.run(move || this.raise_boot(boot)).await;
-            stored.inspect_err(|error| disk.record_write_error(error))
-        };
-        self.on_all_disks(remember).await
+        let boot = self.identity().boot.saturating_add(starts);
+        let change = move |identity: &mut DiskIdentity| identity.boot = boot.max(identity.boot);
+        self.on_all_disks(|disk| disk.change_identity(change)).await
     }
 
     /// Runs `remember` on each disk in service and returns as soon as one has succeeded. That is enough, because the disks are
@@ -528,7 +515,7 @@ impl Store {
                     ..(*found.record).clone()
                 };
                 found.disk.commit(vec![put(chunk, Arc::new(record))]).await?;
-                found.disk.count_unsealed(chunk, &found.record);
+                found.disk.holdings.unsealed(chunk, &found.record);
                 store.0.warm.forget(chunk);
                 Ok(())
             })

@@ -8,6 +8,7 @@ use gabion_protocol::inventory::Bucket;
 use gabion_protocol::messages::data::ReplicaCheck;
 
 use super::*;
+use crate::storage::chunks::data_dirs::chunk_path;
 use crate::storage::testing::{self, chunk, new, open, packet};
 
 const REPLICA: ReplicaNumber = ReplicaNumber(1);

@@ -175,7 +175,9 @@ impl Writer {
             Ok(()) if self.shared.room_wanted.swap(0, Ordering::Relaxed) != 0 => self.log_space_regained(),
             Ok(()) => {}
             // The log had no space, and is unchanged.
-            Err(DiskError::Full { .. }) if self.failed.is_none() => return Err(self.no_room()),
+            Err(DiskError::Full { .. }) if self.failed.is_none() => {
+                return Err(self.no_room(self.shared.log.segment_bytes(), "its log cannot grow"));
+            }
             Err(error) => return Err(error),
         }
         Ok(())
@@ -202,10 +204,8 @@ impl Writer {
             lack => lack,
         })?;
         if self.is_epoch_dirty {
-            let mut value = [0; 16];
-            value[..8].copy_from_slice(&self.epoch.term.to_be_bytes());
-            value[8..].copy_from_slice(&self.epoch.leader.0.to_be_bytes());
-            commit.batch.put(setting_key("epoch"), value);
+            let value = [self.epoch.term, self.epoch.leader.0].map(u64::to_be_bytes);
+            commit.batch.put(setting_key("epoch"), value.as_flattened());
         }
         if commit.batch.is_empty() {
             return Ok(());
@@ -268,14 +268,11 @@ impl Writer {
         tracing::info!(dir = %self.shared.dir.display(), "disk has free space again; the index is accepting writes");
     }
 
-    /// Records that there was no space for an entry of the log, and returns the error.
-    fn no_room(&self) -> DiskError {
-        let (dir, wanted) = (self.shared.dir.display(), self.shared.log.segment_bytes());
+    /// Records that the index takes no writes until `wanted` bytes are free, and returns the error.
+    fn no_room(&self, wanted: u64, why: &str) -> DiskError {
         if self.shared.room_wanted.swap(wanted, Ordering::Relaxed) == 0 {
-            tracing::error!(
-                %dir, wanted,
-                "no space left for the index; the disk is read-only until enough space is freed"
-            );
+            let dir = self.shared.dir.display();
+            tracing::error!(%dir, why, wanted, "no space left for the index; the disk is read-only until enough space is freed");
         }
         full(&self.shared.dir)
     }
@@ -286,16 +283,9 @@ impl Writer {
         let dir = self.shared.dir.clone();
         let error = if is_disk_full_message(&why) {
             let room = self.shared.rows().map_or(0, |rows| room_to_flush(rows.db()));
-            // Never 0, which means that there is enough.
-            let wanted = room.max(1);
-            self.shared.room_wanted.store(wanted, Ordering::Relaxed);
             self.kept.release();
-            let shown = dir.display();
-            tracing::error!(
-                dir = %shown, why, wanted,
-                "no space left for the index; the disk is read-only until enough space is freed"
-            );
-            full(&dir)
+            // Zero would mean that there is enough space.
+            self.no_room(room.max(1), &why)
         } else {
             tracing::error!(dir = %dir.display(), why, "index write failed; the index will reject further writes");
             DiskError::Index { dir, why }
@@ -358,8 +348,7 @@ fn full(disk_dir: &Path) -> DiskError {
 
 /// Returns whether an error may go away without a restart, because it is due to a full disk or to exhausted resources.
 fn may_pass(error: &DiskError) -> bool {
-    let why = error.to_string();
-    matches!(error, DiskError::Full { .. }) || is_disk_full_message(&why) || is_resource_error_text(&why)
+    error.is_full() || is_resource_error_text(&error.to_string())
 }
 
 #[cfg(test)]
