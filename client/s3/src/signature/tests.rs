@@ -339,3 +339,17 @@ fn unsigned_chunks_need_the_right_framing() {
         assert_eq!(code(body), "IncompleteBody", "{body:?}");
     }
 }
+
+#[test]
+fn a_unicode_space_in_a_header_may_be_signed_as_it_is_or_as_a_space() {
+    let now_ms = 1_798_761_600_000;
+    let with = |value: &str| {
+        let mut texts = Texts::at(now_ms);
+        *texts.0.last_mut().unwrap() = value.to_owned();
+        texts
+    };
+    for (signed, is_valid) in [("a\u{3000}b", true), ("a b", true), ("a\u{a0}b", false), ("ab", false)] {
+        let head = with("a\u{3000}b").head(&with(signed).signature()).unwrap();
+        assert_eq!(is_accepted(&head, SECRET, now_ms), is_valid, "{signed:?}");
+    }
+}

@@ -183,10 +183,7 @@ fn amz_headers(head: &Parts) -> S3Result<String> {
         .iter()
         .filter(|(name, _)| name.as_str().starts_with("x-amz-"))
     {
-        let value = value
-            .to_str()
-            .map(str::to_owned)
-            .or_else(|_| String::from_utf8(value.as_bytes().to_vec()));
+        let value = str::from_utf8(value.as_bytes());
         let value = value.map_err(|_| s3_error!(AccessDenied, "The header {name} is not signed."))?;
         values.insert(name.to_string(), vec![value.trim_ascii().to_owned()]);
     }

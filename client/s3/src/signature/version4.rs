@@ -229,13 +229,22 @@ impl Claim {
         }?;
         let framing = Framing::of(sent_payload.unwrap_or(payload), &head.headers)?;
 
-        let (query, lines, names) = (canonical_query(head), header_lines(head, &names)?, names.join(";"));
-        let hash = |path: &str| sha256(&[head.method.as_str(), path, &query, &lines, &names, payload].join("\n"));
+        let (query, list) = (canonical_query(head), names.join(";"));
         let sent_path = head.uri.path();
         let path = percent_encode(&Cow::from(percent_decode_str(sent_path)), ENCODED_IN_PATH).to_string();
-        let mut hashes = vec![hash(&path)];
         // Some clients sign the path as they send it, without encoding it in the canonical way.
-        hashes.extend((sent_path != path).then(|| hash(sent_path)));
+        let mut paths = vec![path.as_str(), sent_path];
+        paths.dedup();
+        // Only ASCII spaces are trimmed and joined in a canonical header, but some clients include those of Unicode.
+        let mut spellings = vec![header_lines(head, &names, |c| c.is_ascii_whitespace())?];
+        if !spellings[0].is_ascii() {
+            spellings.push(header_lines(head, &names, char::is_whitespace)?);
+        }
+        let mut hashes = Vec::new();
+        for lines in &spellings {
+            let hash = |path: &&str| sha256(&[head.method.as_str(), path, &query, lines, &list, payload].join("\n"));
+            hashes.extend(paths.iter().map(hash));
+        }
         Ok(Self {
             credential,
             signature: fields.signature.into_owned(),
@@ -359,7 +368,7 @@ fn canonical_query(head: &Parts) -> String {
 }
 
 /// Returns a canonical line for each header in `names`, which must be sorted. Fails if one is missing or named twice.
-fn header_lines(head: &Parts, names: &[&str]) -> S3Result<String> {
+fn header_lines(head: &Parts, names: &[&str], is_space: fn(char) -> bool) -> S3Result<String> {
     let mut lines = String::new();
     for (index, name) in names.iter().enumerate() {
         if !head.headers.contains_key(*name) || name.contains(char::is_uppercase) || names.get(index + 1) == Some(name)
@@ -369,7 +378,7 @@ fn header_lines(head: &Parts, names: &[&str]) -> S3Result<String> {
         lines += name;
         for (index, value) in head.headers.get_all(*name).iter().enumerate() {
             lines.push(if index == 0 { ':' } else { ',' });
-            lines += &Vec::from_iter(normalize::text(value).split_whitespace()).join(" ");
+            lines += &Vec::from_iter(normalize::text(value).split(is_space).filter(|word| !word.is_empty())).join(" ");
         }
         lines.push('\n');
     }
