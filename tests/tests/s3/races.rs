@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use gabion_client::AttributeUpdate;
 use gabion_tests::cluster::Borrowed;
 use gabion_tests::s3::{Gateway, Request};
-use gabion_tests::{DEADLINE, scaled, until};
+use gabion_tests::{DEADLINE, KIB, MIB, content, scaled, until};
 
-use super::{Attributes, begin_upload, complete, copy, get, put, put_part, put_policy, start, statement};
+use super::{Attributes, admitted, begin_upload, complete, copy, get, put, put_part, put_policy, start, statement};
 
 fn start_two(arguments: &[&str]) -> (Borrowed, Gateway, Gateway) {
     let (cluster, first) = start(arguments);
@@ -253,4 +253,67 @@ fn a_grant_of_one_bucket_never_reads_another_that_takes_its_name() {
         });
         files.exchange("/s3/data", "/s3/private");
     }
+}
+
+#[test]
+fn a_change_never_lands_in_a_bucket_that_has_not_allowed_it() {
+    let (cluster, s3) = start(&[]);
+    let files = Attributes::new(&cluster);
+    let key = s3.add_key(&["member", "--bucket", "data"]);
+    s3.create_bucket("other");
+    put(&s3, "/other/k", "kept");
+    // The other bucket is suspended under its new name, so it allows the key nothing.
+    let swapped = |check: &mut dyn FnMut()| {
+        files.exchange("/s3/data", "/s3/other");
+        check();
+        files.exchange("/s3/data", "/s3/other");
+        s3.request("DELETE", "/data?policy").ok();
+        assert_eq!(cluster.names("/s3/other"), ["k"]);
+        assert_eq!(cluster.names("/s3/data"), [""; 0]);
+        let kept = get(&s3, "/other/k");
+        assert_eq!((kept.text().as_str(), kept.header("x-amz-tagging-count")), ("kept", ""));
+    };
+    for (path, length) in [
+        ("/data/k", 1),
+        ("/data/d/k", 1),
+        ("/data/k", 400 * KIB),
+        ("/data/k", MIB),
+    ] {
+        let mut running = admitted(s3.request("PUT", path).key(&key).announce(length));
+        swapped(&mut || {
+            running.write(content::bytes(1, length));
+            let code = running.response().one("Code");
+            assert!(["AccessDenied", "NoSuchBucket"].contains(&code.as_str()), "{code}");
+        });
+    }
+    let tags = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
+    for (method, target, body) in [
+        ("DELETE", "/data/k", ""),
+        ("PUT", "/data/k?tagging", tags),
+        ("PUT", "/data/d/", ""),
+    ] {
+        // The gateway remembers the settings that allow this request.
+        s3.request("HEAD", "/data").key(&key).ok();
+        let change = s3.request(method, target).key(&key).body(body);
+        swapped(&mut || drop(change.fails(403, "AccessDenied")));
+    }
+}
+
+#[test]
+fn a_bucket_that_was_created_again_takes_changes_at_once() {
+    let (cluster, first, second) = start_two(&[]);
+    let create_again = || {
+        first.request("HEAD", "/data").ok();
+        cluster.gabion().args(["rm", "-r", "--now", "/s3/data"]).run().ok();
+        second.create_bucket("data");
+    };
+    for length in [0, 1, MIB] {
+        create_again();
+        put(&first, "/data/k", content::bytes(1, length));
+        assert!(get(&second, "/data/k").body == content::bytes(1, length));
+    }
+    create_again();
+    put(&second, "/data/k", "new");
+    first.request("DELETE", "/data/k").ok();
+    assert_eq!(cluster.names("/s3/data"), [""; 0]);
 }

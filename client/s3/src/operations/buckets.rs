@@ -41,7 +41,7 @@ pub(crate) async fn create(request: &Arc<Verified>) -> S3Result<HttpResponse> {
     }
     let document = xml_input::simplify(&document)?;
     let settings = configuration::initial_settings(&request.rights(), &request.headers, &document)?;
-    create_directory(&request.locate_bucket()?, settings).await?;
+    create_directory(&gateway.store.bucket(&request.bucket)?, settings).await?;
     let location = value(format!("/{}", request.bucket))?;
     Ok(response::with_headers(HeaderMap::from_iter([(LOCATION, location)])))
 }

@@ -87,7 +87,7 @@ pub(crate) async fn copy(request: &Verified) -> S3Result<HttpResponse> {
         checksum_type: digests.checksum.as_ref().map(Checksum::kind),
         ..Default::default()
     };
-    let headers = write::expiration_headers(request, &target, &made);
+    let headers = write::expiration_headers(request, &made);
     response::xml(&with_checksum!(result, digests.checksum), headers)
 }
 
@@ -96,6 +96,7 @@ async fn copy_to(target: &Object, request: &Verified) -> S3Result<(Metadata, Dig
         if let Some(copied) = Box::pin(try_copy(target, request)).await? {
             return Ok(copied);
         }
+        target.bucket.require().await?;
     }
     Err(errors::contended())
 }
@@ -219,7 +220,8 @@ async fn copy_to_itself(
         if current.generation != 0 {
             changes.push(attributes::set(METADATA_GENERATION, current.generation.to_string()));
         }
-        let mut change = store::change(unchanged, attributes::replacing(&current, changes)).if_unchanged(&current);
+        let changes = attributes::replacing(&current, changes);
+        let mut change = object.bucket.change(unchanged, changes).if_unchanged(&current);
         change.attributes.modified_ms = Some(wall_ms());
         object.bucket.names().update(&object.path, change).await
     };

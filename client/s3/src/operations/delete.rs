@@ -15,7 +15,7 @@ use crate::http::response;
 use crate::objects::{attributes, conditions, payload};
 use crate::pipeline::verified::Verified;
 use crate::store::removal::Removal;
-use crate::store::{self, ATTEMPTS_MAX, Object};
+use crate::store::{self, ATTEMPTS_MAX, Bucket, Object};
 
 /// The most keys in one request, as in S3.
 const KEYS_MAX: usize = 1000;
@@ -24,15 +24,17 @@ const IN_FLIGHT: usize = 32;
 
 /// Deletes the object that `request` is for, if its `If-Match` header allows that.
 pub(crate) async fn delete_object(request: &Verified) -> S3Result<HttpResponse> {
-    delete(request, &request.key, header(&request.headers, "if-match")).await?;
+    let (etags, removal) = (header(&request.headers, "if-match"), request.gateway.removal);
+    let delete = |bucket| Box::pin(delete(bucket, &request.key, etags, removal));
+    request.optimistically(request.locate_bucket()?, delete).await?;
     Ok(response::empty(StatusCode::NO_CONTENT))
 }
 
 /// Deletes the object `key`, and the directories that become empty by that. With `etags` it must exist and match them;
 /// otherwise a missing key is no error.
-async fn delete(request: &Verified, key: &str, etags: Option<&str>) -> S3Result {
+async fn delete(bucket: Bucket, key: &str, etags: Option<&str>, removal: Removal) -> S3Result {
     let etags = etags.filter(|etags| !etags.is_empty());
-    let object = &match request.gateway.store.readable(&request.bucket, key).await {
+    let object = &match bucket.readable(key).await {
         Err(error) if etags.is_none() && *error.code() == S3ErrorCode::NoSuchKey => return Ok(()),
         object => object?,
     };
@@ -54,9 +56,10 @@ async fn delete(request: &Verified, key: &str, etags: Option<&str>) -> S3Result 
             None => Precondition::Inode(found.entry.ino),
         };
         // A change of tags can replace the file of an object, so a deletion that finds another file must start again.
-        if Box::pin(try_delete(object, &found, precondition, request.gateway.removal)).await? {
+        if Box::pin(try_delete(object, &found, precondition, removal)).await? {
             break;
         }
+        bucket.require().await?;
     }
     // A directory that has lost its marker is like one that has lost a file.
     let removed = if object.is_directory() {
@@ -73,7 +76,7 @@ async fn delete(request: &Verified, key: &str, etags: Option<&str>) -> S3Result 
 /// Deletes the object `found`. Returns `false` if another client has changed it first.
 async fn try_delete(object: &Object, found: &Metadata, precondition: Precondition, removal: Removal) -> S3Result<bool> {
     let (names, path) = (object.bucket.names(), &object.path);
-    let change = |changes| store::change(Some(precondition), changes);
+    let change = |changes| object.bucket.change(Some(precondition), changes);
     let deleted = if object.is_directory() {
         let change = change(attributes::replacing(found, Vec::new())).if_unchanged(found);
         names.update(path, change).await.map(drop)
@@ -143,5 +146,6 @@ async fn delete_named(request: &Verified, named: &ObjectIdentifier) -> S3Result 
     if named.e_tag.is_some() {
         check(Action::GetObject)?;
     }
-    delete(request, &named.key, named.e_tag.as_ref().map(ETag::value)).await
+    let etag = named.e_tag.as_ref().map(ETag::value);
+    delete(request.locate_bucket()?, &named.key, etag, request.gateway.removal).await
 }

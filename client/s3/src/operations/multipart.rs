@@ -33,10 +33,12 @@ use crate::store::{Object, destination, object_changes};
 /// Returns the place of the object whose upload `request` names, and the id of that upload.
 async fn locate(request: &Verified) -> S3Result<(Object, String)> {
     let id = request.parameter("uploadId")?.unwrap_or_default();
-    Ok((
-        uploads::object(&request.gateway.store, &request.bucket, &request.key).await?,
-        id,
-    ))
+    let bucket = request.locate_bucket()?;
+    match bucket.clone().object(&request.key) {
+        Ok(object) => Ok((object, id)),
+        // No upload exists for a key that no file can have.
+        Err(_) => Err(uploads::no_such_upload(&bucket).await),
+    }
 }
 
 pub(crate) async fn create(request: &Verified) -> S3Result<HttpResponse> {
@@ -220,7 +222,7 @@ pub(crate) async fn complete(request: &Arc<Verified>) -> S3Result<HttpResponse> 
         checksum_type: digests.checksum.as_ref().map(Checksum::kind),
         ..Default::default()
     };
-    let headers = write::expiration_headers(request, &object, &made);
+    let headers = write::expiration_headers(request, &made);
     response::xml(&with_checksum!(output, digests.checksum), headers)
 }
 

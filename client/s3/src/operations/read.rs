@@ -62,7 +62,7 @@ pub(crate) async fn find_allowed(
 ) -> S3Result<(Object, Option<FileReader>, Metadata)> {
     let needs_acl = rights.check_reading(key)?;
     let find = async {
-        let object = store.readable(&rights.bucket, key).await?;
+        let object = store.bucket(&rights.bucket)?.readable(key).await?;
         for _ in 0..ATTEMPTS_MAX {
             let (reader, found) = match need {
                 Need::Metadata => (None, object.require().await?),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use gabion_client::Metadata;
+use gabion_client::{AttributeChange, Metadata};
 use hyper::HeaderMap;
 use hyper::header::ETAG;
 
@@ -16,34 +16,29 @@ use crate::objects::attributes::{self, ORIGIN};
 use crate::objects::checksums::Digests;
 use crate::objects::payload::Payload;
 use crate::pipeline::verified::Verified;
-use crate::store::destination::Destination;
-use crate::store::{Object, object_changes};
+use crate::store::destination::{Destination, SHORT_BYTES_MAX};
+use crate::store::{Bucket, Object, object_changes};
 
 pub(crate) async fn put(request: &Arc<Verified>) -> S3Result<HttpResponse> {
     let (payload, headers) = (Payload::of_request(request, None)?, &request.headers);
     let object = request.locate_new_object()?;
     let mut changes = attributes::for_metadata(headers)?;
     changes.extend(attributes::for_tagging_header(headers)?);
-    changes.extend(object_changes::initial_acl(&object, Acl::of_headers(headers)?).await?);
-    let origin = origin(headers);
-    changes.extend(origin.map(|id| attributes::set(ORIGIN, id)));
-
-    let (made, digests) = match Destination::prepare(&object, headers, payload.length).await {
-        Ok(destination) => match Box::pin(destination.write(payload, changes)).await {
-            Err(error) if *error.code() == S3ErrorCode::PreconditionFailed => {
-                made_by(&object, origin).await?.ok_or(error)?
-            }
-            written => written?,
-        },
-        Err(error) => {
-            let (made, digests) = made_by(&object, origin).await?.ok_or(error)?;
-            if payload.digest().await?.etag != digests.etag {
-                return Err(precondition_failed());
-            }
-            (made, digests)
-        }
+    let length = payload.length;
+    let is_simple = !object.is_directory() && !is_conditional(headers) && Acl::of_headers(headers)? == Acl::Private;
+    // Only a body that is held in memory can be written a second time.
+    let (made, digests) = if is_simple && length.is_some_and(|length| length <= SHORT_BYTES_MAX) {
+        let (content, changes) = (&payload.into_bytes().await?, &changes);
+        let write = |bucket: Bucket| async move {
+            let object = bucket.object(&request.key)?;
+            let destination = Destination::prepare(&object, headers, length).await?;
+            destination.write_short(content, changes.clone()).await
+        };
+        Box::pin(request.optimistically(object.bucket, write)).await?
+    } else {
+        Box::pin(confirm_and_write(request, payload, changes)).await?
     };
-    let mut headers = expiration_headers(request, &object, &made);
+    let mut headers = expiration_headers(request, &made);
     headers.insert(ETAG, value(format!("\"{}\"", digests.etag))?);
     if let Some(checksum) = digests.checksum {
         checksum.add_to(&mut headers)?;
@@ -51,17 +46,48 @@ pub(crate) async fn put(request: &Arc<Verified>) -> S3Result<HttpResponse> {
     Ok(response::with_headers(headers))
 }
 
-/// Returns the header that says when `object` expires, which `request` has stored as `made`.
-pub(crate) fn expiration_headers(request: &Verified, object: &Object, made: &Metadata) -> HeaderMap {
+/// Checks the bucket and the conditions of `request` before it reads `payload`, and then stores the object.
+async fn confirm_and_write(
+    request: &Verified,
+    payload: Payload,
+    mut changes: Vec<AttributeChange>,
+) -> S3Result<(Metadata, Digests)> {
+    request.confirm_bucket().await?;
+    let (object, headers) = (request.locate_new_object()?, &request.headers);
+    changes.extend(object_changes::initial_acl(&object, Acl::of_headers(headers)?).await?);
+    let origin = origin(headers);
+    changes.extend(origin.map(|id| attributes::set(ORIGIN, id)));
+    match Destination::prepare(&object, headers, payload.length).await {
+        Ok(destination) => match Box::pin(destination.write(payload, changes)).await {
+            Err(error) if *error.code() == S3ErrorCode::PreconditionFailed => {
+                made_by(&object, origin).await?.ok_or(error)
+            }
+            written => written,
+        },
+        Err(error) => {
+            let (made, digests) = made_by(&object, origin).await?.ok_or(error)?;
+            if payload.digest().await?.etag != digests.etag {
+                return Err(precondition_failed());
+            }
+            Ok((made, digests))
+        }
+    }
+}
+
+/// Returns the header that says when the object expires that `request` has stored as `made`.
+pub(crate) fn expiration_headers(request: &Verified, made: &Metadata) -> HeaderMap {
     let settings = &request.rights().settings;
-    settings.lifecycle.expiration_headers(&object.key, made)
+    settings.lifecycle.expiration_headers(&request.key, made)
+}
+
+fn is_conditional(headers: &HeaderMap) -> bool {
+    headers.contains_key("if-match") || headers.contains_key("if-none-match")
 }
 
 /// Returns the id that all attempts of a conditional write share. An SDK repeats a request whose answer was lost, and
 /// must not be told then that another client has won.
 pub(crate) fn origin(headers: &HeaderMap) -> Option<&str> {
-    let is_conditional = headers.contains_key("if-match") || headers.contains_key("if-none-match");
-    header(headers, "amz-sdk-invocation-id").filter(|id| is_conditional && !id.is_empty())
+    header(headers, "amz-sdk-invocation-id").filter(|id| is_conditional(headers) && !id.is_empty())
 }
 
 /// Returns `object` and its digests if the request or upload `origin` has made it.

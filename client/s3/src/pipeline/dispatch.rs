@@ -169,6 +169,9 @@ impl Dispatcher {
         self.gatekeeper
             .admit(&request, route.has_document, sender.reserved)
             .await?;
+        if !request.method.is_safe() && !route.is_optimistic {
+            request.confirm_bucket().await?;
+        }
         let user = request.requester.key.as_ref().map_or(ANONYMOUS, |key| &key.name);
         let response = on_behalf_of(user, (route.run)(&request)).await;
         if request.method.is_safe() && route.action.is_some() {

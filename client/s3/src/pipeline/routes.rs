@@ -39,16 +39,19 @@ pub(crate) struct Route {
     pub(crate) action: Option<Action>,
     /// Whether it holds an XML document in memory that can be large.
     pub(crate) has_document: bool,
+    /// Whether it is a change that calls [`Verified::confirm_bucket`] itself, if it needs to.
+    pub(crate) is_optimistic: bool,
     pub(crate) run: for<'a> fn(&'a Arc<Verified>) -> BoxFuture<'a, S3Result<HttpResponse>>,
 }
 
 macro_rules! routes {
     (@action) => { None };
     (@action $action:ident) => { Some(Action::$action) };
-    (@flag) => { false };
-    (@flag document) => { true };
+    (@is document document) => { true };
+    (@is optimistic optimistic) => { true };
+    (@is $($other:ident)+) => { false };
     ($(
-        $name:ident: $method:ident $resource:ident $selectors:tt $(+ $document:ident)? $(, $action:ident)?
+        $name:ident: $method:ident $resource:ident $selectors:tt $(+ $flag:ident)? $(, $action:ident)?
             => $($run:ident)::+ $(($argument:expr))?;
     )*) => {
         &[$(Route {
@@ -57,7 +60,8 @@ macro_rules! routes {
             resource: Resource::$resource,
             selectors: &$selectors,
             action: routes!(@action $($action)?),
-            has_document: routes!(@flag $($document)?),
+            has_document: routes!(@is document $($flag)?),
+            is_optimistic: routes!(@is optimistic $($flag)?),
             run: |request| Box::pin($($run)::+(request $(, $argument)?)),
         }),*]
     };
@@ -79,14 +83,14 @@ static ROUTES: &[Route] = routes! {
     UploadPartCopy: PUT Object ["partNumber", "uploadId", COPY], PutObject => multipart::copy_part;
     UploadPart: PUT Object ["partNumber", "uploadId"], PutObject => multipart::upload_part;
     CopyObject: PUT Object [COPY], PutObject => copy::copy;
-    PutObject: PUT Object [], PutObject => write::put;
+    PutObject: PUT Object [] + optimistic, PutObject => write::put;
 
     CreateMultipartUpload: POST Object ["uploads"], PutObject => multipart::create;
     CompleteMultipartUpload: POST Object ["uploadId"] + document, PutObject => multipart::complete;
 
     DeleteObjectTagging: DELETE Object ["tagging"], DeleteObjectTagging => tags::delete;
     AbortMultipartUpload: DELETE Object ["uploadId"], AbortMultipartUpload => multipart::abort;
-    DeleteObject: DELETE Object [], DeleteObject => delete::delete_object;
+    DeleteObject: DELETE Object [] + optimistic, DeleteObject => delete::delete_object;
 
     ListBuckets: GET Root [] => buckets::list;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::{StreamExt as _, stream};
 use hyper::{HeaderMap, Method, Uri};
 use parking_lot::Mutex;
-use s3s::{S3Result, s3_error};
+use s3s::{S3ErrorCode, S3Result, s3_error};
 
 use crate::access::keys::KeyCache;
 use crate::access::policy::Action;
@@ -52,19 +52,48 @@ pub(crate) struct Verified {
 }
 
 impl Verified {
-    /// Returns the place of the request's bucket in the cluster.
+    /// Returns the place of the request's bucket in the cluster. For a change, that is only the directory whose settings have allowed
+    /// it, and this fails with `NoSuchBucket` if there was none.
     pub(crate) fn locate_bucket(&self) -> S3Result<Bucket> {
-        self.gateway.store.bucket(&self.bucket)
+        let mut bucket = self.gateway.store.bucket(&self.bucket)?;
+        if !self.method.is_safe() {
+            let settings = Arc::clone(&self.rights().settings);
+            settings.directory.ok_or_else(|| bucket.missing())?;
+            bucket.allowed_by = Some(settings);
+        }
+        Ok(bucket)
     }
 
-    /// Returns the place of the object that the request creates. Fails as [`Store::object`].
+    /// Returns the place of the object that the request creates. Fails as [`Bucket::object`].
     pub(crate) fn locate_new_object(&self) -> S3Result<Object> {
-        self.gateway.store.object(&self.bucket, &self.key)
+        self.locate_bucket()?.object(&self.key)
     }
 
-    /// Returns the place of the object that the request reads or changes. Fails as [`Store::readable`].
+    /// Returns the place of the object that the request reads or changes. Fails as [`Bucket::readable`].
     pub(crate) async fn locate_object(&self) -> S3Result<Object> {
-        self.gateway.store.readable(&self.bucket, &self.key).await
+        self.locate_bucket()?.readable(&self.key).await
+    }
+
+    /// Authorises the request again if its settings are those of an earlier bucket of the same name. That takes one query.
+    pub(crate) async fn confirm_bucket(&self) -> S3Result {
+        let current = Box::pin(self.gateway.settings.find_confirmed(&self.bucket)).await?;
+        if Arc::ptr_eq(&current, &self.rights().settings) {
+            return Ok(());
+        }
+        Box::pin(self.authorize()).await
+    }
+
+    /// Runs `change` without the query of [`Self::confirm_bucket`]. If `bucket` turns out to be gone, the request is authorised and run
+    /// again for the bucket that has its name now.
+    pub(crate) async fn optimistically<T, F>(&self, bucket: Bucket, change: impl Fn(Bucket) -> F) -> S3Result<T>
+    where
+        F: Future<Output = S3Result<T>>,
+    {
+        match change(bucket).await {
+            Err(error) if *error.code() == S3ErrorCode::NoSuchBucket => self.confirm_bucket().await?,
+            outcome => return outcome,
+        }
+        change(self.locate_bucket()?).await
     }
 
     /// Returns the parameter `name` of the query. Fails if it is repeated, because the policy was asked about only one value.

@@ -47,6 +47,8 @@ pub(crate) struct Settings {
     pub(crate) directory: Option<Ino>,
     /// The revision since which that directory has had its name.
     pub(crate) arrival: u64,
+    /// Whether the cluster had feature level 4 or higher then.
+    pub(crate) can_record: bool,
     pub(crate) policy: Option<Policy>,
     pub(crate) cors: Cors,
     pub(crate) lifecycle: Lifecycle,
@@ -96,6 +98,7 @@ impl Settings {
         let mut settings = Self {
             directory: Some(stored.directory()),
             arrival: stored.arrival,
+            can_record: stored.can_record(),
             is_suspended: stored.is_suspended,
             newest_key: stored.newest_key(),
             ..Self::default()

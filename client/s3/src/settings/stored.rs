@@ -145,6 +145,7 @@ impl Stored {
     /// Reads the settings of `bucket`, or returns `None` if it does not exist.
     pub(crate) async fn find(bucket: &Bucket) -> Result<Option<Self>, gabion_client::Error> {
         let found = store::optional(bucket.names().stat(&bucket.path, Self::filter()).await)?;
+        let found = found.filter(|found| bucket.is(found.entry.ino));
         Ok(found.and_then(|found| Self::of(found, &bucket.stamps)))
     }
 
@@ -157,7 +158,7 @@ impl Stored {
     /// Returns the change that replaces or removes one setting, unless the bucket has changed since it was read. `newest_key` is the
     /// highest number among the access keys that the new setting names.
     pub(crate) fn change(&self, kind: Kind, document: Option<&str>, newest_key: u64) -> ChangeOptions {
-        let can_record = self.directory.has_revision();
+        let can_record = self.can_record();
         let mut changes = kind.changes(self.bucket(), document, can_record);
         changes.extend((can_record && kind == Kind::Policy).then(|| record_newest_key(newest_key)));
         self.if_unchanged(changes)
@@ -185,6 +186,11 @@ impl Stored {
 
     fn if_unchanged(&self, changes: Vec<AttributeChange>) -> ChangeOptions {
         store::change(Some(Precondition::Inode(self.directory())), changes).if_unchanged(&self.directory)
+    }
+
+    /// Returns whether the cluster can store [`records`].
+    pub(crate) fn can_record(&self) -> bool {
+        self.directory.has_revision()
     }
 
     pub(crate) fn bucket(&self) -> &str {

@@ -28,7 +28,7 @@ use crate::store::empty_directories::{self, WithQuota};
 use crate::store::{self, ATTEMPTS_MAX, Object};
 
 /// The longest object that is held in memory instead of being staged.
-const SHORT_BYTES_MAX: u64 = REQUEST_BYTES / 2;
+pub(crate) const SHORT_BYTES_MAX: u64 = REQUEST_BYTES / 2;
 
 /// An object that is about to be written.
 pub(crate) struct Destination<'a> {
@@ -71,20 +71,15 @@ impl<'a> Destination<'a> {
     pub(crate) async fn write(
         &self,
         mut payload: Payload,
-        mut changes: Vec<AttributeChange>,
+        changes: Vec<AttributeChange>,
     ) -> S3Result<(Metadata, Digests)> {
         if self.object.is_directory() {
             return self.write_marker(payload, changes).await;
         }
-        let tags = attributes::tags_among(&changes);
         if payload.has_at_most(SHORT_BYTES_MAX).await? {
-            let (bytes, digests, crc) = payload.into_bytes().await?;
-            changes.extend(attributes::for_digests(&digests, bytes.len() as u64, crc));
-            let change = store::change(self.precondition, changes);
-            let mut file = self.publish(|| Box::pin(self.create(&bytes, change.clone()))).await?;
-            file.attributes.extended.extend(tags);
-            return Ok((file, digests));
+            return self.write_short(&payload.into_bytes().await?, changes).await;
         }
+        let tags = attributes::tags_among(&changes);
         // The masters count a staged file against the bucket's quota only when it is renamed.
         let bucket = &self.object.bucket;
         let (replaced, free) = tokio::try_join!(self.clear(), bucket.free_bytes(&self.parent))?;
@@ -101,10 +96,25 @@ impl<'a> Destination<'a> {
         Ok((file, digests))
     }
 
+    /// As [`Self::write`], for the result of [`Payload::into_bytes`] and a key that does not end in a slash.
+    pub(crate) async fn write_short(
+        &self,
+        (bytes, digests, crc): &(Bytes, Digests, u32),
+        mut changes: Vec<AttributeChange>,
+    ) -> S3Result<(Metadata, Digests)> {
+        let tags = attributes::tags_among(&changes);
+        changes.extend(attributes::for_digests(digests, bytes.len() as u64, *crc));
+        let change = self.object.bucket.change(self.precondition, changes);
+        let mut file = self.publish(|| Box::pin(self.create(bytes, change.clone()))).await?;
+        file.attributes.extended.extend(tags);
+        Ok((file, digests.clone()))
+    }
+
     /// Makes the file `staged` the object, and applies `changes` in the same step. The file is deleted if that fails.
     /// Call [`Self::clear`] before the file is staged, because a rename would replace a symlink.
     pub(crate) async fn move_in(&self, staged: &FsPath, changes: Vec<AttributeChange>) -> S3Result<Metadata> {
-        let (names, change) = (self.object.bucket.names(), store::change(self.precondition, changes));
+        let bucket = &self.object.bucket;
+        let (names, change) = (bucket.names(), bucket.change(self.precondition, changes));
         let rename = || async {
             match names
                 .move_over(staged, Ino::ROOT, &self.object.path, change.clone())
@@ -182,9 +192,7 @@ impl<'a> Destination<'a> {
         let (mut has_parent, mut has_created_parent) = (self.has_parent, false);
         let attempts = async {
             for _ in 0..ATTEMPTS_MAX {
-                if !has_parent && self.parent == bucket.path {
-                    bucket.require().await?;
-                } else if !has_parent {
+                if !has_parent && self.parent != bucket.path {
                     bucket.create_directory(&self.parent, ChangeOptions::default()).await?;
                     has_created_parent = true;
                 }
@@ -193,6 +201,10 @@ impl<'a> Destination<'a> {
                     Err(error) => error,
                 };
                 bucket.known_directories.remove(&self.parent);
+                // Nothing may be cleared in another bucket that has taken the name.
+                if error.is_not_found() {
+                    bucket.require().await?;
+                }
                 has_parent = !error.is_not_found();
                 if !self.may_be_about_directories(&error).await? {
                     return Err(from_cluster(error));

@@ -24,6 +24,7 @@ use s3s::{S3Error, S3Result, s3_error};
 use crate::access::acl;
 use crate::access::records::{self, Stamps};
 use crate::errors::from_cluster;
+use crate::settings::Settings;
 use crate::store::known_directories::KnownDirectories;
 use crate::store::rotation::Rotation;
 
@@ -56,6 +57,9 @@ pub(crate) struct Bucket {
     pub(crate) uploads: FsPath,
     pub(crate) known_directories: Arc<KnownDirectories>,
     pub(crate) stamps: Arc<Stamps>,
+    /// For a request that changes something, the settings that have allowed it. The bucket then counts as missing unless it is the
+    /// directory from which they were read.
+    pub(crate) allowed_by: Option<Arc<Settings>>,
 }
 
 /// The place of an object, which need not exist.
@@ -103,31 +107,52 @@ impl Store {
             uploads: child(&self.uploads()?, name)?,
             known_directories: Arc::clone(&self.known_directories),
             stamps: Arc::clone(&self.stamps),
+            allowed_by: None,
         })
     }
+}
 
-    /// Returns the place of `key` in `bucket`. Fails with `InvalidArgument` if no file can have that key.
-    pub(crate) fn object(&self, bucket: &str, key: &str) -> S3Result<Object> {
-        let bucket = self.bucket(bucket)?;
-        let path = objects::path_of(&bucket.path, key).map_err(from_cluster)?;
+impl Bucket {
+    /// Returns the place of `key`. Fails with `InvalidArgument` if no file can have that key.
+    pub(crate) fn object(self, key: &str) -> S3Result<Object> {
         Ok(Object {
-            bucket,
+            path: objects::path_of(&self.path, key).map_err(from_cluster)?,
             key: key.to_owned(),
-            path,
+            bucket: self,
         })
     }
 
     /// As [`Self::object`], for a request that needs the object to exist. A key that no file can have is simply absent, so
     /// this fails with `NoSuchKey` or `NoSuchBucket` for it.
-    pub(crate) async fn readable(&self, bucket: &str, key: &str) -> S3Result<Object> {
-        match self.object(bucket, key) {
+    pub(crate) async fn readable(self, key: &str) -> S3Result<Object> {
+        match self.clone().object(key) {
             Ok(object) => Ok(object),
-            Err(_) => Err(self.bucket(bucket)?.lacks(key).await),
+            Err(_) => Err(self.lacks(key).await),
         }
     }
-}
 
-impl Bucket {
+    /// Returns whether the `directory` at the bucket's path counts as this bucket.
+    pub(crate) fn is(&self, directory: Ino) -> bool {
+        self.allowed_by
+            .as_ref()
+            .is_none_or(|settings| settings.directory == Some(directory))
+    }
+
+    /// As [`change`], for a path in this bucket. From feature level 4 on, the change fails with `NotFound` if another directory has
+    /// taken the bucket's name.
+    pub(crate) fn change(
+        &self,
+        precondition: Option<Precondition>,
+        mut changes: Vec<AttributeChange>,
+    ) -> ChangeOptions {
+        let settings = self.allowed_by.as_ref().filter(|settings| settings.can_record);
+        if let Some(directory) = settings.and_then(|settings| settings.directory) {
+            let depth = self.path.names().count() as u32;
+            changes.push(AttributeChange::RequireAncestor { depth, directory });
+        }
+        change(precondition, changes)
+    }
+
     /// Returns the calls on names that follow no symlink.
     pub(crate) fn names(&self) -> At {
         self.client.at(Ino::ROOT).no_symlinks()
@@ -179,7 +204,10 @@ impl Bucket {
 
     /// Returns the inode of the bucket's directory. Fails with `NoSuchBucket` if there is none.
     pub(crate) async fn require(&self) -> S3Result<Ino> {
-        self.directory(&self.path).await?.ok_or_else(|| self.missing())
+        let found = self.directory(&self.path).await?;
+        found
+            .filter(|directory| self.is(*directory))
+            .ok_or_else(|| self.missing())
     }
 
     /// Returns the error that says that the bucket does not exist.

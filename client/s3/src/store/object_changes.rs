@@ -3,25 +3,20 @@
 //! Attributes belong to an inode, but each hard link is an object of its own. A file that has other names is therefore replaced by a
 //! copy, which shares its chunks.
 
-use gabion_client::{AttributeChange, AttributeFilter, ChangeOptions, Error, Ino, Metadata, Precondition};
+use gabion_client::{AttributeChange, ChangeOptions, Error, Ino, Metadata, Precondition};
 use s3s::S3Result;
 
 use crate::access::acl::{self, Acl, Place};
 use crate::access::records;
 use crate::errors::{self, from_cluster};
 use crate::objects::attributes::{self, METADATA_GENERATION};
+use crate::settings::Stored;
 use crate::store::{self, ATTEMPTS_MAX, Object};
 
 /// Returns the place for which a public ACL of `object` is valid, and whether the cluster can record it.
 async fn place(object: &Object) -> S3Result<(Place, bool)> {
-    let bucket = &object.bucket;
-    let found = bucket
-        .names()
-        .stat(&bucket.path, AttributeFilter::with_revision([""; 0]))
-        .await;
-    let found = store::optional(found).map_err(from_cluster)?;
-    let found = found.ok_or_else(|| bucket.missing())?;
-    Ok((Place::new(found.entry.ino, &object.key), found.has_revision()))
+    let stored = Stored::read(&object.bucket).await?;
+    Ok((Place::new(stored.directory(), &object.key), stored.can_record()))
 }
 
 /// Returns the attributes that give a new `object` this `acl`.
@@ -54,12 +49,14 @@ pub(crate) async fn update(object: &Object, changes: Vec<AttributeChange>) -> S3
             Box::pin(separate(object, &found, &place, &changes)).await
         } else {
             // The changes depend on nothing that was read. A link that is created meanwhile counts as created after them.
-            let change = store::change(Some(Precondition::Inode(found.entry.ino)), changes.clone());
+            let same = Some(Precondition::Inode(found.entry.ino));
+            let change = object.bucket.change(same, changes.clone());
             object.bucket.names().update(&object.path, change).await.map(drop)
         };
         if store::unless_outdated(changed).map_err(from_cluster)?.is_some() {
             return Ok(());
         }
+        object.bucket.require().await?;
     }
     Err(errors::contended())
 }
@@ -106,7 +103,8 @@ pub(crate) async fn replace_by_copy(
     let stamps = records::stamps_among(&changes);
     let copy = store::copy_change(found, changes);
     bucket.client.copy_version(path, found, &staged, copy).await?;
-    let mut change = store::change(Some(Precondition::Version(found.version())), stamps).if_unchanged(found);
+    let same = Some(Precondition::Version(found.version()));
+    let mut change = bucket.change(same, stamps).if_unchanged(found);
     // A staged file with an old modification time would count as abandoned, so the time is set only now.
     change.attributes.modified_ms = Some(modified_ms);
     let moved = names.move_over(&staged, Ino::ROOT, path, change).await;

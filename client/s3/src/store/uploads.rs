@@ -263,15 +263,6 @@ impl<'a> Upload<'a> {
     }
 }
 
-/// Returns the place of the object that an existing upload is for. No upload exists for a key that no file can have, so
-/// this fails with `NoSuchUpload` or `NoSuchBucket` for such a key.
-pub(crate) async fn object(store: &Store, bucket: &str, key: &str) -> S3Result<Object> {
-    match store.object(bucket, key) {
-        Ok(object) => Ok(object),
-        Err(_) => Err(no_such_upload(&store.bucket(bucket)?).await),
-    }
-}
-
 /// Whether `upload` was begun in the bucket whose directory is `bucket`. Earlier releases and the `object_store` adapter do not store
 /// that, but an upload is always newer than its bucket.
 pub(crate) fn belongs_to(upload: &Metadata, bucket: Ino) -> bool {

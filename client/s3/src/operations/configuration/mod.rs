@@ -7,7 +7,6 @@ mod creation;
 
 use std::sync::Arc;
 
-use gabion_client::Ino;
 use hyper::StatusCode;
 use s3s::{HttpResponse, S3Result, s3_error};
 
@@ -26,7 +25,7 @@ use crate::objects::payload::Payload;
 use crate::pipeline::verified::Verified;
 use crate::settings::lifecycle::Lifecycle;
 use crate::settings::{Kind, Settings, Stored};
-use crate::store::{self, ATTEMPTS_MAX, object_changes};
+use crate::store::{self, ATTEMPTS_MAX, Bucket, object_changes};
 
 /// The longest `AccessControlPolicy` in a request.
 pub(crate) const ACL_BYTES_MAX: u64 = 4 << 10;
@@ -64,53 +63,51 @@ pub(crate) async fn get_object_acl(request: &Verified) -> S3Result<HttpResponse>
 }
 
 pub(crate) async fn put_object_acl(request: &Arc<Verified>) -> S3Result<HttpResponse> {
-    request.locate_bucket()?.require().await?;
+    let bucket = request.locate_bucket()?;
     let acl = requested_acl(request).await?;
     request.rights().check_acl(acl, Some(&request.key))?;
-    Box::pin(object_changes::set_acl(&request.locate_object().await?, acl)).await?;
+    Box::pin(object_changes::set_acl(&bucket.readable(&request.key).await?, acl)).await?;
     Ok(response::empty(StatusCode::OK))
 }
 
 pub(crate) async fn put_acl(request: &Arc<Verified>) -> S3Result<HttpResponse> {
-    let directory = request.locate_bucket()?.require().await?;
+    let bucket = request.locate_bucket()?;
     let new = Settings {
         acl: requested_acl(request).await?,
         ..Settings::default()
     };
     let document = (new.acl == Acl::PublicRead).then_some(PUBLIC_READ);
-    write(request, directory, (Kind::Acl, document), &new).await?;
+    write(request, &bucket, (Kind::Acl, document), &new).await?;
     Ok(answers::stored(Kind::Acl))
 }
 
 pub(crate) async fn put(request: &Arc<Verified>, kind: Kind) -> S3Result<HttpResponse> {
-    let directory = request.locate_bucket()?.require().await?;
+    let bucket = request.locate_bucket()?;
     let body = Payload::of_document(request, kind.bytes_max(), Kind::too_long)?;
     let (document, new) = check(kind, &body.into_bytes().await?.0, &request.bucket)?;
     check_transitions(request)?;
-    write(request, directory, (kind, Some(&document)), &new).await?;
+    write(request, &bucket, (kind, Some(&document)), &new).await?;
     Ok(answers::stored(kind))
 }
 
 pub(crate) async fn delete(request: &Verified, kind: Kind) -> S3Result<HttpResponse> {
-    let directory = request.locate_bucket()?.require().await?;
-    write(request, directory, (kind, None), &Settings::default()).await?;
+    let bucket = request.locate_bucket()?;
+    write(request, &bucket, (kind, None), &Settings::default()).await?;
     Ok(response::empty(StatusCode::NO_CONTENT))
 }
 
 /// Stores one setting, which `new` holds in its parsed form, and waits until all gateways use it. The request is checked against the
-/// very settings that it changes, and checked again if another request changes them first. Fails with `NoSuchBucket` if the bucket is
-/// no longer this `directory`.
-async fn write(request: &Verified, directory: Ino, (kind, document): (Kind, Option<&str>), new: &Settings) -> S3Result {
-    let (bucket, action) = (
-        &request.locate_bucket()?,
-        request.action.expect("the request is for a bucket"),
-    );
+/// very settings that it changes, and checked again if another request changes them first.
+async fn write(
+    request: &Verified,
+    bucket: &Bucket,
+    (kind, document): (Kind, Option<&str>),
+    new: &Settings,
+) -> S3Result {
+    let action = request.action.expect("the request is for a bucket");
     let newest_key = newest_key(new, request).await?;
     for _ in 0..ATTEMPTS_MAX {
         let stored = Stored::read(bucket).await?;
-        if stored.directory() != directory {
-            return Err(bucket.missing());
-        }
         let rights = Rights {
             requester: Arc::clone(&request.requester),
             bucket: bucket.name.clone(),
