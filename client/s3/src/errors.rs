@@ -3,9 +3,10 @@
 use gabion_client::terminal::text::printable;
 use gabion_client::{Error, ErrorCode};
 use hyper::StatusCode;
-use hyper::header::{CONTENT_TYPE, HeaderValue};
-use quick_xml::escape::escape;
 use s3s::{HttpResponse, S3Error, S3ErrorCode, s3_error};
+
+use crate::documents::xml_output::Xml;
+use crate::http::response::{plain_xml, with_headers};
 
 pub(crate) const BUCKET_NAME_RULE: &str = "A bucket name must consist of 3 to 63 lowercase letters, digits, dots and \
                                            hyphens, and must begin and end with a letter or digit.";
@@ -86,27 +87,20 @@ pub(crate) fn key_too_long() -> S3Error {
 
 /// Returns the response that reports `error` for the request `id` to `path`.
 pub(crate) fn response(error: &S3Error, path: &str, id: &str, region: &str) -> HttpResponse {
-    let mut response = HttpResponse::default();
-    *response.status_mut() = error.status_code().unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    *response.headers_mut() = error.headers().cloned().unwrap_or_default();
-    if response.status() == StatusCode::NOT_MODIFIED {
-        return response;
-    }
+    let status = error.status_code().unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let headers = error.headers().cloned().unwrap_or_default();
     let message = error.message().unwrap_or("The request could not be completed.");
-    let fields = [
-        ("Code", error.code().as_str()),
-        ("Message", message),
-        ("Region", region),
-        ("Resource", path),
-        ("RequestId", id),
-    ];
-    let fields = fields
-        .map(|(name, text)| format!("<{name}>{}</{name}>", escape(text)))
-        .concat();
-    *response.body_mut() = format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?><Error>{fields}</Error>").into();
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
+    let fields = Xml::default()
+        .text("Code", error.code().as_str())
+        .text("Message", message)
+        .text("Region", region)
+        .text("Resource", path)
+        .text("RequestId", id);
+    let mut response = match status {
+        StatusCode::NOT_MODIFIED => with_headers(headers),
+        _ => plain_xml(&fields.into_root("Error"), headers),
+    };
+    *response.status_mut() = status;
     response
 }
 

@@ -1,77 +1,55 @@
-//! Corrects the XML documents that `s3s` writes, where they differ from those of S3.
+//! Writes the XML documents of responses.
+//!
+//! The serialiser of `s3s` is not used, because it sorts most elements by name instead of keeping the order of Amazon's API reference.
 
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 
-use quick_xml::Reader;
-use quick_xml::events::Event;
+use quick_xml::escape::escape;
 use s3s::HttpResponse;
 
-/// The children of each root element, in the order of Amazon's API reference. `s3s` sorts most of them by name.
-const ORDER: [(&str, &str); 8] = [
-    (
-        "CompleteMultipartUploadResult",
-        "Location Bucket Key ETag ChecksumCRC32 ChecksumCRC32C ChecksumCRC64NVME ChecksumSHA1 ChecksumSHA256 ChecksumType",
-    ),
-    ("CopyObjectResult", "ETag LastModified ChecksumType"),
-    ("CopyPartResult", "ETag LastModified"),
-    (ATTRIBUTES, "ETag Checksum ObjectParts StorageClass ObjectSize"),
-    (
-        "ListBucketResult",
-        "Name Prefix Marker NextMarker StartAfter ContinuationToken NextContinuationToken KeyCount MaxKeys Delimiter \
-         EncodingType IsTruncated Contents CommonPrefixes",
-    ),
-    (
-        "ListMultipartUploadsResult",
-        "Bucket KeyMarker UploadIdMarker NextKeyMarker Prefix Delimiter NextUploadIdMarker MaxUploads IsTruncated Upload \
-         CommonPrefixes EncodingType",
-    ),
-    (
-        "ListPartsResult",
-        "Bucket Key UploadId PartNumberMarker NextPartNumberMarker MaxParts IsTruncated Part Initiator Owner StorageClass \
-         ChecksumAlgorithm ChecksumType",
-    ),
-    (
-        "ListVersionsResult",
-        "IsTruncated KeyMarker VersionIdMarker NextKeyMarker NextVersionIdMarker Version Name Prefix Delimiter MaxKeys \
-         CommonPrefixes EncodingType",
-    ),
-];
-/// The only document in which an ETag has no quotes.
-const ATTRIBUTES: &str = "GetObjectAttributesResponse";
+/// A sequence of elements.
+#[derive(Debug, Default)]
+#[must_use]
+pub(crate) struct Xml(String);
 
-/// Returns `document` with the children of its root in [`ORDER`], or `None` if the root is not listed there. Children
-/// that are not listed come last.
-pub(crate) fn reorder(document: &str) -> Option<String> {
-    let mut reader = Reader::from_str(document);
-    let (root, names) = loop {
-        match reader.read_event().ok()? {
-            Event::Start(tag) => {
-                break ORDER
-                    .into_iter()
-                    .find(|(root, _)| root.as_bytes() == tag.name().as_ref())?;
-            }
-            Event::Eof => return None,
-            _ => {}
-        }
-    };
-    let names = Vec::from_iter(names.split(' ').map(str::as_bytes));
-    let mut position = reader.buffer_position() as usize;
-    let mut output = document[..position].to_owned();
-    let mut children = Vec::new();
-    while let Event::Start(tag) = reader.read_event().ok()? {
-        reader.read_to_end(tag.name()).ok()?;
-        let start = std::mem::replace(&mut position, reader.buffer_position() as usize);
-        let rank = names.iter().position(|name| *name == tag.name().as_ref());
-        children.push((rank.unwrap_or(names.len()), &document[start..position]));
+impl Xml {
+    fn markup(mut self, name: &str, content: &str) -> Self {
+        self.0.extend(["<", name, ">", content, "</", name, ">"]);
+        self
     }
-    children.sort_by_key(|(rank, _)| *rank);
-    for (_, child) in children {
-        match root {
-            ATTRIBUTES => output.extend(child.split('"')),
-            _ => output += child,
+
+    /// Adds an element that contains text.
+    pub(crate) fn text(self, name: &str, text: impl Display) -> Self {
+        self.markup(name, &escape(text.to_string()))
+    }
+
+    /// As [`Self::text`], but adds nothing for `None`.
+    pub(crate) fn optional(self, name: &str, text: Option<impl Display>) -> Self {
+        match text {
+            Some(text) => self.text(name, text),
+            None => self,
         }
     }
-    Some(output + &document[position..])
+
+    /// Adds an `ETag` element, in quotes.
+    pub(crate) fn etag(self, etag: &str) -> Self {
+        self.markup("ETag", &format!("\"{}\"", escape(etag)))
+    }
+
+    /// Adds an element that contains other elements.
+    pub(crate) fn child(self, name: &str, content: Self) -> Self {
+        self.markup(name, &content.0)
+    }
+
+    /// Adds one element `name` for each of the `contents`.
+    pub(crate) fn children(self, name: &str, contents: impl IntoIterator<Item = Self>) -> Self {
+        contents.into_iter().fold(self, |xml, content| xml.child(name, content))
+    }
+
+    /// Returns the element `root` around these elements.
+    pub(crate) fn into_root(self, root: &str) -> String {
+        Self::default().child(root, self).0
+    }
 }
 
 /// Writes the control characters in the XML document of `response` as references, as S3 does. A parser would read a bare carriage
@@ -91,4 +69,21 @@ pub(crate) fn escape_controls(response: &mut HttpResponse) {
         }
     }
     *response.body_mut() = escaped.into();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_value_can_add_markup() {
+        let inner = Xml::default()
+            .text("Key", "<a>&\"'")
+            .optional("Size", None::<u8>)
+            .etag("</ETag>");
+        assert_eq!(
+            Xml::default().children("C", [inner, Xml::default()]).into_root("R"),
+            "<R><C><Key>&lt;a&gt;&amp;&quot;&apos;</Key><ETag>\"&lt;/ETag&gt;\"</ETag></C><C></C></R>"
+        );
+    }
 }

@@ -10,7 +10,7 @@ use s3s::S3Result;
 
 use crate::documents::xml_input::{self, Node, malformed};
 
-const DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
+pub(crate) const DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
 const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
 /// An element, which holds either text or other elements.

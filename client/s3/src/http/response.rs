@@ -2,10 +2,9 @@
 
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{HeaderMap, StatusCode};
-use s3s::xml::{Serialize, Serializer};
-use s3s::{Body, HttpResponse, S3Error, S3Result};
+use s3s::{Body, HttpResponse};
 
-use crate::documents::xml_output;
+use crate::documents::xml_tree::{self, DECLARATION};
 
 /// Returns a response without headers or a body.
 pub(crate) fn empty(status: StatusCode) -> HttpResponse {
@@ -27,16 +26,12 @@ pub(crate) fn document(document: String, content_type: &'static str, mut headers
     with_headers(headers).map(|_| Body::from(document))
 }
 
-/// Returns a successful response with `output` as its XML document. The fields of `output` that stand for headers are ignored.
-pub(crate) fn xml(output: &impl Serialize, headers: HeaderMap) -> S3Result<HttpResponse> {
-    let mut bytes = Vec::new();
-    let mut serializer = Serializer::new(&mut bytes);
-    let written = serializer.decl().and_then(|()| output.serialize(&mut serializer));
-    written.map_err(S3Error::internal_error)?;
-    let text = String::from_utf8(bytes).map_err(S3Error::internal_error)?;
-    Ok(document(
-        xml_output::reorder(&text).unwrap_or(text),
-        "application/xml",
-        headers,
-    ))
+/// Returns a successful response whose XML document consists of the element `root`, in S3's namespace.
+pub(crate) fn xml(root: &str, headers: HeaderMap) -> HttpResponse {
+    document(xml_tree::document(root), "application/xml", headers)
+}
+
+/// As [`xml`], without a namespace.
+pub(crate) fn plain_xml(root: &str, headers: HeaderMap) -> HttpResponse {
+    document(format!("{DECLARATION}{root}"), "application/xml", headers)
 }

@@ -8,7 +8,7 @@ use gabion_client::objects::{self, ETAG, HEADER_PREFIX, TAGS, USER_PREFIX};
 use gabion_client::{AttributeChange, Metadata};
 use hyper::HeaderMap;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
-use s3s::dto::{self, ETag, Timestamp};
+use s3s::dto::{self, Timestamp};
 use s3s::{S3Result, s3_error};
 
 use crate::access::acl::{self, Acl};
@@ -216,7 +216,7 @@ pub(crate) fn for_digests(digests: &Digests, length: u64, crc: u32) -> Vec<Attri
 
 /// Returns the digests of `file`. Those that were stored do not count once its bytes were changed.
 pub(crate) fn digests(file: &Metadata) -> Digests {
-    let etag = etag(file).into_value();
+    let etag = etag(file);
     let stored = text(file, CHECKSUM).filter(|_| objects::stored_etag(file).is_some());
     let checksum = stored.and_then(|text| {
         let (name, value) = text.split_once(' ')?;
@@ -228,12 +228,12 @@ pub(crate) fn digests(file: &Metadata) -> Digests {
     Digests { etag, checksum }
 }
 
-pub(crate) fn etag(object: &Metadata) -> ETag {
-    ETag::Strong(if object.entry.is_file() {
+pub(crate) fn etag(object: &Metadata) -> String {
+    if object.entry.is_file() {
         objects::etag(object)
     } else {
         EMPTY_ETAG.to_owned()
-    })
+    }
 }
 
 /// Returns the mode for a file that takes its bytes from `source`. It does not get the owner of `source`, so it must not
@@ -249,7 +249,17 @@ pub(crate) fn length(object: &Metadata) -> u64 {
 
 /// Returns a time in whole seconds, so that listings, headers and conditions agree.
 pub(crate) fn timestamp(ms_since_1970: i64) -> Timestamp {
-    (SystemTime::UNIX_EPOCH + Duration::from_secs(ms_since_1970.clamp(0, TIME_MS_MAX) as u64 / 1000)).into()
+    (SystemTime::UNIX_EPOCH + whole_seconds(ms_since_1970)).into()
+}
+
+/// As [`timestamp`], in the format of XML documents.
+pub(crate) fn xml_time(ms_since_1970: i64) -> String {
+    let time = jiff::civil::date(1970, 1, 1).at(0, 0, 0, 0) + whole_seconds(ms_since_1970);
+    format!("{time:.3}Z")
+}
+
+fn whole_seconds(ms: i64) -> Duration {
+    Duration::from_secs(ms.clamp(0, TIME_MS_MAX) as u64 / 1000)
 }
 
 /// Returns the stored headers of `file`. Any client can set attributes, so what is no valid header is left out.
@@ -287,6 +297,17 @@ mod tests {
     use s3s::dto::TimestampFormat;
 
     use super::*;
+
+    #[test]
+    fn times_in_documents_are_those_of_s3s() {
+        for ms in [i64::MIN, 0, 1_798_761_661_999, i64::MAX] {
+            let mut expected = Vec::new();
+            timestamp(ms)
+                .format(dto::TimestampFormat::DateTime, &mut expected)
+                .unwrap();
+            assert_eq!(xml_time(ms).as_bytes(), expected);
+        }
+    }
 
     #[test]
     fn the_encoding_of_the_request_is_not_stored() {

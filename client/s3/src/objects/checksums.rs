@@ -13,6 +13,7 @@ use s3s::crypto::{Checksum as _, Md5};
 use s3s::dto::{self, ChecksumType};
 use s3s::{S3Error, S3Result, s3_error};
 
+use crate::documents::xml_output::Xml;
 use crate::errors;
 use crate::http::headers::{header, is_aws_chunked, value};
 use crate::objects::hashing::Digest;
@@ -32,17 +33,7 @@ macro_rules! checksum_field {
     };
 }
 
-/// Returns such a struct with an `Option<Checksum>` in its field.
-macro_rules! with_checksum {
-    ($output:expr, $checksum:expr) => {{
-        let mut output = $output;
-        if let Some(checksum) = $checksum {
-            *$crate::objects::checksums::checksum_field!(output, checksum.algorithm) = Some(checksum.value);
-        }
-        output
-    }};
-}
-pub(crate) use {checksum_field, with_checksum};
+pub(crate) use checksum_field;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Algorithm {
@@ -145,18 +136,18 @@ impl Checksum {
     /// Adds this checksum and its type to the headers of a response.
     pub(crate) fn add_to(&self, headers: &mut HeaderMap) -> S3Result {
         let name = HeaderName::try_from(self.algorithm.header_name()).map_err(S3Error::internal_error)?;
-        headers.insert("x-amz-checksum-type", value(self.kind().as_str())?);
+        headers.insert("x-amz-checksum-type", value(self.kind())?);
         headers.insert(name, value(&self.value)?);
         Ok(())
     }
 
     /// Returns whether this is a checksum of the bytes or of the parts' checksums.
-    pub(crate) fn kind(&self) -> ChecksumType {
-        ChecksumType::from_static(if self.value.contains('-') {
+    pub(crate) fn kind(&self) -> &'static str {
+        if self.value.contains('-') {
             ChecksumType::COMPOSITE
         } else {
             ChecksumType::FULL_OBJECT
-        })
+        }
     }
 
     pub(crate) fn is_of_no_bytes(&self) -> bool {
@@ -189,6 +180,16 @@ impl Checksum {
             .decode(&self.value)
             .ok()
             .filter(|_| self.algorithm == algorithm)
+    }
+}
+
+impl Xml {
+    /// Adds the element for `checksum`, which is named after its algorithm.
+    pub(crate) fn checksum(self, checksum: Option<&Checksum>) -> Self {
+        match checksum {
+            Some(sum) => self.text(&format!("Checksum{}", sum.algorithm.name()), &sum.value),
+            None => self,
+        }
     }
 }
 

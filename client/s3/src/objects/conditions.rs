@@ -54,7 +54,7 @@ fn matches(list: &str, etag: &str) -> bool {
 pub(crate) fn if_match(found: &Metadata, etags: &str) -> S3Result<Precondition> {
     match etags {
         "*" => Ok(Precondition::Exists),
-        _ if matches(etags, attributes::etag(found).value()) => Ok(Precondition::Version(found.version())),
+        _ if matches(etags, &attributes::etag(found)) => Ok(Precondition::Version(found.version())),
         _ => Err(precondition_failed()),
     }
 }

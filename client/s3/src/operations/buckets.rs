@@ -8,11 +8,13 @@ use gabion_client::{AttributeFilter, DirOptions};
 use gabion_protocol::process::wall_ms;
 use hyper::header::LOCATION;
 use hyper::{HeaderMap, StatusCode};
-use s3s::dto::{self, CreateBucketConfiguration, GetBucketLocationOutput, ListBucketsOutput};
+use s3s::dto::CreateBucketConfiguration;
 use s3s::{HttpResponse, S3Result, s3_error};
 
 use crate::command::args::DEFAULT_REGION;
 use crate::documents::xml_input;
+use crate::documents::xml_output::Xml;
+use crate::documents::xml_tree::element;
 use crate::errors::from_cluster;
 use crate::http::headers::value;
 use crate::http::response;
@@ -93,8 +95,8 @@ pub(crate) async fn head(request: &Verified) -> S3Result<HttpResponse> {
 pub(crate) async fn location(request: &Verified) -> S3Result<HttpResponse> {
     request.locate_bucket()?.require().await?;
     let region = &request.gateway.region;
-    let location_constraint = (region != DEFAULT_REGION).then(|| region.clone().into());
-    response::xml(&GetBucketLocationOutput { location_constraint }, HeaderMap::new())
+    let constraint = element("LocationConstraint", if region == DEFAULT_REGION { "" } else { region });
+    Ok(response::xml(&constraint, HeaderMap::new()))
 }
 
 /// Returns a page of the buckets that the requester's key reaches.
@@ -112,7 +114,6 @@ pub(crate) async fn list(request: &Verified) -> S3Result<HttpResponse> {
     // S3 reports regions only if the request has a parameter.
     let names = ["bucket-region", "continuation-token", "max-buckets", "prefix"];
     let has_parameter = names.iter().any(|name| matches!(request.parameter(name), Ok(Some(_))));
-    let bucket_region = has_parameter.then(|| region.clone());
     let is_in_region = request
         .parameter("bucket-region")?
         .is_none_or(|asked| asked.is_empty() || asked == *region);
@@ -124,7 +125,7 @@ pub(crate) async fn list(request: &Verified) -> S3Result<HttpResponse> {
         request.parameter("continuation-token")?,
         filter
     ));
-    let (mut buckets, mut continuation_token) = (Vec::<dto::Bucket>::new(), None);
+    let (mut buckets, mut last, mut continuation_token) = (Vec::new(), None, None);
     while is_in_region && let Some(found) = entries.try_next().await.map_err(from_cluster)? {
         let name = &found.entry.name;
         if !(found.entry.is_directory()
@@ -135,23 +136,22 @@ pub(crate) async fn list(request: &Verified) -> S3Result<HttpResponse> {
             continue;
         }
         if buckets.len() == limit {
-            continuation_token = buckets.last().and_then(|last| last.name.clone());
+            continuation_token = last;
             break;
         }
         let created = attributes::text(&found, CREATED).and_then(|text| text.parse().ok());
-        buckets.push(dto::Bucket {
-            creation_date: Some(attributes::timestamp(created.unwrap_or(found.entry.modified_ms))),
-            name: Some(found.entry.name),
-            bucket_region: bucket_region.clone(),
-        });
+        let created = attributes::xml_time(created.unwrap_or(found.entry.modified_ms));
+        let bucket = Xml::default().optional("BucketRegion", has_parameter.then_some(region));
+        buckets.push(bucket.text("CreationDate", created).text("Name", name));
+        last = Some(found.entry.name);
     }
-    let output = ListBucketsOutput {
-        buckets: Some(buckets),
-        continuation_token,
-        owner: Some(listing::owner()),
-        prefix,
-    };
-    response::xml(&output, HeaderMap::new())
+    let result = Xml::default()
+        .child("Buckets", Xml::default().children("Bucket", buckets))
+        .optional("ContinuationToken", continuation_token)
+        .child("Owner", listing::owner())
+        .optional("Prefix", prefix)
+        .into_root("ListAllMyBucketsResult");
+    Ok(response::xml(&result, HeaderMap::new()))
 }
 
 /// Deletes a bucket with its unfinished uploads. Fails with `BucketNotEmpty` if it holds more than empty directories,

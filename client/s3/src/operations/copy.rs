@@ -4,18 +4,19 @@ use gabion_client::objects::{self, ETAG, HEADER_PREFIX, TAGS};
 use gabion_client::{AttributeChange, FileReader, Metadata, Precondition};
 use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
-use s3s::dto::{CopyObjectResult, CopySource, ETag};
+use s3s::dto::CopySource;
 use s3s::{HttpResponse, S3ErrorCode, S3Result, s3_error};
 
 use crate::access::acl::Acl;
 use crate::access::policy::{Action, Target};
 use crate::access::records;
 use crate::access::rights::Rights;
+use crate::documents::xml_output::Xml;
 use crate::errors::{self, from_cluster, precondition_failed};
 use crate::http::headers::header;
 use crate::http::response;
 use crate::objects::attributes::{self, CHECKSUM, METADATA_GENERATION, ORIGIN, REDIRECT_HEADER};
-use crate::objects::checksums::{Algorithm, Checksum, Digests, with_checksum};
+use crate::objects::checksums::{Algorithm, Checksum, Digests};
 use crate::objects::conditions::{self, Decision};
 use crate::objects::part_sizes::PART_SIZES;
 use crate::objects::payload::Payload;
@@ -61,7 +62,7 @@ impl Source {
         request.confirm_read(&rights).await?;
         let (object, reader, found) = opened?;
         let (etag, modified) = (attributes::etag(&found), attributes::timestamp(found.entry.modified_ms));
-        match conditions::decide(&request.headers, "x-amz-copy-source-", etag.value(), &modified) {
+        match conditions::decide(&request.headers, "x-amz-copy-source-", &etag, &modified) {
             Decision::Proceed => Ok(Self {
                 object,
                 reader,
@@ -81,14 +82,13 @@ pub(crate) async fn copy(request: &Verified) -> S3Result<HttpResponse> {
             .await?
             .ok_or(error)?,
     };
-    let result = CopyObjectResult {
-        e_tag: Some(ETag::Strong(digests.etag)),
-        last_modified: Some(attributes::timestamp(made.entry.modified_ms)),
-        checksum_type: digests.checksum.as_ref().map(Checksum::kind),
-        ..Default::default()
-    };
+    let result = Xml::default()
+        .etag(&digests.etag)
+        .text("LastModified", attributes::xml_time(made.entry.modified_ms))
+        .optional("ChecksumType", digests.checksum.as_ref().map(Checksum::kind))
+        .checksum(digests.checksum.as_ref());
     let headers = write::expiration_headers(request, &made);
-    response::xml(&with_checksum!(result, digests.checksum), headers)
+    Ok(response::plain_xml(&result.into_root("CopyObjectResult"), headers))
 }
 
 async fn copy_to(target: &Object, request: &Verified) -> S3Result<(Metadata, Digests)> {

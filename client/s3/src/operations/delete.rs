@@ -5,10 +5,11 @@ use std::sync::Arc;
 use futures_util::{StreamExt as _, stream};
 use gabion_client::{Metadata, Precondition, objects};
 use hyper::{HeaderMap, StatusCode};
-use s3s::dto::{self, Delete, DeleteObjectsOutput, DeletedObject, ETag, ObjectIdentifier};
+use s3s::dto::{Delete, ETag, ObjectIdentifier};
 use s3s::{HttpResponse, S3ErrorCode, S3Result, s3_error};
 
 use crate::access::policy::{Action, Target};
+use crate::documents::xml_output::Xml;
 use crate::errors::{self, from_cluster};
 use crate::http::headers::header;
 use crate::http::response;
@@ -102,25 +103,19 @@ pub(crate) async fn delete_many(request: &Arc<Verified>) -> S3Result<HttpRespons
     let (mut deleted, mut errors) = (Vec::new(), Vec::new());
     while let Some((outcome, ObjectIdentifier { key, version_id, .. })) = outcomes.next().await {
         match outcome {
-            Ok(()) => deleted.push(DeletedObject {
-                key: Some(key),
-                version_id,
-                ..Default::default()
-            }),
-            Err(error) => errors.push(dto::Error {
-                key: Some(key),
-                version_id,
-                code: Some(error.code().as_str().to_owned()),
-                message: error.message().map(str::to_owned),
-            }),
+            Ok(()) if input.quiet == Some(true) => {}
+            Ok(()) => deleted.push(Xml::default().text("Key", key).optional("VersionId", version_id)),
+            Err(error) => {
+                let described = Xml::default()
+                    .text("Code", error.code().as_str())
+                    .text("Key", key)
+                    .optional("Message", error.message());
+                errors.push(described.optional("VersionId", version_id));
+            }
         }
     }
-    let output = DeleteObjectsOutput {
-        deleted: (input.quiet != Some(true)).then_some(deleted),
-        errors: Some(errors),
-        ..Default::default()
-    };
-    response::xml(&output, HeaderMap::new())
+    let result = Xml::default().children("Deleted", deleted).children("Error", errors);
+    Ok(response::xml(&result.into_root("DeleteResult"), HeaderMap::new()))
 }
 
 async fn delete_named(request: &Verified, named: &ObjectIdentifier) -> S3Result {

@@ -11,18 +11,14 @@ use gabion_client::objects::{DIRECTORY_MARKER, ETAG, UPLOAD_KEY, upload_began_ms
 use gabion_client::{AttributeFilter, KeyQuery, ListedKey};
 use hyper::HeaderMap;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use s3s::dto::{
-    self, ChecksumAlgorithm, ChecksumType, CommonPrefix, EncodingType, Initiator, ListMultipartUploadsOutput,
-    ListObjectVersionsOutput, ListObjectsOutput, ListObjectsV2Output, MultipartUpload, ObjectStorageClass,
-    ObjectVersion, ObjectVersionStorageClass, Owner, StorageClass,
-};
 use s3s::{HttpResponse, S3Result, s3_error};
 
 use crate::access::acl;
+use crate::documents::xml_output::Xml;
 use crate::errors::from_cluster;
 use crate::http::response;
 use crate::objects::attributes::{self, CHECKSUM};
-use crate::objects::checksums::Checksum;
+use crate::objects::checksums::{Checksum, Digests, Scheme};
 use crate::pipeline::verified::Verified;
 use crate::store::{self, Bucket, uploads};
 
@@ -30,6 +26,8 @@ use crate::store::{self, Bucket, uploads};
 const PAGE_MAX: i32 = 1000;
 /// The id of the only version of an object in a bucket without versioning.
 const VERSION_ID: &str = "null";
+/// The only storage class.
+pub(crate) const STORAGE_CLASS: &str = "STANDARD";
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
 
 /// Which keys a listing shows, and how.
@@ -38,14 +36,14 @@ struct Selection {
     prefix: String,
     delimiter: Option<String>,
     limit: usize,
-    encoding: Option<EncodingType>,
+    encoding: Option<String>,
 }
 
 impl Selection {
     /// Returns the selection for `request`, whose parameter `limit` holds the length of a page. Fails if a parameter is invalid.
     fn of(request: &Verified, limit: &str) -> S3Result<Self> {
         let encoding = request.parameter("encoding-type")?;
-        if encoding.as_ref().is_some_and(|encoding| encoding != EncodingType::URL) {
+        if encoding.as_ref().is_some_and(|encoding| encoding != "url") {
             return Err(s3_error!(
                 InvalidArgument,
                 "The only supported value for encoding-type is 'url'."
@@ -57,7 +55,7 @@ impl Selection {
                 .parameter("delimiter")?
                 .filter(|delimiter| !delimiter.is_empty()),
             limit: page_limit(request.number(limit)?)?,
-            encoding: encoding.map(EncodingType::from),
+            encoding,
         })
     }
 
@@ -65,6 +63,10 @@ impl Selection {
     fn group_of<'a>(&self, key: &'a str) -> Option<&'a str> {
         let (_, rest) = key.strip_prefix(&self.prefix)?.split_once(self.delimiter.as_ref()?)?;
         Some(&key[..key.len() - rest.len()])
+    }
+
+    fn encoded_delimiter(&self) -> Option<String> {
+        self.delimiter.as_ref().map(|text| self.encode(text))
     }
 
     /// Returns a key or a part of one as it appears in the response.
@@ -91,24 +93,23 @@ pub(crate) fn part_marker(asked: Option<i32>) -> S3Result<i32> {
     }
 }
 
-/// Returns the initiator of every upload, who is the [`owner`].
-pub(crate) fn initiator() -> Initiator {
-    let Owner { display_name, id } = owner();
-    Initiator { display_name, id }
+/// Describes the owner of everything, who also initiates every upload. There are no accounts.
+pub(crate) fn owner() -> Xml {
+    Xml::default().text("DisplayName", acl::OWNER).text("ID", acl::OWNER)
 }
 
-/// Returns the owner of everything: there are no accounts.
-pub(crate) fn owner() -> Owner {
-    Owner {
-        display_name: Some(acl::OWNER.to_owned()),
-        id: Some(acl::OWNER.to_owned()),
-    }
+/// What a listing shows of each object. Each level includes the one before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Detail {
+    Object,
+    Owner,
+    Version,
 }
 
 #[derive(Default)]
 struct Page {
-    objects: Vec<dto::Object>,
-    prefixes: Vec<CommonPrefix>,
+    objects: Vec<Xml>,
+    prefixes: Vec<Xml>,
     /// The last key or prefix, not encoded, if more follow.
     next: Option<String>,
 }
@@ -116,33 +117,33 @@ struct Page {
 pub(crate) async fn list_v1(request: &Verified) -> S3Result<HttpResponse> {
     let (bucket, selection) = (&request.locate_bucket()?, Selection::of(request, "max-keys")?);
     let marker = request.parameter("marker")?.unwrap_or_default();
-    let page = page(bucket, &selection, &marker, Some(owner())).await?;
-    let output = ListObjectsOutput {
-        name: Some(request.bucket.clone()),
-        prefix: Some(selection.encode(&selection.prefix)),
-        delimiter: selection.delimiter.as_ref().map(|text| selection.encode(text)),
-        marker: Some(selection.encode(&marker)),
-        max_keys: Some(selection.limit as i32),
-        is_truncated: Some(page.next.is_some()),
-        // Without a delimiter, clients continue after the last key.
-        next_marker: page
-            .next
-            .filter(|_| selection.delimiter.is_some())
-            .map(|key| selection.encode(&key)),
-        contents: Some(page.objects),
-        common_prefixes: Some(page.prefixes),
-        encoding_type: selection.encoding.clone(),
-        ..Default::default()
-    };
-    response::xml(&output, HeaderMap::new())
+    let page = page(bucket, &selection, &marker, Detail::Owner).await?;
+    // Without a delimiter, clients continue after the last key.
+    let next = page.next.as_ref().filter(|_| selection.delimiter.is_some());
+    let start = Xml::default()
+        .text("Name", &request.bucket)
+        .text("Prefix", selection.encode(&selection.prefix))
+        .text("Marker", selection.encode(&marker))
+        .optional("NextMarker", next.map(|key| selection.encode(key)));
+    Ok(finish_objects(start, &selection, page))
+}
+
+/// Returns the response that begins with the elements `start`, and ends with those that both versions of ListObjects have.
+fn finish_objects(start: Xml, selection: &Selection, page: Page) -> HttpResponse {
+    let result = start
+        .text("MaxKeys", selection.limit)
+        .optional("Delimiter", selection.encoded_delimiter())
+        .optional("EncodingType", selection.encoding.as_ref())
+        .text("IsTruncated", page.next.is_some())
+        .children("Contents", page.objects)
+        .children("CommonPrefixes", page.prefixes);
+    response::xml(&result.into_root("ListBucketResult"), HeaderMap::new())
 }
 
 pub(crate) async fn list_v2(request: &Verified) -> S3Result<HttpResponse> {
     let (bucket, selection) = (&request.locate_bucket()?, Selection::of(request, "max-keys")?);
-    let (continuation_token, start_after) = (
-        request.parameter("continuation-token")?,
-        request.parameter("start-after")?,
-    );
+    let continuation_token = request.parameter("continuation-token")?;
+    let start_after = request.parameter("start-after")?;
     let after = match continuation_token.as_deref() {
         None | Some("") => start_after.clone().unwrap_or_default(),
         Some(token) => {
@@ -157,23 +158,17 @@ pub(crate) async fn list_v2(request: &Verified) -> S3Result<HttpResponse> {
         .parameter("fetch-owner")?
         .map_or(Ok(false), |text| text.to_ascii_lowercase().parse::<bool>());
     let has_owner = has_owner.map_err(|_| s3_error!(InvalidArgument, "fetch-owner must be true or false."))?;
-    let page = page(bucket, &selection, &after, has_owner.then(owner)).await?;
-    let output = ListObjectsV2Output {
-        name: Some(request.bucket.clone()),
-        prefix: Some(selection.encode(&selection.prefix)),
-        delimiter: selection.delimiter.as_ref().map(|text| selection.encode(text)),
-        start_after: start_after.map(|key| selection.encode(&key)),
-        continuation_token,
-        max_keys: Some(selection.limit as i32),
-        key_count: Some((page.objects.len() + page.prefixes.len()) as i32),
-        is_truncated: Some(page.next.is_some()),
-        next_continuation_token: page.next.map(|key| BASE64_URL_SAFE_NO_PAD.encode(key)),
-        contents: Some(page.objects),
-        common_prefixes: Some(page.prefixes),
-        encoding_type: selection.encoding.clone(),
-        ..Default::default()
-    };
-    response::xml(&output, HeaderMap::new())
+    let detail = if has_owner { Detail::Owner } else { Detail::Object };
+    let page = page(bucket, &selection, &after, detail).await?;
+    let next = page.next.as_ref().map(|key| BASE64_URL_SAFE_NO_PAD.encode(key));
+    let start = Xml::default()
+        .text("Name", &request.bucket)
+        .text("Prefix", selection.encode(&selection.prefix))
+        .optional("StartAfter", start_after.map(|key| selection.encode(&key)))
+        .optional("ContinuationToken", continuation_token)
+        .optional("NextContinuationToken", next)
+        .text("KeyCount", page.objects.len() + page.prefixes.len());
+    Ok(finish_objects(start, &selection, page))
 }
 
 /// Lists each object as its only version.
@@ -187,42 +182,25 @@ pub(crate) async fn list_versions(request: &Verified) -> S3Result<HttpResponse> 
             "The version-id-marker must be {VERSION_ID}, and can only be used with a key-marker."
         ));
     }
-    let page = page(bucket, &selection, &key_marker, Some(owner())).await?;
+    let page = page(bucket, &selection, &key_marker, Detail::Version).await?;
     let ends_with_version = page.next.as_ref().is_some_and(|key| selection.group_of(key).is_none());
-    let versions = page.objects.into_iter().map(|object| ObjectVersion {
-        key: object.key,
-        version_id: Some(VERSION_ID.to_owned()),
-        is_latest: Some(true),
-        e_tag: object.e_tag,
-        checksum_algorithm: object.checksum_algorithm,
-        checksum_type: object.checksum_type,
-        size: object.size,
-        last_modified: object.last_modified,
-        storage_class: Some(ObjectVersionStorageClass::from_static(
-            ObjectVersionStorageClass::STANDARD,
-        )),
-        owner: object.owner,
-        restore_status: None,
-    });
-    let output = ListObjectVersionsOutput {
-        name: Some(request.bucket.clone()),
-        prefix: Some(selection.encode(&selection.prefix)),
-        delimiter: selection.delimiter.as_ref().map(|text| selection.encode(text)),
-        key_marker: Some(selection.encode(&key_marker)),
-        version_id_marker: Some(version_marker),
-        max_keys: Some(selection.limit as i32),
-        is_truncated: Some(page.next.is_some()),
-        next_key_marker: page.next.map(|key| selection.encode(&key)),
-        next_version_id_marker: ends_with_version.then(|| VERSION_ID.to_owned()),
-        versions: Some(versions.collect()),
-        common_prefixes: Some(page.prefixes),
-        encoding_type: selection.encoding.clone(),
-        ..Default::default()
-    };
-    response::xml(&output, HeaderMap::new())
+    let result = Xml::default()
+        .text("IsTruncated", page.next.is_some())
+        .text("KeyMarker", selection.encode(&key_marker))
+        .text("VersionIdMarker", version_marker)
+        .optional("NextKeyMarker", page.next.map(|key| selection.encode(&key)))
+        .optional("NextVersionIdMarker", ends_with_version.then_some(VERSION_ID))
+        .children("Version", page.objects)
+        .text("Name", &request.bucket)
+        .text("Prefix", selection.encode(&selection.prefix))
+        .optional("Delimiter", selection.encoded_delimiter())
+        .text("MaxKeys", selection.limit)
+        .children("CommonPrefixes", page.prefixes)
+        .optional("EncodingType", selection.encoding);
+    Ok(response::xml(&result.into_root("ListVersionsResult"), HeaderMap::new()))
 }
 
-async fn page(bucket: &Bucket, selection: &Selection, after: &str, owner: Option<Owner>) -> S3Result<Page> {
+async fn page(bucket: &Bucket, selection: &Selection, after: &str, detail: Detail) -> S3Result<Page> {
     bucket.require().await?;
     if selection.limit == 0 {
         return Ok(Page::default());
@@ -233,23 +211,24 @@ async fn page(bucket: &Bucket, selection: &Selection, after: &str, owner: Option
         ..Page::default()
     };
     for ListedKey { key, metadata } in keys {
-        let key = Some(selection.encode(&key));
+        let key = selection.encode(&key);
         let Some(found) = metadata else {
-            page.prefixes.push(CommonPrefix { prefix: key });
+            page.prefixes.push(Xml::default().text("Prefix", key));
             continue;
         };
-        let checksum = attributes::digests(&found).checksum;
-        page.objects.push(dto::Object {
-            key,
-            e_tag: Some(attributes::etag(&found)),
-            checksum_type: checksum.as_ref().map(Checksum::kind),
-            checksum_algorithm: checksum.map(|sum| vec![ChecksumAlgorithm::from_static(sum.algorithm.name())]),
-            size: Some(attributes::length(&found) as i64),
-            last_modified: Some(attributes::timestamp(found.entry.modified_ms)),
-            storage_class: Some(ObjectStorageClass::from_static(ObjectStorageClass::STANDARD)),
-            owner: owner.clone(),
-            restore_status: None,
-        });
+        let Digests { etag, checksum } = attributes::digests(&found);
+        let object = Xml::default()
+            .optional("ChecksumAlgorithm", checksum.as_ref().map(|sum| sum.algorithm.name()))
+            .optional("ChecksumType", checksum.as_ref().map(Checksum::kind))
+            .etag(&etag)
+            .optional("IsLatest", (detail == Detail::Version).then_some(true))
+            .text("Key", key)
+            .text("LastModified", attributes::xml_time(found.entry.modified_ms))
+            .children("Owner", (detail != Detail::Object).then(owner))
+            .text("Size", attributes::length(&found))
+            .text("StorageClass", STORAGE_CLASS)
+            .optional("VersionId", (detail == Detail::Version).then_some(VERSION_ID));
+        page.objects.push(object);
     }
     Ok(page)
 }
@@ -330,35 +309,35 @@ pub(crate) async fn list_uploads(request: &Verified) -> S3Result<HttpResponse> {
     let (last_key, last_id) = page.keys().next_back().cloned().unwrap_or_default();
     let (mut uploads, mut prefixes) = (Vec::new(), Vec::new());
     for ((key, upload_id), (began_ms, scheme)) in page {
-        let key = Some(selection.encode(&key));
+        let key = selection.encode(&key);
         match upload_id {
-            None => prefixes.push(CommonPrefix { prefix: key }),
-            Some(_) => uploads.push(MultipartUpload {
-                key,
-                upload_id,
-                initiated: began_ms.map(attributes::timestamp),
-                initiator: Some(initiator()),
-                owner: Some(owner()),
-                storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
-                checksum_algorithm: scheme.map(|scheme| ChecksumAlgorithm::from_static(scheme.algorithm.name())),
-                checksum_type: scheme.map(|scheme| ChecksumType::from_static(scheme.kind())),
-            }),
+            None => prefixes.push(Xml::default().text("Prefix", key)),
+            Some(id) => uploads.push(
+                Xml::default()
+                    .optional("ChecksumAlgorithm", scheme.map(|scheme| scheme.algorithm.name()))
+                    .optional("ChecksumType", scheme.map(Scheme::kind))
+                    .optional("Initiated", began_ms.map(attributes::xml_time))
+                    .child("Initiator", owner())
+                    .text("Key", key)
+                    .child("Owner", owner())
+                    .text("StorageClass", STORAGE_CLASS)
+                    .text("UploadId", id),
+            ),
         }
     }
-    let output = ListMultipartUploadsOutput {
-        bucket: Some(request.bucket.clone()),
-        prefix: Some(selection.encode(&selection.prefix)),
-        delimiter: selection.delimiter.as_ref().map(|text| selection.encode(text)),
-        key_marker: Some(selection.encode(&key_marker)),
-        upload_id_marker: Some(id_marker.unwrap_or_default()),
-        next_key_marker: Some(selection.encode(&last_key)),
-        next_upload_id_marker: Some(last_id.unwrap_or_default()),
-        max_uploads: Some(selection.limit as i32),
-        is_truncated: Some(is_truncated),
-        uploads: Some(uploads),
-        common_prefixes: Some(prefixes),
-        encoding_type: selection.encoding.clone(),
-        ..Default::default()
-    };
-    response::xml(&output, HeaderMap::new())
+    let result = Xml::default()
+        .text("Bucket", &request.bucket)
+        .text("KeyMarker", selection.encode(&key_marker))
+        .text("UploadIdMarker", id_marker.unwrap_or_default())
+        .text("NextKeyMarker", selection.encode(&last_key))
+        .text("Prefix", selection.encode(&selection.prefix))
+        .optional("Delimiter", selection.encoded_delimiter())
+        .text("NextUploadIdMarker", last_id.unwrap_or_default())
+        .text("MaxUploads", selection.limit)
+        .text("IsTruncated", is_truncated)
+        .children("Upload", uploads)
+        .children("CommonPrefixes", prefixes)
+        .optional("EncodingType", selection.encoding)
+        .into_root("ListMultipartUploadsResult");
+    Ok(response::xml(&result, HeaderMap::new()))
 }

@@ -9,18 +9,16 @@ use gabion_client::{FileVersion, Metadata};
 use gabion_protocol::checksum::RunningCrc;
 use hyper::header::{ETAG, HeaderName};
 use hyper::{HeaderMap, StatusCode};
-use s3s::dto::{
-    ChecksumAlgorithm, ChecksumType, CompleteMultipartUploadOutput, CompletedMultipartUpload, CompletedPart,
-    CopyPartResult, CreateMultipartUploadOutput, ETag, ListPartsOutput, Part, Range, StorageClass,
-};
+use s3s::dto::{CompletedMultipartUpload, CompletedPart, ETag, Range};
 use s3s::{HttpResponse, S3Error, S3Result, s3_error};
 
 use crate::access::acl::Acl;
 use crate::documents::xml_input;
+use crate::documents::xml_output::Xml;
 use crate::http::headers::{header, value};
 use crate::http::response;
 use crate::objects::attributes::{self, ORIGIN};
-use crate::objects::checksums::{self, Algorithm, Checksum, Digests, Scheme, checksum_field, with_checksum};
+use crate::objects::checksums::{self, Algorithm, Checksum, Digests, Scheme, checksum_field};
 use crate::objects::part_sizes;
 use crate::objects::payload::{self, Payload};
 use crate::operations::copy::Source;
@@ -63,13 +61,14 @@ pub(crate) async fn create(request: &Verified) -> S3Result<HttpResponse> {
         headers.insert("x-amz-checksum-algorithm", value(scheme.algorithm.name())?);
         headers.insert("x-amz-checksum-type", value(scheme.kind())?);
     }
-    let output = CreateMultipartUploadOutput {
-        upload_id: Some(id),
-        bucket: Some(request.bucket.clone()),
-        key: Some(echo(&request.key)),
-        ..Default::default()
-    };
-    response::xml(&output, headers)
+    let result = describe(request, &id).into_root("InitiateMultipartUploadResult");
+    Ok(response::xml(&result, headers))
+}
+
+/// Returns the elements that name the upload `id`.
+fn describe(request: &Verified, id: &str) -> Xml {
+    let bucket = Xml::default().text("Bucket", &request.bucket);
+    bucket.text("Key", echo(&request.key)).text("UploadId", id)
 }
 
 fn checksum_type(headers: &HeaderMap) -> Option<&str> {
@@ -82,10 +81,8 @@ fn echo(key: &str) -> String {
 }
 
 pub(crate) async fn upload_part(request: &Arc<Verified>) -> S3Result<HttpResponse> {
-    let (number, (object, id)) = (
-        request.number("partNumber")?.unwrap_or_default(),
-        locate(request).await?,
-    );
+    let number = request.number("partNumber")?.unwrap_or_default();
+    let (object, id) = locate(request).await?;
     let upload = Upload::open(&object, &id).await?;
     let payload = Payload::of_request(request, upload.scheme().map(|scheme| scheme.algorithm))?;
     let (_, digests) = upload.store_part(number, payload).await?;
@@ -99,10 +96,8 @@ pub(crate) async fn upload_part(request: &Arc<Verified>) -> S3Result<HttpRespons
 
 /// Creates a part from a range of an object.
 pub(crate) async fn copy_part(request: &Verified) -> S3Result<HttpResponse> {
-    let (number, (object, id)) = (
-        request.number("partNumber")?.unwrap_or_default(),
-        locate(request).await?,
-    );
+    let number = request.number("partNumber")?.unwrap_or_default();
+    let (object, id) = locate(request).await?;
     let upload = Upload::open(&object, &id).await?;
     let source = Source::open(request).await?;
     let length = attributes::length(&source.found);
@@ -122,12 +117,12 @@ pub(crate) async fn copy_part(request: &Verified) -> S3Result<HttpResponse> {
         }
     };
     let (part, digests) = upload.copy_part(number, source, range).await?;
-    let result = CopyPartResult {
-        e_tag: Some(ETag::Strong(digests.etag)),
-        last_modified: Some(attributes::timestamp(part.entry.modified_ms)),
-        ..Default::default()
-    };
-    response::xml(&with_checksum!(result, digests.checksum), HeaderMap::new())
+    let result = Xml::default()
+        .etag(&digests.etag)
+        .text("LastModified", attributes::xml_time(part.entry.modified_ms))
+        .checksum(digests.checksum.as_ref())
+        .into_root("CopyPartResult");
+    Ok(response::plain_xml(&result, HeaderMap::new()))
 }
 
 pub(crate) async fn list_parts(request: &Verified) -> S3Result<HttpResponse> {
@@ -137,16 +132,13 @@ pub(crate) async fn list_parts(request: &Verified) -> S3Result<HttpResponse> {
     let upload = Upload::open(&object, &id).await?;
     let parts = upload.parts(after).take(limit + 1).map_ok(|(number, file)| {
         let digests = attributes::digests(&file);
-        let part = Part {
-            part_number: Some(number),
-            e_tag: Some(ETag::Strong(digests.etag)),
-            size: Some(file.entry.length as i64),
-            last_modified: Some(attributes::timestamp(file.entry.modified_ms)),
-            ..Default::default()
-        };
-        with_checksum!(part, digests.checksum)
+        let part = Xml::default()
+            .checksum(digests.checksum.as_ref())
+            .etag(&digests.etag)
+            .text("LastModified", attributes::xml_time(file.entry.modified_ms));
+        (number, part.text("PartNumber", number).text("Size", file.entry.length))
     });
-    let mut parts: Vec<Part> = parts.try_collect().await?;
+    let mut parts: Vec<_> = parts.try_collect().await?;
     let is_truncated = parts.len() > limit && limit > 0;
     parts.truncate(limit);
     let headers = request
@@ -154,25 +146,19 @@ pub(crate) async fn list_parts(request: &Verified) -> S3Result<HttpResponse> {
         .settings
         .lifecycle
         .abortion_headers(&request.key, &id)?;
-    let output = ListPartsOutput {
-        bucket: Some(request.bucket.clone()),
-        key: Some(echo(&request.key)),
-        upload_id: Some(id),
-        max_parts: Some(limit as i32),
-        part_number_marker: Some(after),
-        next_part_number_marker: Some(parts.last().and_then(|last| last.part_number).unwrap_or(0)),
-        is_truncated: Some(is_truncated),
-        parts: Some(parts),
-        checksum_algorithm: upload
-            .scheme()
-            .map(|scheme| ChecksumAlgorithm::from_static(scheme.algorithm.name())),
-        checksum_type: upload.scheme().map(|scheme| ChecksumType::from_static(scheme.kind())),
-        initiator: Some(listing::initiator()),
-        owner: Some(listing::owner()),
-        storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
-        ..Default::default()
-    };
-    response::xml(&output, headers)
+    let scheme = upload.scheme();
+    let result = describe(request, &id)
+        .text("PartNumberMarker", after)
+        .text("NextPartNumberMarker", parts.last().map_or(0, |(number, _)| *number))
+        .text("MaxParts", limit)
+        .text("IsTruncated", is_truncated)
+        .children("Part", parts.into_iter().map(|(_, part)| part))
+        .child("Initiator", listing::owner())
+        .child("Owner", listing::owner())
+        .text("StorageClass", listing::STORAGE_CLASS)
+        .optional("ChecksumAlgorithm", scheme.map(|scheme| scheme.algorithm.name()))
+        .optional("ChecksumType", scheme.map(Scheme::kind));
+    Ok(response::xml(&result.into_root("ListPartsResult"), headers))
 }
 
 /// Deletes an upload. Fails with `NoSuchUpload` if a concurrent request has completed it.
@@ -214,16 +200,16 @@ pub(crate) async fn complete(request: &Arc<Verified>) -> S3Result<HttpResponse> 
     if let Some(upload) = upload {
         upload.remove().await?;
     }
-    let output = CompleteMultipartUploadOutput {
-        location: header(headers, "host").map(|host| format!("{}://{host}{}", request.state.scheme(), uri.path())),
-        bucket: Some(request.bucket.clone()),
-        key: Some(echo(&request.key)),
-        e_tag: Some(ETag::Strong(digests.etag)),
-        checksum_type: digests.checksum.as_ref().map(Checksum::kind),
-        ..Default::default()
-    };
-    let headers = write::expiration_headers(request, &made);
-    response::xml(&with_checksum!(output, digests.checksum), headers)
+    let location = header(headers, "host").map(|host| format!("{}://{host}{}", request.state.scheme(), uri.path()));
+    let result = Xml::default()
+        .optional("Location", location)
+        .text("Bucket", &request.bucket)
+        .text("Key", echo(&request.key))
+        .etag(&digests.etag)
+        .checksum(digests.checksum.as_ref())
+        .optional("ChecksumType", digests.checksum.as_ref().map(Checksum::kind))
+        .into_root("CompleteMultipartUploadResult");
+    Ok(response::xml(&result, write::expiration_headers(request, &made)))
 }
 
 async fn join(

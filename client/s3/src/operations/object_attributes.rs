@@ -2,15 +2,17 @@
 
 use hyper::HeaderMap;
 use hyper::header::LAST_MODIFIED;
-use s3s::dto::{Checksum, GetObjectAttributesOutput, GetObjectAttributesParts, ObjectPart, StorageClass};
 use s3s::{HttpResponse, S3Result, s3_error};
 
+use crate::documents::xml_output::Xml;
 use crate::http::headers::{date_value, header};
 use crate::http::response;
-use crate::objects::checksums::with_checksum;
+use crate::objects::checksums::Digests;
 use crate::objects::{attributes, part_sizes};
 use crate::operations::listing;
 use crate::pipeline::verified::Verified;
+
+const NAMES: [&str; 5] = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"];
 
 /// Returns the attributes that `x-amz-object-attributes` asks for, and no others.
 pub(crate) async fn get(request: &Verified) -> S3Result<HttpResponse> {
@@ -19,41 +21,35 @@ pub(crate) async fn get(request: &Verified) -> S3Result<HttpResponse> {
     let names =
         names.ok_or_else(|| s3_error!(InvalidRequest, "The request needs the header x-amz-object-attributes."))?;
     let found = request.locate_object().await?.require().await?;
-    let checksum = attributes::digests(&found).checksum;
-    let mut output = GetObjectAttributesOutput::default();
-    for name in names.split(',') {
-        match name.trim() {
-            "ETag" => output.e_tag = Some(attributes::etag(&found)),
-            "Checksum" => {
-                output.checksum = checksum.clone().map(|checksum| {
-                    let typed = Checksum {
-                        checksum_type: Some(checksum.kind()),
-                        ..Default::default()
-                    };
-                    with_checksum!(typed, Some(checksum.without_part_count()))
-                });
-            }
-            "ObjectParts" => {
-                let parts = part_sizes::of(&found).map(|sizes| parts(&sizes, checksum.is_some(), headers));
-                output.object_parts = parts.transpose()?;
-            }
-            "StorageClass" => output.storage_class = Some(StorageClass::from_static(StorageClass::STANDARD)),
-            "ObjectSize" => output.object_size = Some(attributes::length(&found) as i64),
-            name => return Err(s3_error!(InvalidArgument, "{name:?} is not a valid object attribute.")),
-        }
+    let names = Vec::from_iter(names.split(',').map(str::trim));
+    if let Some(name) = names.iter().find(|name| !NAMES.contains(name)) {
+        return Err(s3_error!(InvalidArgument, "{name:?} is not a valid object attribute."));
     }
+    let [wants_etag, wants_checksum, wants_parts, wants_class, wants_size] = NAMES.map(|name| names.contains(&name));
+    let Digests { etag, checksum } = attributes::digests(&found);
+    let sizes = part_sizes::of(&found).filter(|_| wants_parts);
+    let parts = sizes.map(|sizes| parts(&sizes, checksum.is_some(), headers));
+    let checksum = checksum.filter(|_| wants_checksum).map(|checksum| {
+        let value = Xml::default().checksum(Some(&checksum.clone().without_part_count()));
+        value.text("ChecksumType", checksum.kind())
+    });
+    // This is the only document in which an ETag has no quotes.
+    let result = Xml::default()
+        .optional("ETag", wants_etag.then_some(etag))
+        .children("Checksum", checksum)
+        .children("ObjectParts", parts.transpose()?)
+        .optional("StorageClass", wants_class.then_some(listing::STORAGE_CLASS))
+        .optional("ObjectSize", wants_size.then(|| attributes::length(&found)))
+        .into_root("GetObjectAttributesResponse");
     let modified = date_value(&attributes::timestamp(found.entry.modified_ms))?;
-    response::xml(&output, HeaderMap::from_iter([(LAST_MODIFIED, modified)]))
+    let headers = HeaderMap::from_iter([(LAST_MODIFIED, modified)]);
+    Ok(response::xml(&result, headers))
 }
 
 /// Returns the number of parts. As in S3, a page of the parts themselves is added only if the object has a checksum.
-fn parts(sizes: &[u64], has_checksum: bool, headers: &HeaderMap) -> S3Result<GetObjectAttributesParts> {
-    let total_parts_count = Some(sizes.len() as i32);
+fn parts(sizes: &[u64], has_checksum: bool, headers: &HeaderMap) -> S3Result<Xml> {
     if !has_checksum {
-        return Ok(GetObjectAttributesParts {
-            total_parts_count,
-            ..Default::default()
-        });
+        return Ok(Xml::default().text("PartsCount", sizes.len()));
     }
     let number = |name| {
         let parsed = header(headers, name).filter(|text| !text.is_empty()).map(str::parse);
@@ -64,18 +60,13 @@ fn parts(sizes: &[u64], has_checksum: bool, headers: &HeaderMap) -> S3Result<Get
     let limit = listing::page_limit(number("x-amz-max-parts")?)?;
     let after = listing::part_marker(number("x-amz-part-number-marker")?)?;
     let page = (1..).zip(sizes).skip(after as usize).take(limit);
-    let page = Vec::from_iter(page.map(|(number, size)| ObjectPart {
-        part_number: Some(number),
-        size: Some(*size as i64),
-        ..Default::default()
-    }));
-    let last = page.last().and_then(|part| part.part_number);
-    Ok(GetObjectAttributesParts {
-        is_truncated: Some(last.is_some() && last < total_parts_count),
-        max_parts: Some(limit as i32),
-        next_part_number_marker: Some(last.unwrap_or(0)),
-        part_number_marker: Some(after),
-        parts: Some(page),
-        total_parts_count,
-    })
+    let last = page.clone().last().map_or(0, |(number, _)| number);
+    let page = page.map(|(number, size)| Xml::default().text("PartNumber", number).text("Size", size));
+    Ok(Xml::default()
+        .text("IsTruncated", (1..sizes.len()).contains(&last))
+        .text("MaxParts", limit)
+        .text("NextPartNumberMarker", last)
+        .text("PartNumberMarker", after)
+        .children("Part", page)
+        .text("PartsCount", sizes.len()))
 }

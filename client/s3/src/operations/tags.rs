@@ -3,20 +3,21 @@
 use std::sync::Arc;
 
 use hyper::{HeaderMap, StatusCode};
-use s3s::dto::{GetObjectTaggingOutput, Tag, Tagging};
+use s3s::dto::{Tag, Tagging};
 use s3s::{HttpResponse, S3Result};
 
+use crate::documents::xml_output::Xml;
 use crate::http::response;
 use crate::objects::{attributes, payload};
 use crate::pipeline::verified::Verified;
 use crate::store::object_changes;
 
 pub(crate) async fn get(request: &Verified) -> S3Result<HttpResponse> {
-    let output = GetObjectTaggingOutput {
-        tag_set: attributes::tags(&request.locate_object().await?.require().await?),
-        version_id: None,
-    };
-    response::xml(&output, HeaderMap::new())
+    let found = request.locate_object().await?.require().await?;
+    let describe = |tag: Tag| Xml::default().optional("Key", tag.key).optional("Value", tag.value);
+    let tags = Xml::default().children("Tag", attributes::tags(&found).into_iter().map(describe));
+    let tagging = Xml::default().child("TagSet", tags).into_root("Tagging");
+    Ok(response::xml(&tagging, HeaderMap::new()))
 }
 
 pub(crate) async fn put(request: &Arc<Verified>) -> S3Result<HttpResponse> {

@@ -6,7 +6,7 @@ use s3s::{HttpResponse, S3Error, S3Result};
 
 use crate::access::acl::Acl;
 use crate::access::rights::Requester;
-use crate::documents::xml_tree::{self, Element, element};
+use crate::documents::xml_tree::{Element, element};
 use crate::errors;
 use crate::http::response;
 use crate::settings::{Kind, Settings, Stored};
@@ -67,7 +67,7 @@ pub(super) fn absent(code: &'static str) -> S3Error {
 }
 
 pub(super) fn xml(root: &str) -> HttpResponse {
-    response::document(xml_tree::document(root), "application/xml", HeaderMap::new())
+    response::xml(root, HeaderMap::new())
 }
 
 fn with_headers_of(kind: Kind, mut response: HttpResponse) -> HttpResponse {
