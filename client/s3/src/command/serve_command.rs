@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::net::TcpListener;
 
 use crate::access::adoption;
-use crate::access::keys::{AccessKey, KeyCache, KeyStore};
+use crate::access::keys::{AccessKey, KeyStore};
 use crate::command::args::{Common, Serve};
 use crate::command::keys_command::ClientSettings;
 use crate::command::secrets;
@@ -67,7 +67,7 @@ pub(crate) async fn run(common: &Common, serve: Serve) -> Result<(), Failure> {
     let gateway = Gateway {
         store: Arc::clone(&store),
         settings: Arc::clone(&settings),
-        keys: KeyCache::new(keys),
+        keys,
         region: common.region_name().to_owned(),
         is_region_fixed: common.region.is_some(),
         removal,

@@ -302,9 +302,7 @@ mod tests {
     fn times_in_documents_are_those_of_s3s() {
         for ms in [i64::MIN, 0, 1_798_761_661_999, i64::MAX] {
             let mut expected = Vec::new();
-            timestamp(ms)
-                .format(dto::TimestampFormat::DateTime, &mut expected)
-                .unwrap();
+            timestamp(ms).format(TimestampFormat::DateTime, &mut expected).unwrap();
             assert_eq!(xml_time(ms).as_bytes(), expected);
         }
     }

@@ -99,7 +99,7 @@ impl Dispatcher {
 
     /// Returns the key `name`. Fails with `InvalidAccessKeyId` if there is none.
     async fn key(&self, name: &str) -> S3Result<AccessKey> {
-        let found = self.gateway.keys.find(name).await.map_err(from_cluster)?;
+        let found = self.gateway.keys.find_cached(name).await.map_err(from_cluster)?;
         found.ok_or_else(|| {
             s3_error!(
                 InvalidAccessKeyId,

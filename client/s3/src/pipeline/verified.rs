@@ -7,7 +7,7 @@ use hyper::{HeaderMap, Method, Uri};
 use parking_lot::Mutex;
 use s3s::{S3ErrorCode, S3Result, s3_error};
 
-use crate::access::keys::KeyCache;
+use crate::access::keys::KeyStore;
 use crate::access::policy::Action;
 use crate::access::rights::calls::{self, Call};
 use crate::access::rights::{Requester, Rights};
@@ -23,7 +23,7 @@ use crate::store::{Bucket, Object, Store};
 pub(crate) struct Gateway {
     pub(crate) store: Arc<Store>,
     pub(crate) settings: Arc<SettingsCache>,
-    pub(crate) keys: KeyCache,
+    pub(crate) keys: KeyStore,
     pub(crate) region: String,
     /// Whether `region` was configured. If not, clients may name any region.
     pub(crate) is_region_fixed: bool,
@@ -173,8 +173,9 @@ impl Verified {
     /// As [`Self::authorize`], for a request that has waited for its turn or its body. That can take hours, and meanwhile its access key
     /// may have been removed, the policy may have changed, or another bucket may have taken the name.
     pub(crate) async fn authorize_again(self: Arc<Self>) -> S3Result {
+        let keys = &self.gateway.keys;
         if let Some(key) = &self.requester.key
-            && self.gateway.keys.find(&key.name).await.map_err(from_cluster)?.as_ref() != Some(key)
+            && keys.find_cached(&key.name).await.map_err(from_cluster)?.as_ref() != Some(key)
         {
             return Err(s3_error!(
                 InvalidAccessKeyId,

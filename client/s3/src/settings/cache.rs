@@ -1,21 +1,19 @@
 //! The settings of buckets as a gateway knows them.
 //!
-//! A gateway relies on a reading for [`CACHE_TIME`], counted from before it asked the masters, and never for longer: if
+//! A gateway relies on a [cached](Cached) reading for a fixed time, counted from before it asked the masters, and never for longer: if
 //! the next reading fails, so does the request. Whoever changes a setting therefore only has to wait that long to know
 //! that every gateway uses it. A missing bucket is not remembered, because a rename can make one appear with its settings and objects.
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Instant;
 
-use gabion_client::Error;
 use parking_lot::Mutex;
 use s3s::S3Result;
 
 use super::{CONTESTED, Settings, Stored};
-use crate::access::keys::CACHE_TIME;
 use crate::access::records;
 use crate::errors::from_cluster;
+use crate::store::cached::Cached;
 use crate::store::{self, Store};
 
 /// The cache is emptied whenever it has taken in this much. That only makes it read the busy buckets again.
@@ -32,21 +30,8 @@ pub(crate) struct SettingsCache {
 
 #[derive(Default)]
 struct Slots {
-    by_bucket: HashMap<String, Arc<Slot>>,
+    by_bucket: HashMap<String, Arc<Cached<Settings>>>,
     bytes: usize,
-}
-
-#[derive(Default)]
-struct Slot {
-    /// Locked while the settings are read, so that all requests for a bucket share one query.
-    reader: tokio::sync::Mutex<()>,
-    last: Mutex<Option<Reading>>,
-}
-
-struct Reading {
-    began: Instant,
-    ended: Instant,
-    settings: Result<Arc<Settings>, Error>,
 }
 
 impl SettingsCache {
@@ -59,32 +44,22 @@ impl SettingsCache {
 
     /// Returns the settings of the bucket `name`. Fails if the masters cannot be reached.
     pub(crate) async fn find(&self, name: &str) -> S3Result<Arc<Settings>> {
-        let (asked, slot) = (Instant::now(), self.slot(name));
-        if let Some(answer) = slot.cached(asked) {
-            return answer;
-        }
-        let _reader = slot.reader.lock().await;
-        if let Some(answer) = slot.cached(asked) {
-            return answer;
-        }
-        let (bucket, began) = (self.store.bucket(name)?, Instant::now());
-        let settings = Box::pin(Stored::find(&bucket)).await.map(|stored| {
+        let read = || async {
+            let path = self.store.root.join(name)?;
+            let stored = Stored::find(self.store.client(), &path, &self.store.stamps).await?;
             self.slots.lock().bytes += GROWTH * stored.as_ref().map_or(0, Stored::bytes);
-            Arc::new(stored.as_ref().map(Settings::new).unwrap_or_default())
-        });
-        if settings.as_ref().is_ok_and(|settings| settings.is_contested) {
-            tracing::warn!(
-                bucket = name,
-                help = CONTESTED,
-                "a bucket has conflicting access settings"
-            );
-        }
-        *slot.last.lock() = Some(Reading {
-            began,
-            ended: Instant::now(),
-            settings: settings.clone(),
-        });
-        settings.map_err(from_cluster)
+            let settings = stored.as_ref().map(Settings::new).unwrap_or_default();
+            if settings.is_contested {
+                tracing::warn!(
+                    bucket = name,
+                    help = CONTESTED,
+                    "a bucket has conflicting access settings"
+                );
+            }
+            Ok(settings)
+        };
+        let exists = |settings: &Settings| settings.directory.is_some();
+        self.slot(name).get(exists, read).await.map_err(from_cluster)
     }
 
     /// As [`Self::find`], but never returns the settings of an earlier bucket of the same name. That takes one query.
@@ -107,7 +82,7 @@ impl SettingsCache {
         Ok(identity == settings.directory.map(|ino| (ino, settings.arrival)))
     }
 
-    fn slot(&self, name: &str) -> Arc<Slot> {
+    fn slot(&self, name: &str) -> Arc<Cached<Settings>> {
         let mut slots = self.slots.lock();
         if slots.bytes > BYTES_MAX {
             *slots = Slots::default();
@@ -117,19 +92,5 @@ impl SettingsCache {
         }
         slots.bytes += SLOT_BYTES;
         Arc::clone(slots.by_bucket.entry(name.to_owned()).or_default())
-    }
-}
-
-impl Slot {
-    /// Returns the answer for a request that arrived at `asked`, if the last reading is recent enough for it.
-    fn cached(&self, asked: Instant) -> Option<S3Result<Arc<Settings>>> {
-        let last = self.last.lock();
-        let last = last.as_ref()?;
-        match &last.settings {
-            Ok(settings) if settings.directory.is_none() => (asked <= last.began).then(|| Ok(Arc::clone(settings))),
-            Ok(settings) => (asked < last.began + CACHE_TIME).then(|| Ok(Arc::clone(settings))),
-            // All that waited share a failure, instead of waiting for the masters one after the other.
-            Err(error) => (asked <= last.ended).then(|| Err(from_cluster(error.clone()))),
-        }
     }
 }

@@ -1,6 +1,8 @@
 //! The attributes that hold the settings of a bucket.
 
-use gabion_client::{AttributeChange, AttributeFilter, ChangeOptions, Ino, Metadata, Precondition};
+use gabion_client::{
+    AttributeChange, AttributeFilter, ChangeOptions, Client, Error, FsPath, Ino, Metadata, Precondition,
+};
 use s3s::{S3Error, S3Result, s3_error};
 
 use crate::access::records::{self, Stamps};
@@ -142,16 +144,18 @@ impl Stored {
         })
     }
 
-    /// Reads the settings of `bucket`, or returns `None` if it does not exist.
-    pub(crate) async fn find(bucket: &Bucket) -> Result<Option<Self>, gabion_client::Error> {
-        let found = store::optional(bucket.names().stat(&bucket.path, Self::filter()).await)?;
-        let found = found.filter(|found| bucket.is(found.entry.ino));
-        Ok(found.and_then(|found| Self::of(found, &bucket.stamps)))
+    /// Reads the settings of the bucket at `path`, or returns `None` if it does not exist.
+    pub(crate) async fn find(client: &Client, path: &FsPath, stamps: &Stamps) -> Result<Option<Self>, Error> {
+        let found = store::optional(client.at(Ino::ROOT).no_symlinks().stat(path, Self::filter()).await)?;
+        Ok(found.and_then(|found| Self::of(found, stamps)))
     }
 
     /// Reads the settings of `bucket`. Fails with `NoSuchBucket` if it does not exist.
     pub(crate) async fn read(bucket: &Bucket) -> S3Result<Self> {
-        let found = Self::find(bucket).await.map_err(from_cluster)?;
+        let found = Self::find(&bucket.client, &bucket.path, &bucket.stamps).await;
+        let found = found
+            .map_err(from_cluster)?
+            .filter(|found| bucket.is(found.directory()));
         found.ok_or_else(|| bucket.missing())
     }
 

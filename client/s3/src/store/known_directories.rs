@@ -11,15 +11,10 @@ use gabion_client::FsPath;
 const SLOTS: usize = 4096;
 
 /// The hashes of paths. A new one replaces the one that had its slot.
+#[derive(Debug)]
 pub(crate) struct KnownDirectories {
     hasher: RandomState,
     slots: Box<[AtomicU64]>,
-}
-
-impl std::fmt::Debug for KnownDirectories {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("KnownDirectories").finish_non_exhaustive()
-    }
 }
 
 impl KnownDirectories {

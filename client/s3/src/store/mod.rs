@@ -1,5 +1,6 @@
 //! Where buckets and objects are in the cluster, and how they are reached without following a symlink.
 
+pub(crate) mod cached;
 pub(crate) mod destination;
 pub(crate) mod empty_directories;
 pub(crate) mod known_directories;

@@ -1,7 +1,6 @@
-//! Access keys. They are kept in the cluster, as Ceph and MinIO keep theirs, so that a key that is taken back ends at
+//! Access keys. They are kept in the cluster, as Ceph and MinIO keep theirs, so that a removed key is refused by
 //! all gateways and no file has to be distributed. A client that can read them there can read all objects anyway.
 
-mod cache;
 mod store;
 
 use std::time::Duration;
@@ -9,7 +8,6 @@ use std::time::Duration;
 use gabion_client::Error;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use cache::KeyCache;
 pub(crate) use store::KeyStore;
 
 /// The name of the key that the first start of a gateway makes, unless another is chosen.

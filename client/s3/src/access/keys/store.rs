@@ -22,6 +22,7 @@ use super::AccessKey;
 use crate::access::records::{self, Stamps};
 use crate::objects::attributes;
 use crate::store;
+use crate::store::cached::Cached;
 
 /// The hidden attribute that the directory gets once all its keys have records.
 const ALL_RECORDED: &str = "s3.access-keys";
@@ -36,6 +37,7 @@ pub(crate) struct KeyStore {
     directory: FsPath,
     /// Has no first stamp, because earlier releases may still add keys. A key is stamped when it is first read.
     stamps: Arc<Stamps>,
+    cache: Arc<Cached<BTreeMap<String, AccessKey>>>,
 }
 
 /// The files in the directory of keys.
@@ -53,6 +55,7 @@ impl KeyStore {
             root: root.clone(),
             directory: root.join(".keys")?,
             stamps: Arc::new(Stamps::new(root)),
+            cache: Arc::default(),
         })
     }
 
@@ -137,6 +140,12 @@ impl KeyStore {
     /// Returns the key `name`. Fails with `NotFound` if there is none.
     pub(crate) async fn find(&self, name: &str) -> Result<AccessKey, Error> {
         self.all().await?.remove(name).ok_or_else(|| self.missing(name))
+    }
+
+    /// Returns the key `name`, if there is one. A new key is found at once, but a removed one lasts for [`super::CACHE_TIME`].
+    pub(crate) async fn find_cached(&self, name: &str) -> Result<Option<AccessKey>, Error> {
+        let keys = self.cache.get(|keys| keys.contains_key(name), || self.all()).await?;
+        Ok(keys.get(name).cloned())
     }
 
     /// Returns all keys by their names.

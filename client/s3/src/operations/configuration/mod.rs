@@ -176,7 +176,8 @@ fn check_effect(kind: Kind, new: &Settings, rights: &Rights) -> S3Result {
 async fn newest_key(new: &Settings, request: &Verified) -> S3Result<u64> {
     let mut newest = 0;
     for name in new.signers() {
-        let Some(key) = request.gateway.keys.find(name).await.map_err(errors::from_cluster)? else {
+        let found = request.gateway.keys.find_cached(name).await;
+        let Some(key) = found.map_err(errors::from_cluster)? else {
             return Err(s3_error!(
                 MalformedPolicy,
                 "The policy is refused: a Principal names the access key {name:?}, which does not exist."
