@@ -15,7 +15,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::limits::{BATCH_RECORDS_MAX, SMALL_CHUNK_BYTES};
-use crate::solitude::Solitude;
 
 /// Batches in flight to one destination that need not be full: while one is written to disks, another goes through the
 /// log.
@@ -23,7 +22,7 @@ const PARTIAL_BATCHES_MAX: usize = 2;
 /// Batches in flight to one destination.
 const BATCHES_IN_FLIGHT_MAX: usize = 8;
 /// How often a batch yields before it takes its items. Requests that were sent together on several connections need more than
-/// one turn to be read and to get here, and writers that were parted once stay in separate batches.
+/// one turn to be read and to get here, and writers that were separated once stay in separate batches.
 const TURNS_TO_JOIN: usize = 3;
 
 /// An item that can be sent in a batch with others.
@@ -43,14 +42,12 @@ pub trait BatchItem: Send + 'static {
 #[derive(Debug)]
 pub struct Batcher<K, T> {
     queues: Mutex<BTreeMap<K, BatchQueue<T>>>,
-    solitude: Mutex<Solitude>,
 }
 
 impl<K, T> Default for Batcher<K, T> {
     fn default() -> Self {
         Self {
             queues: Mutex::default(),
-            solitude: Mutex::default(),
         }
     }
 }
@@ -81,9 +78,9 @@ impl<T> Default for BatchQueue<T> {
 }
 
 impl<T: BatchItem> BatchQueue<T> {
-    fn push(&mut self, thing: T) {
-        self.bytes += thing.bytes();
-        self.waiting.push_back(thing);
+    fn push(&mut self, item: T) {
+        self.bytes += item.bytes();
+        self.waiting.push_back(item);
     }
 
     /// Returns whether a batch may start; if so, it counts as in flight from then on.
@@ -122,23 +119,23 @@ impl<T: BatchItem> BatchQueue<T> {
     /// Takes the first waiting items, as many as one batch may have, and drops those for which no caller waits.
     fn take(&mut self) -> Vec<T> {
         let (mut group, mut bytes) = (Vec::new(), 0);
-        while let Some(thing) = self.waiting.front() {
-            let (len, is_wanted) = (thing.bytes(), thing.has_waiter());
+        while let Some(item) = self.waiting.front() {
+            let (len, is_wanted) = (item.bytes(), item.has_waiter());
             if is_wanted && (bytes + len > T::BATCH_BYTES_MAX || group.len() >= T::BATCH_ITEMS_MAX) {
                 break;
             }
             self.bytes -= len;
-            let thing = self.waiting.pop_front();
+            let item = self.waiting.pop_front();
             if is_wanted {
                 bytes += len;
-                group.extend(thing);
+                group.extend(item);
             }
         }
         group
     }
 }
 
-/// Sends a batch to its destination. It usually runs in a task of its own, because no single caller owns a batch.
+/// Sends a batch to its destination. It runs in a task of its own, because no single caller owns a batch.
 pub type SendBatch<T> = Arc<dyn Fn(Vec<T>) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync>;
 
 impl<K: Ord + Clone + Send + 'static, T: BatchItem> Batcher<K, T> {
@@ -154,43 +151,20 @@ impl<K: Ord + Clone + Send + 'static, T: BatchItem> Batcher<K, T> {
         self.queues.lock().get(key).is_none_or(|of| of.waiting.len() >= count)
     }
 
-    /// Queues `thing` for the destination `key`, and starts a batch if one may start. `carry` is called once for each
+    /// Queues `item` for the destination `key`, and starts a batch if one may start. `carry` is called once for each
     /// batch.
     ///
     /// # Panics
     /// Outside of a tokio runtime.
-    pub fn submit(self: &Arc<Self>, key: &K, thing: T, carry: &SendBatch<T>) {
-        self.submit_all(key, [thing], carry);
+    pub fn submit(self: &Arc<Self>, key: &K, item: T, carry: &SendBatch<T>) {
+        self.submit_all(key, [item], carry);
     }
 
-    /// Queues `thing` for the destination `key`. If recent items were all alone and nothing else is in flight, the caller sends it
-    /// directly instead, which saves a task. The call then returns when the batch is finished, and dropping the call cancels it.
-    pub async fn submit_or_send(self: &Arc<Self>, key: &K, thing: T, carry: &SendBatch<T>) {
-        if !self.try_start_alone(key) {
-            return self.submit(key, thing, carry);
-        }
-        self.in_flight(key, carry, Some(1)).send(vec![thing]).await;
-    }
-
-    /// Returns whether an item may be sent without a task; if so, it counts as in flight from then on.
-    fn try_start_alone(&self, key: &K) -> bool {
+    /// As [`Self::submit`] for several items, which stay in one batch unless it is full.
+    pub fn submit_all(self: &Arc<Self>, key: &K, items: impl IntoIterator<Item = T>, carry: &SendBatch<T>) {
         let mut queues = self.queues.lock();
-        let may = queues.is_empty() && self.solitude.lock().is_alone();
-        if may {
-            let queue = queues.entry(key.clone()).or_default();
-            (queue.batches_in_flight, queue.items_in_flight) = (1, 1);
-        }
-        may
-    }
-
-    /// As [`Self::submit`] for several items, which are not parted unless a batch is full.
-    pub fn submit_all(self: &Arc<Self>, key: &K, things: impl IntoIterator<Item = T>, carry: &SendBatch<T>) {
-        let mut queues = self.queues.lock();
-        for thing in things {
-            if !queues.is_empty() {
-                self.solitude.lock().record(false);
-            }
-            queues.entry(key.clone()).or_default().push(thing);
+        for item in items {
+            queues.entry(key.clone()).or_default().push(item);
         }
         drop(queues);
         self.try_start_batch(key, carry);
@@ -199,17 +173,13 @@ impl<K: Ord + Clone + Send + 'static, T: BatchItem> Batcher<K, T> {
     /// Starts a batch for the destination `key` if one may start.
     fn try_start_batch(self: &Arc<Self>, key: &K, carry: &SendBatch<T>) {
         if self.queues.lock().get_mut(key).is_some_and(BatchQueue::try_start_batch) {
-            tokio::spawn(self.in_flight(key, carry, None).run());
-        }
-    }
-
-    fn in_flight(self: &Arc<Self>, key: &K, carry: &SendBatch<T>, left: Option<usize>) -> BatchInFlight<K, T> {
-        BatchInFlight {
-            gatherings: Arc::clone(self),
-            key: key.clone(),
-            carry: Arc::clone(carry),
-            left,
-            is_sent: false,
+            let batch = BatchInFlight {
+                batcher: Arc::clone(self),
+                key: key.clone(),
+                carry: Arc::clone(carry),
+                taken: None,
+            };
+            tokio::spawn(batch.run());
         }
     }
 
@@ -221,64 +191,51 @@ impl<K: Ord + Clone + Send + 'static, T: BatchItem> Batcher<K, T> {
             .unwrap_or_default()
     }
 
-    /// Ends a batch of `left` items, or one that never took its items if `left` is `None`.
-    fn finish_batch(&self, key: &K, left: Option<usize>) {
-        let mut gatherings = self.queues.lock();
-        let Some(gathering) = gatherings.get_mut(key) else {
+    /// Ends a batch of `taken` items, or one that never took its items if `taken` is `None`.
+    fn finish_batch(&self, key: &K, taken: Option<usize>) {
+        let mut queues = self.queues.lock();
+        let Some(queue) = queues.get_mut(key) else {
             return;
         };
-        gathering.is_departing &= left.is_some();
-        gathering.finish_batch(left.unwrap_or(0));
-        if gathering.batches_in_flight == 0 && gathering.waiting.is_empty() {
-            gatherings.remove(key);
+        queue.is_departing &= taken.is_some();
+        queue.finish_batch(taken.unwrap_or(0));
+        if queue.batches_in_flight == 0 && queue.waiting.is_empty() {
+            queues.remove(key);
         }
     }
 }
 
 /// A batch in flight. When it is dropped, for whatever reason, the next one may start.
 struct BatchInFlight<K: Ord + Clone + Send + 'static, T: BatchItem> {
-    gatherings: Arc<Batcher<K, T>>,
+    batcher: Arc<Batcher<K, T>>,
     key: K,
     carry: SendBatch<T>,
     /// Number of its items; `None` until it has taken them.
-    left: Option<usize>,
-    /// Whether it has been sent to the end.
-    is_sent: bool,
+    taken: Option<usize>,
 }
 
 impl<K: Ord + Clone + Send + 'static, T: BatchItem> BatchInFlight<K, T> {
     async fn run(mut self) {
         // Tasks that are about to submit an item get their turn, so that it is part of this batch.
-        let is_alone = self.gatherings.solitude.lock().is_alone();
-        for _ in 0..if is_alone { 0 } else { TURNS_TO_JOIN } {
+        for _ in 0..TURNS_TO_JOIN {
             tokio::task::yield_now().await;
         }
-        let group = self.gatherings.take_batch(&self.key);
-        self.left = Some(group.len());
+        let group = self.batcher.take_batch(&self.key);
+        self.taken = Some(group.len());
         // Not all waiting items may have fitted.
-        self.gatherings.try_start_batch(&self.key, &self.carry);
+        self.batcher.try_start_batch(&self.key, &self.carry);
         if !group.is_empty() {
-            self.send(group).await;
+            (self.carry)(group).await;
         }
-    }
-
-    async fn send(mut self, group: Vec<T>) {
-        (self.carry)(group).await;
-        self.is_sent = true;
     }
 }
 
 impl<K: Ord + Clone + Send + 'static, T: BatchItem> Drop for BatchInFlight<K, T> {
     fn drop(&mut self) {
-        // A batch that was dropped may still load its destination, so the next ones must not skip the limits.
-        self.gatherings
-            .solitude
-            .lock()
-            .record(self.is_sent && self.left == Some(1));
-        self.gatherings.finish_batch(&self.key, self.left);
-        // A batch that never took its items was dropped with its runtime, and so would the next one be, and the next.
-        if self.left.is_some() && tokio::runtime::Handle::try_current().is_ok() {
-            self.gatherings.try_start_batch(&self.key, &self.carry);
+        self.batcher.finish_batch(&self.key, self.taken);
+        // A batch that never took its items was dropped by a runtime that is shutting down. Starting another would recurse.
+        if self.taken.is_some() && tokio::runtime::Handle::try_current().is_ok() {
+            self.batcher.try_start_batch(&self.key, &self.carry);
         }
     }
 }
@@ -309,46 +266,43 @@ mod tests {
     }
 
     /// How many go now, if some do.
-    fn depart(gathering: &mut BatchQueue<Record>) -> Option<usize> {
-        gathering.try_start_batch().then(|| gathering.take_batch().len())
+    fn depart(queue: &mut BatchQueue<Record>) -> Option<usize> {
+        queue.try_start_batch().then(|| queue.take_batch().len())
     }
 
     #[test]
     fn a_few_go_at_once_and_more_go_together_when_one_is_back() {
-        let mut gathering = BatchQueue::default();
+        let mut queue = BatchQueue::default();
         let mut answers = Vec::new();
-        let mut come = |gathering: &mut BatchQueue<Record>| {
+        let mut come = |queue: &mut BatchQueue<Record>| {
             let (record, answer) = record(4096, 0);
             answers.push(answer);
-            gathering.push(record);
-            depart(gathering)
+            queue.push(record);
+            depart(queue)
         };
-        assert_eq!(come(&mut gathering), Some(1));
-        assert_eq!(come(&mut gathering), Some(1), "as many as are on their way");
+        assert_eq!(come(&mut queue), Some(1));
+        assert_eq!(come(&mut queue), Some(1), "as many as are on their way");
         for _ in 0..31 {
-            assert_eq!(come(&mut gathering), None);
+            assert_eq!(come(&mut queue), None);
         }
-        assert_eq!(come(&mut gathering), Some(32), "a full chunk need not wait");
-        assert_eq!(come(&mut gathering), None);
-        assert_eq!(come(&mut gathering), None);
-        gathering.finish_batch(1);
-        gathering.finish_batch(1);
-        assert_eq!(depart(&mut gathering), None, "two behind 32 wait for more");
-        assert_eq!(come(&mut gathering), None);
-        gathering.finish_batch(32);
-        assert_eq!(depart(&mut gathering), Some(3));
-        assert_eq!(depart(&mut gathering), None);
-        assert_eq!(
-            (gathering.bytes, gathering.items_in_flight, gathering.batches_in_flight),
-            (0, 3, 1)
-        );
+        assert_eq!(come(&mut queue), Some(32), "a full chunk need not wait");
+        assert_eq!(come(&mut queue), None);
+        assert_eq!(come(&mut queue), None);
+        queue.finish_batch(1);
+        queue.finish_batch(1);
+        assert_eq!(depart(&mut queue), None, "two behind 32 wait for more");
+        assert_eq!(come(&mut queue), None);
+        queue.finish_batch(32);
+        assert_eq!(depart(&mut queue), Some(3));
+        assert_eq!(depart(&mut queue), None);
+        assert_eq!((queue.bytes, queue.items_in_flight, queue.batches_in_flight), (0, 3, 1));
     }
 
     /// The next one to go would be dropped at once, and the next one after that: on one stack.
     #[test]
-    fn things_that_wait_when_their_runtime_ends_stay_behind() {
+    fn items_that_wait_when_their_runtime_ends_stay_behind() {
         let runtime = tokio::runtime::Runtime::new().unwrap();
-        let gatherings = Arc::new(Batcher::default());
+        let batcher = Arc::new(Batcher::default());
         let (left, departed) = std::sync::mpsc::channel();
         let carry: SendBatch<Record> = Arc::new(move |group| {
             left.send(group.len()).unwrap();
@@ -359,7 +313,7 @@ mod tests {
         for number in 0..10 {
             let (record, answer) = record(4096, number);
             answers.push(answer);
-            gatherings.submit(&(), record, &carry);
+            batcher.submit(&(), record, &carry);
             if number < PARTIAL_BATCHES_MAX {
                 assert_eq!(departed.recv(), Ok(1), "it goes at once, alone");
             }
@@ -371,11 +325,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_lone_caller_needs_no_task_and_others_are_still_batched() {
+    async fn concurrent_callers_share_a_batch() {
         let (batcher, batches) = (Arc::new(Batcher::default()), Arc::new(Mutex::new(Vec::new())));
         let seen = Arc::clone(&batches);
         let carry: SendBatch<Record> = Arc::new(move |group| {
-            seen.lock().push((group.len(), tokio::task::try_id().is_some()));
+            seen.lock().push(group.len());
             Box::pin(async move {
                 tokio::task::yield_now().await;
                 drop(group);
@@ -383,69 +337,64 @@ mod tests {
         });
         let send = async |number| {
             let (record, answer) = record(1, number);
-            batcher.submit_or_send(&(), record, &carry).await;
+            batcher.submit(&(), record, &carry);
             let _ = answer.await;
         };
-        for number in 0..10 {
-            send(number).await;
-        }
-        assert_eq!(batches.lock().split_off(7), [(1, true), (1, false), (1, false)]);
-        for expected in [&[(1, false), (4, true)][..], &[(5, true)]] {
-            tokio::join!(send(0), send(1), send(2), send(3), send(4));
-            assert_eq!(batches.lock().split_off(7), expected);
-        }
+        send(0).await;
+        tokio::join!(send(1), send(2), send(3), send(4));
+        assert_eq!(*batches.lock(), [1, 4]);
         assert!(batcher.is_empty());
     }
 
     #[test]
-    fn one_group_takes_its_things_before_the_next_sets_off() {
-        let mut gathering = BatchQueue::default();
+    fn one_group_takes_its_items_before_the_next_starts() {
+        let mut queue = BatchQueue::default();
         let (first, _first) = record(4096, 0);
-        gathering.push(first);
-        assert!(gathering.try_start_batch());
+        queue.push(first);
+        assert!(queue.try_start_batch());
         let (second, _second) = record(4096, 0);
-        gathering.push(second);
-        assert!(!gathering.try_start_batch(), "it goes along");
-        assert_eq!(gathering.take_batch().len(), 2);
+        queue.push(second);
+        assert!(!queue.try_start_batch(), "it goes along");
+        assert_eq!(queue.take_batch().len(), 2);
     }
 
     proptest! {
-        /// Things go in their order, each once, in groups that fit; none waits while nothing is on its way.
+        /// Items go in their order, each once, in groups that fit; none waits while nothing is on its way.
         #[test]
         fn everything_goes_once(steps in prop::collection::vec((0u8..3, 1..=SMALL_CHUNK_BYTES), 1..100)) {
-            let mut gathering = BatchQueue::<Record>::default();
+            let mut queue = BatchQueue::<Record>::default();
             let (mut answers, mut on_their_way) = (Vec::new(), Vec::<usize>::new());
             let (mut come, mut gone, mut left) = (0, Vec::new(), 0);
             for (step, len) in steps {
                 match step {
                     0 if !on_their_way.is_empty() => {
-                        gathering.finish_batch(on_their_way.remove(0));
+                        queue.finish_batch(on_their_way.remove(0));
                     }
-                    1 if !gathering.waiting.is_empty() => {
+                    1 if !queue.waiting.is_empty() => {
                         // The last one gives up.
-                        gathering.waiting.back_mut().unwrap().1 = oneshot::channel().0;
+                        queue.waiting.back_mut().unwrap().1 = oneshot::channel().0;
                         left += 1;
                     }
                     _ => {
                         let (record, answer) = record(len, come);
                         come += 1;
                         answers.push(answer);
-                        gathering.push(record);
+                        queue.push(record);
                     }
                 }
-                while gathering.try_start_batch() {
-                    let group = gathering.take_batch();
+                while queue.try_start_batch() {
+                    let group = queue.take_batch();
                     prop_assert!(group.iter().map(Record::bytes).sum::<u64>() <= SMALL_CHUNK_BYTES);
                     on_their_way.push(group.len());
                     gone.extend(group.iter().map(|record| record.2));
                     prop_assert!(on_their_way.len() <= BATCHES_IN_FLIGHT_MAX);
                 }
-                let waiting: u64 = gathering.waiting.iter().map(Record::bytes).sum();
-                prop_assert_eq!(waiting, gathering.bytes);
-                prop_assert_eq!(gathering.batches_in_flight, on_their_way.len());
-                prop_assert!(gathering.waiting.is_empty() || !on_their_way.is_empty());
+                let waiting: u64 = queue.waiting.iter().map(Record::bytes).sum();
+                prop_assert_eq!(waiting, queue.bytes);
+                prop_assert_eq!(queue.batches_in_flight, on_their_way.len());
+                prop_assert!(queue.waiting.is_empty() || !on_their_way.is_empty());
             }
-            let all = gone.len() + gathering.waiting.len();
+            let all = gone.len() + queue.waiting.len();
             prop_assert!(all <= come && all + left >= come);
             prop_assert!(gone.is_sorted_by(|one, next| one < next));
         }

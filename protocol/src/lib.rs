@@ -18,7 +18,7 @@
 //! | [`messages`] | the messages to masters and to chunkservers |
 //! | [`net`] | connections that carry many streams |
 //! | [`buffer`] | reused, page-aligned buffers for payloads |
-//! | [`batcher`], `solitude` | sends small items for one destination in batches; whether an item should wait for others |
+//! | [`batcher`] | sends small items for one destination in batches |
 //! | [`inventory`] | digests of a chunkserver's replicas |
 //! | [`hint`] | what is stored beside a chunk for salvage |
 //! | [`backup`], `timeline` | backups of the masters' state in a directory; the numbers with which a restore begins |
@@ -50,7 +50,6 @@ pub mod locks;
 pub mod messages;
 pub mod net;
 pub mod path;
-mod solitude;
 pub mod text;
 mod timeline;
 pub mod tls;

@@ -74,10 +74,7 @@ impl Masters {
             wait,
             reply,
         };
-        let answer = async {
-            self.batches.submit_or_send(&(), waiting, &carry).await;
-            answer.await
-        };
+        self.batches.submit(&(), waiting, &carry);
         // Longer than the timeout of the request, so that only one of the two ends it.
         let answer = tokio::time::timeout(wait + SILENT, answer).await;
         answer.inspect_err(|_| doubts.add()).ok()?.ok()?

@@ -21,7 +21,6 @@ use super::tls::{BATCH_BYTES, Session};
 use crate::buffer::Pool;
 use crate::frame::{Head, Kind};
 use crate::limits::KEEP_ALIVE_MS;
-use crate::solitude::Solitude;
 
 /// Longest time without progress before the connection to a peer that does not read is closed.
 pub(super) const STALL: Duration = Duration::from_secs(30);
@@ -123,7 +122,6 @@ async fn write_frames(
         wrote,
     };
     let mut quiet = CoarseTimeout::new(Duration::from_millis(KEEP_ALIVE_MS));
-    let mut solitude = Solitude::default();
     loop {
         let mut next = match quiet.run(queue.recv()).await {
             Some(Some(outgoing)) => Some(outgoing),
@@ -133,12 +131,11 @@ async fn write_frames(
                 None
             }
         };
-        if next.as_ref().is_some_and(Outgoing::is_small) && !solitude.is_alone() {
+        if next.as_ref().is_some_and(Outgoing::is_small) {
             // Other tasks that are about to send go first, so that many small frames share one system call: each costs
             // several microseconds here and a wake-up at the peer.
             tokio::task::yield_now().await;
         }
-        solitude.record(queue.is_empty());
         while let Some(outgoing) = next {
             writer.write(outgoing).await?;
             next = if writer.gathered.len() < GATHER_BYTES {

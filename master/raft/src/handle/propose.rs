@@ -26,7 +26,7 @@ impl RaftHandle {
             return logged.unwrap_or_else(|_| Err(unanswered()));
         }
         let (proposal, receipt) = Proposal::new(command, Instant::now() + deadline)?;
-        self.0.proposals.submit_or_send(&(), proposal, &self.sender()).await;
+        self.0.proposals.submit(&(), proposal, &self.sender());
         receipt.outcome().await
     }
 
