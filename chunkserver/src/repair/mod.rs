@@ -32,27 +32,15 @@ mod source;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use parking_lot::Mutex;
-use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 pub(crate) use context::RepairContext;
-pub(crate) use orders::RepairOrder;
-use orders::{Latest, OrderQueue};
+use orders::Latest;
+pub(crate) use orders::{RepairOrder, RepairOrders};
 
 /// Most replicas of one class in progress at a time, by weight: eight large ones, or 64 small ones. This keeps a disk busy beside
 /// its foreground work, and needs little memory.
 const RUNNING_WEIGHT: usize = 64;
-
-/// The orders that heartbeats bring and the worker executes, and their results.
-#[derive(Debug, Default)]
-pub(crate) struct RepairOrders {
-    pub(crate) queue: Mutex<OrderQueue>,
-    /// Signalled when another order may be able to start.
-    pub(crate) changed: Notify,
-    /// Signalled when all orders have been executed.
-    pub(crate) idle: Notify,
-}
 
 /// Creates replicas. It never returns.
 pub(crate) async fn run(orders: Arc<RepairOrders>, context: RepairContext) {

@@ -8,7 +8,8 @@ use gabion_protocol::messages::master::{
     CompactOrder, EncodeOrder, OrderResult, ReplicaSource, ReplicateOrder, StripeInfo,
 };
 use gabion_protocol::{ChunkId, ReplicaNumber, ServerId};
-use tokio::sync::watch;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
 
 /// The key of an order: chunk and number of the new replica.
 pub(super) type Key = (ChunkId, ReplicaNumber);
@@ -20,6 +21,16 @@ const ORDERS_MAX: usize = 3 * 1024;
 
 /// The latest repetition of an order in progress. Its tokens are valid longest.
 pub(super) type Latest = watch::Receiver<RepairOrder>;
+
+/// The orders that heartbeats bring and the worker executes, and their results.
+#[derive(Debug, Default)]
+pub(crate) struct RepairOrders {
+    pub(crate) queue: Mutex<OrderQueue>,
+    /// Signalled when another order may be able to start.
+    pub(crate) changed: Notify,
+    /// Signalled when all orders have been executed.
+    pub(crate) idle: Notify,
+}
 
 /// An order that reads from other servers.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -12,6 +12,7 @@ use gabion_protocol::{ChunkId, ReplicaNumber};
 
 use super::checked::{block_crcs_in, has_sound_checksums};
 use super::data_dirs::chunk_path;
+use super::lock::ChunkLock;
 use super::lookup::Found;
 use super::write::Packet;
 use crate::storage::disks::disk::Disk;
@@ -19,7 +20,7 @@ use crate::storage::disks::durable::{new_file, sync_parent};
 use crate::storage::error::DiskError;
 use crate::storage::index::change::{Change, put};
 use crate::storage::index::record::{Place, Record, State};
-use crate::storage::store::{ChunkLock, Store};
+use crate::storage::store::Store;
 
 /// A quarantined replica that is being repaired. The caller passes over all its blocks in order.
 #[derive(Debug)]

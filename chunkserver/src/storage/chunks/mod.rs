@@ -5,6 +5,7 @@
 //! | `placement` | chooses the disk for a new chunk |
 //! | `write`, `write_small` | writes a large chunk into its own file; writes small chunks into the log |
 //! | `file`, `data_dirs` | the file of a large chunk; the directories of these files |
+//! | `lock` | lets one operation at a time change a chunk |
 //! | `lookup` | finds a chunk on the disks of a server |
 //! | `read` | reads sealed chunks with their stored CRCs |
 //! | `checked`, `block_repair` | reads the intact blocks of a damaged replica; rewrites its bad blocks |
@@ -18,6 +19,7 @@ pub(super) mod data_dirs;
 pub(super) mod dropped;
 pub(super) mod file;
 pub(super) mod handle_cache;
+pub(super) mod lock;
 pub(super) mod lookup;
 pub(super) mod moves;
 pub(super) mod open_files;

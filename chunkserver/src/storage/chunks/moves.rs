@@ -14,6 +14,7 @@ use std::sync::atomic::Ordering;
 use futures_util::future::join_all;
 use gabion_protocol::ChunkId;
 
+use super::lock::ChunkLock;
 use super::lookup::Found;
 use super::removal::remove_file;
 use crate::storage::disks::disk::Disk;
@@ -23,7 +24,7 @@ use crate::storage::index::Index;
 use crate::storage::index::change::{Change, put};
 use crate::storage::index::record::{Place, Record, State};
 use crate::storage::start::recover::file_damage;
-use crate::storage::store::{ChunkLock, Store};
+use crate::storage::store::Store;
 use crate::throttle::{Priority, Throttle};
 
 /// The name of the list in the target's directory.

@@ -11,13 +11,14 @@ use futures_util::future::join_all;
 use gabion_protocol::{ChunkId, ReplicaNumber};
 
 use super::data_dirs::chunk_path;
+use super::lock::ChunkLock;
 use super::lookup::Found;
 use crate::storage::disks::disk::Disk;
 use crate::storage::disks::durable::{remove_if_there, sync_parent};
 use crate::storage::error::DiskError;
 use crate::storage::index::change::Change;
 use crate::storage::index::record::Place;
-use crate::storage::store::{ChunkLock, Store};
+use crate::storage::store::Store;
 
 impl Store {
     /// Executes drop orders, which the masters have logged, and returns those done, also for replicas that were never

@@ -10,11 +10,12 @@ use gabion_protocol::limits::{BLOCK_BYTES, SMALL_CHUNK_BYTES};
 use gabion_protocol::{ChunkId, Generation, Ino, ReplicaNumber};
 
 use super::file::ChunkFile;
+use super::lock::ChunkLock;
 use crate::storage::disks::disk::Disk;
 use crate::storage::error::DiskError;
 use crate::storage::index::change::put;
 use crate::storage::index::record::{Place, Record, State};
-use crate::storage::store::{ChunkLock, Store};
+use crate::storage::store::Store;
 
 /// The identity and size limit of a replica that is to be written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,12 +9,13 @@ use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use gabion_protocol::{ChunkId, checksum};
 use tokio::time::timeout;
 
+use super::lock::ChunkLock;
 use super::write::{HintedChunk, Packet};
 use crate::storage::disks::disk::Disk;
 use crate::storage::error::DiskError;
 use crate::storage::index::change::Change;
 use crate::storage::index::record::{Place, Record, State};
-use crate::storage::store::{ChunkLock, Store};
+use crate::storage::store::Store;
 
 /// Length and CRC of a sealed chunk.
 type Sealed = (u64, u32);

@@ -23,6 +23,7 @@ use crate::foreground::Foreground;
 use crate::storage::checks::disk_inventory::DiskInventory;
 use crate::storage::chunks::data_dirs::{DATA, chunk_path, make_data_dirs};
 use crate::storage::chunks::file::ChunkFile;
+use crate::storage::chunks::lock::ChunkLock;
 use crate::storage::chunks::open_files::OpenFiles;
 use crate::storage::chunks::page_cache::kernel_reads_ahead;
 use crate::storage::error::DiskError;
@@ -34,7 +35,6 @@ use crate::storage::options::StoreOptions;
 use crate::storage::start::layout;
 use crate::storage::start::parallel::ProgressCounter;
 use crate::storage::start::recover::{Recovered, recover};
-use crate::storage::store::ChunkLock;
 
 /// Threads that write and sync: enough to keep a disk's queue filled while one of them waits for a sync.
 const WRITE_THREADS: usize = 4;

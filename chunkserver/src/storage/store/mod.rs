@@ -6,7 +6,7 @@
 
 mod access;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +23,7 @@ use tokio_util::task::TaskTracker;
 
 use super::chunks::dropped::Dropped;
 use super::chunks::handle_cache::HandleCache;
+use super::chunks::lock::{ChunkLock, Claims};
 use super::chunks::lookup::{Found, LookupResult};
 use super::chunks::placement;
 use super::disks::disk::Disk;
@@ -56,8 +57,8 @@ pub(super) struct Inner {
     absent: Vec<(PathBuf, DiskError)>,
     /// Whether disks may share a file system without a warning.
     allow_shared_disks: bool,
-    /// The locked chunks: for each the replica that is changed, and the token that tells the holder to stop.
-    pub(super) claims: Mutex<HashMap<ChunkId, (ReplicaNumber, CancellationToken)>>,
+    /// The locked chunks.
+    pub(super) claims: Arc<Claims>,
     /// Replicas that a drop order removed and whose write tokens may still be valid: writes to them are refused.
     pub(super) dropped: Mutex<Dropped>,
     /// Records and file handles of the chunks read last.
@@ -72,21 +73,6 @@ pub(super) struct Inner {
     /// Operations that run to their end before the store is closed.
     tasks: TaskTracker,
     pub(super) patience: Duration,
-}
-
-/// The exclusive right to change a chunk. It is released when the last `Arc` of it is dropped.
-#[derive(Debug)]
-pub(crate) struct ChunkLock {
-    chunk: ChunkId,
-    store: Arc<Inner>,
-    /// Cancelled when the holder should stop, because a drop order for the chunk waits.
-    pub(crate) cancelled: CancellationToken,
-}
-
-impl Drop for ChunkLock {
-    fn drop(&mut self) {
-        self.store.claims.lock().remove(&self.chunk);
-    }
 }
 
 impl Store {
@@ -126,7 +112,7 @@ impl Store {
             disks,
             absent,
             allow_shared_disks: options.allow_shared_disks,
-            claims: Mutex::default(),
+            claims: Arc::default(),
             dropped: Mutex::default(),
             warm: HandleCache::new(),
             damage: Mutex::default(),
@@ -345,7 +331,7 @@ impl Store {
         claims.insert(chunk, (replica, cancelled.clone()));
         Ok(Arc::new(ChunkLock {
             chunk,
-            store: Arc::clone(&self.0),
+            claims: Arc::clone(&self.0.claims),
             cancelled,
         }))
     }
