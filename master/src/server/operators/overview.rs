@@ -16,7 +16,7 @@ use gabion_protocol::messages::master::{Defaults, Health};
 use gabion_protocol::process::{monotonic, wall_ms};
 
 use crate::server::shared::{Master, defaults, read_many};
-use crate::server::workers::health::memory::RepairPace;
+use crate::server::workers::health::memory::{KeptOverview, RepairPace};
 use crate::server::workers::health::replica_counts::ReplicaCounts;
 use crate::server_rows::ServerRows;
 use gabion_plan::events::{covers, days_left};
@@ -88,26 +88,37 @@ pub(in crate::server) async fn serve_followers(master: Arc<Master>) {
 }
 
 impl Master {
-    /// Returns an overview that is at most a second old. It may start a count of all chunks, and takes up to three seconds while
+    /// Returns an overview that is at most a second old. It may start a count of all chunks, and takes up to four seconds while
     /// other masters hang.
     ///
     /// # Errors
     /// [`ErrorCode::DiskFailed`] if this master cannot read its rows.
     pub(in crate::server) async fn overview(&self) -> Result<Arc<Overview>, WireError> {
+        let arrived = monotonic();
         let mut kept = self.memory.health.kept.lock().await;
-        let has_changed = self.memory.health.has_changed.swap(false, Ordering::AcqRel);
-        kept.take_if(|(at, _)| has_changed || monotonic() >= *at + KEEP);
-        if let Some((_, overview)) = &*kept
-            && (!overview.is_from_leader() || self.has_majority().await)
-        {
-            return Ok(Arc::clone(overview));
+        if self.memory.health.has_changed.swap(false, Ordering::AcqRel) {
+            *kept = None;
         }
-        // A follower does not keep this one, because it would not notice that the leader has lost its majority.
-        if let Some(overview) = self.leaders_overview().await {
-            return Ok(Arc::new(overview));
+        let confirmed = monotonic();
+        if let Some(kept) = &mut *kept {
+            if kept.confirmed > arrived {
+                return Ok(Arc::clone(&kept.overview));
+            }
+            if confirmed < kept.expires && (!kept.overview.is_from_leader() || self.has_majority().await) {
+                kept.confirmed = confirmed;
+                return Ok(Arc::clone(&kept.overview));
+            }
         }
-        let overview = Arc::new(Box::pin(self.make_overview(true)).await?.0);
-        *kept = Some((monotonic(), Arc::clone(&overview)));
+        let (overview, lifetime) = match self.leaders_overview().await {
+            // A follower would not notice that the leader has lost its majority, so later requests ask again.
+            Some(overview) => (Arc::new(overview), Duration::ZERO),
+            None => (Arc::new(Box::pin(self.make_overview(true)).await?.0), KEEP),
+        };
+        *kept = Some(KeptOverview {
+            overview: Arc::clone(&overview),
+            confirmed,
+            expires: monotonic() + lifetime,
+        });
         Ok(overview)
     }
 
@@ -167,7 +178,9 @@ impl Master {
             ..Overview::from_status(status, wall_ms())
         };
         self.add_masters(&mut overview, &peers);
-        overview.leader = overview.leader.filter(|leader| is_confirmed(*leader, &overview));
+        if overview.leader.is_some_and(|leader| !is_confirmed(leader, &overview)) && !self.has_majority().await {
+            overview.leader = None;
+        }
         self.add_servers(&mut overview, &stored, &counts).await;
         self.add_repair_pace(&mut overview, &stored.log);
         let mut others = self.master_facts(&overview, &counts).await?.findings(&overview);

@@ -13,9 +13,8 @@ use super::activity::ActivityLog;
 /// What a master keeps in memory of the cluster's health. All times are monotonic.
 #[derive(Debug, Default)]
 pub(crate) struct HealthMemory {
-    /// The last overview that was asked for, and when it was ready. The lock is held while the next one is made, so that all
-    /// who ask meanwhile share it.
-    pub(crate) kept: tokio::sync::Mutex<Option<(Duration, Arc<Overview>)>>,
+    /// The lock is held while an overview is made or confirmed, so that concurrent requests share the work.
+    pub(crate) kept: tokio::sync::Mutex<Option<KeptOverview>>,
     /// Whether that overview is known to be outdated.
     pub(crate) has_changed: AtomicBool,
     /// Since when this master has seen each finding without a break, by code.
@@ -24,6 +23,15 @@ pub(crate) struct HealthMemory {
     pub(crate) repair: Mutex<Option<RepairPace>>,
     pub(crate) activity: Mutex<ActivityLog>,
     pub(crate) failures: Mutex<FailureLog>,
+}
+
+/// The last overview that was asked for.
+#[derive(Debug)]
+pub(crate) struct KeptOverview {
+    pub(crate) overview: Arc<Overview>,
+    /// When its last confirmation began. Requests that arrived earlier need no other one.
+    pub(crate) confirmed: Duration,
+    pub(crate) expires: Duration,
 }
 
 impl HealthMemory {
