@@ -283,6 +283,13 @@ impl Tally {
         self.failed.last().is_some_and(|(_, failure)| failure.concerns_all())
     }
 
+    /// Whether anything has failed with `code`. Release 0.2.0 has exported this.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_failed_with(&self, code: ErrorCode) -> bool {
+        self.failed.iter().any(|(_, failure)| failure.is(code))
+    }
+
     /// Whether nothing has failed or was skipped.
     #[must_use]
     pub fn is_clean(&self) -> bool {
