@@ -7,7 +7,8 @@ use futures_util::future::{BoxFuture, Shared};
 use gabion_protocol::hint::Position;
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use gabion_protocol::messages::master::{
-    ChangeOptions, Edit, EditAction, Metadata, MutationTimes, RangeChanges, Response, SealedChunk, SpliceAt,
+    AttributeChange, ChangeOptions, Edit, EditAction, Metadata, MutationTimes, RangeChanges, Response, SealedChunk,
+    SpliceAt,
 };
 use gabion_protocol::process::write_time_us;
 use gabion_protocol::{ErrorCode, FsPath};
@@ -49,7 +50,12 @@ impl Target {
                     "the write is too large to apply atomically, which is required when it has a precondition";
                 return Err(Error::new(ErrorCode::LimitExceeded, message));
             }
-            let (last, plain, mut to_cut) = (Ending { length, options, times }, Ending::default(), length);
+            let mut plain = Ending::default();
+            // A setuid file must lose its privileges with the first new byte.
+            if options.attributes.changes.contains(&AttributeChange::DropPrivileges) {
+                plain.options.attributes.changes.push(AttributeChange::DropPrivileges);
+            }
+            let (last, mut to_cut) = (Ending { length, options, times }, length);
             // All steps get their times now, so that salvage puts them before a later write that is under way at the same time.
             let mut written_us = write_time_us();
             loop {
