@@ -46,7 +46,8 @@ remote_master() {
   # These units run as the master's user, and hide only the key files that existed when they started. So that user gets the
   # new files only after they have restarted.
   for unit in gabion-chunkserver gabion-s3; do
-    [ "$(systemctl show --property=MainPID --value "$unit")" = 0 ] || systemctl restart "$unit"
+    [ "$(systemctl show --property=MainPID --value "$unit")" = 0 ] || systemctl restart "$unit" ||
+      fail "cannot restart $unit; repair or stop it and repeat this step, because the master cannot start until then"
   done
   remote_hand_over previous-root.key root.key
   gabion-master --config "$config/master.toml" --check-config
