@@ -58,7 +58,10 @@ impl Note {
                 "incomplete",
                 "the file's end was not found: it was a hole, the write did not finish, or the last chunks are missing",
             ),
-            Self::Damaged => ("damaged", "a chunk was left out because all its replicas are damaged"),
+            Self::Damaged => (
+                "damaged",
+                "a chunk was left out because it has no usable replica and too few shards",
+            ),
             Self::Quarantined => (
                 "quarantined",
                 "all replicas of a chunk are damaged, so reads combine their intact blocks, and fail if a block is lost in all",
