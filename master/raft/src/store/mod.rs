@@ -5,19 +5,16 @@
 //! | [`durable`] | the only functions by which files are written, renamed and linked |
 //! | [`memory`] | one memory limit for all RocksDB databases of the process |
 //! | [`state_db`] | the state rows of one directory, and consistent views of them |
-//! | `query_cache` | the rows that queries have read lately |
 //! | `entry_stamps` | numbers that show whether the entries of a directory have changed |
 //! | [`staged_write`] | one write of rows while commands put it together |
-//! | `row_cache`, `last_keys` | what spares such a write most lookups in the database |
+//! | `row_cache` | the rows that commands have read or changed lately |
 //! | [`states`] | `state/<n>/` directories and the pointer to the current one |
 //! | [`hash`] | the hash that masters compare at the same log index |
 
 pub mod durable;
 mod entry_stamps;
 pub mod hash;
-mod last_keys;
 pub mod memory;
-mod query_cache;
 mod row_cache;
 pub mod staged_write;
 pub mod state_db;

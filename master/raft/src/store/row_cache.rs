@@ -3,6 +3,7 @@
 //! Applying a command reads the same few rows again and again: the session's, its stored answers, the directories above a name,
 //! the upload that an earlier command created. Absent rows are cached, too. The changes of a write that is being put together are
 //! *staged* in the same table, so that one lookup finds a row wherever it is, and a row that is changed often is written once.
+//! Without the cache, `gabion-bench meta` changes names at 0.5 to 0.7 of the speed, and `small` writes files at 0.8.
 //!
 //! Invariants: a cached row that is not staged equals the row in the database, which has no other writer; staged rows are in the
 //! young generation, which is not replaced while there are any.

@@ -18,12 +18,9 @@ use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{DB, Direction, ErrorKind, IteratorMode, ReadOptions, ReadTier, Snapshot, WriteBatch};
 
 use super::entry_stamps::EntryStamps;
-use super::last_keys::{Group, LastKey, LastKeys};
 use super::memory::Memory;
-use super::query_cache::{QueryCache, Version};
 use super::row_cache::RowCache;
 use super::{StoreError, durable};
-use gabion_state::key::prefix_end;
 use gabion_state::rows::{Row, RowKey, Rows, RowsError};
 use gabion_state::write_back::footprint::Footprint;
 
@@ -41,18 +38,10 @@ const ROW_FRAME_BYTES: usize = 11;
 pub struct StateDb {
     // Declared first, so that it is closed before the cleanup, which may remove the directory.
     db: DB,
-    writer_memory: Mutex<WriterMemory>,
-    query_cache: QueryCache,
+    row_cache: Mutex<RowCache>,
     entry_stamps: EntryStamps,
     memory: Memory,
     cleanup: Cleanup,
-}
-
-/// What the writer of a database remembers of its rows, from one write to the next.
-#[derive(Debug, Default)]
-pub(super) struct WriterMemory {
-    pub(super) cache: RowCache,
-    pub(super) last_keys: LastKeys,
 }
 
 #[derive(Debug)]
@@ -106,8 +95,7 @@ impl StateDb {
         };
         Self {
             db,
-            writer_memory: Mutex::default(),
-            query_cache: QueryCache::default(),
+            row_cache: Mutex::default(),
             entry_stamps: EntryStamps::default(),
             memory: memory.clone(),
             cleanup,
@@ -133,9 +121,9 @@ impl StateDb {
         self.db.get(APPLIED).map_err(StoreError::database("read", self.path()))
     }
 
-    /// Locks the writer's memory. The lock also keeps other writers out.
-    pub(super) fn writer_memory(&self) -> MutexGuard<'_, WriterMemory> {
-        self.writer_memory.lock()
+    /// Locks the writer's cache. The lock also keeps other writers out.
+    pub(super) fn row_cache(&self) -> MutexGuard<'_, RowCache> {
+        self.row_cache.lock()
     }
 
     /// Stores the changed rows together with `position`, which says how far the log is applied. A row without a value is deleted.
@@ -159,24 +147,9 @@ impl StateDb {
                 None => batch.delete(key),
             }
         }
-        let written = self.query_cache.write(changes, || self.db.write_without_wal(batch));
+        let written = self.db.write_without_wal(batch);
         changes.iter().for_each(|(key, _)| self.entry_stamps.written(key));
         written.map_err(StoreError::database("write", self.path()))
-    }
-
-    /// Returns where the rows of `group` end. Fails if they cannot be read.
-    pub(super) fn last_key(&self, group: &Group) -> Result<LastKey, RowsError> {
-        let mut options = range_options(&prefix_end(group));
-        options.set_iterate_lower_bound(*group);
-        options.set_max_skippable_internal_keys(SKIPPED_ROWS_MAX);
-        let mut rows = self.db.raw_iterator_opt(options);
-        rows.seek_to_last();
-        match (rows.status(), rows.key()) {
-            (Ok(()), Some(last)) => Ok(LastKey::AtMost(RowKey::new(last))),
-            (Ok(()), None) => Ok(LastKey::None),
-            (Err(error), _) if error.kind() == ErrorKind::Incomplete => Ok(LastKey::Unknown),
-            (Err(error), _) => Err(read_error(&error)),
-        }
     }
 
     /// Makes all rows durable.
@@ -205,15 +178,12 @@ impl StateDb {
     /// Returns a view of the current rows, which later writes do not change.
     #[must_use]
     pub fn view(self: &Arc<Self>) -> View {
-        let version = self.query_cache.version();
         let rows = Pinned::new(Arc::clone(self), |db| db.db.snapshot());
         let mut lookups = ReadOptions::default();
         lookups.set_snapshot(rows.borrow_dependent());
         View {
             lookups,
             rows,
-            version,
-            is_for_query: false,
             memory_only: false,
             missed: AtomicBool::new(false),
             rights: None,
@@ -274,9 +244,6 @@ pub struct View {
     /// The options for reading single rows, made once because a listing reads a thousand. They point to the snapshot in `rows`.
     lookups: ReadOptions,
     rows: Pinned,
-    version: Version,
-    /// Whether single rows are read through the cache for queries.
-    is_for_query: bool,
     /// Set by [`View::in_memory`] while it runs.
     memory_only: bool,
     /// Whether a row was needed that is not in memory.
@@ -299,11 +266,6 @@ impl View {
     /// Confines every read of this view to `rights`.
     pub fn confine(&mut self, rights: Arc<Rights>) {
         self.rights = Some(rights);
-    }
-
-    /// Makes this view share the rows that it reads with other clients' queries. Background work would only displace those.
-    pub fn use_for_query(&mut self) {
-        self.is_for_query = true;
     }
 
     /// Returns a record of what is read from this view from now on.
@@ -339,18 +301,8 @@ impl View {
         if let Some(footprint) = &self.footprint {
             footprint.lock().add(key);
         }
-        let StateDb { db, query_cache, .. } = &**self.rows.borrow_owner();
-        let load = || {
-            db.get_pinned_opt(key, &self.lookups)
-                .map_err(|error| self.error(&error))
-        };
-        if !self.is_for_query {
-            return Ok(load()?.as_deref().map(read));
-        }
-        let value = query_cache.get(self.version, key, || {
-            load().map(|value| value.as_deref().map(Arc::from))
-        })?;
-        Ok(value.as_deref().map(read))
+        let value = self.rows.borrow_owner().db.get_pinned_opt(key, &self.lookups);
+        Ok(value.map_err(|error| self.error(&error))?.as_deref().map(read))
     }
 
     fn error(&self, error: &rocksdb::Error) -> RowsError {

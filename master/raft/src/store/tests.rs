@@ -67,7 +67,7 @@ fn the_stamp_of_a_directory_changes_with_its_entries_and_with_the_database() {
     assert!(seen.iter().all(|earlier| earlier[0] != reopened[0]));
 }
 
-/// A view's position is read from its snapshot, so it says which value the cache must give.
+/// A view's position is read from its snapshot, so it says which value the view must give.
 #[test]
 fn queries_see_exactly_their_own_state_while_rows_are_written() {
     const WRITES: u64 = 5000;
@@ -75,9 +75,8 @@ fn queries_see_exactly_their_own_state_while_rows_are_written() {
     let db = Arc::new(StateDb::open(dir.path(), &memory()).unwrap());
     let value = |index: u64| (!index.is_multiple_of(3)).then(|| index.to_be_bytes().to_vec());
     let read = || loop {
-        let mut view = db.view();
+        let view = db.view();
         let index = view.applied_index().unwrap();
-        view.use_for_query();
         for _ in 0..3 {
             assert_eq!(view.get(&[1]).unwrap(), value(index), "after {index} writes");
         }

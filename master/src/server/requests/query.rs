@@ -77,10 +77,7 @@ impl Master {
         freshness: Freshness,
         base: Option<Ino>,
     ) -> Result<Response, WireError> {
-        let mut view = self.confine(asker, view).await?;
-        if conflicts::reads_files(&query) {
-            view.use_for_query();
-        }
+        let view = self.confine(asker, view).await?;
         read::rights::check_query(&view, &query).map_err(|error| refused("cannot inspect the cluster", error))?;
         let (view, query) = match (query, base) {
             (Query::Stat { path }, Some(ino)) if path.is_root() => {

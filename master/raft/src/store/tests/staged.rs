@@ -3,11 +3,10 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::store::last_keys::LastKey;
 use crate::store::staged_write::StagedWrite;
 use gabion_state::rows::MemoryRows;
 
-/// Keys of two groups, one that is as short as its group, and one that is shorter.
+/// A few keys, of which some are prefixes of others.
 fn any_key() -> impl Strategy<Value = Vec<u8>> {
     (0u8..2, 0u8..6, 0usize..8).prop_map(|(group, last, length)| {
         let key = [1, 0, 0, 0, group, last];
@@ -84,7 +83,6 @@ proptest! {
     }
 }
 
-/// The search for the last key of a group gives up among the removed rows, and must not take that for an empty group.
 #[test]
 fn a_row_is_found_before_many_that_were_removed() {
     let dir = tempfile::tempdir().unwrap();
@@ -94,7 +92,6 @@ fn a_row_is_found_before_many_that_were_removed() {
     db.store(rows.collect(), &applied(1)).unwrap();
     let removed = (1..5000).map(|number| (key(number), None));
     db.store(removed.collect(), &applied(2)).unwrap();
-    assert!(matches!(db.last_key(&[1, 0, 0, 0, 0]), Ok(LastKey::Unknown)));
     let write = StagedWrite::begin(&db);
     assert_eq!(write.before().get(&key(0)).unwrap(), Some(vec![7]));
     assert_eq!(write.scan(&key(0), &key(9), 9).unwrap().len(), 1);
