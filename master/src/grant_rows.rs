@@ -1,25 +1,18 @@
-//! A copy in memory of the few rows that granting a chunk needs: settings, feature level, state time and chunkservers.
+//! A copy in memory of the few rows that answering a heartbeat needs: settings, feature level, state time and chunkservers.
 //!
-//! State time changes once a second and the others seldom, while a busy leader opens hundreds of chunk pools a second. Each view
-//! that it took for one would have the newest changes written to RocksDB first, and then search it. The chunkservers
-//! ([`ServerRows`]) are copied again only if they have changed.
+//! A view waits for the thread that applies the log. With this copy, the leader of a large cluster can answer heartbeats
+//! even while that thread is slow. The chunkservers ([`ServerRows`]) are copied again only if they have changed.
 //!
 //! Invariant: a copy includes every change to its rows that was applied before the request for it began.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use gabion_protocol::ids::ChunkId;
 use parking_lot::Mutex;
 
-use crate::server_rows::{KINDS as WHOLE_KINDS, ServerRows};
-use gabion_state::key::{
-    self, ClockKey, ClusterKey, CountersKey, Key as _, Kind, LevelKey, TokenTimelineKey, prefix_end,
-};
+use crate::server_rows::{KINDS, ServerRows};
+use gabion_state::key::{ClockKey, ClusterKey, Key as _, Kind, LevelKey, TokenTimelineKey, prefix_end};
 use gabion_state::rows::{Changes, MemoryRows, Row, RowKey, Rows, RowsError};
-
-/// A chunk that is given up gets a row of one of these kinds.
-const GIVEN_UP_KINDS: [u8; 2] = [Kind::Garbage as u8, Kind::Dropping as u8];
 
 /// Returns the keys of the single rows that are copied.
 fn single_keys() -> [RowKey; 4] {
@@ -31,15 +24,15 @@ fn single_keys() -> [RowKey; 4] {
     ]
 }
 
-fn is_of<const N: usize>(kinds: [u8; N], key: &[u8]) -> bool {
-    key.first().is_some_and(|kind| kinds.contains(kind))
+fn is_of_servers(key: &[u8]) -> bool {
+    key.first().is_some_and(|kind| KINDS.contains(kind))
 }
 
 /// Returns whether the row at `key` is copied.
 fn is_copied(key: &[u8]) -> bool {
     match key.first() == Some(&(Kind::Meta as u8)) {
         true => single_keys().iter().any(|single| **single == *key),
-        false => is_of(WHOLE_KINDS, key),
+        false => is_of_servers(key),
     }
 }
 
@@ -51,8 +44,6 @@ pub(crate) struct GrantRows {
     pub(crate) servers: Arc<ServerRows>,
     /// The log index up to which the original was applied.
     index: u64,
-    /// The counter of the first chunk that was not allocated then.
-    next_chunk: u64,
 }
 
 impl GrantRows {
@@ -64,27 +55,21 @@ impl GrantRows {
             rows.0.extend(original.get(&key)?.map(|value| (key.to_vec(), value)));
         }
         let servers = servers.map_or_else(|| ServerRows::copy(original, index).map(Arc::new), Ok)?;
-        let next_chunk = key::get(original, &CountersKey)?.map_or(u64::MAX, |counters| counters.chunk);
-        Ok(Self {
-            rows,
-            servers,
-            index,
-            next_chunk,
-        })
+        Ok(Self { rows, servers, index })
     }
 }
 
 impl Rows for GrantRows {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
         match is_copied(key) {
-            true if is_of(WHOLE_KINDS, key) => self.servers.rows.get(key),
+            true if is_of_servers(key) => self.servers.rows.get(key),
             true => self.rows.get(key),
             false => Err(RowsError::NotCached),
         }
     }
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Row>, RowsError> {
-        match is_of(WHOLE_KINDS, from) && *to <= *prefix_end(&from[..1]) {
+        match is_of_servers(from) && *to <= *prefix_end(&from[..1]) {
             true => self.servers.rows.scan(from, to, limit),
             false => Err(RowsError::NotCached),
         }
@@ -101,8 +86,6 @@ pub(crate) struct GrantRowsCache {
     servers_outdated_at: AtomicU64,
     /// Held while a copy is made, so that the requests that wait for it share one.
     pub(crate) copying: tokio::sync::Mutex<()>,
-    /// No chunk was given up after this log index.
-    given_up_at: AtomicU64,
 }
 
 impl GrantRowsCache {
@@ -127,14 +110,6 @@ impl GrantRowsCache {
         (servers.index >= self.servers_outdated_at.load(Ordering::SeqCst)).then_some(servers)
     }
 
-    /// Returns the current copy if all of `chunks` are certainly in use: they were allocated after it was made, and none has been
-    /// given up since.
-    pub(crate) fn current_for(&self, mut chunks: impl Iterator<Item = ChunkId>) -> Option<Arc<GrantRows>> {
-        let copy = self.current()?;
-        let are_newer = chunks.all(|chunk| chunk.counter >= copy.next_chunk);
-        (are_newer && copy.index >= self.given_up_at.load(Ordering::SeqCst)).then_some(copy)
-    }
-
     /// Keeps `copy`, which may be outdated already, and returns it.
     pub(crate) fn keep(&self, copy: GrantRows) -> Arc<GrantRows> {
         Arc::clone(self.copy.lock().insert(Arc::new(copy)))
@@ -144,14 +119,11 @@ impl GrantRowsCache {
     pub(crate) fn observe(&self, changes: &Changes, index: u64) {
         let is_forgotten = self.servers_outdated_at.load(Ordering::SeqCst) == u64::MAX;
         if is_forgotten || changes.keys().any(|key| is_copied(key)) {
-            let is_about_servers = |key: &RowKey| is_of(WHOLE_KINDS, key) || *key == LevelKey.row_key();
+            let is_about_servers = |key: &RowKey| is_of_servers(key) || *key == LevelKey.row_key();
             if is_forgotten || changes.keys().any(is_about_servers) {
                 self.servers_outdated_at.store(index, Ordering::SeqCst);
             }
             self.outdated_at.store(index, Ordering::SeqCst);
-        }
-        if changes.keys().any(|key| is_of(GIVEN_UP_KINDS, key)) {
-            self.given_up_at.store(index, Ordering::SeqCst);
         }
     }
 
@@ -169,7 +141,7 @@ mod tests {
 
     use super::*;
     use gabion_state::command::ClientCommand;
-    use gabion_state::key::Phase;
+    use gabion_state::key::{self, CountersKey};
     use gabion_state::rows::Batch;
     use gabion_state::{Command, LogAt, conditions, read};
     use gabion_state_tests::{Client, Machine, remove};
@@ -211,7 +183,7 @@ mod tests {
             let cluster = (read::cluster(rows), read::now(rows), read::level(rows));
             format!("{cluster:?} {:?} {:?}", read::servers(rows), conditions::all(rows))
         };
-        let (cache, mut rows, mut vouched_for) = (GrantRowsCache::default(), MemoryRows::default(), 0);
+        let (cache, mut rows) = (GrantRowsCache::default(), MemoryRows::default());
         let mut tables = std::collections::BTreeSet::new();
         for (index, command) in (1..).zip(log()) {
             let (mut batch, term, leader) = (Batch::new(&rows), 1, MasterId(1));
@@ -227,14 +199,7 @@ mod tests {
             assert_eq!(servers.level, read::level(&rows).unwrap(), "after {command:?}");
             tables.insert(servers.index);
             assert_eq!(facts(&*copy), facts(&rows), "after {command:?}");
-            let chunks = read::chunks(&rows, None, 100).unwrap();
-            let is_vouched_for = |id: ChunkId| cache.current_for([id].into_iter()).is_some();
-            for (_, chunk) in chunks.iter().filter(|(id, _)| is_vouched_for(*id)) {
-                assert!(matches!(chunk.phase, Phase::Open | Phase::Sealed), "after {command:?}");
-                vouched_for += 1;
-            }
         }
-        assert!(vouched_for >= 10, "only {vouched_for} times was a copy of use");
         assert_eq!(
             tables.len(),
             8,

@@ -180,12 +180,6 @@ impl<'a> Signer<'a> {
         granted.iter().map(grant).collect()
     }
 
-    /// As [`Self::grants`], for chunks that are known not to be abandoned. Their rows are not read.
-    pub(super) fn grants_in_use(&mut self, granted: &[GrantedChunk]) -> Result<Vec<ChunkGrant>, RowsError> {
-        let expires = self.now.plus(self.token_ms);
-        granted.iter().map(|chunk| self.grant(chunk, expires)).collect()
-    }
-
     /// Returns `chunk` with a write token for each replica that is valid until `expires`.
     fn grant(&mut self, chunk: &GrantedChunk, expires: StateTime) -> Result<ChunkGrant, RowsError> {
         let mut replicas = Vec::with_capacity(chunk.replicas.len());

@@ -164,7 +164,7 @@ impl Master {
         read_view(self.raft.stale_view().await, move |view| Ok(read(view)?)).await
     }
 
-    /// Returns the rows that granting a chunk needs, as [`Self::read_stale`] would find them.
+    /// Returns the rows that answering a heartbeat needs, as [`Self::read_stale`] would find them.
     pub(super) async fn grant_rows(&self) -> Result<Arc<GrantRows>, WireError> {
         if let Some(current) = self.grant_rows.current() {
             return Ok(current);

@@ -242,10 +242,6 @@ impl Master {
         request: RequestId,
         granted: Vec<GrantedChunk>,
     ) -> Result<(Vec<ChunkGrant>, Vec<ServerAccess>), WireError> {
-        if let Some(rows) = self.grant_rows.current_for(granted.iter().map(|granted| granted.chunk)) {
-            let mut signer = Signer::new(&self.keys, &*rows, asker, request.session)?;
-            return Ok((signer.grants_in_use(&granted)?, signer.accesses()));
-        }
         let (keys, asker) = (self.keys.clone(), asker.clone());
         // The command was applied here before its answer came, so that these rows hold what it made.
         read_view(self.raft.stale_view().await, move |view| {
