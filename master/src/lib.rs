@@ -5,7 +5,7 @@ mod check_directory;
 mod cluster_command;
 pub mod config;
 mod first_commands;
-mod grant_rows;
+mod heartbeat_rows;
 pub mod keys_command;
 pub mod program;
 pub mod recovery;

@@ -1,7 +1,7 @@
 //! The rows of all chunkservers, decoded once and shared by all requests. Placement, heartbeats and reports need them thousands
 //! of times a second, while they change only when a server registers or an operator acts.
 //!
-//! [`crate::grant_rows`] keeps the current table.
+//! [`crate::heartbeat_rows`] keeps the current table.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -21,7 +21,7 @@ use gabion_protocol::limits::{REPLICATION_SOURCES_MAX, TICKET_MS};
 use gabion_protocol::messages::master::{ChunkGrant, Entry, Located, Replica, ReplicaSource, ServerAccess, ServerInfo};
 use gabion_protocol::token::{Grant, Mode, Token};
 
-use crate::grant_rows::GrantRowsCache;
+use crate::heartbeat_rows::HeartbeatRowsCache;
 use crate::server_rows::ServerRows;
 use gabion_plan::cluster_view::ChunkView;
 use gabion_raft::fleet::FleetView;
@@ -41,7 +41,7 @@ use gabion_state::unlinked;
 pub(super) struct Keys {
     pub(super) cluster: ClusterId,
     pub(super) ring: Keyring,
-    pub(super) grant_rows: Arc<GrantRowsCache>,
+    pub(super) heartbeat_rows: Arc<HeartbeatRowsCache>,
 }
 
 impl Keys {
@@ -148,7 +148,7 @@ impl<'a> Signer<'a> {
             token_ms,
             read_ms: read_ms.unwrap_or(token_ms),
             timeline: restored::token_timeline(rows)?,
-            table: keys.grant_rows.current_servers(),
+            table: keys.heartbeat_rows.current_servers(),
             servers: BTreeMap::new(),
         })
     }

@@ -27,7 +27,7 @@ use super::shared::{Master, liveness_timeouts};
 use super::workers;
 use super::workers::probes::memory::Probes;
 use crate::config::Config;
-use crate::grant_rows::GrantRowsCache;
+use crate::heartbeat_rows::HeartbeatRowsCache;
 use crate::replica_digests::ReplicaDigests;
 use gabion_raft::directory::DirectoryError;
 use gabion_raft::fleet::FleetMonitor;
@@ -79,7 +79,7 @@ fn raft_error(cause: &StartError) -> WireError {
 #[derive(Debug)]
 struct Applier {
     replica_digests: Arc<ReplicaDigests>,
-    grant_rows: Arc<GrantRowsCache>,
+    heartbeat_rows: Arc<HeartbeatRowsCache>,
     orders: Arc<OrderWatch>,
     watchers: Arc<Watchers>,
 }
@@ -90,7 +90,7 @@ impl Machine for Applier {
     }
 
     fn observe(&self, changes: &Changes, index: u64) {
-        self.grant_rows.observe(changes, index);
+        self.heartbeat_rows.observe(changes, index);
         self.orders.observe(changes, index);
         if self.watchers.is_active() {
             self.watchers.observe(changes, index, monotonic());
@@ -107,7 +107,7 @@ impl Machine for Applier {
 
     fn snapshot_installed(&self) {
         self.replica_digests.forget();
-        self.grant_rows.forget();
+        self.heartbeat_rows.forget();
         self.orders.forget();
     }
 }
@@ -151,11 +151,11 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     let http = HttpPort::open(&config.http_settings()).await?;
     let incarnation = Incarnation::random();
     let replica_digests = Arc::<ReplicaDigests>::default();
-    let grant_rows = Arc::<GrantRowsCache>::default();
+    let heartbeat_rows = Arc::<HeartbeatRowsCache>::default();
     let keys = Keys {
         cluster: ring.cluster(),
         ring,
-        grant_rows: Arc::clone(&grant_rows),
+        heartbeat_rows: Arc::clone(&heartbeat_rows),
     };
     let orders = Arc::<OrderWatch>::default();
     let watchers = Arc::<Watchers>::default();
@@ -181,7 +181,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         profile: profile(config),
         machine: Arc::new(Applier {
             replica_digests: Arc::clone(&replica_digests),
-            grant_rows: Arc::clone(&grant_rows),
+            heartbeat_rows: Arc::clone(&heartbeat_rows),
             orders: Arc::clone(&orders),
             watchers: Arc::clone(&watchers),
         }),
@@ -211,7 +211,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
             ..Memory::default()
         },
         replica_digests,
-        grant_rows,
+        heartbeat_rows,
         stopping: CancellationToken::new(),
         requests: TaskTracker::new(),
         connections: TaskTracker::new(),

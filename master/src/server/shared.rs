@@ -20,7 +20,7 @@ use super::access::{FleetAtTime, Keys};
 use super::chunkservers::memory::processes::Processes;
 use super::memory::Memory;
 use crate::config::Config;
-use crate::grant_rows::{GrantRows, GrantRowsCache};
+use crate::heartbeat_rows::{HeartbeatRows, HeartbeatRowsCache};
 use crate::replica_digests::ReplicaDigests;
 use crate::server_rows::ServerRows;
 use gabion_raft::blocking::blocking;
@@ -54,7 +54,7 @@ pub(super) struct Master {
     pub(super) memory: Memory,
     /// Digests of the replicas that each chunkserver should hold according to the rows.
     pub(super) replica_digests: Arc<ReplicaDigests>,
-    pub(super) grant_rows: Arc<GrantRowsCache>,
+    pub(super) heartbeat_rows: Arc<HeartbeatRowsCache>,
     /// Cancelled when the master stops: it takes no new requests then.
     pub(super) stopping: CancellationToken,
     /// The tasks of requests under way.
@@ -165,33 +165,33 @@ impl Master {
     }
 
     /// Returns the rows that answering a heartbeat needs, as [`Self::read_stale`] would find them.
-    pub(super) async fn grant_rows(&self) -> Result<Arc<GrantRows>, WireError> {
-        if let Some(current) = self.grant_rows.current() {
+    pub(super) async fn heartbeat_rows(&self) -> Result<Arc<HeartbeatRows>, WireError> {
+        if let Some(current) = self.heartbeat_rows.current() {
             return Ok(current);
         }
-        Box::pin(self.copy_grant_rows()).await
+        Box::pin(self.copy_heartbeat_rows()).await
     }
 
-    async fn copy_grant_rows(&self) -> Result<Arc<GrantRows>, WireError> {
+    async fn copy_heartbeat_rows(&self) -> Result<Arc<HeartbeatRows>, WireError> {
         // Later changes do not matter to this request. When many chunkservers register, each copy is outdated before it is
         // finished, and every waiting request would otherwise make one of its own.
-        let needed = self.grant_rows.last_change();
-        let _turn = self.grant_rows.copying.lock().await;
-        if let Some(copy) = self.grant_rows.including(needed) {
+        let needed = self.heartbeat_rows.last_change();
+        let _turn = self.heartbeat_rows.copying.lock().await;
+        if let Some(copy) = self.heartbeat_rows.including(needed) {
             return Ok(copy);
         }
         let view = self.raft.stale_view().await;
-        let servers = self.grant_rows.current_servers();
-        let copy = move |view: &View| Ok(GrantRows::copy(view, view.applied_index()?, servers.clone())?);
-        Ok(self.grant_rows.keep(read_view(view, copy).await?))
+        let servers = self.heartbeat_rows.current_servers();
+        let copy = move |view: &View| Ok(HeartbeatRows::copy(view, view.applied_index()?, servers.clone())?);
+        Ok(self.heartbeat_rows.keep(read_view(view, copy).await?))
     }
 
     /// Returns the chunkservers as [`Self::read_stale`] would find them. Unless they have just changed, this reads no row and
     /// does not wait for the thread that applies the log.
     pub(super) async fn server_rows(&self) -> Result<Arc<ServerRows>, WireError> {
-        match self.grant_rows.current_servers() {
+        match self.heartbeat_rows.current_servers() {
             Some(current) => Ok(current),
-            None => Ok(Arc::clone(&self.grant_rows().await?.servers)),
+            None => Ok(Arc::clone(&self.heartbeat_rows().await?.servers)),
         }
     }
 

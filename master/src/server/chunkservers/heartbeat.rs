@@ -30,7 +30,7 @@ use tokio::time::{Instant, timeout_at};
 use super::admission::subject;
 use super::memory::order_watch::{OrderKind, has_orders};
 use super::memory::suspect_replicas::ORDERS_MAX;
-use crate::grant_rows::GrantRows;
+use crate::heartbeat_rows::HeartbeatRows;
 use crate::server::access::OrderAccess;
 use crate::server::shared::{Master, read_view};
 use crate::server::workers::compaction::orders::compact_orders;
@@ -219,7 +219,7 @@ impl Master {
             return answer;
         }
         // An outdated time is harmless in an answer without an epoch, because a follower may lag too.
-        match self.grant_rows.including(0) {
+        match self.heartbeat_rows.including(0) {
             Some(outdated) => self.reply_as_of(&outdated, None, Vec::new()),
             None => self.heartbeat_reply(None, Vec::new()).await,
         }
@@ -242,13 +242,13 @@ impl Master {
 
     /// Returns the answer to a heartbeat. `epoch` is `None` if this master does not lead.
     async fn heartbeat_reply(&self, epoch: Option<Epoch>, orders: Vec<Order>) -> Result<Response, WireError> {
-        self.reply_as_of(&*self.grant_rows().await?, epoch, orders)
+        self.reply_as_of(&*self.heartbeat_rows().await?, epoch, orders)
     }
 
     /// Returns the answer to a heartbeat, with the state time of `rows`.
     fn reply_as_of(
         &self,
-        rows: &GrantRows,
+        rows: &HeartbeatRows,
         epoch: Option<Epoch>,
         mut orders: Vec<Order>,
     ) -> Result<Response, WireError> {

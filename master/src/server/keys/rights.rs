@@ -59,7 +59,7 @@ impl Master {
     pub(in crate::server) async fn has_seen_level(&self, level: u32) -> Result<bool, WireError> {
         let seen = &self.memory.levels.seen;
         if seen.load(Ordering::Relaxed) < level {
-            seen.fetch_max(read::level(&*self.grant_rows().await?)?, Ordering::Relaxed);
+            seen.fetch_max(read::level(&*self.heartbeat_rows().await?)?, Ordering::Relaxed);
         }
         Ok(seen.load(Ordering::Relaxed) >= level)
     }

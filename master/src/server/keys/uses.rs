@@ -68,7 +68,7 @@ impl Master {
     /// A redirect to the leader.
     pub(in crate::server) async fn record_key_uses(&self) -> Result<(), WireError> {
         let due = self.memory.keys.uses.lock().due(monotonic(), wall_ms());
-        if due.is_empty() || read::level(&*self.grant_rows().await?)? < Feature::Access.level() {
+        if due.is_empty() || read::level(&*self.heartbeat_rows().await?)? < Feature::Access.level() {
             return Ok(());
         }
         for batch in due.chunks(BATCH_ROWS_MAX) {

@@ -132,7 +132,7 @@ impl Master {
             content.map(|content| (content.replicas, content.chunk_bytes))
         } else {
             // If an operator raises the default before the command is logged, repair adds the missing replicas.
-            let settings = read::cluster(&*self.grant_rows().await?)?.map(|cluster| cluster.settings);
+            let settings = read::cluster(&*self.heartbeat_rows().await?)?.map(|cluster| cluster.settings);
             let (replicas, chunk_bytes) = asked;
             settings.map(|settings| {
                 (

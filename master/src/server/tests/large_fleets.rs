@@ -26,9 +26,9 @@ fn a_server_that_waits_for_a_slow_master_is_alive() {
         let mut server = FakeServer::register(&cluster, "one").await;
         server.beat().await.unwrap();
         // From the next tick on, no request gets the state time, as if the log were applied slowly.
-        let slow = master.grant_rows.copying.lock().await;
+        let slow = master.heartbeat_rows.copying.lock().await;
         let polling = Polling::until("state time has moved");
-        while master.grant_rows.current().is_some() {
+        while master.heartbeat_rows.current().is_some() {
             polling.pause().await;
         }
         server.beat.load.streams = 7;
@@ -69,9 +69,9 @@ fn the_slow_leader_of_a_large_cluster_answers_without_taking_the_results() {
             polling.pause().await;
         }
         // From the next tick on, no request gets the state time, as if the log were applied slowly.
-        let slow = master.grant_rows.copying.lock().await;
+        let slow = master.heartbeat_rows.copying.lock().await;
         let polling = Polling::until("state time has moved");
-        while master.grant_rows.current().is_some() {
+        while master.heartbeat_rows.current().is_some() {
             polling.pause().await;
         }
         assert!(!is_taken().await);
@@ -99,7 +99,7 @@ fn requests_that_wait_for_the_server_table_share_one_copy_while_servers_register
             let command = Command::RegisterServer { name, registration };
             master.propose(&command).await.unwrap();
         };
-        let turn = master.grant_rows.copying.lock().await;
+        let turn = master.heartbeat_rows.copying.lock().await;
         register(1).await;
         let (mut first, mut second) = (Box::pin(master.server_rows()), Box::pin(master.server_rows()));
         assert!((&mut first).now_or_never().is_none() && (&mut second).now_or_never().is_none());

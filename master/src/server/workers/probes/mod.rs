@@ -24,7 +24,7 @@ use gabion_protocol::net::Dialer;
 use gabion_protocol::process::monotonic;
 
 use super::worker::{Pace, Round, Worker};
-use crate::grant_rows::GrantRows;
+use crate::heartbeat_rows::HeartbeatRows;
 use crate::server::chunkservers::admission::subject;
 use crate::server::chunkservers::memory::processes::Run;
 use crate::server::shared::Master;
@@ -62,7 +62,7 @@ impl Worker for ServerProbes {
         servers.retain(|(_, row)| probes_them && !row.retired);
         let due = servers_due(master, &servers);
         if !due.is_empty() {
-            let rows = master.grant_rows().await?;
+            let rows = master.heartbeat_rows().await?;
             let probed = join_all(due.into_iter().map(|(id, row)| probe_server(master, &rows, *id, row))).await;
             probed.into_iter().collect::<Result<(), _>>()?;
         }
@@ -208,7 +208,7 @@ fn servers_due<'a>(master: &Master, servers: &'a [(ServerId, Server)]) -> Vec<&'
 }
 
 /// Probes one chunkserver, with a ticket that is made from `rows`.
-async fn probe_server(master: &Master, rows: &GrantRows, id: ServerId, row: &Server) -> Result<(), RowsError> {
+async fn probe_server(master: &Master, rows: &HeartbeatRows, id: ServerId, row: &Server) -> Result<(), RowsError> {
     let (server_key, now) = (master.keys.of_server(rows, id, row)?, read::now(rows)?);
     let mut dialers = client_dialers(master, Role::Chunkserver, Some(&row.name));
     for dialer in &mut dialers {

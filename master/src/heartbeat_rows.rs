@@ -38,7 +38,7 @@ fn is_copied(key: &[u8]) -> bool {
 
 /// The copy. To read any other row of it is an error.
 #[derive(Debug)]
-pub(crate) struct GrantRows {
+pub(crate) struct HeartbeatRows {
     /// The single rows.
     rows: MemoryRows,
     pub(crate) servers: Arc<ServerRows>,
@@ -46,7 +46,7 @@ pub(crate) struct GrantRows {
     index: u64,
 }
 
-impl GrantRows {
+impl HeartbeatRows {
     /// Copies from `original`, to which the log is applied up to `index`. `servers` are those of an earlier copy, if they were
     /// still current after `original` was taken. Fails if it cannot be read.
     pub(crate) fn copy(original: &dyn Rows, index: u64, servers: Option<Arc<ServerRows>>) -> Result<Self, RowsError> {
@@ -59,7 +59,7 @@ impl GrantRows {
     }
 }
 
-impl Rows for GrantRows {
+impl Rows for HeartbeatRows {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
         match is_copied(key) {
             true if is_of_servers(key) => self.servers.rows.get(key),
@@ -78,8 +78,8 @@ impl Rows for GrantRows {
 
 /// The newest copy, and what tells whether it is current.
 #[derive(Debug, Default)]
-pub(crate) struct GrantRowsCache {
-    copy: Mutex<Option<Arc<GrantRows>>>,
+pub(crate) struct HeartbeatRowsCache {
+    copy: Mutex<Option<Arc<HeartbeatRows>>>,
     /// Copies from before this log index are outdated.
     outdated_at: AtomicU64,
     /// The chunkservers of copies from before this log index are outdated.
@@ -88,9 +88,9 @@ pub(crate) struct GrantRowsCache {
     pub(crate) copying: tokio::sync::Mutex<()>,
 }
 
-impl GrantRowsCache {
+impl HeartbeatRowsCache {
     /// Returns the copy, unless there is none or it is outdated.
-    pub(crate) fn current(&self) -> Option<Arc<GrantRows>> {
+    pub(crate) fn current(&self) -> Option<Arc<HeartbeatRows>> {
         self.including(self.last_change())
     }
 
@@ -100,7 +100,7 @@ impl GrantRowsCache {
     }
 
     /// Returns the copy if it includes the log entry `index`.
-    pub(crate) fn including(&self, index: u64) -> Option<Arc<GrantRows>> {
+    pub(crate) fn including(&self, index: u64) -> Option<Arc<HeartbeatRows>> {
         self.copy.lock().clone().filter(|copy| copy.index >= index)
     }
 
@@ -111,7 +111,7 @@ impl GrantRowsCache {
     }
 
     /// Keeps `copy`, which may be outdated already, and returns it.
-    pub(crate) fn keep(&self, copy: GrantRows) -> Arc<GrantRows> {
+    pub(crate) fn keep(&self, copy: HeartbeatRows) -> Arc<HeartbeatRows> {
         Arc::clone(self.copy.lock().insert(Arc::new(copy)))
     }
 
@@ -183,7 +183,7 @@ mod tests {
             let cluster = (read::cluster(rows), read::now(rows), read::level(rows));
             format!("{cluster:?} {:?} {:?}", read::servers(rows), conditions::all(rows))
         };
-        let (cache, mut rows) = (GrantRowsCache::default(), MemoryRows::default());
+        let (cache, mut rows) = (HeartbeatRowsCache::default(), MemoryRows::default());
         let mut tables = std::collections::BTreeSet::new();
         for (index, command) in (1..).zip(log()) {
             let (mut batch, term, leader) = (Batch::new(&rows), 1, MasterId(1));
@@ -192,7 +192,7 @@ mod tests {
             rows.store(batch.into_changes());
             let copy = cache.current();
             let copy =
-                copy.unwrap_or_else(|| cache.keep(GrantRows::copy(&rows, index, cache.current_servers()).unwrap()));
+                copy.unwrap_or_else(|| cache.keep(HeartbeatRows::copy(&rows, index, cache.current_servers()).unwrap()));
             let servers = cache.current_servers().unwrap();
             assert_eq!(servers.list, read::servers(&rows).unwrap(), "after {command:?}");
             assert_eq!(servers.conditions, conditions::all(&rows).unwrap(), "after {command:?}");
