@@ -1,5 +1,6 @@
 //! The rows of all chunkservers, decoded once and shared by all requests. Placement, heartbeats and reports need them thousands
 //! of times a second, while they change only when a server registers or an operator acts.
+//! Without this table each heartbeat would decode all servers, so the cost would grow with the square of their number.
 //!
 //! [`crate::heartbeat_rows`] keeps the current table.
 

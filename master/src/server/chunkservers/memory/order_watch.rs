@@ -4,6 +4,8 @@
 //! It also remembers the replicas that each server is to copy. A large repair leaves so many deleted rows behind that a scan for
 //! them would cost more than the copy's other work.
 //!
+//! Finally, it is the only index from a server to its uncommitted stripes, so it is more than a cache.
+//!
 //! Invariant: a server counts as idle only if no entry has given it an order since the rows were last read for it, or if all its
 //! copies are known and have ended.
 
