@@ -8,6 +8,7 @@ use gabion_client::terminal::{Columns, Failure, Table, Tally, or_dash, print, te
 use gabion_protocol::access::Right;
 use gabion_protocol::config::Span;
 use gabion_protocol::messages::master::{EntryKind, TrashEntry, TrashId, TrashPage, TrashRef};
+use gabion_protocol::output::note;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::{ErrorCode, FsPath};
 use rustix::termios::isatty;
@@ -132,12 +133,21 @@ pub(crate) async fn restore(context: &Context, restore: TrashRestore) -> Result<
             ..context.clone()
         },
     };
+    let mut recreated = Vec::new();
     each(&all, &mut tally, async |what| {
         context.check_stopped()?;
-        context.say(&restore_one(context, what, &restore).await?);
+        context.say(&restore_one(context, what, &restore, &mut recreated).await?);
         Ok(())
     })
     .await;
+    // These come last, so that they do not get lost among the restored files.
+    for (directory, mode) in recreated {
+        note(format_args!(
+            "warning: recreated {} and any missing parents with mode {mode:03o} and no owner, which may reopen access; \
+             set their permissions again if they were private",
+            text::printable(directory.as_str())
+        ));
+    }
     finish(tally, "path", "restored")
 }
 
@@ -159,8 +169,13 @@ fn with_all_below(named: &[TrashRef], trash: &[TrashEntry]) -> Vec<TrashRef> {
     all
 }
 
-/// Restores one entry, and returns a line that describes it.
-async fn restore_one(context: &Context, what: &TrashRef, restore: &TrashRestore) -> Result<String, Failure> {
+/// Restores one entry, and returns a line that describes it. If its directory is missing, adds that and its new mode to `recreated`.
+async fn restore_one(
+    context: &Context,
+    what: &TrashRef,
+    restore: &TrashRestore,
+    recreated: &mut Vec<(FsPath, u32)>,
+) -> Result<String, Failure> {
     // From here on by its id: the path may belong to a newer removal by then.
     let found = context.client.trash_entry(what).await?;
     let to = match &restore.to {
@@ -173,7 +188,8 @@ async fn restore_one(context: &Context, what: &TrashRef, restore: &TrashRestore)
     let id = TrashRef::Ino(found.id.ino);
     let entry = match (context.client.restore(&id, Some(&to)).await, to.parent_and_name()) {
         (Err(error), Some((above, _))) if error.is_not_found() && (restore.parents || restore.recursive) => {
-            context.client.create_dir_all(&above).await?;
+            let mode = context.client.create_dir_all(&above).await?.mode;
+            recreated.push((above, mode));
             context.client.restore(&id, Some(&to)).await?
         }
         (restored, _) => restored.map_err(|error| {

@@ -1,6 +1,8 @@
 //! Returns a directory to the state of a snapshot, without copying data.
 
 use futures_util::StreamExt as _;
+use futures_util::future::try_join_all;
+use gabion_protocol::text::printable;
 
 use super::states::{States, name_of};
 use crate::options::options;
@@ -13,13 +15,15 @@ use crate::procedures::transfer::preserve::attribute_changes;
 use crate::procedures::tree::lookup::find;
 use crate::procedures::tree::place::{Place, remote_below};
 use crate::procedures::tree::remote_root::RemoteRoot;
-use crate::procedures::{Control, Outcome};
+use crate::procedures::{Control, Event, Outcome};
 use crate::{
     AttributeUpdate, Attributes, Client, CopyOptions, Entry, Error, ErrorCode, FsPath, LinkOptions, snapshot_path,
 };
 
 /// Files that are processed at the same time: each takes a few round trips to the masters.
 const AT_ONCE: usize = 64;
+/// The bit of a directory's mode that protects its entries from other users.
+const STICKY: u32 = 0o1000;
 
 options! {
     /// Options for restoring a snapshot.
@@ -116,10 +120,10 @@ type Pending = Vec<(String, bool)>;
 
 impl Restore {
     /// Calls `each` for every step that [`Self::apply`] would take, and changes nothing. Changes of owners and extended
-    /// attributes are not listed.
+    /// attributes are not listed. It gives the same warnings as [`Self::apply`].
     ///
     /// # Errors
-    /// The first error of `each` or of listing a directory.
+    /// The first error of `each`, of listing a directory, or of reading attributes.
     pub async fn preview<E: From<Error>>(
         &self,
         control: &Control,
@@ -131,12 +135,18 @@ impl Restore {
                 .iter()
                 .filter(|step| !step.only_checks())
                 .try_for_each(&mut each)?;
+            for steps in plan.steps.chunks(AT_ONCE) {
+                let checks = try_join_all(steps.iter().map(|step| check_access(&self.states, step, control)));
+                control.until_cancelled(checks).await?;
+            }
         }
         Ok(())
     }
 
     /// Restores the files, each of them atomically. Entries that are in the way go to the trash, and so does the newer
     /// content of restored files. If a restore is interrupted, run it again to do the rest.
+    ///
+    /// An [`Event::Warning`] names each existing entry that gets more permissions, or another owner or group.
     ///
     /// # Errors
     /// [`ErrorCode::Interrupted`], or the error of listing a directory. Errors of single entries are in the report.
@@ -157,7 +167,7 @@ impl Restore {
                 &[Act::Touch],
             ] {
                 let mut running = futures_util::stream::iter(plan.steps.iter().filter(|step| acts.contains(&step.act)))
-                    .map(|step| async move { (step, carry_out(states, step).await) })
+                    .map(|step| async move { (step, carry_out(states, step, control).await) })
                     .buffer_unordered(AT_ONCE)
                     .boxed();
                 while let Some((step, result)) = running.next().await {
@@ -215,12 +225,54 @@ impl RestoreReport {
     }
 }
 
-async fn carry_out(states: &States, step: &Step) -> Result<(), Error> {
+/// Reads both versions of an existing entry, and warns if `step` may give someone access to it.
+async fn check_access(states: &States, step: &Step, control: &Control) -> Result<(), Error> {
+    if step.found.is_none() || step.node.target().is_some() || !matches!(step.act, Act::Copy | Act::Touch) {
+        return Ok(());
+    }
+    let from = remote_below(&states.older, &step.name)?;
+    let to = remote_below(&states.newer, &step.name)?;
+    match tokio::try_join!(states.client.attributes(&to), states.client.attributes(&from)) {
+        Ok((present, wanted)) => warn_of_access(step, &to, &present, &wanted, control),
+        Err(error) if error.is_not_found() => {}
+        Err(error) => return Err(error),
+    }
+    Ok(())
+}
+
+/// Warns if `step` gives the existing entry at `path` more permissions, or another owner or group.
+fn warn_of_access(step: &Step, path: &FsPath, present: &Attributes, wanted: &Attributes, control: &Control) {
+    let Some(found) = step.found.as_ref().filter(|found| found.target().is_none()) else {
+        return;
+    };
+    let mut changes = Vec::new();
+    // The sticky bit is the only one that takes a permission away.
+    if (step.node.mode ^ STICKY) & !(found.mode ^ STICKY) != 0 {
+        changes.push(format!("mode {:03o} becomes {:03o}", found.mode, step.node.mode));
+    }
+    for (what, present, wanted) in [
+        ("owner", &present.owner, &wanted.owner),
+        ("group", &present.group, &wanted.group),
+    ] {
+        if present != wanted {
+            let [present, wanted] =
+                [present, wanted].map(|name| if name.is_empty() { "(none)" } else { name.as_str() });
+            changes.push(format!("{what} {present} becomes {wanted}"));
+        }
+    }
+    if !changes.is_empty() {
+        let warning = format!("restoring {path} may reopen access to it: {}", changes.join(", "));
+        control.emit(Event::Warning(&printable(&warning)));
+    }
+}
+
+async fn carry_out(states: &States, step: &Step, control: &Control) -> Result<(), Error> {
     let client = &states.client;
     let from = remote_below(&states.older, &step.name)?;
     let to = remote_below(&states.newer, &step.name)?;
     let creates = matches!(step.act, Act::Copy | Act::Link);
     if creates && step.found.is_some() {
+        check_access(states, step, control).await?;
         // The present content exists nowhere else. If the command is killed after this, the next run finds the file
         // missing.
         client.move_to_trash(&to).await?;
@@ -243,6 +295,9 @@ async fn carry_out(states: &States, step: &Step) -> Result<(), Error> {
         return Ok(());
     }
     let current = Current::read(client, &to, &expected).await?;
+    if step.act == Act::Touch {
+        warn_of_access(step, &to, &current.attributes, &wanted, control);
+    }
     let is_touched = step.act == Act::Make || step.act == Act::Touch && !step.only_checks();
     let update = AttributeUpdate {
         mode: (is_touched && step.node.target().is_none()).then_some(step.node.mode),
