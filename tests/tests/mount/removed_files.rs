@@ -67,6 +67,67 @@ fn no_open_fails_while_another_machine_replaces_or_recreates_its_file() {
     );
 }
 
+#[test]
+fn no_call_by_path_fails_while_another_machine_replaces_its_file() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mounts = [(); 2].map(|()| Mount::start(&cluster, &[]));
+    let publish = "t = str(getpid()); Path(t).write_bytes(b'x'); setxattr(t, 'user.a', b'1'); rename(t, 'f')";
+    let change = "chmod('f', stat('f').st_mode & 0o777); truncate('f', 0); utime('f'); setxattr('f', 'user.a', b'1')";
+    let ask = "assert (listxattr('f'), getxattr('f', 'user.a')) == (['user.a'], b'1'); close(open('f', O_RDWR))";
+    mounts[0].program().run(publish);
+    let programs = [(0, publish), (0, publish), (0, publish), (1, change), (1, ask)].map(|(mount, body)| {
+        let mut program = mounts[mount].program();
+        program.begin(&format!("for _ in range({}): {body}", scaled(100, 3000)));
+        program
+    });
+    for mut program in programs {
+        program.finish().unwrap();
+    }
+}
+
+#[test]
+fn a_failed_truncation_of_a_replaced_file_does_not_fail_an_unused_descriptor() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mounts = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
+    let [mut program, mut replacer] = mounts.each_ref().map(Mount::program);
+    program.run("Path('f').write_bytes(b'old'); used = open('f', O_RDWR); unused = open('f', O_RDWR)");
+    replacer.run("Path('new').touch(); rename('new', 'f')");
+    for call in ["ftruncate(used, 1)", "fchmod(used, 0o600)", "fchmod(used, 0o600)"] {
+        program.fails(call, "ESTALE");
+    }
+    program.run("close(unused)");
+}
+
+#[test]
+fn a_restore_warns_if_it_may_reopen_access() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &[]);
+    mount.run(
+        "umask 022; mkdir -p d/private; touch d/{closed,opened,owned,rewritten}; gabion chown ann /d/owned
+        gabion snapshot create /d@s; echo new > d/rewritten; gabion chown bob /d/owned
+        chmod 600 d/closed d/rewritten; chmod 666 d/opened; chmod 700 d/private",
+    );
+    for (flag, count) in [("-n", 4), ("-q", 4), ("-q", 0)] {
+        let told = mount.run(&format!("gabion snapshot restore {flag} /d@s 2>&1 >/dev/null"));
+        assert_eq!(told.matches("may reopen access").count(), count, "{told}");
+        for (name, change) in [
+            ("closed", "mode 600 becomes 644"),
+            ("rewritten", "mode 600 becomes 644"),
+            ("private", "mode 700 becomes 755"),
+            ("owned", "owner bob becomes ann"),
+        ] {
+            let warning = format!("restoring /d/{name} may reopen access to it: {change}");
+            assert_eq!(told.contains(&warning), count > 0, "{told}");
+        }
+    }
+    mount.run("gabion snapshot rm /d@s; mkdir -m 700 p; echo secret | gabion upload - /p/f; rm p/f; rmdir p");
+    let told = mount.run("gabion trash restore -qr /p 2>&1");
+    assert_eq!(told.matches("warning: recreated /p ").count(), 1, "{told}");
+}
+
 /// The mount cannot open these rivals itself, so each lost race costs the kernel's only retry.
 #[test]
 fn no_creation_fails_while_another_machine_keeps_taking_the_name() {

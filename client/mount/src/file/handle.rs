@@ -47,6 +47,8 @@ pub(crate) struct Handle {
 struct State {
     /// Whether the handle has appended, or was opened to append.
     appends: bool,
+    /// Whether it has made any edit.
+    has_edited: bool,
     /// Whether it has written at an offset.
     has_overwritten: bool,
     /// Whether a descriptor of it was closed, and nothing was written since.
@@ -82,6 +84,7 @@ impl Handle {
             losses_before: losses,
             state: Mutex::new(State {
                 appends: is_direct,
+                has_edited: false,
                 has_overwritten: false,
                 is_closed: false,
                 refusal: None,
@@ -177,6 +180,7 @@ impl Handle {
         let is_append = matches!(edit, Edit::Append(_));
         {
             let mut state = self.state.lock();
+            state.has_edited = true;
             state.appends |= is_append;
             state.has_overwritten |= matches!(edit, Edit::Write { .. } | Edit::Zero(_) | Edit::Allocate(_));
         }
@@ -216,7 +220,12 @@ impl Handle {
         }
         let flushed = self.file.flush().await;
         self.set_closed(true);
-        flushed.and_then(|()| self.file.check(self.ignored_losses(|_| self.losses_before)?))
+        let has_edited = self.state.lock().has_edited;
+        match flushed.and_then(|()| self.file.check(self.ignored_losses(|_| self.losses_before)?)) {
+            // Only someone else's truncation has failed. A write through any handle could have come from a memory map of this one.
+            Err(Errno::ESTALE) if !has_edited && !self.file.is_written() => Ok(()),
+            closed => closed,
+        }
     }
 
     /// Records that a program still has a descriptor of this handle.

@@ -10,6 +10,7 @@ use nix::fcntl::OFlag;
 
 use super::tables::Filesystem;
 use crate::attributes::{Stat, Update};
+use crate::caller::Caller;
 use crate::context::Change;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Edit, EditOptions};
@@ -83,12 +84,17 @@ impl Filesystem {
             .nodes
             .place(directory)
             .is_ok_and(|place| !place.is_in_snapshot());
-        let reads_everything = |own: OwnRights| own.rights.allows(Right::Read, &FsPath::root());
         is_live
             && directory != ROOT
-            && self.context.client.rights().await.is_ok_and(reads_everything)
+            && self.reads_everything().await
             // The key may have got that right only just now.
             && matches!(self.ask(directory, AttributeFilter::for_stat()).await, Err(Errno::ESTALE))
+    }
+
+    /// Returns whether the key may read the whole cluster.
+    pub(super) async fn reads_everything(&self) -> bool {
+        let reads_root = |own: OwnRights| own.rights.allows(Right::Read, &FsPath::root());
+        self.context.client.rights().await.is_ok_and(reads_root)
     }
 
     /// Returns the attributes of `node` if an earlier answer still counts.
@@ -107,7 +113,7 @@ impl Filesystem {
         })
     }
 
-    async fn ask(&self, node: Node, filter: AttributeFilter) -> Result<Metadata> {
+    pub(super) async fn ask(&self, node: Node, filter: AttributeFilter) -> Result<Metadata> {
         let place = self.context.nodes.place(node)?;
         let found = self.context.stat_with(&place, filter).await.map_err(by_inode)?;
         place.check(&found).map(|()| found)
@@ -149,6 +155,27 @@ impl Filesystem {
     /// Sets attributes of `node`, and returns all. A length is stored at once: programs set it, and then let other
     /// machines write, whose bytes a late truncation would remove.
     pub(crate) async fn set_attributes(
+        &self,
+        (node, handle): (Node, Option<u64>),
+        length: Option<u64>,
+        update: Update,
+        drops_privileges: bool,
+        caller: Caller,
+    ) -> Result<Stat> {
+        let user = caller.user.unwrap_or_default();
+        let stored = self
+            .store_attributes((node, handle), length, update, drops_privileges, user)
+            .await;
+        if handle.is_some() {
+            return stored;
+        }
+        match self.unless_replaced(caller.thread, node, stored).await? {
+            Some(stat) => Ok(stat),
+            None => self.stat(node).await.map(Stat::uncached),
+        }
+    }
+
+    async fn store_attributes(
         &self,
         (node, handle): (Node, Option<u64>),
         length: Option<u64>,
@@ -207,16 +234,21 @@ impl Filesystem {
 
     /// Returns the value of an extended attribute. The kernel and `ls` ask for those of other namespaces all the time,
     /// which costs no query.
-    pub(crate) async fn xattr(&self, node: Node, name: &str) -> Result<Vec<u8>> {
+    pub(crate) async fn xattr(&self, node: Node, name: &str, thread: u32) -> Result<Vec<u8>> {
         if name.starts_with("security.") {
             return Err(Errno::ENODATA);
         }
-        let found = self.ask(node, AttributeFilter::Named(vec![supported(name)?])).await?;
+        let filter = AttributeFilter::Named(vec![supported(name)?]);
+        let found = self.ask_for_call(thread, node, filter).await?;
         found.attribute(name).map(<[u8]>::to_vec).ok_or(Errno::ENODATA)
     }
 
-    pub(crate) async fn xattr_names(&self, node: Node) -> Result<impl Iterator<Item = String> + use<>> {
-        let all = self.ask(node, AttributeFilter::All).await?.attributes.extended;
+    pub(crate) async fn xattr_names(&self, node: Node, thread: u32) -> Result<impl Iterator<Item = String> + use<>> {
+        let all = self
+            .ask_for_call(thread, node, AttributeFilter::All)
+            .await?
+            .attributes
+            .extended;
         Ok(all
             .into_iter()
             .map(|(name, _)| name)
@@ -230,7 +262,7 @@ impl Filesystem {
         name: &str,
         value: &[u8],
         must_exist: Option<bool>,
-        user: u32,
+        caller: Caller,
     ) -> Result<()> {
         let (name, value) = (supported(name)?, value.to_vec());
         let change = match (must_exist, self.context.has_atomic_calls()) {
@@ -238,14 +270,15 @@ impl Filesystem {
             (Some(false), true) => AttributeChange::Create { name, value },
             (Some(true), true) => AttributeChange::Replace { name, value },
             // Below feature level 4, another client can get between the check and the change.
-            (Some(must_exist), false) => match (must_exist, self.xattr(node, &name).await) {
+            (Some(must_exist), false) => match (must_exist, self.xattr(node, &name, caller.thread).await) {
                 (false, Ok(_)) => return Err(Errno::EEXIST),
                 (false, Err(Errno::ENODATA)) | (true, Ok(_)) => AttributeChange::Set { name, value },
                 (_, Err(errno)) => return Err(errno),
             },
         };
-        match self.change_xattr(node, change, user).await {
+        match self.change_xattr(node, change, caller.user.unwrap_or_default()).await {
             Err(Errno::EFBIG) => Err(Errno::ENOSPC),
+            set if must_exist.is_none() => self.unless_replaced(caller.thread, node, set).await.map(drop),
             set => set,
         }
     }

@@ -10,6 +10,7 @@
 //! | [`renaming`] | renaming and exchanging |
 //! | [`listing`] | reading directories |
 //! | [`opening`] | opening files, with or without `O_CREAT` |
+//! | [`retries`] | other calls by path whose file is replaced meanwhile |
 //! | [`content`] | reading and changing files |
 //! | [`fetching`] | none: small files that will probably be read next |
 //! | [`copying`] | copying a range by sharing its chunks |
@@ -31,6 +32,7 @@ mod notices;
 mod opening;
 mod removal;
 mod renaming;
+mod retries;
 mod tables;
 mod walking;
 

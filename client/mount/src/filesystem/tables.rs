@@ -12,11 +12,12 @@ use tokio::sync::{RwLock, watch};
 
 use super::renaming::LookedUp;
 use super::walking::Answer;
+use crate::attributes::Stat;
 use crate::caller::{Callers, ThreadNotes, Walk};
 use crate::context::Context;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Handle, OpenFile, OpenFiles};
-use crate::nodes::Node;
+use crate::nodes::{Node, Place};
 use crate::recent_listings::RecentListing;
 
 /// Time between two looks at all handles.
@@ -44,6 +45,8 @@ pub(crate) struct Filesystem {
     pub(super) repeated_opens: ThreadNotes<()>,
     /// The entries that have made a creation by these threads fail with `ESTALE`.
     pub(super) rivals: ThreadNotes<Rival>,
+    /// The threads whose latest call on attributes has failed with `ESTALE`, each with its latest lookup since then.
+    pub(super) retries: ThreadNotes<Option<Retry>>,
     /// How many names of moved directories the kernel is about to drop.
     pub(super) dropping_names: watch::Sender<usize>,
     removals: Vec<RwLock<()>>,
@@ -55,6 +58,13 @@ pub(super) struct Rival {
     pub(super) directory: Node,
     pub(super) found: Metadata,
     pub(super) asked: Instant,
+}
+
+/// A lookup in the second attempt of a call.
+#[derive(Debug)]
+pub(super) struct Retry {
+    pub(super) place: Place,
+    pub(super) found: Stat,
 }
 
 /// An open directory. A position is the number of entries before it.
@@ -115,6 +125,7 @@ impl Filesystem {
             closing_owners: ThreadNotes::default(),
             repeated_opens: ThreadNotes::default(),
             rivals: ThreadNotes::default(),
+            retries: ThreadNotes::default(),
             dropping_names: watch::Sender::default(),
             removals: (0..STRIPES).map(|_| RwLock::new(())).collect(),
         }

@@ -107,8 +107,8 @@ impl AsyncFilesystem for Requests {
             modified: set.mtime.map(storable),
             accessed: set.atime.filter(|_| context.has_posix()).map(storable),
         };
-        let (file, user) = ((Node(node.0), handle.map(|handle| handle.0)), user(request));
-        let setting = self.fs.set_attributes(file, set.size, update, drops_privileges, user);
+        let (file, caller) = ((Node(node.0), handle.map(|handle| handle.0)), caller(request));
+        let setting = self.fs.set_attributes(file, set.size, update, drops_privileges, caller);
         let stat = self.serve(request, setting).await?;
         Ok(AttrResponse::new(stat.lifetime, self.attributes(&stat)))
     }
@@ -516,11 +516,14 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn getxattr(&self, request: &Request, node: INodeNo, name: &OsStr) -> Result<Vec<u8>> {
-        self.serve(request, self.fs.xattr(Node(node.0), text(name)?)).await
+        self.serve(request, self.fs.xattr(Node(node.0), text(name)?, request.pid()))
+            .await
     }
 
     async fn listxattr(&self, request: &Request, node: INodeNo) -> Result<Vec<OsString>> {
-        let names = self.serve(request, self.fs.xattr_names(Node(node.0))).await?;
+        let names = self
+            .serve(request, self.fs.xattr_names(Node(node.0), request.pid()))
+            .await?;
         Ok(names.map(OsString::from).collect())
     }
 
@@ -540,7 +543,7 @@ impl AsyncFilesystem for Requests {
         self.serve(
             request,
             self.fs
-                .set_xattr(Node(node.0), text(name)?, value, must_exist, user(request)),
+                .set_xattr(Node(node.0), text(name)?, value, must_exist, caller(request)),
         )
         .await
     }

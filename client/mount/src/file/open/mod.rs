@@ -68,6 +68,8 @@ struct State {
     anchor: Option<FileReader>,
     batch: Option<Batch>,
     flights: VecDeque<Flight>,
+    /// Whether there has been any edit other than a truncation.
+    is_written: bool,
     /// How often acknowledged edits were given up.
     losses: u64,
     /// The number of the last loss that included a truncation.
@@ -131,6 +133,7 @@ impl OpenFiles {
                 anchor: None,
                 batch: None,
                 flights: VecDeque::new(),
+                is_written: false,
                 losses: 0,
                 lost_truncation: 0,
                 loss: Errno::EIO,

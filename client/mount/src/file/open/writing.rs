@@ -28,6 +28,11 @@ impl OpenFile {
         self.state.lock().losses
     }
 
+    /// Returns whether there has been any edit other than a truncation.
+    pub(in crate::file) fn is_written(&self) -> bool {
+        self.state.lock().is_written
+    }
+
     /// Returns whether a truncation was given up after the first `losses` losses.
     pub(in crate::file) fn has_lost_truncation(&self, losses: u64) -> bool {
         self.state.lock().lost_truncation > losses
@@ -104,6 +109,7 @@ impl OpenFile {
                     }
                     let now = self.context.clock.now();
                     state.view.edit(&edit, now);
+                    state.is_written |= !matches!(edit, Edit::Truncate(_));
                     self.context.cache.set_seen_times(self.node, None);
                     let batch = state.batch.get_or_insert_with(Batch::new);
                     batch.add(edit, author, now, memory);

@@ -1,0 +1,79 @@
+//! Finishes calls by path whose file another client has replaced after its lookup.
+//!
+//! After `ESTALE` the kernel walks the path again, but only once. If the second attempt loses the race too, a change counts as made just
+//! before the replacement, and a query is answered by the new file. A call on a descriptor walks no path, so it keeps its error.
+
+use gabion_client::{AttributeFilter, Metadata};
+use gabion_protocol::messages::master::TrashRef;
+
+use super::tables::{Filesystem, Retry};
+use crate::attributes::Stat;
+use crate::errors::{Errno, Result, by_name};
+use crate::nodes::Node;
+
+impl Filesystem {
+    /// Records what a lookup has `found`, if `thread` may be in its second attempt.
+    pub(super) fn note_retry(&self, thread: u32, (directory, name): (Node, &str), found: &Stat) {
+        if self.retries.take(thread).is_some() {
+            let (place, found) = (self.child(directory, name).ok(), found.clone());
+            self.retries.keep(thread, place.map(|place| Retry { place, found }));
+        }
+    }
+
+    /// Ends an attempt of `thread` on `node`. Returns its lookup if it was the second one to fail with `ESTALE`.
+    fn lost_retry(&self, thread: u32, node: Node, error: Option<&Errno>) -> Option<Retry> {
+        let retry = self.retries.take(thread).flatten();
+        if error != Some(&Errno::ESTALE) {
+            return None;
+        }
+        // The next lookup must not find the node in the cache.
+        self.changed(node);
+        let retry = retry.filter(|retry| retry.found.node == node && !retry.place.is_in_snapshot());
+        if retry.is_none() {
+            self.retries.keep(thread, None);
+        }
+        retry
+    }
+
+    /// Returns the attributes of `node` for a call of `thread`, or those of the file that has replaced it during the second attempt.
+    pub(super) async fn ask_for_call(&self, thread: u32, node: Node, filter: AttributeFilter) -> Result<Metadata> {
+        let answer = self.ask(node, filter.clone()).await;
+        let Some(retry) = self.lost_retry(thread, node, answer.as_ref().err()) else {
+            return answer;
+        };
+        let new = self.context.stat_with(&retry.place, filter).await.map_err(by_name)?;
+        // The kernel has checked the permissions of the old file only.
+        let access = |file: &Metadata| (file.entry.is_file(), file.entry.mode, self.context.owners.of(file));
+        if access(&new) == access(&retry.found.metadata) {
+            Ok(new)
+        } else {
+            answer
+        }
+    }
+
+    /// Returns the `result` of an unconditional change of `node` by `thread`, or `None` if a replacement has made the change pointless.
+    pub(super) async fn unless_replaced<T>(&self, thread: u32, node: Node, result: Result<T>) -> Result<Option<T>> {
+        let Some(retry) = self.lost_retry(thread, node, result.as_ref().err()) else {
+            return result.map(Some);
+        };
+        let is_replaced = self.find(&retry.place).await?.entry.ino != retry.found.metadata.entry.ino;
+        if is_replaced && Box::pin(self.is_gone_for_good(node)).await {
+            Ok(None)
+        } else {
+            result.map(Some)
+        }
+    }
+
+    /// Returns whether `node` has no name and cannot be restored. A file that has left the key's grants only seems to be gone.
+    async fn is_gone_for_good(&self, node: Node) -> bool {
+        let id = TrashRef::Ino(node.ino());
+        let (reads_everything, found, trashed) = tokio::join!(
+            self.reads_everything(),
+            self.ask(node, AttributeFilter::None),
+            self.context.client.trash_entry(&id),
+        );
+        reads_everything
+            && matches!(found.map(|found| found.parent), Ok(None) | Err(Errno::ESTALE))
+            && trashed.is_err_and(|error| error.is_not_found())
+    }
+}
