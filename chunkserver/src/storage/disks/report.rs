@@ -82,7 +82,10 @@ impl Disk {
     fn info(&self, warning: &str) -> DiskInfo {
         let space = self.space.last();
         let spare = self.usable(space);
-        let failed = self.index().err().map(|error| error.to_string());
+        let failed = self.index().err().map(|error| match error {
+            DiskError::Failed { why, .. } => why,
+            other => other.to_string(),
+        });
         let (state, why) = match failed {
             Some(why) => (DiskState::OutOfService, why),
             None if self.is_failing() => (DiskState::Failing, WRITING_FAILED.to_owned()),
