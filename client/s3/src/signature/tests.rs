@@ -349,7 +349,9 @@ fn a_unicode_space_in_a_header_may_be_signed_as_it_is_or_as_a_space() {
         texts
     };
     for (signed, is_valid) in [("a\u{3000}b", true), ("a b", true), ("a\u{a0}b", false), ("ab", false)] {
-        let head = with("a\u{3000}b").head(&with(signed).signature()).unwrap();
+        let mut head = Texts::at(now_ms).head(&with(signed).signature()).unwrap();
+        let sent = "a\u{3000}b".as_bytes().try_into().unwrap();
+        head.headers.insert("x-amz-meta-a", sent);
         assert_eq!(is_accepted(&head, SECRET, now_ms), is_valid, "{signed:?}");
     }
 }
