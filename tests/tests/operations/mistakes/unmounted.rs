@@ -97,7 +97,15 @@ fn what_one_server_writes_beneath_its_mount_point_has_other_replicas() {
     }
     let note = format!("the former c1 (number {hidden}) has not been removed yet");
     assert!(admin(&cluster, "health").ok().text().contains(&note));
-    admin(&cluster, &format!("server remove {hidden} --apply")).ok();
+    // Health counts a new replica at once, but a removal relies on it only after the inventory of its server.
+    until("the inventory of c1 allows the removal", DEADLINE, || {
+        let removal = admin(&cluster, &format!("server remove {hidden} --apply"));
+        if removal.code() == 0 {
+            return Some(());
+        }
+        removal.fails(4, &["would be under-replicated"]);
+        None
+    });
     cluster.await_no_finding("SWITCHED_OFF");
     cluster.assert_clean();
 }
