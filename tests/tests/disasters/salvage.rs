@@ -379,7 +379,7 @@ fn a_recovery_does_without_the_chunkservers_that_the_operator_names_and_no_other
     run("admin restore finish --apply --without c3").fails(4, &["c4", "--without"]);
 
     let found = listed(salvage(&cluster).args(["--apply", "--without", "c4"]));
-    assert_salvaged(&cluster, &found, &path, &bytes, &["end-unknown"]);
+    assert_salvaged(&cluster, &found, &path, &bytes, &[]);
     run("admin restore status --until-compared --without c4").ok();
     run("admin restore finish --apply --without c4").ok();
     run("admin server remove c4 --apply").ok();
