@@ -41,7 +41,7 @@ async fn restore(cluster: &TestCluster, number: u32, replaces_key: bool) {
     let (script, timeline) = (&cluster.master.script, Timeline(number << 20));
     let before = {
         let mut script = script.lock();
-        script.epoch.as_mut().unwrap().term = timeline.first_number();
+        script.epoch.as_mut().expect("the fake master leads").term = timeline.first_number();
         let orders = Vec::from_iter(replaces_key.then_some(Order::TokenTimeline(timeline)));
         script.orders.insert(ServerId(cluster.nodes[0].number), orders);
         script.heartbeats
