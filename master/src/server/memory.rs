@@ -50,7 +50,7 @@ pub(crate) struct Memory {
     pub(crate) compactions: Compactions,
     pub(crate) encodings: Arc<Encodings>,
     pub(crate) reclaims: Reclaims,
-    pub(crate) health: HealthMemory,
+    pub(crate) health: Arc<HealthMemory>,
     pub(crate) replica_counts: Arc<ReplicaCounter>,
     pub(crate) probes: Mutex<Probes>,
     pub(crate) space: SpaceStatus,

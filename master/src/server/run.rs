@@ -25,6 +25,8 @@ use super::requests::listen;
 use super::requests::watchers::Watchers;
 use super::shared::{Master, liveness_timeouts};
 use super::workers;
+use super::workers::health::memory::HealthMemory;
+use super::workers::health::replica_counts::ReplicaCounter;
 use super::workers::probes::memory::Probes;
 use crate::config::Config;
 use crate::heartbeat_rows::HeartbeatRowsCache;
@@ -82,6 +84,8 @@ struct Applier {
     heartbeat_rows: Arc<HeartbeatRowsCache>,
     orders: Arc<OrderWatch>,
     watchers: Arc<Watchers>,
+    replica_counts: Arc<ReplicaCounter>,
+    health: Arc<HealthMemory>,
 }
 
 impl Machine for Applier {
@@ -92,6 +96,9 @@ impl Machine for Applier {
     fn observe(&self, changes: &Changes, index: u64) {
         self.heartbeat_rows.observe(changes, index);
         self.orders.observe(changes, index);
+        if self.replica_counts.observe(changes, index) {
+            self.health.outdate_overview();
+        }
         if self.watchers.is_active() {
             self.watchers.observe(changes, index, monotonic());
         }
@@ -109,6 +116,7 @@ impl Machine for Applier {
         self.replica_digests.forget();
         self.heartbeat_rows.forget();
         self.orders.forget();
+        self.replica_counts.outdate();
     }
 }
 
@@ -159,6 +167,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     };
     let orders = Arc::<OrderWatch>::default();
     let watchers = Arc::<Watchers>::default();
+    let (replica_counts, health) = (Arc::<ReplicaCounter>::default(), Arc::<HealthMemory>::default());
     let fleet = Arc::new(FleetMonitor::new(liveness_timeouts(config)));
     let tls = tls::first_policy(&config.dir);
     // A master that joins a running cluster does not form one.
@@ -184,6 +193,8 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
             heartbeat_rows: Arc::clone(&heartbeat_rows),
             orders: Arc::clone(&orders),
             watchers: Arc::clone(&watchers),
+            replica_counts: Arc::clone(&replica_counts),
+            health: Arc::clone(&health),
         }),
         fleet: Arc::clone(&fleet),
         tuning: tuning(config),
@@ -208,6 +219,8 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
                 ..ServerMemory::default()
             },
             watchers,
+            replica_counts,
+            health,
             ..Memory::default()
         },
         replica_digests,

@@ -95,7 +95,6 @@ impl Master {
         };
         tracing::info!(%server, name, root, address, %incarnation, "chunkserver registered");
         self.memory.servers.programs.lock().heard(server, peer);
-        let has_predecessor = admitted.is_some();
         drop((level_stays, admitted));
         let subject = subject(name, &address);
         self.processes().registered(peer.incarnation, &subject);
@@ -105,10 +104,6 @@ impl Master {
         }
         self.fleet.restarted(server, monotonic());
         self.fleet.announce();
-        if has_predecessor {
-            // The replicas of the server that had this name no longer count.
-            self.note_lost_replicas().await?;
-        }
         if boot_before != Some(boot) {
             let verb = boot_before.map_or("joined", |_| "restarted");
             let text = format!("{name} {verb} at {address}");

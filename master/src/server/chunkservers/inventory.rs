@@ -230,9 +230,6 @@ impl Master {
         for command in Vec::from_iter(doubted.chain(missing).chain(unknown)) {
             self.propose_in_term(term, &command).await?;
         }
-        if !proven.missing.is_empty() {
-            self.note_lost_replicas().await?;
-        }
         if !proven.unknown.is_empty()
             && let Some(doubt) = self.read_stale(move |view| inventory::doubt(view, server)).await?
             && doubt.stopped

@@ -133,14 +133,6 @@ impl Master {
         self.memory.replica_counts.count(view, &at.fleet, at.now, wait).await
     }
 
-    /// Notes that the rows have just lost replicas. Health is not "ok" until the chunks have been counted again.
-    pub(in crate::server) async fn note_lost_replicas(&self) -> Result<(), WireError> {
-        let index = self.raft.stale_view().await.applied_index()?;
-        self.memory.replica_counts.record_loss(index);
-        self.memory.health.outdate_overview();
-        Ok(())
-    }
-
     /// Returns the leader's overview, if another master leads and gives it.
     async fn leaders_overview(&self) -> Option<Overview> {
         let leader = self.recent_leader().filter(|(id, _)| *id != self.id.0)?;

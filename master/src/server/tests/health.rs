@@ -1,7 +1,9 @@
 //! Health is not "ok" on outdated counts, or without a majority.
 
 use gabion_protocol::health::checks::{COUNTS_OUTDATED, REPLICAS_DAMAGED};
-use gabion_protocol::messages::master::Damage;
+use gabion_protocol::ids::Incarnation;
+use gabion_protocol::messages::master::{Damage, Registration};
+use gabion_state::Command;
 
 use super::cluster::wait_for_leader;
 use super::fake::*;
@@ -58,6 +60,38 @@ fn a_logged_loss_is_a_finding_before_the_chunks_are_counted_again() {
                 [true, _] => polling.pause().await,
             }
         }
+        stop(running).await;
+    });
+}
+
+#[test]
+fn a_replaced_server_is_a_loss_even_if_its_registration_is_never_answered() {
+    block_on(async {
+        let cluster = Cluster::of(1);
+        let running = cluster.start().await;
+        let servers = register_all(&cluster, &["one", "two"]).await;
+        store(&mut cluster.client().await, "/a", b"bytes").await;
+        let master = &running[0].master;
+        let counts = master.count_chunks(HANG_TIMEOUT).await;
+        for (name, is_loss) in [("three", false), ("one", true)] {
+            let registration = Registration {
+                server: None,
+                incarnation: Incarnation::random(),
+                boot: 1,
+                address: servers[0].address.clone(),
+                rack: String::new(),
+            };
+            // A request that is cancelled leaves only its log entry behind.
+            let name = name.to_owned();
+            master
+                .propose(&Command::RegisterServer { name, registration })
+                .await
+                .unwrap();
+            assert_eq!(master.memory.replica_counts.has_loss_after(&counts), is_loss);
+        }
+        let overview = master.overview().await.unwrap();
+        let is_outdated = overview.findings.iter().any(|of| of.code == COUNTS_OUTDATED.code);
+        assert!(is_outdated || overview.chunks.under_replicated == 1, "{overview:?}");
         stop(running).await;
     });
 }

@@ -18,8 +18,8 @@ use crate::server::scan_pacer::{ScanPacer, ScanState};
 use gabion_raft::fleet;
 use gabion_raft::store::state_db::View;
 use gabion_state::erasure::stripes::{RackOf, Shard, StripeRows};
-use gabion_state::key::{Chunk, Condition, Phase, Replica, ReplicaState};
-use gabion_state::rows::RowsError;
+use gabion_state::key::{Chunk, Condition, Kind, Phase, Replica, ReplicaState, Server, Value as _};
+use gabion_state::rows::{Changes, RowsError, changes_of_kind};
 use gabion_state::{conditions, read, unlinked};
 
 /// Most files without a name that are counted.
@@ -117,10 +117,17 @@ impl ReplicaCounter {
         Arc::clone(&self.count.borrow())
     }
 
-    /// Notes that the log has recorded lost replicas up to `index`.
-    pub(crate) fn record_loss(&self, index: u64) {
-        self.last_loss.fetch_max(index, Ordering::AcqRel);
-        self.outdate();
+    /// Takes note of the `changes` of the log entry `index`, and returns whether they record a loss: a damaged or missing
+    /// replica, or a chunkserver that was replaced. Every master does this, so it does not matter which one leads later.
+    pub(crate) fn observe(&self, changes: &Changes, index: u64) -> bool {
+        let written = |kind: Kind| changes_of_kind(changes, kind as u8).filter_map(|(_, value)| value.as_ref());
+        let is_loss = written(Kind::Damage).next().is_some()
+            || written(Kind::Server).any(|row| Server::decode(row).is_ok_and(|row| row.retired));
+        if is_loss {
+            self.last_loss.fetch_max(index, Ordering::AcqRel);
+            self.outdate();
+        }
+        is_loss
     }
 
     /// Returns whether replicas were lost that `counts` still include.

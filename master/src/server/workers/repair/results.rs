@@ -108,9 +108,6 @@ pub(in crate::server) async fn log(
     for outcome in master.propose_each(&commands).await? {
         log_refused(&outcome?);
     }
-    if !damaged.is_empty() {
-        master.note_lost_replicas().await?;
-    }
     if !damaged.is_empty() || !repaired.is_empty() {
         // The chunk has another number of good replicas, and repair should see that at once.
         repairs.wake();
