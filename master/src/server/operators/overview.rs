@@ -175,7 +175,10 @@ impl Master {
         }
         self.add_servers(&mut overview, &stored, &counts).await;
         self.add_repair_pace(&mut overview, &stored.log);
-        let mut others = self.master_facts(&overview, &counts).await?.findings(&overview);
+        let mut others = self
+            .master_facts(&overview, &counts, &stored.log)
+            .await?
+            .findings(&overview);
         others.extend(self.recovery_facts().await?.findings());
         others.extend(self.access_facts().await?.finding());
         others.extend(self.lock_scope_finding().await?);
@@ -257,7 +260,12 @@ impl Master {
         overview.work.repair_stalled_ms = Some(Span(pace.stalled(now)).millis());
     }
 
-    async fn master_facts(&self, overview: &Overview, counts: &ReplicaCounts) -> Result<MasterFacts, WireError> {
+    async fn master_facts(
+        &self,
+        overview: &Overview,
+        counts: &ReplicaCounts,
+        log: &HealthLog,
+    ) -> Result<MasterFacts, WireError> {
         let (mut facts, grace_max) = (MasterFacts::default(), self.settings().health.grace_max.0);
         facts.are_clients_suspended = self.read_stale(|view| keys::are_clients_suspended(view)).await?;
         facts.orphaned_keys = self.orphaned_keys().await?;
@@ -265,19 +273,27 @@ impl Master {
         facts.configured_masters = self.configured_masters(overview);
         if overview.is_from_leader() {
             facts.chunks_in_one_rack = counts.in_one_rack;
-            facts.uncounted_losses = self.uncounted_losses(overview, counts);
+            facts.uncounted_losses = self.uncounted_losses(overview, counts, log);
         }
         Ok(facts)
     }
 
     /// Describes the lost replicas that `counts` do not show. A loss first appears in a chunkserver's report, then in the rows, and
     /// then in a count. These are checked in the same order, so that a loss cannot slip through.
-    fn uncounted_losses(&self, overview: &Overview, counts: &ReplicaCounts) -> Vec<String> {
-        let (mut losses, trackers) = (Vec::new(), self.memory.servers.inventories.servers.lock());
+    ///
+    /// A new leader upholds the finding that its predecessor has logged until it has compared the reports itself.
+    fn uncounted_losses(&self, overview: &Overview, counts: &ReplicaCounts, log: &HealthLog) -> Vec<String> {
+        let inventories = &self.memory.servers.inventories;
+        let is_inherited = inventories.awaits_first_reports(overview.term, monotonic())
+            && log.open.contains_key(checks::COUNTS_OUTDATED.code);
+        let (mut losses, trackers) = (Vec::new(), inventories.servers.lock());
         for info in overview.servers.iter().map(|server| &server.info) {
             let tracker = trackers.get(&info.server).filter(|of| of.term == overview.term);
-            if info.health != Health::Lost && tracker.is_some_and(|tracker| tracker.lacks_replicas) {
-                losses.push(format!("{} holds fewer replicas than it should", info.name));
+            match tracker.and_then(|tracker| tracker.lacks_replicas) {
+                _ if info.health == Health::Lost => {}
+                Some(true) => losses.push(format!("{} holds fewer replicas than it should", info.name)),
+                None if is_inherited => losses.push(format!("the new leader has not checked {} yet", info.name)),
+                Some(false) | None => {}
             }
         }
         if self.memory.replica_counts.has_loss_after(counts) {

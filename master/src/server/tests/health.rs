@@ -3,7 +3,7 @@
 use gabion_protocol::health::checks::{COUNTS_OUTDATED, REPLICAS_DAMAGED};
 use gabion_protocol::ids::Incarnation;
 use gabion_protocol::messages::master::{Damage, Registration};
-use gabion_state::Command;
+use gabion_state::{Command, events};
 
 use super::cluster::wait_for_leader;
 use super::fake::*;
@@ -92,6 +92,42 @@ fn a_replaced_server_is_a_loss_even_if_its_registration_is_never_answered() {
         let overview = master.overview().await.unwrap();
         let is_outdated = overview.findings.iter().any(|of| of.code == COUNTS_OUTDATED.code);
         assert!(is_outdated || overview.chunks.under_replicated == 1, "{overview:?}");
+        stop(running).await;
+    });
+}
+
+#[test]
+fn a_new_leader_reports_missing_replicas_before_it_has_heard_from_their_server() {
+    block_on(async {
+        let cluster = Cluster::of(1);
+        let running = cluster.start().await;
+        let mut servers = register_all(&cluster, &["one", "two"]).await;
+        store(&mut cluster.client().await, "/a", b"bytes").await;
+        stop(running).await;
+
+        // The servers report to this leader that they hold no replicas.
+        let running = cluster.start().await;
+        let polling = Polling::until("the finding is logged");
+        loop {
+            beat_all(&mut servers).await;
+            let log = running[0].master.read_stale(|view| events::health_log(view)).await;
+            if log.unwrap().open.contains_key(COUNTS_OUTDATED.code) {
+                break;
+            }
+            polling.pause().await;
+        }
+        stop(running).await;
+
+        let running = cluster.start().await;
+        let polling = Polling::until("the overview is the leader's");
+        let overview = loop {
+            match running[0].master.overview().await.unwrap() {
+                overview if overview.is_from_leader() => break overview,
+                _ => polling.pause().await,
+            }
+        };
+        let finding = overview.findings.iter().find(|of| of.code == COUNTS_OUTDATED.code);
+        assert_eq!(finding.map(|finding| finding.details.len()), Some(2), "{overview:?}");
         stop(running).await;
     });
 }

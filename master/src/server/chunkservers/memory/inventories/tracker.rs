@@ -48,8 +48,8 @@ pub(crate) struct Tracker {
     pub(crate) is_logging: bool,
     /// How many replicas the rows expected when the last report arrived.
     expected: Option<u64>,
-    /// Whether the server has lost replicas that the rows still count.
-    pub(crate) lacks_replicas: bool,
+    /// Whether the server has lost replicas that the rows still count; `None` until this leader can tell.
+    pub(crate) lacks_replicas: Option<bool>,
     /// Number of buckets compared replica by replica.
     pub(crate) compared: u64,
     /// Number of replicas found missing.
@@ -154,9 +154,13 @@ impl Tracker {
     /// server's inventory `is_verified`, losses are left to the digests.
     pub(crate) fn begins_to_lack(&mut self, expected: Option<u64>, is_verified: bool) -> bool {
         // The commits of new chunks may have overtaken the report, so it is also compared with the previous number.
-        let is_short = Some(self.replicas) < expected.min(std::mem::replace(&mut self.expected, expected));
-        let lacks_replicas = is_short && (self.lacks_replicas || !is_verified);
-        !std::mem::replace(&mut self.lacks_replicas, lacks_replicas) && lacks_replicas
+        let Some(expected) = expected.min(std::mem::replace(&mut self.expected, expected)) else {
+            return false;
+        };
+        let has_lacked = self.lacks_replicas == Some(true);
+        let lacks_replicas = self.replicas < expected && (has_lacked || !is_verified);
+        self.lacks_replicas = Some(lacks_replicas);
+        lacks_replicas && !has_lacked
     }
 
     /// Starts a new server session if `since` is not the beginning of the present one: earlier reports do not count any more.

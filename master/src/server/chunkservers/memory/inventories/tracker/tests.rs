@@ -260,7 +260,7 @@ fn a_loss_shows_before_the_inventory_is_verified_and_lasts_until_the_rows_agree(
         tracker.replicas = held;
         (
             tracker.begins_to_lack(Some(expected), is_verified),
-            tracker.lacks_replicas,
+            tracker.lacks_replicas == Some(true),
         )
     };
     assert_eq!(report(8, 8, false), (false, false), "an ordinary restart");
