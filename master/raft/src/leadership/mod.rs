@@ -1,6 +1,6 @@
 //! Decides how long a leader may lead, and replaces a leader that has stopped or has a slow disk.
 
-pub(crate) mod slow_disk;
+pub(crate) mod fitness;
 pub(crate) mod succession;
 pub(crate) mod suspend;
 pub(crate) mod timings;
