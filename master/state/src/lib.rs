@@ -34,7 +34,7 @@
 //!   except what is being pruned;
 //! * every inode has a name, except for the root, uploads, unfinished copies and unlinked inodes; a directory has only one;
 //!   totals equal a walk, in which a file counts once for each of its names;
-//! * a directory with a quota grows only up to it, counting what writes under way have reserved.
+//! * a directory with a quota grows only up to it, counting what writes in progress have reserved.
 
 pub mod access;
 pub mod check;

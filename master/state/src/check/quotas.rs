@@ -1,4 +1,4 @@
-//! Quotas and copies under way: reservations are counted correctly.
+//! Checks the space that uploads and copies reserve against quotas, and the rows of unfinished copies.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ impl Loaded {
         self.all::<TreeCopyKey>().any(|(_, copy)| copy.root == ino)
     }
 
-    /// Checks that copies under way belong to uploads, and that each directory's copy has a root without a name.
+    /// Checks that unfinished copies belong to uploads, and that each directory's copy has a root without a name.
     pub(super) fn check_tree_copies(&self, report: &mut Report) {
         for (TreeCopyKey(ino), copy) in self.all() {
             let root = self.inodes.get(&copy.root);

@@ -13,7 +13,7 @@ use crate::key::{
 use crate::rows::{Rows, RowsError};
 
 impl Loaded {
-    /// Checks that snapshot references are those of snapshots and copies under way, that history holds only what they
+    /// Checks that snapshot references are those of snapshots and copies in progress, that history holds only what they
     /// see, and that each shows a whole tree.
     pub(super) fn check_snapshots(&self, rows: &dyn Rows, report: &mut Report) -> Result<(), RowsError> {
         let pins = self.get(&SnapshotRefsKey).unwrap_or_default().live;

@@ -289,7 +289,7 @@ fn settle(tx: &mut Tx<'_>, file: Ino, changed: StateTime) -> Result<(), RowsErro
     Ok(())
 }
 
-/// Returns the compactions under way, each with its large chunk.
+/// Returns the compactions in progress, each with its large chunk.
 ///
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.

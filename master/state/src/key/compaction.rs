@@ -1,4 +1,4 @@
-//! Compactions under way: large chunks that are to replace many small ones. Files that may need one.
+//! Compactions in progress: large chunks that are to replace many small ones. Files that may need one.
 
 use std::ops::Range;
 

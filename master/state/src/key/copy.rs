@@ -1,11 +1,11 @@
-//! Copies under way, of directories and of files.
+//! Copies in progress, of directories and of files.
 
 use gabion_protocol::ids::Ino;
 use serde::{Deserialize, Serialize};
 
 use super::{Revision, SnapshotRef};
 
-/// A copy of a directory under way.
+/// A copy of a directory in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TreeCopy {
     /// The new directory. It has no name until the copy is complete.
@@ -48,7 +48,7 @@ pub struct PartFile {
     pub next: u64,
 }
 
-/// A copy of files under way.
+/// A copy of files in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileCopy {
     /// The revision of which all parts are copied. A snapshot reference keeps it, as a snapshot of the root would.

@@ -162,7 +162,7 @@ pub struct Content {
     pub holes: u64,
 }
 
-/// An upload under way. Its content grows in file order, with each chunk that is sealed.
+/// An upload in progress. Its content grows in file order, with each chunk that is sealed.
 ///
 /// An upload to the root is a *chunk pool*: its chunks are for small files that have no names yet, and each chunk
 /// belongs to an inode number of its own. An upload whose chunk length is 0 keeps the lease of a directory's copy, and

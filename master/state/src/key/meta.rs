@@ -167,7 +167,7 @@ impl ForgottenIds {
 /// changes something reads no more than that.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct SnapshotRefs {
-    /// All references, the oldest first. A copy of a directory or of files under way has one too, perhaps of the same
+    /// All references, the oldest first. A copy of a directory or of files in progress has one too, perhaps of the same
     /// revision as a snapshot.
     pub live: Vec<SnapshotRef>,
 }

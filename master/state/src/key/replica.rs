@@ -76,6 +76,6 @@ pub struct UnknownStats {
     pub accepted: bool,
     /// State time before which none of them is due, except for those after `walked`.
     pub next: StateTime,
-    /// The last replica that the walk over those that are due has checked; `None` if no walk is under way.
+    /// The last replica that the walk over those that are due has checked; `None` if no walk is in progress.
     pub walked: Option<(ChunkId, ReplicaNumber)>,
 }

@@ -345,7 +345,7 @@ table! {
 
     /// Moves of replicas from full chunkservers to emptier ones.
     ///
-    /// A row exists exactly as long as its move is under way: the source replica is live, and the target replica is
+    /// A row exists exactly as long as its move is in progress: the source replica is live, and the target replica is
     /// being written, or is live while the chunk has more live replicas than it wants. `state::chunks` writes the row
     /// together with the chunk.
     Move = 28: MoveKey(ChunkId) => Move,
@@ -380,16 +380,16 @@ table! {
         upload: Ino,
     } => Resumable,
 
-    /// Copies of directories under way, by the upload that keeps the copy's lease.
+    /// Copies of directories in progress, by the upload that keeps the copy's lease.
     TreeCopy = 37: TreeCopyKey(Ino) => TreeCopy,
 
     /// Files that may consist of small chunks, because small ones were put into them: compaction checks these files.
     Fragmented = 38: FragmentedKey(Ino) => Fragmented,
 
-    /// Compactions under way, by the large chunk that each makes, which is open.
+    /// Compactions in progress, by the large chunk that each makes, which is open.
     Compaction = 39: CompactionKey(ChunkId) => Compaction,
 
-    /// Copies of files under way that take several steps, by the upload that the files are copied to.
+    /// Copies of files in progress that take several steps, by the upload that the files are copied to.
     FileCopy = 40: FileCopyKey(Ino) => FileCopy,
 
     /// Unlinked files and directories that clients may still read. They are reclaimed after their deadline; the

@@ -14,7 +14,7 @@ pub struct Total {
     pub directories: u64,
     /// Bytes of the files and of the symlinks' targets.
     pub bytes: u64,
-    /// Bytes that writes under way reserve against quotas; 0 as long as there are no quotas.
+    /// Bytes that writes in progress reserve against quotas; 0 as long as there are no quotas.
     pub reserved: u64,
     /// Upper bound for the number of names in the deepest path below. It only grows, until the directory is empty.
     pub deepest: u16,
@@ -22,7 +22,7 @@ pub struct Total {
     pub longest: u16,
     /// The revision at which the total was set, if there were snapshots then.
     pub since: Revision,
-    /// Number of files and directories that writes under way reserve against quotas.
+    /// Number of files and directories that writes in progress reserve against quotas.
     pub reserved_entries: u64,
     /// When the directory last gained or lost an entry, in milliseconds since 1970, unless its modification time was set
     /// since; from feature level 2 on. It is here and not in the inode, because such a command writes this row anyway.

@@ -9,7 +9,7 @@
 //!
 //! Copies that take several steps keep a revision in the same way (`tree_copies`, `file_copies`).
 //!
-//! Invariants: the snapshot references are exactly those of the snapshots and the copies under way, in the order of
+//! Invariants: the snapshot references are exactly those of the snapshots and the copies in progress, in the order of
 //! their revisions; what only a removed snapshot saw stays in history no longer than pruning takes.
 
 use gabion_protocol::access::{Reach, Right};

@@ -197,7 +197,7 @@ fn resize_linked(tx: &mut Tx<'_>, file: &Inode, before: u64, after: u64) -> Resu
     Ok(())
 }
 
-/// Changes what a write under way reserves in `directory` and all above, from `before` to `after`: bytes and entries.
+/// Changes what a write in progress reserves in `directory` and all above, from `before` to `after`: bytes and entries.
 /// The directory may be in the trash or partly reclaimed by then: the totals that still exist change.
 pub(super) fn reserve(tx: &mut Tx<'_>, directory: Ino, before: (u64, u64), after: (u64, u64)) -> Result<(), RowsError> {
     if before == after {

@@ -6,7 +6,7 @@
 //! reference. A copy cannot be resumed: a revision kept for a client that may never come back would hold on to all that
 //! changes meanwhile, and starting again moves no bytes.
 //!
-//! Invariants: a copy under way has a snapshot reference; what is built has no name until it is complete; a directory's
+//! Invariants: a copy in progress has a snapshot reference; what is built has no name until it is complete; a directory's
 //! total is that of the original from the beginning, so that a step writes no more than what it copies.
 
 use gabion_protocol::ids::{Ino, SessionId, UploadGeneration};

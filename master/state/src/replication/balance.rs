@@ -87,7 +87,7 @@ pub fn of(rows: &dyn Rows, chunk: ChunkId) -> Result<Option<Move>, RowsError> {
     key::get(rows, &MoveKey(chunk))
 }
 
-/// Returns at most `limit` moves under way, each with its chunk.
+/// Returns at most `limit` moves in progress, each with its chunk.
 ///
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.

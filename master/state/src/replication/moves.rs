@@ -7,7 +7,7 @@ use crate::key::{Chunk, Move, MoveKey, Phase, ReplicaState};
 use crate::rows::RowsError;
 use crate::tx::Tx;
 
-/// Returns whether a move is under way: its target replica is being written, or is live and the source replica is not
+/// Returns whether a move is in progress: its target replica is being written, or is live and the source replica is not
 /// dropped yet.
 #[must_use]
 pub fn is_under_way(chunk: &Chunk, row: &Move) -> bool {

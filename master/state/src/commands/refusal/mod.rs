@@ -363,7 +363,7 @@ pub enum Refusal {
     /// The name of the snapshot breaks a rule.
     #[error("a snapshot name must be a valid file name other than `{SNAPSHOT_DIRECTORY}`, and must not contain `@`")]
     SnapshotName,
-    /// There are as many snapshots, and copies under way, as are possible.
+    /// There are as many snapshots, and copies in progress, as are possible.
     #[error("the cluster has reached the limit of {SNAPSHOTS_MAX} snapshots")]
     TooManySnapshots,
     /// The directory would hold more than its quota allows.
@@ -378,7 +378,7 @@ pub enum Refusal {
         limit: u64,
         /// What the directory holds.
         used: u64,
-        /// What writes under way have reserved.
+        /// What writes in progress have reserved.
         reserved: u64,
         /// What the command needs in addition.
         needed: u64,
