@@ -98,6 +98,8 @@ features! {
         FailureReports,
         /// The masters store hidden attributes, and report the revision of an inode.
         HiddenAttributes,
+        /// Processes report their bad network paths, and followers relay connections to the leader.
+        Paths,
         /// A chunkserver rewrites only the bad blocks of a damaged replica.
         RepairInPlace,
         /// Chunkservers keep a copy of the revoked keys.

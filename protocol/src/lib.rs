@@ -50,6 +50,7 @@ pub mod locks;
 pub mod messages;
 pub mod net;
 pub mod path;
+pub mod round_trip;
 pub mod text;
 mod timeline;
 pub mod tls;

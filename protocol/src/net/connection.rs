@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -15,12 +15,14 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::link::Link;
+use super::link::{Link, broken};
+use super::liveness::segments::{self, Batching, Sender};
+use super::liveness::{Gauge, PathStats, Prober, Watchdog, broken_path};
 use super::reader::{FrameReader, LARGE_BYTES};
 use super::tls::{ReadHalf, TlsPolicy, Verdict};
 use super::writer::{self, Outgoing};
 use crate::error::{ErrorCode, WireError};
-use crate::frame::{Frame, FrameLimits, Kind};
+use crate::frame::{Frame, FrameError, FrameLimits, Kind};
 use crate::hello::PeerInfo;
 use crate::ids::StateTime;
 use crate::limits::{SEND_QUEUE_FRAMES, STREAMS_PER_CONNECTION_MAX};
@@ -37,8 +39,10 @@ pub struct Peer {
     pub introduction: PeerInfo,
     /// The protocol version that both peers speak.
     pub version: u16,
-    /// The peer's address, for messages.
+    /// The peer's address, for messages. On a relayed connection, it is the address that the relay has stated.
     pub address: String,
+    /// The address of the socket's other end, if that relays the connection.
+    pub relay: Option<String>,
     /// Whether the connection uses TLS.
     pub is_encrypted: bool,
     /// When the ticket that the peer presented expires, if it presented one.
@@ -47,7 +51,8 @@ pub struct Peer {
 
 impl std::fmt::Display for Peer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} at {}", self.introduction.identity, self.address)
+        write!(f, "{} at {}", self.introduction.identity, self.address)?;
+        self.relay.iter().try_for_each(|relay| write!(f, " through {relay}"))
     }
 }
 
@@ -69,6 +74,43 @@ struct Shared {
     closed: CancellationToken,
     /// Cancelled when the connection should get no new requests, at the latest when it is closed.
     retired: CancellationToken,
+    gauge: Gauge,
+    /// Whether the acceptor has accepted the connection. `decided` is cancelled once this is set.
+    welcome: OnceLock<Result<(), Box<WireError>>>,
+    decided: CancellationToken,
+}
+
+impl Shared {
+    /// Records the end of the handshake. A refused connection is closed first, so that no caller uses it for its retry.
+    fn decide(&self, welcome: Result<(), WireError>) {
+        if welcome.is_err() {
+            self.closed.cancel();
+        }
+        self.welcome.get_or_init(|| welcome.map_err(Box::new));
+        self.decided.cancel();
+    }
+
+    /// Returns the error for a call on a connection that has ended.
+    fn lost(&self) -> WireError {
+        match self.gauge.is_broken() {
+            true => broken_path(format!("the network stopped delivering data to {}", self.peer)),
+            false => WireError::new(
+                ErrorCode::Unreachable,
+                format!("the connection to {} was closed", self.peer),
+            ),
+        }
+    }
+}
+
+impl Prober for Shared {
+    fn is_waiting(&self) -> bool {
+        self.slots.lock().as_ref().is_some_and(|open| !open.is_empty())
+    }
+
+    fn probe(&self) {
+        // If the queue is full, its frames serve as the probe.
+        let _ = self.queue.try_send(notice(Kind::KeepAlive, Vec::new()));
+    }
 }
 
 /// A connection to a peer; clones share it. It ends when [`Connection::close`] is called, when the peer closes it, or
@@ -100,12 +142,14 @@ pub(super) struct Setup {
     pub(super) is_master: bool,
     /// Whether the peer is a master, and so may tell this process the TLS mode.
     pub(super) is_peer_master: bool,
+    /// Whether the last frame of the handshake is still to be received.
+    pub(super) awaits_welcome: bool,
 }
 
 impl Connection {
     /// Starts the two tasks of a connection. They put the frames of streams that the peer opens into `incoming`.
     pub(super) fn start(peer: Peer, setup: Setup, link: Link, incoming: Option<mpsc::Sender<Frame>>) -> Self {
-        let (side, reader, write_half) = (setup.side, link.reader, link.writer);
+        let (side, mut reader, write_half) = (setup.side, link.reader, link.writer);
         // Anybody on the path could forge a setting on a plain connection.
         let learner = (setup.is_peer_master && peer.is_encrypted).then(|| setup.policy.clone());
         let (queue, frames) = mpsc::channel(SEND_QUEUE_FRAMES);
@@ -117,14 +161,53 @@ impl Connection {
             next_stream: AtomicU64::new(if side == Side::Dialer { 1 } else { 2 }),
             closed: closed.clone(),
             retired: closed.child_token(),
+            gauge: Gauge::new(write_half.socket.as_ref(), closed.clone()),
+            welcome: OnceLock::new(),
+            decided: CancellationToken::new(),
         });
+        let welcome_from = setup.awaits_welcome.then(|| shared.peer.address.clone());
+        if welcome_from.is_none() {
+            shared.decide(Ok(()));
+        }
+        let prober = (side == Side::Dialer).then(|| Arc::downgrade(&shared) as Weak<dyn Prober>);
+        // A master leaves it to its many peers to notice a broken path.
+        let watchdog = Watchdog::new(shared.gauge.clone(), side == Side::Dialer || !setup.is_master, prober);
+        let chunkserver = shared
+            .gauge
+            .remote_host()
+            .filter(|_| side == Side::Dialer && !setup.is_peer_master);
+        // A chunkserver resets the connection if its large packets are lost.
+        let note_failure = move |error: &std::io::Error| {
+            if let Some(host) = chunkserver.filter(|_| error.kind() == std::io::ErrorKind::ConnectionReset) {
+                segments::suspect(host);
+            }
+        };
+        if let Some(host) = chunkserver.filter(|_| Sender::new(write_half.socket.as_ref()).small.is_some())
+            && segments::suspicion(host).is_some()
+        {
+            let retired = shared.retired.clone();
+            tokio::spawn(async move {
+                while let Some(left) = segments::suspicion(host).filter(|_| !retired.is_cancelled()) {
+                    retired.run_until_cancelled(tokio::time::sleep(left)).await;
+                }
+                retired.cancel();
+            });
+        }
+        let batching = (setup.is_master || setup.is_peer_master).then(|| Batching::new(shared.gauge.clone()));
         let following = follow_policy(&shared, setup);
         let about = shared.peer.to_string();
-        let stop = closed.clone();
+        let (stop, decided) = (closed.clone(), shared.decided.clone());
         tokio::spawn(async move {
-            let ended = stop.run_until_cancelled(writer::write_all(write_half, frames)).await;
+            let ended = stop
+                .run_until_cancelled(writer::write_all(write_half, frames, watchdog, batching))
+                .await;
             if let Some(Err(error)) = ended {
                 tracing::debug!(peer = %about, %error, "cannot write to the connection");
+                note_failure(&error);
+                // If the peer has refused the connection, the reader is about to learn why.
+                if error.raw_os_error().is_some() {
+                    stop.run_until_cancelled(decided.cancelled()).await;
+                }
             }
             stop.cancel();
         });
@@ -138,8 +221,19 @@ impl Connection {
                 incoming,
                 learner,
             };
+            if let Some(address) = welcome_from {
+                let welcome = closed
+                    .run_until_cancelled(Box::pin(read_welcome(&mut reader, &address)))
+                    .await;
+                if let Some(shared) = routes.shared.upgrade() {
+                    shared.decide(welcome.unwrap_or_else(|| Err(shared.lost())));
+                }
+            }
             if let Some(Err(error)) = closed.run_until_cancelled(routes.read_all(reader)).await {
                 tracing::debug!(peer = %about, %error, "cannot read from the connection");
+                if let FrameError::Io(error) = &error {
+                    note_failure(error);
+                }
             }
             closed.cancel();
             if let Some(shared) = routes.shared.upgrade() {
@@ -153,6 +247,49 @@ impl Connection {
     #[must_use]
     pub fn peer(&self) -> &Peer {
         &self.0.peer
+    }
+
+    /// Returns whether the peer has accepted the connection. After [`dial_early`](super::dial_early), this is `None` at first.
+    #[must_use]
+    pub fn is_welcome(&self) -> Option<bool> {
+        self.0.welcome.get().map(Result::is_ok)
+    }
+
+    /// Waits until the peer has accepted the connection.
+    ///
+    /// # Errors
+    /// The peer's refusal, or [`ErrorCode::Unreachable`] if the connection ends first.
+    pub async fn welcomed(&self) -> Result<(), WireError> {
+        loop {
+            match self.0.welcome.get() {
+                Some(welcome) => return welcome.clone().map_err(|error| *error),
+                None => self.0.decided.cancelled().await,
+            }
+        }
+    }
+
+    /// Returns the [smoothed round trip](PathStats::round_trip).
+    #[must_use]
+    pub fn round_trip(&self) -> Duration {
+        self.path_stats().round_trip
+    }
+
+    /// Returns what the kernel has measured, as [`Gauge::read`] does.
+    #[must_use]
+    pub fn path_stats(&self) -> PathStats {
+        self.0.gauge.read()
+    }
+
+    /// Returns a handle that measures the path without keeping the connection open.
+    #[must_use]
+    pub fn gauge(&self) -> Gauge {
+        self.0.gauge.clone()
+    }
+
+    /// Returns whether this process has ended the connection because its path delivered nothing.
+    #[must_use]
+    pub fn is_broken(&self) -> bool {
+        self.0.gauge.is_broken()
     }
 
     /// Encodes `message` so that the peer's release can decode its error codes.
@@ -189,8 +326,9 @@ impl Connection {
         self.0.closed.cancelled().await;
     }
 
-    /// Returns whether new requests belong on a new connection, because this one has ended or does not fit the cluster's TLS
-    /// mode. Drop a retired connection instead of closing it, so that its calls and streams can complete.
+    /// Returns whether new requests belong on a new connection, because this one has ended, does not fit the cluster's TLS
+    /// mode, or has used small segments for long enough.
+    /// Drop a retired connection instead of closing it, so that its calls and streams can complete.
     #[must_use]
     pub fn is_retired(&self) -> bool {
         self.0.retired.is_cancelled()
@@ -251,7 +389,7 @@ impl Connection {
             })
             .await?;
             // The reading task drops the sender when the connection ends.
-            receiver.await.map_err(|_| self.lost())
+            receiver.await.map_err(|_| self.0.lost())
         };
         tokio::time::timeout(deadline, exchange).await.unwrap_or_else(|_| {
             let millis = deadline.as_millis();
@@ -281,12 +419,12 @@ impl Connection {
         // The queue is hardly ever full, so there is nothing to wait for.
         let outgoing = match self.0.queue.try_send(outgoing) {
             Ok(()) => return Ok(()),
-            Err(TrySendError::Closed(_)) => return Err(self.lost()),
+            Err(TrySendError::Closed(_)) => return Err(self.0.lost()),
             Err(TrySendError::Full(outgoing)) => outgoing,
         };
         tokio::select! {
-            sent = self.0.queue.send(outgoing) => sent.map_err(|_| self.lost()),
-            () = self.0.closed.cancelled() => Err(self.lost()),
+            sent = self.0.queue.send(outgoing) => sent.map_err(|_| self.0.lost()),
+            () = self.0.closed.cancelled() => Err(self.0.lost()),
         }
     }
 
@@ -327,7 +465,7 @@ impl Connection {
     fn register(&self, slot: Slot) -> Result<SlotGuard, WireError> {
         let mut slots = self.0.slots.lock();
         let Some(open) = slots.as_mut().filter(|_| !self.is_closed()) else {
-            return Err(self.lost());
+            return Err(self.0.lost());
         };
         if open.len() >= STREAMS_PER_CONNECTION_MAX {
             return Err(WireError::new(
@@ -346,12 +484,16 @@ impl Connection {
             stream,
         })
     }
+}
 
-    fn lost(&self) -> WireError {
-        WireError::new(
-            ErrorCode::Unreachable,
-            format!("the connection to {} was closed", self.0.peer),
-        )
+/// Receives the last frame of the handshake with `address`.
+async fn read_welcome(reader: &mut FrameReader<ReadHalf>, address: &str) -> Result<(), WireError> {
+    match reader.next(FrameLimits::HELLO).await {
+        Ok(Some(frame)) if frame.kind == Kind::Welcome => {
+            decode::<Answer<()>>(&frame.message).map_err(|error| broken(address, &error))?
+        }
+        Ok(_) => Err(broken(address, &"the peer did not accept the connection")),
+        Err(error) => Err(broken(address, &error)),
     }
 }
 
@@ -494,7 +636,7 @@ struct Routes {
 }
 
 impl Routes {
-    async fn read_all(&self, mut reader: FrameReader<ReadHalf>) -> Result<(), crate::frame::FrameError> {
+    async fn read_all(&self, mut reader: FrameReader<ReadHalf>) -> Result<(), FrameError> {
         while let Some(frame) = reader.next(FrameLimits::FULL).await? {
             let is_large = frame.payload.len() >= LARGE_BYTES;
             if matches!(frame.kind, Kind::KeepAlive | Kind::Retire | Kind::TlsSetting) {
@@ -506,7 +648,7 @@ impl Routes {
                     return Ok(());
                 }
             } else {
-                return Err(crate::frame::FrameError::Kind(frame.kind as u8));
+                return Err(FrameError::Kind(frame.kind as u8));
             }
             if is_large {
                 // Its receiver verifies it while it is still in the processor's cache. Another thread may continue to read.

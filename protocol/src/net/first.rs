@@ -3,24 +3,118 @@
 //! A name may have several addresses, and some may not answer: those of a machine that is down, or of an IP version
 //! without a route. So the next address is tried soon after the one before, and at once when that has failed, as in RFC
 //! 8305. The first connection that is established is used, and the other attempts are cancelled.
+//!
+//! The kernel repeats a lost SYN only after a second, so attempts at one address race each other in the same way.
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::{TcpStream, lookup_host};
+use socket2::SockRef;
+use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-/// Longest wait for an address before the next one is tried as well.
+use super::liveness::{broken_path, is_loopback, segments};
+use crate::error::{ErrorCode, WireError};
+use crate::keys::Role;
+
+/// The longest wait for an attempt before the next one begins as well.
 const HEAD_START: Duration = Duration::from_millis(250);
+/// The number of unanswered attempts after which the path to an address counts as broken.
+const ATTEMPTS: u32 = 5;
+/// A machine on the local network answers within this time.
+const NEARBY: Duration = Duration::from_millis(1);
 
-/// Connects to `host`, given as `host:port`. All its addresses are tried within `deadline`, which the caller must
-/// enforce.
-pub(super) async fn connect(host: &str, deadline: Duration) -> io::Result<TcpStream> {
-    let addresses = in_turns(lookup_host(host).await?);
-    let head_start = HEAD_START.min(deadline / (addresses.len() as u32 + 1));
-    first(addresses, head_start, TcpStream::connect).await
+/// A step in opening a TCP connection. The peer's kernel answers, so it does not matter how busy the peer's process is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Progress {
+    /// There is no answer yet. This is reported after a millisecond, and then four times a second.
+    Unanswered,
+    /// The connection cannot be established.
+    Failed,
+    /// The connection is established, and the handshake begins.
+    Connected,
+}
+
+/// Receives the [`Progress`] of a connection that is being opened.
+pub type Observer = Arc<dyn Fn(Progress) + Send + Sync>;
+
+/// Connects to the server with this `role` at `host`, given as `host:port`. Returns the socket and its round trip. All addresses
+/// are tried within `deadline`, which the caller must enforce. With `is_full_size`, segments are never made small.
+pub(super) async fn connect(
+    host: &str,
+    role: Role,
+    is_full_size: bool,
+    deadline: Duration,
+    observer: Option<Observer>,
+) -> Result<(TcpStream, Duration), WireError> {
+    let observer = observer.unwrap_or_else(|| Arc::new(|_| ()));
+    let connecting = async {
+        let addresses = in_turns(lookup_host(host).await?);
+        let head_start = HEAD_START.min(deadline / (addresses.len() as u32 + 1));
+        let connect = |address| connect_to(address, role, is_full_size, Arc::clone(&observer));
+        first(addresses, head_start, connect).await
+    };
+    let connected = connecting.await.inspect(|_| observer(Progress::Connected));
+    connected.map_err(|error| {
+        use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
+        observer(Progress::Failed);
+        let message = format!("cannot connect to {role} at {host}: {error}");
+        match error.kind() {
+            TimedOut | HostUnreachable | NetworkUnreachable => broken_path(message),
+            _ => WireError::new(ErrorCode::Unreachable, message),
+        }
+    })
+}
+
+async fn connect_to(
+    address: SocketAddr,
+    role: Role,
+    is_full_size: bool,
+    observer: Observer,
+) -> io::Result<(TcpStream, Duration)> {
+    if is_loopback(address) {
+        return Ok((TcpStream::connect(address).await?, Duration::ZERO));
+    }
+    let attempt = move || async move {
+        let socket = match address {
+            SocketAddr::V4(_) => TcpSocket::new_v4()?,
+            SocketAddr::V6(_) => TcpSocket::new_v6()?,
+        };
+        // Metadata needs little bandwidth, so it never depends on large packets.
+        if !is_full_size && (role == Role::Master || segments::suspicion(address.ip()).is_some()) {
+            // The connection also works in a sandbox that lacks this option.
+            let _ = SockRef::from(&socket).set_tcp_mss(segments::SMALL_BYTES);
+        }
+        let begun = Instant::now();
+        io::Result::Ok((socket.connect(address).await?, begun.elapsed()))
+    };
+    race(attempt, HEAD_START, &observer).await
+}
+
+/// Begins an `attempt` each time that `head_start` has passed, and returns the first result.
+async fn race<T, F>(attempt: impl Fn() -> F, head_start: Duration, observer: &Observer) -> io::Result<T>
+where
+    T: Send + 'static,
+    F: Future<Output = io::Result<T>> + Send + 'static,
+{
+    let mut attempts = JoinSet::new();
+    for number in 0..ATTEMPTS {
+        attempts.spawn(attempt());
+        for wait in (number == 0).then_some(NEARBY).into_iter().chain([head_start]) {
+            if let Ok(Some(ended)) = timeout(wait, attempts.join_next()).await {
+                return ended.map_err(io::Error::other).flatten();
+            }
+            observer(Progress::Unanswered);
+        }
+    }
+    let message = format!(
+        "its machine did not answer within {} ms",
+        (head_start * ATTEMPTS).as_millis()
+    );
+    Err(io::Error::new(io::ErrorKind::TimedOut, message))
 }
 
 /// Sorts `addresses` so that IP versions alternate, and otherwise keeps their order: if one version has no route, an
@@ -74,8 +168,7 @@ where
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-    use std::time::Instant;
+    use std::sync::atomic::{AtomicU32, Ordering};
 
     use tokio::time::sleep;
 
@@ -93,7 +186,7 @@ mod tests {
         Answers(u32),
     }
 
-    /// Tries hosts, and tells which one it was; `held` is held by attempts under way.
+    /// Returns the position of the host that answers first. Each attempt in progress holds a clone of `held`.
     async fn try_all(hosts: &[Host], head_start: Duration, held: &Arc<()>) -> io::Result<usize> {
         let numbered = hosts.iter().copied().enumerate().collect();
         let connect = |(number, host)| {
@@ -139,6 +232,27 @@ mod tests {
             try_all(&[], SOON, &held).await.unwrap_err().kind(),
             io::ErrorKind::NotFound
         );
+    }
+
+    #[tokio::test]
+    async fn a_lost_attempt_is_raced_until_the_path_counts_as_broken() {
+        let observer: Observer = Arc::new(|_| ());
+        for (lost, expected) in [(1, Ok(1)), (ATTEMPTS, Err(io::ErrorKind::TimedOut))] {
+            let begun = AtomicU32::new(0);
+            let attempt = || {
+                let number = begun.fetch_add(1, Ordering::Relaxed);
+                async move {
+                    if number < lost {
+                        sleep(NEVER).await;
+                    }
+                    Ok(number)
+                }
+            };
+            assert_eq!(
+                race(attempt, SOON, &observer).await.map_err(|error| error.kind()),
+                expected
+            );
+        }
     }
 
     #[test]

@@ -1,16 +1,20 @@
 //! Opening and accepting connections: TCP, then TLS if either end wants it, then the handshake of [`crate::hello`].
 
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
 
 use super::connection::{Connection, Incoming, Peer, Setup, Side};
-use super::first;
-use super::link::Link;
+use super::first::{self, Observer};
+use super::link::{Link, broken};
+use super::relay::RelayRequest;
 use super::tls::{TlsPolicy, Verdict};
+use crate::Feature;
 use crate::error::{ErrorCode, WireError};
 use crate::frame::Kind;
 use crate::hello::{
@@ -20,6 +24,7 @@ use crate::ids::{ClusterId, Incarnation};
 use crate::keys::{Identity, Key, Purpose, Role, Ticket};
 use crate::limits::{HANDSHAKE_MS_MAX, SEND_QUEUE_FRAMES};
 use crate::messages::Answer;
+use crate::round_trip::timeout_for;
 
 /// How a process introduces itself when it opens a connection, which peer it wants, and the key that it proves.
 #[derive(Debug, Clone)]
@@ -87,44 +92,135 @@ fn introduction(identity: &Identity, boot: u64, incarnation: Incarnation) -> Pee
 }
 
 /// Connects to `address` (`host:port`; the name is resolved again each time, and all its addresses are tried) and runs
-/// the handshake, in which both peers prove their identity. All this takes `deadline` at most.
+/// the handshake, in which both peers prove their identity. All this takes at most `deadline` and eight round trips.
 ///
 /// # Errors
 /// [`ErrorCode::Unreachable`] if no connection is established or it ends in the handshake; [`ErrorCode::Timeout`] after
 /// `deadline`; [`ErrorCode::WrongKey`] if the peer does not hold the key; or the error with which the peer refuses the
 /// connection.
 pub fn dial<'a>(address: &'a str, dialer: &'a Dialer, deadline: Duration) -> Dialing<'a> {
-    Box::pin(dial_within(address, dialer, deadline))
+    Box::pin(dial_within(address, dialer, deadline, Mode::Direct, None))
+}
+
+/// Does what [`dial`] does, but never avoids large packets. Use it to test whether a path carries them.
+///
+/// # Errors
+/// As [`dial`].
+pub fn dial_full_size<'a>(address: &'a str, dialer: &'a Dialer, deadline: Duration) -> Dialing<'a> {
+    Box::pin(dial_within(address, dialer, deadline, Mode::FullSize, None))
+}
+
+/// Does what [`dial`] does, but returns one round trip sooner, so that the first request travels with this side's proof. The
+/// peer has proved its identity by then. [`Connection::welcomed`] tells whether it accepts the connection.
+///
+/// # Errors
+/// As [`dial`].
+pub fn dial_early<'a>(address: &'a str, dialer: &'a Dialer, deadline: Duration, observer: Observer) -> Dialing<'a> {
+    Box::pin(dial_within(address, dialer, deadline, Mode::Early, Some(observer)))
+}
+
+/// Connects to the leader through the master at the address `follower`.
+///
+/// # Errors
+/// As [`dial`], or the reason why that master does not relay.
+pub fn dial_relayed<'a>(follower: &'a str, dialer: &'a Dialer, deadline: Duration) -> Dialing<'a> {
+    Box::pin(dial_within(follower, dialer, deadline, Mode::Relayed, None))
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Direct,
+    FullSize,
+    Early,
+    Relayed,
 }
 
 /// A connection that is being opened. It is boxed here so that the handshake is compiled once: an `async fn` is
 /// compiled again with each program that awaits it.
 pub type Dialing<'a> = Pin<Box<dyn Future<Output = Result<Connection, WireError>> + Send + 'a>>;
 
-async fn dial_within(address: &str, dialer: &Dialer, deadline: Duration) -> Result<Connection, WireError> {
-    let attempt = async {
-        let socket = first::connect(address, deadline).await.map_err(|error| {
-            WireError::new(
-                ErrorCode::Unreachable,
-                format!("cannot connect to {} at {address}: {error}", dialer.target.role),
-            )
-        })?;
-        client_handshake(socket, address, dialer).await
+async fn dial_within(
+    address: &str,
+    dialer: &Dialer,
+    deadline: Duration,
+    mode: Mode,
+    observer: Option<Observer>,
+) -> Result<Connection, WireError> {
+    let (role, begun) = (dialer.target.role, Instant::now());
+    let timed_out = |limit: Duration| {
+        let message = format!(
+            "the connection to {role} at {address} timed out after {} ms",
+            limit.as_millis()
+        );
+        WireError::new(ErrorCode::Timeout, message)
     };
-    tokio::time::timeout(deadline, attempt).await.unwrap_or_else(|_| {
-        Err(WireError::new(
-            ErrorCode::Timeout,
-            format!(
-                "the connection to {} at {address} timed out after {} ms",
-                dialer.target.role,
-                deadline.as_millis()
-            ),
-        ))
-    })
+    let connected = timeout(
+        deadline,
+        first::connect(address, role, mode == Mode::FullSize, deadline, observer),
+    )
+    .await;
+    let (socket, round_trip) = connected.map_err(|_| timed_out(deadline))??;
+    let deadline = timeout_for(deadline, 2 * round_trip);
+    let handshake = client_handshake(socket, address, dialer, mode);
+    let connection = timeout(deadline.saturating_sub(begun.elapsed()), handshake).await;
+    connection.map_err(|_| timed_out(deadline))?
 }
 
-async fn client_handshake(socket: TcpStream, address: &str, dialer: &Dialer) -> Result<Connection, WireError> {
-    let mut link = Link::dial(socket, address, dialer.tls.knowledge().dials_tls()).await?;
+async fn client_handshake(
+    socket: TcpStream,
+    address: &str,
+    dialer: &Dialer,
+    mode: Mode,
+) -> Result<Connection, WireError> {
+    let link = Link::dial(socket, address, dialer.tls.knowledge().dials_tls()).await?;
+    let (link, address, relay) = match mode {
+        Mode::Direct | Mode::FullSize | Mode::Early => (link, address.to_owned(), None),
+        Mode::Relayed => {
+            let (link, leader) = Box::pin(open_relay(link, address, dialer)).await?;
+            (link, leader, Some(address.to_owned()))
+        }
+    };
+    let (mut link, challenge, proof) = greet(link, &address, dialer).await?;
+    link.send(Kind::Proof, &proof).await?;
+    if mode != Mode::Early {
+        link.receive::<Answer<()>>(Kind::Welcome).await??;
+    }
+    let peer = Peer {
+        introduction: challenge.from,
+        version: challenge.version,
+        address,
+        relay,
+        is_encrypted: link.is_encrypted(),
+        ticket_expires: None,
+    };
+    let setup = Setup {
+        side: Side::Dialer,
+        policy: dialer.tls.clone(),
+        is_master: dialer.identity.role == Role::Master,
+        // The key proves the role that was dialled, not the one that the peer names.
+        is_peer_master: dialer.target.role == Role::Master,
+        awaits_welcome: mode == Mode::Early,
+    };
+    Ok(Connection::start(peer, setup, link, None))
+}
+
+/// Asks `follower` to relay `link`. Returns the link to the leader, and the leader's address.
+async fn open_relay(link: Link, follower: &str, dialer: &Dialer) -> Result<(Link, String), WireError> {
+    let (mut link, challenge, proof) = greet(link, follower, dialer).await?;
+    if challenge.from.level < Feature::Paths.level() {
+        return Err(broken(
+            follower,
+            &"it runs an older release, which cannot relay connections",
+        ));
+    }
+    link.send(Kind::Relay, &proof).await?;
+    let leader = link.receive::<Answer<String>>(Kind::Welcome).await??;
+    let with_tls = link.is_encrypted();
+    Ok((link.redial(&leader, with_tls).await?, leader))
+}
+
+/// Sends the hello, and verifies the acceptor's proof. Returns the link, the challenge, and the proof to answer it with.
+async fn greet(mut link: Link, address: &str, dialer: &Dialer) -> Result<(Link, Challenge, Proof), WireError> {
     let hello = Hello {
         version_min: VERSION_MIN,
         version_max: VERSION_MAX,
@@ -136,7 +232,7 @@ async fn client_handshake(socket: TcpStream, address: &str, dialer: &Dialer) -> 
     link.send(Kind::Hello, &hello).await?;
     let mut answer = link.next().await?;
     if answer.kind == Kind::StartTls && !link.is_encrypted() {
-        link = Link::dial(link.into_socket()?, address, true).await?;
+        link = link.redial(address, true).await?;
         link.send(Kind::Hello, &hello).await?;
         answer = link.next().await?;
     }
@@ -164,23 +260,25 @@ async fn client_handshake(socket: TcpStream, address: &str, dialer: &Dialer) -> 
         .help("use the key file that was issued for this cluster"));
     }
     let proof = transcript.prove(&dialer.key, Purpose::ProofOfDialer);
-    link.send(Kind::Proof, &Proof { proof }).await?;
-    link.receive::<Answer<()>>(Kind::Welcome).await??;
-    let peer = Peer {
-        introduction: challenge.from,
-        version: challenge.version,
-        address: address.to_owned(),
-        is_encrypted: link.is_encrypted(),
-        ticket_expires: None,
-    };
-    let setup = Setup {
-        side: Side::Dialer,
-        policy: dialer.tls.clone(),
-        is_master: dialer.identity.role == Role::Master,
-        // The key proves the role that was dialled, not the one that the peer names.
-        is_peer_master: dialer.target.role == Role::Master,
-    };
-    Ok(Connection::start(peer, setup, link, None))
+    Ok((link, challenge, Proof { proof }))
+}
+
+/// What an authenticated peer of a master wants.
+#[derive(Debug)]
+pub enum Accepted {
+    /// A connection to this master, with the frames of the streams that the peer opens.
+    Connection(Connection, Incoming),
+    /// To be relayed to the leader.
+    Relay(Box<RelayRequest>),
+}
+
+impl Accepted {
+    pub(super) fn into_connection(self) -> Result<(Connection, Incoming), WireError> {
+        match self {
+            Self::Connection(connection, incoming) => Ok((connection, incoming)),
+            Self::Relay(request) => Err(broken(&request.peer.address, &"this server does not relay")),
+        }
+    }
 }
 
 /// Runs the handshake with a peer that has connected. Returns the connection and the frames of the streams that the
@@ -189,18 +287,22 @@ async fn client_handshake(socket: TcpStream, address: &str, dialer: &Dialer) -> 
 /// # Errors
 /// The reason why there is no connection, which is sent to the peer where that is possible.
 pub async fn accept(socket: TcpStream, acceptor: &Acceptor) -> Result<(Connection, Incoming), WireError> {
-    let (connection, incoming, ()) = accept_if(socket, acceptor, |_| Ok(())).await?;
-    Ok((connection, incoming))
+    accept_if(socket, acceptor, false, |_| Ok(()))
+        .await?
+        .0
+        .into_connection()
 }
 
 /// Runs the handshake with a timeout. `take` is called when the peer has proved its identity, and can still refuse it.
+/// With `relays`, the server accepts connections that another one has relayed.
 pub(super) async fn accept_if<T>(
     socket: TcpStream,
     acceptor: &Acceptor,
+    relays: bool,
     take: impl FnOnce(&Identity) -> Result<T, WireError>,
-) -> Result<(Connection, Incoming, T), WireError> {
+) -> Result<(Accepted, T), WireError> {
     let deadline = Duration::from_millis(HANDSHAKE_MS_MAX);
-    tokio::time::timeout(deadline, server_handshake(socket, acceptor, take))
+    timeout(deadline, server_handshake(socket, acceptor, relays, take))
         .await
         .unwrap_or_else(|_| {
             Err(WireError::new(
@@ -213,12 +315,13 @@ pub(super) async fn accept_if<T>(
 async fn server_handshake<T>(
     socket: TcpStream,
     acceptor: &Acceptor,
+    relays: bool,
     take: impl FnOnce(&Identity) -> Result<T, WireError>,
-) -> Result<(Connection, Incoming, T), WireError> {
+) -> Result<(Accepted, T), WireError> {
     let address = socket
         .peer_addr()
         .map_or_else(|_| "an unknown address".to_owned(), |address| address.to_string());
-    let (mut link, hello) = receive_hello(socket, &address, &acceptor.tls).await?;
+    let (mut link, hello, origin) = receive_hello(socket, &address, &acceptor.tls, relays).await?;
     let admitted = check_target(&hello, acceptor.cluster, &acceptor.identity)
         .and_then(|()| check_encryption(&link, &hello, &acceptor.tls))
         .and_then(|()| choose_version(&hello))
@@ -232,7 +335,9 @@ async fn server_handshake<T>(
     let proof = transcript.prove(&key, Purpose::ProofOfAcceptor);
     link.send(Kind::Challenge, &Answer::Ok(Challenge { version, from, proof }))
         .await?;
-    let proof: Proof = link.receive(Kind::Proof).await?;
+    let frame = link.next().await?;
+    let wants_relay = frame.kind == Kind::Relay && origin.is_none();
+    let proof: Proof = link.decode(&frame, if wants_relay { Kind::Relay } else { Kind::Proof })?;
     if !transcript.proves(&key, Purpose::ProofOfDialer, &proof.proof) {
         let message = format!(
             "authentication failed: {} at {address} has the wrong key",
@@ -247,35 +352,54 @@ async fn server_handshake<T>(
         Ok(taken) => taken,
         Err(error) => return Err(link.refuse(Kind::Welcome, error).await),
     };
-    link.send(Kind::Welcome, &Answer::Ok(())).await?;
     let setup = Setup {
         side: Side::Acceptor,
         policy: acceptor.tls.clone(),
         is_master: acceptor.identity.role == Role::Master,
         is_peer_master: identity.role == Role::Master,
+        awaits_welcome: false,
     };
     let peer = Peer {
         introduction: hello.from,
         version,
-        address,
+        relay: origin.map(|_| address.clone()),
+        address: origin.map_or(address, |origin| origin.to_string()),
         is_encrypted: link.is_encrypted(),
         ticket_expires: hello.ticket.map(|ticket| ticket.expires),
     };
+    if wants_relay {
+        return Ok((Accepted::Relay(Box::new(RelayRequest { peer, link })), taken));
+    }
+    link.send(Kind::Welcome, &Answer::Ok(())).await?;
     let (sender, incoming) = mpsc::channel(SEND_QUEUE_FRAMES);
     let connection = Connection::start(peer, setup, link, Some(sender));
-    Ok((connection, incoming, taken))
+    Ok((Accepted::Connection(connection, incoming), taken))
 }
 
-/// Returns the peer's hello, and the link on which it came. A plain peer that should use TLS is asked to begin again.
-async fn receive_hello(socket: TcpStream, address: &str, policy: &TlsPolicy) -> Result<(Link, Hello), WireError> {
+/// Returns the link, the peer's hello, and the peer's address if a relay has stated one.
+/// A plain peer that should use TLS is asked to begin again.
+async fn receive_hello(
+    socket: TcpStream,
+    address: &str,
+    policy: &TlsPolicy,
+    relays: bool,
+) -> Result<(Link, Hello, Option<SocketAddr>), WireError> {
     let mut link = Link::accept(socket, address).await?;
-    let mut hello: Hello = link.receive(Kind::Hello).await?;
+    let (mut frame, mut origin) = (link.next().await?, None);
+    if relays && frame.kind == Kind::Relayed {
+        let stated = link.decode::<String>(&frame, Kind::Relayed)?.parse::<SocketAddr>();
+        origin = Some(stated.map_err(|error| broken(address, &error))?);
+        link.send(Kind::Relayed, &()).await?;
+        link = Link::accept(link.into_socket()?, address).await?;
+        frame = link.next().await?;
+    }
+    let mut hello: Hello = link.decode(&frame, Kind::Hello)?;
     if !link.is_encrypted() && policy.knowledge().verdict(hello.from.level) == Verdict::Encrypt {
         link.send(Kind::StartTls, &()).await?;
         link = Link::accept(link.into_socket()?, address).await?;
         hello = link.receive(Kind::Hello).await?;
     }
-    Ok((link, hello))
+    Ok((link, hello, origin))
 }
 
 /// Refuses a plain peer, unless the mode allows it. Such a peer never gets a proof that it could pass on.

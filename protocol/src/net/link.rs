@@ -1,9 +1,13 @@
 //! A socket during its handshake: it exchanges single frames, and can switch to TLS.
 
+use std::time::Duration;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
+use super::liveness::is_loopback;
 use super::reader::FrameReader;
 use super::tls::{self, ReadHalf, Session};
 use super::writer::WriteHalf;
@@ -16,6 +20,10 @@ use crate::messages::{Answer, decode, encode_for};
 
 /// Bytes of unused payload buffers that each process keeps: the windows of a few streams.
 const POOL_BYTES: usize = 32 << 20;
+/// The kernel's keep-alives stop firewalls from forgetting an idle connection, and wake neither process.
+const KEEP_ALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(5))
+    .with_interval(Duration::from_secs(1));
 
 /// Returns the pool of the process: buffers must outlive connections, or each new connection pays the first touch
 /// again.
@@ -78,11 +86,16 @@ impl Link {
         })
     }
 
-    /// Returns the socket of a plain link, to begin again with TLS. Plain bytes that were read ahead are discarded, so
-    /// that they cannot pass for encrypted ones.
+    /// Returns the socket, to begin again with TLS or through a relay. Bytes that were read ahead are discarded, so
+    /// that plain ones cannot pass for encrypted ones.
     pub(super) fn into_socket(self) -> Result<TcpStream, WireError> {
         let socket = self.reader.into_half().socket.reunite(self.writer.socket);
         socket.map_err(|error| broken(&self.address, &error))
+    }
+
+    /// Makes a link that the dialer has opened begin again on the same socket.
+    pub(super) async fn redial(self, address: &str, with_tls: bool) -> Result<Self, WireError> {
+        Self::dial(self.into_socket()?, address, with_tls).await
     }
 
     pub(super) fn is_encrypted(&self) -> bool {
@@ -140,6 +153,9 @@ impl Link {
 fn configure(socket: &TcpStream) -> std::io::Result<()> {
     // The writer puts small frames together already; if the kernel waited for more, that would only add latency.
     socket.set_nodelay(true)?;
+    if socket.peer_addr().is_ok_and(|peer| !is_loopback(peer)) {
+        SockRef::from(socket).set_tcp_keepalive(&KEEP_ALIVE)?;
+    }
     // A machine that is gone answers nothing at all: without this the kernel repeats the bytes for a quarter of an hour.
     Ok(rustix::net::sockopt::set_tcp_user_timeout(
         socket,
@@ -147,7 +163,7 @@ fn configure(socket: &TcpStream) -> std::io::Result<()> {
     )?)
 }
 
-fn broken(address: &str, why: &dyn std::fmt::Display) -> WireError {
+pub(super) fn broken(address: &str, why: &dyn std::fmt::Display) -> WireError {
     WireError::new(
         ErrorCode::Unreachable,
         format!("cannot complete the handshake with {address}: {why}"),

@@ -8,7 +8,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::connection::{Connection, Incoming};
 use super::connection_limits::{ConnectionLimiter, ConnectionPermit, Handshakes};
-use super::handshake::{Acceptor, accept_if};
+use super::handshake::{Accepted, Acceptor, accept_if};
 use crate::error::{ErrorCode, WireError};
 
 /// Wait after a failure to accept a connection. Its cause is mostly a lack of file descriptors, and no event tells
@@ -35,7 +35,8 @@ pub async fn next_socket(listener: &TcpListener) -> (TcpStream, SocketAddr) {
 }
 
 /// A connection that is being accepted. It must be closed before its permit is dropped.
-pub type Accepting = Pin<Box<dyn Future<Output = Result<(Connection, Incoming, ConnectionPermit), WireError>> + Send>>;
+pub type Accepting<T = (Connection, Incoming, ConnectionPermit)> =
+    Pin<Box<dyn Future<Output = Result<T, WireError>> + Send>>;
 
 impl Handshakes {
     /// Returns the handshake with the peer of `socket`, which the task of that connection awaits.
@@ -44,9 +45,37 @@ impl Handshakes {
     /// It fails as [`accept`](super::accept) does, and with [`ErrorCode::Busy`] if `limiter` has no connection left for the
     /// peer's role, or if a newer handshake has taken its place.
     pub fn accept(&mut self, socket: TcpStream, acceptor: &Acceptor, limiter: &ConnectionLimiter) -> Accepting {
+        let accepting = self.run(socket, acceptor, limiter, false);
+        Box::pin(async move {
+            let (accepted, permit) = accepting.await?;
+            let (connection, incoming) = accepted.into_connection()?;
+            Ok((connection, incoming, permit))
+        })
+    }
+
+    /// Does what [`Self::accept`] does, for a master. The peer may also come through a relay, or ask for one.
+    ///
+    /// # Errors
+    /// As [`Self::accept`].
+    pub fn accept_or_relay(
+        &mut self,
+        socket: TcpStream,
+        acceptor: &Acceptor,
+        limiter: &ConnectionLimiter,
+    ) -> Accepting<(Accepted, ConnectionPermit)> {
+        self.run(socket, acceptor, limiter, true)
+    }
+
+    fn run(
+        &mut self,
+        socket: TcpStream,
+        acceptor: &Acceptor,
+        limiter: &ConnectionLimiter,
+        relays: bool,
+    ) -> Accepting<(Accepted, ConnectionPermit)> {
         let (handshake, acceptor, limiter) = (self.begin(limiter), acceptor.clone(), limiter.clone());
         Box::pin(async move {
-            let accepting = accept_if(socket, &acceptor, |identity| limiter.acquire(identity));
+            let accepting = accept_if(socket, &acceptor, relays, |identity| limiter.acquire(identity));
             let ended = handshake.cancelled.run_until_cancelled(accepting).await;
             drop(handshake);
             match ended {

@@ -11,6 +11,8 @@
 //! A connection is plain or uses TLS, as the [`TlsPolicy`] of its two ends decides. When the cluster's mode changes, a
 //! connection that no longer fits is retired: it completes its work, and its dialer opens another for new requests.
 //!
+//! A connection ends within about a second if its path delivers nothing, but not if its peer is only busy ([`liveness`]).
+//!
 //! Start reading at [`dial`] and [`accept`], which both return a [`Connection`].
 
 mod connection;
@@ -19,21 +21,30 @@ mod first;
 mod handshake;
 mod link;
 mod listener;
-mod pause;
+mod liveness;
 mod reader;
+mod relay;
 mod timeout;
 mod tls;
 mod writer;
 
+pub use crate::round_trip::timeout_for;
 pub use connection::{Connection, Incoming, Peer, Stream};
 pub use connection_limits::{ByRole, ConnectionLimiter, ConnectionLimits, ConnectionPermit, Handshakes};
-pub use handshake::{Acceptor, Admit, Check, Dialer, Dialing, accept, dial};
+pub use first::{Observer, Progress};
+pub use handshake::{
+    Accepted, Acceptor, Admit, Check, Dialer, Dialing, accept, dial, dial_early, dial_full_size, dial_relayed,
+};
 pub use listener::{Accepting, lengthen_queue, next_socket};
+pub use liveness::{Gauge, PathStats, is_broken_path};
 #[doc(hidden)]
 pub use reader::read_frames;
+pub use relay::RelayRequest;
 pub use tls::TlsPolicy;
 pub use writer::Outgoing;
 
+#[cfg(test)]
+mod dial_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]

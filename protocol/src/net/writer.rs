@@ -15,15 +15,14 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::{Notify, mpsc};
 
-use super::pause;
+use super::liveness::segments::{Batching, Sender};
+use super::liveness::{STALL, Watchdog};
 use super::timeout::CoarseTimeout;
 use super::tls::{BATCH_BYTES, Session};
 use crate::buffer::Pool;
 use crate::frame::{Head, Kind};
 use crate::limits::KEEP_ALIVE_MS;
 
-/// Longest time without progress before the connection to a peer that does not read is closed.
-pub(super) const STALL: Duration = Duration::from_secs(30);
 /// Bytes of small frames that are put together before they are written.
 const GATHER_BYTES: usize = 64 << 10;
 /// Payload length below which a frame is small, bytes.
@@ -90,8 +89,13 @@ impl WriteHalf {
     }
 }
 
-/// Writes the frames from `queue` to the socket until the queue is closed or the socket fails.
-pub(super) async fn write_all(half: WriteHalf, queue: mpsc::Receiver<Outgoing>) -> std::io::Result<()> {
+/// Writes the frames from `queue` to the socket until the queue is closed, the socket fails or its path breaks.
+pub(super) async fn write_all(
+    half: WriteHalf,
+    queue: mpsc::Receiver<Outgoing>,
+    watchdog: Watchdog,
+    batching: Option<Batching>,
+) -> std::io::Result<()> {
     let WriteHalf {
         socket: mut half,
         session,
@@ -100,8 +104,8 @@ pub(super) async fn write_all(half: WriteHalf, queue: mpsc::Receiver<Outgoing>) 
     let wrote = Notify::new();
     tokio::select! {
         biased;
-        written = write_frames(half.as_ref(), session.as_ref(), pool, queue, &wrote) => written?,
-        () = pause::allow(half.as_ref(), &wrote) => {}
+        written = write_frames(half.as_ref(), session.as_ref(), pool, batching, queue, &wrote) => written?,
+        error = watchdog.run(half.as_ref(), &wrote) => return Err(error),
     }
     half.shutdown().await
 }
@@ -110,11 +114,13 @@ async fn write_frames(
     socket: &TcpStream,
     session: Option<&Session>,
     pool: Pool,
+    batching: Option<Batching>,
     mut queue: mpsc::Receiver<Outgoing>,
     wrote: &Notify,
 ) -> std::io::Result<()> {
     let mut writer = Writer {
-        socket,
+        sender: Sender::new(socket),
+        batching,
         session,
         pool,
         gathered: BytesMut::new(),
@@ -150,11 +156,12 @@ async fn write_frames(
         return Ok(());
     };
     session.close();
-    writer.send_records(session).await
+    writer.send_records(session, writer.sender).await
 }
 
 struct Writer<'a> {
-    socket: &'a TcpStream,
+    sender: Sender<'a>,
+    batching: Option<Batching>,
     session: Option<&'a Session>,
     pool: Pool,
     /// Headers and small frames that wait for a system call. It grows with the traffic.
@@ -190,8 +197,8 @@ impl Writer<'_> {
                 len,
             } => {
                 Head::write(kind, 0, stream, &message, len, &mut self.gathered);
-                if let Some(session) = self.session {
-                    return self.encrypt_file(session, &file, offset, len).await;
+                if self.session.is_some() || self.sender.small.is_some() {
+                    return self.copy_file(&file, offset, len).await;
                 }
                 self.send_before_more().await?;
                 self.send_file(&file, offset, len).await
@@ -201,15 +208,16 @@ impl Writer<'_> {
 
     /// Writes `gathered` and then `payload`, in one system call where the socket takes both.
     async fn flush(&mut self, mut payload: Bytes) -> std::io::Result<()> {
+        let sender = match &mut self.batching {
+            Some(batching) => batching.apply(self.sender, self.gathered.len() + payload.len()),
+            None => self.sender,
+        };
         if let Some(session) = self.session {
-            return self.encrypt(session, &payload).await;
+            return self.encrypt(session, sender, &payload).await;
         }
         while self.gathered.has_remaining() || payload.has_remaining() {
             let slices = [IoSlice::new(&self.gathered), IoSlice::new(&payload)];
-            let socket = self.socket;
-            let writing = socket.async_io(Interest::WRITABLE, || {
-                rustix::io::writev(socket, &slices).map_err(Into::into)
-            });
+            let writing = sender.socket.async_io(Interest::WRITABLE, || sender.send(&slices));
             let written = progress(&mut self.stall_timeout, self.wrote, writing).await?;
             if written == 0 {
                 return Err(std::io::ErrorKind::WriteZero.into());
@@ -223,37 +231,31 @@ impl Writer<'_> {
     }
 
     /// Encrypts and writes `gathered` and then `payload`, one batch at a time.
-    async fn encrypt(&mut self, session: &Session, mut payload: &[u8]) -> std::io::Result<()> {
+    async fn encrypt(&mut self, session: &Session, sender: Sender<'_>, mut payload: &[u8]) -> std::io::Result<()> {
         while !(self.gathered.is_empty() && payload.is_empty()) {
             let batch;
             (batch, payload) = payload.split_at(payload.len().min(BATCH_BYTES));
             session.encrypt(&[IoSlice::new(&self.gathered), IoSlice::new(batch)])?;
             self.gathered.clear();
-            self.send_records(session).await?;
+            self.send_records(session, sender).await?;
         }
         Ok(())
     }
 
-    /// Encrypts and writes `gathered` and then a range of `file`.
-    async fn encrypt_file(
-        &mut self,
-        session: &Session,
-        file: &Arc<File>,
-        offset: u64,
-        len: usize,
-    ) -> std::io::Result<()> {
+    /// Writes `gathered` and then a range of `file`, without `sendfile`.
+    async fn copy_file(&mut self, file: &Arc<File>, offset: u64, len: usize) -> std::io::Result<()> {
         let mut done = 0;
         while done < len {
             let piece = read_piece(&self.pool, file, offset + done as u64, len - done).await?;
-            self.encrypt(session, &piece).await?;
             done += piece.len();
+            self.flush(piece).await?;
         }
         Ok(())
     }
 
-    async fn send_records(&mut self, session: &Session) -> std::io::Result<()> {
+    async fn send_records(&mut self, session: &Session, sender: Sender<'_>) -> std::io::Result<()> {
         while session.has_output() {
-            progress(&mut self.stall_timeout, self.wrote, session.send(self.socket)).await?;
+            progress(&mut self.stall_timeout, self.wrote, session.send(sender)).await?;
         }
         Ok(())
     }
@@ -261,7 +263,7 @@ impl Writer<'_> {
     /// Writes `gathered` so that the kernel sends it together with what follows: sent alone, it would wake the peer
     /// twice for one frame.
     async fn send_before_more(&mut self) -> std::io::Result<()> {
-        let socket = self.socket;
+        let socket = self.sender.socket;
         while self.gathered.has_remaining() {
             let sending = socket.async_io(Interest::WRITABLE, || {
                 rustix::net::send(socket, &self.gathered, SendFlags::MORE | SendFlags::NOSIGNAL).map_err(Into::into)
@@ -274,7 +276,7 @@ impl Writer<'_> {
     }
 
     async fn send_file(&mut self, file: &File, offset: u64, len: usize) -> std::io::Result<()> {
-        let socket = self.socket;
+        let socket = self.sender.socket;
         let (mut at, end) = (offset, offset + len as u64);
         while at < end {
             let left = usize::try_from(end - at).unwrap_or(usize::MAX);

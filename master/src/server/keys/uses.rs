@@ -32,12 +32,12 @@ impl<'a> InUse<'a> {
             root: identity.name_and_root().1,
             is_encrypted: peer.is_encrypted,
         };
-        let host = peer
-            .address
-            .rsplit_once(':')
-            .map_or(peer.address.as_str(), |(host, _)| host);
+        // Any peer could claim to be relayed, so the address that the connection came from is always recorded.
+        let addresses = std::iter::once(&peer.address).chain(&peer.relay);
+        let hosts = addresses.map(|address| address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host));
+        let host = Vec::from_iter(hosts).join(" through ");
         let holder = identity.holder();
-        master.memory.keys.uses.lock().connected(holder.clone(), kind, host);
+        master.memory.keys.uses.lock().connected(holder.clone(), kind, &host);
         Self { master, holder, kind }
     }
 }

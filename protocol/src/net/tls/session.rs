@@ -6,13 +6,13 @@ use std::io::{self, BufRead as _, IoSlice, Write};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, Connection, ServerConnection};
 use tokio::io::{AsyncReadExt as _, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::config::{own_client_config, own_server_config};
+use crate::net::liveness::segments::Sender;
 
 /// The first byte of a TLS connection: the content type of a handshake record. A frame begins with `G`.
 pub(in crate::net) const FIRST_BYTE: u8 = 0x16;
@@ -92,16 +92,17 @@ impl Session {
         self.0.lock().wants_write()
     }
 
-    /// Sends as many of the queued records as `socket` takes in one system call.
-    pub(in crate::net) async fn send(&self, socket: &TcpStream) -> io::Result<usize> {
-        let send = || self.0.lock().write_tls(&mut Sender(socket));
+    /// Sends as many of the queued records as `sender` takes in one system call.
+    pub(in crate::net) async fn send(&self, mut sender: Sender<'_>) -> io::Result<usize> {
+        let socket = sender.socket;
+        let send = || self.0.lock().write_tls(&mut sender);
         socket.async_io(Interest::WRITABLE, send).await
     }
 
     /// Sends all queued records.
     pub(in crate::net) async fn send_all(&self, socket: &TcpStream) -> io::Result<()> {
         while self.has_output() {
-            self.send(socket).await?;
+            self.send(Sender::new(socket)).await?;
         }
         Ok(())
     }
@@ -135,23 +136,4 @@ fn feed(connection: &mut Connection, received: &mut &[u8]) -> io::Result<()> {
     }
     let processed = connection.process_new_packets().map(drop);
     processed.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
-}
-
-/// Lets rustls write to a socket without waiting.
-struct Sender<'a>(&'a TcpStream);
-
-impl Write for Sender<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.write_vectored(&[IoSlice::new(bytes)])
-    }
-
-    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        // A peer that has gone must cause an error and not `SIGPIPE`, which would end a program that uses the library.
-        let sent = sendmsg(self.0, slices, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL);
-        Ok(sent?)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }

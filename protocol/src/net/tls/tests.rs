@@ -17,6 +17,7 @@ use super::config::{client_config, server_config};
 use super::{BATCH_BYTES, ReadHalf, Session};
 use crate::buffer::Pool;
 use crate::frame::{FrameLimits, Kind};
+use crate::net::liveness::{Gauge, Watchdog};
 use crate::net::reader::read_frames;
 use crate::net::writer::{Outgoing, WriteHalf, write_all};
 
@@ -223,6 +224,7 @@ async fn payloads_and_files_arrive_whether_or_not_they_are_cached() {
             queue.try_send(from_memory).unwrap();
         }
         drop(queue);
+        let watchdog = Watchdog::new(Gauge::new(&dialed, Default::default()), false, None);
         let write_half = WriteHalf {
             socket: dialed.into_split().1,
             session: Some(client),
@@ -231,7 +233,7 @@ async fn payloads_and_files_arrive_whether_or_not_they_are_cached() {
         let (read_half, _write_half) = accepted.into_split();
         let (read_half, mut received) = (ReadHalf::new(read_half, Some(server), Pool::new(0)), Vec::new());
         let reading = read_frames(read_half, FrameLimits::FULL, |frame| received.push(frame.payload));
-        let (written, read) = tokio::join!(write_all(write_half, frames), reading);
+        let (written, read) = tokio::join!(write_all(write_half, frames, watchdog, None), reading);
         assert!(written.is_ok() && read.is_ok(), "{written:?}, {read:?}");
         assert!(received == expected, "evicted from {evicted_from}");
     }
