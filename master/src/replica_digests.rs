@@ -66,6 +66,8 @@ struct Summary {
     changed: BTreeMap<Bucket, Duration>,
     /// The number of live replicas that are not known to be damaged.
     replicas: u64,
+    /// The lowest such number since [`Self::take_fewest`] was last called.
+    fewest: u64,
 }
 
 impl Summary {
@@ -73,6 +75,11 @@ impl Summary {
         self.digests.add_delta(delta.bucket, delta.by);
         self.changed.insert(delta.bucket, now);
         self.replicas = self.replicas.saturating_add_signed(delta.replicas);
+        self.fewest = self.fewest.min(self.replicas);
+    }
+
+    fn take_fewest(&mut self) -> u64 {
+        std::mem::replace(&mut self.fewest, self.replicas)
     }
 }
 
@@ -148,6 +155,15 @@ impl ReplicaDigests {
         match self.0.lock().servers.get(&server)? {
             ServerDigests::Walked { .. } => None,
             ServerDigests::Ready(summary) => Some(summary.replicas),
+        }
+    }
+
+    /// Returns the fewest replicas that `server` should have held at any time since the previous call. The server has made its
+    /// report at some moment of that period, and commits may have overtaken it.
+    pub(crate) fn take_fewest_expected(&self, server: ServerId) -> Option<u64> {
+        match self.0.lock().servers.get_mut(&server)? {
+            ServerDigests::Walked { .. } => None,
+            ServerDigests::Ready(summary) => Some(summary.take_fewest()),
         }
     }
 

@@ -294,3 +294,25 @@ impl ReplicaDigests {
         digest
     }
 }
+
+#[test]
+fn a_report_between_a_drop_and_a_commit_is_not_too_short() {
+    let mut summary = Summary::default();
+    let mut fewest_during = |changes: &[i64]| {
+        for &replicas in changes {
+            let delta = BucketDelta {
+                server: SERVERS[0],
+                bucket: Bucket::new(0).unwrap(),
+                by: 0,
+                replicas,
+                gained: None,
+            };
+            summary.apply(&delta, Duration::ZERO);
+        }
+        summary.take_fewest()
+    };
+    assert_eq!(fewest_during(&[8]), 0);
+    assert_eq!(fewest_during(&[1]), 8, "a commit may have overtaken the report");
+    assert_eq!(fewest_during(&[-1, 1]), 8);
+    assert_eq!(fewest_during(&[]), 9);
+}

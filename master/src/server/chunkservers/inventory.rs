@@ -84,7 +84,7 @@ impl Master {
             let judged = judged.is_some_and(|page| tracker.takes(page, quiet, now));
             (judged, digests.compare(server, stay, tracker.theirs()))
         });
-        let expected = digests.expected_replicas(server);
+        let expected = digests.take_fewest_expected(server);
         let is_verified = digests.verified_replicas(server, stay).is_complete();
         if inventories.with(server, epoch.term, |of| of.begins_to_lack(expected, is_verified)) {
             self.memory.health.outdate_overview();

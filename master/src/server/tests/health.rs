@@ -48,6 +48,12 @@ fn a_logged_loss_is_a_finding_before_the_chunks_are_counted_again() {
             [COUNTS_OUTDATED, REPLICAS_DAMAGED].map(|check| overview.findings.iter().any(|of| of.code == check.code))
         };
         assert_eq!(found().await, [false, false]);
+        let (counts, what) = (master.count_chunks(HANG_TIMEOUT).await, "suspected".to_owned());
+        let suspicion = Command::DamageSuspected {
+            found: vec![(holder, Damage { chunk, replica, what })],
+        };
+        master.propose(&suspicion).await.unwrap();
+        assert!(!master.memory.replica_counts.has_loss_after(&counts));
         let server = servers.iter_mut().find(|of| of.beat.server == holder).unwrap();
         let what = "missing".to_owned();
         server.beat.damaged.push(Damage { chunk, replica, what });

@@ -18,7 +18,7 @@ use crate::server::scan_pacer::{ScanPacer, ScanState};
 use gabion_raft::fleet;
 use gabion_raft::store::state_db::View;
 use gabion_state::erasure::stripes::{RackOf, Shard, StripeRows};
-use gabion_state::key::{Chunk, Condition, Kind, Phase, Replica, ReplicaState, Server, Value as _};
+use gabion_state::key::{Chunk, Condition, Damage, Kind, Phase, Replica, ReplicaState, Server, Value as _};
 use gabion_state::rows::{Changes, RowsError, changes_of_kind};
 use gabion_state::{conditions, read, unlinked};
 
@@ -121,7 +121,8 @@ impl ReplicaCounter {
     /// replica, or a chunkserver that was replaced. Every master does this, so it does not matter which one leads later.
     pub(crate) fn observe(&self, changes: &Changes, index: u64) -> bool {
         let written = |kind: Kind| changes_of_kind(changes, kind as u8).filter_map(|(_, value)| value.as_ref());
-        let is_loss = written(Kind::Damage).next().is_some()
+        // A replica that is only suspected still counts, so a new count would show the same.
+        let is_loss = written(Kind::Damage).any(|row| Damage::decode(row).is_ok_and(|row| row.confirmed))
             || written(Kind::Server).any(|row| Server::decode(row).is_ok_and(|row| row.retired));
         if is_loss {
             self.last_loss.fetch_max(index, Ordering::AcqRel);

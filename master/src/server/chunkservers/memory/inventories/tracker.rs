@@ -46,8 +46,8 @@ pub(crate) struct Tracker {
     pub(crate) refused: u64,
     /// Whether the differences that the last comparison has proven are not logged yet.
     pub(crate) is_logging: bool,
-    /// How many replicas the rows expected when the last report arrived.
-    expected: Option<u64>,
+    /// Whether the expected number of replicas was known when the last report arrived.
+    has_baseline: bool,
     /// Whether the server has lost replicas that the rows still count; `None` until this leader can tell.
     pub(crate) lacks_replicas: Option<bool>,
     /// Number of buckets compared replica by replica.
@@ -150,11 +150,11 @@ impl Tracker {
         std::mem::replace(&mut self.complete, complete) && !complete
     }
 
-    /// Compares the last report with the `expected` number of replicas, and returns whether that reveals a new loss. Once the
-    /// server's inventory `is_verified`, losses are left to the digests.
+    /// Compares the last report with the fewest replicas that were `expected` since the one before, and returns whether that
+    /// reveals a new loss. Once the server's inventory `is_verified`, losses are left to the digests.
     pub(crate) fn begins_to_lack(&mut self, expected: Option<u64>, is_verified: bool) -> bool {
-        // The commits of new chunks may have overtaken the report, so it is also compared with the previous number.
-        let Some(expected) = expected.min(std::mem::replace(&mut self.expected, expected)) else {
+        let has_baseline = std::mem::replace(&mut self.has_baseline, expected.is_some());
+        let Some(expected) = expected.filter(|_| has_baseline) else {
             return false;
         };
         let has_lacked = self.lacks_replicas == Some(true);

@@ -263,8 +263,12 @@ fn a_loss_shows_before_the_inventory_is_verified_and_lasts_until_the_rows_agree(
             tracker.lacks_replicas == Some(true),
         )
     };
+    assert_eq!(
+        report(8, 9, false),
+        (false, false),
+        "a commit has overtaken the first report"
+    );
     assert_eq!(report(8, 8, false), (false, false), "an ordinary restart");
-    assert_eq!(report(8, 9, false), (false, false), "a commit has overtaken the report");
     assert_eq!(report(8, 9, true), (false, false));
     assert_eq!(report(4, 9, false), (true, true));
     assert_eq!(report(4, 9, true), (false, true), "the replicas are only suspected");
