@@ -16,7 +16,8 @@
 //! | [`access`] | the directories that a client key is granted |
 //! | [`locks`] | locked ranges of files |
 //! | [`messages`] | the messages to masters and to chunkservers |
-//! | [`net`] | connections that carry many streams |
+//! | [`net`], [`round_trip`] | connections that carry many streams, and timeouts that suit their paths |
+//! | [`paths`] | finds network paths that are broken, lossy or slow |
 //! | [`buffer`] | reused, page-aligned buffers for payloads |
 //! | [`batcher`] | sends small items for one destination in batches |
 //! | [`inventory`] | digests of a chunkserver's replicas |
@@ -50,6 +51,7 @@ pub mod locks;
 pub mod messages;
 pub mod net;
 pub mod path;
+pub mod paths;
 pub mod round_trip;
 pub mod text;
 mod timeline;

@@ -1,0 +1,87 @@
+//! Decides from the kernel's counters whether a path that works is lossy or slow.
+
+use std::time::Duration;
+
+use super::observation::Fault;
+
+/// The round trip from which a path is distant. A delayed acknowledgement takes 40 ms.
+const DISTANT: Duration = Duration::from_millis(100);
+/// The bytes per second below which a path is narrow: 20 Mbit/s.
+const NARROW: f64 = 2.5e6;
+/// The least data from which a rate is computed.
+const BULK_BYTES: u64 = 128 << 10;
+/// The least data in flight on average. The acknowledgement of less may wait for the peer's reply, and so for its disk.
+const IN_FLIGHT_BYTES: f64 = 10_000.0;
+/// The least delay that shows a queue in front of a bottleneck.
+const QUEUE: Duration = Duration::from_millis(5);
+/// A path is lossy if at least this many segments were sent again, and at least one in [`LOSS_ONE_IN`].
+const LOSSES_MIN: u64 = 3;
+const LOSS_ONE_IN: u64 = 64;
+
+/// What a connection has sent during some period.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Traffic {
+    pub(super) round_trip: Duration,
+    pub(super) round_trip_min: Duration,
+    pub(super) segments: u64,
+    pub(super) repeated: u64,
+    pub(super) bytes: u64,
+    /// For how long data was waiting for the network, and not for the receiving process.
+    pub(super) sending: Duration,
+}
+
+impl Traffic {
+    /// Returns the fault that the traffic shows. A narrow path also has a long round trip and loses packets, so it is checked first.
+    pub(super) fn fault(&self) -> Option<Fault> {
+        let rate = self.bytes as f64 / self.sending.as_secs_f64();
+        let is_bulk = self.bytes >= BULK_BYTES && rate * self.round_trip.as_secs_f64() >= IN_FLIGHT_BYTES;
+        // Without a queue, a low rate comes from TCP's slow start or from its timeouts.
+        let has_queue = self.round_trip >= 4 * self.round_trip_min + QUEUE;
+        if is_bulk && has_queue && rate < NARROW {
+            Some(Fault::Narrow)
+        } else if self.segments > 0 && self.round_trip >= DISTANT {
+            Some(Fault::Distant)
+        } else if self.repeated >= LOSSES_MIN && self.repeated * LOSS_ONE_IN >= self.segments {
+            Some(Fault::Lossy)
+        } else {
+            None
+        }
+    }
+
+    /// Returns whether there was enough traffic to show any fault, so that a new period can begin.
+    pub(super) fn is_conclusive(&self) -> bool {
+        self.segments >= LOSSES_MIN * LOSS_ONE_IN
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_fault_is_told_from_what_resembles_it() {
+        use Fault::*;
+        for (what, [round_trip, least, sending], [segments, repeated, kib], fault) in [
+            ("a local network", [1, 0, 3], [181, 0, 256], None),
+            ("one delayed acknowledgement", [6, 0, 45], [181, 1, 256], None),
+            ("slow start", [30, 30, 150], [181, 0, 256], None),
+            ("small requests to a busy peer", [40, 0, 7000], [180, 0, 140], None),
+            ("small writes to a slow disk", [8, 0, 880], [110, 0, 140], None),
+            ("ordinary congestion", [2, 0, 100], [9000, 40, 12_000], None),
+            ("an old round trip", [300, 0, 0], [0, 0, 0], None),
+            ("loss with a timeout", [1, 0, 210], [190, 9, 256], Some(Lossy)),
+            ("10 Mbit/s", [50, 0, 210], [230, 49, 256], Some(Narrow)),
+            ("a long link", [300, 300, 1500], [181, 0, 256], Some(Distant)),
+        ] {
+            let traffic = Traffic {
+                round_trip: Duration::from_millis(round_trip),
+                round_trip_min: Duration::from_millis(least),
+                sending: Duration::from_millis(sending),
+                segments,
+                repeated,
+                bytes: kib << 10,
+            };
+            assert_eq!(traffic.fault(), fault, "{what}");
+        }
+    }
+}
