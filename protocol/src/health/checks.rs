@@ -143,6 +143,15 @@ checks! {
         "A disk may not be mounted where you expect it. The space on the shared file system is counted only once.",
         "Mount the missing disk, or drain one of the directories. If the directories are meant to share a file \
          system, set `allow_shared_disks = true`.";
+    PATH_BROKEN: Warning, exit EXIT_WARNING, grace 0,
+        "Running servers cannot connect to each other or exchange large packets, or several client machines cannot \
+         reach the same server. The finding names that server, or both ends of a single broken path.",
+        "Writes, reads and repair avoid the broken paths where they can. The cluster tolerates fewer further failures.",
+        "Run `gabion admin health --detail` to see the other ends. Check the firewalls, routes and MTU between them.";
+    PACKET_LOSS: Warning, exit EXIT_WARNING, grace 0,
+        "A server, or the path between two servers, keeps losing packets.",
+        "Transfers over these paths are slow, so other chunkservers are preferred.",
+        "Check the cable, the network card and the switch port for errors, and the links for overload.";
     WRITES_FAILING: Warning, exit EXIT_WARNING, grace 0,
         "At least three writes have failed or stalled within 15 minutes, the last one within 30 seconds, and no other \
          finding explains why. Refusals such as an exceeded quota or a denied path do not count.",
@@ -254,6 +263,18 @@ checks! {
         "The chunkserver gets no new chunks. Its replicas still count as available.",
         "No action is needed if the chunkserver is restarting. Otherwise, check its process and its network \
          connection.";
+    SERVER_SLOW: Note, exit 0, grace 0,
+        "A server's network carries less than 20 Mbit/s, or one server is more than 100 ms away from the others.",
+        "Other chunkservers are preferred, as far as the rack rules allow.",
+        "Unless you expect this, check the speed that the server's port has negotiated, its routes, and its other traffic.";
+    CONNECTIONS_LOST: Note, exit 0, grace 0,
+        "A server's connections to several others broke, and have been replaced within the last 10 seconds.",
+        "Requests were delayed briefly. The server may have restarted, or its address may have changed.",
+        "If this keeps happening, look for a firewall that forgets connections, or for an unstable link.";
+    CLIENT_NETWORK: Note, exit 0, grace 0,
+        "A client machine has broken, lossy or slow paths to servers, and no finding about a server explains them.",
+        "Only that machine is affected. It avoids the servers that it cannot reach.",
+        "Run `gabion admin health --detail` to see the servers, and check the network and firewall of that machine.";
     SWITCHED_OFF: Note, exit 0, grace 0,
         "Rebalancing is stopped, a chunkserver is in maintenance, a chunkserver or disk is draining or drained, or a \
          replaced chunkserver has not been removed yet.",
@@ -306,6 +327,11 @@ impl Finding {
     }
 }
 
+/// Returns whether `finding` is a note about the network. Such a note may last, and is no reason to delay a rolling restart.
+pub(crate) fn is_network_note(finding: &Finding) -> bool {
+    [SERVER_SLOW.code, CONNECTIONS_LOST.code, CLIENT_NETWORK.code].contains(&finding.code.as_str())
+}
+
 impl Overview {
     /// Returns the exit code of `gabion admin health`: 0 if the health is `ok`, else that of the worst finding.
     #[must_use]
@@ -319,12 +345,13 @@ impl Overview {
     }
 
     /// Returns whether the cluster is well and no fault is in its grace period either, so that the next server of a
-    /// rolling restart may be stopped. Muted findings, and notes about what operators have begun, do not count.
+    /// rolling restart may be stopped. Muted findings, and notes about the network or about what operators have begun, do not
+    /// count.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         let meant = [UPGRADE_OPEN.code, SWITCHED_OFF.code, LOCKS_LOCAL.code];
         let is_meant = |finding: &Finding| meant.contains(&finding.code.as_str());
-        let is_harmless = |finding: &Finding| finding.is_muted() || is_meant(finding);
+        let is_harmless = |finding: &Finding| finding.is_muted() || is_meant(finding) || is_network_note(finding);
         self.chunks.counted_at_ms.is_some() && self.worst().is_none() && self.findings.iter().all(is_harmless)
     }
 }

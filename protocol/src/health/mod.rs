@@ -9,6 +9,7 @@
 //! | `erasure` | the checks about erasure coding |
 //! | `failures` | reads and writes that keep failing, whatever the cause |
 //! | `master_facts` | the checks about keys, workers, racks, outdated counts and missing masters |
+//! | `network` | broken, lossy and slow paths |
 //! | `locks` | whether an upgraded cluster has chosen where file locks apply |
 //! | `observations` | what only the leader knows, such as the results of its probes |
 //! | `report` | findings as text and as JSON, the same in a terminal and over HTTP |
@@ -19,6 +20,7 @@ mod erasure;
 mod failures;
 mod locks;
 mod master_facts;
+mod network;
 mod observations;
 mod recovery;
 mod report;
@@ -30,6 +32,7 @@ pub use erasure::ErasureFacts;
 pub use failures::FailureLog;
 pub use locks::lock_scope_finding;
 pub use master_facts::MasterFacts;
+pub use network::{NetworkProblem, network_findings};
 pub use observations::{Observations, Subjects};
 pub use recovery::{RecoveryFacts, describe_overruled};
 pub use report::{FindingRecord, HealthRecord, render};

@@ -162,7 +162,7 @@ fn lines(subjects: &Subjects) -> Vec<String> {
 }
 
 /// Lists the first few of `names`, and counts the others.
-fn some_of(names: &[String]) -> String {
+pub(super) fn some_of(names: &[String]) -> String {
     match names.split_at_checked(NAMED_MAX) {
         Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
         _ => names.join(", "),

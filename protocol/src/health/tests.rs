@@ -218,6 +218,22 @@ fn each_fault_has_its_finding_and_no_other() {
     assert!(found[4].details[0].len() <= crate::limits::HEALTH_TEXT_BYTES_MAX);
     covered.extend(found.iter().map(|finding| &finding.check().unwrap().code));
     assert_eq!(MasterFacts::default().findings(&healthy(3)), []);
+    use crate::paths::Fault::{Broken, Interrupted, Lossy, Narrow};
+    let problems = [
+        (Broken, false),
+        (Lossy, false),
+        (Narrow, false),
+        (Interrupted, false),
+        (Broken, true),
+    ];
+    let found = network_findings(&problems.map(|(fault, is_client)| NetworkProblem {
+        host: "c1".to_owned(),
+        is_client,
+        fault,
+        peers: vec!["c2".to_owned()],
+    }));
+    assert_eq!(found[0].summary, "1 network link broken: c1 and c2");
+    covered.extend(found.iter().map(|finding| &finding.check().unwrap().code));
     // These have tests of their own.
     covered.extend([&"WRITES_FAILING", &"READS_FAILING", &"TOO_FEW_MASTERS"]);
     covered.extend(OBSERVED.iter().map(|case| &case.0));

@@ -16,7 +16,7 @@ use super::{
     RequestFields, Response, SessionCommand, UserCommand,
 };
 use crate::features::Feature;
-use crate::health::checks::LOCKS_LOCAL;
+use crate::health::checks::{LOCKS_LOCAL, is_network_note};
 use crate::hello::LEVEL_FIRST;
 use crate::limits::SESSION_MS;
 use crate::messages::Answer;
@@ -206,9 +206,12 @@ impl ReplyForm {
                 },
             ) => Response::Session { now, defaults, masters },
             (Self::FirstRelease, Response::LocatedFile { located, .. }) => Response::Located(located),
-            (_, Response::Overview(mut overview)) if level < Feature::Locks.level() => {
-                // An older `gabion admin health --wait` would wait for this note to clear.
-                overview.findings.retain(|finding| finding.code != LOCKS_LOCAL.code);
+            (_, Response::Overview(mut overview)) if level < Feature::Paths.level() => {
+                // An older `gabion admin health --wait` would wait for these notes to clear.
+                let knows_locks = level >= Feature::Locks.level();
+                overview
+                    .findings
+                    .retain(|of| !is_network_note(of) && (knows_locks || of.code != LOCKS_LOCAL.code));
                 Response::Overview(overview)
             }
             (_, response) => response,
