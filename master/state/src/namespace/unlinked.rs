@@ -33,8 +33,8 @@ use crate::cluster::deadlines;
 use crate::cluster::deadlines::TICK_ROWS_MAX;
 use crate::commands::reply::Outcome;
 use crate::key::{
-    self, Body, ClockKey, ExtentKey, FormerPathKey, HistoryKey, Inode, InodeKey, KeptOpen, KeptOpenKey, Key, KeyOnly,
-    Parent, Readers, ReadersKey, ReclaimKey, ReclaimProgressKey, Settings, TrashKey, TreeCopyKey, Unlinked,
+    self, Body, ClockKey, DentryKey, ExtentKey, FormerPathKey, HistoryKey, Inode, InodeKey, KeptOpen, KeptOpenKey, Key,
+    KeyOnly, Parent, Readers, ReadersKey, ReclaimKey, ReclaimProgressKey, Settings, TrashKey, TreeCopyKey, Unlinked,
     UnlinkedKey,
 };
 use crate::lookup;
@@ -44,7 +44,7 @@ use crate::tx::Tx;
 
 pub use crate::cluster::deadlines::{READERS_LEVEL as LEVEL, read_token_ms};
 
-/// Unlinked inodes that are scanned for some that no client reads. Where so many are read, those count as all.
+/// The most inodes that one search examines, whether it looks for files without readers or for holes.
 const SCANNED_MAX: usize = 10 * TICK_ROWS_MAX;
 
 /// Returns how long an unlinked file stays for a client that asked for it, in milliseconds: until its tokens have
@@ -340,14 +340,41 @@ pub fn waiting(rows: &dyn Rows) -> Result<Waiting, RowsError> {
     Ok(found)
 }
 
-/// Returns how many bytes are freed when the first `limit` unlinked inodes are reclaimed, with all replicas counted.
+/// Returns how many bytes are freed when the first `limit` unlinked inodes are reclaimed, with all replicas counted. This is an
+/// upper bound, because other files may share the chunks, and only a limited number of files is searched for holes.
 ///
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn bytes(rows: &dyn Rows, limit: usize) -> Result<u64, RowsError> {
-    Ok(oldest(rows, limit)?
-        .iter()
-        .fold(0, |sum, (_, row)| sum.saturating_add(row.bytes)))
+    let (mut sum, mut budget) = (0u64, SCANNED_MAX);
+    for (UnlinkedKey { ino, .. }, Unlinked { mut bytes }) in oldest(rows, limit)? {
+        if bytes > 0 && budget > 0 {
+            budget -= 1;
+            // The row has the length, multiplied by the number of replicas.
+            let length = Weight::of(rows, ino, &key::require(rows, &InodeKey(ino))?)?.bytes;
+            let replicas = bytes / length.max(1);
+            bytes = bytes.saturating_sub(hole_bytes(rows, ino, &mut budget)?.saturating_mul(replicas));
+        }
+        sum = sum.saturating_add(bytes);
+    }
+    Ok(sum)
+}
+
+/// Returns the bytes in the holes of the files at or below `top`. Each directory entry that is read reduces `budget` by one.
+fn hole_bytes(rows: &dyn Rows, top: Ino, budget: &mut usize) -> Result<u64, RowsError> {
+    let (mut sum, mut unvisited) = (0u64, vec![top]);
+    while let Some(ino) = unvisited.pop() {
+        match key::require(rows, &InodeKey(ino))?.body {
+            Body::File(content) => sum = sum.saturating_add(content.holes),
+            Body::Directory if *budget > 0 => {
+                let entries = key::scan_prefix::<DentryKey>(rows, &DentryKey::prefix(ino), *budget)?;
+                *budget -= entries.len();
+                unvisited.extend(entries.iter().map(|(_, entry)| entry.ino));
+            }
+            Body::Directory | Body::Link { .. } | Body::Upload(_) => {}
+        }
+    }
+    Ok(sum)
 }
 
 /// Returns whether a snapshot may show other bytes under the inode `ino` than the live file has.

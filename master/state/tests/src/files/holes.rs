@@ -61,3 +61,24 @@ fn a_cluster_of_the_first_level_takes_no_holes() {
     );
     machine.check();
 }
+
+#[test]
+fn the_holes_of_removed_files_do_not_count_as_being_reclaimed() {
+    let mut machine = Machine::new();
+    machine.apply(&Command::SetLevel { level: 3 }).0.unwrap();
+    let mut client = Client::new(&machine, 1);
+    for at in ["/f", "/d/f", "/d/e/f"] {
+        let mut upload = client.open(&mut machine, at, 1);
+        upload.whole.append(zeros(1 << 40), 1 << 40);
+        let seals = vec![upload.seal(10, 7)];
+        client
+            .run(&mut machine, sparse(&upload, seals, upload.whole.len()))
+            .unwrap();
+        client.run(&mut machine, upload.commit(Vec::new())).unwrap();
+    }
+    let reclaimed = ["/f", "/d"].map(|at| {
+        client.run(&mut machine, remove(at, true)).unwrap();
+        unlinked::bytes(&machine.rows, 9).unwrap()
+    });
+    assert_eq!(reclaimed, [30, 90]);
+}
