@@ -56,7 +56,7 @@ impl Target {
                 plain.options.attributes.changes.push(AttributeChange::DropPrivileges);
             }
             let (last, mut to_cut) = (Ending { length, options, times }, length);
-            // All steps get their times now, so that salvage puts them before a later write that is under way at the same time.
+            // All steps get their times now, so that salvage puts them before a later write that runs at the same time.
             let mut written_us = write_time_us();
             loop {
                 let step = left.pop().unwrap_or_default();
@@ -146,7 +146,7 @@ impl Target {
         };
         let answer: Result<_, Error> = sent.await;
         if answer.is_err() {
-            // What was sealed in vain is deleted with the upload.
+            // The unused chunk is deleted with the upload.
             cached.forget(&upload).await;
         }
         answer

@@ -2,7 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use gabion_client::{AttributeFilter, ChangeOptions, Client, CreateOptions, ErrorCode, Ino, Precondition, RangeWrite};
+use gabion_client::{
+    AttributeChange, AttributeFilter, ChangeOptions, Client, CreateOptions, ErrorCode, Ino, Precondition, RangeWrite,
+};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::connect;
 use gabion_tests::{Detect, MIB, content};
@@ -135,5 +137,42 @@ fn ranges_beyond_every_limit_of_one_step_reach_a_file_that_is_kept_open() {
             .await
             .unwrap_err();
         assert!(read(&client, made.entry.ino).await == model);
+    });
+}
+
+#[test]
+fn a_split_write_clears_setuid_even_if_its_last_step_fails() {
+    let cluster = Cluster::borrowed();
+    cluster.gabion().args(["mkdir", "/d"]).run().ok();
+    cluster
+        .operator()
+        .args(["quota", "set", "/d", "--bytes", "1MiB"])
+        .run()
+        .ok();
+    cluster.runtime().block_on(async {
+        let (client, path) = (connect(&cluster.access()).await, fs_path("/d/f"));
+        let (setuid, mut options) = (CreateOptions::default().mode(0o4755), ChangeOptions::default());
+        let made = client
+            .at(Ino::ROOT)
+            .create_empty(&path, setuid, options.clone())
+            .await
+            .unwrap();
+        assert_eq!(made.entry.mode, 0o4755);
+        // The first step takes all ranges but the last, which exceeds the quota.
+        let count = gabion_protocol::limits::WRITE_RANGES_MAX as u64;
+        let offsets = (0..count).map(|number| 2 * number + 1).chain([2 * MIB]);
+        let ranges = offsets.map(|offset| RangeWrite::Data {
+            offset,
+            bytes: vec![1].into(),
+        });
+        options.attributes.changes.push(AttributeChange::DropPrivileges);
+        let written = client
+            .file(&made)
+            .unwrap()
+            .write_ranges(ranges.collect(), None, options)
+            .await;
+        assert_eq!(written.unwrap_err().code(), ErrorCode::QuotaExceeded);
+        let found = client.stat(&path).await.unwrap();
+        assert_eq!((found.length, found.mode), (2 * count, 0o755));
     });
 }
