@@ -113,12 +113,26 @@ pub fn path_of(root: &FsPath, key: &str) -> Result<FsPath, Error> {
 /// # Errors
 /// Any error of reaching the masters ([`Error`]).
 pub async fn remove_empty_parents(client: &Client, root: &FsPath, removed: &FsPath) -> Result<(), Error> {
+    remove_empty_parents_if(client, root, removed, &ChangeOptions::default()).await
+}
+
+/// Does what [`remove_empty_parents`] does, and adds `conditions` to each removal.
+///
+/// # Errors
+/// Any error of reaching the masters ([`Error`]).
+#[doc(hidden)]
+pub async fn remove_empty_parents_if(
+    client: &Client,
+    root: &FsPath,
+    removed: &FsPath,
+    conditions: &ChangeOptions,
+) -> Result<(), Error> {
     let mut path = removed.clone();
     while let Some((parent, _)) = path.parent_and_name()
         && parent != *root
         && root.holds(&parent)
     {
-        match remove_if_unused(client, &parent).await {
+        match remove_if_unused(client, &parent, conditions.clone()).await {
             Ok(true) => path = parent,
             Ok(false) => break,
             Err(error) => match error.code() {
@@ -134,7 +148,7 @@ pub async fn remove_empty_parents(client: &Client, root: &FsPath, removed: &FsPa
 }
 
 /// Removes `directory` unless it is in use, and returns whether it did.
-async fn remove_if_unused(client: &Client, directory: &FsPath) -> Result<bool, Error> {
+async fn remove_if_unused(client: &Client, directory: &FsPath, mut options: ChangeOptions) -> Result<bool, Error> {
     let names = client.at(Ino::ROOT).no_symlinks();
     let marker = AttributeFilter::with_revision([DIRECTORY_MARKER]);
     let found = names.stat(directory, marker).await?;
@@ -146,7 +160,7 @@ async fn remove_if_unused(client: &Client, directory: &FsPath) -> Result<bool, E
         return Ok(false);
     }
     // By now the directory may have a marker or a quota, or a file may have its name.
-    let options = ChangeOptions::from(Precondition::Inode(found.entry.ino));
+    options.precondition = Some(Precondition::Inode(found.entry.ino));
     names.delete(directory, options.if_unchanged(&found)).await?;
     Ok(true)
 }

@@ -317,3 +317,20 @@ fn a_bucket_that_was_created_again_takes_changes_at_once() {
     first.request("DELETE", "/data/k").ok();
     assert_eq!(cluster.names("/s3/data"), [""; 0]);
 }
+
+#[test]
+fn a_write_removes_no_empty_directory_of_a_bucket_that_has_not_allowed_it() {
+    let (cluster, s3) = start(&[]);
+    let files = Attributes::new(&cluster);
+    let key = s3.add_key(&["member", "--bucket", "data"]);
+    s3.create_bucket("other");
+    cluster.gabion().args(["mkdir", "-p", "/s3/other/d/k/empty"]).run().ok();
+    // The gateway remembers the settings that allow the write.
+    s3.request("HEAD", "/data").key(&key).ok();
+    files.exchange("/s3/data", "/s3/other");
+    // It clears the key of a large object before it asks for the body.
+    let write = s3.request("PUT", "/data/d/k").key(&key).announce(MIB);
+    let status = write.header("expect", "100-continue").begin().response_head().status;
+    assert!([100, 403].contains(&status), "{status}");
+    assert_eq!(cluster.names("/s3/data/d/k"), ["empty"]);
+}

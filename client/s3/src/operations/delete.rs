@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
-use gabion_client::{Metadata, Precondition, objects};
+use gabion_client::{Metadata, Precondition};
 use hyper::{HeaderMap, StatusCode};
 use s3s::dto::{Delete, ETag, ObjectIdentifier};
 use s3s::{HttpResponse, S3ErrorCode, S3Result, s3_error};
@@ -68,7 +68,7 @@ async fn delete(bucket: Bucket, key: &str, etags: Option<&str>, removal: Removal
     } else {
         path
     };
-    if let Err(error) = objects::remove_empty_parents(&bucket.client, &bucket.path, removed).await {
+    if let Err(error) = bucket.remove_empty_parents(removed).await {
         tracing::warn!(%error, "failed to remove the empty parent directories of a deleted object");
     }
     Ok(())

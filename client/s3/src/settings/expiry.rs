@@ -156,17 +156,19 @@ impl Expiry {
             return Ok(false);
         };
         let change = store::change(Some(Precondition::Version(found.version())), Vec::new()).if_unchanged(&found);
-        let object = Object {
-            bucket: bucket.clone(),
-            key,
-            path,
-        };
+        let mut bucket = bucket.clone();
+        bucket.allowed_by = Some(settings);
+        let object = Object { bucket, key, path };
         let removed = self.removal.apply(&object, change).await;
         if store::unless_outdated(removed).map_err(from_cluster)?.is_none() {
             return Ok(false);
         }
-        tracing::debug!(bucket = bucket.name, key = object.key, "removed an expired object");
-        let tidied = objects::remove_empty_parents(&bucket.client, &bucket.path, &object.path).await;
+        tracing::debug!(
+            bucket = object.bucket.name,
+            key = object.key,
+            "removed an expired object"
+        );
+        let tidied = object.bucket.remove_empty_parents(&object.path).await;
         tidied.map(|()| true).map_err(from_cluster)
     }
 }

@@ -9,7 +9,7 @@
 //! renamed.
 
 use bytes::Bytes;
-use gabion_client::objects::{self, DIRECTORY_MARKER};
+use gabion_client::objects::DIRECTORY_MARKER;
 use gabion_client::{
     AttributeChange, AttributeFilter, ChangeOptions, CreateOptions, Error, ErrorCode, FsPath, Ino, Metadata,
     Precondition,
@@ -219,7 +219,7 @@ impl<'a> Destination<'a> {
         let published = Box::pin(attempts).await;
         if published.is_err()
             && has_created_parent
-            && let Err(error) = objects::remove_empty_parents(&bucket.client, &bucket.path, path).await
+            && let Err(error) = bucket.remove_empty_parents(path).await
         {
             tracing::warn!(%error, "failed to remove the empty parent directories after a failed write");
         }

@@ -2,7 +2,9 @@
 //! or keep a bucket from being deleted.
 
 use gabion_client::objects::DIRECTORY_MARKER;
-use gabion_client::{AttributeFilter, Error, ErrorCode, FsPath, Ino, KeyQuery, Precondition, QuotaLimits};
+use gabion_client::{
+    AttributeChange, AttributeFilter, Error, ErrorCode, FsPath, Ino, KeyQuery, Precondition, QuotaLimits,
+};
 
 use crate::store::{self, Bucket};
 
@@ -14,7 +16,7 @@ pub(crate) enum WithQuota {
 }
 
 /// Removes the directory `top`, which has the inode `ino`, with the empty directories in it. If it must stay, this
-/// returns the reason.
+/// returns the reason. It stops as soon as another directory has taken the name of `top` or of the bucket.
 pub(crate) async fn remove(
     bucket: &Bucket,
     top: &FsPath,
@@ -32,6 +34,7 @@ pub(crate) async fn remove(
     }
     // Directories are removed one by one, so that the masters refuse one that has received an object meanwhile.
     let names = bucket.names();
+    let (depth, directory) = (top.names().count() as u32, ino);
     let mut ancestors = vec![(top.clone(), ino)];
     while let Some((path, ino)) = ancestors.last() {
         let page = store::optional(names.list(path, None, 1, AttributeFilter::All).await)?;
@@ -59,8 +62,11 @@ pub(crate) async fn remove(
         {
             return Ok(Some(format!("the directory {:?} has a quota", path.as_str())));
         }
-        let change = store::change(Some(Precondition::Inode(*ino)), Vec::new()).if_unchanged(&found);
-        match store::optional(names.delete(path, change).await) {
+        let in_top = found
+            .has_revision()
+            .then_some(AttributeChange::RequireAncestor { depth, directory });
+        let change = bucket.change(Some(Precondition::Inode(*ino)), Vec::from_iter(in_top));
+        match store::optional(names.delete(path, change.if_unchanged(&found)).await) {
             Err(error) if error.code() == ErrorCode::NotEmpty => {
                 return Ok(Some(format!(
                     "the directory {:?} is not empty or has snapshots",
@@ -70,8 +76,17 @@ pub(crate) async fn remove(
             // The directory may have received a marker or a quota, so it is examined again.
             Err(error) if error.code() == ErrorCode::PreconditionFailed => {}
             Err(error) => return Err(error),
+            Ok(None) if !is_in_place(bucket, top, directory).await? => break,
             Ok(_) => drop(ancestors.pop()),
         }
     }
     Ok(None)
+}
+
+/// Returns whether the bucket still has its name, and `top` still leads to `ino`.
+async fn is_in_place(bucket: &Bucket, top: &FsPath, ino: Ino) -> Result<bool, Error> {
+    let names = bucket.names();
+    let above = store::optional(names.stat(&bucket.path, AttributeFilter::None).await)?;
+    let found = store::optional(names.stat(top, AttributeFilter::None).await)?;
+    Ok(above.is_some_and(|above| bucket.is(above.entry.ino)) && found.is_some_and(|found| found.entry.ino == ino))
 }

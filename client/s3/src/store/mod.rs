@@ -154,6 +154,11 @@ impl Bucket {
         change(precondition, changes)
     }
 
+    /// Removes the directories above `removed` that have become empty, unless another directory has taken the bucket's name.
+    pub(crate) async fn remove_empty_parents(&self, removed: &FsPath) -> Result<(), Error> {
+        objects::remove_empty_parents_if(&self.client, &self.path, removed, &self.change(None, Vec::new())).await
+    }
+
     /// Returns the calls on names that follow no symlink.
     pub(crate) fn names(&self) -> At {
         self.client.at(Ino::ROOT).no_symlinks()
