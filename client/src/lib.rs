@@ -113,6 +113,7 @@ pub mod objects;
 mod options;
 #[cfg_attr(not(feature = "terminal"), allow(unreachable_pub, reason = "`terminal` exports it"))]
 mod people;
+mod pinned_path;
 mod policy;
 pub mod procedures;
 mod read;

@@ -16,6 +16,7 @@ use super::stream::{FilePart, FileStream, StreamError};
 use super::writer::{WriteOut, confirm, write_pieces};
 use crate::Error;
 use crate::local::on_disk_thread;
+use crate::pinned_path::PinnedPath;
 
 /// Pieces between the network and the disk. The reads in flight are a buffer too, and more pieces would only push each other out
 /// of the processor's cache.
@@ -96,13 +97,24 @@ impl FileReader {
         options: DownloadOptions,
         progress: impl Fn(u64) + Send + Sync,
     ) -> Result<(), Error> {
+        self.download_pinned(&PinnedPath::named(target), options, progress)
+            .await
+    }
+
+    /// Does what [`Self::download_file`] does.
+    pub(crate) async fn download_pinned(
+        &self,
+        target: &PinnedPath,
+        options: DownloadOptions,
+        progress: impl Fn(u64) + Send + Sync,
+    ) -> Result<(), Error> {
         if self.entry().length <= SMALL_CHUNK_BYTES
             && let Ok(bytes) = self.read_at(0, self.entry().length).await
         {
             return self.place_small(bytes, target, options, progress).await;
         }
         // Larger files, and small ones that could not be read at once, piece by piece.
-        let (to, mode) = (target.to_owned(), self.entry().mode);
+        let (to, mode) = (target.clone(), self.entry().mode);
         let (unplaced, file, write_out) = on_disk_thread(move || {
             place::check_target(&to, options)?;
             let unplaced = Unplaced::beside(&to, mode).map_err(|error| cannot_write(&to, &error))?;
@@ -112,7 +124,7 @@ impl FileReader {
         .await?;
         self.download_after(RunningCrc::default(), file, write_out, progress)
             .await?;
-        let to = target.to_owned();
+        let to = target.clone();
         on_disk_thread(move || {
             let placed = unplaced.take_name(&to, options);
             placed.map_err(|error| cannot_write(&to, &error))
@@ -125,12 +137,12 @@ impl FileReader {
     async fn place_small(
         &self,
         bytes: Bytes,
-        target: &Path,
+        target: &PinnedPath,
         options: DownloadOptions,
         progress: impl Fn(u64) + Send + Sync,
     ) -> Result<(), Error> {
         let (length, mode) = (bytes.len() as u64, self.entry().mode);
-        let to = target.to_owned();
+        let to = target.clone();
         on_disk_thread(move || {
             place::check_target(&to, options)?;
             let write = || {

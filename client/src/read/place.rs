@@ -19,13 +19,14 @@ use rustix::io::Errno;
 
 use super::options::DownloadOptions;
 use crate::Error;
+use crate::pinned_path::PinnedPath;
 use crate::random;
 
 /// Directory in which the kernel shows the descriptors of this process. Through it a file without a name gets one.
 const DESCRIPTORS: &str = "/proc/self/fd";
 
 /// Returns an error if no download may replace `target`, or if `options` do not allow it: before the first byte moves.
-pub(super) fn check_target(target: &Path, options: DownloadOptions) -> Result<(), Error> {
+pub(super) fn check_target(target: &PinnedPath, options: DownloadOptions) -> Result<(), Error> {
     check_replaceable(target)?;
     if !options.replace && is_taken(target) {
         return Err(cannot_write(target, &io::ErrorKind::AlreadyExists.into()));
@@ -34,7 +35,7 @@ pub(super) fn check_target(target: &Path, options: DownloadOptions) -> Result<()
 }
 
 /// Returns the error of a download to `target` that failed on this machine.
-pub(super) fn cannot_write(target: &Path, error: &io::Error) -> Error {
+pub(super) fn cannot_write(target: &PinnedPath, error: &io::Error) -> Error {
     Error::local(format!("cannot write {}", target.display()), error)
 }
 
@@ -45,7 +46,7 @@ pub(super) fn is_taken(target: &Path) -> bool {
 
 /// Returns an error if `target` is something that a file must not replace: a device or a pipe would be lost, and a
 /// directory cannot be replaced. Symlinks are followed, for the sake of `/dev/stdout`.
-fn check_replaceable(target: &Path) -> Result<(), Error> {
+fn check_replaceable(target: &PinnedPath) -> Result<(), Error> {
     let found = match std::fs::metadata(target) {
         Ok(found) if !found.is_file() => found,
         _ => return Ok(()),

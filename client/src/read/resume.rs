@@ -26,6 +26,7 @@ use super::options::DownloadOptions;
 use super::place::{self, cannot_write};
 use super::writer::WriteOut;
 use crate::local::on_disk_thread;
+use crate::pinned_path::PinnedPath;
 use crate::{Error, local_crc};
 
 /// Permissions of a partial file's owner, whatever the target's bits: the next run opens it again.
@@ -97,11 +98,21 @@ impl FileReader {
         options: DownloadOptions,
         progress: impl Fn(u64) + Send + Sync,
     ) -> Result<ResumedDownload, Error> {
-        let (to, source, mode) = (target.to_owned(), self.source(), self.entry().mode);
+        self.resume_pinned(&PinnedPath::named(target), options, progress).await
+    }
+
+    /// Does what [`Self::resume_file`] does.
+    pub(crate) async fn resume_pinned(
+        &self,
+        target: &PinnedPath,
+        options: DownloadOptions,
+        progress: impl Fn(u64) + Send + Sync,
+    ) -> Result<ResumedDownload, Error> {
+        let (to, source, mode) = (target.clone(), self.source(), self.entry().mode);
         let partial = on_disk_thread(move || {
             place::check_target(&to, options)?;
             Partial::open(&to, &source, mode).map_err(|error| match error.kind() {
-                io::ErrorKind::WouldBlock => busy(&to),
+                io::ErrorKind::WouldBlock => busy(to.shown()),
                 _ => cannot_write(&to, &error),
             })
         })
@@ -110,7 +121,7 @@ impl FileReader {
             Found::Same => self.proved_beginning(&partial).await?,
             Found::Nothing | Found::Other => RunningCrc::default(),
         };
-        let (to, proved, kept_bytes) = (target.to_owned(), Arc::clone(&partial.file), kept.len());
+        let (to, proved, kept_bytes) = (target.clone(), Arc::clone(&partial.file), kept.len());
         let (file, write_out) = on_disk_thread(move || {
             let cut = proved.set_len(kept_bytes).and_then(|()| proved.try_clone());
             let file = cut.map_err(|error| cannot_write(&to, &error))?;
@@ -123,7 +134,7 @@ impl FileReader {
             kept: kept.len(),
             source_changed: partial.found == Found::Other,
         };
-        let to = target.to_owned();
+        let to = target.clone();
         on_disk_thread(move || {
             let placed = partial.take_name(&to, options);
             placed.map_err(|error| cannot_write(&to, &error))
@@ -147,7 +158,8 @@ impl FileReader {
     /// Returns length and CRC of the whole chunks with which the partial file begins. It stops at the first part that
     /// is not a whole chunk, because the masters have no CRC for such a part.
     async fn proved_beginning(&self, partial: &Partial) -> Result<RunningCrc, Error> {
-        let cannot = |error: io::Error| Error::local(format!("cannot read {}", partial.path.display()), &error);
+        let cannot =
+            |error: io::Error| Error::local(format!("cannot read the partial download of {}", self.path()), &error);
         let entry = self.entry();
         let length = partial.file.metadata().map_err(cannot)?.len().min(entry.length);
         let mut proved = RunningCrc::default();

@@ -347,7 +347,7 @@ fn a_tree_that_changes_between_downloads_writes_nothing_outside() {
     mixed(["/t/.", "/x/."]);
 }
 
-/// Somebody puts a link in a directory's place while a download is under way: what was to come below it is refused.
+/// Symlinks replace two directories during a download. The file in progress stays in its directory, and later ones are refused.
 #[test]
 fn a_link_that_appears_during_a_download_is_not_written_through() {
     let (cluster, gate) = Gate::start(Cluster::plan().masters(1), Cluster::chunkservers);
@@ -373,9 +373,11 @@ fn a_link_that_appears_during_a_download_is_not_written_through() {
     let running = gate.hold_midway(download, 512 * KIB, |running| running.written_in(&out) > MIB);
     std::fs::remove_dir(out.join("b")).expect("nothing is written there before the first file is complete");
     symlink(&outside, out.join("b")).unwrap();
+    std::fs::rename(out.join("a"), out.join("moved")).unwrap();
+    symlink(&outside, out.join("a")).unwrap();
     gate.open();
     running.wait().fails(8, &["/t/b/precious", "/t/b/l", "it is a symlink"]);
-    assert!(content::same(&out.join("a/large"), &here.join("a/large")));
+    assert!(content::same(&out.join("moved/large"), &here.join("a/large")));
     let names: Vec<_> = left_in(&outside).into_iter().map(|(path, _)| path).collect();
     assert_eq!(
         (names, read(&precious)),

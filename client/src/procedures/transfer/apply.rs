@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::conditional::Current;
 use super::plan::{Act, Step};
+use crate::pinned_path::PinnedPath;
 use crate::procedures::tree::local;
 use crate::{AttributeUpdate, Client, DirOptions, EntryKind, Error, ErrorCode, FsPath, LinkOptions};
 
@@ -75,11 +76,11 @@ pub fn with_advice(error: Error) -> Error {
 /// [`Error`] if the file system refuses it, if a symlink has come between `root` and `path`, or if what is to be
 /// removed has changed since it was listed.
 pub(crate) fn change_local(root: &Path, path: &Path, step: &Step, replace: bool) -> Result<(), Error> {
-    local::refuse_links_between(root, path)?;
+    let path = &PinnedPath::below(root, path)?;
     match step.act {
         Act::Clear | Act::Remove => remove(path, step),
         // The user has named this symlink, so it is followed.
-        Act::Make if path == root && path.is_dir() => Ok(()),
+        Act::Make if path.shown() == root && path.is_dir() => Ok(()),
         Act::Make => local::make_directory(path),
         Act::Copy | Act::Link | Act::Touch => {
             if step.act == Act::Link {
@@ -94,12 +95,14 @@ pub(crate) fn change_local(root: &Path, path: &Path, step: &Step, replace: bool)
 }
 
 /// Removes a local file or symlink if it is still as it was listed, or a directory that is empty by now.
-fn remove(path: &Path, step: &Step) -> Result<(), Error> {
+fn remove(path: &PinnedPath, step: &Step) -> Result<(), Error> {
     let cannot = |error: std::io::Error| Error::file("remove", path.display(), &error);
     let found = path.symlink_metadata().map_err(cannot)?;
     let is_alike = match &step.node.kind {
         EntryKind::Directory => return std::fs::remove_dir(path).map_err(cannot),
-        EntryKind::Link { target } => found.is_symlink() && local::link_target(path)? == *target,
+        EntryKind::Link { target } => {
+            found.is_symlink() && path.read_link().map_err(cannot)?.as_os_str() == target.as_str()
+        }
         EntryKind::File => found.is_file(),
     };
     if !is_alike || found.len() != step.node.length || local::modified_ms(&found) != step.node.modified_ms {

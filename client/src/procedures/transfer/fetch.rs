@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::context::Context;
 use super::destination::Destination;
+use crate::pinned_path::PinnedPath;
 use crate::procedures::compare::file_diff::is_same;
 use crate::procedures::control::Meter;
 use crate::procedures::tree::local;
@@ -17,14 +18,14 @@ use crate::{DownloadOptions, Entry, Error, ErrorCode, FsPath, ResumedDownload};
 pub(super) async fn fetch(context: &Context, source: &FsPath, named: &Path, bar: Meter) -> Result<(Entry, u64), Error> {
     let options = &context.options;
     let how = DownloadOptions::default().replace(options.replace).sync(options.sync);
-    local::refuse_links_between(context.root(), named)?;
     // Symlinks are followed only at the target that the user has named.
     let destination = match named == context.root() {
         true => Destination::of(named)?,
         false => Destination::File(named.to_owned()),
     };
     let target = match destination {
-        Destination::File(path) => path,
+        Destination::File(path) if named == context.root() => PinnedPath::named(&path),
+        Destination::File(path) => PinnedPath::below(context.root(), &path)?,
         Destination::Stream(_) if options.resume => return Err(not_resumable("a device or pipe")),
         Destination::Stream(stream) if stream.replaces && !how.replace => return Err(local::exists(named)),
         Destination::Stream(stream) => {
@@ -43,7 +44,7 @@ pub(super) async fn fetch(context: &Context, source: &FsPath, named: &Path, bar:
         ));
     }
     // A symlink takes the name even if it leads to nothing.
-    let is_taken = found.is_some() || target != named;
+    let is_taken = found.is_some() || target.shown() != named;
     // Checked before the first byte is transferred, and again at the end.
     if is_taken && !how.replace && !options.resume {
         return Err(local::exists(named));
@@ -51,7 +52,7 @@ pub(super) async fn fetch(context: &Context, source: &FsPath, named: &Path, bar:
     let reader = context.client.open(source).await?;
     let entry = reader.entry().clone();
     if options.resume && found.is_some_and(|found| found.is_file() && found.len() == entry.length) {
-        let compared = is_same(&context.client, (&target, source), &entry);
+        let compared = is_same(&context.client, (target.shown(), source), &entry);
         if context.control.until_cancelled(compared).await? {
             ResumedDownload::forget(&target);
             bar.reach(entry.length);
@@ -64,9 +65,9 @@ pub(super) async fn fetch(context: &Context, source: &FsPath, named: &Path, bar:
     let progress = move |done| bar.reach(done);
     let fetched = async {
         if !options.resume {
-            return reader.download_file(&target, how, progress).await.map(|_| 0);
+            return reader.download_pinned(&target, how, progress).await.map(|_| 0);
         }
-        let resumed = reader.resume_file(&target, how, progress).await?;
+        let resumed = reader.resume_pinned(&target, how, progress).await?;
         if resumed.source_changed {
             context.control.note(&format!(
                 "{source} has changed since the earlier download was interrupted, so it was downloaded again from the \

@@ -22,6 +22,7 @@ use super::destination::Destination;
 use super::exact_time;
 use crate::local::on_disk_thread;
 use crate::people::UserNames;
+use crate::pinned_path::PinnedPath;
 use crate::procedures::tree::listing::Node;
 use crate::procedures::tree::local;
 use crate::procedures::tree::place::{Place, Route};
@@ -202,8 +203,8 @@ pub(super) async fn preserve(
     let root = root.to_owned();
     let restoring = on_disk_thread(move || {
         for (path, wanted) in fetched {
-            match local::refuse_links_between(&root, &path) {
-                Ok(()) => restore(&path, &wanted, &user_names, &mut losses),
+            match PinnedPath::below(&root, &path) {
+                Ok(path) => restore(&path, &wanted, &user_names, &mut losses),
                 Err(failure) => losses.push(failure.line()),
             }
         }
@@ -281,7 +282,7 @@ async fn read_remote(client: &Client, remote: &FsPath, local: PathBuf) -> Result
 }
 
 /// Gives a local file, directory or symlink the metadata `wanted`.
-fn restore(path: &Path, wanted: &FileMetadata, people: &UserNames, losses: &mut Vec<String>) {
+fn restore(path: &PinnedPath, wanted: &FileMetadata, people: &UserNames, losses: &mut Vec<String>) {
     let shown = path.display();
     let found = match std::fs::symlink_metadata(path) {
         Ok(found) => found,
@@ -304,15 +305,15 @@ fn restore(path: &Path, wanted: &FileMetadata, people: &UserNames, losses: &mut 
         let mut extended = extended.filter(|(name, _)| name.starts_with(OF_USERS)).peekable();
         if extended.peek().is_some() && found.mode() & Mode::WUSR.bits() == 0 {
             // Even the owner needs write permission to set an attribute. If this fails, that failure is reported.
-            let _ = rustix::fs::chmod(path, Mode::from_raw_mode(found.mode() & !SET_ID_BITS) | Mode::WUSR);
+            let _ = path.set_mode((found.mode() & !SET_ID_BITS) | Mode::WUSR.bits());
         }
         for (name, value) in extended {
-            if let Err(error) = rustix::fs::lsetxattr(path, name, value, XattrFlags::empty()) {
+            if let Err(error) = rustix::fs::lsetxattr(&**path, name, value, XattrFlags::empty()) {
                 losses.push(format!("cannot preserve the attribute {name} of {shown}: {error}"));
             }
         }
         let refused = if is_owned { 0 } else { SET_ID_BITS };
-        if let Err(error) = rustix::fs::chmod(path, Mode::from_raw_mode(wanted.mode & BITS & !refused)) {
+        if let Err(error) = path.set_mode(wanted.mode & BITS & !refused) {
             losses.push(format!("cannot preserve the mode of {shown}: {error}"));
         }
     }
@@ -321,7 +322,7 @@ fn restore(path: &Path, wanted: &FileMetadata, people: &UserNames, losses: &mut 
 
 /// Sets owner and group of a local file, if the cluster knows them. Returns whether the file has the right ones.
 fn set_owner(
-    path: &Path,
+    path: &PinnedPath,
     found: &std::fs::Metadata,
     wanted: &Attributes,
     people: &UserNames,
@@ -341,7 +342,7 @@ fn set_owner(
             Some(number) => {
                 let uid = (!is_group).then(|| Uid::from_raw(number));
                 let gid = is_group.then(|| Gid::from_raw(number));
-                chownat(CWD, path, uid, gid, AtFlags::SYMLINK_NOFOLLOW).map_err(|error| error.to_string())
+                chownat(CWD, &**path, uid, gid, AtFlags::SYMLINK_NOFOLLOW).map_err(|error| error.to_string())
             }
         };
         if let Err(why) = set {
@@ -374,7 +375,7 @@ mod tests {
         let people = UserNames::default();
         let mut losses = Vec::new();
         restore(
-            file.path(),
+            &PinnedPath::named(file.path()),
             &wanted(0o4755, "nobody of that name"),
             &people,
             &mut losses,
@@ -385,7 +386,12 @@ mod tests {
         assert_eq!(losses.len(), 1, "{losses:?}");
         // An owner that was never recorded is not reported as lost.
         let mut losses = Vec::new();
-        restore(file.path(), &wanted(0o4700, ""), &people, &mut losses);
+        restore(
+            &PinnedPath::named(file.path()),
+            &wanted(0o4700, ""),
+            &people,
+            &mut losses,
+        );
         assert_eq!(file.path().metadata().unwrap().mode() & BITS, 0o4700);
         assert!(losses.is_empty(), "{losses:?}");
     }
@@ -399,7 +405,12 @@ mod tests {
         let link = root.path().join("link");
         std::os::unix::fs::symlink(&victim, &link).unwrap();
         let mut losses = Vec::new();
-        restore(&link, &wanted(0o777, ""), &UserNames::default(), &mut losses);
+        restore(
+            &PinnedPath::named(&link),
+            &wanted(0o777, ""),
+            &UserNames::default(),
+            &mut losses,
+        );
         let found = victim.metadata().unwrap();
         assert!(found.mode() & BITS != 0o777 && local::modified_ms(&found) == Some(9_000));
         assert_eq!(losses.len(), 1);

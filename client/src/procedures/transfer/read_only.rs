@@ -4,11 +4,12 @@
 //! such a directory in the next run. Without `--preserve` the modes are the user's choice, and they are respected.
 
 use std::collections::BTreeSet;
-use std::fs::{Metadata, Permissions};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use super::plan::{Act, Plan};
+use crate::pinned_path::PinnedPath;
 use crate::procedures::tree::local;
 use crate::procedures::tree::place::Place;
 use crate::procedures::{Control, Event};
@@ -21,8 +22,8 @@ const OWNER_CHANGES: u32 = 0o300;
 pub(super) struct Unlocked<'a> {
     root: &'a Path,
     control: &'a Control,
-    /// Each directory with its former metadata, parents first.
-    directories: Vec<(PathBuf, Metadata)>,
+    /// Each directory with its former mode, parents first.
+    directories: Vec<(PathBuf, u32)>,
 }
 
 impl<'a> Unlocked<'a> {
@@ -45,24 +46,24 @@ impl<'a> Unlocked<'a> {
             Place::Cluster(_) => None,
         });
         for path in parents.collect::<BTreeSet<_>>() {
-            if let Some(found) = unlocked.directory(&path)
-                && found.mode() & OWNER_CHANGES != OWNER_CHANGES
-                && std::fs::set_permissions(&path, Permissions::from_mode(found.mode() | OWNER_CHANGES)).is_ok()
+            if let Some((directory, mode)) = unlocked.directory(&path)
+                && mode & OWNER_CHANGES != OWNER_CHANGES
+                && directory.set_mode(mode | OWNER_CHANGES).is_ok()
             {
-                unlocked.directories.push((path, found));
+                unlocked.directories.push((path, mode));
             }
         }
         unlocked
     }
 
-    /// Returns the metadata of `path` if it is a directory. No symlink below the root is followed.
-    fn directory(&self, path: &Path) -> Option<Metadata> {
-        local::refuse_links_between(self.root, path).ok()?;
-        let found = match path == self.root {
-            true => path.metadata(),
-            false => path.symlink_metadata(),
+    /// Pins `path` and returns its mode, if it is a directory. No symlink below the root is followed.
+    fn directory(&self, path: &Path) -> Option<(PinnedPath, u32)> {
+        let pinned = match path == self.root && path.is_symlink() {
+            true => PinnedPath::named(&path.canonicalize().ok()?),
+            false => PinnedPath::below(self.root, path).ok()?,
         };
-        found.ok().filter(Metadata::is_dir)
+        let mode = pinned.symlink_metadata().ok().filter(Metadata::is_dir)?.mode();
+        Some((pinned, mode))
     }
 }
 
@@ -70,8 +71,8 @@ impl Drop for Unlocked<'_> {
     fn drop(&mut self) {
         for (path, before) in self.directories.iter().rev() {
             // The plan may have removed the directory, or replaced it with a file.
-            if self.directory(path).is_some()
-                && let Err(error) = std::fs::set_permissions(path, before.permissions())
+            if let Some((directory, _)) = self.directory(path)
+                && let Err(error) = directory.set_mode(*before)
             {
                 let warning = format!("cannot make {} read-only again: {error}", path.display());
                 self.control.emit(Event::Warning(&warning));

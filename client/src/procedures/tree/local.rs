@@ -10,9 +10,10 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use gabion_protocol::limits::{PACKET_BYTES, SNAPSHOT_DIRECTORY};
 use gabion_protocol::path::check_name;
-use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT, renameat, utimensat};
+use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT, utimensat};
 use tokio::sync::mpsc;
 
+use crate::pinned_path::PinnedPath;
 use crate::{Error, ErrorCode};
 
 /// Buffers that are read ahead of the network: enough to hide a pause of the disk, 4 MiB for each file.
@@ -70,48 +71,17 @@ pub(crate) fn reserved(path: &impl std::fmt::Display) -> Error {
 
 /// Creates the directory `path`, or uses an existing one. A symlink is an error: what is fetched through it would end
 /// up outside of the target.
-pub(crate) fn make_directory(path: &Path) -> Result<(), Error> {
+pub(crate) fn make_directory(path: &PinnedPath) -> Result<(), Error> {
     match std::fs::create_dir(path) {
         Ok(()) => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => refuse_link(path),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => path.require_directory(),
         Err(error) => Err(Error::file("create the directory", path.display(), &error)),
     }
 }
 
-fn refuse_link(path: &Path) -> Result<(), Error> {
-    let found = std::fs::symlink_metadata(path).map_err(|error| Error::file("stat", path.display(), &error))?;
-    if found.is_dir() {
-        return Ok(());
-    }
-    let what = if found.is_symlink() {
-        "a symlink, and following it could place files outside the destination"
-    } else {
-        "not a directory"
-    };
-    Err(Error::refused(
-        ErrorCode::NotDirectory,
-        format!("cannot download into {}: it is {what}", path.display()),
-        "move it out of the way, or choose another destination",
-    ))
-}
-
-/// Returns an error if there is a symlink or a file on the way from `root` to `path`. The root itself, and what is
-/// above it, were named by the user.
-pub(crate) fn refuse_links_between(root: &Path, path: &Path) -> Result<(), Error> {
-    let Ok(inside) = path.strip_prefix(root) else {
-        return Ok(());
-    };
-    let mut at = root.to_owned();
-    for part in inside.parent().into_iter().flatten() {
-        at.push(part);
-        refuse_link(&at)?;
-    }
-    Ok(())
-}
-
 /// Creates the symlink `path`. With `replace`, an existing file or symlink is replaced, but never a directory. If a
 /// symlink with the same target exists, nothing is done.
-pub(crate) fn make_link(path: &Path, target: &str, replace: bool) -> Result<(), Error> {
+pub(crate) fn make_link(path: &PinnedPath, target: &str, replace: bool) -> Result<(), Error> {
     let cannot = |error: io::Error| Error::file("create the symlink", path.display(), &error);
     match std::os::unix::fs::symlink(target, path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
@@ -132,7 +102,7 @@ pub(crate) fn make_link(path: &Path, target: &str, replace: bool) -> Result<(), 
         ));
     }
     if !replace {
-        return Err(exists(path));
+        return Err(exists(path.shown()));
     }
     // Created beside it and then renamed, so that there is something at `path` at any time.
     let mut name = std::ffi::OsString::from(".");
@@ -140,9 +110,9 @@ pub(crate) fn make_link(path: &Path, target: &str, replace: bool) -> Result<(), 
     name.push(format!(".gabion-link-{}", std::process::id()));
     let beside = path.with_file_name(name);
     std::os::unix::fs::symlink(target, &beside).map_err(cannot)?;
-    renameat(CWD, &beside, CWD, path).map_err(|error| {
+    std::fs::rename(&beside, path).map_err(|error| {
         let _ = std::fs::remove_file(&beside);
-        cannot(error.into())
+        cannot(error)
     })
 }
 
@@ -268,10 +238,10 @@ mod tests {
     #[test]
     fn links_inside_the_target_are_not_followed() {
         let directory = tempfile::tempdir().unwrap();
-        let link = directory.path().join("link");
+        let link = PinnedPath::named(&directory.path().join("link"));
         std::os::unix::fs::symlink("/tmp", &link).unwrap();
         assert_eq!(make_directory(&link).unwrap_err().exit_code(), 4);
-        let plain = directory.path().join("plain");
+        let plain = PinnedPath::named(&directory.path().join("plain"));
         make_directory(&plain).unwrap();
         make_directory(&plain).unwrap();
     }
@@ -280,26 +250,23 @@ mod tests {
     fn nothing_is_written_through_a_link_on_the_way() {
         let root = tempfile::tempdir().unwrap();
         let outside = tempfile::tempdir().unwrap();
-        let at = |name: &str| root.path().join(name);
+        let at = |name: &str| PinnedPath::named(&root.path().join(name));
         make_directory(&at("d")).unwrap();
         make_link(&at("d/l"), outside.path().to_str().unwrap(), false).unwrap();
-        refuse_links_between(root.path(), &at("d/f")).unwrap();
+        PinnedPath::below(root.path(), &at("d/f")).unwrap();
         // At the end it is replaced, not followed.
-        refuse_links_between(root.path(), &at("d/l")).unwrap();
+        PinnedPath::below(root.path(), &at("d/l")).unwrap();
         for through in ["d/l/f", "d/l/x/f"] {
-            assert_eq!(
-                refuse_links_between(root.path(), &at(through)).unwrap_err().exit_code(),
-                4
-            );
+            assert_eq!(PinnedPath::below(root.path(), &at(through)).unwrap_err().exit_code(), 4);
         }
         // What the user named may be one.
-        refuse_links_between(&at("d/l"), &at("d/l/f")).unwrap();
+        PinnedPath::below(&at("d/l"), &at("d/l/f")).unwrap();
     }
 
     #[test]
     fn links_replace_files_and_links_only() {
         let root = tempfile::tempdir().unwrap();
-        let at = |name: &str| root.path().join(name);
+        let at = |name: &str| PinnedPath::named(&root.path().join(name));
         make_link(&at("l"), "one", false).unwrap();
         make_link(&at("l"), "one", false).unwrap();
         assert_eq!(make_link(&at("l"), "two", false).unwrap_err().exit_code(), 4);
