@@ -95,6 +95,7 @@ impl Update {
             | AttributeChange::Replace { .. }
             | AttributeChange::Remove { .. }
             | AttributeChange::InheritGroup
+            | AttributeChange::RequireInode(_)
             | AttributeChange::RequireRevision(_)
             | AttributeChange::RequireAncestor { .. } => false,
         };

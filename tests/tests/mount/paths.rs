@@ -1,7 +1,7 @@
 //! A path means what it means at the masters now, whatever a mount has cached. `differential` mixes these calls at random.
 
-use gabion_tests::Cluster;
 use gabion_tests::mount::Mount;
+use gabion_tests::{Cluster, scaled};
 
 /// The number of the system call `openat`.
 const SYS_OPENAT: u32 = if cfg!(target_arch = "x86_64") { 257 } else { 56 };
@@ -226,6 +226,40 @@ fn unlink_finds_what_has_the_name_now() {
         other.run("find * | xargs"),
         "1 2 kept link locked safe shared shared/f\n"
     );
+}
+
+/// A user removes, moves or replaces `f` while root replaces that user's file with its own on another machine.
+#[test]
+fn a_sticky_directory_protects_a_file_that_arrives_during_the_call() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mounts = [(); 2].map(|()| Mount::start(&cluster, &["--allow-other", "--now"]));
+    mounts[0].run("mkdir -m 1777 shared; touch shared/precious");
+    let [mut user, mut root] = mounts.each_ref().map(Mount::program);
+    root.run("chdir('shared'); precious = stat('precious').st_ino");
+    user.run("import ctypes, time; libc = ctypes.CDLL(None); chdir('shared'); seteuid(1234)");
+    user.run("def move(source, target, flags): return libc.renameat2(-100, source, -100, target, flags)");
+    for call in [
+        "libc.unlink(b'f')",
+        "move(b'f', b'own', 0)",
+        "move(b'own', b'f', 0)",
+        "move(b'f', b'own', 2)",
+        "move(b'own', b'f', 2)",
+    ] {
+        for _ in 0..scaled(10, 200) {
+            root.run("Path('f').touch(); chown('f', 1234, 0)");
+            user.run("Path('own').touch()");
+            root.begin("rename('precious', 'f')");
+            // The pause varies the order of the requests.
+            user.run(&format!("time.sleep(random.random() / 1000); {call}"));
+            root.finish().unwrap();
+            root.run(&format!(
+                "rename('f', 'precious'); assert stat('precious').st_ino == precious, {call:?}"
+            ));
+        }
+        root.run("Path('f').touch(); chown('f', 1234, 0)");
+        user.run(&format!("Path('own').touch(); assert {call} == 0"));
+    }
 }
 
 #[test]

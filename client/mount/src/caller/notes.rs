@@ -26,7 +26,11 @@ impl<T> ThreadNotes<T> {
     where
         T: PartialEq,
     {
-        self.0.lock().peek(&thread) == Some(note)
+        self.matches(thread, |kept| kept == note)
+    }
+
+    pub(crate) fn matches(&self, thread: u32, test: impl FnOnce(&T) -> bool) -> bool {
+        self.0.lock().peek(&thread).is_some_and(test)
     }
 
     pub(crate) fn keep(&self, thread: u32, note: T) {

@@ -21,7 +21,9 @@ impl Filesystem {
     /// Looks a name up.
     pub(crate) async fn look_up(&self, directory: Node, name: &str, caller: Caller) -> Result<Stat> {
         let result = self.resolve(directory, name, caller).await;
-        let found = self.or_rival(caller.thread, (directory, name), result).await?;
+        let found = self.or_rival(caller.thread, (directory, name), result).await;
+        self.note_seen(caller, (directory, name), found.as_ref().ok().map(|found| found.node));
+        let found = found?;
         self.note_retry(caller.thread, (directory, name), &found);
         Ok(found)
     }

@@ -8,6 +8,7 @@
 //! | [`names`] | creating and linking |
 //! | [`removal`] | removing |
 //! | [`renaming`] | renaming and exchanging |
+//! | [`sticky`] | none: who may remove or rename an entry that has just been replaced |
 //! | [`listing`] | reading directories |
 //! | [`opening`] | opening files, with or without `O_CREAT` |
 //! | [`retries`] | other calls by path whose file is replaced meanwhile |
@@ -33,6 +34,7 @@ mod opening;
 mod removal;
 mod renaming;
 mod retries;
+mod sticky;
 mod tables;
 mod walking;
 

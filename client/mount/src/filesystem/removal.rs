@@ -72,7 +72,10 @@ impl Filesystem {
             {
                 return Err(Errno::ESTALE);
             }
-            let removed = self.remove_inode(author, (directory, &place), ino, is_directory).await;
+            let removed = match self.check_sticky(caller, (directory, name), ino).await {
+                Ok(()) => self.remove_inode(author, (directory, &place), ino, is_directory).await,
+                refused => refused,
+            };
             if removed != Err(Errno::ESTALE) {
                 return removed;
             }

@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use gabion_client::{Ino, Metadata, Precondition};
-use gabion_protocol::messages::master::EditAction;
+use gabion_client::{AttributeChange, Ino, Metadata, Precondition};
+use gabion_protocol::messages::master::{EditAction, Mutated};
 
 use super::removal::ATTEMPTS;
 use super::tables::Filesystem;
@@ -69,73 +69,120 @@ impl Filesystem {
     }
 
     /// Gives an entry another directory and name.
-    pub(crate) async fn rename(&self, from: (Node, &str), to: (Node, &str), replaces: bool, user: u32) -> Result<()> {
-        let author = self.context.locks.admit(user).await?;
+    pub(crate) async fn rename(
+        &self,
+        from: (Node, &str),
+        to: (Node, &str),
+        replaces: bool,
+        caller: Caller,
+    ) -> Result<()> {
+        let author = self.context.locks.admit(caller.user.unwrap_or_default()).await?;
         let (source, target) = (
             self.child(from.0, from.1)?.writable()?,
             self.child(to.0, to.1)?.writable()?,
         );
-        self.prepare_move(from, &source).await?;
         let action = EditAction::Rename {
             from_base: source.base,
-            from: source.path,
+            from: source.path.clone(),
             replace: replaces,
         };
-        let (directories, sent) = ([from.0, to.0], Instant::now());
-        let moved = match replaces {
-            true => {
-                let replaced = self.context.cache.take_name(to.0, to.1).map(|guess| guess.ino);
-                self.move_over(author, &directories, &action, &target, replaced).await?
+        let directories = [from.0, to.0];
+        let mut leaving = self.prepare_move(from, &source).await?;
+        let is_sticky = self.is_sticky_for(caller, from.0).await?;
+        let mut replaced = self.context.cache.take_name(to.0, to.1).map(|guess| guess.ino);
+        for _ in 0..ATTEMPTS {
+            let sent = Instant::now();
+            let attempt = async {
+                let mut change = Change::new(action.clone());
+                if is_sticky {
+                    self.check_sticky(caller, from, leaving).await?;
+                    self.require_moved(&mut change, leaving);
+                }
+                if !replaces {
+                    return self.change_entries(author, &directories, &target, change).await;
+                }
+                if let Some(replaced) = replaced {
+                    self.check_sticky(caller, to, replaced).await?;
+                }
+                self.move_over(author, &directories, &target, change, replaced).await
+            };
+            match attempt.await {
+                Err(Errno::ESTALE) => {}
+                moved => {
+                    self.arrived(to, moved?.entry.ok_or(Errno::EIO)?, sent);
+                    return Ok(());
+                }
             }
-            false => {
-                self.change_entries(author, &directories, &target, Change::new(action))
-                    .await?
-                    .entry
+            if is_sticky {
+                leaving = self.prepare_move(from, &source).await?;
             }
-        };
-        self.arrived(to, moved.ok_or(Errno::EIO)?, sent);
-        Ok(())
+            replaced = match self.find(&target).await {
+                Err(Errno::ENOENT) => None,
+                found => Some(found?.entry.ino),
+            };
+        }
+        Err(Errno::EBUSY)
     }
 
     /// Swaps two entries.
-    pub(crate) async fn exchange(&self, one: (Node, &str), other: (Node, &str), user: u32) -> Result<()> {
+    pub(crate) async fn exchange(&self, one: (Node, &str), other: (Node, &str), caller: Caller) -> Result<()> {
         if !self.context.has_posix() {
             return Err(Errno::EINVAL);
         }
-        let author = self.context.locks.admit(user).await?;
+        let author = self.context.locks.admit(caller.user.unwrap_or_default()).await?;
         let (first, second) = (
             self.child(one.0, one.1)?.writable()?,
             self.child(other.0, other.1)?.writable()?,
         );
-        let leaving = self.prepare_move(one, &first).await?;
-        self.prepare_move(other, &second).await?;
-        let change = Change::new(EditAction::Exchange {
-            other_base: second.base,
-            other: second.path,
-        });
-        let sent = Instant::now();
-        let exchanged = self.change_entries(author, &[one.0, other.0], &first, change).await?;
-        self.arrived(one, exchanged.entry.ok_or(Errno::EIO)?, sent);
-        // The answer describes only one of the two. If the other is a directory, the kernel has moved its entry too.
-        self.changed(leaving);
-        self.context.cache.forget_kernel_name(leaving);
-        Ok(())
+        let is_sticky = self.is_sticky_for(caller, one.0).await? || self.is_sticky_for(caller, other.0).await?;
+        for _ in 0..ATTEMPTS {
+            let leaving = self.prepare_move(one, &first).await?;
+            let arriving = self.prepare_move(other, &second).await?;
+            let sent = Instant::now();
+            let attempt = async {
+                let mut change = Change::new(EditAction::Exchange {
+                    other_base: second.base,
+                    other: second.path.clone(),
+                });
+                if is_sticky {
+                    self.check_sticky(caller, one, leaving).await?;
+                    self.check_sticky(caller, other, arriving).await?;
+                    change.precondition = Some(Precondition::Inode(leaving));
+                    self.require_moved(&mut change, arriving);
+                }
+                self.change_entries(author, &[one.0, other.0], &first, change).await
+            };
+            match attempt.await {
+                Err(Errno::ESTALE) => continue,
+                exchanged => self.arrived(one, exchanged?.entry.ok_or(Errno::EIO)?, sent),
+            }
+            // The answer describes only one of the two. If the other is a directory, the kernel has moved its entry too.
+            let leaving = self.context.nodes.live(leaving);
+            self.changed(leaving);
+            self.context.cache.forget_kernel_name(leaving);
+            return Ok(());
+        }
+        Err(Errno::EBUSY)
     }
 
-    /// Stores the buffered writes of what is about to leave `place`, and returns its node. Programs publish a file by renaming
+    /// Makes `change` fail with `ESTALE` unless it moves `ino` to its place. Below feature level 4, the masters cannot check that.
+    fn require_moved(&self, change: &mut Change, ino: Ino) {
+        if self.context.has_atomic_calls() {
+            change.update.changes.push(AttributeChange::RequireInode(ino));
+        }
+    }
+
+    /// Stores the buffered writes of what is about to leave `place`, and returns its inode. Programs publish a file by renaming
     /// it, some of them before they close it.
-    async fn prepare_move(&self, (directory, name): (Node, &str), place: &Place) -> Result<Node> {
-        let node = self
-            .context
-            .nodes
-            .live(match self.context.cache.take_name(directory, name) {
-                Some(guess) => guess.ino,
-                None => self.find(place).await?.entry.ino,
-            });
-        if let Some(file) = self.files.get(node) {
+    async fn prepare_move(&self, (directory, name): (Node, &str), place: &Place) -> Result<Ino> {
+        let ino = match self.context.cache.take_name(directory, name) {
+            Some(guess) => guess.ino,
+            None => self.find(place).await?.entry.ino,
+        };
+        if let Some(file) = self.files.get(self.context.nodes.live(ino)) {
             file.flush().await?;
         }
-        Ok(node)
+        Ok(ino)
     }
 
     /// Records that a command, which was sent at `sent`, has given `moved` the name `name` in `directory`.
@@ -149,43 +196,28 @@ impl Filesystem {
         self.answered(moved, sent);
     }
 
-    /// Carries out the rename `action` over `target`, which is probably `replaced`. If that is open, it is kept.
+    /// Carries out the rename `change` over `target`, if that is still `replaced`. If that file is open, it is kept.
     async fn move_over(
         &self,
         author: Author,
         directories: &[Node],
-        action: &EditAction,
         target: &Place,
-        mut replaced: Option<Ino>,
-    ) -> Result<Option<Metadata>> {
-        for _ in 0..ATTEMPTS {
-            let node = replaced.map(|ino| self.context.nodes.live(ino));
-            let _not_opened = match node {
-                Some(node) => Some(self.removal(node).write().await),
-                None => None,
-            };
-            let file = node.and_then(|node| self.files.get(node));
-            let change = Change {
-                precondition: Some(replaced.map_or(Precondition::Absent, Precondition::Inode)),
-                keep_open: file.is_some(),
-                ..Change::new(action.clone())
-            };
-            match self.change_entries(author, directories, target, change).await {
-                Ok(moved) => {
-                    node.inspect(|node| self.changed(*node));
-                    if let Some(file) = file.filter(|_| moved.is_kept_open) {
-                        file.keep();
-                    }
-                    return Ok(moved.entry);
-                }
-                Err(Errno::ESTALE) => {}
-                Err(errno) => return Err(errno),
-            }
-            replaced = match self.find(target).await {
-                Err(Errno::ENOENT) => None,
-                found => Some(found?.entry.ino),
-            };
+        mut change: Change,
+        replaced: Option<Ino>,
+    ) -> Result<Mutated> {
+        let node = replaced.map(|ino| self.context.nodes.live(ino));
+        let _not_opened = match node {
+            Some(node) => Some(self.removal(node).write().await),
+            None => None,
+        };
+        let file = node.and_then(|node| self.files.get(node));
+        change.precondition = Some(replaced.map_or(Precondition::Absent, Precondition::Inode));
+        change.keep_open = file.is_some();
+        let moved = self.change_entries(author, directories, target, change).await?;
+        node.inspect(|node| self.changed(*node));
+        if let Some(file) = file.filter(|_| moved.is_kept_open) {
+            file.keep();
         }
-        Err(Errno::EBUSY)
+        Ok(moved)
     }
 }

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{RwLock, watch};
 
 use super::renaming::LookedUp;
+use super::sticky::SeenNames;
 use super::walking::Answer;
 use crate::attributes::Stat;
 use crate::caller::{Callers, ThreadNotes, Walk};
@@ -39,6 +40,8 @@ pub(crate) struct Filesystem {
     pub(super) unchecked_directories: ThreadNotes<Ino>,
     /// What the latest lookup of each thread has found.
     pub(super) last_lookups: ThreadNotes<LookedUp>,
+    /// The entries that the kernel has last checked for each thread.
+    pub(super) seen_names: ThreadNotes<SeenNames>,
     /// The lock owner on whose behalf each thread has last closed a file. Such an owner is a process.
     pub(super) closing_owners: ThreadNotes<u64>,
     /// The threads whose latest `open` has failed with `ESTALE`, so that the kernel tries it once more.
@@ -122,6 +125,7 @@ impl Filesystem {
             walks: ThreadNotes::default(),
             unchecked_directories: ThreadNotes::default(),
             last_lookups: ThreadNotes::default(),
+            seen_names: ThreadNotes::default(),
             closing_owners: ThreadNotes::default(),
             repeated_opens: ThreadNotes::default(),
             rivals: ThreadNotes::default(),

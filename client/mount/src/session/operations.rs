@@ -257,13 +257,13 @@ impl AsyncFilesystem for Requests {
         self.fs.end_rename_lookups(request.pid());
         if flags == RenameFlags::RENAME_EXCHANGE {
             return self
-                .serve_for_user(request, self.fs.exchange(from, to, user(request)))
+                .serve_for_user(request, self.fs.exchange(from, to, caller(request)))
                 .await;
         }
         if !RenameFlags::RENAME_NOREPLACE.contains(flags) {
             return Err(Errno::EINVAL);
         }
-        self.serve_for_user(request, self.fs.rename(from, to, flags.is_empty(), user(request)))
+        self.serve_for_user(request, self.fs.rename(from, to, flags.is_empty(), caller(request)))
             .await
     }
 

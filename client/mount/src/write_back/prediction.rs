@@ -154,6 +154,9 @@ impl Tree {
         require(edit.options.attributes.changes.iter().all(|change| match change {
             AttributeChange::Owner { owner, group } => is_storable(owner) && is_storable(group),
             AttributeChange::DropPrivileges | AttributeChange::InheritGroup => true,
+            AttributeChange::RequireInode(moved) => {
+                entries_of(edit).nth(1).and_then(|source| self.found_at(source)) == Some(*moved)
+            }
             AttributeChange::Set { .. }
             | AttributeChange::Create { .. }
             | AttributeChange::Replace { .. }

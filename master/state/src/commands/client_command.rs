@@ -197,7 +197,7 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             AttributeChange::Owner { .. } | AttributeChange::Set { .. } | AttributeChange::Create { .. }
             | AttributeChange::Replace { .. } | AttributeChange::InheritGroup => on("change ", path).writes(path).needs_space(),
             AttributeChange::Remove { .. } | AttributeChange::DropPrivileges | AttributeChange::RequireRevision(_)
-            | AttributeChange::RequireAncestor { .. } => on("change ", path).writes(path),
+            | AttributeChange::RequireAncestor { .. } | AttributeChange::RequireInode(_) => on("change ", path).writes(path),
         }
         .needs_level(attribute_level(change)),
         Is::Link(LinkChange::Make { path, .. }) => on("create the symlink ", path).writes(path).needs_space(),
@@ -316,7 +316,8 @@ fn attribute_level(change: &AttributeChange) -> u32 {
         AttributeChange::Create { .. }
         | AttributeChange::Replace { .. }
         | AttributeChange::DropPrivileges
-        | AttributeChange::InheritGroup => Feature::AtomicCalls.level(),
+        | AttributeChange::InheritGroup
+        | AttributeChange::RequireInode(_) => Feature::AtomicCalls.level(),
         AttributeChange::RequireRevision(_) | AttributeChange::RequireAncestor { .. } => {
             Feature::HiddenAttributes.level()
         }

@@ -33,6 +33,12 @@ pub(crate) fn change_of(
     ino: Ino,
     changes: &[AttributeChange],
 ) -> Result<(), ApplyError> {
+    if changes
+        .iter()
+        .any(|change| matches!(change, AttributeChange::RequireInode(required) if *required != ino))
+    {
+        return Err(Refusal::PreconditionFailed { found: None }.into());
+    }
     if changes.contains(&AttributeChange::DropPrivileges) {
         let mode = without_privileges(tx.require(&InodeKey(ino))?.mode);
         names::set_mode_and_time(tx, ino, Some(mode), None)?;
@@ -113,7 +119,7 @@ fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange, l
             return Err(Refusal::NoAttribute { path: path.clone() }.into());
         }
         // These need the inode, so the caller applies them.
-        AttributeChange::DropPrivileges | AttributeChange::InheritGroup => {}
+        AttributeChange::DropPrivileges | AttributeChange::InheritGroup | AttributeChange::RequireInode(_) => {}
         // This was compared before the command changed anything.
         AttributeChange::RequireRevision(_) | AttributeChange::RequireAncestor { .. } => {}
         AttributeChange::Set { name, value }

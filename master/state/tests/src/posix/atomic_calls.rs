@@ -137,10 +137,11 @@ fn no_command_carries_them_below_level_4() {
     let (mut world, file) = with_file(Feature::Posix.level());
     let allocation = mutation(file, "/", EditAction::Allocate(Allocation::Extend { length: 9 }));
     let (mut mutations, mut commands) = (vec![allocation], Vec::new());
-    for change in create_and_replace()
-        .into_iter()
-        .chain([AttributeChange::DropPrivileges, AttributeChange::InheritGroup])
-    {
+    for change in create_and_replace().into_iter().chain([
+        AttributeChange::DropPrivileges,
+        AttributeChange::InheritGroup,
+        AttributeChange::RequireInode(file),
+    ]) {
         mutations.push(changing(file, change.clone()));
         commands.push(ClientCommand::ChangeAttributes {
             path: path("/f"),
@@ -212,5 +213,42 @@ fn only_the_client_that_has_claimed_a_removed_file_can_change_it() {
             sibling.run(&mut world.machine, op).unwrap();
         }
         world.machine.check();
+    }
+}
+
+#[test]
+fn a_rename_or_an_exchange_can_require_the_inode_that_it_moves() {
+    assert_eq!(
+        gabion_protocol::messages::encode(&AttributeChange::RequireInode(Ino(300))),
+        [9, 0xac, 2]
+    );
+    for action in [
+        EditAction::Rename {
+            from_base: Ino::ROOT,
+            from: path("/f"),
+            replace: true,
+        },
+        EditAction::Exchange {
+            other_base: Ino::ROOT,
+            other: path("/f"),
+        },
+    ] {
+        let (mut world, file) = with_file(Feature::AtomicCalls.level());
+        world.mutate(vec![mutation(Ino::ROOT, "/g", create_file())]).unwrap();
+        let other = world.stat(Ino::ROOT, "/g").unwrap().entry.ino;
+        for (required, result) in [
+            (other, Err(Refusal::PreconditionFailed { found: None })),
+            (file, Ok(())),
+        ] {
+            let mut moving = mutation(Ino::ROOT, "/g", action.clone());
+            moving
+                .edit
+                .options
+                .attributes
+                .changes
+                .push(AttributeChange::RequireInode(required));
+            assert_eq!(world.mutate(vec![moving]).map(drop), result);
+            assert_eq!(world.stat(Ino::ROOT, "/g").unwrap().entry.ino, required);
+        }
     }
 }

@@ -69,6 +69,9 @@ pub enum AttributeChange {
         /// The directory.
         directory: Ino,
     },
+    /// Changes nothing, but fails the whole command with [`crate::ErrorCode::PreconditionFailed`] unless the changes apply to this
+    /// inode. In a rename or an exchange, they apply to the inode that arrives.
+    RequireInode(Ino),
 }
 
 /// Changes with the content, the attributes, the names and the quota of an inode, but not with the entries of a directory
