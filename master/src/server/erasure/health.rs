@@ -27,13 +27,11 @@ impl Master {
         }
         for (directory, policy) in unfit {
             let path = self.read_stale(move |view| read::path_of(view, directory)).await?;
-            let describe = |path| {
-                format!(
-                    "the scheme {} of {path} needs more chunkservers or racks",
-                    policy.scheme
-                )
-            };
-            problems.extend(path.map(describe));
+            // The status page shows findings without a key, so they must not contain the path.
+            let scheme = policy.scheme;
+            let line =
+                format!("a policy with the scheme {scheme} needs more chunkservers or racks; see `gabion ec status`");
+            problems.extend(path.map(|_| line));
         }
         let crowded = self.memory.replica_counts.last().crowded_stripes;
         Ok(ErasureFacts { crowded, problems })

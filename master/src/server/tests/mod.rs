@@ -5,6 +5,7 @@ mod balance;
 mod batches;
 mod cluster;
 mod conditions;
+mod erasure;
 mod fake;
 mod files;
 mod health;
