@@ -13,7 +13,7 @@
 //! | `machine` | applies committed entries to the rows, and hashes the rows |
 //! | `snapshots` | complete copies of the rows, and their transfer to masters that lag too far behind the log |
 //! | `network` | the messages and connections between masters, and the masters' addresses |
-//! | `leadership` | heartbeats, leases and elections; replaces a leader that has stopped or has a slow disk |
+//! | `leadership` | heartbeats, leases and elections; replaces a leader that has stopped or cannot do its job |
 //! | [`directory`] | identifies a master's directory, detects a stale one, and reads one without running Raft |
 //! | `restore` | creates a new group from restored rows, and keeps it apart from the former group |
 //! | [`store`] | the rows in RocksDB |
@@ -47,6 +47,8 @@ pub use handle::levels::PeerLevel;
 pub use handle::membership::MembershipError;
 pub use handle::metrics::Metrics;
 pub use handle::{Leadership, RaftHandle};
+pub use leadership::fitness::survey::Relay;
+pub use leadership::fitness::watch::NetworkFaults;
 pub use leadership::timings::Timings;
 pub use log::chain::LogError;
 pub use log::codec;

@@ -241,7 +241,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         Box::pin(overview::serve_followers(Arc::clone(&master))),
         Box::pin(count_leader_changes(Arc::clone(&master))),
         Box::pin(tls::store_changes(Arc::clone(&master))),
-        Box::pin(async move { raft.watch_log_disk().await }),
+        Box::pin(async move { raft.watch_fitness().await }),
     ];
     for task in workers::of_every_master(&master).into_iter().chain(listeners) {
         tasks.spawn(background.clone().run_until_cancelled_owned(task));

@@ -327,6 +327,14 @@ impl FleetView {
         end.checked_sub(now).filter(|left| !left.is_zero())
     }
 
+    /// Returns the number of servers whose heartbeats prove that they are alive.
+    pub(crate) fn usable_count(&self, now: Duration) -> usize {
+        self.servers
+            .iter()
+            .filter(|(_, seen)| self.is_usable(seen, now))
+            .count()
+    }
+
     /// Returns whether new writes may go to a server: only where a heartbeat proves that it is alive. Unlike
     /// [`Self::health`] this gives no credit at the beginning of a leadership, because a follower receives the
     /// heartbeats of all living servers, too.

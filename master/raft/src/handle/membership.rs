@@ -270,7 +270,7 @@ impl RaftHandle {
         }
     }
 
-    /// If this master leads, hands leadership over to the voter whose log is longest.
+    /// If this master leads, hands leadership over to the best successor.
     pub async fn step_down(&self) {
         if self.watched().current_leader == Some(self.id())
             && let Some(successor) = self.best_successor()
@@ -278,13 +278,5 @@ impl RaftHandle {
         {
             tracing::warn!(successor, %error, "leadership transfer failed; the masters will elect a new leader");
         }
-    }
-
-    /// Returns the other voter with the longest log.
-    pub fn best_successor(&self) -> Option<u64> {
-        let metrics = self.metrics();
-        let votes = |id: &u64| *id != metrics.id && metrics.voters.contains_key(id);
-        let matched = metrics.matched.iter().filter(|(id, _)| votes(id));
-        matched.max_by_key(|(_, index)| **index).map(|(id, _)| *id)
     }
 }

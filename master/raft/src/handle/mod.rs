@@ -35,7 +35,7 @@ use tokio::time::timeout;
 use crate::blocking::blocking;
 use crate::directory::Directory;
 use crate::failure::Failure;
-use crate::fleet::HeartbeatView;
+use crate::fleet::{FleetMonitor, HeartbeatView};
 use crate::handle::metrics::Metrics;
 use crate::handle::proposal::Proposal;
 use crate::leadership::succession::Succession;
@@ -92,6 +92,7 @@ pub(crate) struct Node {
     pub(crate) handing_over: AtomicU64,
     pub(crate) boot: u64,
     pub(crate) space: Arc<Space>,
+    pub(crate) fleet: Arc<FleetMonitor>,
     /// Weak, because it holds the log, which must close when Raft stops.
     pub(crate) succession: Weak<Succession>,
     /// Held during a change of members: only one runs at a time.

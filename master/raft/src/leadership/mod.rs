@@ -1,4 +1,4 @@
-//! Decides how long a leader may lead, and replaces a leader that has stopped or has a slow disk.
+//! Decides how long a leader may lead, and replaces a leader that has stopped or cannot do its job.
 
 pub(crate) mod fitness;
 pub(crate) mod succession;

@@ -21,32 +21,36 @@ use gabion_protocol::hello::{PeerInfo, Target};
 use gabion_protocol::ids::{ClusterId, Incarnation, Timeline};
 use gabion_protocol::keys::{FIRST_ROOT, Identity, Role};
 use gabion_protocol::messages::master::{HeldRoots, Program};
-use gabion_protocol::net::{Connection, Dialer, TlsPolicy};
+use gabion_protocol::net::{Connection, Dialer, TlsPolicy, dial, dial_full_size, timeout_for};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::blocking::blocking;
 use crate::directory::acked_states::AckedStates;
 use crate::directory::peers::Peers;
+use crate::leadership::fitness::survey::Survey;
 use crate::network::addresses::book::AddressBook;
 use crate::network::wire::{Request, Response};
-use crate::root_keys::{Keyring, dial_any, probe_identity};
+use crate::root_keys::{Dial, Keyring, dial_any_by, probe_identity};
 use crate::types::MasterNode;
 
-/// Longest wait for a connection; after it the peer counts as unreachable.
-const DIAL_TIMEOUT: Duration = Duration::from_millis(1000);
+/// Longest wait for a connection; after it the peer counts as unreachable. It is long enough for `dial` to tell a silent
+/// network from a busy process.
+const DIAL_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// What a connection is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Purpose {
     /// Votes and short requests.
     Control,
-    /// The leader's Raft heartbeats.
+    /// The leader's Raft heartbeats, and its requests for reports on the network.
     Heartbeat,
     /// Log entries.
     Replication,
     /// Snapshots of the state, and overviews.
     Snapshot,
+    /// Probes of the link.
+    Probe,
 }
 
 /// How this master identifies itself to its peers.
@@ -127,6 +131,8 @@ pub(crate) struct PeerConnections {
     pub(crate) newest_timeline: watch::Sender<Option<(Timeline, u64)>>,
     /// What peers have recently reported about their root keys.
     pub(crate) reported_roots: Mutex<BTreeMap<u64, HeldRoots>>,
+    /// The state of the network, from which a leader decides whether to give way.
+    pub(crate) survey: Mutex<Survey>,
     /// When this master started.
     started: Instant,
     pretended_levels: Mutex<BTreeMap<u64, u32>>,
@@ -145,6 +151,7 @@ impl PeerConnections {
             overview_requests: Mutex::new(None),
             newest_timeline: watch::Sender::default(),
             reported_roots: Mutex::default(),
+            survey: Mutex::default(),
             started: Instant::now(),
             pretended_levels: Mutex::default(),
         }
@@ -179,7 +186,7 @@ impl PeerConnections {
     fn start_dial(self: &Arc<Self>, target: u64, address: String, purpose: Purpose) -> Dialing {
         let links = Arc::clone(self);
         let task = tokio::spawn(async move {
-            let result = links.dial(target, &address).await;
+            let result = links.dial(target, &address, purpose).await;
             let mut slots = links.slots.lock();
             // `close_retired` has not seen this connection yet.
             let result = result.and_then(|(connection, root)| match root < links.local.keyring.oldest() {
@@ -207,13 +214,18 @@ impl PeerConnections {
     /// Opens a connection to master `target`, at `address` or at any other address that it might have moved to. All are tried
     /// concurrently, because an old address often does not answer at all. If none works, the error is that of `address`.
     /// Also returns the number of the root key that was used.
-    async fn dial(&self, target: u64, address: &str) -> Result<(Connection, u32), WireError> {
+    async fn dial(&self, target: u64, address: &str, purpose: Purpose) -> Result<(Connection, u32), WireError> {
+        let dial: Dial = if purpose == Purpose::Probe {
+            dial_full_size
+        } else {
+            dial
+        };
         let (dialers, candidates) = (
             &self.local.dialers_as(Role::Master, target),
             self.book.candidates(target, address),
         );
         let attempt = |(position, address): (usize, String)| async move {
-            (position, dial_any(&address, dialers, DIAL_TIMEOUT).await)
+            (position, dial_any_by(dial, &address, dialers, DIAL_TIMEOUT).await)
         };
         let mut attempts: FuturesUnordered<_> = candidates.into_iter().enumerate().map(attempt).collect();
         let mut errors = BTreeMap::new();
@@ -297,7 +309,8 @@ impl PeerConnections {
     /// Sends `request` with `payload` to a peer and returns its response.
     ///
     /// # Errors
-    /// `Timeout` if no response came within `deadline`, the error with which the peer answered, or that of the connection.
+    /// `Timeout` if no response came within `deadline`, which is extended on a long link; the error with which the peer
+    /// answered; or that of the connection.
     pub(crate) async fn ask(
         self: &Arc<Self>,
         peer: (u64, &MasterNode),
@@ -371,13 +384,13 @@ impl PeerConnections {
         payload: Bytes,
         deadline: Duration,
     ) -> Result<(Connection, Response), WireError> {
-        let exchange = async {
-            let connection = self.connect(target, node, purpose).await?;
-            let answered = connection.call(Kind::RaftRequest, request, payload, deadline).await;
-            answered.map(|(response, _)| (connection, response))
-        };
-        let timeout = || WireError::new(ErrorCode::Timeout, format!("no response from master {target}"));
-        let answered = tokio::time::timeout(deadline, exchange).await;
-        answered.unwrap_or_else(|_| Err(timeout()))
+        let began = Instant::now();
+        let timeout = |_| WireError::new(ErrorCode::Timeout, format!("no response from master {target}"));
+        let connecting = tokio::time::timeout(deadline, self.connect(target, node, purpose));
+        let connection = connecting.await.map_err(timeout)??;
+        let left = timeout_for(deadline.saturating_sub(began.elapsed()), connection.round_trip());
+        let call = connection.call(Kind::RaftRequest, request, payload, Duration::MAX);
+        let (response, _) = tokio::time::timeout(left, call).await.map_err(timeout)??;
+        Ok((connection, response))
     }
 }

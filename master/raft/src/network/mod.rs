@@ -111,7 +111,7 @@ impl Client {
             Err(_) => self.silent += 1,
         }
         if self.silent >= SILENT_HEARTBEATS_MAX {
-            // The connection may be half open, and would then never answer.
+            // Behind a proxy that acknowledges everything, the connection cannot tell by itself that it is dead.
             self.links.give_up(self.target, purpose);
             self.silent = 0;
         }

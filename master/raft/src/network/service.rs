@@ -244,6 +244,12 @@ impl Service {
             }
             Request::Space => Ok(Response::Space(self.space.room())),
             Request::HeartbeatView => Ok(Response::HeartbeatView(self.fleet.heartbeat_view(monotonic()))),
+            Request::Probe => Ok(Response::Probed),
+            Request::NetworkReport => {
+                let chunkservers = self.fleet.read(|fleet| fleet.usable_count(monotonic()));
+                let report = self.links.survey.lock().report(chunkservers, monotonic());
+                Ok(Response::NetworkReport(report))
+            }
             Request::Overview => self.overview().await,
             Request::Program => Ok(Response::Program(self.links.own_program())),
             Request::Profile(profile) => {
@@ -268,6 +274,9 @@ impl Service {
                 Ok(Response::Append(result.into()))
             }
             Request::TransferLeader { from, to, last } => {
+                if to == self.links.local.id {
+                    self.links.survey.lock().appointed_in = Some(Vote::from(from).leader_id.term);
+                }
                 let request = TransferLeaderRequest::new(from.into(), to, last.map(Into::into));
                 let answer = self.raft.handle_transfer_leader(request).await.map_err(stopped)?;
                 Ok(Response::TransferLeader(transfer_answer(answer)))

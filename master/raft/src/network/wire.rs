@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::directory::acked_states::AckedState;
 use crate::fleet::HeartbeatView;
+use crate::leadership::fitness::survey::NetworkReport;
 use crate::log::codec::{self, CodecError};
 use crate::network::addresses::book::Profile;
 use crate::snapshots::SnapshotFile;
@@ -129,6 +130,10 @@ pub(crate) enum Request {
     /// Reports the sender's root keys, and asks for those of the receiver. Known from
     /// [`gabion_protocol::Feature::Roots`] on.
     Roots(HeldRoots),
+    /// Tests the link with a payload, which is ignored. Known from [`gabion_protocol::Feature::Paths`] on.
+    Probe,
+    /// Asks what the master sees of the network. Known from [`gabion_protocol::Feature::Paths`] on.
+    NetworkReport,
 }
 
 /// The response to a request.
@@ -176,6 +181,10 @@ pub(crate) enum Response {
     Profile(Profile),
     /// To `Roots`.
     Roots(HeldRoots),
+    /// To `Probe`.
+    Probed,
+    /// To `NetworkReport`.
+    NetworkReport(NetworkReport),
 }
 
 impl From<AckedState> for Response {
@@ -389,6 +398,7 @@ mod tests {
     use openraft::EntryPayload;
 
     use super::*;
+    use crate::leadership::fitness::link::Link;
     use crate::space::Level;
     use crate::types::LoggedCommand;
 
@@ -496,6 +506,8 @@ mod tests {
                 vec![13, 1, 1, b'r', 1, 0, 1, 1, b'k', 1, b'v'],
             ),
             (Request::Roots(held.clone()), vec![14, 1, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3]),
+            (Request::Probe, vec![15]),
+            (Request::NetworkReport, vec![16]),
         ];
         for (request, golden) in requests {
             assert_eq!(encode(&request), golden);
@@ -556,6 +568,21 @@ mod tests {
                 vec![12, 1, 1, b'r', 1, 0, 1, 1, b'k', 1, b'v'],
             ),
             (Response::Roots(held), vec![13, 1, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3]),
+            (Response::Probed, vec![14]),
+            (
+                Response::NetworkReport(NetworkReport {
+                    links: (5..)
+                        .zip([Link::Good, Link::Lossy, Link::Slow, Link::Choked, Link::Cut])
+                        .collect(),
+                    relayed: vec![crate::Relay {
+                        leader: 2,
+                        machine: [10, 0, 0, 7].into(),
+                        is_client: true,
+                    }],
+                    chunkservers: 3,
+                }),
+                vec![15, 5, 5, 0, 6, 1, 7, 2, 8, 3, 9, 4, 1, 2, 0, 10, 0, 0, 7, 1, 3],
+            ),
         ];
         for (response, golden) in responses {
             assert_eq!(encode(&response), golden);

@@ -30,6 +30,7 @@ use crate::directory::{Directory, DirectoryError};
 use crate::failure::Failure;
 use crate::fleet::FleetMonitor;
 use crate::handle::{Leadership, Node, Parts, RaftHandle, leadership, quorum_age};
+use crate::leadership::fitness::probes;
 use crate::leadership::succession::Succession;
 use crate::leadership::suspend::SuspendDetector;
 use crate::leadership::timings::Timings;
@@ -357,7 +358,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
     let service = Service {
         links: Arc::clone(&links),
         space: Arc::clone(directory.space()),
-        fleet: options.fleet,
+        fleet: Arc::clone(&options.fleet),
         succession: Arc::clone(&succession),
         raft: raft.clone(),
         log: log.clone(),
@@ -365,6 +366,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         receiver: Arc::new(Mutex::new(SnapshotReceiver::new(directory.join(INCOMING_DIR)))),
     };
     tokio::spawn(Arc::new(service).run(listener));
+    tokio::spawn(probes::run(raft.clone(), Arc::clone(&links)));
     tokio::spawn(exchange::run(raft.clone(), Arc::clone(&links)));
     tokio::spawn(Arc::clone(&links).close_retired());
     let (told, watched) = watch::channel(Leadership::default());
@@ -412,6 +414,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         changing: tokio::sync::Mutex::default(),
         boot: directory.boot(),
         space: Arc::clone(directory.space()),
+        fleet: options.fleet,
         succession: Arc::downgrade(&succession),
         parts: Mutex::new(None),
     };

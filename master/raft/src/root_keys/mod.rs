@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::keys::{Identity, Role};
-use gabion_protocol::net::{Connection, Dialer, dial};
+use gabion_protocol::net::{Connection, Dialer, Dialing, dial};
 
 pub use files::{RootFiles, RootsError};
 pub use files::{store_oldest, stored_oldest};
@@ -46,6 +46,19 @@ pub fn is_probe(identity: &Identity) -> bool {
 /// # Errors
 /// As [`dial`]. If every key is refused, the message contains each reason.
 pub async fn dial_any(address: &str, dialers: &[Dialer], timeout: Duration) -> Result<(Connection, u32), WireError> {
+    dial_any_by(dial, address, dialers, timeout).await
+}
+
+/// A function like [`dial`].
+pub(crate) type Dial = for<'a> fn(&'a str, &'a Dialer, Duration) -> Dialing<'a>;
+
+/// As [`dial_any`], with another way to connect.
+pub(crate) async fn dial_any_by(
+    dial: Dial,
+    address: &str,
+    dialers: &[Dialer],
+    timeout: Duration,
+) -> Result<(Connection, u32), WireError> {
     let mut reasons = Vec::new();
     for dialer in dialers {
         match dial(address, dialer, timeout).await {

@@ -109,7 +109,7 @@ impl Master {
         }
     }
 
-    /// Makes the master `to` the leader, or, if `None`, the voter with the longest log.
+    /// Makes the master `to` the leader, or, if `None`, the voter that would lead best.
     async fn transfer_leader(&self, to: Option<MasterId>) -> Result<Response, WireError> {
         if to == Some(self.id) {
             return Ok(Response::Done);

@@ -1,0 +1,151 @@
+//! Rates the link to another master by the probes that were sent over it.
+//!
+//! Every bad rating needs evidence from the kernel, which acknowledges packets even while its process is busy or paused.
+
+use std::time::Duration;
+
+use gabion_protocol::paths::Fault;
+use serde::{Deserialize, Serialize};
+
+/// A link is slow if [`STREAK`] probes in a row take this long.
+const SLOW: Duration = Duration::from_millis(100);
+/// The kernel's round trip must also be this long. It is smoothed, so it lags, and includes up to 40 ms of delayed ACKs.
+const SLOW_IN_KERNEL: Duration = Duration::from_millis(50);
+const STREAK: u32 = 3;
+/// A link is lossy if this many of the last [`WINDOW`] probes have lost a packet. It stays so until half as many are left.
+const LOSSES: u32 = 4;
+const WINDOW: u32 = 40;
+
+/// The state of a link, from best to worst **[format]**.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Link {
+    Good,
+    Lossy,
+    Slow,
+    /// Connections open, but large packets do not arrive.
+    Choked,
+    /// The other machine does not answer at all.
+    Cut,
+}
+
+impl Link {
+    /// Returns how the health checks describe this state.
+    pub(super) fn fault(self) -> Option<Fault> {
+        match self {
+            Self::Good => None,
+            Self::Lossy => Some(Fault::Lossy),
+            Self::Slow => Some(Fault::Distant),
+            Self::Choked | Self::Cut => Some(Fault::Broken),
+        }
+    }
+}
+
+/// The result of one probe.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Probe {
+    /// The answer came after `took`. The other fields are from the kernel.
+    Answered {
+        took: Duration,
+        round_trip: Duration,
+        has_lost: bool,
+    },
+    /// No answer came, although the kernel has repeated packets.
+    Stuck,
+    /// The network did not deliver the attempt to connect.
+    Cut,
+    /// The other process is down, busy or too old, which says nothing about the network.
+    Inconclusive,
+}
+
+/// The recent probes of one link.
+#[derive(Debug, Default)]
+pub(super) struct LinkMeter {
+    /// One bit for each probe, which is set if it lost a packet. The lowest bit is the latest.
+    losses: u64,
+    is_lossy: bool,
+    was_stuck: bool,
+    slow_streak: u32,
+}
+
+impl LinkMeter {
+    /// Records a probe, and returns the state of the link if it is known.
+    pub(super) fn record(&mut self, probe: Probe) -> Option<Link> {
+        let mut is_slow = false;
+        let was_stuck = std::mem::replace(&mut self.was_stuck, matches!(probe, Probe::Stuck));
+        match probe {
+            Probe::Answered {
+                took,
+                round_trip,
+                has_lost,
+            } => {
+                self.losses = (self.losses << 1) | u64::from(has_lost);
+                self.slow_streak = if took >= SLOW {
+                    STREAK.min(self.slow_streak + 1)
+                } else {
+                    0
+                };
+                is_slow = self.slow_streak == STREAK && round_trip >= SLOW_IN_KERNEL;
+            }
+            // The second probe had a new connection, whose small packets got through.
+            Probe::Stuck if was_stuck => return Some(Link::Choked),
+            Probe::Stuck => self.losses = (self.losses << 1) | 1,
+            Probe::Cut => {
+                *self = Self::default();
+                return Some(Link::Cut);
+            }
+            Probe::Inconclusive => return None,
+        }
+        self.losses &= (1 << WINDOW) - 1;
+        let lost = self.losses.count_ones();
+        self.is_lossy = lost >= LOSSES || (self.is_lossy && lost > LOSSES / 2);
+        match probe {
+            _ if is_slow => Some(Link::Slow),
+            _ if self.is_lossy => Some(Link::Lossy),
+            Probe::Stuck => None,
+            _ => Some(Link::Good),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns one letter for the rating after each probe: `.` is fine, `l` loses a packet, `b` waits for a busy process, `f`
+    /// goes far, `s` is stuck and `x` is cut.
+    fn ratings(probes: &str) -> String {
+        let answered = |took, round_trip, has_lost| Probe::Answered {
+            took: Duration::from_millis(took),
+            round_trip: Duration::from_millis(round_trip),
+            has_lost,
+        };
+        let mut meter = LinkMeter::default();
+        let rate = |letter| {
+            let link = meter.record(match letter {
+                '.' => answered(1, 1, false),
+                'l' => answered(200, 1, true),
+                'b' => answered(900, 44, false),
+                'f' => answered(300, 90, false),
+                's' => Probe::Stuck,
+                _ => Probe::Cut,
+            });
+            link.map_or('?', |link| ['.', 'L', 'S', 'C', 'X'][link as usize])
+        };
+        probes.chars().map(rate).collect()
+    }
+
+    #[test]
+    fn a_busy_process_and_a_forgotten_connection_leave_the_link_good() {
+        assert_eq!(ratings("bbbbbb.s..ff."), ".......?.....");
+    }
+
+    #[test]
+    fn each_fault_gets_its_rating_until_it_ends() {
+        assert_eq!(ratings(".ffff."), "...SS.");
+        assert_eq!(ratings(".sxx.s."), ".?XX.?.");
+        assert_eq!(ratings(".sss."), ".?CC.");
+        assert_eq!(ratings(".lllls"), "....LL");
+        let lossy = ratings(&format!("l.l.l.l{}", ".".repeat(36)));
+        assert_eq!(lossy, format!("......{}.", "L".repeat(36)));
+    }
+}

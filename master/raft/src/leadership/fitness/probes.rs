@@ -1,0 +1,141 @@
+//! Probes the links to the other voters. The leader also fetches their reports.
+//!
+//! A probe is several full-size packets long, and has a connection of its own, so it finds what small heartbeats miss and delays nothing
+//! when it gets stuck. Reports share the connection of the heartbeats, which carries only small frames.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{join, join_all};
+use gabion_protocol::Feature;
+use gabion_protocol::frame::Kind;
+use gabion_protocol::net::{Connection, is_broken_path, timeout_for};
+use gabion_protocol::process::monotonic;
+use openraft::async_runtime::WatchReceiver as _;
+use tokio::time::timeout;
+
+use super::link::{LinkMeter, Probe};
+use crate::network::connections::{PeerConnections, Purpose};
+use crate::network::service::Raft;
+use crate::network::wire::{Request, Response};
+use crate::timer::every;
+use crate::types::MasterNode;
+
+/// Time between two probes of a link, and between two requests for a report.
+const PERIOD: Duration = Duration::from_millis(200);
+/// After this time on a short link, the kernel has repeated a lost packet and would have had the answer.
+const OVERDUE: Duration = Duration::from_millis(400);
+/// Longest wait for an answer.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// Pause after a connection was refused.
+const REFUSED_PAUSE: Duration = Duration::from_secs(1);
+static PADDING: [u8; 4096] = [0; 4096];
+
+/// Watches the links to the current voters. Never returns.
+pub(crate) async fn run(raft: Raft, links: Arc<PeerConnections>) {
+    let membership = || Arc::clone(&raft.metrics().borrow_watched().membership_config);
+    loop {
+        let known = membership();
+        let others = known.membership().voter_ids().filter(|id| *id != links.local.id);
+        let peers: Vec<_> = others
+            .filter_map(|id| Some((id, known.membership().get_node(&id)?)))
+            .collect();
+        let mut watches = Vec::new();
+        for peer in peers {
+            watches.push(join(probe_link(&links, peer), fetch_reports(&raft, &links, peer)));
+        }
+        let changed = async {
+            let mut timer = every(PERIOD);
+            while membership() == known {
+                timer.tick().await;
+            }
+        };
+        let has_peers = !watches.is_empty();
+        tokio::select! {
+            _ = join_all(watches), if has_peers => {}
+            () = changed => links.survey.lock().links.clear(),
+        }
+    }
+}
+
+/// Keeps the rating of one link up to date. Never returns.
+async fn probe_link(links: &Arc<PeerConnections>, (id, node): (u64, &MasterNode)) {
+    let (mut timer, mut meter, mut repeated) = (every(PERIOD), LinkMeter::default(), 0);
+    loop {
+        timer.tick().await;
+        let link = meter.record(match links.connect(id, node, Purpose::Probe).await {
+            Ok(connection) if connection.peer().introduction.level >= Feature::Paths.level() => {
+                probe(&connection, &mut repeated).await
+            }
+            Err(error) if is_broken_path(&error) => Probe::Cut,
+            Ok(_) => Probe::Inconclusive,
+            Err(_) => {
+                // The master is down or refuses this one, and logs each refusal.
+                timer.reset_after(REFUSED_PAUSE);
+                Probe::Inconclusive
+            }
+        });
+        let before = match link {
+            Some(link) => links.survey.lock().links.insert(id, link),
+            None => links.survey.lock().links.remove(&id),
+        };
+        if link != before {
+            tracing::debug!(peer = id, ?link, "the link to another master has changed");
+        }
+    }
+}
+
+/// Sends one probe. If it gets stuck, this closes the connection, so that the next probe shows whether a new one works.
+///
+/// `repeated` carries the count of retransmissions from one probe to the next. The kernel's figures are cached, so a loss that is
+/// repaired quickly shows only with the next probe.
+async fn probe(connection: &Connection, repeated: &mut u64) -> Probe {
+    let (before, began) = (connection.path_stats(), monotonic());
+    let padding = Bytes::from_static(&PADDING);
+    let mut call = pin!(connection.call::<_, Response>(Kind::RaftRequest, &Request::Probe, padding, ANSWER_MAX));
+    loop {
+        let answer = timeout(timeout_for(OVERDUE, before.round_trip), &mut call).await;
+        let after = connection.path_stats();
+        match answer {
+            Ok(Ok(_)) => {
+                let has_lost = after.segments_repeated > std::mem::replace(repeated, after.segments_repeated);
+                let (took, round_trip) = (monotonic().saturating_sub(began), after.round_trip);
+                return Probe::Answered {
+                    took,
+                    round_trip,
+                    has_lost,
+                };
+            }
+            Ok(Err(_)) => return Probe::Inconclusive,
+            Err(_) if after.segments_repeated > before.segments_repeated => {
+                connection.close();
+                return Probe::Stuck;
+            }
+            Err(_) => {}
+        }
+    }
+}
+
+/// Fetches the reports of one master while this one leads. Never returns.
+async fn fetch_reports(raft: &Raft, links: &Arc<PeerConnections>, peer: (u64, &MasterNode)) {
+    let mut timer = every(PERIOD);
+    loop {
+        timer.tick().await;
+        let leads = raft.metrics().borrow_watched().current_leader == Some(links.local.id);
+        if leads && links.last_level(peer.0) >= Some(Feature::Paths.level()) {
+            let asked = monotonic();
+            let answer = links.ask(
+                peer,
+                Purpose::Heartbeat,
+                &Request::NetworkReport,
+                Bytes::new(),
+                ANSWER_MAX,
+            );
+            if let Ok(Response::NetworkReport(report)) = answer.await {
+                links.survey.lock().reports.insert(peer.0, (asked, report));
+            }
+        }
+    }
+}
