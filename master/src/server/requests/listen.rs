@@ -5,10 +5,10 @@ use std::sync::Arc;
 use gabion_protocol::error::WireError;
 use gabion_protocol::hello::Hello;
 use gabion_protocol::keys::Key;
-use gabion_protocol::net::{self, Acceptor, ConnectionLimiter, Handshakes};
+use gabion_protocol::net::{self, Accepted, Acceptor, ConnectionLimiter, Handshakes};
 use tokio::net::TcpListener;
 
-use super::{connection, roles};
+use super::{connection, relay, roles};
 use crate::server::shared::Master;
 
 /// Accepts connections from `listener` until the master stops.
@@ -17,11 +17,14 @@ pub(in crate::server) async fn accept_all(master: Arc<Master>, listener: TcpList
     let mut handshakes = Handshakes::using_free_places();
     net::lengthen_queue(&listener);
     while let Some((socket, address)) = master.stopping.run_until_cancelled(net::next_socket(&listener)).await {
-        let accepting = handshakes.accept(socket, &acceptor, &seats);
+        let accepting = handshakes.accept_or_relay(socket, &acceptor, &seats);
         let serving = Arc::clone(&master);
         master.connections.spawn(async move {
             match accepting.await {
-                Ok((connection, incoming, _permit)) => connection::serve(serving, connection, incoming).await,
+                Ok((Accepted::Connection(connection, incoming), _permit)) => {
+                    connection::serve(serving, connection, incoming).await;
+                }
+                Ok((Accepted::Relay(request), _permit)) => Box::pin(relay::serve(&serving, *request)).await,
                 Err(error) => tracing::info!(address = address.to_string(), %error, "rejected a connection"),
             }
         });

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `listen` | accepts connections, within limits |
 //! | `connection` | reads the requests of one connection and answers them concurrently |
+//! | `relay` | passes connections on to the leader, for peers that cannot reach it |
 //! | `roles` | which role may send which request |
 //! | `command` | runs a client's command: placement, one log entry, signed tokens in the answer |
 //! | `records` | appends that chunkservers forward in batches |
@@ -28,6 +29,7 @@ pub(super) mod open_files;
 pub(super) mod placement;
 pub(super) mod query;
 pub(super) mod records;
+mod relay;
 pub(super) mod request_limits;
 pub(super) mod roles;
 pub(super) mod watchers;

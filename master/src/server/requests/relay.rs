@@ -1,0 +1,59 @@
+//! Passes a connection on to the leader, for a client or chunkserver that cannot reach it.
+//!
+//! A follower only copies bytes, and only to the leader. It also records which machines need this, because a leader that several
+//! of them cannot reach gives way. The follower sees their true addresses, so a client cannot claim to be several.
+
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::time::Duration;
+
+use gabion_protocol::Feature;
+use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::keys::Role;
+use gabion_protocol::net::RelayRequest;
+use gabion_raft::Relay;
+use tokio::time::timeout;
+
+use crate::server::shared::Master;
+
+/// An open relay is recorded at this interval. An attempt to reach a dead leader fails sooner, and is not recorded.
+const RECORD_EVERY: Duration = Duration::from_millis(1500);
+
+/// Relays a connection until it ends, the leader changes or this master stops.
+pub(super) async fn serve(master: &Master, request: RelayRequest) {
+    let is_supported = master.has_seen_level(Feature::Paths.level()).await.unwrap_or(false);
+    let leader = master
+        .recent_leader()
+        .filter(|(id, _)| is_supported && *id != master.id.0);
+    let Some((leader, node)) = leader else {
+        let message = format!("m{} has no leader to relay the connection to", master.id);
+        return request.refuse(WireError::new(ErrorCode::NoLeader, message)).await;
+    };
+    let peer = request.peer().clone();
+    let record = || {
+        if let Ok(address) = peer.address.parse::<SocketAddr>() {
+            master.raft.record_relay(Relay {
+                leader,
+                machine: address.ip().to_canonical(),
+                is_client: peer.introduction.identity.role != Role::Chunkserver,
+            });
+        }
+    };
+    let relaying = async {
+        let mut forwarding = pin!(request.forward(&node.client_address));
+        loop {
+            match timeout(RECORD_EVERY, &mut forwarding).await {
+                Ok(Ok(())) => return record(),
+                Ok(Err(error)) => return tracing::debug!(%peer, %error, "cannot relay a connection to the leader"),
+                Err(_) => record(),
+            }
+        }
+    };
+    let mut leadership = master.raft.leader_watch();
+    let replaced = async { drop(leadership.wait_for(|now| now.leader != Some(leader)).await) };
+    tokio::select! {
+        () = relaying => {}
+        () = replaced => {}
+        () = master.stopping.cancelled() => {}
+    }
+}
