@@ -10,6 +10,7 @@ use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
 use gabion_protocol::messages::master::{AdminState, Health};
 
 use super::hold_back::held_back;
+use super::paths::Route;
 use super::placement::{Candidate, racks_of_cluster};
 use super::verified_replicas::VerifiedReplicas;
 use gabion_state::erasure::stripes::StripeRows;
@@ -97,6 +98,8 @@ pub struct ClusterView {
     pub(super) has_several_racks: bool,
     /// The servers that have reported a failed disk.
     pub(super) failed_disks: BTreeSet<ServerId>,
+    /// The bad network paths to avoid.
+    pub(super) route: Route,
 }
 
 impl ClusterView {
@@ -112,6 +115,7 @@ impl ClusterView {
             follows_disks: false,
             has_several_racks,
             failed_disks: BTreeSet::new(),
+            route: Route::default(),
         }
     }
 
@@ -119,6 +123,12 @@ impl ClusterView {
     #[must_use]
     pub fn with_failed_disks(self, failed_disks: BTreeSet<ServerId>) -> Self {
         Self { failed_disks, ..self }
+    }
+
+    /// Returns this view, in which new replicas avoid the bad paths of `route`.
+    #[must_use]
+    pub fn with_route(self, route: Route) -> Self {
+        Self { route, ..self }
     }
 
     /// Returns this view, in which the budgets of each server grow with its disks if `follows_disks` is true.

@@ -47,7 +47,12 @@ pub fn draw(
             let leaves_racks = wants_new_rack(count_racks(&chain), racks);
             let mut suitable = drawn.filter(|drawn| {
                 let is_too_close = leaves_racks && chain.iter().any(|taken| taken.rack == drawn.rack);
-                let is_avoided = drawn.is_unreachable || avoid.contains(&drawn.server);
+                let is_avoided = drawn.is_unreachable
+                    || avoid.contains(&drawn.server)
+                    || request.route.to(drawn.server).is_some()
+                    || chain
+                        .iter()
+                        .any(|taken| request.route.between(taken.server, drawn.server).is_some());
                 let is_taken = chain.iter().any(|taken| taken.server == drawn.server);
                 drawn.has_room(request.chunk_bytes)
                     && drawn.may_hold(request.wanted)
@@ -136,7 +141,7 @@ mod tests {
                 (server.server, server.is_unconfirmed) = (ServerId(id), id % 7 == 0);
             }
             let avoid: Vec<_> = avoid.into_iter().map(ServerId).collect();
-            let request = Placement { wanted, count, chunk_bytes: CHUNK, avoid, seed };
+            let request = Placement { avoid, seed, ..request(wanted, count) };
             for chain in draw(&request, servers.len(), 3, |index| servers[index].clone()).into_iter().flatten() {
                 let members: Vec<_> = chain.iter().map(|id| &servers[id.0 as usize]).collect();
                 prop_assert_eq!(BTreeSet::from_iter(&chain).len(), usize::from(wanted));

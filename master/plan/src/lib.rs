@@ -14,6 +14,7 @@
 //! | [`erasure`] | which chunks are encoded and where, and what repair does about stripes |
 //! | [`events`] | which events the findings of an overview call for |
 //! | [`hold_back`] | for which chunkservers repair waits, because they have failed together |
+//! | [`paths`] | which hosts are to blame for bad network paths, and how to avoid them |
 //! | [`recount`] | when all chunks are counted again |
 //! | [`replacements`] | whether a chunkserver with empty directories may take over a known name |
 //! | [`room`] | how much space has to be freed so that new chunks fit |
@@ -29,6 +30,7 @@ pub mod erasure;
 pub mod events;
 pub mod hold_back;
 pub mod inventory;
+pub mod paths;
 pub mod placement;
 mod racks;
 pub mod recount;

@@ -2,9 +2,9 @@
 //!
 //! Rules, strongest first: never two replicas on one server; no server that is suspect, lost, retired, drained, in
 //! maintenance or full; a chunk's only replica never on an unconfirmed server; at least min(2, wanted) replicas, else
-//! nothing is placed; servers that the writer found slow or that the leader cannot reach come last; replicas in
-//! several racks ([`wants_new_rack`]). Among equals, two are drawn at random, and the one with fewer streams, or else
-//! more free space, is taken: load spreads, and no server is every client's first choice at once.
+//! nothing is placed; servers that the writer avoids or that are behind a broken path come last; replicas in
+//! several racks ([`wants_new_rack`]); no lossy or slow path. Among equals, two are drawn at random, and the one
+//! with fewer streams, or else more free space, is taken. That spreads the load.
 //!
 //! The time is linear in the number of servers. [`super::draw`] is a shortcut for large clusters.
 //!
@@ -16,6 +16,9 @@ use std::collections::BTreeSet;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::messages::master::{AdminState, Health};
+use gabion_protocol::paths::Fault;
+
+use crate::paths::Route;
 
 /// Why an unconfirmed server gets no chunk with a single replica.
 const UNCONFIRMED: &str = "started with empty directories, so it cannot store single-replica files until you \
@@ -62,7 +65,7 @@ pub struct Candidate {
     pub retired: bool,
     /// Whether its directories may be the mount points of disks that are not mounted; see [`super::replacements`].
     pub is_unconfirmed: bool,
-    /// Whether the leader cannot connect to its advertised address. Clients may still be able to.
+    /// Whether the leader cannot connect to its advertised address, or several servers cannot. Clients may still be able to.
     pub is_unreachable: bool,
     /// Its admin state.
     pub condition: AdminState,
@@ -99,6 +102,8 @@ pub struct Placement {
     pub chunk_bytes: u64,
     /// Servers that the writer found slow or dead: they are taken only if there are too few others.
     pub avoid: Vec<ServerId>,
+    /// The bad network paths to avoid.
+    pub route: Route,
     /// The random seed.
     pub seed: u64,
 }
@@ -168,7 +173,9 @@ pub fn place(request: &Placement, candidates: &[Candidate]) -> Result<Vec<Vec<Se
     let racks = racks_of_cluster(candidates);
     // What a chunk takes is subtracted from its servers, so that the next one goes elsewhere.
     let chains = (0..request.count).map(|_| grow(request, racks, BTreeSet::new(), &mut usable, &mut random));
-    Ok(chains.collect())
+    let mut chains = Vec::from_iter(chains);
+    chains.iter_mut().for_each(|chain| request.route.arrange(chain));
+    Ok(chains)
 }
 
 /// Returns up to `request.wanted` servers for more replicas of one chunk: none of `taken`, and in several racks
@@ -184,6 +191,13 @@ pub fn extend(
 ) -> Vec<ServerId> {
     let mut usable = usable(request, candidates);
     usable.retain(|choice| !taken.contains(&choice.candidate.server));
+    for choice in &mut usable {
+        // One good path to a replica is enough to copy it.
+        let paths = good
+            .iter()
+            .map(|source| request.route.between(*source, choice.candidate.server));
+        choice.fault = choice.fault.max(paths.min().flatten());
+    }
     let holders = candidates.iter().filter(|candidate| good.contains(&candidate.server));
     let used = holders.map(|candidate| candidate.rack.as_str()).collect();
     grow(request, racks, used, &mut usable, &mut Random(request.seed))
@@ -194,6 +208,8 @@ pub fn extend(
 struct Choice<'a> {
     candidate: &'a Candidate,
     avoided: bool,
+    /// The fault on the way to this server, whichever others are chosen.
+    fault: Option<Fault>,
     bytes_free: u64,
     streams: u32,
 }
@@ -206,7 +222,11 @@ fn usable<'a>(request: &Placement, candidates: &'a [Candidate]) -> Vec<Choice<'a
         .filter(|of| of.has_room(request.chunk_bytes) && seen.insert(of.server));
     let choice = |candidate: &'a Candidate| Choice {
         candidate,
-        avoided: candidate.is_unreachable || avoid.contains(&candidate.server),
+        avoided: avoid.contains(&candidate.server),
+        fault: request
+            .route
+            .to(candidate.server)
+            .max(candidate.is_unreachable.then_some(Fault::Broken)),
         bytes_free: candidate.bytes_free,
         streams: candidate.streams,
     };
@@ -245,12 +265,23 @@ fn grow<'a>(
     usable: &mut [Choice<'a>],
     random: &mut Random,
 ) -> Vec<ServerId> {
-    let mut chain = Vec::new();
+    let mut chain = Vec::<ServerId>::new();
     while chain.len() < usize::from(request.wanted) {
-        // The lowest rank is taken first. A slow server in another rack comes after a good one in the same rack, because repair can
-        // spread the replicas later, while a slow chain costs time now.
+        // The lowest rank is taken first. A server that is likely to fail the write comes after a good one in the same rack,
+        // because repair can spread the replicas later.
         let needs_rack = wants_new_rack(used.len(), racks);
-        let rank = |of: &Choice<'_>| (of.avoided, needs_rack && used.contains(of.candidate.rack.as_str()));
+        let rank = |of: &Choice<'_>| {
+            let hops = chain
+                .iter()
+                .map(|member| request.route.between(*member, of.candidate.server));
+            let fault = hops.fold(of.fault, Ord::max);
+            let doubts = u8::from(of.avoided) + u8::from(fault == Some(Fault::Broken));
+            (
+                doubts,
+                needs_rack && used.contains(of.candidate.rack.as_str()),
+                fault.filter(|fault| *fault < Fault::Broken),
+            )
+        };
         let mut best = Vec::from_iter((0..usable.len()).filter(|at| !chain.contains(&usable[*at].candidate.server)));
         let Some(lowest) = best.iter().map(|at| rank(&usable[*at])).min() else {
             break;
@@ -314,6 +345,7 @@ pub(super) mod tests {
             count,
             chunk_bytes: CHUNK,
             avoid: Vec::new(),
+            route: Route::default(),
             seed: 7,
         }
     }
@@ -377,7 +409,7 @@ pub(super) mod tests {
             candidates.sort_by_key(|c| c.server);
             candidates.dedup_by_key(|c| c.server);
             let avoid: Vec<ServerId> = avoid.into_iter().map(ServerId).collect();
-            let request = Placement { wanted, count, chunk_bytes: CHUNK, avoid: avoid.clone(), seed };
+            let request = Placement { wanted, count, chunk_bytes: CHUNK, avoid: avoid.clone(), route: Route::default(), seed };
             let good: Vec<&Candidate> = candidates
                 .iter()
                 .filter(|c| c.health == Health::Alive && c.disks_ok > 0 && c.bytes_free >= CHUNK)

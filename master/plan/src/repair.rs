@@ -340,6 +340,7 @@ impl Planner<'_> {
             count: 1,
             chunk_bytes: chunk.length,
             avoid: avoided.map(|(_, server)| *server).collect(),
+            route: self.fleet.route.clone(),
             seed: self.seed ^ id.counter,
         };
         let is_free = |candidate: &Candidate| {

@@ -24,6 +24,7 @@ use gabion_protocol::token::{Grant, Mode, Token};
 use crate::heartbeat_rows::HeartbeatRowsCache;
 use crate::server_rows::ServerRows;
 use gabion_plan::cluster_view::ChunkView;
+use gabion_plan::paths::Route;
 use gabion_raft::fleet::FleetView;
 use gabion_raft::root_keys::Keyring;
 use gabion_state::key::Revision;
@@ -298,6 +299,7 @@ pub(super) struct OrderAccess {
     pub(super) keys: Keys,
     pub(super) identity: Identity,
     pub(super) fleet: FleetAtTime,
+    pub(super) route: Route,
 }
 
 impl OrderAccess {
@@ -326,6 +328,7 @@ impl OrderAccess {
         if let Some(stripe) = view.stripe.as_deref().filter(|_| !view.chunk.is_shard()) {
             signer.add_proxies(&mut sources, (view.id, &view.chunk), stripe, &self.fleet)?;
         }
+        self.route.steer(&mut sources, |_| false);
         Ok(sources)
     }
 }

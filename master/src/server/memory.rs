@@ -13,6 +13,7 @@ use super::keys::memory::KeyMemory;
 use super::levels::memory::Levels;
 use super::locks::memory::Holders;
 use super::operators::server_scans::ServerScans;
+use super::paths::memory::PathMemory;
 use super::recovery::exports::Exports;
 use super::recovery::obeyed_terms::ObeyedTerms;
 use super::requests::counters::Counters;
@@ -52,6 +53,7 @@ pub(crate) struct Memory {
     pub(crate) reclaims: Reclaims,
     pub(crate) health: Arc<HealthMemory>,
     pub(crate) replica_counts: Arc<ReplicaCounter>,
+    pub(crate) paths: PathMemory,
     pub(crate) probes: Mutex<Probes>,
     pub(crate) space: SpaceStatus,
     pub(crate) worker_failures: WorkerFailures,

@@ -14,6 +14,7 @@
 //! | `levels` | raises the feature level, and refuses commands that need a higher one |
 //! | `recovery` | backups, the work after a restore, salvage, and masters with outdated metadata |
 //! | `erasure` | answers requests about stripes and policies |
+//! | `paths` | collects reports of bad network paths, and steers around them |
 //! | `keys` | enforces and changes what keys may do |
 //! | `roots` | the rotation of the root key |
 //! | `locks` | grants and recalls file locks, and evicts their holders |
@@ -34,6 +35,7 @@ mod levels;
 mod locks;
 mod memory;
 mod operators;
+mod paths;
 mod recovery;
 mod requests;
 mod roots;

@@ -153,6 +153,7 @@ impl<'a> Round<'a> {
             count: 1,
             chunk_bytes: length + ROOM_LEFT,
             avoid: Vec::new(),
+            route: self.scene.fleet.route.clone(),
             seed: self.scene.seed ^ lot,
         };
         let is_able = |of: &&Candidate| of.may_hold(content.replicas) && of.has_room(request.chunk_bytes);

@@ -112,6 +112,7 @@ mod tests {
             count: 1,
             chunk_bytes: 10,
             avoid: Vec::new(),
+            route: Default::default(),
             seed,
         }
     }

@@ -38,6 +38,7 @@ use crate::server::workers::encoder::orders::stripe_orders;
 use crate::server::workers::repair::orders::replicate_orders;
 use crate::server::workers::{builds, repair};
 use gabion_plan::hold_back::SMALL_FLEET_MAX;
+use gabion_plan::paths::Host;
 use gabion_plan::search::REPLICATIONS_MAX;
 use gabion_state::key::{Condition, Server};
 use gabion_state::reply::{Outcome, Refusal};
@@ -295,6 +296,7 @@ impl Master {
             keys: self.keys.clone(),
             identity: peer.identity.clone(),
             fleet: self.fleet_now(),
+            route: self.memory.paths.route(|| Host::Chunkserver(server)),
         };
         let assigned = Arc::clone(&self.memory.repairs.state.lock().assigned);
         let built = self.memory.compactions.reported();

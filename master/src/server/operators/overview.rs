@@ -183,6 +183,7 @@ impl Master {
         others.extend(self.access_facts().await?.finding());
         others.extend(self.lock_scope_finding().await?);
         others.extend(self.erasure_facts().await?.findings());
+        others.extend(self.path_findings(&overview).await?);
         self.add_findings(&mut overview, &stored, others);
         Ok((overview, stored.log))
     }

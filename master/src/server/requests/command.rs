@@ -6,10 +6,12 @@ use gabion_protocol::ids::{RequestId, ServerId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, GRANT_CHUNKS_MAX, REPLY_SLOTS};
 use gabion_protocol::messages::master::{ChunkGrant, CommandCall, Op, Response, ServerAccess, SessionCommand};
+use gabion_protocol::net::Peer;
 
 use super::placement::write_seed;
 use crate::server::access::Signer;
 use crate::server::operators::conditions::changes_admin_state;
+use crate::server::paths::client_host;
 use crate::server::shared::{Master, read_view};
 use gabion_plan::placement::Placement;
 use gabion_state::client_command::rules;
@@ -34,11 +36,12 @@ impl Master {
     /// # Errors
     /// The refusal of the command; or an error whose action tells the client how to have the same command carried
     /// out, for example by asking the leader.
-    pub(in crate::server) async fn command(&self, asker: &Identity, call: CommandCall) -> Result<Response, WireError> {
+    pub(in crate::server) async fn command(&self, peer: &Peer, call: CommandCall) -> Result<Response, WireError> {
+        let asker = &peer.introduction.identity;
         let (request, op) = (call.command.request, &call.command.op);
         let _admin_states = self.lock_admin_states(changes_admin_state(op)).await;
         self.admit(request, op).await?;
-        let chains = match self.chunks_needed(op).await? {
+        let chains = match self.chunks_needed(peer, op).await? {
             None => Vec::new(),
             // Small files that are written at the same time share the requests and the syncs of one chain.
             Some(wanted) if matches!(op, Op::OpenChunkPool { .. }) => {
@@ -113,7 +116,7 @@ impl Master {
 
     /// Returns what placement must provide for `op`; `None` if it allocates no chunks, or if its upload does not
     /// exist, which the log refuses.
-    async fn chunks_needed(&self, op: &Op) -> Result<Option<Placement>, WireError> {
+    async fn chunks_needed(&self, peer: &Peer, op: &Op) -> Result<Option<Placement>, WireError> {
         let Some(request) = op.placement_request().filter(|request| request.chunks > 0).cloned() else {
             return Ok(None);
         };
@@ -146,6 +149,7 @@ impl Master {
             count: request.chunks.into(),
             chunk_bytes,
             avoid: request.avoid,
+            route: self.memory.paths.route(|| client_host(peer)),
             seed: write_seed(),
         }))
     }

@@ -16,7 +16,7 @@ use gabion_protocol::keys::Role;
 use gabion_protocol::messages::master::compat::{self, ReplyForm};
 use gabion_protocol::messages::master::{Call, ChunkserverCall, Envelope, Reply, Response};
 use gabion_protocol::messages::{Answer, decode};
-use gabion_protocol::net::{Connection, Incoming};
+use gabion_protocol::net::{Connection, Incoming, Peer};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{failures, roles};
@@ -118,13 +118,13 @@ async fn carry_out(
 ) {
     let peer = &connection.peer().introduction;
     let handled = async {
-        let (mut reply, form) = Box::pin(handle(&master, peer, &frame, &mut permits.1)).await;
+        let (mut reply, form) = Box::pin(handle(&master, connection.peer(), &frame, &mut permits.1)).await;
         // This spares clients from polling. Chunkservers talk to all masters anyway, and their heartbeats must not wait.
         if reply.answer.as_ref().is_err_and(lacks_leader)
             && peer.identity.role != Role::Chunkserver
             && Box::pin(master.raft.await_successor()).await
         {
-            (reply, _) = Box::pin(handle(&master, peer, &frame, &mut permits.1)).await;
+            (reply, _) = Box::pin(handle(&master, connection.peer(), &frame, &mut permits.1)).await;
         }
         if let Err(error) = &reply.answer {
             master.memory.counters.failures.record(error.code);
@@ -151,7 +151,7 @@ fn lacks_leader(error: &WireError) -> bool {
 /// Decodes a request and carries it out if `peer` may send it. Returns the reply, and the form in which `peer` expects it.
 async fn handle(
     master: &Arc<Master>,
-    peer: &PeerInfo,
+    peer: &Peer,
     frame: &Frame,
     permit: &mut OwnedSemaphorePermit,
 ) -> (Reply, ReplyForm) {
@@ -163,7 +163,7 @@ async fn handle(
             return (Err(error).into(), ReplyForm::Bare);
         }
     };
-    if let Err(error) = admit(master, peer, &call).await {
+    if let Err(error) = admit(master, &peer.introduction, &call).await {
         return (Err(error).into(), form);
     }
     let mut reply = Reply::from(answer_in_time(master, peer, call, permit).await);
@@ -185,7 +185,7 @@ async fn admit(master: &Arc<Master>, peer: &PeerInfo, call: &Call) -> Result<(),
 /// Answers `call` within [`REQUEST_MAX`]. `permit` counts the request among those of all connections.
 async fn answer_in_time(
     master: &Arc<Master>,
-    peer: &PeerInfo,
+    peer: &Peer,
     call: Call,
     permit: &mut OwnedSemaphorePermit,
 ) -> Answer<Response> {
@@ -204,13 +204,14 @@ async fn answer_in_time(
     durations.record(began.elapsed());
     let answer = done.unwrap_or_else(|_| Err(timeout()));
     if let (Some(direction), Err(error)) = (direction, &answer) {
-        master.note_failed_request(&peer.identity, direction, error);
+        master.note_failed_request(&peer.introduction.identity, direction, error);
     }
     answer
 }
 
 /// Passes a request to the function that answers it.
-async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, call: Call) -> Answer<Response> {
+async fn dispatch(master: &Arc<Master>, sender: &Peer, call: Call) -> Answer<Response> {
+    let peer = &sender.introduction;
     let identity = &peer.identity;
     let audit = match identity.role {
         Role::Operator => Box::pin(master.begin_audit(identity, &call)).await,
@@ -220,7 +221,7 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, call: Call) -> Answer<R
     // Each future is boxed separately. A single future would be as large as the largest, and slow to compile.
     let answering: BoxFuture<'_, Answer<Response>> = match call {
         Call::OpenSession => Box::pin(master.open_session()),
-        Call::Command(command) => Box::pin(master.command(identity, command)),
+        Call::Command(command) => Box::pin(master.command(sender, command)),
         Call::Commands(commands) => Box::pin(master.commands(identity, commands)),
         Call::Query {
             query,
@@ -244,6 +245,7 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, call: Call) -> Answer<R
         Call::Watch { cache_ms } => Box::pin(master.watch(peer.incarnation, cache_ms)),
         Call::Capacity(layout) => Box::pin(master.answer_capacity(identity, layout)),
         Call::ReportFailure(report) => Box::pin(master.failure_report(identity, report)),
+        Call::ReportPaths(news) => Box::pin(master.path_report(sender, news)),
         Call::Admin(admin) => {
             // Requests that only read are repeated often, and change nothing that an operator would search the log for.
             if admin.is_read_only() {
@@ -254,7 +256,8 @@ async fn dispatch(master: &Arc<Master>, peer: &PeerInfo, call: Call) -> Answer<R
             Box::pin(master.admin(identity, admin))
         }
     };
-    let response = answering.await?;
+    let mut response = answering.await?;
+    master.steer_reads(sender, &mut response);
     if let Some(index) = watched {
         master.after_answer(peer.incarnation, index, &response);
     }

@@ -77,6 +77,7 @@ impl Master {
         let others: Vec<_> = others.filter(|other| !other.is_unreachable).collect();
         let request = Placement {
             avoid: Vec::new(),
+            route: wanted.route.clone(),
             ..*wanted
         };
         let chains = place(&request, &others).ok()?;

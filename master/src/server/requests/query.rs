@@ -216,7 +216,11 @@ impl Master {
     }
 
     /// Refuses a key that may read nothing. The error's message begins with `cannot`.
-    pub(super) async fn check_any_grant(&self, asker: &Identity, cannot: &'static str) -> Result<(), WireError> {
+    pub(in crate::server) async fn check_any_grant(
+        &self,
+        asker: &Identity,
+        cannot: &'static str,
+    ) -> Result<(), WireError> {
         let view = self.confine(asker, self.raft.stale_view().await).await?;
         read::rights::check_query(&view, &Query::Status).map_err(|error| refused(cannot, error))
     }

@@ -13,6 +13,7 @@ mod large_fleets;
 mod levels;
 mod merges;
 mod operators;
+mod paths;
 mod reads;
 mod records;
 mod repair;

@@ -44,7 +44,7 @@ use self::runner::run;
 use super::chunkservers::peer_heartbeats;
 use super::operators::settings;
 use super::shared::Master;
-use super::{keys, levels, locks, recovery, roots};
+use super::{keys, levels, locks, paths, recovery, roots};
 
 /// Returns the workers that run on every master. Each needs a task of its own.
 pub(super) fn of_every_master(master: &Arc<Master>) -> Vec<BoxFuture<'static, ()>> {
@@ -55,6 +55,7 @@ pub(super) fn of_every_master(master: &Arc<Master>) -> Vec<BoxFuture<'static, ()
         run(master, probes::ServerProbes),
         run(master, probes::MemberProbes),
         run(master, probes::OutsiderProbes),
+        run(master, paths::watch::PathWatch::default()),
         run(master, peer_heartbeats::PauseWatch),
         run(master, settings::SettingsWatch::default()),
         run(master, keys::revocation::RevocationWatch),

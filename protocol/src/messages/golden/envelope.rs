@@ -1,6 +1,7 @@
 //! Requests and replies in an envelope.
 
 use super::*;
+use crate::paths::{Fault, Observation, Remote};
 
 #[rustfmt::skip]
 pub(super) fn envelope() -> Vec<String> {
@@ -13,6 +14,9 @@ pub(super) fn envelope() -> Vec<String> {
     let full = CommandCall { user: Some("u".to_owned()), fields: CommandFields::default().no_symlinks(true), ..plain.clone() };
     let failure = |direction| Call::ReportFailure(FailureReport { direction, code: ErrorCode::NoSpace, servers: vec![ServerId(3)] });
     let traffic = TrafficReport { server: ServerId(3), incarnation: Incarnation([9; 16]), read_bytes: 1, written_bytes: 2 };
+    let faults = [Fault::Interrupted, Fault::Distant, Fault::Lossy, Fault::Narrow, Fault::Broken];
+    let faults = faults.map(|fault| Observation { to: Remote::Chunkserver(ServerId(3)), fault: Some(fault), age_ms: 7 });
+    let healed = Observation { to: Remote::Master("h:1".to_owned()), fault: None, age_ms: 300 };
     let calls = [
         Call::OpenSession,
         Call::Command(full.clone()),
@@ -27,8 +31,9 @@ pub(super) fn envelope() -> Vec<String> {
         Call::Capacity(Defaults { replicas: 3, chunk_bytes: 64 << 20 }),
         failure(Direction::Read),
         failure(Direction::Write),
+        Call::ReportPaths(faults.into_iter().chain([healed]).collect()),
     ];
-    covers(&calls, 10);
+    covers(&calls, 11);
     let request = |call, wants_members| Request::Envelope(Envelope { call, fields: RequestFields::default().wants_members(wants_members) });
     let mut requests = Vec::from(calls.map(|call| request(call, false)));
     requests.push(request(Call::OpenSession, true));

@@ -112,6 +112,7 @@ impl Call {
             Self::Watch { .. } => files.since(Feature::Locks).waits_ms(NOTICE_POLL_MS),
             Self::Capacity(_) => files.since(Feature::Capacity).repeatable(),
             Self::ReportFailure(_) => files.since(Feature::FailureReports),
+            Self::ReportPaths(_) => CallRules::new(Purpose::Access).since(Feature::Paths).repeatable(),
         }
     }
 }

@@ -13,6 +13,7 @@ use super::{
 use crate::features::Feature;
 use crate::ids::{Ino, ServerId};
 use crate::messages::fields::tagged_fields;
+use crate::paths::Observation;
 
 tagged_fields! {
     /// The optional fields of any request.
@@ -117,6 +118,8 @@ pub enum Call {
     Capacity(Defaults),
     /// Tells the leader that a read or write keeps failing. Answer: `Response::Done`.
     ReportFailure(FailureReport),
+    /// Tells the leader about the sender's bad network paths. Answer: `Response::Done`.
+    ReportPaths(Vec<Observation>),
 }
 
 impl Call {

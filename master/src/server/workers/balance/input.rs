@@ -99,7 +99,9 @@ impl BalanceInput {
         }
         match self.fleet.standing(candidate.server) {
             ServerAvailability::Present if self.fleet.is_steady(candidate.server) => None,
-            ServerAvailability::Present if candidate.is_unreachable => Some("the leader cannot reach its address"),
+            ServerAvailability::Present if candidate.is_unreachable => {
+                Some("the leader or other servers cannot reach its address")
+            }
             ServerAvailability::Present => Some("it has only just connected"),
             ServerAvailability::Silent
             | ServerAvailability::Overdue

@@ -1,7 +1,7 @@
 //! The results of connecting to advertised addresses, and the addresses of masters that configuration files name. All times
 //! are monotonic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use gabion_protocol::error::{ErrorCode, WireError};
@@ -91,6 +91,12 @@ impl Probes {
             listening_since: now,
             ..Self::default()
         }
+    }
+
+    /// Returns the chunkservers whose addresses count as unreachable.
+    pub(crate) fn unreachable_servers(&self) -> BTreeSet<ServerId> {
+        let failed = self.servers.iter().filter(|(_, history)| history.failure.is_some());
+        failed.map(|(id, _)| *id).collect()
     }
 
     /// Returns the process that answered the last probe of `server`.

@@ -21,6 +21,7 @@ use gabion_protocol::keys::{Role, unwrap_connection_key};
 use gabion_protocol::limits::NAME_BYTES_MAX;
 use gabion_protocol::messages::master::{AddressReport, Freshness, Health, Query, Request, Response, Status};
 use gabion_protocol::net::Dialer;
+use gabion_protocol::paths::Fault;
 use gabion_protocol::process::monotonic;
 
 use super::worker::{Pace, Round, Worker};
@@ -28,6 +29,7 @@ use crate::heartbeat_rows::HeartbeatRows;
 use crate::server::chunkservers::admission::subject;
 use crate::server::chunkservers::memory::processes::Run;
 use crate::server::shared::Master;
+use gabion_plan::paths::Host;
 use gabion_raft::root_keys::{dial_any, probe_identity};
 use gabion_state::key::Server;
 use gabion_state::read;
@@ -66,9 +68,7 @@ impl Worker for ServerProbes {
             let probed = join_all(due.into_iter().map(|(id, row)| probe_server(master, &rows, *id, row))).await;
             probed.into_iter().collect::<Result<(), _>>()?;
         }
-        let probes = master.memory.probes.lock();
-        let failed = probes.servers.iter().filter(|(_, history)| history.failure.is_some());
-        master.fleet.set_unreachable(failed.map(|(id, _)| *id).collect());
+        master.publish_unreachable();
         Ok(())
     }
 }
@@ -169,7 +169,7 @@ async fn probe(address: &str, dialers: &[Dialer]) -> Result<Run, WireError> {
 
 /// Returns how this master connects to the server `id` of `role`: as a client, because these ports admit no masters.
 /// There is one dialer for each root key.
-fn client_dialers(master: &Master, role: Role, id: Option<&str>) -> Vec<Dialer> {
+pub(in crate::server) fn client_dialers(master: &Master, role: Role, id: Option<&str>) -> Vec<Dialer> {
     let dialer = |(identity, key)| Dialer {
         cluster: master.keys.cluster,
         key,
@@ -217,6 +217,16 @@ async fn probe_server(master: &Master, rows: &HeartbeatRows, id: ServerId, row: 
         dialer.ticket = Some(access.ticket);
     }
     let result = probe(&row.address, &dialers).await;
+    // If the server cannot connect to this master either, the path is at fault and not the address.
+    let way_back = master
+        .memory
+        .paths
+        .table
+        .lock()
+        .fault(Host::Chunkserver(id), Host::Master(master.id));
+    if result.is_err() && way_back == Some(Fault::Broken) {
+        master.memory.probes.lock().servers.remove(&id);
+    }
     // The history is gone if the server has registered meanwhile.
     if let Some(history) = master.memory.probes.lock().servers.get_mut(&id) {
         history.record(result, master.settings().timing.suspect.0, monotonic());
@@ -243,6 +253,15 @@ async fn status_at(master: &Master, address: &str) -> Option<Status> {
 }
 
 impl Master {
+    /// Tells the fleet which chunkservers are a last resort: those that fail the probes, or that several servers cannot reach.
+    pub(in crate::server) fn publish_unreachable(&self) {
+        let mut servers = self.memory.probes.lock().unreachable_servers();
+        if let Some(detours) = self.memory.paths.detours() {
+            servers.extend(detours.cut_off());
+        }
+        self.fleet.set_unreachable(servers);
+    }
+
     /// Records the addresses that a chunkserver is configured with, and tells it whether it can be reached.
     ///
     /// # Errors

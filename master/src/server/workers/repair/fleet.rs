@@ -10,6 +10,7 @@ use crate::server::requests::placement::candidate;
 use crate::server::shared::Master;
 use gabion_plan::cluster_view::{ClusterView, Policy, Server};
 use gabion_plan::hold_back::SMALL_FLEET_MAX;
+use gabion_plan::paths::Host;
 use gabion_state::balance;
 
 impl Master {
@@ -47,6 +48,7 @@ impl Master {
         let fleet = ClusterView::new(servers, policy).holding_back(repair.hold_back.0);
         Ok(fleet
             .following_disks(repair.follows_disks())
+            .with_route(self.memory.paths.route(|| Host::Master(self.id)))
             .with_failed_disks(failed_disks))
     }
 }

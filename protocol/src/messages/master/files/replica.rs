@@ -13,7 +13,7 @@ pub struct Replica {
     pub server: ServerId,
     /// The right to read or write it.
     pub token: Token,
-    /// Whether the server sends heartbeats and the replica is not reported damaged.
+    /// Whether the server sends heartbeats, the replica is not reported damaged, and the reader has no better path to another one.
     pub healthy: bool,
 }
 

@@ -1,0 +1,107 @@
+//! Finds a few hosts and links that explain all bad paths.
+//!
+//! A host with bad paths to at least two others is a culprit, and explains all its paths. Hosts with more bad paths are considered
+//! first. A path that is left over is blamed as a link. Servers are judged before any report of a client is looked at.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use gabion_protocol::paths::Fault;
+
+use super::table::{BadPath, Host};
+
+/// The faults that are judged together, the worst first. A narrow link looks lossy to some of its users.
+const CLASSES: [&[Fault]; 4] = [
+    &[Fault::Broken],
+    &[Fault::Narrow, Fault::Lossy],
+    &[Fault::Distant],
+    &[Fault::Interrupted],
+];
+
+/// A culprit or, if it has only one peer, a link.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Verdict {
+    /// The culprit, or one end of the link.
+    pub host: Host,
+    /// The worst fault of its paths.
+    pub fault: Fault,
+    /// The other ends.
+    pub peers: Vec<Host>,
+}
+
+/// Returns the verdicts that explain `paths`. The clients of one machine count as one, with an empty key.
+#[must_use]
+pub fn blame(paths: &[BadPath]) -> Vec<Verdict> {
+    let mut verdicts = Vec::<Verdict>::new();
+    for of_clients in [false, true] {
+        for class in CLASSES {
+            // A server that has merely lost its connections does not explain a fault that lasts.
+            let explains = |of: &&Verdict| of.peers.len() > 1 && (of.fault > Fault::Interrupted || class == [of.fault]);
+            let culprits = verdicts.iter().filter(explains).map(|of| of.host.clone()).collect();
+            let selected = paths
+                .iter()
+                .filter(|path| path.from.is_client() == of_clients && class.contains(&path.fault));
+            // Many clients with poor networks of their own say nothing about the servers that they use.
+            let blames_servers = !of_clients || class == [Fault::Broken];
+            let mut found = cover(selected, culprits, blames_servers);
+            if !of_clients && is_widespread(&found) {
+                found.clear();
+            }
+            found.retain(|of| of.fault > Fault::Interrupted || of.peers.len() > 1 || of_clients);
+            verdicts.extend(found);
+        }
+    }
+    verdicts
+}
+
+/// Returns whether `verdicts` of one class describe the network as a whole, so that no server is worse than the others: the
+/// cluster spans several sites, or all its links are narrow or congested.
+fn is_widespread(verdicts: &[Verdict]) -> bool {
+    let [first, _, ..] = verdicts else { return false };
+    let hosts = BTreeSet::from_iter(verdicts.iter().flat_map(|of| of.peers.iter().chain([&of.host])));
+    match first.fault {
+        Fault::Distant => true,
+        Fault::Lossy | Fault::Narrow => 3 * verdicts.len() > hosts.len(),
+        Fault::Interrupted | Fault::Broken => false,
+    }
+}
+
+/// Returns the verdicts for those `paths` that have no end among the `explained` hosts.
+fn cover<'a>(
+    paths: impl Iterator<Item = &'a BadPath>,
+    mut explained: BTreeSet<Host>,
+    blames_servers: bool,
+) -> Vec<Verdict> {
+    let mut graph = BTreeMap::<Host, BTreeMap<Host, Fault>>::new();
+    for path in paths {
+        let mut from = path.from.clone();
+        if let Host::Client { key, .. } = &mut from {
+            key.clear();
+        }
+        for (one, other) in [(&from, &path.to), (&path.to, &from)] {
+            let worst = graph
+                .entry(one.clone())
+                .or_default()
+                .entry(other.clone())
+                .or_insert(path.fault);
+            *worst = path.fault.max(*worst);
+        }
+    }
+    let by_name = Vec::from_iter(graph.iter().filter(|(host, _)| blames_servers || host.is_client()));
+    let mut by_paths = by_name.clone();
+    by_paths.sort_by_key(|(_, peers)| Reverse(peers.len()));
+    let mut verdicts = Vec::new();
+    for (hosts, peers_min) in [(by_paths, 2), (by_name, 1)] {
+        for (host, peers) in hosts {
+            let open = Vec::from_iter(peers.iter().filter(|(peer, _)| !explained.contains(*peer)));
+            if let Some(fault) = open.iter().map(|(_, fault)| **fault).max()
+                && open.len() >= peers_min
+                && explained.insert(host.clone())
+            {
+                let (host, peers) = (host.clone(), open.into_iter().map(|(peer, _)| peer.clone()).collect());
+                verdicts.push(Verdict { host, fault, peers });
+            }
+        }
+    }
+    verdicts
+}
