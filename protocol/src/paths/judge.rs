@@ -14,6 +14,8 @@ const BULK_BYTES: u64 = 128 << 10;
 const IN_FLIGHT_BYTES: f64 = 10_000.0;
 /// The least delay that shows a queue in front of a bottleneck.
 const QUEUE: Duration = Duration::from_millis(5);
+/// A test that takes more round trips than this was not held back by TCP's slow start.
+const SLOW_START_ROUND_TRIPS: u32 = 8;
 /// A path is lossy if at least this many segments were sent again, and at least one in [`LOSS_ONE_IN`].
 const LOSSES_MIN: u64 = 3;
 const LOSS_ONE_IN: u64 = 64;
@@ -48,6 +50,14 @@ impl Traffic {
         }
     }
 
+    /// As [`Self::fault`], for the single burst of a test. Other traffic may have filled the queue before the test connected, so
+    /// that even its shortest round trip is long.
+    pub(super) fn fault_of_test(&self) -> Option<Fault> {
+        let is_slow = self.bytes >= BULK_BYTES && (self.bytes as f64) < NARROW * self.sending.as_secs_f64();
+        let is_queued = self.round_trip >= 3 * QUEUE && self.sending > SLOW_START_ROUND_TRIPS * self.round_trip_min;
+        self.fault().max((is_slow && is_queued).then_some(Fault::Narrow))
+    }
+
     /// Returns whether there was enough traffic to show any fault, so that a new period can begin.
     pub(super) fn is_conclusive(&self) -> bool {
         self.segments >= LOSSES_MIN * LOSS_ONE_IN
@@ -71,6 +81,18 @@ mod tests {
             ("an old round trip", [300, 0, 0], [0, 0, 0], None),
             ("loss with a timeout", [1, 0, 210], [190, 9, 256], Some(Lossy)),
             ("10 Mbit/s", [50, 0, 210], [230, 49, 256], Some(Narrow)),
+            (
+                "a test behind a full queue",
+                [61, 53, 964],
+                [302, 116, 256],
+                Some(Narrow),
+            ),
+            (
+                "a test beside other senders",
+                [27, 17, 2460],
+                [186, 0, 256],
+                Some(Narrow),
+            ),
             ("a long link", [300, 300, 1500], [181, 0, 256], Some(Distant)),
         ] {
             let traffic = Traffic {
@@ -81,7 +103,12 @@ mod tests {
                 repeated,
                 bytes: kib << 10,
             };
-            assert_eq!(traffic.fault(), fault, "{what}");
+            if !what.starts_with("a test") {
+                assert_eq!(traffic.fault(), fault, "{what}");
+            }
+            if kib == 256 {
+                assert_eq!(traffic.fault_of_test(), fault, "{what}");
+            }
         }
     }
 }

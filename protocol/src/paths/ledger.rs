@@ -15,7 +15,9 @@ const MASTER_LIFETIME: Duration = Duration::from_secs(5);
 /// The pause between two tests is a quarter of the fault's age, within these bounds.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
-/// The most tests that begin within [`PAUSE_MIN`].
+/// A test that has no result counts as running for this long.
+const TEST_MAX: Duration = Duration::from_secs(4);
+/// The most tests that are running, or have ended within [`PAUSE_MIN`].
 const TESTS_MAX: usize = 4;
 /// Tests end after this time, because the server may be gone. Ordinary traffic then tries the path again.
 const TESTED_FOR: Duration = Duration::from_secs(3600);
@@ -26,6 +28,7 @@ struct Path {
     /// When the path was last known to be good.
     since: Duration,
     observed: Duration,
+    /// When the last test ended, or will have ended.
     tested: Option<Duration>,
     /// The last report that the leader has received, and its time.
     reported: (Option<Fault>, Duration),
@@ -74,7 +77,7 @@ impl Ledger {
     pub(super) fn settle(&mut self, to: &Remote, fault: Option<Fault>, now: Duration) {
         if let Some(path) = self.0.get_mut(to) {
             let healed = matches!(path.fault, Some(Fault::Broken | Fault::Interrupted)).then_some(Fault::Interrupted);
-            (path.fault, path.observed) = (fault.or(healed), now);
+            (path.fault, path.observed, path.tested) = (fault.or(healed), now, Some(now));
         }
     }
 
@@ -88,9 +91,12 @@ impl Ledger {
         for (to, path) in &mut self.0 {
             let age = now.saturating_sub(path.since);
             let is_wanted = path.fault.map_or_else(|| path.tested.is_none(), |fault| fault >= least);
-            let has_paused = path
-                .tested
-                .is_none_or(|at| now >= at + (age / 4).clamp(PAUSE_MIN, PAUSE_MAX));
+            let pause = match path.fault {
+                // Frequent tests from several servers would fill such a link.
+                Some(Fault::Narrow) => PAUSE_MAX,
+                _ => (age / 4).clamp(PAUSE_MIN, PAUSE_MAX),
+            };
+            let has_paused = path.tested.is_none_or(|at| now >= at + pause);
             if let Remote::Chunkserver(server) = to
                 && is_wanted
                 && has_paused
@@ -101,7 +107,7 @@ impl Ledger {
         }
         due.sort_by_key(|(_, path)| path.tested);
         due.truncate(room);
-        due.iter_mut().for_each(|(_, path)| path.tested = Some(now));
+        due.iter_mut().for_each(|(_, path)| path.tested = Some(now + TEST_MAX));
         due.into_iter().map(|(server, _)| server).collect()
     }
 
@@ -198,7 +204,21 @@ mod tests {
         assert_eq!(ledger.news(at(0)).len(), OBSERVATIONS_MAX);
         assert_eq!(ledger.begin_tests(Broken, at(0)), [ServerId(999)]);
         assert_eq!(ledger.begin_tests(Distant, at(0)), [1, 2, 3].map(ServerId));
-        assert_eq!(ledger.begin_tests(Distant, at(1)), [4, 5, 6, 7].map(ServerId));
+        assert!(ledger.begin_tests(Distant, at(1)).is_empty(), "four are running");
+        assert_eq!(ledger.begin_tests(Distant, at(5)), [4, 5, 6, 7].map(ServerId));
+    }
+
+    #[test]
+    fn a_narrow_path_is_rarely_tested() {
+        let (mut ledger, mut tests) = (Ledger::default(), Vec::new());
+        ledger.note(server(1), Some(Narrow), at(0));
+        for second in 0..20 {
+            if !ledger.begin_tests(Distant, at(second)).is_empty() {
+                tests.push(second);
+                ledger.settle(&server(1), Some(Narrow), at(second));
+            }
+        }
+        assert_eq!(tests, [0, 8, 16]);
     }
 
     #[test]

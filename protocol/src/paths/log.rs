@@ -183,7 +183,7 @@ impl PathLog {
         let fault = match measure(&access.address, &dialer, bytes).await {
             Ok(traffic) => {
                 tracing::debug!(to = access.name, ?traffic, "tested a network path");
-                traffic.fault()
+                traffic.fault_of_test()
             }
             Err(error) if error.code == ErrorCode::Unreachable => Some(Fault::Broken),
             // A server that is busy, or that refuses the ticket, proves nothing about the path.
@@ -205,7 +205,7 @@ async fn measure(address: &str, dialer: &Dialer, bytes: usize) -> Result<Traffic
     let traffic = traffic(&PathStats::default(), &connection.path_stats());
     connection.close();
     match answer {
-        Err(error) if error.code != ErrorCode::Timeout || traffic.fault().is_none() => Err(error),
+        Err(error) if error.code != ErrorCode::Timeout || traffic.fault_of_test().is_none() => Err(error),
         _ => Ok(traffic),
     }
 }
