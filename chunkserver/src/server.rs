@@ -182,6 +182,7 @@ impl Server {
         let context = RepairContext::new(store.clone(), peers, stripes, writing);
         let repairing = repair::run(masters.repair_orders(), context);
         background.spawn(stop.clone().run_until_cancelled_owned(repairing));
+        background.spawn(stop.clone().run_until_cancelled_owned(masters.clone().watch_paths()));
         background.spawn(scrub::run(store.clone(), masters.clone(), self.scrub, stop.clone()));
         self.listen(&stop, &finished, &tasks).await;
         tasks.close();

@@ -24,18 +24,21 @@ impl Masters {
             return Ok(());
         }
         *last = Some(Instant::now());
-        let request = Request::Addresses(Box::new(AddressReport {
-            server,
-            incarnation: self.0.store.identity().incarnation,
-            address: self.0.options.advertise.clone(),
-            masters: self.0.options.addresses.clone(),
-        }));
-        let answer = ask(connection, &request, ANSWER).await;
+        let answer = ask(connection, &self.address_report(server), ANSWER).await;
         let Response::Reachability { failure } = answer.inspect_err(|error| self.check_displaced(error))? else {
             return Err(unexpected(connection));
         };
         self.record_reachability(failure);
         Ok(())
+    }
+
+    pub(super) fn address_report(&self, server: ServerId) -> Request {
+        Request::Addresses(Box::new(AddressReport {
+            server,
+            incarnation: self.0.store.identity().incarnation,
+            address: self.0.options.advertise.clone(),
+            masters: self.0.options.addresses.clone(),
+        }))
     }
 
     fn record_reachability(&self, failure: Option<String>) {

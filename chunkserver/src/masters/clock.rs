@@ -67,6 +67,13 @@ impl StateClock {
         }
     }
 
+    /// Returns whether a leader has sent the time within the last `period`.
+    pub(super) fn has_heard_leader_within(&self, period: Duration) -> bool {
+        self.leader_heard
+            .lock()
+            .is_some_and(|heard| boottime() < heard + period)
+    }
+
     /// Waits until a master has sent the time.
     pub(super) async fn known(&self) {
         loop {

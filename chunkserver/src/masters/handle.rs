@@ -11,7 +11,8 @@ use gabion_protocol::frame::Kind;
 use gabion_protocol::keys::{FIRST_ROOT, Identity, Key};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{AppendBatch, RecordPosition, Request, Response, ServerAccess};
-use gabion_protocol::net::{Connection, Dialer};
+use gabion_protocol::net::{Connection, Dialer, timeout_for};
+use gabion_protocol::paths::PathLog;
 use gabion_protocol::{Action, Epoch, ErrorCode, ServerId, StateTime, Timeline, WireError};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -89,6 +90,7 @@ pub(super) struct Inner {
     /// Replicas that were re-read and are whole, until a leader has logged that.
     pub(super) intact: PendingReplicas,
     pub(super) scrub: ScrubTracker,
+    pub(super) paths: PathLog,
     /// The threshold for balancing the disks, and when it was received, if the leader's last reply allowed that.
     pub(super) disk_balance: Mutex<Option<(u32, Instant)>>,
     pub(super) counters: Arc<RequestCounters>,
@@ -126,6 +128,7 @@ impl Masters {
             recheck_ordered: Notify::new(),
             intact: PendingReplicas::new(RECHECKS_MAX),
             scrub: ScrubTracker::default(),
+            paths: PathLog::default(),
             disk_balance: Mutex::default(),
             counters: Arc::default(),
             started: Instant::now(),
@@ -259,11 +262,12 @@ impl Masters {
     }
 }
 
-/// Sends `request` to a master and returns its reply.
+/// Sends `request` to a master and returns its reply. `timeout` is extended on a long link.
 ///
 /// # Errors
 /// As [`Connection::call`].
 pub(super) async fn ask(connection: &Connection, request: &Request, timeout: Duration) -> Result<Response, WireError> {
+    let timeout = timeout_for(timeout, connection.round_trip());
     let answer = connection.call(Kind::MasterRequest, request, Bytes::new(), timeout);
     answer.await.map(|(response, _)| response)
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{CompactOrder, Heartbeat, Order, OrderResult, Registration, Request, Response};
-use gabion_protocol::net::{Connection, dial};
+use gabion_protocol::net::Connection;
 use gabion_protocol::{Action, ChunkId, Epoch, ErrorCode, ReplicaNumber, ServerId, Timeline, WireError};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
@@ -36,8 +36,6 @@ const DROPS_AT_A_TIME: usize = 64;
 const REFUSED_AGAIN: Duration = Duration::from_secs(600);
 /// More starts than a copy of this server can have counted while it ran in its place.
 const STARTS_OF_A_COPY_MAX: u64 = 1 << 20;
-/// Timeout for connecting to a master.
-const DIAL: Duration = Duration::from_secs(2);
 /// Seconds without a leader's reply to a heartbeat after which a warning is logged. Elections and normal starts take less.
 const OUTAGE_SECONDS: u64 = 15;
 
@@ -134,9 +132,11 @@ impl Masters {
         let mut next = 0;
         let mut pause = AGAIN_FIRST;
         let mut redirected = false;
+        let mut follower: Option<String> = None;
         loop {
             let address = addresses[next % addresses.len()].clone();
-            match self.register_at(&address).await {
+            let connection = self.connect_once(&address, follower.take().as_deref()).await;
+            match async { self.register_on(&connection?).await }.await {
                 Ok(server) => {
                     self.0.store.set_server(server).await?;
                     self.0.server.send_replace(Some(server));
@@ -153,6 +153,7 @@ impl Masters {
                     addresses.truncate(configured);
                     next = (next + 1) % configured;
                     if let Some(leader) = error.leader {
+                        follower = Some(address);
                         next = addresses.iter().position(|known| *known == leader).unwrap_or_else(|| {
                             addresses.push(leader);
                             configured
@@ -171,9 +172,8 @@ impl Masters {
         }
     }
 
-    /// Registers this server at the master at `address` and returns its number.
-    pub(super) async fn register_at(&self, address: &str) -> Result<ServerId, WireError> {
-        let connection = dial(address, &self.0.options.dialer, DIAL).await?;
+    /// Registers this server with the master on `connection`, and returns its number.
+    pub(super) async fn register_on(&self, connection: &Connection) -> Result<ServerId, WireError> {
         let identity = self.0.store.identity();
         let registration = Request::Register(Registration {
             server: identity.server,
@@ -182,9 +182,9 @@ impl Masters {
             address: self.0.options.advertise.clone(),
             rack: self.0.options.rack.clone(),
         });
-        match ask(&connection, &registration, ANSWER * 2).await? {
+        match ask(connection, &registration, ANSWER * 2).await? {
             Response::Registered { server } => Ok(server),
-            _ => Err(unexpected(&connection)),
+            _ => Err(unexpected(connection)),
         }
     }
 
@@ -231,7 +231,7 @@ impl Masters {
             self.update_masters(masters, false);
             return Ok(false);
         };
-        self.check_timeline(epoch, &connection.peer().address).await?;
+        self.check_timeline(epoch, connection).await?;
         inner.refusal.lock().take();
         // The reply of a deposed leader does not set the clock back.
         if epoch >= *inner.epoch.lock() {
@@ -379,21 +379,27 @@ async fn log_outages(masters: Masters) {
 /// Keeps a connection to the master at `address`, and sends heartbeats and reports on it. It never returns.
 async fn heartbeat_loop(masters: Masters, server: ServerId, address: String, orders: mpsc::Sender<Orders>) {
     loop {
-        match dial(&address, &masters.0.options.dialer, DIAL).await {
+        match masters.connect(server, &address).await {
             Ok(connection) => {
+                let is_relayed = connection.peer().relay.is_some();
                 masters.0.connections.lock().insert(address.clone(), connection.clone());
                 masters.report_highest_ids(server, &connection).await;
                 let led = Notify::new();
                 let error = tokio::select! {
                     // Other requests use the old connection until the new one takes its place.
                     () = retired_while_open(&connection) => continue,
+                    () = masters.wait_for_direct_path(&address), if is_relayed => continue,
                     error = send_heartbeats(&masters, server, &connection, &orders, &led) => error,
                     () = masters.send_reports(server, &connection, &led) => return,
                 };
                 masters.0.connections.lock().remove(&address);
+                if connection.is_broken() {
+                    tracing::debug!(%address, %error, "the network has broken the connection to a master");
+                    continue;
+                }
                 // Masters that were restored do not know a server that joined after their backup.
                 let error = match error.code {
-                    ErrorCode::NotFound => masters.register_at(&address).await.err().unwrap_or(error),
+                    ErrorCode::NotFound => masters.register_on(&connection).await.err().unwrap_or(error),
                     _ => error,
                 };
                 masters.check_displaced(&error);
@@ -433,7 +439,8 @@ async fn send_heartbeats(
     orders: &mpsc::Sender<Orders>,
     led: &Notify,
 ) -> WireError {
-    let mut leads = false;
+    // The leader may have missed heartbeats on the previous connection, so it gets the first one immediately.
+    let mut leads = masters.0.leading.lock().as_ref() == Some(&connection.peer().address);
     let mut ticks = interval(LEADER_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut skipped = false;
@@ -454,6 +461,8 @@ async fn send_heartbeats(
             // New orders come with the replies: a server that has executed all of its orders must not wait for the next
             // heartbeat.
             () = early, if leads => {}
+            // The heartbeat fails, and returns the reason.
+            () = connection.closed() => {}
         }
         sent = Instant::now();
         match masters.send_heartbeat(connection, server, orders).await {

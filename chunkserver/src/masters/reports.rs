@@ -1,5 +1,5 @@
 //! Sends all reports other than heartbeats. Every master gets that of the program. The leader also gets those of the
-//! inventory, the disks, the scrub, the traffic, the addresses and the revoked keys.
+//! inventory, the disks, the scrub, the traffic, the addresses, the network paths and the revoked keys.
 //!
 //! They go beside the heartbeats on the same connection: a leader that is slow to take one, or a failing disk that is
 //! slow to list its replicas, must not make this server look dead.
@@ -36,8 +36,9 @@ impl Masters {
                 self.report_scrub(connection, server, &mut last_scrub),
                 self.report_addresses(connection, server, &mut addresses),
                 self.compare_revocations(connection, server, &mut revocations),
+                self.report_paths(connection),
             );
-            for error in [sent.0, sent.1, sent.2, sent.3, sent.4, sent.5]
+            for error in [sent.0, sent.1, sent.2, sent.3, sent.4, sent.5, sent.6]
                 .into_iter()
                 .filter_map(Result::err)
             {

@@ -3,24 +3,26 @@
 //! The epoch that the server has stored tells the newest timeline that it knows.
 
 use gabion_protocol::keys::Key;
+use gabion_protocol::net::Connection;
 use gabion_protocol::{Action, ChunkId, Epoch, ErrorCode, Timeline, WireError};
 
 use super::handle::Masters;
 
 impl Masters {
-    /// Checks the timeline of the leader at `address`. Registers this server again if that is a new one, because the restored
+    /// Checks the timeline of the leader on `connection`. Registers this server again if that is a new one, because the restored
     /// state may have an outdated address or rack for it.
     ///
     /// # Errors
     /// [`ErrorCode::Fenced`] if a restore has replaced that leader; or the error of the registration.
-    pub(super) async fn check_timeline(&self, leader: Epoch, address: &str) -> Result<(), WireError> {
+    pub(super) async fn check_timeline(&self, leader: Epoch, connection: &Connection) -> Result<(), WireError> {
+        let address = &connection.peer().address;
         let known = self.0.epoch.lock().timeline();
         if leader.timeline() > known {
             tracing::info!(
                 timeline = %leader.timeline(),
                 "the masters were restored; registering with them again"
             );
-            self.register_at(address).await?;
+            self.register_on(connection).await?;
         } else if leader.timeline() < known {
             let message = format!("the master at {address} is outdated: it was replaced when the cluster was restored");
             let error = WireError::new(ErrorCode::Fenced, message).action(Action::GiveUp);

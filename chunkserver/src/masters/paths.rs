@@ -1,0 +1,44 @@
+//! Tests this server's bad network paths, and reports them to the leader.
+
+use gabion_protocol::messages::master::{Call, Envelope, Request, RequestFields};
+use gabion_protocol::net::Connection;
+use gabion_protocol::paths::{Fault, PathLog};
+use gabion_protocol::{Feature, WireError};
+use tokio::task::JoinSet;
+
+use super::handle::{ANSWER, Masters, ask};
+
+impl Masters {
+    /// Returns what this server has observed about its paths.
+    pub(crate) fn paths(&self) -> &PathLog {
+        &self.0.paths
+    }
+
+    /// Watches the connections of this server, and tests the paths that are bad. It never returns.
+    pub(crate) async fn watch_paths(self) {
+        let mut tests = JoinSet::new();
+        loop {
+            self.paths().next_round().await;
+            while tests.try_join_next().is_some() {}
+            for server in self.paths().begin_tests(Fault::Distant) {
+                let masters = self.clone();
+                tests.spawn(async move {
+                    if let Ok(access) = masters.access(server).await {
+                        masters.paths().test(&access, masters.dialer()).await;
+                    }
+                });
+            }
+        }
+    }
+
+    /// Sends a report if there is any news.
+    pub(super) async fn report_paths(&self, connection: &Connection) -> Result<(), WireError> {
+        let news = self.paths().news();
+        if !news.is_empty() && connection.peer().introduction.level >= Feature::Paths.level() {
+            let (call, fields) = (Call::ReportPaths(news.clone()), RequestFields::default());
+            ask(connection, &Request::Envelope(Envelope { call, fields }), ANSWER).await?;
+            self.paths().delivered(&news);
+        }
+        Ok(())
+    }
+}
