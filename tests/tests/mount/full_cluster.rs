@@ -250,7 +250,7 @@ fn removals_overtake_a_queue_that_waits_for_space() {
     if program.run("is_closed") == "1" {
         program.fails("fsync(open('.', O_RDONLY))", "ENOSPC");
         program.fails("mkdir('new')", "ENOSPC");
-        // This removal cannot overtake the queue, because the masters do not know the file.
+        // The masters do not know this file.
         program.run("unlink('unwanted')");
     }
     program.run("unlink('old'); Path('unwanted').unlink(missing_ok=True)");
@@ -264,6 +264,23 @@ fn removals_overtake_a_queue_that_waits_for_space() {
     await_queue(&mut program, "open('.', O_RDONLY)");
     assert_stored_if_closed(&cluster, &mut program);
     assert_eq!(cluster.names("/d"), ["direct", "queued"]);
+}
+
+#[test]
+fn a_queue_needs_no_space_for_files_that_have_been_removed() {
+    needs!();
+    let Some((disk, cluster)) = on_small_disk(320 * MIB, "8MiB", "") else {
+        return;
+    };
+    let mount = Mount::start(&cluster, &["--write-back", "--now"]);
+    let mut program = queue_into_full_cluster(&cluster, &mount, "pass", || disk.fill());
+    if program.run("is_closed") == "1" {
+        program.fails("fsync(open('.', O_RDONLY))", "ENOSPC");
+    }
+    // These files have nothing on the disk, so it stays full.
+    program.run("unlink('queued'); Path('unwanted').unlink(missing_ok=True); fsync(open('.', O_RDONLY))");
+    assert_eq!(cluster.names("/d"), ["direct", "old"]);
+    mount.run("rm -rf d; [ ! -e d ]");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use gabion_client::{AttributeFilter, Error, ErrorCode, FsPath, Ino, Metadata, QueuedChange};
+use gabion_client::{AttributeFilter, Error, ErrorCode, FsPath, Ino, Metadata, Precondition, QueuedChange};
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::{Edit, EditAction, FileTime, Mutated, MutationTimes};
 use gabion_protocol::process::{wall_ms, write_time_us};
@@ -118,10 +118,11 @@ impl WriteBack {
             needs_number,
         } = state.tree.check(&change.mutation.mutation.edit)?;
         let removed = removed_by(&change.mutation.mutation.edit);
-        match removed.filter(|_| state.lacks_space()) {
+        let is_stalled = state.lacks_space() || state.tree.is_stalled();
+        match removed.filter(|_| is_stalled) {
             // It frees space only if it overtakes the queue.
             Some(removed) if state.queue.last_of(removed) == 0 => return Err(Obstacle::Direct),
-            // It must follow the queued changes of its file. There are only so many such files, so the queue stays bounded.
+            // The sender decides what becomes of the queued changes of its file. There are only so many such files, so the queue stays bounded.
             Some(_) => {}
             None if !state.in_use.contains_key(&root) || (needs_number && state.numbers.is_empty()) => {
                 self.work.notify_one();
@@ -148,6 +149,12 @@ impl WriteBack {
             change.mutation.new = state.numbers.next().map(Ino);
         }
         let path = state.tree.path_of(&change.mutation.mutation.edit);
+        let replaced_file = match change.mutation.mutation.edit.options.precondition {
+            // A program such as `gzip` relies on its output being stored before its input is removed.
+            _ if removed.is_some() && !is_stalled => None,
+            Some(Precondition::Inode(ino)) if !state.tree.directories.contains_key(&ino) => Some(ino),
+            _ => None,
+        };
         let (answer, touched) = state.tree.apply(&mut change.mutation, root);
         let item = Item {
             change,
@@ -155,8 +162,11 @@ impl WriteBack {
             path,
             queued: now,
             added_before,
+            touched,
+            unlinked: replaced_file.filter(|file| !state.tree.inodes.contains_key(file)),
+            number: state.queue.last() + 1,
         };
-        if state.queue.push(item, touched) {
+        if state.queue.push(item) {
             self.work.notify_one();
         }
         if let Some(last) = state.returning.get_mut(&root) {

@@ -40,6 +40,8 @@ struct Sender<'a> {
     /// The most changes in the next batch. It is halved after a refusal, which finds the change that causes it.
     limit: usize,
     refusals: u32,
+    /// The number of oldest changes that the masters may have applied, although no answer has said so.
+    in_doubt: usize,
     /// Whether the masters know that the queue has stalled during the current delegations.
     has_reported_stall: bool,
 }
@@ -63,6 +65,7 @@ impl WriteBack {
                 session: self.client.write_back(&registration.holder),
                 limit: usize::MAX,
                 refusals: 0,
+                in_doubt: 0,
                 has_reported_stall: false,
             };
             tokio::select! {
@@ -239,10 +242,12 @@ impl Sender<'_> {
             None => storing.await,
         };
         let state = &mut *self.write_back.state.lock();
-        state.space_refusals = match &stored {
-            Err(error) if error.code() == ErrorCode::NoSpace => state.space_refusals + 1,
-            _ => 0,
-        };
+        match &stored {
+            Ok(()) => self.in_doubt = self.in_doubt.saturating_sub(batch.len()),
+            Err(error) if error.is_outcome_unknown() => self.in_doubt = self.in_doubt.max(batch.len()),
+            Err(_) => {}
+        }
+        let earlier_refusals = std::mem::take(&mut state.space_refusals);
         match stored {
             // The queue has been given up meanwhile.
             _ if state.has_failed => {}
@@ -251,10 +256,13 @@ impl Sender<'_> {
                 (self.limit, self.refusals) = (self.limit.saturating_mul(2), 0);
             }
             Err(error) if error.code() == ErrorCode::NoSpace => {
+                let has_changed = self.in_doubt == 0 && state.queue.advance_removals();
                 // The changes before the first write may free space, and one write may fit where many do not.
-                let before_first_write = batch.iter().take_while(|change| change.content.is_none());
-                self.limit = before_first_write.count().max(1);
-                return Err(error);
+                self.limit = state.queue.before_first_write().max(1);
+                if !has_changed {
+                    state.space_refusals = earlier_refusals + 1;
+                    return Err(error);
+                }
             }
             Err(error) if !is_refusal(&error) => return Err(error),
             Err(_) if batch.len() > 1 => self.limit = batch.len() / 2,
