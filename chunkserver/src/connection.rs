@@ -24,7 +24,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::counters::Operation;
 use crate::erasure::{Proxy, Purpose};
-use crate::pipeline::{AppendRequest, Inbox, MemoryShare, Pipeline, Sender, Writer, stopping};
+use crate::pipeline::{AppendRequest, Inbox, MemoryShare, Pipeline, Sender, Writer, probe_peer, stopping};
 use crate::storage::{Data, DiskError};
 use crate::throttle::Priority;
 
@@ -143,13 +143,14 @@ impl ConnectionHandler {
             Role::Chunkserver => Sender::Chunkserver,
             _ => Sender::Client,
         };
-        // The server before this one carries the small chunks of all its clients, and has limited the share of each already.
-        let share_for_small = || match sender {
+        // The server before this one carries the writes of all its clients, and has limited the share of each already.
+        let sender_share = || match sender {
             Sender::Client => self.share.clone(),
             Sender::Chunkserver => self.pipeline.share(),
         };
         match request {
             Request::OpenWrite(spec) => {
+                let share = sender_share();
                 self.streams.retain(|_, inbox| !inbox.is_closed());
                 let (inbox, reader) = Inbox::new();
                 if self.streams.insert(stream, inbox).is_some() {
@@ -158,7 +159,7 @@ impl ConnectionHandler {
                 let writer = Writer {
                     connection: self.connection.clone(),
                     stream,
-                    share: self.share.clone(),
+                    share,
                 };
                 self.tasks.spawn(async move {
                     let _room = room;
@@ -166,13 +167,13 @@ impl ConnectionHandler {
                 });
             }
             Request::PutSmall { spec, crcs } => {
-                let share = share_for_small();
+                let share = sender_share();
                 self.spawn(Operation::SmallWrite, room, stream, async move {
                     Box::pin(pipeline.put_small(spec, crcs, frame.payload, (sender, &share))).await
                 });
             }
             Request::PutEach(chunks) => {
-                let share = share_for_small();
+                let share = sender_share();
                 self.spawn(Operation::SmallWrite, room, stream, async move {
                     Box::pin(pipeline.put_each(chunks, frame.payload, (sender, &share))).await
                 });
@@ -261,6 +262,11 @@ impl ConnectionHandler {
                     }
                     let page = pipeline.store.list_replicas(after, owner_max, limit as usize).await?;
                     Ok(Response::Replicas(page))
+                });
+            }
+            Request::ProbePeer { token, server } => {
+                self.spawn(Operation::Other, room, stream, async move {
+                    Box::pin(probe_peer(&pipeline.masters, &pipeline.peers, &token, server)).await
                 });
             }
             Request::Probe => self.spawn(Operation::Other, room, stream, async { Ok(Response::Alive) }),

@@ -5,13 +5,14 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use gabion_protocol::hello::Target;
 use gabion_protocol::keys::{Role, unwrap_connection_key};
 use gabion_protocol::limits::PEER_DIAL_MS;
 use gabion_protocol::messages::master::ServerAccess;
-use gabion_protocol::net::{Connection, Dialer, dial};
+use gabion_protocol::net::{Connection, Dialer, dial, is_broken_path};
+use gabion_protocol::paths::Remote;
 use gabion_protocol::{ErrorCode, ServerId, WireError};
 use parking_lot::Mutex;
 
@@ -36,6 +37,8 @@ pub struct Peers {
 struct Slot {
     connection: Option<Connection>,
     access: Option<ServerAccess>,
+    /// When the last attempt to connect timed out or found the path broken, and its error.
+    silence: Option<(Instant, WireError)>,
 }
 
 /// Returns the error for a reply of `server` that does not belong to the request.
@@ -72,10 +75,21 @@ impl Peers {
             }
             Arc::clone(slots.entry(server).or_default())
         };
-        // One caller connects, the others wait for its connection.
-        let mut slot = slot.lock().await;
+        // One caller connects, and the others share its result. Otherwise each would wait for a silent server in turn.
+        let (mut slot, queued) = match slot.try_lock() {
+            Ok(slot) => (slot, None),
+            Err(_) => {
+                let queued = Instant::now();
+                (slot.lock().await, Some(queued))
+            }
+        };
         if let Some(connection) = slot.connection.as_ref().filter(|connection| !connection.is_retired()) {
             return Ok(connection.clone());
+        }
+        if let Some((failed, error)) = &slot.silence
+            && queued.is_some_and(|queued| queued < *failed)
+        {
+            return Err(error.clone());
         }
         let kept = slot.access.take().filter(|access| self.is_fresh(access));
         let access = match access.cloned().or(kept) {
@@ -87,6 +101,10 @@ impl Peers {
             Err(error) if error.code == ErrorCode::WrongKey => {
                 let fresh = self.masters.access(server).await?;
                 (self.dial(&fresh).await?, fresh)
+            }
+            Err(error) if error.code == ErrorCode::Timeout || is_broken_path(&error) => {
+                slot.silence = Some((Instant::now(), error.clone()));
+                return Err(error);
             }
             dialed => (dialed?, access),
         };
@@ -128,6 +146,9 @@ impl Peers {
             },
             ..own.clone()
         };
-        dial(&access.address, &dialer, DIAL).await
+        let dialed = dial(&access.address, &dialer, DIAL).await;
+        let remote = Remote::Chunkserver(access.server);
+        self.masters.paths().dialed(remote, &access.address, &dialed);
+        dialed
     }
 }

@@ -20,7 +20,8 @@ use gabion_protocol::messages::master::{AppendBatch, AppendCommand, Order, Order
 use gabion_protocol::net::{Connection, Incoming};
 use gabion_protocol::token::{Mode, Token};
 use gabion_protocol::{
-    Epoch, ErrorCode, Generation, Ino, MasterId, RequestId, ServerId, SessionId, StateTime, UploadGeneration, WireError,
+    Action, Epoch, ErrorCode, Generation, Ino, MasterId, RequestId, ServerId, SessionId, StateTime, UploadGeneration,
+    WireError,
 };
 use tokio::task::JoinHandle;
 
@@ -424,6 +425,44 @@ async fn a_server_that_dies_in_the_middle_is_named() {
     spec.chain.remove(2);
     let error = Writer::open(&head, spec).await.err().unwrap();
     assert_eq!(error.tried.last().unwrap().what, "chunkserver number 2");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_probes_another_for_writers_only() {
+    let cluster = TestCluster::start(2).await;
+    let head = cluster.connect(0).await;
+    // The port is bound but does not listen, so it refuses connections.
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let address = closed.local_addr().unwrap().to_string();
+    cluster.master.script.lock().addresses.insert(ServerId(3), address);
+    let probe = async |mode, server| {
+        let (token, server) = (token(chunk(1), 1, mode), ServerId(server));
+        ask(&head, &Request::ProbePeer { token, server }, Bytes::new()).await
+    };
+    assert_eq!(probe(Mode::Write, 2).await.unwrap().0, Response::Alive);
+    assert_eq!(probe(Mode::Read, 2).await.unwrap_err().code, ErrorCode::BadToken);
+    let error = probe(Mode::Write, 3).await.unwrap_err();
+    assert_eq!(
+        (error.code, error.action, error.tried.len()),
+        (ErrorCode::Unreachable, Action::Refresh, 0)
+    );
+}
+
+/// All of them reach the second server over one connection, whose share of the memory must not limit them.
+#[tokio::test(flavor = "multi_thread")]
+async fn streams_from_several_connections_get_equal_windows() {
+    let cluster = TestCluster::start(2).await;
+    let mut writers = Vec::new();
+    for counter in 1..=4 {
+        writers.push(
+            Writer::open(&cluster.connect(0).await, cluster.spec(counter))
+                .await
+                .unwrap(),
+        );
+    }
+    let windows: Vec<_> = writers.iter().map(|writer| writer.window).collect();
+    assert!(windows[0] > MIB as u64 && windows == [windows[0]; 4], "{windows:?}");
 }
 
 /// A server of the chain that the test plays itself. Returns its address, and the first connection that it gets.

@@ -4,7 +4,8 @@
 //! * [`stream`] runs it: packets go downstream, acks upstream, and one seal ends it;
 //! * [`small`] writes a whole small chunk along the chain in one request;
 //! * [`merge`] lets the small chunks of several clients share that request;
-//! * [`shared`] does so with records that several writers append.
+//! * [`shared`] does so with records that several writers append;
+//! * [`next_hop`] connects to the next server.
 //!
 //! Invariants: nothing touches a disk before its token was checked; nothing is stored or forwarded before its CRCs were; a reply
 //! goes upstream only after this server's own part is durable *and* the reply from downstream has come, so the head's reply
@@ -12,6 +13,7 @@
 //! stream can make another wait.
 
 mod merge;
+mod next_hop;
 mod open;
 mod progress;
 mod shared;
@@ -36,6 +38,7 @@ use crate::peers::Peers;
 use crate::storage::{HintedChunk, NewChunk, Store};
 use crate::throttle::Throttle;
 
+pub(crate) use next_hop::probe_peer;
 pub(crate) use open::Inbox;
 pub(crate) use shared::AppendRequest;
 pub(crate) use small::Sender;
@@ -43,7 +46,7 @@ pub(crate) use stream::Writer;
 
 /// Memory is counted in units of this many bytes, because a semaphore's permits are 32-bit numbers.
 const UNIT_BYTES: u64 = 1 << 10;
-/// One connection holds at most this fraction of the memory: a peer that stalls leaves some for others.
+/// A client's connection holds at most this fraction of the memory, so that one that stalls leaves some for others.
 const SHARES: usize = 4;
 
 /// Shortest pause between pieces sent to servers that create replicas while clients are served: at most 64 MiB a second. Reading

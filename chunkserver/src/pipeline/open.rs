@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::progress::Progress;
 use super::stream::{WriteStream, Writer};
-use super::{Pipeline, from_below, new_chunk, rest_of};
+use super::{Pipeline, from_below, new_chunk, next_hop, rest_of};
 use crate::counters::Operation;
 use crate::peers::unexpected;
 
@@ -158,7 +158,7 @@ impl Pipeline {
         let failed = |code, what: &str| WireError::new(code, format!("chunkserver number {server} {what}"));
         let late = || failed(ErrorCode::Timeout, "did not open the write stream within 5 s");
         let gone = || failed(ErrorCode::Unreachable, "disconnected before it opened the write stream");
-        let connected = timeout_at(deadline, self.peers.connection(server, None)).await;
+        let connected = timeout_at(deadline, next_hop::connect(&self.peers, server)).await;
         let connection = connected.unwrap_or_else(|_| Err(late()))?;
         let exchange = async {
             let mut stream = connection.open_stream(ACKS_MAX)?;

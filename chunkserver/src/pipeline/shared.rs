@@ -152,11 +152,12 @@ impl Pipeline {
 }
 
 /// Replies to a batch whose chunk could not be written. The error may concern that chunk only: the other writers still have
-/// theirs and can try again.
+/// theirs and can try again. A broken hop concerns all of them, because they use the same chain.
 fn fail_records(group: Vec<Record>, error: &WireError) {
     for (position, record) in group.into_iter().enumerate() {
         let answer = match position {
             0 => error.clone(),
+            _ if error.code == ErrorCode::Unreachable => error.clone(),
             _ => unsettled(&format!(
                 "it was batched with another writer's records, and writing the batch failed: {error}"
             )),

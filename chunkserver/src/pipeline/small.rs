@@ -11,7 +11,7 @@ use gabion_protocol::token::Grant;
 use gabion_protocol::{ErrorCode, Feature, ServerId, WireError};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{MemoryShare, Pipeline, Reserved, from_below, new_chunk, rest_of};
+use super::{MemoryShare, Pipeline, Reserved, from_below, new_chunk, next_hop, rest_of};
 use crate::peers::unexpected;
 use crate::storage::{DiskError, Packet};
 
@@ -187,7 +187,7 @@ impl Pipeline {
                 format!("chunkserver number {server} did not respond within {wait:?}"),
             )
         };
-        let connected = timeout_at(deadline, self.peers.connection(server, None)).await;
+        let connected = timeout_at(deadline, next_hop::connect(&self.peers, server)).await;
         let connection = match connected.unwrap_or_else(|_| Err(late())) {
             Ok(connection) => connection,
             Err(error) => return Some((server, vec![Err(error); chunks.len()])),

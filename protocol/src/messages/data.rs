@@ -86,7 +86,7 @@ pub enum Request {
         token: Token,
     },
     /// Asks whether the server is alive; answered with [`Response::Alive`]. A writer probes a hop that makes no
-    /// progress.
+    /// progress. The server ignores any payload, so a sender can use one to measure the path.
     Probe,
     /// Asks what the server's index records of a sealed chunk; answered with [`Response::Described`]. A chunkserver
     /// that replicates the chunk stores the same beside its replica.
@@ -142,6 +142,14 @@ pub enum Request {
         offset: u64,
         /// Number of bytes wanted.
         length: u32,
+    },
+    /// Asks the server to probe another one, which the writer cannot reach itself; answered with [`Response::Alive`] if that one
+    /// answers. Servers know it from [`crate::Feature::Paths`] on.
+    ProbePeer {
+        /// A token to write to the receiver. Only writers may make a chunkserver connect to others.
+        token: Token,
+        /// The chunkserver to probe.
+        server: ServerId,
     },
 }
 

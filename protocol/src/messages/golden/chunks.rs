@@ -86,3 +86,15 @@ pub(super) fn from_server() -> Vec<data::FromServer> {
         },
     ]
 }
+
+#[test]
+fn golden_peer_probe() {
+    let request = data::Request::ProbePeer {
+        token: token(),
+        server: ServerId(300),
+    };
+    assert_eq!(
+        lines("probe", &[request]),
+        [format!("probe 0c{}ac02", hex(&encode(&token())))]
+    );
+}
