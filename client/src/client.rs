@@ -51,9 +51,18 @@ impl Client {
     /// masters ([`Error`]). An error that waiting cannot cure is returned at once, any other after [`Config::wait`].
     pub async fn connect(config: Config) -> Result<Self, Error> {
         let client = Self::connect_lazily(config).await?;
-        let session = client.inner.masters.session().await;
-        session.context(|| "cannot connect to the cluster")?;
+        client.open_session().await?;
         Ok(client)
+    }
+
+    /// Does what [`Self::connect`] does in addition to [`Self::connect_lazily`], so that it can run together with a read.
+    ///
+    /// # Errors
+    /// As [`Self::connect`].
+    #[doc(hidden)]
+    pub async fn open_session(&self) -> Result<(), Error> {
+        let session = self.inner.masters.session().await;
+        session.map(drop).context(|| "cannot connect to the cluster")
     }
 
     /// Returns a client that connects when it is first used. Unlike [`Self::connect`] it needs no leader, so it suits
@@ -94,6 +103,13 @@ impl Client {
         inner.keep_leases();
         keep_readable(&inner);
         Self { inner }
+    }
+
+    /// Tells the leader about the bad network paths that this client has just found, so that later programs on this machine
+    /// avoid them. A client does this in the background, so call it only before a short-lived program exits. It returns
+    /// immediately if there is nothing to report.
+    pub async fn report_network_faults(&self) {
+        Box::pin(self.inner.masters.flush_paths(&self.inner.servers.paths)).await;
     }
 
     /// Connects to the cluster that the environment and the configuration files name ([`Config::discover`]), as the

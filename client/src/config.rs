@@ -24,11 +24,8 @@ pub(crate) const DEFAULT_STALL_TIMEOUT: Duration = Duration::from_millis(700);
 /// effect, because a connection that accepts no data for 30 seconds is closed.
 const STALL_TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(30);
 
-/// Reads of one download in flight, of 1 MiB each.
-///
-/// On one machine, where the next answer is never far, `gabion-bench in-flight` tells only one from several: four to
-/// sixteen are 1.2 to 1.4 times as fast as one, and differ by less than the noise. What several are for is distance:
-/// eight keep 10 Gbit/s busy over a round trip of up to 6 ms, for 8 MiB of memory. More would only fill more memory.
+/// Reads of one download in flight, of 1 MiB each. Eight cover a round trip of 6 ms at 10 Gbit/s. On one machine,
+/// `gabion-bench in-flight` shows no difference between four and sixteen.
 const READS_IN_FLIGHT: usize = 8;
 
 /// Most bytes that all readers and writers of a client hold.
@@ -50,9 +47,9 @@ pub struct Config {
     /// How long a chunkserver may take to show that it is alive before a write continues without it. The range is 100 ms to
     /// 30 s, and any other value counts as the nearest limit.
     pub stall_timeout: Duration,
-    /// Chunks of one upload in flight at a time.
+    /// Chunks of one upload in flight at a time. On a long link, the client raises this to at most eight.
     pub chunks_in_flight: usize,
-    /// Reads of one download in flight at a time.
+    /// Reads of one download in flight at a time. On a long link, the client uses up to eight times as many.
     pub reads_in_flight: usize,
     /// Most bytes that all readers and writers of a [`crate::Client`] and its clones hold together: what is read ahead, and what
     /// is kept until a chunk is sealed. Each may hold 1 MiB in any case, so that none waits for ever. With many writers at a time

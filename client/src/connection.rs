@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
-use gabion_protocol::net::{Connection, Dialer, dial};
+use gabion_protocol::net::{Connection, Dialing};
 use gabion_protocol::{ErrorCode, WireError};
 use parking_lot::Mutex;
 
 /// The usual time limit for dialing. Callers wait less; dialing continues without them, so that a distant peer is reached
 /// in the end.
-const DIAL: Duration = Duration::from_secs(3);
+pub(crate) const DIAL: Duration = Duration::from_secs(3);
 
 type Dialed = Shared<BoxFuture<'static, Result<Connection, WireError>>>;
 
 /// What has become of the last attempt to connect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LinkState {
-    /// There was no attempt, it is still in progress, or its connection is retired.
+    /// There was no attempt, it is still in progress, or its connection is retired or has lost its path.
     Unknown,
     Open,
     Closed,
@@ -31,50 +31,40 @@ pub(crate) struct CachedConnection {
     dialed: Mutex<Option<Dialed>>,
     /// Number of calls of [`Self::close_if_idle`] since the connection was last used.
     idle_checks: AtomicU32,
-    /// The time limit for dialing, if it is longer than [`DIAL`].
-    dial_limit: Duration,
 }
 
 impl CachedConnection {
-    /// Returns a connection whose peer gets at least `limit` to accept it.
-    pub(crate) fn dialing_for_at_least(limit: Duration) -> Self {
-        Self {
-            dial_limit: limit,
-            ..Self::default()
-        }
-    }
-
-    /// Returns the connection, and dials `address` if there is none.
-    pub(crate) async fn connection(
-        &self,
-        address: &str,
-        dialer: impl FnOnce() -> Dialer,
-    ) -> Result<Connection, WireError> {
-        self.attempt(address, dialer).await
-    }
-
-    /// Dials `address` in the background if there is no connection.
-    pub(crate) fn connect_ahead(&self, address: &str, dialer: impl FnOnce() -> Dialer) {
-        // The result is only recorded if a task waits for it.
-        tokio::spawn(self.attempt(address, dialer));
-    }
-
-    /// Returns the last attempt to connect if it is still useful, and a new one otherwise.
-    fn attempt(&self, address: &str, dialer: impl FnOnce() -> Dialer) -> Dialed {
+    /// Returns the last attempt to connect if it is still useful, and otherwise starts `dial`.
+    pub(crate) fn connection_by(&self, dial: impl FnOnce() -> Dialing<'static>) -> Dialed {
         let mut link = self.dialed.lock();
         self.idle_checks.store(0, Ordering::Relaxed);
         match link.as_ref().filter(|dialed| is_useful(dialed)) {
             Some(dialed) => dialed.clone(),
-            None => link
-                .insert(start(address.to_owned(), dialer(), self.dial_limit.max(DIAL)))
-                .clone(),
+            None => {
+                let dialed = link.insert(start(dial()));
+                // This records the result even if all callers give up, so that a later one does not get a stale error.
+                tokio::spawn(dialed.clone());
+                dialed.clone()
+            }
         }
+    }
+
+    /// Returns the connection if it is open. It never dials.
+    pub(crate) fn current(&self) -> Option<Connection> {
+        let link = self.dialed.lock();
+        link.as_ref()?
+            .peek()?
+            .as_ref()
+            .ok()
+            .filter(|connection| !connection.is_retired())
+            .cloned()
     }
 
     pub(crate) fn state(&self) -> LinkState {
         match self.dialed.lock().as_ref().and_then(Shared::peek) {
             Some(Ok(connection)) if !connection.is_retired() => LinkState::Open,
-            Some(Ok(connection)) if connection.is_closed() => LinkState::Closed,
+            Some(Ok(connection)) if connection.is_welcome() == Some(false) => LinkState::Failed,
+            Some(Ok(connection)) if connection.is_closed() && !connection.is_broken() => LinkState::Closed,
             Some(Err(_)) => LinkState::Failed,
             Some(Ok(_)) | None => LinkState::Unknown,
         }
@@ -110,8 +100,8 @@ fn is_useful(dialed: &Dialed) -> bool {
     }
 }
 
-fn start(address: String, dialer: Dialer, limit: Duration) -> Dialed {
-    let task = tokio::spawn(async move { dial(&address, &dialer, limit).await });
+fn start(dialing: Dialing<'static>) -> Dialed {
+    let task = tokio::spawn(dialing);
     async move {
         task.await.unwrap_or_else(|error| {
             Err(WireError::new(
@@ -130,7 +120,7 @@ mod tests {
 
     use gabion_protocol::hello::Target;
     use gabion_protocol::keys::{Identity, Key, Role};
-    use gabion_protocol::net::{Acceptor, TlsPolicy, accept};
+    use gabion_protocol::net::{Acceptor, Dialer, TlsPolicy, accept, dial};
     use gabion_protocol::{ClusterId, Incarnation};
 
     use super::*;
@@ -160,7 +150,11 @@ mod tests {
         };
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, link) = (listener.local_addr().unwrap().to_string(), CachedConnection::default());
-        let connect = async || link.connection(&address, || dialer.clone()).await.unwrap();
+        let connect = async || {
+            let (address, dialer) = (address.clone(), dialer.clone());
+            let dialed = link.connection_by(|| Box::pin(async move { dial(&address, &dialer, DIAL).await }));
+            dialed.await.unwrap()
+        };
         let serve = async || accept(listener.accept().await.unwrap().0, &acceptor).await.unwrap();
         let is_kept_after = |checks| {
             (0..checks).for_each(|_| link.close_if_idle(2));

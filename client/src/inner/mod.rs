@@ -20,7 +20,7 @@ mod record_batches;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use gabion_protocol::ids::HolderId;
+use gabion_protocol::ids::{HolderId, ServerId};
 use gabion_protocol::limits::UPLOAD_LEASE_MS;
 use gabion_protocol::net::Dialer;
 
@@ -98,11 +98,27 @@ impl Inner {
         }
     }
 
+    /// Tests the links to these chunkservers in the background, if a transfer has `waited` unusually long for them.
+    pub(crate) fn test_speed_if_late(self: &Arc<Self>, ids: &[ServerId], waited: Duration) {
+        let late = self.servers.stall_timeout() / 4;
+        if waited > late
+            && waited > late + 16 * self.servers.distance(&self.masters)
+            && self.servers.may_test_speed(ids)
+        {
+            let (inner, ids) = (Arc::clone(self), ids.to_vec());
+            tokio::spawn(async move { inner.servers.test_speed(&inner.masters, &ids).await });
+        }
+    }
+
     /// Renews leases in the background as long as the client lives. It also gives back chunks and connections that are not used,
-    /// and keeps connections to all masters.
+    /// keeps connections to all masters, and watches the network paths.
     pub(crate) fn keep_leases(self: &Arc<Self>) {
         let weak = Arc::downgrade(self);
-        tokio::spawn(renew_leases(weak));
+        let watching = Masters::watch_paths(Arc::downgrade(&self.masters), self.servers.paths.clone());
+        tokio::spawn(futures_util::future::select(
+            Box::pin(renew_leases(weak)),
+            Box::pin(watching),
+        ));
     }
 }
 

@@ -7,6 +7,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use gabion_protocol::messages::master::{Call, CallRules, Response};
+use gabion_protocol::net::is_broken_path;
 use gabion_protocol::{Action, ErrorCode, WireError};
 
 use super::endpoint::Endpoint;
@@ -45,6 +46,12 @@ impl Masters {
                 Some((attempt, answer)) = attempts.next(), if !attempts.is_empty() => {
                     if let Some(decided) = asking.handle_answer(attempt, answer) {
                         return decided;
+                    }
+                }
+                // Over a long link, a wrong guess would cost a second handshake after the first one.
+                () = asking.guess_is_distant(), if asking.is_guessing() => {
+                    while let Some(position) = asking.route.pick() {
+                        attempts.push(asking.attempt(position));
                     }
                 }
                 () = tokio::time::sleep(pause) => {
@@ -172,6 +179,31 @@ impl<'a> PendingRequest<'a> {
         async move { (attempt, masters.send(&endpoint, &call, &doubts, left).await) }
     }
 
+    /// Returns the master that was asked last among those whose answer is outstanding, and when it was asked.
+    fn awaited(&self) -> Option<(Arc<Endpoint>, Instant)> {
+        let asked = self
+            .tried
+            .iter()
+            .zip(0_usize..)
+            .filter_map(|(tried, position)| Some((tried.asked?, position)));
+        let (asked, position) = asked.max()?;
+        Some((Arc::clone(&self.masters.fleet.lock().endpoints[position]), asked))
+    }
+
+    /// Returns whether the request has gone to an arbitrary master, and could go to the others at the same time.
+    fn is_guessing(&self) -> bool {
+        let may_spread = self.rules.is_repeatable && self.rules.needs_leader && self.not_before.is_none();
+        self.route.is_searching() && self.route.has_turn() && may_spread
+    }
+
+    /// Completes if the awaited master turns out not to be nearby.
+    async fn guess_is_distant(&self) {
+        match self.awaited() {
+            Some((endpoint, _)) => endpoint.link.distant().await,
+            None => std::future::pending().await,
+        }
+    }
+
     fn left(&self) -> Duration {
         self.wait.saturating_sub(self.started.elapsed())
     }
@@ -184,17 +216,24 @@ impl<'a> PendingRequest<'a> {
         let pause = match self.not_before {
             Some(moment) => moment.saturating_duration_since(Instant::now()),
             None => {
-                let last_asked = self.tried.iter().filter_map(|tried| tried.asked).max();
-                let delay = last_asked.map(|asked| self.rules.delay.saturating_sub(asked.elapsed()));
+                // A master that cannot be reached is not delaying its answer on purpose.
+                let delaying = (!self.rules.delay.is_zero()).then(|| self.awaited()).flatten();
+                let delaying = delaying.filter(|(endpoint, _)| !endpoint.link.is_unreachable());
+                let delay = delaying.map(|(_, asked)| self.rules.delay.saturating_sub(asked.elapsed()));
                 self.route.pause(fastrand::u64(..)) + delay.unwrap_or_default()
             }
         };
         pause.min(self.left())
     }
 
-    /// Has another master asked after a time without any answer.
+    /// Lets another master be asked after a time without any answer, unless the distance explains the silence.
     fn handle_timeout(&mut self) {
         self.not_before = None;
+        if let Some((endpoint, asked)) = self.awaited()
+            && asked.elapsed() < 2 * endpoint.link.round_trip()
+        {
+            return;
+        }
         self.asks_now = true;
         if !self.route.has_turn() {
             self.route.next_round();
@@ -257,7 +296,11 @@ impl<'a> PendingRequest<'a> {
                     .as_deref()
                     .and_then(|address| self.masters.fleet.lock().redirect_target(address, position));
                 match leader {
-                    Some(leader) => self.route.redirected(position, leader),
+                    Some(leader) => {
+                        self.route.redirected(position, leader);
+                        let leader = Arc::clone(&self.masters.fleet.lock().endpoints[leader]);
+                        leader.named_by(&endpoint, &self.masters.dialer);
+                    }
                     None => self.route.failed(position),
                 }
                 self.asks_now = true;
@@ -265,7 +308,7 @@ impl<'a> PendingRequest<'a> {
             }
             (code, _) if can_retry_elsewhere(code) => {
                 match code {
-                    ErrorCode::Unreachable => self.route.unreachable(position),
+                    ErrorCode::Unreachable if !is_broken_path(error) => self.route.unreachable(position),
                     _ => self.route.failed(position),
                 }
                 self.asks_now = true;
@@ -355,6 +398,17 @@ impl<'a> PendingRequest<'a> {
                     "check that the masters are running, and that the addresses in GABION_MASTERS or --masters are \
                      correct",
                 )
+        } else if let Some(leader) = endpoints
+            .iter()
+            .find(|endpoint| self.is_named(endpoint) && endpoint.link.is_cut_off())
+            && up * 2 >= total
+        {
+            WireError::new(ErrorCode::Unreachable, "the leader cannot be reached")
+                .why(format!(
+                    "other masters follow {}, but this machine can connect to it neither directly nor through them",
+                    leader.label()
+                ))
+                .help("check the network and the firewalls between this machine and the leader")
         } else if up * 2 <= total {
             WireError::new(ErrorCode::NoQuorum, "the masters have no quorum")
                 .why(format!(
@@ -372,14 +426,15 @@ impl<'a> PendingRequest<'a> {
         self.with_tried(error, &endpoints)
     }
 
+    /// Returns whether the last answer of any master has named `endpoint` as the leader.
+    fn is_named(&self, endpoint: &Endpoint) -> bool {
+        let mut errors = self.tried.iter().filter_map(|tried| tried.error.as_ref());
+        errors.any(|error| error.leader.as_deref() == Some(endpoint.address()))
+    }
+
     /// Returns the leader if it is connected and does not answer. That is the master that others name, or the only master that
     /// was asked: there is no other, or the time was up before the next one's turn.
     fn silent_leader(&self, endpoints: &[Arc<Endpoint>]) -> Option<String> {
-        let named: Vec<&str> = self
-            .tried
-            .iter()
-            .filter_map(|tried| tried.error.as_ref()?.leader.as_deref())
-            .collect();
         let mut asked = self
             .tried
             .iter()
@@ -387,8 +442,8 @@ impl<'a> PendingRequest<'a> {
             .filter(|(tried, _)| tried.asked.is_some());
         let is_alone = self.tried.iter().filter(|tried| tried.attempts > 0).count() == 1;
         let (_, silent) = asked.find(|(tried, endpoint)| {
-            let leads = (is_alone && tried.error.is_none()) || named.contains(&endpoint.address());
-            leads && endpoint.is_connected()
+            let leads = (is_alone && tried.error.is_none()) || self.is_named(endpoint);
+            leads && endpoint.is_connected() && !endpoint.link.is_unreachable()
         })?;
         Some(silent.label())
     }

@@ -1,5 +1,6 @@
 //! One master as a client reaches it.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -8,11 +9,13 @@ use gabion_protocol::frame::Kind;
 use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::{Call, Reply, RequestFields, compat};
 use gabion_protocol::net::Dialer;
-use gabion_protocol::{ErrorCode, WireError};
+use gabion_protocol::{ErrorCode, Feature, WireError};
 use parking_lot::Mutex;
 
 use super::in_doubt::InDoubt;
-use crate::connection::{CachedConnection, LinkState};
+use super::link::MasterLink;
+use super::one_cluster::is_change;
+use crate::connection::LinkState;
 
 /// After a failed attempt, this many requests for a spare connection are ignored.
 const SPARE_PAUSE: u32 = 3;
@@ -20,10 +23,9 @@ const SPARE_PAUSE: u32 = 3;
 /// The client address of a master, and the connection to it.
 #[derive(Debug, Default)]
 pub(super) struct Endpoint {
-    address: String,
     /// The master that was last known to be there. An address can pass from one master to another.
     id: Mutex<Option<MasterId>>,
-    link: CachedConnection,
+    pub(super) link: Arc<MasterLink>,
     connected: AtomicBool,
     /// The highest feature level that it supports; 0 if it was never reached.
     level: AtomicU32,
@@ -34,13 +36,29 @@ pub(super) struct Endpoint {
 impl Endpoint {
     pub(super) fn new(address: &str) -> Self {
         Self {
-            address: address.to_owned(),
+            link: MasterLink::new(address),
             ..Self::default()
         }
     }
 
+    /// Returns an endpoint for the same address with a connection of its own.
+    pub(super) fn sibling(&self) -> Self {
+        Self {
+            link: self.link.sibling(),
+            ..Self::default()
+        }
+    }
+
+    /// Records that `follower` has named this master as the leader, and connects through it if there is no direct path.
+    pub(super) fn named_by(&self, follower: &Self, dialer: &Dialer) {
+        self.link.note_named();
+        if self.link.is_cut_off() && follower.level() >= Feature::Paths.level() && follower.is_open() {
+            self.link.relay_through(follower.address(), dialer);
+        }
+    }
+
     pub(super) fn address(&self) -> &str {
-        &self.address
+        self.link.address()
     }
 
     pub(super) fn id(&self) -> Option<MasterId> {
@@ -54,7 +72,7 @@ impl Endpoint {
     /// Returns a name for messages: `m1 127.0.0.1:7001`.
     pub(super) fn label(&self) -> String {
         self.id()
-            .map_or_else(|| self.address.clone(), |id| format!("m{id} {}", self.address))
+            .map_or_else(|| self.address().to_owned(), |id| format!("m{id} {}", self.address()))
     }
 
     /// Whether the last attempt to connect succeeded.
@@ -82,7 +100,7 @@ impl Endpoint {
         if self.link.state() != LinkState::Failed || self.spares_ignored.fetch_add(1, Ordering::Relaxed) >= SPARE_PAUSE
         {
             self.spares_ignored.store(0, Ordering::Relaxed);
-            self.link.connect_ahead(&self.address, || dialer.clone());
+            self.link.connect_ahead(dialer);
         }
     }
 
@@ -100,15 +118,20 @@ impl Endpoint {
         doubts: &InDoubt,
         deadline: Duration,
     ) -> Result<Reply, WireError> {
-        let connection = self.link.connection(&self.address, || dialer.clone()).await;
-        self.connected.store(connection.is_ok(), Ordering::Relaxed);
-        let connection = connection?;
+        let connection = self.link.connection(dialer).await;
+        let connection = connection.inspect_err(|_| self.connected.store(false, Ordering::Relaxed))?;
+        let welcomed = || async {
+            let welcome = connection.welcomed().await;
+            self.connected.store(welcome.is_ok(), Ordering::Relaxed);
+            welcome
+        };
         let peer = &connection.peer().introduction;
         self.level.store(peer.level, Ordering::Relaxed);
         if let Ok(id) = peer.identity.id.parse() {
             self.learn_id(id);
         }
         let Some(request) = compat::request_for(peer.level, call, fields) else {
+            welcomed().await?;
             let message = format!(
                 "{} runs an older release that does not support this request",
                 self.label()
@@ -119,8 +142,16 @@ impl Endpoint {
             let answer = connection
                 .call(Kind::MasterRequest, &request, Bytes::new(), deadline)
                 .await;
+            if connection.is_broken() {
+                self.link.note_break();
+            }
             compat::upgrade_answer(answer.map(|(response, _)| response))
         };
-        Ok(doubts.track(reply).await)
+        // A change waits for the end of the handshake, so that a refused connection never leaves it in doubt.
+        if is_change(call) {
+            welcomed().await?;
+        }
+        let replied = async { Ok::<_, WireError>(doubts.track(reply).await) };
+        Ok(tokio::try_join!(welcomed(), replied)?.1)
     }
 }

@@ -13,8 +13,10 @@ mod endpoint;
 mod failures;
 mod in_doubt;
 mod last_report;
+mod link;
 mod on_behalf;
 mod one_cluster;
+mod paths;
 mod session;
 mod spares;
 
@@ -29,7 +31,7 @@ use gabion_protocol::messages::master::{
     Admin, AppendCommand, Call, CommandCall, CommandFields, Freshness, Op, Query, QueryFields, RequestFields, Response,
     SessionCommand, SignedAppend,
 };
-use gabion_protocol::net::Dialer;
+use gabion_protocol::net::{Dialer, PathStats};
 use gabion_protocol::{ErrorCode, Feature, WireError};
 use parking_lot::Mutex;
 
@@ -171,7 +173,7 @@ impl Masters {
     pub(crate) fn with_own_connections(&self, wait: Duration) -> Arc<Self> {
         let mut fleet = self.fleet.lock().clone();
         for endpoint in &mut fleet.endpoints {
-            *endpoint = Arc::new(Endpoint::new(endpoint.address()));
+            *endpoint = Arc::new(endpoint.sibling());
         }
         Self::with(
             fleet,
@@ -233,6 +235,15 @@ impl Masters {
     fn leader_level(&self) -> Option<u32> {
         let fleet = self.fleet.lock();
         Some(fleet.endpoints.get(fleet.leader?)?.level())
+    }
+
+    /// Returns the figures of the path to the nearest connected master, or zeros if there is none.
+    pub(crate) fn path_stats(&self) -> PathStats {
+        let endpoints = self.fleet.lock().endpoints.clone();
+        let paths = endpoints
+            .iter()
+            .filter_map(|endpoint| Some(endpoint.link.current()?.path_stats()));
+        paths.min_by_key(|path| path.round_trip).unwrap_or_default()
     }
 
     /// Returns the masters known so far with their client addresses, sorted by id.

@@ -1,7 +1,7 @@
 //! Keeps connections to the masters that do not lead, so that a client needs no handshake when one of them takes over. Otherwise
 //! all clients of a large cluster would authenticate to the new leader at the same moment.
 //!
-//! Only clients that have run for a while do this, so a short command still opens a single connection.
+//! Only clients that have run for a while do this, so a short command on the local network opens no connection in vain.
 
 use super::Masters;
 

@@ -16,6 +16,8 @@ const HOP_TIMEOUT_MIN: Duration = Duration::from_millis(PEER_DIAL_MS);
 pub(crate) enum ProbeResult {
     /// It answered.
     Alive,
+    /// It answered another chunkserver, but not this client.
+    Indirect,
     /// No answer in time: it is hung, cut off, or just very busy.
     Silent,
     /// It refused or closed the connection: it is no longer there.

@@ -4,9 +4,13 @@
 pub(crate) mod chain;
 pub(crate) mod damage;
 pub(crate) mod latency;
+pub(crate) mod long_link;
 pub(crate) mod placement;
+pub(crate) mod reach;
 pub(crate) mod replicas;
 pub(crate) mod route;
+pub(crate) mod speed_test;
 pub(crate) mod token_bucket;
+pub(crate) mod troubles;
 pub(crate) mod window;
 pub(crate) mod write_ahead;

@@ -11,6 +11,8 @@ pub(crate) struct Candidate {
     pub(crate) troubled: bool,
     /// How long most reads of its chunkserver take, if that is known.
     pub(crate) latency: Option<Duration>,
+    /// Whether the read would have to open new connections across a long link, which takes many round trips.
+    pub(crate) is_cold: bool,
 }
 
 /// Latencies of less than four times this count as equal. A healthy chunkserver takes that long when it has to read
@@ -33,7 +35,7 @@ pub(crate) fn order(candidates: &[Candidate], random: u64) -> Vec<usize> {
             .map_or(1, |latency| latency.as_micros() / fast.as_micros());
         let class = times.max(1).ilog2() / 2;
         let lot = (*position as u64 + 1).wrapping_mul(random | 1).rotate_left(29);
-        (candidate.troubled, !candidate.healthy, class, lot)
+        (candidate.troubled, !candidate.healthy, candidate.is_cold, class, lot)
     });
     order
 }
@@ -46,6 +48,7 @@ mod tests {
         healthy: true,
         troubled: false,
         latency: None,
+        is_cold: false,
     };
 
     #[test]
@@ -62,8 +65,9 @@ mod tests {
             latency: Some(Duration::from_millis(900)),
             ..SOUND
         };
+        let cold = Candidate { is_cold: true, ..SOUND };
         for random in 0..50 {
-            assert_eq!(order(&[troubled, doubted, slow, SOUND], random), [3, 2, 1, 0]);
+            assert_eq!(order(&[troubled, doubted, cold, slow, SOUND], random), [4, 3, 2, 1, 0]);
         }
     }
 

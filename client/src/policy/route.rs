@@ -76,6 +76,11 @@ impl Route {
         }
     }
 
+    /// Returns whether the request has to search for the leader, and not because a leader has just stopped.
+    pub(crate) fn is_searching(&self) -> bool {
+        self.leader.is_none() && self.rounds == 0 && !self.has_leader_stopped
+    }
+
     /// Returns the master to ask now, or `None` if all were asked in this round.
     pub(crate) fn pick(&mut self) -> Option<usize> {
         let count = self.masters.len();

@@ -18,9 +18,10 @@ use futures_util::stream::FuturesUnordered;
 use gabion_protocol::checksum::{block_crcs, first_bad_block};
 use gabion_protocol::frame::Kind;
 use gabion_protocol::ids::ServerId;
-use gabion_protocol::limits::BLOCK_BYTES;
+use gabion_protocol::limits::{BLOCK_BYTES, SMALL_CHUNK_BYTES};
 use gabion_protocol::messages::data::{Request, Response};
 use gabion_protocol::messages::master::{Direction, Extent, FailureReport, Replica};
+use gabion_protocol::net::timeout_for;
 use gabion_protocol::{Action, ErrorCode, WireError};
 
 use super::locate::is_hole;
@@ -29,8 +30,11 @@ use crate::Error;
 use crate::config::DEFAULT_STALL_TIMEOUT;
 use crate::error::{unexpected_from_chunkserver, unexpected_from_master};
 use crate::policy::chain::ProbeResult;
+use crate::policy::long_link;
 use crate::policy::replicas::{Candidate, order};
+use crate::policy::troubles::Trouble;
 use crate::random;
+use crate::servers::FLOWING_BYTES;
 
 const BLOCK: u64 = BLOCK_BYTES as u64;
 /// Longest wait for the answer of one chunkserver.
@@ -90,6 +94,11 @@ fn blocks_of(piece: &Piece) -> Range<u64> {
 fn answer_bytes(piece: &Piece) -> u64 {
     let blocks = blocks_of(piece);
     blocks.end - blocks.start
+}
+
+/// Returns whether a read of `blocks` is large enough to use a lane on a long link.
+fn is_bulk(blocks: &Range<u64>) -> bool {
+    blocks.end - blocks.start > 2 * SMALL_CHUNK_BYTES
 }
 
 /// One piece that is being fetched.
@@ -215,7 +224,6 @@ impl<'a> Fetch<'a> {
         let mut waiting = self.order();
         let mut asked = FuturesUnordered::new();
         self.tried.retain(|(_, refusal)| is_corrupt(refusal));
-        let mut patience = Duration::ZERO;
         // No timer before the first request: the shortest one takes a millisecond.
         let mut asks_now = true;
         // Chunkservers that were asked and have not answered, in the order of asking.
@@ -224,7 +232,6 @@ impl<'a> Fetch<'a> {
             if std::mem::take(&mut asks_now)
                 && let Some(replica) = waiting.pop_front()
             {
-                patience = servers.patience(replica.server);
                 silent.push(replica.server);
                 asked.push(ask(self.reader, self.piece.clone(), blocks_of(&self.piece), replica));
             }
@@ -235,7 +242,7 @@ impl<'a> Fetch<'a> {
                         // Those that were asked earlier and have not answered were slower: later reads begin with
                         // others.
                         let slow = silent.iter().take_while(|asked| **asked != server);
-                        slow.for_each(|slow| servers.failed(*slow));
+                        slow.for_each(|slow| servers.suspect(*slow, Trouble::Late));
                         return Some(blocks);
                     }
                     Err(refusal) => {
@@ -244,13 +251,40 @@ impl<'a> Fetch<'a> {
                         asks_now = true;
                     }
                 },
-                () = tokio::time::sleep(patience), if !waiting.is_empty() => {
+                () = self.until_overdue(silent.last().copied()), if !waiting.is_empty() => {
                     // Both may answer with bytes, and those of one answer are counted.
                     self.reader.0.inner.bandwidth.take_now(answer_bytes(&self.piece));
                     asks_now = true;
                 }
                 else => return None,
             }
+        }
+    }
+
+    /// Waits until another replica should be asked in addition to `server`, which has just been asked.
+    ///
+    /// While data keeps arriving from it, the limit may be the client's own link, and a second request would only add to the load.
+    /// The reader then stays, unless the server turns out slower than the others, or answers later reads before this one.
+    async fn until_overdue(&self, server: Option<ServerId>) {
+        let Some(server) = server else { return };
+        let (inner, asked) = (&self.reader.0.inner, Instant::now());
+        let (servers, step) = (&inner.servers, inner.servers.patience(server) / 2);
+        tokio::time::sleep(step).await;
+        let round_trip = servers.round_trip(&inner.masters, &[]);
+        let interval = timeout_for(step, round_trip);
+        // A new connection needs two more round trips until its first data arrives.
+        tokio::time::sleep(2 * round_trip).await;
+        let holders: Vec<_> = self.trusted().map(|replica| replica.server).collect();
+        loop {
+            let before = servers.bytes_received(server);
+            let is_slow = tokio::time::timeout(interval, servers.until_slow(&[server]))
+                .await
+                .is_ok();
+            let is_stalled = servers.bytes_received(server) < before + FLOWING_BYTES;
+            if is_slow || is_stalled || servers.has_served_since(server, asked + interval) {
+                return;
+            }
+            inner.test_speed_if_late(&holders, asked.elapsed());
         }
     }
 
@@ -316,6 +350,8 @@ impl<'a> Fetch<'a> {
         let servers = &self.reader.0.inner.servers;
         let extent = &self.piece.extent;
         let trusted: Vec<&Replica> = self.trusted().collect();
+        let needs_lanes =
+            is_bulk(&blocks_of(&self.piece)) && long_link::lanes(servers.distance(&self.reader.0.inner.masters)) > 1;
         let candidates: Vec<Candidate> = trusted
             .iter()
             .map(|replica| {
@@ -324,6 +360,7 @@ impl<'a> Fetch<'a> {
                     healthy: replica.healthy,
                     troubled,
                     latency,
+                    is_cold: needs_lanes && !servers.has_lanes(replica.server),
                 }
             })
             .collect();
@@ -345,6 +382,9 @@ impl<'a> Fetch<'a> {
         if is_corrupt(&refusal) {
             self.reader
                 .distrust(&self.piece.extent, server, Distrust::Blocks, refusal.message.clone());
+        } else if matches!(refusal.code, ErrorCode::Unreachable | ErrorCode::Timeout) {
+            // Only the path may have failed. Writers find out before they leave the server out of a chain.
+            servers.suspect(server, Trouble::Late);
         } else if refusal.code != ErrorCode::BadToken && !is_busy_proxy {
             servers.failed(server);
         }
@@ -411,10 +451,18 @@ async fn ask(
             offset: blocks.start,
             length: u32::try_from(blocks.end - blocks.start).map_err(|_| unexpected_from_master())?,
         };
-        let connection = servers.connection(&reader.0.inner.masters, server).await?;
-        let call = connection.call(Kind::DataRequest, &request, Bytes::new(), ANSWER);
-        let (response, payload) = call.await?;
-        servers.served(server, asked.elapsed());
+        let masters = &reader.0.inner.masters;
+        let lane = is_bulk(&blocks).then(|| servers.lane(masters, server)).flatten();
+        let mut may_redial = true;
+        let (response, payload) = loop {
+            let connection = servers.connect(masters, server, lane.as_deref()).await?;
+            match connection.call(Kind::DataRequest, &request, Bytes::new(), ANSWER).await {
+                // A firewall may have forgotten the connection, which says nothing about the server.
+                Err(_) if may_redial && connection.is_broken() => may_redial = false,
+                answer => break answer?,
+            }
+        };
+        servers.served(server, asked);
         verify(&piece.extent, server, blocks, response, payload)
     };
     (server, answer.await)

@@ -5,6 +5,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::future::BoxFuture;
@@ -23,10 +24,11 @@ use super::locate::is_hole;
 use super::{Distrust, FileReader, Piece};
 use crate::Error;
 use crate::memory::{Held, OWN_BYTES, OpenFile};
+use crate::policy::long_link;
 
-/// The task that fetches one piece, and the memory it needs beyond what each reader may hold. With a task of its own,
-/// the request is sent at once, and any worker thread may verify the CRCs.
-type Fetching = AbortOnDropHandle<(Result<(Piece, Blocks), Error>, Option<Held>)>;
+/// The task that fetches one piece. It also returns how long that took, and the memory that the piece needs beyond the reader's own.
+/// With a task of its own, the request is sent immediately, and any worker thread may verify the CRCs.
+type Fetching = AbortOnDropHandle<(Result<(Piece, Blocks), Error>, Duration, Option<Held>)>;
 
 /// A future that reads the next piece and returns the stream together with it.
 type Reading = BoxFuture<'static, (Box<FileStream>, Result<Option<Bytes>, Error>)>;
@@ -44,6 +46,8 @@ pub struct FileStream {
     asked: u64,
     end: u64,
     fetching: FuturesOrdered<Fetching>,
+    /// The most pieces in `fetching`. It grows on a long link.
+    window: usize,
     proof: Proof,
     /// The state of the file when the first piece was located.
     first_state: Option<ContentState>,
@@ -171,6 +175,7 @@ impl FileStream {
             asked: offset,
             end: offset.saturating_add(length).min(reader.0.entry.length),
             fetching: FuturesOrdered::new(),
+            window: reader.0.inner.config.reads_in_flight.max(1),
             proof: Proof {
                 file: is_whole.then(RunningCrc::default),
                 chunk: None,
@@ -264,7 +269,7 @@ impl FileStream {
     }
 
     async fn fetch_next(&mut self) -> Result<Option<FilePart>, StreamError> {
-        while self.asked < self.end && self.fetching.len() < self.reader.0.inner.config.reads_in_flight.max(1) {
+        while self.asked < self.end && self.fetching.len() < self.window {
             let ahead = self.memory.read_ahead(OWN_BYTES);
             if ahead.is_none() && !self.fetching.is_empty() {
                 break;
@@ -285,17 +290,23 @@ impl FileStream {
                 return self.give(fetched);
             }
             self.asked += piece.length;
-            let reader = self.reader.clone();
-            let fetching = tokio::spawn(async move { (reader.fetch(piece).await, ahead) });
+            let (reader, began) = (self.reader.clone(), Instant::now());
+            let fetching = tokio::spawn(async move { (reader.fetch(piece).await, began.elapsed(), ahead) });
             self.fetching.push_back(AbortOnDropHandle::new(fetching));
         }
         let Some(fetched) = self.fetching.next().await else {
             return Ok(None);
         };
-        let fetched = fetched.map(|(fetched, _)| fetched).map_err(|error| {
+        let (fetched, took, _) = fetched.map_err(|error| {
             let what = format!("cannot read {}: a background task failed: {error}", self.reader.path());
             Error::new(ErrorCode::Internal, what)
         })?;
+        let inner = &self.reader.0.inner;
+        let (configured, distance) = (
+            inner.config.reads_in_flight.max(1),
+            inner.servers.distance(&inner.masters),
+        );
+        self.window = long_link::reads_in_flight(self.window, configured, took, distance);
         self.give(fetched?)
     }
 

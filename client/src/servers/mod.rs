@@ -1,31 +1,35 @@
 //! The chunkservers: connections to them, and statistics about how they have answered.
 
+mod links;
+mod probes;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use futures_util::future::{BoxFuture, join_all};
-use gabion_protocol::frame::Kind;
+use futures_util::future::BoxFuture;
 use gabion_protocol::hello::Target;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::keys::{Role, unwrap_connection_key};
-use gabion_protocol::messages::data;
-use gabion_protocol::messages::master::{Call, Response, ServerAccess};
-use gabion_protocol::net::{Connection, Dialer};
+use gabion_protocol::messages::master::{Call, ChunkGrant, Response, ServerAccess};
+use gabion_protocol::net::{Connection, Dialer, Dialing, dial};
+use gabion_protocol::paths::{PathLog, Remote};
 use gabion_protocol::{ErrorCode, WireError};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 
-use crate::connection::CachedConnection;
+use crate::connection::{CachedConnection, DIAL};
 use crate::error::unexpected_from_master;
 use crate::masters::Masters;
-use crate::policy::chain::ProbeResult;
 use crate::policy::damage::CorruptionReports;
 use crate::policy::latency::Latency;
+use crate::policy::troubles::{AVOID_FOR, Evidence, Hop, Trouble, Troubles};
+use crate::policy::{long_link, placement, speed_test};
+pub(crate) use links::Lane;
+use links::Links;
 
-/// How long a chunkserver that has failed is asked last. The masters notice within two seconds; this is for failures
-/// that they cannot see, such as a broken path between this client and the chunkserver.
-const AVOID_FOR: Duration = Duration::from_secs(10);
+/// A connection that carries fewer bytes between two checks counts as stalled. Probes and requests stay below this.
+pub(crate) const FLOWING_BYTES: u64 = 8 << 10;
 
 /// Number of intervals between calls of [`Servers::close_idle`] after which an unused connection is closed: a minute.
 const IDLE_CHECKS: u32 = 4;
@@ -40,12 +44,20 @@ pub(crate) struct Servers {
     complaints: Mutex<CorruptionReports>,
     /// How long chains have taken to answer a request. Those of a writer change too often to be told apart.
     chains: Mutex<Latency>,
+    troubles: Mutex<Troubles>,
+    speed_tests: Mutex<speed_test::Schedule>,
+    found_slow: Notify,
+    /// Observes the connections, for the reports to the leader.
+    pub(crate) paths: PathLog,
+    /// Replaces the measured distance, which is zero on loopback.
+    #[cfg(test)]
+    pub(crate) pretended_distance: std::sync::OnceLock<Duration>,
 }
 
 #[derive(Debug)]
 struct Server {
     access: Mutex<Arc<ServerAccess>>,
-    link: CachedConnection,
+    links: Links,
     record: Mutex<ServerStats>,
 }
 
@@ -53,7 +65,8 @@ struct Server {
 #[derive(Debug, Default)]
 struct ServerStats {
     latency: Latency,
-    avoided_until: Option<Instant>,
+    /// When the latest of the reads that it has answered was sent.
+    newest_served: Option<Instant>,
     /// Since when it has not answered callers that can wait.
     away_since: Option<Instant>,
     /// Until when callers do not wait for it.
@@ -68,6 +81,12 @@ impl Servers {
             known: Mutex::default(),
             complaints: Mutex::default(),
             chains: Mutex::default(),
+            troubles: Mutex::default(),
+            speed_tests: Mutex::default(),
+            found_slow: Notify::new(),
+            paths: PathLog::default(),
+            #[cfg(test)]
+            pretended_distance: std::sync::OnceLock::new(),
         }
     }
 
@@ -86,7 +105,7 @@ impl Servers {
                     let id = access.server;
                     let server = Server {
                         access: Mutex::new(Arc::new(access)),
-                        link: CachedConnection::dialing_for_at_least(self.stall_timeout),
+                        links: Links::default(),
                         record: Mutex::default(),
                     };
                     known.insert(id, Arc::new(server));
@@ -120,34 +139,40 @@ impl Servers {
         Some(self.get(id)?.access.lock().address.clone())
     }
 
-    /// Returns the connection to a chunkserver. A refused ticket is renewed once.
-    ///
-    /// Boxed, because an `async fn` is compiled again with each program that awaits it.
+    /// Returns the main connection to a chunkserver.
     pub(crate) fn connection<'a>(
         &'a self,
         masters: &'a Masters,
         id: ServerId,
     ) -> BoxFuture<'a, Result<Connection, WireError>> {
-        Box::pin(self.connected(masters, id))
+        self.connect(masters, id, None)
     }
 
-    async fn connected(&self, masters: &Masters, id: ServerId) -> Result<Connection, WireError> {
-        let server = match self.get(id) {
-            Some(server) => server,
-            None => self.fetch(masters, id).await?,
-        };
-        match self.dial(&server).await {
-            Err(error) if matches!(error.code, ErrorCode::BadToken | ErrorCode::WrongKey) => {
-                let server = self.fetch(masters, id).await?;
-                self.dial(&server).await
+    /// Returns the connection of `link`, or else the main one. A refused ticket is renewed once.
+    ///
+    /// Boxed, because an `async fn` is compiled again with each program that awaits it.
+    pub(crate) fn connect<'a>(
+        &'a self,
+        masters: &'a Masters,
+        id: ServerId,
+        link: Option<&'a CachedConnection>,
+    ) -> BoxFuture<'a, Result<Connection, WireError>> {
+        Box::pin(async move {
+            let server = self.find(masters, id).await?;
+            let link = link.unwrap_or(&server.links.main);
+            match link.connection_by(|| self.dial(&server)).await {
+                Err(error) if matches!(error.code, ErrorCode::BadToken | ErrorCode::WrongKey) => {
+                    self.refresh(masters, id).await?;
+                    link.connection_by(|| self.dial(&server)).await
+                }
+                result => result,
             }
-            result => result,
-        }
+        })
     }
 
-    async fn dial(&self, server: &Server) -> Result<Connection, WireError> {
+    fn dial(&self, server: &Server) -> Dialing<'static> {
         let access = Arc::clone(&server.access.lock());
-        let dialer = || Dialer {
+        let dialer = Dialer {
             key: unwrap_connection_key(&self.dialer.key, &access.ticket, &access.wrapped_key),
             ticket: Some(access.ticket.clone()),
             target: Target {
@@ -156,20 +181,73 @@ impl Servers {
             },
             ..self.dialer.clone()
         };
-        server.link.connection(&access.address, dialer).await
+        let (paths, timeout) = (self.paths.clone(), self.stall_timeout.max(DIAL));
+        Box::pin(async move {
+            let dialed = dial(&access.address, &dialer, timeout).await;
+            paths.dialed(Remote::Chunkserver(access.server), &access.address, &dialed);
+            dialed
+        })
+    }
+
+    /// Returns the round trip to the cluster without any queueing. It is known before the first chunkserver is contacted.
+    pub(crate) fn distance(&self, masters: &Masters) -> Duration {
+        #[cfg(test)]
+        if let Some(distance) = self.pretended_distance.get() {
+            return *distance;
+        }
+        masters.path_stats().round_trip_min
+    }
+
+    /// Returns the longest current round trip to the cluster and to these chunkservers, including queues.
+    pub(crate) fn round_trip(&self, masters: &Masters, ids: &[ServerId]) -> Duration {
+        let connections = ids
+            .iter()
+            .filter_map(|id| self.get(*id))
+            .flat_map(|server| server.links.open());
+        connections
+            .map(|connection| connection.round_trip())
+            .fold(masters.path_stats().round_trip, Duration::max)
+    }
+
+    /// Returns the lane for one bulk transfer, or `None` if the cluster is so near that the main connection suffices.
+    pub(crate) fn lane(&self, masters: &Masters, id: ServerId) -> Option<Lane> {
+        match long_link::lanes(self.distance(masters)) {
+            1 => None,
+            count => self.get(id)?.links.lane(count),
+        }
+    }
+
+    /// Returns whether a lane to a chunkserver is open or being opened.
+    pub(crate) fn has_lanes(&self, id: ServerId) -> bool {
+        self.get(id).is_some_and(|server| server.links.has_lanes())
+    }
+
+    /// Returns how many bytes have arrived on the open connections to a chunkserver, including parts of frames.
+    pub(crate) fn bytes_received(&self, id: ServerId) -> u64 {
+        let connections = self.get(id).into_iter().flat_map(|server| server.links.open());
+        connections
+            .map(|connection| connection.path_stats().bytes_received)
+            .sum()
     }
 
     /// Closes the connections that have not been used for a while. Otherwise every client of a large cluster would end up
     /// connected to every chunkserver. Call this every 15 seconds.
     pub(crate) fn close_idle(&self) {
         for server in self.known.lock().values() {
-            server.link.close_if_idle(IDLE_CHECKS);
+            server.links.for_each(|link| link.close_if_idle(IDLE_CHECKS));
         }
     }
 
     /// Asks the masters again how to reach a chunkserver: it may have restarted at another address.
     pub(crate) async fn refresh(&self, masters: &Masters, id: ServerId) -> Result<(), WireError> {
         self.fetch(masters, id).await.map(drop)
+    }
+
+    async fn find(&self, masters: &Masters, id: ServerId) -> Result<Arc<Server>, WireError> {
+        match self.get(id) {
+            Some(server) => Ok(server),
+            None => Box::pin(self.fetch(masters, id)).await,
+        }
     }
 
     async fn fetch(&self, masters: &Masters, id: ServerId) -> Result<Arc<Server>, WireError> {
@@ -180,31 +258,18 @@ impl Servers {
         self.get(id).ok_or_else(unexpected_from_master)
     }
 
-    /// Asks each of these chunkservers whether it is alive, and waits at most `limit` for the answers.
-    pub(crate) async fn probe(&self, masters: &Masters, ids: &[ServerId], limit: Duration) -> Vec<ProbeResult> {
-        join_all(ids.iter().map(|id| self.pulse(masters, *id, limit))).await
-    }
-
-    async fn pulse(&self, masters: &Masters, id: ServerId, limit: Duration) -> ProbeResult {
-        let asked = async {
-            let connection = self.connection(masters, id).await?;
-            let request = data::Request::Probe;
-            let call = connection.call::<_, data::Response>(Kind::DataRequest, &request, Bytes::new(), limit);
-            call.await
-        };
-        match tokio::time::timeout(limit, asked).await {
-            Ok(Ok(_)) => ProbeResult::Alive,
-            Ok(Err(error)) if error.code != ErrorCode::Timeout => ProbeResult::Gone,
-            Ok(Err(_)) | Err(_) => ProbeResult::Silent,
-        }
-    }
-
-    /// Records that a chunkserver has answered a read after `took`.
-    pub(crate) fn served(&self, id: ServerId, took: Duration) {
+    /// Records that a chunkserver has answered a read that was sent at `asked`.
+    pub(crate) fn served(&self, id: ServerId, asked: Instant) {
         self.with_stats(id, |stats| {
-            stats.latency.record(took);
-            (stats.avoided_until, stats.given_up_until) = (None, None);
+            stats.latency.record(asked.elapsed());
+            (stats.newest_served, stats.given_up_until) = (stats.newest_served.max(Some(asked)), None);
         });
+        self.troubles().clear(id);
+    }
+
+    /// Returns whether a chunkserver has answered a read that was sent after `time`.
+    pub(crate) fn has_served_since(&self, id: ServerId, time: Instant) -> bool {
+        self.with_stats(id, |stats| stats.newest_served > Some(time)) == Some(true)
     }
 
     /// Records that a chain has answered a writer's request after `took`.
@@ -238,52 +303,75 @@ impl Servers {
         self.with_stats(id, |stats| (stats.away_since, stats.given_up_until) = (None, None));
     }
 
-    /// Records that a chunkserver has failed: it is asked last for a while.
+    fn troubles(&self) -> MutexGuard<'_, Troubles> {
+        let mut troubles = self.troubles.lock();
+        if !troubles.is_empty() {
+            troubles.expire(Instant::now());
+        }
+        troubles
+    }
+
+    /// Records that a chunkserver has failed. For a while, it is read last and left out of chains.
     pub(crate) fn failed(&self, id: ServerId) {
-        self.with_stats(id, |stats| stats.avoided_until = Some(Instant::now() + AVOID_FOR));
+        self.suspect(id, Trouble::Failed);
+    }
+
+    /// Records a trouble of a chunkserver, so that others are preferred for a while.
+    pub(crate) fn suspect(&self, id: ServerId, trouble: Trouble) {
+        self.troubles().record(id, trouble, Instant::now());
+    }
+
+    /// Records that a hop has failed, although both of its ends are alive.
+    pub(crate) fn hop_failed(&self, hop: Hop, evidence: Evidence) {
+        self.troubles().record_hop(hop, evidence, Instant::now());
+    }
+
+    /// Reorders the chain of `grant` around recent troubles, and shortens it if it must. The file has this many `replicas`.
+    pub(crate) fn arrange(&self, grant: &mut ChunkGrant, replicas: u8) {
+        let troubles = self.troubles();
+        if troubles.is_empty() {
+            return;
+        }
+        let granted: Vec<_> = grant.replicas.iter().map(|replica| replica.server).collect();
+        let is_connected = |id| self.get(id).is_some_and(|server| !server.links.open().is_empty());
+        let chain = troubles.arrange(&granted, placement::needed(replicas), is_connected);
+        grant.replicas.retain(|replica| chain.contains(&replica.server));
+        grant
+            .replicas
+            .sort_by_key(|replica| chain.iter().position(|id| *id == replica.server));
     }
 
     /// Records that `receiver` got damaged bytes from `sender` (`None`: from this client), and returns which of the two
     /// to avoid.
     pub(crate) fn complained(&self, sender: Option<ServerId>, receiver: ServerId) -> ServerId {
         let verdict = self.complaints.lock().record(sender, receiver, Instant::now());
-        for cleared in verdict.cleared.into_iter().filter_map(|id| self.get(id)) {
-            cleared.record.lock().avoided_until = None;
-        }
+        verdict.cleared.into_iter().for_each(|id| self.troubles().clear(id));
         verdict.avoid
     }
 
-    /// Avoids a chunkserver that is silent or gone for a while, and closes its connection, so that all who wait for it
-    /// fail at once.
+    /// Avoids a chunkserver that is silent or gone for a while, and closes its connections, so that all pending
+    /// requests fail immediately.
     pub(crate) fn avoid(&self, id: ServerId) {
         self.failed(id);
         if let Some(server) = self.get(id) {
-            server.link.close();
+            server.links.for_each(CachedConnection::close);
         }
     }
 
-    /// Returns the chunkservers that have failed recently.
+    /// Returns the chunkservers that new chains should do without.
     pub(crate) fn troubled(&self) -> Vec<ServerId> {
         self.avoided_servers().into_keys().collect()
     }
 
-    /// As [`Self::troubled`], with the time at which each chunkserver will not be avoided any more. The later it
-    /// failed, the later that is.
+    /// As [`Self::troubled`], with the time of each chunkserver's latest trouble.
     pub(crate) fn avoided_servers(&self) -> BTreeMap<ServerId, Instant> {
-        let mut avoided = BTreeMap::new();
-        for (id, server) in &*self.known.lock() {
-            let until = server.record.lock().avoided_until;
-            if let Some(until) = until.filter(|until| Instant::now() < *until) {
-                avoided.insert(*id, until);
-            }
-        }
-        avoided
+        self.troubles().avoided()
     }
 
-    /// Returns whether a chunkserver has failed recently, and how long most of its reads take.
+    /// Returns whether a chunkserver has had trouble recently, and how long most of its reads take.
     pub(crate) fn record(&self, id: ServerId) -> (bool, Option<Duration>) {
-        self.with_stats(id, |stats| (is_ahead(stats.avoided_until), stats.latency.p95()))
-            .unwrap_or_default()
+        let latency = self.with_stats(id, |stats| stats.latency.p95()).flatten();
+        (self.troubles().is_troubled(id), latency)
     }
 
     /// Returns the hedge delay of a chunkserver: how long to wait for its answer before another one is asked too.
@@ -295,11 +383,11 @@ impl Servers {
 
 impl Server {
     fn renew(&self, access: ServerAccess) {
-        let mut known = self.access.lock();
-        if known.address != access.address {
-            self.link.close();
+        let access = Arc::new(access);
+        let former = std::mem::replace(&mut *self.access.lock(), Arc::clone(&access));
+        if former.address != access.address {
+            self.links.for_each(CachedConnection::close);
         }
-        *known = Arc::new(access);
     }
 }
 

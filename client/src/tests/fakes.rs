@@ -57,7 +57,13 @@ pub(super) struct Server {
     /// The disk is full for new chunks.
     pub(super) full: bool,
     pub(super) reads: u32,
-    connections: Vec<Connection>,
+    /// It ignores the client, but works as a later hop of a chain.
+    pub(super) ignores_client: bool,
+    /// It answers probes, but the packets of its chains never arrive.
+    pub(super) is_narrow: bool,
+    /// The window of the streams that it opens.
+    pub(super) window_bytes: u32,
+    pub(super) connections: Vec<Connection>,
 }
 
 #[derive(Debug)]
@@ -81,6 +87,12 @@ pub(super) struct State {
     pub(super) servers: BTreeMap<ServerId, Server>,
     /// Ways on which bytes are damaged: from a server (0: from the client) to another.
     pub(super) garbled: Vec<(u32, u32)>,
+    /// Pairs of servers that cannot connect to each other.
+    pub(super) cut: Vec<[u32; 2]>,
+    /// The chain of every attempt to write a chunk.
+    pub(super) chains: Vec<Vec<u32>>,
+    /// The number of streams that their writers have aborted.
+    pub(super) aborted: usize,
     /// Every command that ran, once for each time it ran.
     pub(super) ran: Vec<Op>,
     /// Commands received, also again.
@@ -135,6 +147,9 @@ impl Cluster {
             swallow_answers: 0,
             servers: BTreeMap::new(),
             garbled: Vec::new(),
+            cut: Vec::new(),
+            chains: Vec::new(),
+            aborted: 0,
             ran: Vec::new(),
             received: 0,
             asked: Vec::new(),
@@ -184,6 +199,9 @@ impl Cluster {
                 hang_after: None,
                 full: false,
                 reads: 0,
+                ignores_client: false,
+                is_narrow: false,
+                window_bytes: 4 << 20,
                 connections: Vec::new(),
             };
             cluster.state.lock().servers.insert(id, server);
@@ -887,7 +905,8 @@ struct Writing {
 async fn run_chunkserver(me: ServerId, state: &Arc<Mutex<State>>, connection: Connection, mut incoming: Incoming) {
     let mut writing: BTreeMap<u64, Writing> = BTreeMap::new();
     while let Some(frame) = incoming.recv().await {
-        if state.lock().servers[&me].mood != Mood::Well {
+        let is_deaf = |server: &Server| server.mood != Mood::Well || server.ignores_client;
+        if is_deaf(&state.lock().servers[&me]) {
             continue;
         }
         if frame.kind == Kind::ToServer {
@@ -934,6 +953,11 @@ fn data_answer(
     let mut state = state.lock();
     let refused = |error| Some((Err(error), Bytes::new()));
     match request {
+        data::Request::ProbePeer { server, .. } => match state.servers[&server].mood {
+            Mood::Well => Some((Ok(data::Response::Alive), Bytes::new())),
+            Mood::Hung => None,
+            Mood::Dead => refused(WireError::new(ErrorCode::Unreachable, "connection refused")),
+        },
         data::Request::Probe => Some((Ok(data::Response::Alive), Bytes::new())),
         data::Request::Hints(_) => panic!("these masters report no feature level"),
         data::Request::Describe { .. }
@@ -943,7 +967,7 @@ fn data_answer(
         }
         data::Request::ListReplicas { .. } => panic!("no test salvages files"),
         data::Request::OpenWrite(spec) => {
-            if let Some(error) = chain_trouble(&state, &spec)? {
+            if let Some(error) = chain_trouble(&mut state, &spec)? {
                 return refused(error);
             }
             let stored = vec![0; spec.chain.len()];
@@ -955,7 +979,7 @@ fn data_answer(
                     stored,
                 },
             );
-            let window_bytes = 4 << 20;
+            let window_bytes = state.servers[&me].window_bytes;
             Some((Ok(data::Response::Opened { window_bytes }), Bytes::new()))
         }
         data::Request::PutSmall { spec, crcs } => {
@@ -1063,7 +1087,17 @@ fn data_answer(
 }
 
 /// What the chain's other hops do to an opening: `None` if the head waits for a hung one.
-fn chain_trouble(state: &State, spec: &WriteSpec) -> Option<Option<WireError>> {
+fn chain_trouble(state: &mut State, spec: &WriteSpec) -> Option<Option<WireError>> {
+    let chain: Vec<u32> = spec.chain.iter().map(|hop| hop.server.0).collect();
+    let is_cut = |hop: &[u32]| state.cut.iter().any(|pair| pair.iter().all(|end| hop.contains(end)));
+    let cut = chain.windows(2).position(is_cut);
+    state.chains.push(chain);
+    if let Some(sender) = cut {
+        let error = WireError::new(ErrorCode::Unreachable, "no route to host").action(Action::Refresh);
+        return Some(Some(
+            (0..=sender).fold(error, |error, _| error.tried("server", "no route")),
+        ));
+    }
     for (position, hop) in spec.chain.iter().enumerate() {
         let server = &state.servers[&hop.server];
         match server.mood {
@@ -1119,6 +1153,11 @@ fn to_server(state: &Mutex<State>, writing: &mut BTreeMap<u64, Writing>, frame: 
     let stream = writing.get_mut(&frame.stream)?;
     let mut state = state.lock();
     match decode::<ToServer>(&frame.message).unwrap() {
+        ToServer::Packet { .. } | ToServer::Seal { .. }
+            if stream.spec.chain.iter().any(|hop| state.servers[&hop.server].is_narrow) =>
+        {
+            None
+        }
         ToServer::Packet { offset, crcs } => {
             assert_eq!(offset, stream.bytes.len() as u64, "packets without gaps");
             assert!(blocks_match(&frame.payload, &crcs));
@@ -1166,6 +1205,7 @@ fn to_server(state: &Mutex<State>, writing: &mut BTreeMap<u64, Writing>, frame: 
             Some(FromServer::Sealed { length, crc: whole })
         }
         ToServer::Abort => {
+            state.aborted += 1;
             writing.remove(&frame.stream);
             None
         }

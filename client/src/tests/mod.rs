@@ -7,6 +7,7 @@ mod chunk_pools;
 mod fakes;
 mod masters;
 mod memory;
+mod network;
 mod reads;
 mod renames;
 mod waiting;

@@ -12,7 +12,7 @@ use super::fakes::{CHUNK, Cluster, Mood};
 use super::waiting::{cancel_when, until};
 use crate::{Client, CreateOptions, Error};
 
-fn path() -> FsPath {
+pub(super) fn path() -> FsPath {
     FsPath::parse("/file").unwrap()
 }
 
@@ -22,7 +22,7 @@ pub(super) fn content(len: usize) -> Vec<u8> {
         .collect()
 }
 
-async fn upload(client: &Client, bytes: &[u8]) -> Result<Entry, Error> {
+pub(super) async fn upload(client: &Client, bytes: &[u8]) -> Result<Entry, Error> {
     let mut writer = client.create(&path(), CreateOptions::default()).await?;
     for part in bytes.chunks(77_777) {
         writer.write(part).await?;
@@ -30,7 +30,7 @@ async fn upload(client: &Client, bytes: &[u8]) -> Result<Entry, Error> {
     writer.finish().await
 }
 
-async fn upload_from_file(client: &Client, bytes: &[u8]) -> Result<Entry, Error> {
+pub(super) async fn upload_from_file(client: &Client, bytes: &[u8]) -> Result<Entry, Error> {
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(bytes).unwrap();
     let length = bytes.len() as u64;
@@ -40,7 +40,7 @@ async fn upload_from_file(client: &Client, bytes: &[u8]) -> Result<Entry, Error>
 }
 
 /// Every replica the masters know of holds exactly the file's bytes.
-async fn assert_stored(cluster: &Cluster, client: &Client, bytes: &[u8]) -> usize {
+pub(super) async fn assert_stored(cluster: &Cluster, client: &Client, bytes: &[u8]) -> usize {
     let (entry, extents) = client.locate(&path()).await.unwrap();
     assert_eq!((entry.length, entry.crc), (bytes.len() as u64, crc(bytes)));
     let state = cluster.state.lock();

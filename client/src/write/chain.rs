@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, OptionFuture};
 use gabion_protocol::hint::{Hint, Origin};
 use gabion_protocol::ids::{Ino, ServerId};
-use gabion_protocol::messages::data::{Hop, WriteSpec};
+use gabion_protocol::messages::data::{self, WriteSpec};
 use gabion_protocol::messages::master::{ChunkGrant, Seal};
 use gabion_protocol::net::Connection;
 use gabion_protocol::{ErrorCode, WireError};
@@ -15,6 +15,11 @@ use crate::Error;
 use crate::inner::Inner;
 use crate::policy::chain::{ChainDecision, HopView, ProbeResult, decide, failed_hops};
 use crate::policy::latency::HEDGE_DELAY_MAX;
+use crate::policy::troubles::{Evidence, Hop};
+use crate::servers::Lane;
+
+/// The probes of a chain's chunkservers, while they are in flight.
+pub(super) type Probing<'a> = BoxFuture<'a, Vec<ProbeResult>>;
 
 /// Why a chain was given up.
 #[derive(Debug)]
@@ -22,6 +27,8 @@ pub(super) struct Failure {
     pub(super) error: WireError,
     /// Chunkservers to avoid.
     pub(super) blame: Vec<ServerId>,
+    /// The hop that has failed, if both of its ends are alive.
+    pub(super) hop: Option<Hop>,
     /// Whether no other chain can help.
     pub(super) is_final: bool,
     /// Whether one chunkserver did not reach another in time, although all of them answer this client.
@@ -38,6 +45,7 @@ impl Failure {
         Self {
             error,
             blame,
+            hop: None,
             is_final: false,
             is_delay: false,
         }
@@ -63,6 +71,7 @@ pub(super) struct Chain<'a> {
     bytes_max: u64,
     pub(super) grant: &'a ChunkGrant,
     pub(super) servers: Vec<ServerId>,
+    pub(super) began: Instant,
 }
 
 impl<'a> Chain<'a> {
@@ -79,11 +88,12 @@ impl<'a> Chain<'a> {
             bytes_max,
             grant,
             servers: grant.replicas.iter().map(|replica| replica.server).collect(),
+            began: Instant::now(),
         }
     }
 
-    /// Returns the connection to the first chunkserver.
-    pub(super) async fn connect(&self) -> Result<Connection, WireError> {
+    /// Returns the connection to the first chunkserver: that of `lane`, or else the main one.
+    pub(super) async fn connect(&self, lane: Option<&Lane>) -> Result<Connection, WireError> {
         let inner = self.inner;
         let head = self.servers.first().ok_or_else(|| {
             WireError::new(
@@ -91,7 +101,10 @@ impl<'a> Chain<'a> {
                 format!("the masters assigned no chunkservers to chunk {}", self.grant.chunk),
             )
         })?;
-        inner.servers.connection(&inner.masters, *head).await
+        inner
+            .servers
+            .connect(&inner.masters, *head, lane.map(Arc::as_ref))
+            .await
     }
 
     /// Returns what the chunkservers need to know about the chunk.
@@ -106,7 +119,7 @@ impl<'a> Chain<'a> {
                     ),
                 )
             })?;
-            Ok(Hop {
+            Ok(data::Hop {
                 server: replica.server,
                 address,
                 token: replica.token,
@@ -145,51 +158,53 @@ impl<'a> Chain<'a> {
         self.servers.iter().map(patience).max().unwrap_or(HEDGE_DELAY_MAX)
     }
 
-    pub(super) async fn probe(&self) -> Vec<ProbeResult> {
+    pub(super) fn probe(&self) -> Probing<'_> {
         let (servers, masters) = (&self.inner.servers, &self.inner.masters);
-        servers.probe(masters, &self.servers, servers.stall_timeout()).await
+        Box::pin(async move {
+            let probing =
+                servers.probe_with_help(masters, &self.servers, &self.grant.replicas, servers.stall_timeout());
+            let pulses = probing.await;
+            for (to, pulse) in self.servers.iter().copied().zip(&pulses) {
+                if *pulse == ProbeResult::Indirect {
+                    servers.hop_failed(Hop { from: None, to }, Evidence::Broken);
+                }
+            }
+            pulses
+        })
     }
 
-    /// Waits for `answer`, and probes the chunkservers while it does not come.
+    /// Waits for the `answer` to the chain's first request, and probes the chunkservers while it does not come.
     pub(super) async fn watch<T>(&self, answer: impl Future<Output = Result<T, WireError>>) -> Result<T, Failure> {
         let mut answer = std::pin::pin!(answer);
-        let asked = Instant::now();
-        // Reads say nothing of a chunkserver that this client only writes to.
+        // Reads say nothing about a chunkserver that this client only writes to.
         let mut patience = self.patience().min(self.inner.servers.chain_patience());
+        let mut probing = None;
         let answered = loop {
-            if let Ok(answered) = tokio::time::timeout(patience, &mut answer).await {
-                break answered;
+            tokio::select! {
+                biased;
+                answered = &mut answer => break answered,
+                Some(pulses) = OptionFuture::<&mut Probing<'_>>::from(probing.as_mut()) => {
+                    probing = None;
+                    self.conclude(&pulses, &vec![0; pulses.len()], self.began.elapsed())?;
+                    patience = patience.max(self.began.elapsed() / 2);
+                }
+                () = tokio::time::sleep(patience), if probing.is_none() => probing = Some(self.probe()),
             }
-            let pulses = self.probe().await;
-            // An answer that came during the probe counts.
-            let answered = answer.as_mut().now_or_never();
-            // A timeout or a lost connection adds nothing to a failed probe, and a second probe would double the wait.
-            let is_inconclusive = |answer: &Result<T, WireError>| answer.as_ref().is_err_and(is_no_answer);
-            if answered.as_ref().is_none_or(is_inconclusive) {
-                self.conclude(&pulses, &vec![0; pulses.len()], asked.elapsed())?;
-            }
-            if let Some(answered) = answered {
-                break answered;
-            }
-            patience = patience.max(asked.elapsed() / 2);
         };
         match answered {
             Ok(value) => {
-                self.inner.servers.chain_answered(asked.elapsed());
+                let took = self.began.elapsed();
+                self.inner.servers.chain_answered(took);
+                self.inner.test_speed_if_late(&self.servers, took);
                 Ok(value)
             }
-            Err(error) => Err(self.blame(error).await),
+            // Each chunkserver that passed the error up the chain has added a line.
+            Err(error) => Err(self.blame(error.tried.len(), error, probing).await),
         }
     }
 
-    /// Probes the chunkservers, and fails if one of them is to be given up. `stored` has the bytes that each of them
-    /// has stored, `silent` is the time without progress.
-    pub(super) async fn judge(&self, stored: &[u64], silent: Duration) -> Result<(), Failure> {
-        let pulses = self.probe().await;
-        self.conclude(&pulses, stored, silent)
-    }
-
-    /// Decides as [`Self::judge`] does, about chunkservers that were just probed.
+    /// Fails if the chain should be abandoned, given the results of its probes. `stored` has the bytes that each chunkserver
+    /// has stored, and `silent` is the time without progress.
     pub(super) fn conclude(&self, pulses: &[ProbeResult], stored: &[u64], silent: Duration) -> Result<(), Failure> {
         let views = pulses.iter().zip(stored).map(|(pulse, stored)| HopView {
             pulse: *pulse,
@@ -197,7 +212,17 @@ impl<'a> Chain<'a> {
         });
         let views: Vec<_> = views.collect();
         match decide(&views, silent, self.inner.servers.stall_timeout()) {
-            ChainDecision::Wait => Ok(()),
+            ChainDecision::Wait if pulses.first() == Some(&ProbeResult::Indirect) => {
+                let message = "not responding to this client, although other chunkservers reach it";
+                Err(Failure {
+                    hop: self.hop_to(0),
+                    ..Failure::of(WireError::new(ErrorCode::Unreachable, message))
+                })
+            }
+            ChainDecision::Wait => {
+                self.inner.test_speed_if_late(&self.servers, silent);
+                Ok(())
+            }
             ChainDecision::Leave(hops) => {
                 let millis = silent.as_millis();
                 let what = if hops.iter().any(|hop| pulses[*hop] != ProbeResult::Alive) {
@@ -212,43 +237,64 @@ impl<'a> Chain<'a> {
         }
     }
 
-    /// Finds out which chunkserver is to blame when the chain failed as a whole.
-    pub(super) async fn blame(&self, error: WireError) -> Failure {
+    /// Finds out which chunkserver or hop is to blame for an `error` at this `position` of the chain. Probes that are already in
+    /// flight are reused, because new ones would double the wait for a silent chunkserver.
+    pub(super) async fn blame(&self, position: usize, error: WireError, probing: Option<Probing<'_>>) -> Failure {
         if error.code == ErrorCode::BadToken {
             // A new grant has new tokens.
             return Failure::of(error);
         }
-        let pulses = self.probe().await;
+        let pulses = match probing {
+            Some(probing) => probing.await,
+            None => self.probe().await,
+        };
         let dead = failed_hops(pulses.into_iter());
-        let mut blame: Vec<_> = dead.into_iter().map(|hop| self.servers[hop]).collect();
-        let is_delay = blame.is_empty() && is_no_answer(&error);
-        if blame.is_empty() && is_the_servers(error.code) {
-            // Each chunkserver that passed the error up the chain has added a line.
-            blame.extend(self.culprit(error.tried.len(), error.code));
+        if !dead.is_empty() {
+            return Failure::blaming(dead.into_iter().map(|hop| self.servers[hop]).collect(), error);
         }
-        Failure {
-            is_delay,
-            ..Failure::blaming(blame, error)
+        let code = error.code;
+        let mut failure = Failure {
+            is_delay: is_no_answer(&error),
+            ..Failure::of(error)
+        };
+        if code == ErrorCode::Unreachable {
+            failure.hop = self.hop_to(position);
+        } else if is_the_servers(code) {
+            failure.blame.extend(self.culprit(position, code));
+        }
+        failure
+    }
+
+    /// As [`Self::blame`], for an error that a stream has reported. A chunkserver that reports its own failure needs no probe.
+    pub(super) async fn stream_failed(
+        &self,
+        position: usize,
+        error: WireError,
+        probing: Option<Probing<'_>>,
+    ) -> Failure {
+        match self.culprit(position, error.code) {
+            Some(server) if is_the_servers(error.code) && error.code != ErrorCode::Unreachable => {
+                Failure::blaming(vec![server], error)
+            }
+            _ => self.blame(position, error, probing).await,
         }
     }
 
-    /// Returns the failure that the chunkserver at position `hop` of the chain has reported.
-    pub(super) async fn hop_failed(&self, hop: u8, error: WireError) -> Failure {
-        match self.culprit(usize::from(hop), error.code) {
-            Some(server) if is_the_servers(error.code) => Failure::blaming(vec![server], error),
-            _ => self.blame(error).await,
-        }
+    /// Returns the hop that leads to the chunkserver at `position`.
+    fn hop_to(&self, position: usize) -> Option<Hop> {
+        let to = *self.servers.get(position)?;
+        let from = position.checked_sub(1).map(|above| self.servers[above]);
+        Some(Hop { from, to })
     }
 
-    /// Returns the chunkserver that an error of the one at `hop` speaks against.
-    fn culprit(&self, hop: usize, code: ErrorCode) -> Option<ServerId> {
-        let server = *self.servers.get(hop)?;
-        if code != ErrorCode::ChecksumMismatch {
-            return Some(server);
-        }
-        // It received other bytes than were sent: every chunkserver verifies before it forwards.
-        let sender = hop.checked_sub(1).map(|above| self.servers[above]);
-        Some(self.inner.servers.complained(sender, server))
+    /// Returns the chunkserver to blame for an error that the one at `position` has reported.
+    fn culprit(&self, position: usize, code: ErrorCode) -> Option<ServerId> {
+        let Hop { from, to } = self.hop_to(position)?;
+        Some(match code {
+            // The data was damaged on this hop, because every chunkserver verifies before it forwards.
+            ErrorCode::ChecksumMismatch => self.inner.servers.complained(from, to),
+            _ => to,
+        })
     }
 }
 
@@ -257,7 +303,7 @@ pub(super) fn is_no_answer(error: &WireError) -> bool {
     matches!(error.code, ErrorCode::Timeout | ErrorCode::Unreachable)
 }
 
-/// Whether such an error speaks against a chunkserver, and not against the grant.
+/// Whether such an error is the fault of a chunkserver, and not of the grant.
 fn is_the_servers(code: ErrorCode) -> bool {
     !matches!(code, ErrorCode::BadToken | ErrorCode::Fenced | ErrorCode::HolderEnded)
 }

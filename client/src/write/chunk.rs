@@ -5,10 +5,11 @@
 //! state to reason about, and the cost is at most one chunk sent twice.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::FutureExt as _;
+use futures_util::future::OptionFuture;
 use gabion_protocol::checksum::RunningCrc;
 use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::hint::Origin;
@@ -19,8 +20,9 @@ use gabion_protocol::messages::master::{Direction, FailureReport, RecordPosition
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::Stream;
 use gabion_protocol::{Action, ErrorCode, WireError};
+use tokio_util::sync::CancellationToken;
 
-use super::chain::{Chain, Failure, is_no_answer};
+use super::chain::{Chain, Failure, Probing, is_no_answer};
 use super::chunk_batcher::write_chunk;
 use super::packet::{Feed, Packet};
 use super::upload::Upload;
@@ -28,8 +30,10 @@ use crate::Error;
 use crate::bandwidth::{Bandwidth, Turn};
 use crate::error::unexpected_from_chunkserver;
 use crate::inner::Inner;
-use crate::policy::chain::tolerates_delay;
+use crate::policy::chain::{ProbeResult, tolerates_delay};
+use crate::policy::troubles::{self, Evidence};
 use crate::random;
+use crate::servers::{FLOWING_BYTES, Lane};
 
 /// Frames that may wait to be received: acks for each packet of a generous window.
 const ACKS: usize = 256;
@@ -45,28 +49,54 @@ const DELAY_PAUSE: Duration = Duration::from_millis(500);
 const QUEUE: Duration = Duration::from_secs(1);
 
 /// Writes the packets of `feed` as one chunk, on one chain after another until one has sealed it.
+///
+/// A chunk that is only sent early to fill a long link has a `predecessor`, which is cancelled when the chunk before it is done. It
+/// waits for that if the chunkservers are short of memory, so that it does not crowd out other writers.
 pub(super) async fn put_large(
     upload: Arc<Upload>,
     file_offset: u64,
     origin: Origin,
     mut feed: Feed,
+    mut predecessor: Option<CancellationToken>,
 ) -> Result<Seal, Error> {
+    let servers = &upload.inner.servers;
     let mut attempts = Attempts::new(&upload.inner);
-    let mut credited = 0;
+    let (mut credited, mut has_left_slow_chain) = (0, false);
     feed.wait_for_bytes().await?;
     loop {
         let grant = upload.grant().await?;
         let chain = upload.chain(&grant, &origin);
-        let pushed = match Push::open(&upload, &chain, &mut feed, file_offset, &mut credited).await {
-            Ok(push) => push.run().await,
-            Err(failure) => Err(failure),
-        };
-        match pushed {
-            Ok(seal) => return Ok(seal),
-            Err(failure) => {
-                upload.abandon(grant.chunk).await;
-                attempts.failed(&chain, failure, credited).await?;
+        if servers.slow_among(&chain.servers).is_some() {
+            upload.needs_slow_server.store(true, Ordering::Relaxed);
+        }
+        let may_leave = !has_left_slow_chain && !upload.needs_slow_server.load(Ordering::Relaxed);
+        predecessor.take_if(|done| done.is_cancelled());
+        let pushing = async {
+            let push = Push::open(&upload, &chain, &mut feed, file_offset, &mut credited).await?;
+            if predecessor.is_some() && push.window < 2 * PACKET_BYTES as u64 {
+                return Err(Failure::of(WireError::new(
+                    ErrorCode::Busy,
+                    "the write buffer memory is short",
+                )));
             }
+            push.run().await
+        };
+        let failure = tokio::select! {
+            biased;
+            pushed = pushing => match pushed {
+                Ok(seal) => return Ok(seal),
+                Err(failure) => failure,
+            },
+            slow = servers.until_slow(&chain.servers), if may_leave => {
+                has_left_slow_chain = true;
+                let message = format!("the link to {} is much slower than the others", servers.label(slow));
+                Failure::of(WireError::new(ErrorCode::Timeout, message))
+            }
+        };
+        upload.abandon(grant.chunk).await;
+        match &predecessor {
+            Some(done) if failure.error.code == ErrorCode::Busy => done.cancelled().await,
+            _ => attempts.failed(&chain, failure, credited).await?,
         }
         feed.rewind();
     }
@@ -102,7 +132,18 @@ impl Attempts {
     /// The reason to stop: `failure` is final, the chunkservers stay full, or there was no progress for [`crate::Config::wait`].
     pub(super) async fn failed(&mut self, chain: &Chain<'_>, failure: Failure, stored: u64) -> Result<(), Error> {
         let servers = &self.inner.servers;
-        if failure.is_delay && tolerates_delay(self.delays.since(stored, Instant::now()).0, servers.stall_timeout()) {
+        let is_tolerated =
+            failure.is_delay && tolerates_delay(self.delays.since(stored, Instant::now()).0, servers.stall_timeout());
+        if let Some(hop) = failure.hop {
+            let evidence = match failure.error.action {
+                _ if is_tolerated => Evidence::Suspected,
+                // A chunkserver sets this action if it cannot open a new connection.
+                Action::Refresh => Evidence::Broken,
+                _ => Evidence::Interrupted(chain.began),
+            };
+            servers.hop_failed(hop, evidence);
+        }
+        if is_tolerated {
             tracing::debug!(chunk = %chain.grant.chunk, error = %failure.error, "write to a replica chain is delayed");
             tokio::time::sleep(DELAY_PAUSE).await;
             return Ok(());
@@ -115,19 +156,28 @@ impl Attempts {
         if failure.error.code == ErrorCode::Busy && !is_busy {
             self.inner.memory.end_oldest_chunk();
         }
+        // If a whole chain falls silent, the client's own network is the likely cause, and later chains must not be shortened.
+        let is_cut_off = is_gone && failure.blame.len() >= chain.servers.len().max(3);
         for server in &failure.blame {
-            if is_gone {
+            if is_cut_off {
+                servers.suspect(*server, troubles::Trouble::Late);
+            } else if is_gone {
                 servers.avoid(*server);
             } else if !is_busy {
                 servers.failed(*server);
             }
         }
-        let blamed = match failure.blame.is_empty() {
-            true => &chain.servers,
-            false => &failure.blame,
+        let blamed = match failure.hop {
+            Some(hop) => hop.from.into_iter().chain([hop.to]).collect(),
+            None if failure.blame.is_empty() => chain.servers.clone(),
+            None => failure.blame,
         };
         let labels: Vec<_> = blamed.iter().map(|id| servers.label(*id)).collect();
-        let who = labels.join(", ");
+        let who = match (failure.hop, &labels[..]) {
+            (Some(_), [to]) => format!("from this client to {to}"),
+            (Some(_), [from, to]) => format!("from {from} to {to}"),
+            _ => labels.join(", "),
+        };
         tracing::debug!(chunk = %chain.grant.chunk, %who, error = %failure.error, "write to a replica chain failed");
         self.tried.retain(|(known, _)| *known != who);
         self.tried.push((who, failure.error.message.clone()));
@@ -141,7 +191,7 @@ impl Attempts {
         let report = FailureReport {
             direction: Direction::Write,
             code: failure.error.code,
-            servers: blamed.clone(),
+            servers: blamed,
         };
         if failure.is_final || trouble > self.inner.config.wait || self.full_chains == FULL_CHAINS_MAX {
             // A final failure is this client's own.
@@ -188,6 +238,28 @@ impl Trouble {
     }
 }
 
+/// A write stream that is aborted when it is dropped unsealed, so that the chunkservers free its memory.
+struct OpenStream {
+    stream: Stream,
+    is_sealed: bool,
+    _lane: Option<Lane>,
+}
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        if !self.is_sealed
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            let (connection, id) = (self.stream.connection().clone(), self.stream.id());
+            runtime.spawn(async move {
+                connection
+                    .send_message(Kind::ToServer, id, &ToServer::Abort, Bytes::new())
+                    .await
+            });
+        }
+    }
+}
+
 /// A chunk that is being sent down one chain.
 struct Push<'a> {
     upload: &'a Upload,
@@ -196,7 +268,7 @@ struct Push<'a> {
     file_offset: u64,
     /// Bytes of this chunk that were reported as progress, over all attempts.
     credited: &'a mut u64,
-    stream: Stream,
+    open: OpenStream,
     window: u64,
     sent: u64,
     stored: Vec<u64>,
@@ -204,8 +276,13 @@ struct Push<'a> {
     sealing: bool,
     /// When the chain last made progress, or when data became outstanding after a time without any.
     progress: Instant,
-    /// When to probe the chunkservers if nothing is received until then.
+    /// When to check the chain if nothing is received until then.
     next_probe: Instant,
+    probing: Option<Probing<'a>>,
+    /// The bytes that the connection had delivered at the last check since the chain made progress.
+    delivered: Option<u64>,
+    /// When data was last seen to flow towards the first chunkserver.
+    flowed: Instant,
     /// The packet that is sent next, and its place in the queue for bandwidth.
     waiting: Option<(Packet, Turn<'a>)>,
 }
@@ -219,26 +296,33 @@ impl<'a> Push<'a> {
         credited: &'a mut u64,
     ) -> Result<Self, Failure> {
         let opening = async {
-            let connection = chain.connect().await?;
-            let mut stream = connection.open_stream(ACKS)?;
+            let Inner { servers, masters, .. } = &**chain.inner;
+            let lane = chain.servers.first().and_then(|head| servers.lane(masters, *head));
+            let stream = chain.connect(lane.as_ref()).await?.open_stream(ACKS)?;
+            let mut open = OpenStream {
+                stream,
+                is_sealed: false,
+                _lane: lane,
+            };
+            let stream = &mut open.stream;
             let request = Request::OpenWrite(chain.spec(file_offset)?);
             stream
                 .send(Kind::DataRequest, &request.with_hints(), Bytes::new())
                 .await?;
             let frame = stream.receive().await.ok_or_else(lost)?;
             match read::<Answer<Response>>(&frame)?? {
-                Response::Opened { window_bytes } => Ok((stream, u64::from(window_bytes))),
+                Response::Opened { window_bytes } => Ok((open, u64::from(window_bytes))),
                 _ => Err(unexpected_from_chunkserver()),
             }
         };
-        let (stream, window) = chain.watch(opening).await?;
+        let (open, window) = chain.watch(opening).await?;
         Ok(Self {
             upload,
             chain,
             feed,
             file_offset,
             credited,
-            stream,
+            open,
             window,
             sent: 0,
             stored: vec![0; chain.servers.len()],
@@ -246,6 +330,9 @@ impl<'a> Push<'a> {
             sealing: false,
             progress: Instant::now(),
             next_probe: Instant::now(),
+            probing: None,
+            delivered: None,
+            flowed: Instant::now(),
             waiting: None,
         })
     }
@@ -257,7 +344,7 @@ impl<'a> Push<'a> {
             let room = in_flight == 0 || in_flight + PACKET_BYTES as u64 <= self.window;
             tokio::select! {
                 biased;
-                frame = self.stream.receive() => {
+                frame = self.open.stream.receive() => {
                     if let Some(seal) = self.handle_frame(frame).await? {
                         return Ok(seal);
                     }
@@ -271,11 +358,11 @@ impl<'a> Push<'a> {
                         self.progressed();
                     }
                 }
-                () = tokio::time::sleep_until(self.next_probe.into()), if owed => {
-                    if let Some(seal) = self.probe_chain().await? {
-                        return Ok(seal);
-                    }
+                Some(pulses) = OptionFuture::from(self.probing.as_mut()) => {
+                    self.probing = None;
+                    self.conclude(&pulses)?;
                 }
+                () = tokio::time::sleep_until(self.next_probe.into()), if owed && self.probing.is_none() => self.check(),
             }
         }
     }
@@ -287,7 +374,8 @@ impl<'a> Push<'a> {
 
     fn progressed(&mut self) {
         self.progress = Instant::now();
-        self.next_probe = self.progress + self.chain.patience();
+        self.next_probe = self.progress + self.chain.patience() / 2;
+        (self.probing, self.delivered) = (None, None);
     }
 
     /// Reports as progress those of the first `stored` bytes that no attempt has reported yet.
@@ -320,19 +408,22 @@ impl<'a> Push<'a> {
 
     async fn send(&mut self, message: &ToServer, payload: Bytes) -> Result<(), Failure> {
         loop {
-            let sending = self.stream.send(Kind::ToServer, message, payload.clone());
+            let sending = self.open.stream.send(Kind::ToServer, message, payload.clone());
             match tokio::time::timeout(QUEUE, sending).await {
                 Ok(Ok(())) => return Ok(()),
-                Ok(Err(error)) => return Err(self.chain.blame(error).await),
+                Ok(Err(error)) => return Err(self.chain.blame(0, error, self.probing.take()).await),
                 // The queue to the first chunkserver does not move.
-                Err(_) => self.chain.judge(&self.stored, self.progress.elapsed()).await?,
+                Err(_) => {
+                    let pulses = self.chain.probe().await;
+                    self.conclude(&pulses)?;
+                }
             }
         }
     }
 
     async fn handle_frame(&mut self, frame: Option<Frame>) -> Result<Option<Seal>, Failure> {
         let Some(frame) = frame else {
-            return Err(self.chain.blame(lost()).await);
+            return Err(self.chain.blame(0, lost(), self.probing.take()).await);
         };
         match read::<FromServer>(&frame).map_err(Failure::of)? {
             FromServer::Ack { stored } => {
@@ -348,7 +439,9 @@ impl<'a> Push<'a> {
                 Ok(None)
             }
             FromServer::Sealed { length, crc } => self.sealed(length, crc).map(Some),
-            FromServer::Failed { hop, error } => Err(self.chain.hop_failed(hop, error).await),
+            FromServer::Failed { hop, error } => {
+                Err(self.chain.stream_failed(hop.into(), error, self.probing.take()).await)
+            }
         }
     }
 
@@ -365,29 +458,34 @@ impl<'a> Push<'a> {
             );
             return Err(Failure::of(error));
         }
+        self.open.is_sealed = true;
         self.credit(length);
         Ok(self.chain.sealed(self.file_offset, length, crc))
     }
 
-    /// Probes the chunkservers after a time without progress. Frames that arrived meanwhile are handled first.
-    async fn probe_chain(&mut self) -> Result<Option<Seal>, Failure> {
-        let silent_since = self.progress;
-        let pulses = self.chain.probe().await;
-        while let Some(frame) = self.stream.receive().now_or_never() {
-            if frame.is_none() {
-                // Another writer may have given up on the chain. A second probe would double the wait.
-                self.chain.conclude(&pulses, &self.stored, self.progress.elapsed())?;
+    /// Checks a chain that makes no progress. Its chunkservers are probed unless the data is still on its way to the first one,
+    /// which takes a while on a narrow or long link.
+    fn check(&mut self) {
+        let delivered = self.open.stream.connection().path_stats().bytes_acknowledged;
+        // Once a chunkserver has all the data, whatever flows on the connection belongs to other streams.
+        let is_in_transit = self.stored.iter().all(|stored| *stored < self.sent);
+        self.next_probe = Instant::now() + self.chain.patience() / 2;
+        match self.delivered.replace(delivered) {
+            None => {}
+            Some(before) if is_in_transit && delivered >= before + FLOWING_BYTES => {
+                self.flowed = Instant::now();
+                self.chain
+                    .inner
+                    .test_speed_if_late(&self.chain.servers, self.progress.elapsed());
             }
-            if let Some(seal) = self.handle_frame(frame).await? {
-                return Ok(Some(seal));
-            }
+            Some(_) => self.probing = Some(self.chain.probe()),
         }
-        if self.progress == silent_since {
-            let silent = self.progress.elapsed();
-            self.chain.conclude(&pulses, &self.stored, silent)?;
-            self.next_probe = Instant::now() + self.chain.patience().max(silent / 2);
-        }
-        Ok(None)
+    }
+
+    fn conclude(&mut self, pulses: &[ProbeResult]) -> Result<(), Failure> {
+        let silent = self.progress.max(self.flowed).elapsed();
+        self.next_probe = Instant::now() + self.chain.patience().max(silent / 2);
+        self.chain.conclude(pulses, &self.stored, silent)
     }
 }
 
@@ -459,7 +557,7 @@ pub(super) async fn push_record(
             stock_generation: pool_generation,
             order,
         };
-        let connection = chain.connect().await?;
+        let connection = chain.connect(None).await?;
         let wait = chain.inner.config.wait;
         let message = request.with_hints();
         let call = connection.call(Kind::DataRequest, &message, packet.bytes.clone(), wait);

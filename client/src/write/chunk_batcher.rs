@@ -26,7 +26,7 @@ use crate::inner::WaitingChunk;
 /// # Errors
 /// The error of the first chunkserver of the chain, which names the one that it comes from; or of the connection to it.
 pub(super) async fn write_chunk(chain: &Chain<'_>, packet: &Packet) -> Result<(u64, u32), WireError> {
-    let connection = chain.connect().await?;
+    let connection = chain.connect(None).await?;
     let wait = chain.inner.config.wait;
     let chunk = SmallChunk {
         spec: chain.spec(0)?,

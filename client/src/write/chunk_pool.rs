@@ -30,16 +30,7 @@ use crate::inner::{ChunkPool, Inner, PooledChunk, ReadyChunks};
 use crate::policy::placement;
 
 impl ReadyChunks {
-    /// Returns a chunk to write a small file to. As with the chunks of an upload, its chain is as good as it gets:
-    /// chunkservers to avoid are left out of it.
-    async fn get(self: &Arc<Self>, inner: &Arc<Inner>, replicas: u8) -> Result<PooledChunk, Error> {
-        let mut item = self.take_or_fetch(inner, replicas).await?;
-        let chain: Vec<_> = item.grant.replicas.iter().map(|replica| replica.server).collect();
-        let writable = placement::writable(&chain, &inner.servers.avoided_servers(), placement::needed(replicas));
-        item.grant.replicas.retain(|replica| writable.contains(&replica.server));
-        Ok(item)
-    }
-
+    /// Returns a chunk to write a small file to.
     async fn take_or_fetch(self: &Arc<Self>, inner: &Arc<Inner>, replicas: u8) -> Result<PooledChunk, Error> {
         if let Some(item) = self.take(&inner.servers) {
             if self.is_low() {
@@ -219,10 +210,11 @@ pub(super) async fn append(
     inner.bandwidth.enqueue(length).wait().await;
     let turn = inner.masters.record_turn().await?;
     let order = inner.masters.sign(&turn, (file, lease), length, crc);
-    let mut item = ready.get(inner, origin.replicas).await?;
+    let mut item = ready.take_or_fetch(inner, origin.replicas).await?;
     item.grant
         .replicas
         .sort_by_key(|replica| placement::chain_order(file.0, replica.server));
+    inner.servers.arrange(&mut item.grant, origin.replicas);
     let chain = Chain::new(inner, (file, origin), item.pool.chunk_bytes, &item.grant);
     let pool = (item.pool.ino, item.pool.generation);
     let failure = match push_record(&chain, pool, order, packet).await {
@@ -283,7 +275,8 @@ pub(super) async fn write_small_chunk(
     let mut attempts = Attempts::new(inner);
     loop {
         inner.bandwidth.enqueue(packet.bytes.len() as u64).wait().await;
-        let item = ready.get(inner, origin.replicas).await?;
+        let mut item = ready.take_or_fetch(inner, origin.replicas).await?;
+        inner.servers.arrange(&mut item.grant, origin.replicas);
         let owner = file.unwrap_or(item.file);
         let chain = Chain::new(inner, (owner, origin), item.pool.chunk_bytes, &item.grant);
         let failure = match push_small(&chain, packet).await {

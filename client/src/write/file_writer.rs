@@ -15,6 +15,7 @@ use gabion_protocol::process::{monotonic, write_time_us};
 use gabion_protocol::{ErrorCode, FsPath, WireError};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 use super::append_progress::AppendProgress;
 use super::chunk;
@@ -29,6 +30,7 @@ use crate::edit::{self, publishing};
 use crate::error::{Context as _, retold};
 use crate::inner::Inner;
 use crate::memory::{GrowingChunk, OWN_BYTES, OpenFile};
+use crate::policy::long_link;
 use crate::policy::write_ahead::WriteAhead;
 
 /// Writes a new file, which appears when [`FileWriter::finish`] succeeds. If the writer is dropped without that, the
@@ -58,7 +60,9 @@ pub struct FileWriter {
     /// Bytes that were sent to chunks.
     pub(super) handed: u64,
     write_ahead: WriteAhead,
-    jobs: JoinSet<Result<Seal, Error>>,
+    pub(super) jobs: JoinSet<Result<Seal, Error>>,
+    /// On a long link, this is cancelled when the latest chunk is done.
+    latest_done: Option<CancellationToken>,
     pub(super) seals: Seals,
     /// The file from which bytes are read when they must be sent again. If `None`, they are kept in memory.
     pub(super) source: Option<Arc<File>>,
@@ -114,6 +118,7 @@ impl FileWriter {
             handed: 0,
             write_ahead: WriteAhead::default(),
             jobs: JoinSet::new(),
+            latest_done: None,
             seals: Seals::default(),
             source: None,
             target: None,
@@ -154,7 +159,9 @@ impl FileWriter {
         if let Some(progress) = self.progress.take() {
             upload.on_progress(progress);
         }
-        self.chunk_bytes = upload.chunk_bytes;
+        self.chunk_bytes = upload
+            .chunk_length
+            .min(long_link::chunk_length(upload.lanes, None, upload.chunk_bytes));
         Ok(Arc::clone(self.upload.insert(Arc::new(upload))))
     }
 
@@ -355,10 +362,9 @@ impl FileWriter {
         Ok(())
     }
 
-    async fn begin_chunk(&mut self) -> Result<OpenChunk, Error> {
-        let upload = self.upload().await?;
-        let chunk_bytes = self.chunk_bytes;
-        let most = self.inner.config.chunks_in_flight.max(1);
+    /// Waits until another chunk may be in flight.
+    pub(super) async fn wait_for_turn(&mut self, upload: &Upload) -> Result<(), Error> {
+        let most = self.inner.config.chunks_in_flight.max(upload.lanes);
         // A sealed chunk that waits for one before it is not logged yet, so it counts as in flight.
         while !self.jobs.is_empty() && self.jobs.len() + self.seals.waiting() >= most {
             self.collect_one().await?;
@@ -367,7 +373,25 @@ impl FileWriter {
         while let Some(done) = self.jobs.try_join_next() {
             self.collect(done).await?;
         }
-        let (pieces, live) = mpsc::channel(self.queue_packets());
+        Ok(())
+    }
+
+    /// Returns the job that writes the next chunk from `feed`.
+    pub(super) fn job(&mut self, upload: Arc<Upload>, feed: Feed) -> impl Future<Output = Result<Seal, Error>> + use<> {
+        let done = (upload.lanes > 1).then(CancellationToken::new);
+        let predecessor = std::mem::replace(&mut self.latest_done, done.clone());
+        let (origin, offset) = (self.origin(&upload, self.options.length_hint), self.handed);
+        async move {
+            let _done = done.map(CancellationToken::drop_guard);
+            Box::pin(chunk::put_large(upload, offset, origin, feed, predecessor)).await
+        }
+    }
+
+    async fn begin_chunk(&mut self) -> Result<OpenChunk, Error> {
+        let upload = self.upload().await?;
+        let chunk_bytes = self.chunk_bytes;
+        self.wait_for_turn(&upload).await?;
+        let (pieces, live) = mpsc::channel(self.queue_packets(upload.lanes));
         let (feed, kept) = match &self.source {
             Some(file) => {
                 let replay = Replay::File {
@@ -382,8 +406,8 @@ impl FileWriter {
                 (feed.until(early_end), Some(kept))
             }
         };
-        let origin = self.origin(&upload, self.options.length_hint);
-        self.jobs.spawn(chunk::put_large(upload, self.handed, origin, feed));
+        let job = self.job(upload, feed);
+        self.jobs.spawn(job);
         Ok(OpenChunk {
             pieces,
             length: 0,
@@ -392,7 +416,11 @@ impl FileWriter {
     }
 
     /// Returns how many packets of a chunk that begins now may wait to be sent.
-    fn queue_packets(&mut self) -> usize {
+    fn queue_packets(&mut self, lanes: usize) -> usize {
+        // The next lane gets data only when this chunk has taken all of its own.
+        if lanes > 1 {
+            return QUEUE_PACKETS + (self.chunk_bytes / PACKET_BYTES as u64) as usize;
+        }
         // A local file is read quickly, and its packets would take memory. Other packets are kept until the seal anyway.
         if self.source.is_some() {
             return QUEUE_PACKETS;
@@ -401,7 +429,7 @@ impl FileWriter {
         QUEUE_PACKETS + (ahead / PACKET_BYTES as u64) as usize
     }
 
-    async fn collect_one(&mut self) -> Result<(), Error> {
+    pub(super) async fn collect_one(&mut self) -> Result<(), Error> {
         match self.jobs.join_next().await {
             Some(done) => self.collect(done).await,
             None => Ok(()),

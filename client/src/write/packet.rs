@@ -199,8 +199,8 @@ impl Feed {
 }
 
 /// Reads a packet of exactly `len` bytes on a thread that may block.
-async fn read_packet(file: Arc<File>, offset: u64, len: usize) -> Result<Packet, Error> {
-    let what = "cannot re-read the local file";
+pub(super) async fn read_packet(file: Arc<File>, offset: u64, len: usize) -> Result<Packet, Error> {
+    let what = "cannot read the local file";
     let packet = tokio::task::spawn_blocking(move || Packet::read(&file, offset, len))
         .await
         .map_err(|_| Error::interrupted(what))?

@@ -60,7 +60,7 @@ pub(crate) async fn resume_file(
     resumed.kept = beginning.len();
     progress(beginning.len());
     upload.on_progress(progress);
-    let mut writer = FileWriter::new(inner, path, options, upload.chunk_bytes);
+    let mut writer = FileWriter::new(inner, path, options, upload.chunk_length);
     writer.upload = Some(Arc::new(upload));
     writer.handed = beginning.len();
     writer.seals = Seals::after(beginning);

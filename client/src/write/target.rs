@@ -295,7 +295,7 @@ pub(super) async fn seal_part(
         }
         let _ = pieces.send(Piece::End).await;
     };
-    tokio::join!(chunk::put_large(upload, file_offset, origin, feed), feeding).0
+    tokio::join!(chunk::put_large(upload, file_offset, origin, feed, None), feeding).0
 }
 
 /// Cuts `parts` into packets, all but the last of full length. Bytes are copied only where a packet spans parts.

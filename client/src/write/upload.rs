@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use gabion_protocol::checksum::RunningCrc;
@@ -22,7 +22,7 @@ use crate::edit::{publishing, stat_inode};
 use crate::error::unexpected_from_master;
 use crate::inner::Inner;
 use crate::masters::Session;
-use crate::policy::placement;
+use crate::policy::{long_link, placement};
 
 /// Chunks granted ahead of need: enough that a grant never stalls a stream.
 const AHEAD: u64 = 3;
@@ -40,6 +40,12 @@ pub(super) struct Upload {
     session: Arc<Session>,
     pub(super) chunk_bytes: u64,
     pub(super) replicas: u8,
+    /// The number of connections that the upload needs to fill its link.
+    pub(super) lanes: usize,
+    /// The length at which chunks of a local file end. On a long link, it may be less than `chunk_bytes`.
+    pub(super) chunk_length: u64,
+    /// Whether the masters have granted a chain with a chunkserver that is known to be slow, so that leaving it is of no use.
+    pub(super) needs_slow_server: AtomicBool,
     /// Number of chunks that it will take in all, if its length is known.
     chunks_total: Option<u64>,
     /// Whether the masters keep the upload for the next client when this one fails.
@@ -166,6 +172,14 @@ pub(super) async fn appeared(
     }
 }
 
+/// Returns the number of lanes for a new upload. Under a bandwidth limit, more lanes would only make its chunks shorter.
+fn lanes(inner: &Inner) -> usize {
+    match inner.config.bandwidth {
+        0 => long_link::lanes(inner.servers.distance(&inner.masters)),
+        _ => 1,
+    }
+}
+
 impl Upload {
     /// Returns an upload that the masters have opened, still without chunks. Its lease is renewed from now on.
     fn new(
@@ -174,7 +188,9 @@ impl Upload {
         session: Arc<Session>,
         (ino, generation): (Ino, UploadGeneration),
         needs: Needs,
+        length: Option<u64>,
     ) -> Self {
+        let lanes = lanes(inner);
         inner.leases.keep(ino, generation, &session);
         Self {
             inner: Arc::clone(inner),
@@ -185,6 +201,9 @@ impl Upload {
             session,
             replicas: needs.replicas,
             chunk_bytes: needs.chunk_bytes.max(1),
+            lanes,
+            chunk_length: long_link::chunk_length(lanes, length, needs.chunk_bytes.max(1)),
+            needs_slow_server: AtomicBool::new(false),
             chunks_total: None,
             is_resumable: false,
             grants: tokio::sync::Mutex::default(),
@@ -209,7 +228,9 @@ impl Upload {
             SizeHint::Whole { length } => Some(length),
             SizeHint::Growing | SizeHint::Appended | SizeHint::Overwritten => None,
         };
-        let first = length.map_or(1, |length| length.div_ceil(needs.chunk_bytes.max(1)).min(AHEAD));
+        let lanes = lanes(inner);
+        let chunk_length = long_link::chunk_length(lanes, length, needs.chunk_bytes.max(1));
+        let first = length.map_or(1, |length| length.div_ceil(chunk_length).min(AHEAD.max(lanes as u64)));
         let open = |avoid| Op::OpenSized {
             path: path.clone(),
             options: options.clone(),
@@ -232,8 +253,8 @@ impl Upload {
         };
         inner.servers.learn(servers);
         let needs = Needs { replicas, chunk_bytes };
-        let mut opened = Self::new(inner, path, session, (upload, generation), needs);
-        opened.chunks_total = length.map(|length| length.div_ceil(opened.chunk_bytes));
+        let mut opened = Self::new(inner, path, session, (upload, generation), needs, length);
+        opened.chunks_total = length.map(|length| length.div_ceil(opened.chunk_length));
         opened.grants.get_mut().add(chunks);
         Ok(opened)
     }
@@ -266,8 +287,9 @@ impl Upload {
             return Err(unexpected_from_master());
         };
         let needs = Needs { replicas, chunk_bytes };
-        let mut resumed = Self::new(inner, path, session, (upload, generation), needs);
-        resumed.chunks_total = Some(length.saturating_sub(recorded).div_ceil(resumed.chunk_bytes));
+        // Without the length, chunks on a long link stay short, so that an interruption loses little.
+        let mut resumed = Self::new(inner, path, session, (upload, generation), needs, None);
+        resumed.chunks_total = Some(length.saturating_sub(recorded).div_ceil(resumed.chunk_length));
         resumed.is_resumable = true;
         resumed.advance(recorded);
         Ok((resumed, RunningCrc::default().with(crc, recorded)))
@@ -287,25 +309,26 @@ impl Upload {
     /// Returns a chunk to write, if possible on a chain without chunkservers that have failed recently.
     ///
     /// The masters may not have noticed such a failure. They put the chunkservers that this client avoids last, so that
-    /// with spare ones they are not in a new chain. Without spare ones they are left out of the chain, and the chunk is
-    /// degraded, as long as the rest is enough for the promise ([`placement::writable`]).
+    /// with spare ones they are not in a new chain. Without spare ones, the chain is reordered or shortened
+    /// ([`crate::policy::troubles`]).
     pub(super) async fn grant(self: &Arc<Self>) -> Result<ChunkGrant, Error> {
         let mut grants = self.grants.lock().await;
         let mut is_fresh = false;
         loop {
             let troubles = self.inner.servers.avoided_servers();
             while let Some(mut grant) = grants.ready.pop_front() {
-                let chain: Vec<_> = grant.replicas.iter().map(|replica| replica.server).collect();
-                let is_whole = !chain.iter().any(|id| troubles.contains_key(id));
+                let is_whole = !grant
+                    .replicas
+                    .iter()
+                    .any(|replica| troubles.contains_key(&replica.server));
                 if !is_whole && !is_fresh {
                     grants.abandon(grant.chunk);
                     continue;
                 }
-                let writable = placement::writable(&chain, &troubles, placement::needed(self.replicas));
-                grant.replicas.retain(|replica| writable.contains(&replica.server));
+                self.inner.servers.arrange(&mut grant, self.replicas);
                 return Ok(grant);
             }
-            let wanted = self.wanted(&grants, 1).max(1);
+            let wanted = self.wanted(&grants, self.lanes as u64).max(1);
             self.ask_for(&mut grants, wanted).await?;
             is_fresh = true;
         }

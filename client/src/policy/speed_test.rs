@@ -1,0 +1,76 @@
+//! When to compare the paths to some chunkservers, and how to judge the result.
+//!
+//! A late transfer does not show whether the cause is a disk, the client's own link or the link of one chunkserver. Only in the last
+//! case does it help to go elsewhere. The client finds out by sending the same padded probe to each of them.
+
+use std::time::{Duration, Instant};
+
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// A busy process adds at most the 40 ms of a delayed acknowledgement to the kernel's figures, so a longer delay is the network's.
+const DELAY_MIN: Duration = Duration::from_millis(90);
+
+/// Returns how long a test lasts at most, if its `fastest` probe has taken this long.
+pub(crate) fn duration(fastest: Duration, stall_timeout: Duration) -> Duration {
+    2 * fastest + stall_timeout / 3
+}
+
+/// Returns the position of the probe that the network has delayed much more than all others, if there is one.
+pub(crate) fn outlier(delays: &[Duration]) -> Option<usize> {
+    let (position, worst) = delays.iter().copied().enumerate().max_by_key(|(_, delay)| *delay)?;
+    let similar = delays.iter().filter(|delay| **delay * 3 >= worst).count();
+    (worst > DELAY_MIN && similar == 1).then_some(position)
+}
+
+/// Limits how often a client tests, because the probes add to the load of a cluster that may only be busy.
+#[derive(Debug, Default)]
+pub(crate) struct Schedule {
+    due: Option<Instant>,
+    pause: Duration,
+}
+
+impl Schedule {
+    /// Returns whether a test may begin. The pause between tests doubles for as long as transfers keep asking for them.
+    pub(crate) fn begin(&mut self, now: Instant) -> bool {
+        self.pause = match self.due {
+            Some(due) if now < due => return false,
+            Some(due) if now < due + self.pause => PAUSE_MAX.min(2 * self.pause),
+            _ => PAUSE_MIN,
+        };
+        self.due = Some(now + self.pause);
+        true
+    }
+
+    /// Records that even the fastest probe has taken `took`. Tests get at most a fifth of the link's time.
+    pub(crate) fn charge(&mut self, took: Duration, now: Instant) {
+        self.due = self.due.max(Some(now + PAUSE_MAX.min(5 * took)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_long_delay_that_no_other_server_shares_is_an_outlier() {
+        let outlier_of = |millis: [u64; 3]| outlier(&millis.map(Duration::from_millis));
+        assert_eq!(
+            [[2, 230, 40], [1, 45, 1], [500, 700, 400], [1, 300, 300]].map(outlier_of),
+            [Some(1), None, None, None]
+        );
+    }
+
+    #[test]
+    fn tests_become_rare_while_transfers_stay_late() {
+        let (mut schedule, start) = (Schedule::default(), Instant::now());
+        let at = |second| start + Duration::from_secs(second);
+        let begun: Vec<_> = (0..200)
+            .chain(400..402)
+            .filter(|second| schedule.begin(at(*second)))
+            .collect();
+        assert_eq!(begun, [0, 1, 3, 7, 15, 31, 63, 123, 183, 400, 401]);
+        schedule.charge(Duration::from_secs(1), at(402));
+        assert!(!schedule.begin(at(406)) && schedule.begin(at(407)));
+    }
+}
