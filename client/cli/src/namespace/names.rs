@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use gabion_client::procedures::parts::Targets;
 use gabion_client::terminal::{Failure, Output, Tally, or_dash, text};
 use gabion_client::{DirOptions, Removed, Trashed, Walk};
@@ -52,31 +53,56 @@ struct Described<'a> {
     version: Option<String>,
 }
 
-/// Returns what is at `path`, with its version if it is a file.
+/// Returns what is at `path`, with its version if it is a file. With `at_once`, it does not wait to see whether one query
+/// is enough.
 async fn ask(
     context: &Context,
     path: &FsPath,
     follow: bool,
+    at_once: bool,
 ) -> Result<(Entry, Attributes, Option<FileVersion>), gabion_client::Error> {
     let client = &context.client;
     let path = if follow { &client.resolve(path).await?.0 } else { path };
-    match client.at(Ino::ROOT).stat(path, AttributeFilter::All).await {
+    let root = client.at(Ino::ROOT);
+    let separately = || async { tokio::join!(client.stat(path), client.attributes(path)) };
+    let (found, ahead) = tokio::join!(
+        root.stat(path, AttributeFilter::All),
+        OptionFuture::from(at_once.then(separately))
+    );
+    match found {
         Ok(found) if found.entry.is_file() => {
             let version = found.version();
             Ok((found.entry, found.attributes, Some(version)))
         }
         Err(error) if error.code() != ErrorCode::Protocol => Err(error),
         // Masters of the first release name no versions, and a directory is shown with the time that `ls` shows.
-        _ => Ok((client.stat(path).await?, client.attributes(path).await?, None)),
+        _ => {
+            let (entry, attributes) = match ahead {
+                Some(answers) => answers,
+                None => separately().await,
+            };
+            Ok((entry?, attributes?, None))
+        }
     }
 }
 
 pub(crate) async fn stat(context: &Context, stat: Stat) -> Result<(), Failure> {
     let mut tally = Tally::default();
     let mut found = Vec::new();
+    // The first path is usually the only one. It takes the same round trip as the session.
+    let first = &stat.paths[0];
+    let (session, answer) = tokio::join!(
+        context.client.open_session(),
+        Box::pin(ask(context, first, stat.dereference, true))
+    );
+    session?;
+    let mut ahead = Some(answer);
     let paths = glob::expand(context, &stat.paths, &mut tally).await;
     each(&paths, &mut tally, async |path| {
-        let (entry, attributes, version) = ask(context, path, stat.dereference).await?;
+        let (entry, attributes, version) = match ahead.take_if(|_| path == first) {
+            Some(answer) => answer?,
+            None => ask(context, path, stat.dereference, false).await?,
+        };
         found.push((path, entry, attributes, version));
         Ok(())
     })
