@@ -2,9 +2,11 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Once;
 use std::time::Duration;
 
 use bytes::Buf as _;
+use rustix::io::Errno;
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, socket_with};
 
 use super::judge::{PathStats, Sample};
@@ -54,7 +56,15 @@ pub(super) fn sample(own: SocketAddr, peer: SocketAddr) -> io::Result<Sample> {
         SocketType::DGRAM,
         SocketFlags::CLOEXEC,
         Some(netlink::SOCK_DIAG),
-    )?;
+    )
+    .inspect_err(|error| {
+        static WARNING: Once = Once::new();
+        let help = "allow this process to open AF_NETLINK sockets";
+        // A lack of file descriptors is temporary, and is reported elsewhere.
+        if ![Errno::MFILE, Errno::NFILE].contains(error) {
+            WARNING.call_once(|| tracing::warn!(%error, help, "broken connections will only be detected after 10 s"));
+        }
+    })?;
     let question = question(own, peer);
     rustix::net::send(&kernel, &question, SendFlags::empty())?;
     let mut answer = [0; 1024];
