@@ -164,5 +164,7 @@ async fn run(arguments: Arguments, stop: Control) -> Result<(), Failure> {
         Verb::Admin(admin) => admin::run(&context, admin),
         Verb::Completions { .. } => unreachable!("it needs no cluster"),
     };
-    command.await
+    let ended = command.await;
+    context.client.report_network_faults().await;
+    ended
 }

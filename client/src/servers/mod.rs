@@ -12,7 +12,7 @@ use gabion_protocol::hello::Target;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::keys::{Role, unwrap_connection_key};
 use gabion_protocol::messages::master::{Call, ChunkGrant, Response, ServerAccess};
-use gabion_protocol::net::{Connection, Dialer, Dialing, dial};
+use gabion_protocol::net::{Connection, Dialer, Dialing};
 use gabion_protocol::paths::{PathLog, Remote};
 use gabion_protocol::{ErrorCode, WireError};
 use parking_lot::{Mutex, MutexGuard};
@@ -183,9 +183,8 @@ impl Servers {
         };
         let (paths, timeout) = (self.paths.clone(), self.stall_timeout.max(DIAL));
         Box::pin(async move {
-            let dialed = dial(&access.address, &dialer, timeout).await;
-            paths.dialed(Remote::Chunkserver(access.server), &access.address, &dialed);
-            dialed
+            let remote = Remote::Chunkserver(access.server);
+            paths.dial(remote, &access.address, &dialer, timeout).await
         })
     }
 

@@ -102,6 +102,16 @@ pub fn dial<'a>(address: &'a str, dialer: &'a Dialer, deadline: Duration) -> Dia
     Box::pin(dial_within(address, dialer, deadline, Mode::Direct, None))
 }
 
+/// Does what [`dial`] does, and tells `observer` how the TCP connection progresses.
+pub(crate) fn dial_observed<'a>(
+    address: &'a str,
+    dialer: &'a Dialer,
+    deadline: Duration,
+    observer: Observer,
+) -> Dialing<'a> {
+    Box::pin(dial_within(address, dialer, deadline, Mode::Direct, Some(observer)))
+}
+
 /// Does what [`dial`] does, but never avoids large packets. Use it to test whether a path carries them.
 ///
 /// # Errors

@@ -32,6 +32,7 @@ pub use crate::round_trip::timeout_for;
 pub use connection::{Connection, Incoming, Peer, Stream};
 pub use connection_limits::{ByRole, ConnectionLimiter, ConnectionLimits, ConnectionPermit, Handshakes};
 pub use first::{Observer, Progress};
+pub(crate) use handshake::dial_observed;
 pub use handshake::{
     Accepted, Acceptor, Admit, Check, Dialer, Dialing, accept, dial, dial_early, dial_full_size, dial_relayed,
 };

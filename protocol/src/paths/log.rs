@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,13 +20,15 @@ use crate::ids::ServerId;
 use crate::keys::{Role, unwrap_connection_key};
 use crate::messages::data::{Request, Response};
 use crate::messages::master::ServerAccess;
-use crate::net::{Connection, Dialer, Gauge, PathStats, dial_full_size};
+use crate::net::{Connection, Dialer, Gauge, PathStats, Progress, dial_full_size, dial_observed};
 use crate::process::monotonic;
 
 /// Time between two rounds.
 const ROUND: Duration = Duration::from_millis(250);
 /// The most open connections whose counters are read in one round.
 const SAMPLES_MAX: usize = 16;
+/// The number of times that a dial reports [`Progress::Unanswered`] within its first half second.
+const UNANSWERED: u32 = 3;
 /// The payload of a test. It is enough to show a loss of a few percent.
 const TEST_BYTES: usize = 256 << 10;
 /// The timeout of a test for connecting, and again for the answer.
@@ -73,6 +76,36 @@ impl Watched {
 }
 
 impl PathLog {
+    /// Dials `address`, and [records the result](Self::dialed). The path already counts as broken after half a second without an
+    /// answer, because a short-lived program turns to another server and exits before the dial fails.
+    ///
+    /// # Errors
+    /// As [`crate::net::dial`].
+    pub async fn dial(
+        &self,
+        to: Remote,
+        address: &str,
+        dialer: &Dialer,
+        deadline: Duration,
+    ) -> Result<Connection, WireError> {
+        let dialed = dial_observed(address, dialer, deadline, Arc::new(self.observer(to.clone()))).await;
+        self.dialed(to, address, &dialed);
+        dialed
+    }
+
+    fn observer(&self, to: Remote) -> impl Fn(Progress) + Send + Sync + use<> {
+        let (log, unanswered) = (self.clone(), AtomicU32::new(0));
+        move |progress| match progress {
+            Progress::Unanswered if unanswered.fetch_add(1, Ordering::Relaxed) + 1 == UNANSWERED => {
+                log.record(to.clone(), Fault::Broken);
+            }
+            Progress::Connected if unanswered.load(Ordering::Relaxed) >= UNANSWERED => {
+                log.0.ledger.lock().settle(&to, None, monotonic());
+            }
+            _ => {}
+        }
+    }
+
     /// Records the `result` of dialing `address`, and watches the connection without keeping it open.
     pub fn dialed(&self, to: Remote, address: &str, result: &Result<Connection, WireError>) {
         match result {
@@ -227,4 +260,21 @@ fn is_loopback(address: &str) -> bool {
         || address
             .parse::<SocketAddr>()
             .is_ok_and(|address| address.ip().is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unanswered_dial_is_a_fault_before_it_fails_and_until_it_is_answered() {
+        use Progress::{Connected, Unanswered};
+        let (log, to) = (PathLog::default(), Remote::Chunkserver(ServerId(1)));
+        let observer = log.observer(to.clone());
+        let faults = [Unanswered, Unanswered, Unanswered, Connected].map(|progress| {
+            observer(progress);
+            log.fault(&to)
+        });
+        assert_eq!(faults, [None, None, Some(Fault::Broken), None]);
+    }
 }
