@@ -47,7 +47,13 @@ pub fn blame(paths: &[BadPath]) -> Vec<Verdict> {
             if !of_clients && is_widespread(&found) {
                 found.clear();
             }
-            found.retain(|of| of.fault > Fault::Interrupted || of.peers.len() > 1 || of_clients);
+            found.retain(|of| match of.fault {
+                _ if of.peers.len() > 1 => true,
+                Fault::Interrupted => of_clients,
+                // Clients do not test such paths, and one sample may be an accident.
+                Fault::Lossy | Fault::Narrow => !of_clients,
+                Fault::Distant | Fault::Broken => true,
+            });
             verdicts.extend(found);
         }
     }

@@ -159,8 +159,9 @@ fn clients_accuse_a_server_only_from_several_machines_and_only_of_being_unreacha
     let of = |clients: [Host; 2], fault| blamed(&clients.map(|client| bad(client, 3, fault)));
     assert_eq!(of([client(1, "ann"), client(2, "ann")], Broken), [(server(3), 2)]);
     assert_eq!(of([client(1, "ann"), client(1, "bob")], Broken), [(client(1, ""), 1)]);
+    assert_eq!(of([client(1, "ann"), client(2, "ann")], Lossy), []);
     assert_eq!(
-        of([client(1, "ann"), client(2, "ann")], Lossy),
+        of([client(1, "ann"), client(2, "ann")], Distant),
         [(client(1, ""), 1), (client(2, ""), 1)]
     );
     assert_eq!(
