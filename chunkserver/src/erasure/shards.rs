@@ -10,6 +10,7 @@ use gabion_protocol::erasure::Layout;
 use gabion_protocol::messages::data::{ReplicaRecord, Request, Response};
 use gabion_protocol::messages::master::{Replica, StripeInfo};
 use gabion_protocol::net::Connection;
+use gabion_protocol::paths::{Fault, Remote};
 use gabion_protocol::token::Token;
 use gabion_protocol::{ErrorCode, ServerId, WireError};
 use parking_lot::Mutex;
@@ -99,10 +100,11 @@ impl ShardReader {
         }
     }
 
-    /// Returns whether the shard `index` has a healthy replica on a server that has not failed recently.
+    /// Returns whether the shard `index` has a healthy replica on a server that has not failed recently, and has a good path.
     pub(super) fn is_promising(&self, stripe: &StripeInfo, index: usize) -> bool {
         let mut replicas = stripe.shard(index).into_iter().flat_map(|shard| &shard.replicas);
-        replicas.any(|replica| replica.healthy && !self.is_avoided(replica.server))
+        let has_good_path = |server| self.masters.paths().fault(&Remote::Chunkserver(server)) <= Some(Fault::Distant);
+        replicas.any(|replica| replica.healthy && !self.is_avoided(replica.server) && has_good_path(replica.server))
     }
 
     /// Returns whether both the masters and a recent attempt say that the shard `index` cannot be read.
