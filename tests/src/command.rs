@@ -68,6 +68,24 @@ impl Tool {
         self
     }
 
+    /// Makes it run in a network namespace.
+    pub(crate) fn in_namespace(mut self, namespace: &str) -> Self {
+        let outer = command(Path::new(self.command.get_program()), Some(namespace));
+        let inner = std::mem::replace(&mut self.command, outer);
+        self.command.args(inner.get_args());
+        for (name, value) in inner.get_envs() {
+            match value {
+                Some(value) => self.command.env(name, value),
+                None => self.command.env_remove(name),
+            };
+        }
+        if let Some(directory) = inner.get_current_dir() {
+            self.command.current_dir(directory);
+        }
+        self.shown = format!("[{namespace}] {}", self.shown);
+        self
+    }
+
     /// With another deadline than two minutes.
     #[must_use]
     pub fn deadline(mut self, deadline: Duration) -> Self {

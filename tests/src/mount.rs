@@ -90,9 +90,17 @@ impl Mount {
     /// If it does not.
     #[must_use]
     pub fn start(cluster: &Cluster, arguments: &[&str]) -> Self {
+        Self::start_with(cluster, cluster.gabion(), arguments)
+    }
+
+    /// Like [`Self::start`], but runs the given `gabion` tool, which may have another key or host.
+    ///
+    /// # Panics
+    /// If the mount does not answer.
+    #[must_use]
+    pub fn start_with(cluster: &Cluster, gabion: Tool, arguments: &[&str]) -> Self {
         let mut mount = Self::prepare(cluster);
-        let tool = cluster
-            .gabion()
+        let tool = gabion
             .args(["mount", "--foreground", "--log"])
             .arg(mount.top.path().join("log"));
         let mut process = tool.args(arguments).arg(mount.path()).start();

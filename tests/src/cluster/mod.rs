@@ -30,7 +30,7 @@ use tokio::runtime::Runtime;
 pub use arrange::Valves;
 pub use chunks::in_state;
 pub use lend::Borrowed;
-pub use settings::Detect;
+pub use settings::{Detect, seed};
 
 use crate::command::Tool;
 use crate::loopback::own_loopback;
@@ -538,7 +538,7 @@ impl Drop for Cluster {
         tell("(the cluster is killed)", began);
         if std::thread::panicking() {
             self.show_logs();
-            eprintln!("placement seed: GABION_TEST_SEED={}", settings::seed());
+            eprintln!("placement seed: GABION_TEST_SEED={}", seed());
             if let Some(dir) = self.dir.take()
                 && std::env::var_os("GABION_TEST_KEEP").is_some()
             {

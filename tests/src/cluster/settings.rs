@@ -124,11 +124,12 @@ impl Plan {
     }
 }
 
-/// Returns the placement seed of this test run.
+/// Returns the seed of this test run, which determines placement and random faults.
 ///
 /// # Panics
 /// If `GABION_TEST_SEED` is not a number.
-pub(super) fn seed() -> u64 {
+#[must_use]
+pub fn seed() -> u64 {
     match std::env::var("GABION_TEST_SEED") {
         Ok(text) if !text.is_empty() => text.parse().expect("GABION_TEST_SEED is a number"),
         _ => DEFAULT_SEED,

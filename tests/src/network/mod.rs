@@ -1,14 +1,18 @@
-//! Servers in network namespaces of their own, joined by a bridge, so that a server can be cut off: its packets vanish
-//! without a word, in both directions, while it runs on and believes its connections alive.
+//! Hosts in separate network namespaces, joined by a bridge, so that a test can drop their packets while they keep running.
 //!
-//! Needs root, iproute2 and nsenter, nothing else: a disabled bridge port drops every frame silently and keeps its carrier.
+//! Complete cuts need root, iproute2 and nsenter. A disabled bridge port drops every frame silently and keeps its carrier.
 
-use std::cell::RefCell;
+mod partial;
+
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+pub use partial::{Impairment, Packets};
+
+use crate::command::Tool;
 use crate::skip::missing;
 
 /// A bridge and the namespaces on it. Dropping it removes them.
@@ -16,6 +20,8 @@ use crate::skip::missing;
 pub struct Network {
     id: String,
     subnet: String,
+    /// The last byte of the newest address.
+    last_number: Cell<u8>,
     hosts: RefCell<BTreeMap<String, Host>>,
     /// The hosts that are cut off from all others.
     cut_off: RefCell<BTreeSet<String>>,
@@ -32,30 +38,30 @@ struct Host {
 const PORT_DISABLED: &str = "0";
 const PORT_FORWARDING: &str = "3";
 
-fn ip(line: &str) -> Result<(), String> {
+fn ip(line: &str) -> Result<String, String> {
     let words: Vec<_> = line.split_whitespace().collect();
     let done = Command::new(words[0]).args(&words[1..]).output();
     match done {
-        Ok(output) if output.status.success() => Ok(()),
+        Ok(output) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         Ok(output) => Err(format!("`{line}`: {}", String::from_utf8_lossy(&output.stderr).trim())),
         Err(error) => Err(format!("`{line}`: {error}")),
     }
 }
 
-fn must(line: &str) {
-    ip(line).unwrap_or_else(|why| panic!("{why}"));
+fn must(line: &str) -> String {
+    ip(line).unwrap_or_else(|why| panic!("{why}"))
 }
 
 impl Network {
-    /// Why this machine cannot have one, if so.
+    /// Returns why this machine cannot create network namespaces, or `None` if it can.
     #[must_use]
     pub fn missing() -> Option<String> {
         // Tried once for all tests of the process, which may ask at the same time.
-        static TRIED: LazyLock<Result<(), String>> = LazyLock::new(|| {
+        static TRIED: LazyLock<Result<String, String>> = LazyLock::new(|| {
             let name = format!("gt{}p", std::process::id());
             ip(&format!("ip netns add {name}"))?;
             let made = ip(&format!("ip link add {name} type bridge"));
-            // What was made for the trial goes, whatever came of it.
+            // Clean up even if the trial has failed.
             let _ = ip(&format!("ip link del {name}"));
             let _ = ip(&format!("ip netns del {name}"));
             made
@@ -78,6 +84,7 @@ impl Network {
             // Interface names have at most 15 bytes.
             id: format!("gt{}x{count}", process % 100_000),
             subnet: format!("10.{}.{}", 128 + process % 100, (process / 100 + count) % 256),
+            last_number: Cell::new(1),
             hosts: RefCell::default(),
             cut_off: RefCell::default(),
         };
@@ -87,15 +94,14 @@ impl Network {
         network
     }
 
-    /// Namespace and address of a host, made at the first call.
+    /// Returns the namespace and address of a host, which the first call creates.
     pub(crate) fn host_of(&self, name: &str) -> (String, String) {
         let mut hosts = self.hosts.borrow_mut();
-        let number = hosts.len() + 2;
         let host = hosts.entry(name.to_owned()).or_insert_with(|| {
             let host = Host {
                 namespace: format!("{}-{name}", self.id),
                 port: format!("{}{name}", self.id),
-                address: format!("{}.{number}", self.subnet),
+                address: self.new_address(),
             };
             let Host {
                 namespace,
@@ -115,6 +121,43 @@ impl Network {
         (host.namespace.clone(), host.address.clone())
     }
 
+    fn new_address(&self) -> String {
+        self.last_number.set(self.last_number.get() + 1);
+        format!("{}.{}", self.subnet, self.last_number.get())
+    }
+
+    fn host(&self, name: &str) -> Host {
+        let host = self.hosts.borrow().get(name).cloned();
+        host.unwrap_or_else(|| panic!("there is no host {name}"))
+    }
+
+    /// Makes `tool` run on the host `name`, which is created if necessary.
+    #[must_use]
+    pub fn on(&self, name: &str, tool: Tool) -> Tool {
+        tool.in_namespace(&self.host_of(name).0)
+    }
+
+    /// Returns the IP address of the host `name`.
+    #[must_use]
+    pub fn address(&self, name: &str) -> String {
+        self.host(name).address
+    }
+
+    /// Gives the host `name` a new address while its programs run. Its open connections fall silent.
+    ///
+    /// # Panics
+    /// If the kernel refuses.
+    pub fn renumber(&self, name: &str) {
+        let mut host = self.host(name);
+        host.address = self.new_address();
+        must(&format!("ip -n {} addr flush dev eth0", host.namespace));
+        must(&format!(
+            "ip -n {} addr add {}/24 dev eth0",
+            host.namespace, host.address
+        ));
+        self.hosts.borrow_mut().insert(name.to_owned(), host);
+    }
+
     /// From now on every packet from and to `name` is dropped silently.
     ///
     /// # Panics
@@ -128,7 +171,7 @@ impl Network {
         assert!(silent, "{name} was cut off, but it can still be reached");
     }
 
-    /// Packets flow again.
+    /// Undoes [`Self::cut`].
     ///
     /// # Panics
     /// If the network refuses.
@@ -147,7 +190,7 @@ impl Network {
     /// # Panics
     /// If the network refuses.
     pub fn part(&self, name: &str, others: &[String]) {
-        // Frames to a hardware address that nobody has reach nobody, and no sender is told.
+        // Frames to an unused hardware address are lost silently.
         self.each_way(name, others, |host, other| {
             let (namespace, address) = (&host.namespace, &other.address);
             must(&format!(
@@ -156,7 +199,7 @@ impl Network {
         });
     }
 
-    /// They reach each other again.
+    /// Undoes [`Self::part`].
     ///
     /// # Panics
     /// If the network refuses.
@@ -170,17 +213,14 @@ impl Network {
     }
 
     fn each_way(&self, name: &str, others: &[String], change: impl Fn(&Host, &Host)) {
-        let hosts = self.hosts.borrow();
-        let host = |name: &str| hosts.get(name).unwrap_or_else(|| panic!("there is no host {name}"));
         for other in others {
-            change(host(name), host(other));
-            change(host(other), host(name));
+            change(&self.host(name), &self.host(other));
+            change(&self.host(other), &self.host(name));
         }
     }
 
     fn set(&self, name: &str, state: &str) {
-        let port = self.hosts.borrow().get(name).map(|host| host.port.clone());
-        let port = port.unwrap_or_else(|| panic!("there is no host {name}"));
+        let port = self.host(name).port;
         must(&format!("bridge link set dev {port} state {state}"));
     }
 }
@@ -193,7 +233,7 @@ impl Default for Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // Cleaning up goes on past failures: what is left is named after a process that is gone.
+        // Errors are ignored. Leftovers are named after this process, so they do not collide with later runs.
         let _ = ip(&format!("ip link del {}", self.id));
         for host in self.hosts.borrow().values() {
             let _ = ip(&format!("ip netns del {}", host.namespace));
