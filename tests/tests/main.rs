@@ -12,6 +12,7 @@ mod faults;
 mod files;
 mod mount;
 mod namespace;
+mod network;
 mod object_store;
 mod operations;
 mod project;

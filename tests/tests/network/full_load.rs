@@ -1,0 +1,54 @@
+//! A busy cluster is not mistaken for a broken network.
+
+use std::time::Instant;
+
+use gabion_client::CreateOptions;
+use gabion_tests::cluster::{Access, fs_path};
+use gabion_tests::load::{connect, get, put};
+use gabion_tests::{Detect, KIB, MIB, content, long, scaled, seconds};
+
+use super::site::Site;
+
+/// Writes, reads and deletes a file without a pause until `end`.
+async fn churn(access: Access, number: u64, length: u64, end: Instant) {
+    let client = connect(&access).await;
+    let (path, bytes) = (format!("/load{number}"), content::bytes(number, length));
+    loop {
+        put(&client, &path, &bytes, CreateOptions::default()).await.unwrap();
+        assert!(get(&client, &path).await.unwrap() == bytes, "{path} has wrong bytes");
+        client.delete(&fs_path(&path)).await.unwrap();
+        if Instant::now() >= end {
+            return;
+        }
+    }
+}
+
+/// At full size, this takes ten minutes with the product's own timeouts, and `ops/test` runs no other test beside it.
+#[test]
+fn full_load_causes_no_election_and_no_finding() {
+    // Short tokens let deleted chunks leave the disk before it fills up.
+    let mut plan = Site::plan().master_tables(scaled("", "timing.token = \"5s\""));
+    if long() {
+        plan = plan.short_timeouts(Detect::Leader).short_timeouts(Detect::Stalls);
+    }
+    let Some(mut site) = Site::start(plan) else {
+        return;
+    };
+    let (term, end) = (site.cluster.status().term, Instant::now() + seconds(scaled(1, 600)));
+    let workers = Vec::from_iter((0..scaled(4, 32)).map(|number| {
+        let length = if number < 2 { scaled(4, 32) * MIB } else { 4 * KIB };
+        let work = churn(site.cluster.access(), number, length, end);
+        site.cluster.runtime().spawn(work)
+    }));
+    while !workers.iter().all(|worker| worker.is_finished()) {
+        site.work();
+        assert_eq!(site.cluster.status().term, term, "there was an election");
+        assert_eq!(site.blamed(), Ok(Vec::new()));
+        std::thread::sleep(seconds(1));
+    }
+    for worker in workers {
+        site.cluster.runtime().block_on(worker).unwrap();
+    }
+    site.assert_recovers();
+    assert_eq!(site.cluster.status().term, term, "there was an election");
+}
