@@ -5,14 +5,11 @@
 
 use gabion_client::Ino;
 
-use super::tables::Filesystem;
+use super::tables::{Filesystem, SeenNames};
 use crate::attributes::STICKY;
 use crate::caller::Caller;
 use crate::errors::{Errno, Result};
 use crate::nodes::Node;
-
-/// The last two names that a thread has looked up, with their directories and results. A rename checks two names.
-pub(super) type SeenNames = Vec<(Node, Box<str>, Option<Node>)>;
 
 /// Returns whether the sticky bit may restrict `caller`. Threads outside the mount's PID namespace all have the number 0, so we
 /// cannot tell what the kernel has allowed them.

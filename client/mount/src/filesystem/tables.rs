@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use tokio::sync::{RwLock, watch};
 
 use super::renaming::LookedUp;
-use super::sticky::SeenNames;
 use super::walking::Answer;
 use crate::attributes::Stat;
 use crate::caller::{Callers, ThreadNotes, Walk};
@@ -25,6 +24,9 @@ use crate::recent_listings::RecentListing;
 const SWEEP: Duration = Duration::from_millis(500);
 /// The number of locks that order the opening and the removal of nodes.
 const STRIPES: usize = 1024;
+
+/// The last two names that a thread has looked up, with their directories and results. A rename checks two names.
+pub(super) type SeenNames = Vec<(Node, Box<str>, Option<Node>)>;
 
 /// A mounted directory.
 #[derive(Debug)]
