@@ -111,6 +111,15 @@ impl MasterLink {
         tokio::spawn(self.direct.connection_by(|| self.dial(dialer)));
     }
 
+    /// Returns whether the master has needed a relay, and has not been reached directly since. If so, this tries again.
+    pub(super) fn retest_if_broken(self: &Arc<Self>, dialer: &Dialer) -> bool {
+        let is_broken = self.reach.lock().was_relayed && self.direct.current().is_none();
+        if is_broken && !self.is_failing() {
+            self.connect_ahead(dialer);
+        }
+        is_broken
+    }
+
     /// Connects through `follower` in the background, unless another relay is being opened.
     pub(super) fn relay_through(self: &Arc<Self>, follower: &str, dialer: &Dialer) {
         if self.is_opening_relay.swap(true, Ordering::AcqRel) {
@@ -121,6 +130,7 @@ impl MasterLink {
             match dial_relayed(&follower, &dialer, DIAL).await {
                 Ok(relayed) if relayed.peer().address == link.address && link.current().is_none() => {
                     tracing::info!(leader = %link.address, %follower, "cannot reach the leader directly; using a relay");
+                    link.reach.lock().was_relayed = true;
                     link.relayed.send_replace(Some(relayed));
                 }
                 // The leader has changed, or the direct path works again.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::{Call, Response};
-use gabion_protocol::paths::{Fault, Observation, PathLog};
+use gabion_protocol::paths::{Fault, Observation, PathLog, Remote};
 use tokio::task::JoinSet;
 
 use super::Masters;
@@ -32,7 +32,18 @@ impl Masters {
                     }
                 });
             }
+            masters.record_cut_off_masters(&paths);
             masters.report_paths(&paths, paths.news()).await;
+        }
+    }
+
+    /// Keeps reporting a master that needed a relay. Once it has given way, no request would meet the fault again.
+    fn record_cut_off_masters(&self, paths: &PathLog) {
+        let fleet = self.fleet.lock();
+        for member in fleet.members.iter().map(|position| &fleet.endpoints[*position]) {
+            if member.link.retest_if_broken(&self.dialer) {
+                paths.record(Remote::Master(member.address().to_owned()), Fault::Broken);
+            }
         }
     }
 

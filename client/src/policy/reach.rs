@@ -17,6 +17,8 @@ pub(crate) struct Reach {
     failures: Option<(Instant, Instant)>,
     named: Option<Instant>,
     cut_off: Option<Instant>,
+    /// Whether a relay has reached the master, which proves that the direct path is at fault.
+    pub(crate) was_relayed: bool,
 }
 
 fn is_valid(observed: Option<Instant>, now: Instant) -> bool {
