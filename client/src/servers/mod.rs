@@ -12,7 +12,7 @@ use gabion_protocol::hello::Target;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::keys::{Role, unwrap_connection_key};
 use gabion_protocol::messages::master::{Call, ChunkGrant, Response, ServerAccess};
-use gabion_protocol::net::{Connection, Dialer, Dialing};
+use gabion_protocol::net::{Connection, Dialer, Dialing, Observer};
 use gabion_protocol::paths::{PathLog, Remote};
 use gabion_protocol::{ErrorCode, WireError};
 use parking_lot::{Mutex, MutexGuard};
@@ -160,17 +160,18 @@ impl Servers {
         Box::pin(async move {
             let server = self.find(masters, id).await?;
             let link = link.unwrap_or(&server.links.main);
-            match link.connection_by(|| self.dial(&server)).await {
+            let dial = || self.dial(&server, Arc::new(|_| ()));
+            match link.connection_by(dial).await {
                 Err(error) if matches!(error.code, ErrorCode::BadToken | ErrorCode::WrongKey) => {
                     self.refresh(masters, id).await?;
-                    link.connection_by(|| self.dial(&server)).await
+                    link.connection_by(dial).await
                 }
                 result => result,
             }
         })
     }
 
-    fn dial(&self, server: &Server) -> Dialing<'static> {
+    fn dial(&self, server: &Server, observer: Observer) -> Dialing<'static> {
         let access = Arc::clone(&server.access.lock());
         let dialer = Dialer {
             key: unwrap_connection_key(&self.dialer.key, &access.ticket, &access.wrapped_key),
@@ -184,7 +185,7 @@ impl Servers {
         let (paths, timeout) = (self.paths.clone(), self.stall_timeout.max(DIAL));
         Box::pin(async move {
             let remote = Remote::Chunkserver(access.server);
-            paths.dial(remote, &access.address, &dialer, timeout).await
+            paths.dial(remote, &access.address, &dialer, timeout, observer).await
         })
     }
 

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +13,7 @@ use gabion_protocol::frame::Kind;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::messages::data::{Request, Response};
 use gabion_protocol::messages::master::Replica;
-use gabion_protocol::net::{Connection, is_broken_path, timeout_for};
+use gabion_protocol::net::{Connection, Observer, Progress, is_broken_path, timeout_for};
 use gabion_protocol::{ErrorCode, Feature, WireError};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
@@ -27,6 +28,32 @@ use crate::policy::troubles::Trouble;
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The payload of a speed test. It takes 0.4 s at 10 Mbit/s.
 const PADDING_BYTES: usize = 512 << 10;
+
+/// The connection of one probe in a speed test. The test ends before the handshake with a distant chunkserver does, so the time
+/// that its kernel takes to accept the connection may be the only figure.
+#[derive(Default)]
+struct TestLink {
+    connection: CachedConnection,
+    /// When the first attempt to connect was found unanswered, and when the attempts ended.
+    wait: Arc<[OnceLock<Instant>; 2]>,
+}
+
+impl TestLink {
+    fn observer(&self) -> Observer {
+        let wait = Arc::clone(&self.wait);
+        Arc::new(move |progress| {
+            let [began, ended] = &*wait;
+            let moment = if progress == Progress::Unanswered { began } else { ended };
+            moment.get_or_init(Instant::now);
+        })
+    }
+
+    fn connecting_time(&self) -> Duration {
+        let now = Instant::now();
+        let [began, ended] = self.wait.each_ref().map(|moment| moment.get().copied().unwrap_or(now));
+        ended.saturating_duration_since(began)
+    }
+}
 
 impl Servers {
     /// Asks each of these chunkservers whether it is alive. They get `limit` to answer, plus the time that the network needs.
@@ -145,11 +172,15 @@ impl Servers {
     pub(crate) async fn test_speed(&self, masters: &Masters, ids: &[ServerId]) {
         let padding = Bytes::from(vec![0; PADDING_BYTES]);
         // The probes have connections of their own, so that they do not queue behind data.
-        let links: Vec<_> = ids.iter().map(|_| CachedConnection::default()).collect();
+        let links: Vec<_> = ids.iter().map(|_| TestLink::default()).collect();
         let mut probes = FuturesUnordered::new();
         for (id, link) in ids.iter().copied().zip(&links) {
             let padding = padding.clone();
-            let probe = async move { ask(self.connect(masters, id, Some(link)).await?, Request::Probe, padding).await };
+            let probe = async move {
+                let server = self.find(masters, id).await?;
+                let connecting = link.connection.connection_by(|| self.dial(&server, link.observer()));
+                ask(connecting.await?, Request::Probe, padding).await
+            };
             probes.push(probe);
         }
         let (began, mut fastest) = (Instant::now(), None);
@@ -161,17 +192,19 @@ impl Servers {
             }
         }
         // Only the kernel's figures count, because the time until the answer also grows if a process is busy.
-        let delay = |(id, link): (&ServerId, &CachedConnection)| match link.current() {
+        let delay = |(id, link): (&ServerId, &TestLink)| match link.connection.current() {
             Some(connection) => connection.path_stats().sending_time.max(connection.round_trip()),
             None if self.troubles().is_hard_to_reach(*id) => limit,
-            None => self.round_trip(masters, &[*id]),
+            None => link.connecting_time().max(self.round_trip(masters, &[*id])),
         };
         let delays: Vec<_> = ids.iter().zip(&links).map(delay).collect();
         tracing::debug!(?ids, ?delays, ?fastest, "tested the links to chunkservers");
         if let Some(slow) = speed_test::outlier(&delays).filter(|_| fastest.is_some()) {
             self.mark_slow(ids[slow]);
         }
-        links.iter().for_each(CachedConnection::close);
+        for link in &links {
+            link.connection.close();
+        }
         self.speed_tests
             .lock()
             .charge(fastest.unwrap_or(limit), began.into_std());

@@ -20,7 +20,7 @@ use crate::ids::ServerId;
 use crate::keys::{Role, unwrap_connection_key};
 use crate::messages::data::{Request, Response};
 use crate::messages::master::ServerAccess;
-use crate::net::{Connection, Dialer, Gauge, PathStats, Progress, dial_full_size, dial_observed};
+use crate::net::{Connection, Dialer, Gauge, Observer, PathStats, Progress, dial_full_size, dial_observed};
 use crate::process::monotonic;
 
 /// Time between two rounds.
@@ -87,8 +87,14 @@ impl PathLog {
         address: &str,
         dialer: &Dialer,
         deadline: Duration,
+        observer: Observer,
     ) -> Result<Connection, WireError> {
-        let dialed = dial_observed(address, dialer, deadline, Arc::new(self.observer(to.clone()))).await;
+        let own = self.observer(to.clone());
+        let both = move |progress| {
+            own(progress);
+            observer(progress);
+        };
+        let dialed = dial_observed(address, dialer, deadline, Arc::new(both)).await;
         self.dialed(to, address, &dialed);
         dialed
     }
