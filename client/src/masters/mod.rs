@@ -29,7 +29,7 @@ use gabion_protocol::ids::{HolderId, Ino, MasterId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{
     Admin, AppendCommand, Call, CommandCall, CommandFields, Freshness, Op, Query, QueryFields, RequestFields, Response,
-    SessionCommand, SignedAppend,
+    SessionCommand, SignedAppend, WriteBack,
 };
 use gabion_protocol::net::{Dialer, PathStats};
 use gabion_protocol::{ErrorCode, Feature, WireError};
@@ -225,7 +225,13 @@ impl Masters {
         let user = on_behalf::user_for(&command.op).filter(|_| self.has_reached(Feature::Access.level()));
         let no_symlinks = self.refuses_symlinks && self.has_reached(Feature::WithoutSymlinks.level());
         // Only a mount sends mutations. Other programs may share a removed file between several clients.
-        let keeps_open = matches!(&command.op, Op::Mutate(all) if all.iter().any(|one| one.edit.options.keep_open));
+        let keeps_open = match &command.op {
+            Op::Mutate(all) => all.iter().any(|one| one.edit.options.keep_open),
+            Op::WriteBack(WriteBack::Store { mutations, .. }) => {
+                mutations.iter().any(|one| one.mutation.edit.options.keep_open)
+            }
+            _ => false,
+        };
         let claims = keeps_open && self.has_reached(Feature::AtomicCalls.level());
         let fields = CommandFields::default().no_symlinks(no_symlinks).claims(claims);
         CommandCall { command, user, fields }
