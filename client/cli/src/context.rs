@@ -40,8 +40,8 @@ impl Context {
         let timeout = config.wait;
         let client = match verb {
             Verb::Admin(admin) if admin.works_without_leader() => Client::connect_lazily(config).await?,
-            // It opens its session together with its first query.
-            Verb::Stat(_) => Client::connect_lazily(config).await?,
+            // These open their session together with their first query.
+            Verb::Stat(_) | Verb::Upload(_) => Client::connect_lazily(config).await?,
             _ => Client::connect(config).await?,
         };
         Ok(Self {

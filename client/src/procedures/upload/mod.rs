@@ -4,6 +4,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
+use gabion_protocol::Feature;
+
 use super::Control;
 use super::transfer::plan::Plan;
 use super::transfer::sources::Sources;
@@ -35,16 +37,19 @@ pub async fn plan(
             "run the command without --resume, or upload a regular file",
         ));
     }
-    if options.precondition.is_some() {
-        if sources.len() > 1 {
-            return Err(Error::usage(
-                "--if-version and --if-absent can only be used with a single file",
-                "upload the files one at a time",
-            ));
-        }
+    if options.precondition.is_some() && sources.len() > 1 {
+        return Err(Error::usage(
+            "--if-version and --if-absent can only be used with a single file",
+            "upload the files one at a time",
+        ));
+    }
+    // A new client opens its session in the same round trip. If both requests fail, the session's error is reported.
+    let finding = Box::pin(async { Ok(find(client, target).await) });
+    let ((), found) = tokio::try_join!(client.open_session(), finding)?;
+    if options.precondition.is_some() && !client.inner.masters.has_reached(Feature::Edits.level()) {
         client.require_change_options().await?;
     }
-    let is_directory = find(client, target).await?.map(|entry| entry.is_directory());
+    let is_directory = found?.map(|entry| entry.is_directory());
     let (paths, to, how) = (sources.to_vec(), target.clone(), options.clone());
     let placing = on_disk_thread(move || place(&paths, &to, is_directory, how));
     let plan = control.until_cancelled(placing).await?;
