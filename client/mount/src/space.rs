@@ -78,17 +78,18 @@ impl Space {
         let bytes = demand.bytes.max(demand.growth);
         let before = self.used.fetch_add(bytes, Ordering::Relaxed);
         let (stored, needed) = (before.saturating_sub(buffered), before.saturating_add(bytes));
-        if let Some(directory) = demand.directory.filter(|_| demand.growth > 0) {
+        let within_quotas = async {
+            let Some(directory) = demand.directory.filter(|_| demand.growth > 0) else {
+                return true;
+            };
             let ask = async || Ok((left_under_quotas(client, directory).await?, self.quota_lifetime));
-            if !demand.quota.covers(stored, needed, QUOTA_LIFETIME, ask).await {
-                return false;
-            }
-        }
+            demand.quota.covers(stored, needed, QUOTA_LIFETIME, ask).await
+        };
         let Defaults { replicas, chunk_bytes } = demand.layout;
         let disks = Arc::clone(self.disks.lock().entry((replicas, chunk_bytes)).or_default());
         let ask = async || left_on_disks(client, demand.layout).await;
-        let needed = needed.saturating_add(demand.margin);
-        disks.covers(stored, needed, DISKS_LIFETIME, ask).await
+        let on_disks = disks.covers(stored, needed.saturating_add(demand.margin), DISKS_LIFETIME, ask);
+        tokio::join!(within_quotas, on_disks) == (true, true)
     }
 }
 
