@@ -8,7 +8,7 @@ use gabion_protocol::hint::{Hint, Origin};
 use gabion_protocol::ids::{Ino, ServerId};
 use gabion_protocol::messages::data::{self, WriteSpec};
 use gabion_protocol::messages::master::{ChunkGrant, Seal};
-use gabion_protocol::net::Connection;
+use gabion_protocol::net::{Connection, timeout_for};
 use gabion_protocol::{ErrorCode, WireError};
 
 use crate::Error;
@@ -176,8 +176,10 @@ impl<'a> Chain<'a> {
     /// Waits for the `answer` to the chain's first request, and probes the chunkservers while it does not come.
     pub(super) async fn watch<T>(&self, answer: impl Future<Output = Result<T, WireError>>) -> Result<T, Failure> {
         let mut answer = std::pin::pin!(answer);
+        let Inner { servers, masters, .. } = &**self.inner;
         // Reads say nothing about a chunkserver that this client only writes to.
-        let mut patience = self.patience().min(self.inner.servers.chain_patience());
+        let usual = self.patience().min(servers.chain_patience());
+        let mut patience = timeout_for(usual, servers.round_trip(masters, &[]));
         let mut probing = None;
         let answered = loop {
             tokio::select! {
@@ -194,7 +196,7 @@ impl<'a> Chain<'a> {
         match answered {
             Ok(value) => {
                 let took = self.began.elapsed();
-                self.inner.servers.chain_answered(took);
+                servers.chain_answered(took);
                 self.inner.test_speed_if_late(&self.servers, took);
                 Ok(value)
             }
