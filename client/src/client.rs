@@ -417,6 +417,6 @@ impl Client {
     /// # Errors
     /// As [`Self::open`].
     pub async fn locate(&self, path: &FsPath) -> Result<(Entry, Vec<Extent>), Error> {
-        self.open(path).await?.all_extents().await
+        FileReader::inspect(&self.inner, path).await?.all_extents().await
     }
 }

@@ -106,6 +106,18 @@ impl MasterList {
         Some((0..self.endpoints.len()).find(is_alias).unwrap_or(named))
     }
 
+    /// Returns the members to which there is no direct connection.
+    fn unconnected_members(&self) -> impl Iterator<Item = &Arc<Endpoint>> {
+        let members = self.members.iter().map(|position| &self.endpoints[*position]);
+        // The configuration may name a master by another address than the one that it advertises.
+        members.filter(|member| {
+            !self
+                .endpoints
+                .iter()
+                .any(|alias| alias.id() == member.id() && alias.is_open())
+        })
+    }
+
     fn position(&mut self, address: &str) -> Option<usize> {
         let known = self.endpoints.iter().position(|endpoint| endpoint.address() == address);
         known.or_else(|| {
@@ -383,7 +395,12 @@ impl Masters {
     /// [`ErrorCode::Protocol`] from masters of a release that does not know such queries; [`ErrorCode::NotFound`] also
     /// if the inode has no path any more.
     pub(crate) async fn query_from(&self, base: Option<Ino>, query: Query) -> Result<Response, WireError> {
-        let (freshness, fields) = (Freshness::Linearizable, QueryFields::default().base(base));
+        self.query_with(query, QueryFields::default().base(base)).await
+    }
+
+    /// Sends a linearizable read with these `fields`.
+    pub(crate) async fn query_with(&self, query: Query, fields: QueryFields) -> Result<Response, WireError> {
+        let freshness = Freshness::Linearizable;
         self.ask(Call::Query {
             query,
             freshness,

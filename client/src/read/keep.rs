@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use gabion_protocol::limits::READ_TOKEN_MS;
+use gabion_protocol::messages::master::QueryFields;
 
 use super::locate::locate;
 use crate::inner::Inner;
@@ -35,7 +36,7 @@ async fn ask_for_idle(weak: Weak<Inner>) {
         futures_util::stream::iter(idle)
             .for_each_concurrent(AT_ONCE, |file| async move {
                 // A client that reads on learns itself what has become of the file.
-                if let Err(error) = locate(inner, &file, 0, 1).await {
+                if let Err(error) = locate(inner, &file, 0, 1, &QueryFields::default()).await {
                     tracing::debug!(%error, "failed to refresh the metadata of an open file");
                 }
             })

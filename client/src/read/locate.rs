@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use gabion_protocol::ids::{ChunkId, Generation, Timeline, VolumeId};
 use gabion_protocol::limits::{GRANT_CHUNKS_MAX, TOKEN_MS};
-use gabion_protocol::messages::master::{Extent, FileHandle, Located, Query, Response};
+use gabion_protocol::messages::master::{Extent, FileHandle, Located, Query, QueryFields, Response};
 use gabion_protocol::{ErrorCode, FsPath, WireError};
 
 use crate::error::unexpected_from_master;
@@ -98,6 +98,7 @@ pub(super) async fn ask(
     open: Option<&OpenReader>,
     offset: u64,
     limit: u32,
+    fields: &QueryFields,
 ) -> Result<(Located, Option<FileHandle>), WireError> {
     let session = inner.masters.session().await?.id();
     let locate = |path: &FsPath| Query::Locate {
@@ -119,7 +120,7 @@ pub(super) async fn ask(
     };
     let mut is_last = false;
     loop {
-        let error = match inner.masters.query_from(base, locate(below)).await {
+        let error = match inner.masters.query_with(locate(below), fields.clone().base(base)).await {
             Ok(response) => return located(response),
             Err(error) => error,
         };
@@ -143,8 +144,14 @@ pub(super) async fn ask(
 }
 
 /// Asks the masters for at most `limit` extents of an open file from `offset` on, whatever its path is by now.
-pub(super) async fn locate(inner: &Inner, file: &OpenReader, offset: u64, limit: u32) -> Result<Located, WireError> {
-    let (located, handle) = ask(inner, &file.path, Some(file), offset, limit).await?;
+pub(super) async fn locate(
+    inner: &Inner,
+    file: &OpenReader,
+    offset: u64,
+    limit: u32,
+    fields: &QueryFields,
+) -> Result<Located, WireError> {
+    let (located, handle) = ask(inner, &file.path, Some(file), offset, limit, fields).await?;
     file.located(handle);
     Ok(located)
 }

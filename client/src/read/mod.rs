@@ -30,7 +30,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use gabion_protocol::ids::{ChunkId, ServerId};
-use gabion_protocol::messages::master::{Entry, Extent, FileHandle, Located, Metadata};
+use gabion_protocol::messages::master::{Entry, Extent, FileHandle, Located, Metadata, QueryFields};
 use gabion_protocol::{ErrorCode, FsPath, WireError};
 use parking_lot::Mutex;
 
@@ -60,9 +60,13 @@ struct Shared {
     inner: Arc<Inner>,
     file: Arc<OpenReader>,
     entry: Entry,
+    /// The fields of each query for extents.
+    fields: QueryFields,
     map: Mutex<Map>,
     /// The state of the file that the newest extents in `map` belong to.
     located: Mutex<ContentState>,
+    /// The most pieces that one stream has in flight. It grows on a long link.
+    window: Mutex<usize>,
     /// Replicas that this reader has found damaged.
     distrusted: Mutex<HashMap<(ChunkId, ServerId), Distrust>>,
 }
@@ -110,13 +114,32 @@ impl Client {
 
 impl FileReader {
     pub(crate) async fn open(inner: &Arc<Inner>, path: &FsPath) -> Result<Self, Error> {
-        let asked = locate::ask(inner, path, None, 0, PAGE).await;
+        Self::open_with(inner, path, QueryFields::default()).await
+    }
+
+    /// Opens a file only to list its replicas, whose health must then not depend on this client's network paths.
+    pub(crate) async fn inspect(inner: &Arc<Inner>, path: &FsPath) -> Result<Self, Error> {
+        Self::open_with(inner, path, QueryFields::default().ignores_paths(true)).await
+    }
+
+    async fn open_with(inner: &Arc<Inner>, path: &FsPath, fields: QueryFields) -> Result<Self, Error> {
+        let asked = locate::ask(inner, path, None, 0, PAGE, &fields).await;
         let (located, handle) = asked.context(|| format!("cannot open {path}"))?;
-        Ok(Self::new(inner, path, located, handle))
+        Ok(Self::with(inner, path, located, handle, fields))
     }
 
     /// Returns the reader of a file whose first extents the masters have returned.
-    pub(crate) fn new(inner: &Arc<Inner>, path: &FsPath, mut located: Located, handle: Option<FileHandle>) -> Self {
+    pub(crate) fn new(inner: &Arc<Inner>, path: &FsPath, located: Located, handle: Option<FileHandle>) -> Self {
+        Self::with(inner, path, located, handle, QueryFields::default())
+    }
+
+    fn with(
+        inner: &Arc<Inner>,
+        path: &FsPath,
+        mut located: Located,
+        handle: Option<FileHandle>,
+        fields: QueryFields,
+    ) -> Self {
         let entry = located.entry.clone();
         inner.servers.learn(std::mem::take(&mut located.servers));
         let mut map = Map::default();
@@ -126,7 +149,9 @@ impl FileReader {
             file: inner.open_readers.add(path, entry.ino, handle),
             located: Mutex::new(ContentState::of(&entry)),
             entry,
+            fields,
             map: Mutex::new(map),
+            window: Mutex::new(inner.config.reads_in_flight.max(1)),
             distrusted: Mutex::default(),
         };
         Self(Arc::new(shared))
@@ -184,7 +209,7 @@ impl FileReader {
 
     /// Asks the masters for at most `limit` extents of this very file from `offset` on, whatever its path is by now.
     async fn locate(&self, offset: u64, limit: u32) -> Result<Located, WireError> {
-        locate::locate(&self.0.inner, &self.0.file, offset, limit).await
+        locate::locate(&self.0.inner, &self.0.file, offset, limit, &self.0.fields).await
     }
 
     /// Asks the masters again for the extent that holds `offset`.

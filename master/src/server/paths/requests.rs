@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use gabion_plan::paths::{BadPath, Host};
+use gabion_protocol::Feature;
 use gabion_protocol::error::WireError;
 use gabion_protocol::keys::Role;
 use gabion_protocol::messages::master::Response;
@@ -92,7 +93,8 @@ impl Master {
         else {
             return;
         };
-        if self.memory.paths.detours().is_none() {
+        // Older programs would show the marks to their users as unhealthy replicas.
+        if peer.introduction.level < Feature::Paths.level() || self.memory.paths.detours().is_none() {
             return;
         }
         let route = self.memory.paths.route(|| client_host(peer));

@@ -218,6 +218,7 @@ async fn dispatch(master: &Arc<Master>, sender: &Peer, call: Call) -> Answer<Res
         _ => None,
     };
     let watched = master.before_answer(peer.incarnation, &call);
+    let ignores_paths = matches!(&call, Call::Query { fields, .. } if fields.ignores_paths);
     // Each future is boxed separately. A single future would be as large as the largest, and slow to compile.
     let answering: BoxFuture<'_, Answer<Response>> = match call {
         Call::OpenSession => Box::pin(master.open_session()),
@@ -257,7 +258,9 @@ async fn dispatch(master: &Arc<Master>, sender: &Peer, call: Call) -> Answer<Res
         }
     };
     let mut response = answering.await?;
-    master.steer_reads(sender, &mut response);
+    if !ignores_paths {
+        master.steer_reads(sender, &mut response);
+    }
     if let Some(index) = watched {
         master.after_answer(peer.incarnation, index, &response);
     }

@@ -23,6 +23,7 @@ pub(super) fn envelope() -> Vec<String> {
         Call::Commands(vec![plain, full]),
         Call::query(Query::Status, Freshness::Stale),
         Call::Query { query: Query::Stat { path: path() }, freshness: Freshness::Linearizable, fields: QueryFields::default().base(Some(Ino(300))) },
+        Call::Query { query: Query::Status, freshness: Freshness::Stale, fields: QueryFields::default().ignores_paths(true) },
         Call::Access { server: ServerId(3) },
         Call::Admin(Admin::MarkHash),
         Call::Chunkserver(ChunkserverCall::Traffic(traffic)),

@@ -31,6 +31,9 @@ tagged_fields! {
         /// If no path leads to that inode any more, the answer is [`crate::ErrorCode::NotFound`]. With the path `/`,
         /// [`Query::Stat`] and [`Query::Locate`] read the inode itself, even if it is in the trash.
         2 => base: Option<Ino>,
+        /// Asks for the true state of located replicas. Otherwise those behind a bad network path are marked as unhealthy, so
+        /// that the sender reads them last.
+        3 => ignores_paths: bool,
     }
 }
 

@@ -70,7 +70,7 @@ fn downgrade(call: Call, level: u32) -> Option<Request> {
         Call::Query {
             query,
             freshness,
-            fields: QueryFields { base },
+            fields: QueryFields { base, ignores_paths: _ },
         } => {
             let gets_handle = matches!(query, Query::Locate { .. }) && level >= Feature::Handles.level();
             let options = QueryOptions { base };

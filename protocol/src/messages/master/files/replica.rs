@@ -13,7 +13,8 @@ pub struct Replica {
     pub server: ServerId,
     /// The right to read or write it.
     pub token: Token,
-    /// Whether the server sends heartbeats, the replica is not reported damaged, and the reader has no better path to another one.
+    /// Whether the server sends heartbeats and the replica is not reported damaged. In the extents of an open reader, this is
+    /// also false if the reader has a better network path to another replica.
     pub healthy: bool,
 }
 
