@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use gabion_protocol::config::{self, ConfigError, Override, Size, Span};
 use gabion_protocol::http_port;
 use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role};
+use gabion_protocol::net::names_loopback;
 use gabion_status::HttpSettings;
 
 use crate::storage;
@@ -279,12 +280,6 @@ fn port_of(address: &str) -> Option<u16> {
 fn host_of(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or("", |(host, _)| host);
     host.trim_matches(['[', ']'])
-}
-
-/// Returns whether `address` is `localhost` or a loopback IP address.
-fn names_loopback(address: &str) -> bool {
-    let host = host_of(address);
-    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 fn is_loopback(address: &str) -> bool {

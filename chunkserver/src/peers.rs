@@ -7,11 +7,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gabion_protocol::hello::Target;
-use gabion_protocol::keys::{Role, unwrap_connection_key};
 use gabion_protocol::limits::PEER_DIAL_MS;
 use gabion_protocol::messages::master::ServerAccess;
-use gabion_protocol::net::{Connection, Dialer, dial, is_broken_path};
+use gabion_protocol::net::{Connection, is_broken_path};
 use gabion_protocol::paths::Remote;
 use gabion_protocol::{ErrorCode, ServerId, WireError};
 use parking_lot::Mutex;
@@ -136,19 +134,10 @@ impl Peers {
     }
 
     async fn dial(&self, access: &ServerAccess) -> Result<Connection, WireError> {
-        let own = self.masters.dialer();
-        let dialer = Dialer {
-            key: unwrap_connection_key(&own.key, &access.ticket, &access.wrapped_key),
-            ticket: Some(access.ticket.clone()),
-            target: Target {
-                role: Role::Chunkserver,
-                id: Some(access.name.clone()),
-            },
-            ..own.clone()
-        };
-        let dialed = dial(&access.address, &dialer, DIAL).await;
-        let remote = Remote::Chunkserver(access.server);
-        self.masters.paths().dialed(remote, &access.address, &dialed);
-        dialed
+        let dialer = self.masters.dialer().for_chunkserver(access);
+        let (paths, remote) = (self.masters.paths(), Remote::Chunkserver(access.server));
+        paths
+            .dial(remote, &access.address, &dialer, DIAL, Arc::new(|_| ()))
+            .await
     }
 }

@@ -59,6 +59,7 @@ impl Server {
             WireError::new(ErrorCode::Busy, format!("cannot listen on {}: {error}", config.listen))
                 .help("stop the process that is using the port, or change the `listen` setting")
         })?;
+        gabion_protocol::net::lengthen_queue(&listener);
         let http = HttpPort::open(&config.http_settings()).await?;
         let options = StoreOptions {
             dirs: config.dirs.clone(),

@@ -4,13 +4,16 @@
 //! list of a leader replaces the former one; that of a follower, which may be outdated, only adds to it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{CompactOrder, Heartbeat, Order, OrderResult, Registration, Request, Response};
 use gabion_protocol::net::Connection;
+use gabion_protocol::paths::Reach;
 use gabion_protocol::{Action, ChunkId, Epoch, ErrorCode, ReplicaNumber, ServerId, Timeline, WireError};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
@@ -378,8 +381,9 @@ async fn log_outages(masters: Masters) {
 
 /// Keeps a connection to the master at `address`, and sends heartbeats and reports on it. It never returns.
 async fn heartbeat_loop(masters: Masters, server: ServerId, address: String, orders: mpsc::Sender<Orders>) {
+    let reach = Arc::new(Mutex::new(Reach::for_heartbeats()));
     loop {
-        match masters.connect(server, &address).await {
+        match masters.connect(server, &address, &reach).await {
             Ok(connection) => {
                 let is_relayed = connection.peer().relay.is_some();
                 masters.0.connections.lock().insert(address.clone(), connection.clone());

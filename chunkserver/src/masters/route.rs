@@ -4,19 +4,17 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gabion_protocol::net::{Connection, Observer, Progress, dial_early, dial_relayed};
-use gabion_protocol::paths::Remote;
+use gabion_protocol::net::{Connection, HANDSHAKE_MAX, Observer, Progress, dial_early, dial_relayed};
+use gabion_protocol::paths::{Reach, Remote};
+use gabion_protocol::process::monotonic;
 use gabion_protocol::{ErrorCode, Feature, ServerId, WireError};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::handle::{ANSWER, Masters, ask};
 
-/// Timeout for connecting to a master.
-const DIAL: Duration = Duration::from_secs(2);
-/// How long a direct attempt runs alone. The leader must get a heartbeat before it marks this server as suspect.
-const HEAD_START: Duration = Duration::from_millis(200);
 /// No relay is needed if a leader has answered a heartbeat within this time.
 const LEADER_SILENCE: Duration = Duration::from_secs(1);
 /// Pause between two direct attempts while a relay is in use.
@@ -25,31 +23,34 @@ const DIRECT_AGAIN: Duration = Duration::from_secs(1);
 impl Masters {
     /// Connects to the master at `address` for heartbeats. A relay is only tried while that master's kernel does not accept the
     /// connection, so that a leader that is merely busy does not appear to be cut off.
-    pub(super) async fn connect(&self, server: ServerId, address: &str) -> Result<Connection, WireError> {
-        let (sender, mut progress) = watch::channel(None);
-        let mut outcome = progress.clone();
-        let observer: Observer = Arc::new(move |step| sender.send_modify(|last| *last = Some(step)));
-        let mut direct = pin!(self.dial_directly(address, Arc::clone(&observer)));
-        let searching = async {
-            // The host name has been resolved by then.
-            drop(progress.wait_for(Option::is_some).await);
-            drop(timeout(HEAD_START, progress.wait_for(|step| *step == Some(Progress::Failed))).await);
-            self.find_relay(server, address).await
-        };
-        let connected = async { drop(outcome.wait_for(|step| *step == Some(Progress::Connected)).await) };
-        let mut relayed = pin!(async {
-            tokio::select! {
-                biased;
-                () = connected => None,
-                found = searching => found,
+    pub(super) async fn connect(
+        &self,
+        server: ServerId,
+        address: &str,
+        reach: &Arc<Mutex<Reach>>,
+    ) -> Result<Connection, WireError> {
+        let ((failed, mut failures), observed) = (watch::channel(()), Arc::clone(reach));
+        let observer: Observer = Arc::new(move |progress| match progress {
+            Progress::Connected => *observed.lock() = Reach::for_heartbeats(),
+            Progress::Unanswered | Progress::Failed => {
+                observed.lock().failed(monotonic());
+                failed.send_replace(());
             }
+        });
+        let mut direct = pin!(self.dial_directly(address, observer));
+        let mut relayed = pin!(async {
+            // This ends with the direct attempt, which drops the observer.
+            while failures.changed().await.is_ok() {
+                if let Some(connection) = self.find_relay(server, address, reach).await {
+                    return Some(connection);
+                }
+            }
+            None
         });
         tokio::select! {
             biased;
             dialed = &mut direct => match dialed {
-                Err(error) if error.code == ErrorCode::Unreachable => {
-                    timeout(2 * DIAL, relayed).await.ok().flatten().ok_or(error)
-                }
+                Err(error) if error.code == ErrorCode::Unreachable => relayed.await.ok_or(error),
                 dialed => dialed,
             },
             found = &mut relayed => match found {
@@ -63,7 +64,9 @@ impl Masters {
     pub(super) async fn connect_once(&self, address: &str, follower: Option<&str>) -> Result<Connection, WireError> {
         match (self.dial_directly(address, Arc::new(|_| ())).await, follower) {
             (Err(error), Some(follower)) if error.code == ErrorCode::Unreachable => {
-                dial_relayed(follower, self.dialer(), DIAL).await.or(Err(error))
+                dial_relayed(follower, self.dialer(), HANDSHAKE_MAX)
+                    .await
+                    .or(Err(error))
             }
             (dialed, _) => dialed,
         }
@@ -77,20 +80,17 @@ impl Masters {
     }
 
     async fn dial_directly(&self, address: &str, observer: Observer) -> Result<Connection, WireError> {
-        let dialing = async {
-            let connection = dial_early(address, self.dialer(), DIAL, observer).await?;
-            let late = |_| WireError::new(ErrorCode::Timeout, format!("{address} did not complete the handshake"));
-            timeout(DIAL, connection.welcomed()).await.map_err(late)??;
-            Ok(connection)
-        };
-        let dialed = dialing.await;
-        self.paths()
-            .dialed(Remote::Master(address.to_owned()), address, &dialed);
-        dialed
+        let to = Remote::Master(address.to_owned());
+        let observer = self.paths().observer(to.clone(), address, observer);
+        let connection = dial_early(address, self.dialer(), HANDSHAKE_MAX, observer).await?;
+        let late = |_| WireError::new(ErrorCode::Timeout, format!("{address} did not complete the handshake"));
+        timeout(HANDSHAKE_MAX, connection.welcomed()).await.map_err(late)??;
+        self.paths().watch(to, &connection);
+        Ok(connection)
     }
 
-    /// Returns a relayed connection to the master at `address`, if a follower confirms that it leads.
-    async fn find_relay(&self, server: ServerId, address: &str) -> Option<Connection> {
+    /// Asks the followers whether the master at `address` leads, and returns a relayed connection if `reach` calls for one.
+    async fn find_relay(&self, server: ServerId, address: &str, reach: &Mutex<Reach>) -> Option<Connection> {
         if self.0.clock.has_heard_leader_within(LEADER_SILENCE) {
             return None;
         }
@@ -104,9 +104,14 @@ impl Masters {
             }
         }
         while let Some(redirect) = redirects.join_next().await {
-            if let Ok(Some((follower, leader))) = redirect
-                && leader == address
-                && let Ok(connection) = dial_relayed(&follower, self.dialer(), DIAL).await
+            let Some((follower, leader)) = redirect.ok().flatten().filter(|(_, leader)| leader == address) else {
+                continue;
+            };
+            reach.lock().named(monotonic());
+            if !reach.lock().is_cut_off(monotonic()) {
+                return None;
+            }
+            if let Ok(connection) = dial_relayed(&follower, self.dialer(), HANDSHAKE_MAX).await
                 && connection.peer().address == address
             {
                 tracing::warn!(

@@ -400,7 +400,7 @@ impl<'a> PendingRequest<'a> {
                 )
         } else if let Some(leader) = endpoints
             .iter()
-            .find(|endpoint| self.is_named(endpoint) && endpoint.link.is_cut_off())
+            .find(|endpoint| self.is_named(endpoint) && endpoint.link.was_cut_off())
             && up * 2 >= total
         {
             WireError::new(ErrorCode::Unreachable, "the leader cannot be reached")

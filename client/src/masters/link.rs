@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use gabion_protocol::WireError;
-use gabion_protocol::net::{Connection, Dialer, Dialing, Progress, dial_early, dial_relayed};
+use gabion_protocol::net::{Connection, Dialer, Dialing, Progress, dial_early, dial_relayed, is_broken_path};
+use gabion_protocol::paths::Reach;
+use gabion_protocol::process::monotonic;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::connection::{CachedConnection, DIAL, LinkState};
-use crate::policy::reach::Reach;
 
 #[derive(Debug, Default)]
 pub(super) struct MasterLink {
@@ -73,17 +74,22 @@ impl MasterLink {
 
     /// Returns whether the master leads and needs a relay, but has none.
     pub(super) fn is_cut_off(&self) -> bool {
-        self.current().is_none() && self.reach.lock().is_cut_off(Instant::now())
+        self.current().is_none() && self.reach.lock().is_cut_off(monotonic())
+    }
+
+    /// As [`Self::is_cut_off`], even if this process has been too busy to try again recently.
+    pub(super) fn was_cut_off(&self) -> bool {
+        self.current().is_none() && self.reach.lock().was_cut_off()
     }
 
     /// Records that a follower has named this master as the leader.
     pub(super) fn note_named(&self) {
-        self.reach.lock().named(Instant::now());
+        self.reach.lock().named(monotonic());
     }
 
     /// Records that the path of a connection has broken.
     pub(super) fn note_break(&self) {
-        self.reach.lock().failed(Instant::now());
+        self.reach.lock().failed(monotonic());
     }
 
     /// Returns a connection, and dials if there is none. The master may not have [welcomed](Connection::welcomed) it yet.
@@ -111,9 +117,9 @@ impl MasterLink {
         tokio::spawn(self.direct.connection_by(|| self.dial(dialer)));
     }
 
-    /// Returns whether the master has needed a relay, and has not been reached directly since. If so, this tries again.
+    /// Returns whether the direct path was found broken, and has not worked since. If so, this tries again.
     pub(super) fn retest_if_broken(self: &Arc<Self>, dialer: &Dialer) -> bool {
-        let is_broken = self.reach.lock().was_relayed && self.direct.current().is_none();
+        let is_broken = self.reach.lock().is_broken && self.direct.current().is_none();
         if is_broken && !self.is_failing() {
             self.connect_ahead(dialer);
         }
@@ -130,7 +136,7 @@ impl MasterLink {
             match dial_relayed(&follower, &dialer, DIAL).await {
                 Ok(relayed) if relayed.peer().address == link.address && link.current().is_none() => {
                     tracing::info!(leader = %link.address, %follower, "cannot reach the leader directly; using a relay");
-                    link.reach.lock().was_relayed = true;
+                    link.reach.lock().is_broken = true;
                     link.relayed.send_replace(Some(relayed));
                 }
                 // The leader has changed, or the direct path works again.
@@ -153,7 +159,7 @@ impl MasterLink {
         let observer = Arc::new(move |progress: Progress| {
             match progress {
                 Progress::Connected => *reach.lock() = Reach::default(),
-                Progress::Unanswered | Progress::Failed => reach.lock().failed(Instant::now()),
+                Progress::Unanswered | Progress::Failed => reach.lock().failed(monotonic()),
             }
             if progress == Progress::Unanswered {
                 distant.cancel();
@@ -161,14 +167,15 @@ impl MasterLink {
         });
         let (link, dialer) = (Arc::clone(self), dialer.clone());
         Box::pin(async move {
-            let direct = dial_early(&link.address, &dialer, DIAL, observer).await?;
+            let direct = dial_early(&link.address, &dialer, DIAL, observer).await;
+            let direct = direct.inspect_err(|error| link.reach.lock().is_broken |= is_broken_path(error))?;
             link.relayed.send_if_modified(|relayed| relayed.take().is_some());
             Ok(direct)
         })
     }
 
     fn is_failing(&self) -> bool {
-        self.reach.lock().is_failing(Instant::now())
+        self.reach.lock().is_failing(monotonic())
     }
 
     fn relayed(&self) -> Option<Connection> {

@@ -13,13 +13,15 @@ use super::in_doubt::InDoubt;
 
 /// The longest time by which a report delays the end of a program.
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// The time between two rounds while no data connection is open. The paths to the masters can still break.
+const IDLE_ROUND: Duration = Duration::from_secs(10);
 
 impl Masters {
     /// Runs the rounds of `paths` for as long as the client lives.
     pub(crate) async fn watch_paths(weak: Weak<Self>, paths: PathLog) {
         let mut tests = JoinSet::new();
         loop {
-            paths.next_round().await;
+            let _ = tokio::time::timeout(IDLE_ROUND, paths.next_round()).await;
             let Some(masters) = weak.upgrade() else { return };
             while tests.try_join_next().is_some() {}
             // Tests of paths that are only slow would use up a client's narrow link.
@@ -37,10 +39,10 @@ impl Masters {
         }
     }
 
-    /// Keeps reporting a master that needed a relay. Once it has given way, no request would meet the fault again.
+    /// Keeps reporting the masters whose paths are broken. Unless such a master leads, no request would meet the fault again.
     fn record_cut_off_masters(&self, paths: &PathLog) {
         let fleet = self.fleet.lock();
-        for member in fleet.members.iter().map(|position| &fleet.endpoints[*position]) {
+        for member in fleet.unconnected_members() {
             if member.link.retest_if_broken(&self.dialer) {
                 paths.record(Remote::Master(member.address().to_owned()), Fault::Broken);
             }

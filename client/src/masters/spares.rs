@@ -1,7 +1,7 @@
 //! Keeps connections to the masters that do not lead, so that a client needs no handshake when one of them takes over. Otherwise
 //! all clients of a large cluster would authenticate to the new leader at the same moment.
 //!
-//! Only clients that have run for a while do this, so a short command on the local network opens no connection in vain.
+//! Only clients that have run for a while do this, so a short command on the local network opens no unused connection.
 
 use super::Masters;
 
@@ -9,12 +9,8 @@ impl Masters {
     /// Begins to connect to each master that this client has no connection to. Call this periodically.
     pub(crate) fn connect_spares(&self) {
         let fleet = self.fleet.lock();
-        for member in fleet.members.iter().map(|position| &fleet.endpoints[*position]) {
-            // The configuration may name a master by another address than the one that it advertises.
-            let mut aliases = fleet.endpoints.iter().filter(|other| other.id() == member.id());
-            if !aliases.any(|alias| alias.is_open()) {
-                member.connect_spare(&self.dialer);
-            }
-        }
+        fleet
+            .unconnected_members()
+            .for_each(|member| member.connect_spare(&self.dialer));
     }
 }

@@ -6,7 +6,6 @@ pub(crate) mod damage;
 pub(crate) mod latency;
 pub(crate) mod long_link;
 pub(crate) mod placement;
-pub(crate) mod reach;
 pub(crate) mod replicas;
 pub(crate) mod route;
 pub(crate) mod speed_test;

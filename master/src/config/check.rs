@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use anyhow::{Result, bail, ensure};
 use gabion_protocol::config::Size;
 use gabion_protocol::limits;
+use gabion_protocol::net::names_loopback;
 use gabion_protocol::settings::OutOfRange;
 
 use super::{Config, Member};
@@ -44,7 +45,7 @@ impl Config {
             ("client_listen", &self.client_listen),
         ] {
             ensure!(
-                is_loopback(address),
+                names_loopback(address),
                 "{key} = {address:?} is not a loopback address, and `insecure = true` allows only loopback addresses; \
                  to use this address, remove the `insecure` setting and set `key_file`"
             );
@@ -134,11 +135,6 @@ fn out_of_range(key: &'static str, value: &dyn Display, range: &str) -> Result<(
 fn host(address: &str) -> &str {
     let (host, _) = address.rsplit_once(':').unwrap_or_default();
     host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host)
-}
-
-/// Returns whether `address` can only be this machine's own. Names are not resolved, because the result could change.
-fn is_loopback(address: &str) -> bool {
-    host(address) == "localhost" || host(address).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 fn check_address(key: &str, address: &str) -> Result<()> {

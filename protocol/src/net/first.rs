@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustix::io::Errno;
 use socket2::SockRef;
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::task::JoinSet;
@@ -32,7 +33,7 @@ const NEARBY: Duration = Duration::from_millis(1);
 pub enum Progress {
     /// There is no answer yet. This is reported after a millisecond, and then four times a second.
     Unanswered,
-    /// The connection cannot be established.
+    /// The connection cannot be established. This is not reported if this process has only run out of sockets or ports.
     Failed,
     /// The connection is established, and the handshake begins.
     Connected,
@@ -60,7 +61,10 @@ pub(super) async fn connect(
     let connected = connecting.await.inspect(|_| observer(Progress::Connected));
     connected.map_err(|error| {
         use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
-        observer(Progress::Failed);
+        let shortages = [Errno::MFILE, Errno::NFILE, Errno::ADDRNOTAVAIL, Errno::NOBUFS];
+        if Errno::from_io_error(&error).is_none_or(|errno| !shortages.contains(&errno)) {
+            observer(Progress::Failed);
+        }
         let message = format!("cannot connect to {role} at {host}: {error}");
         match error.kind() {
             TimedOut | HostUnreachable | NetworkUnreachable => broken_path(message),

@@ -21,10 +21,15 @@ use crate::hello::{
     Challenge, Hello, LEVEL_MAX, PeerInfo, Proof, Target, VERSION_MAX, VERSION_MIN, check_target, choose_version,
 };
 use crate::ids::{ClusterId, Incarnation};
-use crate::keys::{Identity, Key, Purpose, Role, Ticket};
+use crate::keys::{Identity, Key, Purpose, Role, Ticket, unwrap_connection_key};
 use crate::limits::{HANDSHAKE_MS_MAX, SEND_QUEUE_FRAMES};
 use crate::messages::Answer;
+use crate::messages::master::ServerAccess;
 use crate::round_trip::timeout_for;
+
+/// How long an acceptor waits for the end of a handshake. Servers wait as long for a master: if they gave up sooner and dialed
+/// again, an overloaded master would spend its time on handshakes that never complete. A broken path fails sooner anyway.
+pub const HANDSHAKE_MAX: Duration = Duration::from_millis(HANDSHAKE_MS_MAX);
 
 /// How a process introduces itself when it opens a connection, which peer it wants, and the key that it proves.
 #[derive(Debug, Clone)]
@@ -45,6 +50,22 @@ pub struct Dialer {
     pub target: Target,
     /// Decides whether connections begin with TLS. Masters keep it up to date.
     pub tls: TlsPolicy,
+}
+
+impl Dialer {
+    /// Returns the dialer for the chunkserver that `access` leads to. `self` must hold the key that the ticket was issued for.
+    #[must_use]
+    pub fn for_chunkserver(&self, access: &ServerAccess) -> Self {
+        Self {
+            key: unwrap_connection_key(&self.key, &access.ticket, &access.wrapped_key),
+            ticket: Some(access.ticket.clone()),
+            target: Target {
+                role: Role::Chunkserver,
+                id: Some(access.name.clone()),
+            },
+            ..self.clone()
+        }
+    }
 }
 
 /// Returns the key that the sender of a [`Hello`] must prove, or the reason why it may not connect, which is sent to it.
@@ -118,6 +139,16 @@ pub(crate) fn dial_observed<'a>(
 /// As [`dial`].
 pub fn dial_full_size<'a>(address: &'a str, dialer: &'a Dialer, deadline: Duration) -> Dialing<'a> {
     Box::pin(dial_within(address, dialer, deadline, Mode::FullSize, None))
+}
+
+/// Combines [`dial_full_size`] and [`dial_observed`].
+pub(crate) fn dial_full_size_observed<'a>(
+    address: &'a str,
+    dialer: &'a Dialer,
+    deadline: Duration,
+    observer: Observer,
+) -> Dialing<'a> {
+    Box::pin(dial_within(address, dialer, deadline, Mode::FullSize, Some(observer)))
 }
 
 /// Does what [`dial`] does, but returns one round trip sooner, so that the first request travels with this side's proof. The
@@ -311,13 +342,12 @@ pub(super) async fn accept_if<T>(
     relays: bool,
     take: impl FnOnce(&Identity) -> Result<T, WireError>,
 ) -> Result<(Accepted, T), WireError> {
-    let deadline = Duration::from_millis(HANDSHAKE_MS_MAX);
-    timeout(deadline, server_handshake(socket, acceptor, relays, take))
+    timeout(HANDSHAKE_MAX, server_handshake(socket, acceptor, relays, take))
         .await
         .unwrap_or_else(|_| {
             Err(WireError::new(
                 ErrorCode::Timeout,
-                format!("the peer did not authenticate within {} ms", deadline.as_millis()),
+                format!("the peer did not authenticate within {HANDSHAKE_MS_MAX} ms"),
             ))
         })
 }

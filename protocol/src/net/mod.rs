@@ -32,12 +32,13 @@ pub use crate::round_trip::timeout_for;
 pub use connection::{Connection, Incoming, Peer, Stream};
 pub use connection_limits::{ByRole, ConnectionLimiter, ConnectionLimits, ConnectionPermit, Handshakes};
 pub use first::{Observer, Progress};
-pub(crate) use handshake::dial_observed;
 pub use handshake::{
-    Accepted, Acceptor, Admit, Check, Dialer, Dialing, accept, dial, dial_early, dial_full_size, dial_relayed,
+    Accepted, Acceptor, Admit, Check, Dialer, Dialing, HANDSHAKE_MAX, accept, dial, dial_early, dial_full_size,
+    dial_relayed,
 };
+pub(crate) use handshake::{dial_full_size_observed, dial_observed};
 pub use listener::{Accepting, lengthen_queue, next_socket};
-pub use liveness::{Gauge, PathStats, is_broken_path};
+pub use liveness::{Gauge, PathStats, is_broken_path, names_loopback};
 #[doc(hidden)]
 pub use reader::read_frames;
 pub use relay::RelayRequest;

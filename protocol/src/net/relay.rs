@@ -86,10 +86,13 @@ impl RelayRequest {
 /// Copies bytes in both directions. The peer can only watch its own hop, so the hop to the leader is watched here.
 async fn copy(peer: TcpStream, leader: TcpStream) -> io::Result<()> {
     let watchdog = Watchdog::new(Gauge::new(&leader, CancellationToken::new()), true, None);
-    let wrote = Notify::new();
+    // This one only extends the kernel's limit for a peer that does not read.
+    let lenient = Watchdog::new(Gauge::new(&peer, CancellationToken::new()), false, None);
+    let (wrote, answered) = (Notify::new(), Notify::new());
     tokio::select! {
         copied = copy_one_way(&peer, &leader, || wrote.notify_one()) => copied,
-        copied = copy_one_way(&leader, &peer, || ()) => copied,
+        copied = copy_one_way(&leader, &peer, || answered.notify_one()) => copied,
+        error = lenient.run(&peer, &answered) => Err(error),
         error = watchdog.run(&leader, &wrote) => Err(error),
     }
 }

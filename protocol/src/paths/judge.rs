@@ -58,6 +58,11 @@ impl Traffic {
         self.fault().max((is_slow && is_queued).then_some(Fault::Narrow))
     }
 
+    /// Returns whether a busy receiver could explain `fault`. Its delayed acknowledgements look like a queue, but lose nothing.
+    pub(super) fn is_doubtful(&self, fault: Option<Fault>) -> bool {
+        fault == Some(Fault::Narrow) && self.repeated < LOSSES_MIN
+    }
+
     /// Returns whether there was enough traffic to show any fault, so that a new period can begin.
     pub(super) fn is_conclusive(&self) -> bool {
         self.segments >= LOSSES_MIN * LOSS_ONE_IN
@@ -67,6 +72,19 @@ impl Traffic {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_paused_reader_is_no_proof_of_a_narrow_path() {
+        let paused = Traffic {
+            round_trip: Duration::from_millis(20),
+            sending: Duration::from_millis(256),
+            segments: 160,
+            bytes: 224 << 10,
+            ..Traffic::default()
+        };
+        let overflowing = Traffic { repeated: 30, ..paused };
+        assert!(paused.is_doubtful(paused.fault()) && !overflowing.is_doubtful(overflowing.fault()));
+    }
 
     #[test]
     fn each_fault_is_told_from_what_resembles_it() {

@@ -9,7 +9,7 @@ use super::observation::{Fault, OBSERVATION_LIFETIME, OBSERVATIONS_MAX, Observat
 use crate::ids::ServerId;
 
 /// How often a fault that has not changed is reported again.
-const REFRESH: Duration = Duration::from_secs(4);
+const REFRESH: Duration = Duration::from_secs(2);
 /// The lifetime of a fault on the path to a master. Heartbeats use that path all the time, so it needs no tests.
 const MASTER_LIFETIME: Duration = Duration::from_secs(5);
 /// The pause between two tests is a quarter of the fault's age, within these bounds.
@@ -25,6 +25,8 @@ const TESTED_FOR: Duration = Duration::from_secs(3600);
 #[derive(Debug, Default)]
 struct Path {
     fault: Option<Fault>,
+    /// Whether an established connection has broken. Attempts to connect also fail while a server starts or restarts.
+    has_lost_connection: bool,
     /// When the path was last known to be good.
     since: Duration,
     observed: Duration,
@@ -73,10 +75,24 @@ impl Ledger {
         }
     }
 
+    /// Records that an established connection has ended because its path delivered nothing.
+    pub(super) fn note_lost_connection(&mut self, to: &Remote, now: Duration) {
+        let fault = match to {
+            // A master is dialed again immediately, which shows whether the path is still broken.
+            Remote::Master(_) => Fault::Interrupted,
+            Remote::Chunkserver(_) => Fault::Broken,
+        };
+        self.note(to.clone(), Some(fault), now);
+        if let Some(path) = self.0.get_mut(to) {
+            path.has_lost_connection = true;
+        }
+    }
+
     /// Records the result of a test.
     pub(super) fn settle(&mut self, to: &Remote, fault: Option<Fault>, now: Duration) {
         if let Some(path) = self.0.get_mut(to) {
-            let healed = matches!(path.fault, Some(Fault::Broken | Fault::Interrupted)).then_some(Fault::Interrupted);
+            path.has_lost_connection &= matches!(path.fault, Some(Fault::Broken | Fault::Interrupted));
+            let healed = path.has_lost_connection.then_some(Fault::Interrupted);
             (path.fault, path.observed, path.tested) = (fault.or(healed), now, Some(now));
         }
     }
@@ -90,7 +106,8 @@ impl Ledger {
         let (room, mut due) = (TESTS_MAX.saturating_sub(recent.count()), Vec::new());
         for (to, path) in &mut self.0 {
             let age = now.saturating_sub(path.since);
-            let is_wanted = path.fault.map_or_else(|| path.tested.is_none(), |fault| fault >= least);
+            let is_suspected = path.fault <= Some(Fault::Interrupted) && path.tested.is_none();
+            let is_wanted = path.fault >= Some(least) || (is_suspected && least < Fault::Broken);
             let pause = match path.fault {
                 // Frequent tests from several servers would fill such a link.
                 Some(Fault::Narrow) => PAUSE_MAX,
@@ -162,7 +179,7 @@ mod tests {
     #[test]
     fn a_broken_path_is_tested_ever_less_often_until_it_heals() {
         let (mut ledger, mut tests, mut reports) = (Ledger::default(), Vec::new(), Vec::new());
-        ledger.note(server(1), Some(Broken), at(0));
+        ledger.note_lost_connection(&server(1), at(0));
         ledger.note(server(1), Some(Lossy), at(0));
         assert_eq!(ledger.fault(&server(1)), Some(Broken));
         for second in 0..60 {
@@ -178,7 +195,15 @@ mod tests {
         assert_eq!(tests, [0, 1, 2, 3, 4, 6, 8, 11, 15]);
         assert_eq!(
             reports,
-            [(0, Broken), (4, Broken), (8, Broken), (12, Broken), (15, Interrupted)]
+            [
+                (0, Broken),
+                (2, Broken),
+                (4, Broken),
+                (6, Broken),
+                (8, Broken),
+                (11, Broken),
+                (15, Interrupted)
+            ]
         );
         assert!(ledger.is_empty());
     }
@@ -226,6 +251,7 @@ mod tests {
         let (mut ledger, mut tests) = (Ledger::default(), 0);
         for second in 0..15 {
             ledger.note(server(1), None, at(second));
+            assert_eq!(ledger.begin_tests(Broken, at(second)), []);
             tests += ledger.begin_tests(Distant, at(second)).len();
         }
         assert_eq!((tests, ledger.news(at(15)).len()), (1, 0));

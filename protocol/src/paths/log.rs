@@ -1,26 +1,27 @@
 //! Watches the connections that a process has dialed, and tests its bad paths.
 
 use std::collections::VecDeque;
-use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
+use serde::Serialize;
 use tokio::sync::Notify;
 
 use super::judge::Traffic;
 use super::ledger::Ledger;
 use super::observation::{Fault, Observation, Remote};
+use super::path_test::PathTest;
 use crate::error::{ErrorCode, WireError};
 use crate::frame::Kind;
-use crate::hello::Target;
 use crate::ids::ServerId;
-use crate::keys::{Role, unwrap_connection_key};
-use crate::messages::data::{Request, Response};
+use crate::messages::data::Request;
 use crate::messages::master::ServerAccess;
-use crate::net::{Connection, Dialer, Gauge, Observer, PathStats, Progress, dial_full_size, dial_observed};
+use crate::net::{
+    Connection, Dialer, Gauge, Observer, PathStats, Progress, dial_full_size_observed, dial_observed, is_broken_path,
+    names_loopback,
+};
 use crate::process::monotonic;
 
 /// Time between two rounds.
@@ -36,7 +37,7 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Collects what one process observes about its paths. Clones share the state.
 ///
-/// Call [`Self::dialed`] for each new connection. In each [round](Self::next_round), run the [tests](Self::begin_tests) that are
+/// Open each connection with [`Self::dial`]. In each [round](Self::next_round), run the [tests](Self::begin_tests) that are
 /// due, and send the [news](Self::news) to the leader.
 #[derive(Debug, Clone, Default)]
 pub struct PathLog(Arc<Shared>);
@@ -58,11 +59,10 @@ struct Watched {
 }
 
 impl Watched {
-    fn sample(&mut self) -> Option<Fault> {
-        let is_master = matches!(self.to, Remote::Master(_));
+    fn sample(&mut self, ledger: &Mutex<Ledger>) {
         if self.gauge.is_broken() {
-            // A master is dialed again immediately, which shows whether the path is still broken.
-            return Some(if is_master { Fault::Interrupted } else { Fault::Broken });
+            ledger.lock().note_lost_connection(&self.to, monotonic());
+            return;
         }
         let stats = self.gauge.read();
         let traffic = traffic(&self.start, &stats);
@@ -71,13 +71,15 @@ impl Watched {
             self.start = stats;
         }
         // Heartbeats are too few to measure anything but the round trip.
-        fault.filter(|fault| !is_master || *fault == Fault::Distant)
+        if fault.is_some_and(|fault| fault == Fault::Distant || matches!(self.to, Remote::Chunkserver(_))) {
+            let proven = fault.filter(|_| !traffic.is_doubtful(fault));
+            ledger.lock().note(self.to.clone(), proven, monotonic());
+        }
     }
 }
 
 impl PathLog {
-    /// Dials `address`, and [records the result](Self::dialed). The path already counts as broken after half a second without an
-    /// answer, because a short-lived program turns to another server and exits before the dial fails.
+    /// Dials `address`, [observes](Self::observer) the attempt, and [watches](Self::watch) the connection.
     ///
     /// # Errors
     /// As [`crate::net::dial`].
@@ -89,44 +91,45 @@ impl PathLog {
         deadline: Duration,
         observer: Observer,
     ) -> Result<Connection, WireError> {
-        let own = self.observer(to.clone());
-        let both = move |progress| {
-            own(progress);
-            observer(progress);
-        };
-        let dialed = dial_observed(address, dialer, deadline, Arc::new(both)).await;
-        self.dialed(to, address, &dialed);
-        dialed
+        let observer = self.observer(to.clone(), address, observer);
+        let dialed = dial_observed(address, dialer, deadline, observer).await;
+        dialed.inspect(|connection| self.watch(to, connection))
     }
 
-    fn observer(&self, to: Remote) -> impl Fn(Progress) + Send + Sync + use<> {
-        let (log, unanswered) = (self.clone(), AtomicU32::new(0));
-        move |progress| match progress {
-            Progress::Unanswered if unanswered.fetch_add(1, Ordering::Relaxed) + 1 == UNANSWERED => {
-                log.record(to.clone(), Fault::Broken);
-            }
-            Progress::Connected if unanswered.load(Ordering::Relaxed) >= UNANSWERED => {
-                log.0.ledger.lock().settle(&to, None, monotonic());
-            }
-            _ => {}
+    /// Returns an observer for one attempt to connect to `address`, which also informs `next`.
+    ///
+    /// Only the TCP connection counts, because a handshake also fails if either process is overloaded. The path is already broken
+    /// after half a second without an answer, because a short-lived program turns to another server and exits before the dial fails.
+    #[must_use]
+    pub fn observer(&self, to: Remote, address: &str, next: Observer) -> Observer {
+        if names_loopback(address) {
+            return next;
         }
+        let (log, unanswered) = (self.clone(), AtomicU32::new(0));
+        Arc::new(move |progress| {
+            unanswered.fetch_add(u32::from(progress == Progress::Unanswered), Ordering::Relaxed);
+            let is_overdue = unanswered.load(Ordering::Relaxed) >= UNANSWERED;
+            match progress {
+                Progress::Unanswered if !is_overdue => {}
+                // The server may also have stopped, or not have started yet. The leader knows which servers run.
+                Progress::Unanswered | Progress::Failed => log.record(to.clone(), Fault::Broken),
+                Progress::Connected => {
+                    // A chunkserver must also receive large packets, so only a test clears an older fault.
+                    if (is_overdue || matches!(to, Remote::Master(_))) && log.fault(&to) == Some(Fault::Broken) {
+                        log.0.ledger.lock().settle(&to, None, monotonic());
+                    }
+                }
+            }
+            next(progress);
+        })
     }
 
-    /// Records the `result` of dialing `address`, and watches the connection without keeping it open.
-    pub fn dialed(&self, to: Remote, address: &str, result: &Result<Connection, WireError>) {
-        match result {
-            _ if is_loopback(address) => {}
-            Ok(connection) => {
-                if matches!(to, Remote::Master(_)) && self.fault(&to) == Some(Fault::Broken) {
-                    self.0.ledger.lock().settle(&to, None, monotonic());
-                }
-                let (gauge, start) = (connection.gauge(), PathStats::default());
-                self.0.watched.lock().push_back(Watched { to, gauge, start });
-                self.0.has_work.notify_one();
-            }
-            // The server may also have stopped. The leader can tell from its heartbeats.
-            Err(error) if error.code == ErrorCode::Unreachable => self.record(to, Fault::Broken),
-            Err(_) => {}
+    /// Watches a connection that this process has dialed, without keeping it open.
+    pub fn watch(&self, to: Remote, connection: &Connection) {
+        if !names_loopback(&connection.peer().address) {
+            let (gauge, start) = (connection.gauge(), PathStats::default());
+            self.0.watched.lock().push_back(Watched { to, gauge, start });
+            self.0.has_work.notify_one();
         }
     }
 
@@ -171,9 +174,7 @@ impl PathLog {
             let is_open = !watched.gauge.is_closed();
             if !is_open || sampled < SAMPLES_MAX {
                 sampled += usize::from(is_open);
-                if let Some(fault) = watched.sample() {
-                    self.record(watched.to.clone(), fault);
-                }
+                watched.sample(&self.0.ledger);
             }
             is_open
         });
@@ -201,30 +202,33 @@ impl PathLog {
     /// Tests the path to a chunkserver on a new connection, so that no request suffers if it fails. `own` is the dialer with which
     /// this process connects to masters.
     pub async fn test(&self, access: &ServerAccess, own: &Dialer) {
-        if is_loopback(&access.address) {
+        if names_loopback(&access.address) {
             return;
         }
         let to = Remote::Chunkserver(access.server);
-        let dialer = Dialer {
-            key: unwrap_connection_key(&own.key, &access.ticket, &access.wrapped_key),
-            ticket: Some(access.ticket.clone()),
-            target: Target {
-                role: Role::Chunkserver,
-                id: Some(access.name.clone()),
-            },
-            ..own.clone()
-        };
+        let dialer = own.for_chunkserver(access);
         let bytes = if self.fault(&to) == Some(Fault::Distant) {
             0
         } else {
             TEST_BYTES
         };
-        let fault = match measure(&access.address, &dialer, bytes).await {
-            Ok(traffic) => {
-                tracing::debug!(to = access.name, ?traffic, "tested a network path");
-                traffic.fault_of_test()
-            }
-            Err(error) if error.code == ErrorCode::Unreachable => Some(Fault::Broken),
+        let has_failed = Arc::new(AtomicBool::new(false));
+        let attempt = || {
+            let has_failed = Arc::clone(&has_failed);
+            let observer = move |progress| has_failed.store(progress == Progress::Failed, Ordering::Relaxed);
+            let dialing = dial_full_size_observed(&access.address, &dialer, TEST_TIMEOUT, Arc::new(observer));
+            async move { send_burst(dialing.await?, Kind::DataRequest, &Request::Probe, bytes).await }
+        };
+        let mut result = attempt().await;
+        let is_doubtful = result
+            .as_ref()
+            .is_ok_and(|traffic| traffic.is_doubtful(traffic.fault_of_test()));
+        if is_doubtful && self.fault(&to) != Some(Fault::Narrow) {
+            result = attempt().await;
+        }
+        let fault = match result {
+            Ok(traffic) => traffic.fault_of_test(),
+            Err(error) if is_broken_path(&error) || has_failed.load(Ordering::Relaxed) => Some(Fault::Broken),
             // A server that is busy, or that refuses the ticket, proves nothing about the path.
             Err(_) => return,
         };
@@ -232,17 +236,31 @@ impl PathLog {
     }
 }
 
-/// Sends so many `bytes` to the chunkserver at `address`, and returns the kernel's account of that.
-async fn measure(address: &str, dialer: &Dialer, bytes: usize) -> Result<Traffic, WireError> {
-    let connection = dial_full_size(address, dialer, TEST_TIMEOUT).await?;
-    let payload = Bytes::from(vec![0; bytes]);
-    let answer = connection
-        .call::<_, Response>(Kind::DataRequest, &Request::Probe, payload, TEST_TIMEOUT)
-        .await;
+/// Tests the path of a new `connection`, and closes it. The peer must answer `request`, and ignore its payload.
+///
+/// # Errors
+/// As [`Connection::call_raw`].
+pub async fn measure(
+    connection: Connection,
+    kind: Kind,
+    request: &(impl Serialize + Sync),
+) -> Result<Option<Fault>, WireError> {
+    Ok(send_burst(connection, kind, request, TEST_BYTES).await?.fault_of_test())
+}
+
+/// Sends so many `bytes` with `request`, closes the connection, and returns the kernel's account of it.
+async fn send_burst(
+    connection: Connection,
+    kind: Kind,
+    request: &(impl Serialize + Sync),
+    bytes: usize,
+) -> Result<Traffic, WireError> {
+    let (test, to) = (PathTest::default(), connection.peer().to_string());
+    let answer = test.run_with(connection, (kind, request), bytes, TEST_TIMEOUT).await;
     // The counters are cached for less than a round.
     tokio::time::sleep(ROUND).await;
-    let traffic = traffic(&PathStats::default(), &connection.path_stats());
-    connection.close();
+    let traffic = traffic(&PathStats::default(), &test.stats().unwrap_or_default());
+    tracing::debug!(to, ?traffic, "tested a network path");
     match answer {
         Err(error) if error.code != ErrorCode::Timeout || traffic.fault_of_test().is_none() => Err(error),
         _ => Ok(traffic),
@@ -260,14 +278,6 @@ fn traffic(start: &PathStats, end: &PathStats) -> Traffic {
     }
 }
 
-/// Returns whether `address` is reached without a network.
-fn is_loopback(address: &str) -> bool {
-    address.starts_with("localhost:")
-        || address
-            .parse::<SocketAddr>()
-            .is_ok_and(|address| address.ip().is_loopback())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -276,11 +286,22 @@ mod tests {
     fn an_unanswered_dial_is_a_fault_before_it_fails_and_until_it_is_answered() {
         use Progress::{Connected, Unanswered};
         let (log, to) = (PathLog::default(), Remote::Chunkserver(ServerId(1)));
-        let observer = log.observer(to.clone());
+        let observer = log.observer(to.clone(), "c1:1", Arc::new(|_| ()));
         let faults = [Unanswered, Unanswered, Unanswered, Connected].map(|progress| {
             observer(progress);
             log.fault(&to)
         });
         assert_eq!(faults, [None, None, Some(Fault::Broken), None]);
+        assert_eq!(log.news(), []);
+    }
+
+    #[test]
+    fn a_master_that_starts_late_leaves_nothing_to_report() {
+        let (log, to) = (PathLog::default(), Remote::Master("m1:1".to_owned()));
+        let reports = [Progress::Failed, Progress::Connected].map(|progress| {
+            log.observer(to.clone(), "m1:1", Arc::new(|_| ()))(progress);
+            log.news().len()
+        });
+        assert_eq!(reports, [1, 0]);
     }
 }

@@ -23,7 +23,7 @@ pub enum Remote {
 /// What is wrong with a path, from the mildest to the worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Fault {
-    /// It was broken a moment ago, and works again.
+    /// It has lost an established connection a moment ago, and works again.
     Interrupted,
     /// Its round trip is long.
     Distant,

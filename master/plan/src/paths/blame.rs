@@ -5,6 +5,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use gabion_protocol::paths::Fault;
 
@@ -17,6 +18,11 @@ const CLASSES: [&[Fault]; 4] = [
     &[Fault::Distant],
     &[Fault::Interrupted],
 ];
+
+/// How old a fault must be to be shown. A test clears a false alarm sooner.
+const AGE_MIN: Duration = Duration::from_secs(2);
+/// How much later a fault must have been observed again. Its age proves nothing if the reporter is too busy to withdraw it.
+const REPEATED_AFTER: Duration = Duration::from_millis(1500);
 
 /// A culprit or, if it has only one peer, a link.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,6 +66,37 @@ pub fn blame(paths: &[BadPath]) -> Vec<Verdict> {
     verdicts
 }
 
+/// Returns the verdicts that are certain enough to show to an operator: those with at least one path whose fault has lasted.
+#[must_use]
+pub fn confirmed_blame(mut paths: Vec<BadPath>, now: Duration) -> Vec<Verdict> {
+    paths.retain(|path| path.fault == Fault::Interrupted || now >= path.since + AGE_MIN);
+    let mut lasting = BTreeSet::new();
+    for path in &paths {
+        // A short command reports an unreachable chunkserver once, and later commands avoid that server.
+        let is_final = path.fault == Fault::Broken && path.from.is_client() && path.to.chunkserver().is_some();
+        if is_final || path.fault == Fault::Interrupted || path.observed >= path.since + REPEATED_AFTER {
+            let from = machine_of(&path.from);
+            lasting.extend([(from.clone(), path.to.clone()), (path.to.clone(), from)]);
+        }
+    }
+    let mut verdicts = blame(&paths);
+    verdicts.retain(|of| {
+        of.peers
+            .iter()
+            .any(|peer| lasting.contains(&(of.host.clone(), peer.clone())))
+    });
+    verdicts
+}
+
+/// Returns `host` without the key of a client.
+fn machine_of(host: &Host) -> Host {
+    let mut machine = host.clone();
+    if let Host::Client { key, .. } = &mut machine {
+        key.clear();
+    }
+    machine
+}
+
 /// Returns whether `verdicts` of one class describe the network as a whole, so that no server is worse than the others: the
 /// cluster spans several sites, or all its links are narrow or congested.
 fn is_widespread(verdicts: &[Verdict]) -> bool {
@@ -80,10 +117,7 @@ fn cover<'a>(
 ) -> Vec<Verdict> {
     let mut graph = BTreeMap::<Host, BTreeMap<Host, Fault>>::new();
     for path in paths {
-        let mut from = path.from.clone();
-        if let Host::Client { key, .. } = &mut from {
-            key.clear();
-        }
+        let from = machine_of(&path.from);
         for (one, other) in [(&from, &path.to), (&path.to, &from)] {
             let worst = graph
                 .entry(one.clone())

@@ -14,6 +14,6 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub use blame::{Verdict, blame};
+pub use blame::{Verdict, blame, confirmed_blame};
 pub use detours::{Detours, Route};
 pub use table::{BadPath, Host, PathTable};

@@ -248,3 +248,16 @@ fn a_flood_of_reports_fills_only_its_own_share() {
     table.clear(&client(1, "ann"), server(1));
     assert_eq!(table.paths().count(), flood + 1);
 }
+
+#[test]
+fn a_fault_that_was_observed_only_once_is_not_shown_however_old_it_is() {
+    let at = Duration::from_secs;
+    for fault in [Distant, Lossy, Narrow, Broken] {
+        let mut paths = vec![bad(server(1), 0, fault), bad(server(2), 0, fault)];
+        assert_eq!(confirmed_blame(paths.clone(), at(15)), []);
+        paths[0].observed = at(2);
+        assert_eq!(confirmed_blame(paths, at(2))[0].peers, [server(1), server(2)]);
+    }
+    let of_a_command = |now| confirmed_blame(vec![bad(client(1, "ann"), 0, Broken)], at(now)).len();
+    assert_eq!([1, 2].map(of_a_command), [0, 1]);
+}

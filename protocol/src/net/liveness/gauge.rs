@@ -15,7 +15,8 @@ use crate::error::{Action, ErrorCode, WireError};
 
 /// How long figures are reused before the kernel is asked again.
 const FRESH: Duration = Duration::from_millis(100);
-/// This action marks the error of a broken path, because [`WireError`] cannot gain a field.
+/// This action marks the error of a broken path. Such errors travel along a chain, and released peers could decode neither a new
+/// field nor a new code. Only the difference from the default pause of [`ErrorCode::Unreachable`] matters, which is 20 ms.
 const AFTER_BROKEN_PATH: Action = Action::Retry { after_ms: 30 };
 
 /// Returns the error for a peer whose machine does not answer.
@@ -33,6 +34,15 @@ pub fn is_broken_path(error: &WireError) -> bool {
 /// Returns whether `address` is reached without any network that could fail.
 pub(in crate::net) fn is_loopback(address: SocketAddr) -> bool {
     address.ip().to_canonical().is_loopback() || address.ip().is_unspecified()
+}
+
+/// Returns whether the host in `host:port` is `localhost` or a loopback address. Names are not resolved, because the result could
+/// change.
+#[must_use]
+pub fn names_loopback(address: &str) -> bool {
+    let (host, _port) = address.rsplit_once(':').unwrap_or_default();
+    let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host.eq_ignore_ascii_case("localhost") || ip.is_ok_and(|ip| ip.is_loopback())
 }
 
 /// Measures the path of a connection, without keeping the connection open. Clones share it.

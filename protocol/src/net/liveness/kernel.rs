@@ -56,15 +56,7 @@ pub(super) fn sample(own: SocketAddr, peer: SocketAddr) -> io::Result<Sample> {
         SocketType::DGRAM,
         SocketFlags::CLOEXEC,
         Some(netlink::SOCK_DIAG),
-    )
-    .inspect_err(|error| {
-        static WARNING: Once = Once::new();
-        let help = "allow this process to open AF_NETLINK sockets";
-        // A lack of file descriptors is temporary, and is reported elsewhere.
-        if ![Errno::MFILE, Errno::NFILE].contains(error) {
-            WARNING.call_once(|| tracing::warn!(%error, help, "broken connections will only be detected after 10 s"));
-        }
-    })?;
+    )?;
     let question = question(own, peer);
     rustix::net::send(&kernel, &question, SendFlags::empty())?;
     let mut answer = [0; 1024];
@@ -72,6 +64,20 @@ pub(super) fn sample(own: SocketAddr, peer: SocketAddr) -> io::Result<Sample> {
     let (length, _) = rustix::net::recv(&kernel, &mut answer[..], RecvFlags::DONTWAIT)?;
     understand(&answer[..length])
         .ok_or_else(|| io::Error::other("the kernel returned no diagnostic information for the socket"))
+}
+
+/// Warns once if the kernel does not describe a socket that is still connected.
+pub(super) fn warn_if_unsupported(own: SocketAddr, peer: SocketAddr, is_connected: impl FnOnce() -> bool) {
+    static WARNING: Once = Once::new();
+    // A lack of file descriptors is temporary, and is reported elsewhere.
+    if !WARNING.is_completed()
+        && let Err(error) = sample(own, peer)
+        && !matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE))
+        && is_connected()
+    {
+        let help = "allow this process to open AF_NETLINK sockets, and load the kernel module tcp_diag";
+        WARNING.call_once(|| tracing::warn!(%error, help, "broken connections will only be detected after 10 s"));
+    }
 }
 
 /// `struct nlmsghdr` and `struct inet_diag_req_v2` for the one socket between these addresses.

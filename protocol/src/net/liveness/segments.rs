@@ -86,7 +86,10 @@ pub(in crate::net) struct Sender<'a> {
 impl<'a> Sender<'a> {
     pub(in crate::net) fn new(socket: &'a TcpStream) -> Self {
         let size = socket2::SockRef::from(socket).tcp_mss().unwrap_or(0);
-        let small = (1..=SMALL_BYTES).contains(&size).then_some(size as usize);
+        // TCP options take up to 40 bytes. A smaller size is not our choice: gVisor, for example, always reports 536.
+        let small = (SMALL_BYTES - 40..=SMALL_BYTES)
+            .contains(&size)
+            .then_some(size as usize);
         Self { socket, small }
     }
 

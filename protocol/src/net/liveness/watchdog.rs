@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::gauge::Gauge;
 use super::judge::{Judge, LOOK, Verdict};
-use super::segments;
+use super::{kernel, segments};
 use crate::limits::UNACKNOWLEDGED_MS_MAX;
 
 /// The longest time without progress before the connection to a peer that does not read is closed.
@@ -120,7 +120,14 @@ impl Watchdog {
                 sockopt::set_tcp_user_timeout(socket, limit)?;
             }
             match verdict {
-                None => return Ok(None),
+                None => {
+                    if self.is_alert
+                        && let (Ok(own), Ok(peer)) = (socket.local_addr(), socket.peer_addr())
+                    {
+                        kernel::warn_if_unsupported(own, peer, || socket.peer_addr().is_ok());
+                    }
+                    return Ok(None);
+                }
                 Some(Verdict::Delivered { probe_in }) => return Ok(Some(probe_in)),
                 Some(Verdict::Broken) if self.is_alert => return Err(self.abort(socket)),
                 Some(Verdict::Overdue) if raises_alarm => {

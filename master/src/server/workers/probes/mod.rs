@@ -17,7 +17,7 @@ use gabion_protocol::frame::Kind;
 use gabion_protocol::health::{Observations, Overview};
 use gabion_protocol::hello::{PeerInfo, Target};
 use gabion_protocol::ids::{MasterId, ServerId, Timeline};
-use gabion_protocol::keys::{Role, unwrap_connection_key};
+use gabion_protocol::keys::Role;
 use gabion_protocol::limits::NAME_BYTES_MAX;
 use gabion_protocol::messages::master::{AddressReport, Freshness, Health, Query, Request, Response, Status};
 use gabion_protocol::net::Dialer;
@@ -213,8 +213,7 @@ async fn probe_server(master: &Master, rows: &HeartbeatRows, id: ServerId, row: 
     let mut dialers = client_dialers(master, Role::Chunkserver, Some(&row.name));
     for dialer in &mut dialers {
         let access = master.keys.access(id, row, &server_key, &dialer.identity, now);
-        dialer.key = unwrap_connection_key(&dialer.key, &access.ticket, &access.wrapped_key);
-        dialer.ticket = Some(access.ticket);
+        *dialer = dialer.for_chunkserver(&access);
     }
     let result = probe(&row.address, &dialers).await;
     // If the server cannot connect to this master either, the path is at fault and not the address.
