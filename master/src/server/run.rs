@@ -235,13 +235,13 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     }
     master.load_tls_mode().await;
     let (background, tasks) = (CancellationToken::new(), TaskTracker::new());
-    let raft = master.raft.clone();
+    let watched = Arc::clone(&master);
     // These wait for events, and have no rounds.
     let listeners: [BoxFuture<'static, ()>; _] = [
         Box::pin(overview::serve_followers(Arc::clone(&master))),
         Box::pin(count_leader_changes(Arc::clone(&master))),
         Box::pin(tls::store_changes(Arc::clone(&master))),
-        Box::pin(async move { raft.watch_fitness().await }),
+        Box::pin(async move { watched.raft.watch_fitness(|| watched.nearly_full_voters()).await }),
     ];
     for task in workers::of_every_master(&master).into_iter().chain(listeners) {
         tasks.spawn(background.clone().run_until_cancelled_owned(task));

@@ -21,7 +21,7 @@ use gabion_protocol::hello::{PeerInfo, Target};
 use gabion_protocol::ids::{ClusterId, Incarnation, Timeline};
 use gabion_protocol::keys::{FIRST_ROOT, Identity, Role};
 use gabion_protocol::messages::master::{HeldRoots, Program};
-use gabion_protocol::net::{Connection, Dialer, TlsPolicy, dial, dial_full_size, timeout_for};
+use gabion_protocol::net::{Connection, Dialer, HANDSHAKE_MAX, TlsPolicy, dial, dial_full_size, timeout_for};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -33,10 +33,6 @@ use crate::network::addresses::book::AddressBook;
 use crate::network::wire::{Request, Response};
 use crate::root_keys::{Dial, Keyring, dial_any_by, probe_identity};
 use crate::types::MasterNode;
-
-/// Longest wait for a connection; after it the peer counts as unreachable. It is long enough for `dial` to tell a silent
-/// network from a busy process.
-const DIAL_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// What a connection is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -51,6 +47,8 @@ pub(crate) enum Purpose {
     Snapshot,
     /// Probes of the link.
     Probe,
+    /// One test of the link's bandwidth.
+    Bandwidth,
 }
 
 /// How this master identifies itself to its peers.
@@ -215,7 +213,7 @@ impl PeerConnections {
     /// concurrently, because an old address often does not answer at all. If none works, the error is that of `address`.
     /// Also returns the number of the root key that was used.
     async fn dial(&self, target: u64, address: &str, purpose: Purpose) -> Result<(Connection, u32), WireError> {
-        let dial: Dial = if purpose == Purpose::Probe {
+        let dial: Dial = if matches!(purpose, Purpose::Probe | Purpose::Bandwidth) {
             dial_full_size
         } else {
             dial
@@ -225,7 +223,7 @@ impl PeerConnections {
             self.book.candidates(target, address),
         );
         let attempt = |(position, address): (usize, String)| async move {
-            (position, dial_any_by(dial, &address, dialers, DIAL_TIMEOUT).await)
+            (position, dial_any_by(dial, &address, dialers, HANDSHAKE_MAX).await)
         };
         let mut attempts: FuturesUnordered<_> = candidates.into_iter().enumerate().map(attempt).collect();
         let mut errors = BTreeMap::new();

@@ -572,7 +572,14 @@ mod tests {
             (
                 Response::NetworkReport(NetworkReport {
                     links: (5..)
-                        .zip([Link::Good, Link::Lossy, Link::Slow, Link::Choked, Link::Cut])
+                        .zip([
+                            Link::Good,
+                            Link::Narrow,
+                            Link::Lossy,
+                            Link::Slow,
+                            Link::Choked,
+                            Link::Cut,
+                        ])
                         .collect(),
                     relayed: vec![crate::Relay {
                         leader: 2,
@@ -581,7 +588,7 @@ mod tests {
                     }],
                     chunkservers: 3,
                 }),
-                vec![15, 5, 5, 0, 6, 1, 7, 2, 8, 3, 9, 4, 1, 2, 0, 10, 0, 0, 7, 1, 3],
+                vec![15, 6, 5, 0, 6, 1, 7, 2, 8, 3, 9, 4, 10, 5, 1, 2, 0, 10, 0, 0, 7, 1, 3],
             ),
         ];
         for (response, golden) in responses {

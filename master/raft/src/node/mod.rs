@@ -353,6 +353,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
     };
     options.listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(options.listener)?;
+    gabion_protocol::net::lengthen_queue(&listener);
     let succession = Arc::new(Succession::new(raft.clone(), log.clone(), timings));
     tokio::spawn(Arc::clone(&succession).run(Arc::clone(&links)));
     let service = Service {

@@ -330,6 +330,10 @@ impl Master {
         if others.iter().any(|finding| finding.code == checks::RESTORE_OPEN.code) {
             findings.retain(|finding| finding.code != checks::CHUNKS_FORGOTTEN.code);
         }
+        // A master that only the leader cannot reach is reported as a broken link.
+        if overview.leader.is_some() && self.masters_down(overview).is_empty() {
+            findings.retain(|finding| finding.code != checks::MASTER_DOWN.code);
+        }
         let state_time = overview.now;
         let mut complete = |mut finding: Finding| {
             finding.age_ms = Span(age(&finding.code)).millis();

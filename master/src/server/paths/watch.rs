@@ -103,17 +103,19 @@ impl Master {
         }
     }
 
-    /// Forgets the outdated reports, and returns those that a stopped chunkserver does not explain.
+    /// Forgets the outdated reports, and returns those that a stopped server does not explain.
     pub(super) async fn bad_paths(&self) -> Result<Vec<BadPath>, WireError> {
         if self.memory.paths.table.lock().paths().next().is_none() {
             return Ok(Vec::new());
         }
+        let running = self.raft.network_faults().running;
         let (rows, at) = (self.server_rows().await?, self.fleet_now());
         let seen = |server| at.fleet.seen(server, rows.get(server)?.incarnation);
         let mut table = self.memory.paths.table.lock();
         table.retain(|path| {
             let was_away = |server| seen(server).is_none_or(|seen| path.observed < seen.steady_since + STRAGGLERS);
-            at.now < path.expires && !(path.fault == Fault::Broken && path.chunkservers().any(was_away))
+            let is_stopped = matches!(path.to, Host::Master(id) if !running.contains(&id.0));
+            at.now < path.expires && !(path.fault == Fault::Broken && (is_stopped || path.chunkservers().any(was_away)))
         });
         let between_running = table.paths().filter(|path| {
             let heard_after = path.since.max(at.now.saturating_sub(SILENT));

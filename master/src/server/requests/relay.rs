@@ -1,7 +1,7 @@
 //! Passes a connection on to the leader, for a client or chunkserver that cannot reach it.
 //!
 //! A follower only copies bytes, and only to the leader. It also records which machines need this, because a leader that several
-//! of them cannot reach gives way. The follower sees their true addresses, so a client cannot claim to be several.
+//! of them cannot reach gives way. The follower sees their true addresses, so a client cannot invent any.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -30,12 +30,20 @@ pub(super) async fn serve(master: &Master, request: RelayRequest) {
         return request.refuse(WireError::new(ErrorCode::NoLeader, message)).await;
     };
     let peer = request.peer().clone();
+    let identity = &peer.introduction.identity;
+    let is_client = identity.role != Role::Chunkserver;
+    // A key without any right has no say in who leads.
+    let counts = !is_client
+        || master
+            .check_any_grant(identity, "cannot report a network path")
+            .await
+            .is_ok();
     let record = || {
-        if let Ok(address) = peer.address.parse::<SocketAddr>() {
+        if counts && let Ok(address) = peer.address.parse::<SocketAddr>() {
             master.raft.record_relay(Relay {
                 leader,
                 machine: address.ip().to_canonical(),
-                is_client: peer.introduction.identity.role != Role::Chunkserver,
+                is_client,
             });
         }
     };

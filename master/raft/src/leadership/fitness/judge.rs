@@ -72,6 +72,8 @@ pub(super) struct Situation {
     pub(super) voters: BTreeMap<u64, u64>,
     /// A voter whose log ends before this index is lagging.
     pub(super) current_from: u64,
+    /// The voters whose disks are nearly full. They would hand leadership back to one that has space.
+    pub(super) nearly_full: BTreeSet<u64>,
     pub(super) reports: Reports,
 }
 
@@ -92,8 +94,8 @@ impl Situation {
         links.sort();
         // A command waits for the worst link of the best majority.
         let of_links = match links.get((self.voters.len() / 2).checked_sub(1)?)? {
-            Link::Good if links.contains(&Link::Cut) => Handicap::MissesMaster,
-            Link::Good => Handicap::None,
+            Link::Good | Link::Narrow if links.contains(&Link::Cut) => Handicap::MissesMaster,
+            Link::Good | Link::Narrow => Handicap::None,
             Link::Lossy => Handicap::Lossy,
             Link::Slow => Handicap::Slow,
             Link::Choked => Handicap::Choked,
@@ -104,7 +106,9 @@ impl Situation {
             .filter(|relay| relay.leader == master)
             .map(|relay| relay.machine)
             .collect();
-        Some(match machines.len() >= SEVERAL {
+        // One machine may have an address of each family.
+        let ipv4 = machines.iter().filter(|machine| machine.is_ipv4()).count();
+        Some(match ipv4.max(machines.len() - ipv4) >= SEVERAL {
             true => of_links.max(Handicap::OutOfReach),
             false => of_links,
         })
@@ -113,6 +117,9 @@ impl Situation {
     /// Returns the handicap that `follower` might have as the leader; `None` if it cannot be relied on to take over. Unlike the
     /// leader, it does not get the benefit of the doubt.
     fn expected_handicap(&self, follower: u64) -> Option<Handicap> {
+        if self.nearly_full.contains(&follower) && !self.nearly_full.contains(&self.leader) {
+            return None;
+        }
         self.link_from(self.leader, follower)
             .filter(|link| *link != Link::Cut)?;
         let chunkservers = |master: u64| self.reports.get(&master).map(|(_, report)| report.chunkservers);

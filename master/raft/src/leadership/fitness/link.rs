@@ -20,6 +20,8 @@ const WINDOW: u32 = 40;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Link {
     Good,
+    /// Its bandwidth is low, but enough for the current traffic.
+    Narrow,
     Lossy,
     Slow,
     /// Connections open, but large packets do not arrive.
@@ -33,6 +35,7 @@ impl Link {
     pub(super) fn fault(self) -> Option<Fault> {
         match self {
             Self::Good => None,
+            Self::Narrow => Some(Fault::Narrow),
             Self::Lossy => Some(Fault::Lossy),
             Self::Slow => Some(Fault::Distant),
             Self::Choked | Self::Cut => Some(Fault::Broken),
@@ -49,7 +52,7 @@ pub(super) enum Probe {
         round_trip: Duration,
         has_lost: bool,
     },
-    /// No answer came, although the kernel has repeated packets.
+    /// The probe has not arrived, although the kernel has repeated packets.
     Stuck,
     /// The network did not deliver the attempt to connect.
     Cut,
@@ -129,7 +132,7 @@ mod tests {
                 's' => Probe::Stuck,
                 _ => Probe::Cut,
             });
-            link.map_or('?', |link| ['.', 'L', 'S', 'C', 'X'][link as usize])
+            link.map_or('?', |link| ['.', 'N', 'L', 'S', 'C', 'X'][link as usize])
         };
         probes.chars().map(rate).collect()
     }

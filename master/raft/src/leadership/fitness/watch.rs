@@ -1,5 +1,6 @@
 //! Gathers what the judge needs, and carries out its decision.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use gabion_protocol::paths::Fault;
@@ -7,6 +8,7 @@ use gabion_protocol::process::monotonic;
 use tokio::time::timeout;
 
 use super::judge::{Handicap, Judge, Situation};
+use super::link::Link;
 use super::stall::{LogProgress, STALL_MAX, StallDetector};
 use super::survey::{Relay, Reports};
 use super::syncs::SlowSyncs;
@@ -20,11 +22,22 @@ pub struct NetworkFaults {
     pub links: Vec<(u64, u64, Fault)>,
     /// The machines that could not reach this leader or an earlier one.
     pub relays: Vec<Relay>,
+    /// This master, and those that any master can connect to.
+    pub running: BTreeSet<u64>,
+}
+
+impl NetworkFaults {
+    /// Returns whether the master `to` runs, although the link from the master `from` to it is broken.
+    #[must_use]
+    pub fn is_only_cut_off(&self, from: u64, to: u64) -> bool {
+        self.running.contains(&to) && self.links.contains(&(from, to, Fault::Broken))
+    }
 }
 
 impl RaftHandle {
     /// Watches this master's disk and network, and gives way whenever another master would lead better. Never returns.
-    pub async fn watch_fitness(&self) {
+    /// `nearly_full` returns the voters that are short of disk space.
+    pub async fn watch_fitness(&self, nearly_full: impl Fn() -> BTreeSet<u64>) {
         let mut timer = every(STALL_MAX / 4);
         let (mut slow_syncs, mut detector, mut judge) =
             (SlowSyncs::default(), StallDetector::default(), Judge::default());
@@ -40,6 +53,7 @@ impl RaftHandle {
             let Some(mut situation) = self.situation(current_from) else {
                 continue;
             };
+            situation.nearly_full = nearly_full();
             situation.is_disk_stalled = is_stalled && self.is_established_leader();
             if let Some((successor, handicap)) = judge.decide(&situation, monotonic()) {
                 self.give_way(successor, handicap).await;
@@ -61,7 +75,10 @@ impl RaftHandle {
     #[must_use]
     pub fn network_faults(&self) -> NetworkFaults {
         let mut faults = NetworkFaults::default();
+        faults.running.insert(self.id());
         for (from, (_, report)) in self.reports() {
+            let reached = report.links.iter().filter(|(_, link)| **link != Link::Cut);
+            faults.running.extend(reached.map(|(to, _)| *to));
             let bad = report
                 .links
                 .into_iter()
@@ -111,6 +128,7 @@ impl RaftHandle {
             is_disk_stalled: false,
             voters: voters.map(|id| (id, matched(id))).collect(),
             current_from,
+            nearly_full: BTreeSet::new(),
             reports: self.reports(),
         })
     }

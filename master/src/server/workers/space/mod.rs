@@ -3,7 +3,7 @@
 
 pub(in crate::server) mod memory;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use gabion_protocol::error::{ErrorCode, WireError};
@@ -73,6 +73,15 @@ impl Worker for SpaceWatch {
 }
 
 impl Master {
+    /// Returns the voters that have told this leader that their disks are nearly full.
+    pub(in crate::server) fn nearly_full_voters(&self) -> BTreeSet<u64> {
+        let (_, voters) = &*self.memory.space.0.lock();
+        let low = voters
+            .iter()
+            .filter(|(_, voter)| matches!(voter, Voter::Said(space) if space.level != Level::Enough));
+        low.map(|(id, _)| *id).collect()
+    }
+
     /// Refuses `op` if it needs more space than the masters' disks have. A command that has run already gets its answer,
     /// though: a refusal would be false.
     ///

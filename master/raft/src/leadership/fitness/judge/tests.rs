@@ -107,12 +107,17 @@ fn it_takes_two_machines_to_depose_a_leader_and_a_fit_successor() {
     let mut model = Model::of(3);
     model.report(2).relayed.push(relay(1, 1));
     model.report(3).relayed.push(relay(1, 1));
+    let machine = [1_u16; 8].into();
+    model.report(3).relayed.push(Relay { machine, ..relay(1, 1) });
     assert_eq!(model.run(60), []);
     model.report(3).relayed.push(relay(1, 2));
     model.report(3).chunkservers = 3;
     model.situation.voters.insert(2, 8);
     assert_eq!(model.run(60), []);
     model.situation.voters.insert(2, 9);
+    model.situation.nearly_full.insert(2);
+    assert_eq!(model.run(60), []);
+    model.situation.nearly_full.clear();
     assert_eq!(model.run(60), [(2, Handicap::OutOfReach)]);
 }
 
