@@ -10,6 +10,10 @@ import collections, contextlib, fcntl, os, select, socket, struct, subprocess, s
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x1, 0x1000
 subnet, address, delay = sys.argv[1], sys.argv[2], float(sys.argv[3])
 
+# A busy machine must not add to the delay.
+with contextlib.suppress(PermissionError):
+    os.setpriority(os.PRIO_PROCESS, 0, -20)
+
 device = os.open("/dev/net/tun", os.O_RDWR)
 fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", b"delay", IFF_TUN | IFF_NO_PI))
 wire = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW)

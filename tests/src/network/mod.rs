@@ -14,6 +14,7 @@ pub use partial::{Impairment, Packets};
 
 use crate::command::Tool;
 use crate::skip::missing;
+use crate::wait::{DEADLINE, until};
 
 /// A bridge and the namespaces on it. Dropping it removes them.
 #[derive(Debug)]
@@ -88,7 +89,11 @@ impl Network {
             hosts: RefCell::default(),
             cut_off: RefCell::default(),
         };
-        must(&format!("ip link add {} type bridge", network.id));
+        // Without a hardware address of its own, the bridge would change it when a host is added.
+        must(&format!(
+            "ip link add {} address 02:00:00:00:00:01 type bridge",
+            network.id
+        ));
         must(&format!("ip addr add {}.1/24 dev {}", network.subnet, network.id));
         must(&format!("ip link set {} up", network.id));
         network
@@ -116,6 +121,12 @@ impl Network {
             must(&format!("ip -n {namespace} addr add {address}/24 dev eth0"));
             must(&format!("ip -n {namespace} link set eth0 up"));
             must(&format!("ip -n {namespace} link set lo up"));
+            // The kernel enables the port in the background, and drops packets until then.
+            until("the bridge forwards the host's packets", DEADLINE, || {
+                must(&format!("bridge link show dev {port}"))
+                    .contains("state forwarding")
+                    .then_some(())
+            });
             host
         });
         (host.namespace.clone(), host.address.clone())

@@ -1,4 +1,4 @@
-//! A busy cluster is not mistaken for a broken network.
+//! A busy, paused or restarted server is not mistaken for a broken network.
 
 use std::time::Instant;
 
@@ -7,7 +7,9 @@ use gabion_tests::cluster::{Access, fs_path};
 use gabion_tests::load::{connect, get, put};
 use gabion_tests::{Detect, KIB, MIB, content, long, scaled, seconds};
 
+use super::elections::Elections;
 use super::site::Site;
+use crate::common::check_during;
 
 /// Writes, reads and deletes a file without a pause until `end`.
 async fn churn(access: Access, number: u64, length: u64, end: Instant) {
@@ -35,6 +37,15 @@ fn full_load_causes_no_election_and_no_finding() {
         return;
     };
     let (term, end) = (site.cluster.status().term, Instant::now() + seconds(scaled(1, 600)));
+    let elections = Elections::from_now(&site.cluster);
+    let check = |site: &Site| {
+        elections.assert_at_most(0, &site.cluster);
+        site.assert_network_is_healthy();
+        // At full size, no other test can be blamed for a stall.
+        if long() {
+            assert_eq!((site.cluster.status().term, site.blamed()), (term, Ok(Vec::new())));
+        }
+    };
     let workers = Vec::from_iter((0..scaled(4, 32)).map(|number| {
         let length = if number < 2 { scaled(4, 32) * MIB } else { 4 * KIB };
         let work = churn(site.cluster.access(), number, length, end);
@@ -42,13 +53,36 @@ fn full_load_causes_no_election_and_no_finding() {
     }));
     while !workers.iter().all(|worker| worker.is_finished()) {
         site.work();
-        assert_eq!(site.cluster.status().term, term, "there was an election");
-        assert_eq!(site.blamed(), Ok(Vec::new()));
+        check(&site);
         std::thread::sleep(seconds(1));
     }
     for worker in workers {
         site.cluster.runtime().block_on(worker).unwrap();
     }
     site.assert_recovers();
-    assert_eq!(site.cluster.status().term, term, "there was an election");
+    check(&site);
+}
+
+#[test]
+fn restarts_and_pauses_cause_no_finding_about_the_network() {
+    let Some(mut site) = Site::start(Site::plan()) else {
+        return;
+    };
+    let watch = |site: &Site| {
+        check_during(&site.cluster, seconds(4), || {
+            site.assert_network_is_healthy();
+            std::thread::sleep(seconds(1));
+        });
+    };
+    let servers = [site.cluster.follower(), "c1".to_owned()];
+    servers.iter().for_each(|name| site.cluster.kill(name));
+    site.work();
+    watch(&site);
+    site.cluster.start_all();
+    site.cluster.wait_ready();
+    watch(&site);
+    servers.iter().for_each(|name| site.cluster.pause(name));
+    watch(&site);
+    servers.iter().for_each(|name| site.cluster.resume(name));
+    watch(&site);
 }

@@ -6,6 +6,7 @@ use gabion_tests::mount::Mount;
 use gabion_tests::skip::skip;
 use gabion_tests::{DEADLINE, Detect, MIB, content, long, seconds, until, until_more};
 
+use super::elections::Elections;
 use super::faults::{CHUNKSERVERS, CLIENTS, Fault, MASTERS};
 use super::site::Site;
 
@@ -77,7 +78,7 @@ fn snapshots_grants_locks_write_back_and_erasure_coding_work_during_any_single_f
     let (mut random, mut fired) = (fastrand::Rng::with_seed(seed()), 0);
     for round in 0..FAULTS {
         let (victim, fault) = choose(&mut random, &site);
-        let (before, batch) = (site.cluster.status(), format!("work/batch{round}"));
+        let (elections, batch) = (Elections::from_now(&site.cluster), format!("work/batch{round}"));
         write_back.run(&format!(
             "mkdir {batch}; for n in 1 2 3; do seq 2000 > {batch}/$n; done"
         ));
@@ -107,9 +108,8 @@ fn snapshots_grants_locks_write_back_and_erasure_coding_work_during_any_single_f
         fired += u64::from(impairment.has_fired());
         drop(impairment);
         site.await_no_blame();
-        let terms = site.cluster.status().term - before.term;
         let allowed = if MASTERS.contains(&&*victim) { 2 } else { 0 };
-        assert!(terms <= allowed, "{terms} new terms during {fault:?} of {victim}");
+        elections.assert_at_most(allowed, &site.cluster);
     }
     // Some links, such as one between a client and a follower, may carry nothing.
     assert!(fired > FAULTS / 2, "only {fired} faults have affected a packet");

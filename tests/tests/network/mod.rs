@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
 mod dialing;
+mod elections;
 mod faults;
 mod full_load;
 mod mixed;

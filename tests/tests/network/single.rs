@@ -2,22 +2,23 @@
 
 use gabion_tests::{Cluster, seconds};
 
+use super::elections::Elections;
 use super::faults::{CHUNKSERVERS, CLIENTS, Fault, MASTERS};
 use super::site::{Site, require};
 use crate::common::check_during;
 
-/// Runs `scenario`, and checks that the cluster recovers and has had exactly `elections` elections.
-fn run(elections: u64, scenario: impl FnOnce(&mut Site)) {
+/// Runs `scenario`, and checks that the cluster recovers and has changed its leader `changes` times.
+fn run(changes: usize, scenario: impl FnOnce(&mut Site)) {
     let Some(mut site) = Site::start(Site::plan()) else {
         return;
     };
-    assert_eq!(site.blamed(), Ok(Vec::new()), "the network is still healthy");
-    let term = site.cluster.status().term;
+    site.assert_network_is_healthy();
+    let (term, elections) = (site.cluster.status().term, Elections::from_now(&site.cluster));
     scenario(&mut site);
     site.assert_recovers();
-    let terms = site.cluster.status().term - term;
-    // A split vote takes a second term.
-    assert!((elections..=2 * elections).contains(&terms), "{terms} new terms");
+    assert!(site.cluster.status().term >= term + changes as u64);
+    // The first winner may lose to a rival that has stood at the same time.
+    elections.assert_at_most(2 * changes, &site.cluster);
 }
 
 /// Checks that a leader with `fault` gives way once, and is blamed with the finding `code`.
@@ -27,11 +28,11 @@ fn leader_gives_way(fault: Fault<'_>, code: &str) {
         let impairment = site.inject(&old, fault);
         site.work_until_blamed(code, &old);
         site.work_until(|site| require(site.cluster.wait_leader() != old, "the leader has not changed"));
-        let term = site.cluster.status().term;
+        let elections = Elections::from_now(&site.cluster);
         assert!(impairment.has_fired());
         drop(impairment);
         site.await_no_blame();
-        assert_eq!(site.cluster.status().term, term, "the leadership has changed again");
+        elections.assert_at_most(0, &site.cluster);
     });
 }
 
@@ -100,6 +101,16 @@ fn a_mute_follower_causes_no_election() {
 }
 
 #[test]
+fn a_follower_that_no_client_reaches_is_named() {
+    is_bypassed(Cluster::follower, Fault::CutFrom(&CLIENTS), "PATH_BROKEN");
+}
+
+#[test]
+fn a_follower_with_a_narrow_link_is_named() {
+    is_bypassed(Cluster::follower, Fault::Narrow, "SERVER_SLOW");
+}
+
+#[test]
 fn chains_avoid_a_broken_link_between_two_chunkservers() {
     run(0, |site| {
         // With four chunkservers in service, a chain soon includes the link.
@@ -116,6 +127,12 @@ fn a_client_that_cannot_reach_two_chunkservers_uses_the_other_three() {
         let impairment = site.inject("u1", Fault::CutFrom(&["c1", "c2"]));
         site.work_until_blamed("CLIENT_NETWORK", &site.cluster.network().address("u1"));
         site.work_until_fired(&impairment);
+        // The replicas that this client avoids are still intact.
+        site.work_until(|site| {
+            let chunks = site.gabion("u1").args(["chunks", "/work/file1", "/work/file2"]);
+            let table = chunks.run().ok().text();
+            require(!table.contains("(!)"), &table)
+        });
     });
 }
 

@@ -14,18 +14,16 @@ use gabion_tests::{Cluster, DEADLINE, KIB, MIB, Plan, content, seconds, until};
 
 use super::faults::{CHUNKSERVERS, CLIENTS, Fault, OPERATOR};
 
-/// The findings that blame a host or a link.
-const BLAME: [&str; 9] = [
+/// The findings that blame the network.
+const OF_NETWORK: [&str; 5] = [
     "PATH_BROKEN",
     "PACKET_LOSS",
     "SERVER_SLOW",
     "CONNECTIONS_LOST",
     "CLIENT_NETWORK",
-    "MASTER_DOWN",
-    "SERVER_SUSPECT",
-    "SERVER_LOST",
-    "ADDRESS_UNREACHABLE",
 ];
+/// The findings about a process that does not respond, which is also true of one that the test's machine has stalled.
+const OF_PROCESS: [&str; 4] = ["MASTER_DOWN", "SERVER_SUSPECT", "SERVER_LOST", "ADDRESS_UNREACHABLE"];
 /// Longer than the ten seconds after which a silent mount loses its locks.
 const PAST_EVICTION: Duration = seconds(12);
 /// The least time between the starts of two rounds of work. It only saves processor time.
@@ -192,12 +190,20 @@ impl Site {
             let code = finding["code"].as_str().unwrap();
             assert_ne!(code, "CHUNKS_MISSING", "{health}");
             require(code != "NO_LEADER", "health finds no leader")?;
-            if BLAME.contains(&code) {
+            if OF_NETWORK.contains(&code) || OF_PROCESS.contains(&code) {
                 let subjects = finding["subjects"].as_array().unwrap().iter();
                 blamed.extend(subjects.map(|subject| (code.to_owned(), subject.as_str().unwrap().to_owned())));
             }
         }
         Ok(blamed)
+    }
+
+    /// Asserts that health does not blame the network at this moment.
+    #[track_caller]
+    pub(super) fn assert_network_is_healthy(&self) {
+        let mut blamed = until("the leader reports the health", DEADLINE, || self.blamed().ok());
+        blamed.retain(|(code, _)| OF_NETWORK.contains(&code.as_str()));
+        assert_eq!(blamed, []);
     }
 
     /// Works until health shows the finding `code`, and every finding blames `culprit` or one of its links.
