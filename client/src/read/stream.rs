@@ -21,7 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::content_state::ContentState;
 use super::fetch::Blocks;
 use super::locate::is_hole;
-use super::{Distrust, FileReader, Piece};
+use super::{Distrust, FileReader, PIECE_BYTES, Piece};
 use crate::Error;
 use crate::memory::{Held, OWN_BYTES, OpenFile};
 use crate::policy::long_link;
@@ -46,8 +46,6 @@ pub struct FileStream {
     asked: u64,
     end: u64,
     fetching: FuturesOrdered<Fetching>,
-    /// The most pieces in `fetching`. It grows on a long link.
-    window: usize,
     proof: Proof,
     /// The state of the file when the first piece was located.
     first_state: Option<ContentState>,
@@ -164,6 +162,24 @@ impl FileReader {
     pub fn stream_range(&self, offset: u64, length: u64) -> FileStream {
         FileStream::new(self.clone(), offset, length)
     }
+
+    /// Returns how many reads of 1 MiB should be in flight to fill the link. It is for Gabion's own programs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reads_in_flight(&self) -> usize {
+        *self.0.window.lock()
+    }
+
+    /// Adapts [`Self::reads_in_flight`] after the read of `piece` has taken `took`.
+    fn adjust_window(&self, piece: &Piece, took: Duration) {
+        if is_hole(&piece.extent) {
+            return;
+        }
+        let inner = &self.0.inner;
+        let distance = inner.servers.distance(&inner.masters);
+        let mut window = self.0.window.lock();
+        *window = long_link::reads_in_flight(*window, inner.config.reads_in_flight.max(1), took, distance);
+    }
 }
 
 impl FileStream {
@@ -175,7 +191,6 @@ impl FileStream {
             asked: offset,
             end: offset.saturating_add(length).min(reader.0.entry.length),
             fetching: FuturesOrdered::new(),
-            window: reader.0.inner.config.reads_in_flight.max(1),
             proof: Proof {
                 file: is_whole.then(RunningCrc::default),
                 chunk: None,
@@ -269,7 +284,7 @@ impl FileStream {
     }
 
     async fn fetch_next(&mut self) -> Result<Option<FilePart>, StreamError> {
-        while self.asked < self.end && self.fetching.len() < self.window {
+        while self.asked < self.end && self.fetching.len() < self.reader.reads_in_flight() {
             let ahead = self.memory.read_ahead(OWN_BYTES);
             if ahead.is_none() && !self.fetching.is_empty() {
                 break;
@@ -285,7 +300,12 @@ impl FileStream {
             if self.fetching.is_empty() && self.asked + piece.length == self.end {
                 // A single read needs no task of its own. It counts as requested only when it is complete: if this
                 // future is dropped, the next call requests it again.
+                let began = Instant::now();
                 let fetched = self.reader.fetch(piece).await?;
+                // A short read says nothing about the width of the link.
+                if fetched.0.length == PIECE_BYTES {
+                    self.reader.adjust_window(&fetched.0, began.elapsed());
+                }
                 self.asked = self.end;
                 return self.give(fetched);
             }
@@ -301,13 +321,9 @@ impl FileStream {
             let what = format!("cannot read {}: a background task failed: {error}", self.reader.path());
             Error::new(ErrorCode::Internal, what)
         })?;
-        let inner = &self.reader.0.inner;
-        let (configured, distance) = (
-            inner.config.reads_in_flight.max(1),
-            inner.servers.distance(&inner.masters),
-        );
-        self.window = long_link::reads_in_flight(self.window, configured, took, distance);
-        self.give(fetched?)
+        let fetched = fetched?;
+        self.reader.adjust_window(&fetched.0, took);
+        self.give(fetched)
     }
 
     /// Returns a fetched piece after verifying it.

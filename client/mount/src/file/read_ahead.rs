@@ -16,8 +16,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// Bytes that are fetched with one request.
 const PIECE: u64 = PACKET_BYTES as u64;
-/// Most bytes ahead of a program: as many as a download has in flight.
-const AHEAD_MAX: u64 = 8 * PIECE;
+/// The window has its full size once a program has read this many pieces in order.
+const RAMP_PIECES: u64 = 4;
 /// Bytes that a program must have read in order before anything is fetched ahead.
 const RUN_MIN: u64 = PIECE / 4;
 /// The kernel sends several reads at once, so one that is this many of its lengths out of place still counts as in order.
@@ -71,8 +71,8 @@ struct Pattern {
 }
 
 impl Pattern {
-    /// Records a read, and returns the numbers of the pieces that are worth having.
-    fn advance(&mut self, read: &Range<u64>) -> Range<u64> {
+    /// Records a read, and returns the numbers of the pieces that are worth having. At most `ahead_max` follow the read.
+    fn advance(&mut self, read: &Range<u64>, ahead_max: u64) -> Range<u64> {
         let length = read.end - read.start;
         *self = match read.start.abs_diff(self.end) <= DISORDER * length {
             true => Self {
@@ -83,7 +83,7 @@ impl Pattern {
         };
         match self.run {
             ..RUN_MIN => 0..0,
-            run => read.start / PIECE..(self.end + AHEAD_MAX.min(2 * run)).div_ceil(PIECE),
+            run => read.start / PIECE..(self.end + ahead_max * PIECE.min(run / RAMP_PIECES)).div_ceil(PIECE),
         }
     }
 }
@@ -140,13 +140,14 @@ impl ReadAhead {
             used: Instant::now(),
         });
         window.used = Instant::now();
-        let wanted = window.pattern.advance(range);
+        let wanted = window.pattern.advance(range, reader.file.reads_in_flight() as u64);
         // A read that was overtaken finds its piece still there, and a failure of the past is not its answer.
-        let kept = wanted.start.saturating_sub(2)..wanted.end;
+        // A window that shrinks keeps the pieces that it has requested.
+        let is_kept = |number: u64| !wanted.is_empty() && number + 2 >= wanted.start;
         let has_failed = |fetch: &Fetch| matches!(fetch.clone().now_or_never(), Some(Err(_)));
         window
             .pieces
-            .retain(|number, (fetch, _)| kept.contains(number) && !has_failed(fetch));
+            .retain(|number, (fetch, _)| is_kept(*number) && !has_failed(fetch));
         for number in wanted.take_while(|number| number * PIECE < reader.file.entry().length) {
             if window.pieces.contains_key(&number) {
                 continue;
@@ -178,7 +179,7 @@ mod tests {
     fn wanted_after(pieces: &[u64]) -> Range<u64> {
         let mut pattern = Pattern::default();
         pieces.iter().fold(0..0, |_, number| {
-            pattern.advance(&(number * PIECE..(number + 1) * PIECE))
+            pattern.advance(&(number * PIECE..(number + 1) * PIECE), 8)
         })
     }
 
@@ -189,8 +190,15 @@ mod tests {
     }
 
     #[test]
+    fn the_window_follows_the_reads_that_the_link_can_carry() {
+        let mut pattern = Pattern::default();
+        assert_eq!(pattern.advance(&(0..PIECE), 64), 0..17);
+        assert_eq!(pattern.advance(&(PIECE..5 * PIECE), 64), 1..69);
+    }
+
+    #[test]
     fn scattered_reads_fetch_nothing_ahead() {
         assert!(wanted_after(&[0, 1, 2, 90]).is_empty());
-        assert!(Pattern::default().advance(&(0..16_384)).is_empty());
+        assert!(Pattern::default().advance(&(0..16_384), 8).is_empty());
     }
 }
