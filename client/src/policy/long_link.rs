@@ -11,6 +11,8 @@ use gabion_protocol::limits::PACKET_BYTES;
 const LANES_MAX: u128 = 8;
 /// A client gets one lane for each such part of its round trip.
 const LANE_ROUND_TRIP: Duration = Duration::from_millis(10);
+/// Delayed acknowledgements do not raise the round trip of a local network this far.
+const LONG_ROUND_TRIP: Duration = Duration::from_millis(100);
 /// A shorter chunk would end before its connection has gathered speed.
 const CHUNK_BYTES_MIN: u64 = 8 << 20;
 /// The chunk length for data that must be buffered. All lanes together then hold as much as two default chunks.
@@ -19,6 +21,12 @@ const BUFFERED_CHUNK_BYTES: u64 = 16 << 20;
 /// Returns the number of lanes for a link with this round trip.
 pub(crate) fn lanes(round_trip: Duration) -> usize {
     (round_trip.as_millis() / LANE_ROUND_TRIP.as_millis()).clamp(1, LANES_MAX) as usize
+}
+
+/// Returns whether a reader should prefer the chunkservers that it is connected to, given the `least` and the `current` round trip.
+/// The kernel remembers the least one for minutes after a link has become slow.
+pub(crate) fn is_connecting_slow(least: Duration, current: Duration) -> bool {
+    lanes(least) > 1 || current >= LONG_ROUND_TRIP
 }
 
 /// Returns the length at which an upload ends its chunks, so that each lane gets one. `length` is that of the whole file, or
@@ -64,6 +72,13 @@ mod tests {
             [16, 8, 32, 64]
         );
         assert_eq!(chunk_length(8, Some(u64::MAX), 3 << 19), 3 << 19);
+    }
+
+    #[test]
+    fn connecting_is_slow_as_soon_as_the_link_is() {
+        let is_slow =
+            |(least, current)| is_connecting_slow(Duration::from_millis(least), Duration::from_millis(current));
+        assert_eq!([(0, 40), (20, 20), (0, 300)].map(is_slow), [false, true, true]);
     }
 
     #[test]

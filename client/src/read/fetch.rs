@@ -30,7 +30,6 @@ use crate::Error;
 use crate::config::DEFAULT_STALL_TIMEOUT;
 use crate::error::{unexpected_from_chunkserver, unexpected_from_master};
 use crate::policy::chain::ProbeResult;
-use crate::policy::long_link;
 use crate::policy::replicas::{Candidate, order};
 use crate::policy::troubles::Trouble;
 use crate::random;
@@ -350,8 +349,7 @@ impl<'a> Fetch<'a> {
         let servers = &self.reader.0.inner.servers;
         let extent = &self.piece.extent;
         let trusted: Vec<&Replica> = self.trusted().collect();
-        let needs_lanes =
-            is_bulk(&blocks_of(&self.piece)) && long_link::lanes(servers.distance(&self.reader.0.inner.masters)) > 1;
+        let (masters, is_bulk) = (&self.reader.0.inner.masters, is_bulk(&blocks_of(&self.piece)));
         let candidates: Vec<Candidate> = trusted
             .iter()
             .map(|replica| {
@@ -360,7 +358,7 @@ impl<'a> Fetch<'a> {
                     healthy: replica.healthy,
                     troubled,
                     latency,
-                    is_cold: needs_lanes && !servers.has_lanes(replica.server),
+                    is_cold: servers.is_cold(masters, replica.server, is_bulk),
                 }
             })
             .collect();

@@ -8,9 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
-use gabion_protocol::hello::Target;
 use gabion_protocol::ids::ServerId;
-use gabion_protocol::keys::{Role, unwrap_connection_key};
 use gabion_protocol::messages::master::{Call, ChunkGrant, Response, ServerAccess};
 use gabion_protocol::net::{Connection, Dialer, Dialing, Observer};
 use gabion_protocol::paths::{PathLog, Remote};
@@ -173,15 +171,7 @@ impl Servers {
 
     fn dial(&self, server: &Server, observer: Observer) -> Dialing<'static> {
         let access = Arc::clone(&server.access.lock());
-        let dialer = Dialer {
-            key: unwrap_connection_key(&self.dialer.key, &access.ticket, &access.wrapped_key),
-            ticket: Some(access.ticket.clone()),
-            target: Target {
-                role: Role::Chunkserver,
-                id: Some(access.name.clone()),
-            },
-            ..self.dialer.clone()
-        };
+        let dialer = self.dialer.for_chunkserver(&access);
         let (paths, timeout) = (self.paths.clone(), self.stall_timeout.max(DIAL));
         Box::pin(async move {
             let remote = Remote::Chunkserver(access.server);
@@ -200,6 +190,10 @@ impl Servers {
 
     /// Returns the longest current round trip to the cluster and to these chunkservers, including queues.
     pub(crate) fn round_trip(&self, masters: &Masters, ids: &[ServerId]) -> Duration {
+        #[cfg(test)]
+        if let Some(distance) = self.pretended_distance.get() {
+            return *distance;
+        }
         let connections = ids
             .iter()
             .filter_map(|id| self.get(*id))
@@ -217,9 +211,14 @@ impl Servers {
         }
     }
 
-    /// Returns whether a lane to a chunkserver is open or being opened.
-    pub(crate) fn has_lanes(&self, id: ServerId) -> bool {
-        self.get(id).is_some_and(|server| server.links.has_lanes())
+    /// Returns whether a read from a chunkserver would first have to connect across a long link.
+    pub(crate) fn is_cold(&self, masters: &Masters, id: ServerId, is_bulk: bool) -> bool {
+        let Some(server) = self.get(id) else { return false };
+        if is_bulk && long_link::lanes(self.distance(masters)) > 1 {
+            return !server.links.has_lanes();
+        }
+        server.links.main.current().is_none()
+            && long_link::is_connecting_slow(self.distance(masters), self.round_trip(masters, &[]))
     }
 
     /// Returns how many bytes have arrived on the open connections to a chunkserver, including parts of frames.
