@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// A busy process adds at most the 40 ms of a delayed acknowledgement to the kernel's figures, so a longer delay is the network's.
+/// This allows for two delayed acknowledgements of 40 ms. A very busy process can cause more, and is then avoided like a slow link.
 const DELAY_MIN: Duration = Duration::from_millis(90);
 
 /// Returns how long a test lasts at most, if its `fastest` probe has taken this long.

@@ -1,8 +1,6 @@
 //! Probes, which find out why a transfer is late: a chunkserver may be down, out of this client's reach, or behind a slow link.
 
-use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,7 +11,8 @@ use gabion_protocol::frame::Kind;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::messages::data::{Request, Response};
 use gabion_protocol::messages::master::Replica;
-use gabion_protocol::net::{Connection, Observer, Progress, is_broken_path, timeout_for};
+use gabion_protocol::net::{Connection, is_broken_path, names_loopback, timeout_for};
+use gabion_protocol::paths::PathTest;
 use gabion_protocol::{ErrorCode, Feature, WireError};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
@@ -28,32 +27,6 @@ use crate::policy::troubles::Trouble;
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The payload of a speed test. It takes 0.4 s at 10 Mbit/s.
 const PADDING_BYTES: usize = 512 << 10;
-
-/// The connection of one probe in a speed test. The test ends before the handshake with a distant chunkserver does, so the time
-/// that its kernel takes to accept the connection may be the only figure.
-#[derive(Default)]
-struct TestLink {
-    connection: CachedConnection,
-    /// When the first attempt to connect was found unanswered, and when the attempts ended.
-    wait: Arc<[OnceLock<Instant>; 2]>,
-}
-
-impl TestLink {
-    fn observer(&self) -> Observer {
-        let wait = Arc::clone(&self.wait);
-        Arc::new(move |progress| {
-            let [began, ended] = &*wait;
-            let moment = if progress == Progress::Unanswered { began } else { ended };
-            moment.get_or_init(Instant::now);
-        })
-    }
-
-    fn connecting_time(&self) -> Duration {
-        let now = Instant::now();
-        let [began, ended] = self.wait.each_ref().map(|moment| moment.get().copied().unwrap_or(now));
-        ended.saturating_duration_since(began)
-    }
-}
 
 impl Servers {
     /// Asks each of these chunkservers whether it is alive. They get `limit` to answer, plus the time that the network needs.
@@ -115,15 +88,10 @@ impl Servers {
 
     /// Probes over the usual connection, and also over a new one if that fails or takes longer than `delay`.
     async fn probe_one(&self, masters: &Masters, id: ServerId, delay: Duration) -> Result<(), WireError> {
-        let mut usual = pin!(async { ask(self.connection(masters, id).await?, Request::Probe, Bytes::new()).await });
+        let mut usual = pin!(async { ask(self.connection(masters, id).await?, Request::Probe).await });
         let new = pin!(async {
             let spare = self.find(masters, id).await?.links.spare();
-            ask(
-                self.connect(masters, id, Some(&spare)).await?,
-                Request::Probe,
-                Bytes::new(),
-            )
-            .await
+            ask(self.connect(masters, id, Some(&spare)).await?, Request::Probe).await
         });
         match timeout(delay, &mut usual).await {
             Ok(Ok(())) => Ok(()),
@@ -149,7 +117,7 @@ impl Servers {
         };
         match self.connection(masters, helper.server).await {
             Ok(connection) if connection.peer().introduction.level >= Feature::Paths.level() => {
-                ask(connection, request, Bytes::new()).await.is_ok()
+                ask(connection, request).await.is_ok()
             }
             _ => false,
         }
@@ -157,31 +125,26 @@ impl Servers {
 
     /// Returns whether a [speed test](crate::policy::speed_test) of these chunkservers may begin now.
     pub(crate) fn may_test_speed(&self, ids: &[ServerId]) -> bool {
-        let is_loopback = |address: String| {
-            address
-                .parse()
-                .is_ok_and(|address: SocketAddr| address.ip().is_loopback())
-        };
         ids.len() > 1
-            && !ids.iter().filter_map(|id| self.address(*id)).all(is_loopback)
+            && !ids
+                .iter()
+                .filter_map(|id| self.address(*id))
+                .all(|address| names_loopback(&address))
             && self.slow_among(ids).is_none()
             && self.speed_tests.lock().begin(Instant::now().into_std())
     }
 
     /// Sends a padded probe to each of these chunkservers, and marks one as slow if the network delays it much more than the others.
     pub(crate) async fn test_speed(&self, masters: &Masters, ids: &[ServerId]) {
-        let padding = Bytes::from(vec![0; PADDING_BYTES]);
-        // The probes have connections of their own, so that they do not queue behind data.
-        let links: Vec<_> = ids.iter().map(|_| TestLink::default()).collect();
+        let tests: Vec<_> = ids.iter().map(|_| PathTest::default()).collect();
         let mut probes = FuturesUnordered::new();
-        for (id, link) in ids.iter().copied().zip(&links) {
-            let padding = padding.clone();
-            let probe = async move {
+        for (id, test) in ids.iter().copied().zip(&tests) {
+            probes.push(async move {
                 let server = self.find(masters, id).await?;
-                let connecting = link.connection.connection_by(|| self.dial(&server, link.observer()));
-                ask(connecting.await?, Request::Probe, padding).await
-            };
-            probes.push(probe);
+                // This dial outlives the test, so that its result is still reported to the leader.
+                let dialing = CachedConnection::default().connection_by(|| self.dial(&server, test.observer()));
+                test.run(dialing.await?, PADDING_BYTES, CALL_TIMEOUT).await
+            });
         }
         let (began, mut fastest) = (Instant::now(), None);
         // If no probe returns in this time, the client's own link is the slow one.
@@ -191,23 +154,28 @@ impl Servers {
                 limit = speed_test::duration(*fastest.get_or_insert_with(|| began.elapsed()), self.stall_timeout);
             }
         }
-        // Only the kernel's figures count, because the time until the answer also grows if a process is busy.
-        let delay = |(id, link): (&ServerId, &TestLink)| match link.connection.current() {
-            Some(connection) => connection.path_stats().sending_time.max(connection.round_trip()),
-            None if self.troubles().is_hard_to_reach(*id) => limit,
-            None => link.connecting_time().max(self.round_trip(masters, &[*id])),
-        };
-        let delays: Vec<_> = ids.iter().zip(&links).map(delay).collect();
+        let delays: Vec<_> = ids
+            .iter()
+            .zip(&tests)
+            .map(|(id, test)| self.delay(masters, *id, test, limit))
+            .collect();
         tracing::debug!(?ids, ?delays, ?fastest, "tested the links to chunkservers");
         if let Some(slow) = speed_test::outlier(&delays).filter(|_| fastest.is_some()) {
             self.mark_slow(ids[slow]);
         }
-        for link in &links {
-            link.connection.close();
-        }
         self.speed_tests
             .lock()
             .charge(fastest.unwrap_or(limit), began.into_std());
+    }
+
+    /// Returns how much the network has delayed a `test` that had the time `limit`. This uses the kernel's figures, because the time
+    /// until the answer depends much more on how busy the process is.
+    pub(crate) fn delay(&self, masters: &Masters, id: ServerId, test: &PathTest, limit: Duration) -> Duration {
+        match test.stats() {
+            Some(stats) => stats.sending_time.max(stats.round_trip),
+            None if self.troubles().is_hard_to_reach(id) => limit,
+            None => test.connecting_time().max(self.round_trip(masters, &[id])),
+        }
     }
 
     /// Records that the link to a chunkserver is slow, and wakes the transfers that use it.
@@ -234,7 +202,7 @@ impl Servers {
     }
 }
 
-async fn ask(connection: Connection, request: Request, payload: Bytes) -> Result<(), WireError> {
-    let call = connection.call::<_, Response>(Kind::DataRequest, &request, payload, CALL_TIMEOUT);
+async fn ask(connection: Connection, request: Request) -> Result<(), WireError> {
+    let call = connection.call::<_, Response>(Kind::DataRequest, &request, Bytes::new(), CALL_TIMEOUT);
     call.await.map(drop)
 }
