@@ -3,10 +3,14 @@
 use std::time::Duration;
 
 use gabion_protocol::ServerId;
+use gabion_protocol::net::Progress;
+use gabion_protocol::paths::PathTest;
 
 use super::fakes::{CHUNK, Cluster, Mood};
 use super::waiting::{cancel_when, until};
 use super::writes::{assert_stored, content, path, upload, upload_from_file};
+use crate::policy::latency::HEDGE_DELAY_MAX;
+use crate::policy::speed_test::outlier;
 use crate::{Client, Config, CreateOptions};
 
 fn connections(cluster: &Cluster) -> Vec<usize> {
@@ -21,18 +25,22 @@ fn connections(cluster: &Cluster) -> Vec<usize> {
 
 /// Returns a client that takes the cluster for distant, and that a busy machine does not cause to open extra connections.
 async fn distant_client(cluster: &Cluster, memory_mib: u64) -> Client {
+    client_at(cluster, Duration::from_millis(100), memory_mib).await
+}
+
+/// Returns a client whose timeouts are as long as any distance can make them.
+async fn very_distant_client(cluster: &Cluster) -> Client {
+    client_at(cluster, Duration::from_secs(3600), 512).await
+}
+
+async fn client_at(cluster: &Cluster, distance: Duration, memory_mib: u64) -> Client {
     let config = Config {
         stall_timeout: Duration::from_secs(30),
         memory_bytes_max: memory_mib << 20,
         ..cluster.config()
     };
     let client = Client::connect(config).await.unwrap();
-    client
-        .inner
-        .servers
-        .pretended_distance
-        .set(Duration::from_millis(100))
-        .unwrap();
+    client.inner.servers.pretended_distance.set(distance).unwrap();
     client
 }
 
@@ -180,4 +188,54 @@ async fn a_paused_process_is_not_a_slow_link() {
     let (client, ids) = (cluster.client().await, [1, 2, 3].map(ServerId));
     client.inner.servers.test_speed(&client.inner.masters, &ids).await;
     assert_eq!(client.inner.servers.slow_among(&ids), None);
+}
+
+#[tokio::test]
+async fn a_distant_server_is_noticed_before_its_handshake_ends() {
+    let cluster = Cluster::start(1, 1).await;
+    let (client, test) = (client_at(&cluster, Duration::ZERO, 512).await, PathTest::default());
+    let delay = || {
+        client
+            .inner
+            .servers
+            .delay(&client.inner.masters, ServerId(1), &test, Duration::MAX)
+    };
+    assert_eq!(delay(), Duration::ZERO);
+    test.observer()(Progress::Unanswered);
+    until("the server stands out", || {
+        outlier(&[Duration::ZERO, delay()]) == Some(1)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_distant_writer_does_not_probe_a_chain_within_its_round_trip() {
+    let cluster = Cluster::start(1, 3).await;
+    cluster.server(1, |server| server.write_delay = 2 * HEDGE_DELAY_MAX);
+    upload(&very_distant_client(&cluster).await, b"x").await.unwrap();
+    assert_eq!(connections(&cluster), [1, 0, 0]);
+}
+
+#[tokio::test]
+async fn small_reads_of_a_distant_client_stay_on_one_connection() {
+    let cluster = Cluster::start(1, 3).await;
+    upload(&cluster.client().await, &content(12 * CHUNK as usize))
+        .await
+        .unwrap();
+    let reader = very_distant_client(&cluster).await.open(&path()).await.unwrap();
+    for chunk in 0..12 {
+        reader.read_at(chunk * CHUNK, 1).await.unwrap();
+    }
+    assert!(cluster.state.lock().servers.values().any(|server| server.reads == 12));
+}
+
+#[tokio::test]
+async fn single_reads_widen_the_window_only_if_they_are_large() {
+    let cluster = Cluster::start(1, 1).await;
+    upload(&cluster.client().await, &content(1 << 20)).await.unwrap();
+    let reader = very_distant_client(&cluster).await.open(&path()).await.unwrap();
+    for (length, window) in [(1000, 8), (1 << 20, 11), (1 << 20, 14)] {
+        reader.read_at(0, length).await.unwrap();
+        assert_eq!(reader.reads_in_flight(), window);
+    }
 }
