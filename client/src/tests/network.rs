@@ -127,6 +127,29 @@ async fn a_stream_leaves_a_narrow_server_and_is_aborted() {
 }
 
 #[tokio::test]
+async fn a_small_write_leaves_a_slow_server_without_probing_its_chain() {
+    let cluster = Cluster::start(1, 4).await;
+    cluster.server(1, |server| server.write_delay = Duration::from_secs(3600));
+    let client = very_distant_client(&cluster).await;
+    let finding = async {
+        until("the write has arrived", || !cluster.state.lock().chains.is_empty()).await;
+        client.inner.servers.mark_slow(ServerId(1));
+    };
+    assert!(!tokio::join!(upload(&client, b"x"), finding).0.unwrap().degraded);
+    assert_eq!(cluster.state.lock().chains, [[1, 2, 3], [2, 3, 4]]);
+    assert_eq!(connections(&cluster), [1, 1, 0, 0]);
+}
+
+#[tokio::test]
+async fn a_small_write_keeps_a_slow_server_that_it_needs() {
+    let cluster = Cluster::start(1, 3).await;
+    let client = very_distant_client(&cluster).await;
+    client.inner.servers.mark_slow(ServerId(1));
+    assert!(!upload(&client, b"x").await.unwrap().degraded);
+    assert_eq!(cluster.state.lock().chains.len(), 1);
+}
+
+#[tokio::test]
 async fn a_distant_client_transfers_files_and_pipes_whole() {
     let bytes = content(9 * CHUNK as usize + 5);
     for (is_file, memory_mib, window_mib) in [

@@ -173,6 +173,14 @@ impl<'a> Chain<'a> {
         })
     }
 
+    /// Waits until the link to one of the chunkservers is known to be slow.
+    pub(super) async fn until_slow(&self) -> Failure {
+        let servers = &self.inner.servers;
+        let slow = servers.until_slow(&self.servers).await;
+        let message = format!("the link to {} is much slower than the others", servers.label(slow));
+        Failure::of(WireError::new(ErrorCode::Timeout, message))
+    }
+
     /// Waits for the `answer` to the chain's first request, and probes the chunkservers while it does not come.
     pub(super) async fn watch<T>(&self, answer: impl Future<Output = Result<T, WireError>>) -> Result<T, Failure> {
         let mut answer = std::pin::pin!(answer);
@@ -180,11 +188,15 @@ impl<'a> Chain<'a> {
         // Reads say nothing about a chunkserver that this client only writes to.
         let usual = self.patience().min(servers.chain_patience());
         let mut patience = timeout_for(usual, servers.round_trip(masters, &[]));
+        // On a slow link, even a small request can queue for seconds behind the streams of others. If the link was already known
+        // to be slow, the masters had no better chain.
+        let may_leave = servers.slow_among(&self.servers).is_none();
         let mut probing = None;
         let answered = loop {
             tokio::select! {
                 biased;
                 answered = &mut answer => break answered,
+                failure = self.until_slow(), if may_leave => return Err(failure),
                 Some(pulses) = OptionFuture::<&mut Probing<'_>>::from(probing.as_mut()) => {
                     probing = None;
                     self.conclude(&pulses, &vec![0; pulses.len()], self.began.elapsed())?;

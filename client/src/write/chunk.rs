@@ -87,10 +87,9 @@ pub(super) async fn put_large(
                 Ok(seal) => return Ok(seal),
                 Err(failure) => failure,
             },
-            slow = servers.until_slow(&chain.servers), if may_leave => {
+            failure = chain.until_slow(), if may_leave => {
                 has_left_slow_chain = true;
-                let message = format!("the link to {} is much slower than the others", servers.label(slow));
-                Failure::of(WireError::new(ErrorCode::Timeout, message))
+                failure
             }
         };
         upload.abandon(grant.chunk).await;
