@@ -182,10 +182,13 @@ impl Mount {
             (served, stop, filesystem.finish(stopped_again).await)
         };
         let ended = runtime.block_on(async {
-            let announcing = announcer
-                .as_mut()
-                .zip(filesystem.context.write_back.as_ref())
-                .map(|(announcer, write_back)| announcer.serve(async || write_back.sync_patiently().await, &unmounted));
+            let announcing =
+                announcer
+                    .as_mut()
+                    .zip(filesystem.context.write_back.as_ref())
+                    .map(|(announcer, write_back)| {
+                        announcer.serve(async || write_back.sync_patiently(None).await, &unmounted)
+                    });
             let (served, stop, stored) = tokio::select! {
                 Some(never) = OptionFuture::from(announcing) => match never {},
                 ended = serving => ended,

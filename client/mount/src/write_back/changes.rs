@@ -41,7 +41,22 @@ impl WriteBack {
         path_of: &(dyn Fn(Ino) -> Option<Vec<Ino>> + Sync),
     ) -> Result<Option<Mutated>, Error> {
         let change = |_: &Tree| Ok(plain(edit.clone(), times));
-        self.queue(&[author], &change, user, path_of).await
+        let queued = self.queue(&[author], &change, user, path_of).await?;
+        let (None, Some(removed)) = (&queued, removed_by(edit)) else {
+            return Ok(queued);
+        };
+        // A direct removal must follow the queued changes of its file. If those stall, it has to join them.
+        match self.sync(Some(removed)).await {
+            Err(error) if error.code() == ErrorCode::NoSpace => self.queue(&[author], &change, user, path_of).await,
+            stored => stored.map(|()| None),
+        }
+    }
+
+    /// Records that `file` has been closed, whose removal was queued while it was open.
+    pub(crate) fn close_removed(&self, file: Ino) {
+        let state = &mut *self.state.lock();
+        state.tree.inodes.remove(&file);
+        state.queue.close_removed(file);
     }
 
     /// Queues a write and returns the file as it will be, or returns `None` if the write must be sent directly.
@@ -107,7 +122,9 @@ impl WriteBack {
         change: &dyn Fn(&Tree) -> Result<QueuedChange, Obstacle>,
         user: Option<&str>,
     ) -> Result<Mutated, Obstacle> {
-        if !state.tree.roots.is_empty() && (!state.is_trusted() || self.is_tree_full(state)) {
+        let is_stalled = state.lacks_space() || state.tree.is_stalled();
+        // A full tree is emptied only after the queue, and removals must not wait for a stalled one.
+        if !state.tree.roots.is_empty() && (!state.is_trusted() || (self.is_tree_full(state) && !is_stalled)) {
             self.work.notify_one();
             return Err(Obstacle::Direct);
         }
@@ -118,12 +135,13 @@ impl WriteBack {
             needs_number,
         } = state.tree.check(&change.mutation.mutation.edit)?;
         let removed = removed_by(&change.mutation.mutation.edit);
-        let is_stalled = state.lacks_space() || state.tree.is_stalled();
         match removed.filter(|_| is_stalled) {
             // It frees space only if it overtakes the queue.
             Some(removed) if state.queue.last_of(removed) == 0 => return Err(Obstacle::Direct),
             // The sender decides what becomes of the queued changes of its file. There are only so many such files, so the queue stays bounded.
             Some(_) => {}
+            // The file's later changes would have to wait for the queue anyway.
+            None if state.tree.kept_open_by(&change.mutation.mutation.edit).is_some() => return Err(Obstacle::Direct),
             None if !state.in_use.contains_key(&root) || (needs_number && state.numbers.is_empty()) => {
                 self.work.notify_one();
                 return Err(Obstacle::Direct);
@@ -259,6 +277,8 @@ impl WriteBack {
         concerned: impl FnOnce(&Tree) -> Concerned,
         removed: Option<Ino>,
     ) -> Result<DirectChange<'_>, Error> {
+        // A program that keeps retrying a write would otherwise keep its file busy, so that no removal of it could be queued.
+        self.until(|state| removed.is_some() || !state.lacks_space()).await?;
         let mut direct = {
             let tree = &mut self.state.lock().tree;
             let concerned = concerned(tree);

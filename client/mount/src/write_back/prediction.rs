@@ -175,8 +175,6 @@ impl Tree {
             Some(Precondition::Absent) | None => inode.is_none(),
             Some(Precondition::Exists | Precondition::Version(_)) => false,
         })?;
-        // A file that is kept open is released through another session, which could overtake the queue.
-        require(!edit.options.keep_open || inode.is_some_and(|inode| inode.names.len() > 1))?;
         let needs = |growth: Option<u64>, needs_number| Demand {
             root: directory.root,
             growth: growth.map(|bytes| (directory.anchor, bytes)),
@@ -218,6 +216,14 @@ impl Tree {
         }
     }
 
+    /// Returns the open file whose last name `edit` removes or replaces.
+    pub(super) fn kept_open_by(&self, edit: &Edit) -> Option<&Inode> {
+        let place = entries_of(edit).next().filter(|_| edit.options.keep_open)?;
+        self.inodes
+            .get(&self.found_at(place)?)
+            .filter(|inode| inode.names.len() == 1)
+    }
+
     /// Checks a change of the attributes or the content of an inode.
     fn check_inode(&self, edit: &Edit) -> Result<Demand, Obstacle> {
         let inode = self.inode(edit.base).ok_or(Obstacle::Direct)?;
@@ -225,7 +231,7 @@ impl Tree {
         require(edit.path.is_root() && edit.base != inode.root && edit.options.precondition.is_none())?;
         let entry = &inode.metadata.entry;
         let growth = match (&edit.action, inode.names.as_slice()) {
-            (EditAction::Update, _) => None,
+            (EditAction::Update, [_, ..]) => None,
             (EditAction::Write(write), [(parent, _)]) => {
                 let end = write.ranges.first().map_or(0, |range| range.offset + range.length);
                 let has_no_hole = write.ranges.iter().all(|range| range.offset <= entry.length)
@@ -289,6 +295,7 @@ impl Tree {
         }
         let (now, entries) = (times.now, Vec::from_iter(entries_of(edit)));
         let mut touched = Vec::from_iter(entries.iter().map(|(directory, _)| *directory));
+        let kept = self.kept_open_by(edit).cloned();
         let subject = match (&edit.action, entries.as_slice(), queued.new) {
             (action, [place], Some(ino)) => {
                 self.create(ino, action, *place, now);
@@ -335,8 +342,14 @@ impl Tree {
         let answer = Mutated {
             entry,
             directories,
+            is_kept_open: kept.is_some(),
             ..Mutated::default()
         };
+        if let Some(mut inode) = kept {
+            (inode.names, inode.metadata.parent) = (Vec::new(), None);
+            renamed(&mut inode, -1, now);
+            self.add_inode(inode);
+        }
         (answer, touched)
     }
 

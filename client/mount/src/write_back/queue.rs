@@ -8,6 +8,8 @@ use gabion_protocol::limits::{MESSAGE_BYTES_MAX, MUTATIONS_MAX};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{Edit, EditAction};
 
+use super::tree::removed_by;
+
 /// How long a change waits for others to share its log entry.
 const DELAY: Duration = Duration::from_millis(20);
 /// Programs wait while the queue has this many changes or bytes, or a change of this age. That limits what a crash loses.
@@ -29,7 +31,8 @@ pub(super) struct Item {
     pub(super) added_before: [u64; 2],
     /// The inodes that it changes, including the directories that contain them.
     pub(super) touched: Vec<Ino>,
-    /// The file whose last name it removes or replaces. `None` for a removal from before the stall, which keeps its place.
+    /// The file whose last name it removes or replaces. `None` for a removal that keeps its place, because it is from before the
+    /// stall or its file is still open.
     pub(super) unlinked: Option<Ino>,
     /// Its number, which is that of the oldest change if it has overtaken the queue.
     pub(super) number: u64,
@@ -159,6 +162,18 @@ impl Queue {
             .iter()
             .take_while(|item| item.change.content.is_none())
             .count()
+    }
+
+    /// Lets the removal of `file`, which was open until now, overtake the queue.
+    pub(super) fn close_removed(&mut self, file: Ino) {
+        if let Some(removal) = self
+            .items
+            .iter_mut()
+            .rfind(|item| removed_by(item.edit()) == Some(file))
+        {
+            removal.change.mutation.mutation.edit.options.keep_open = false;
+            removal.unlinked = Some(file);
+        }
     }
 
     /// Moves the permanent removals of files to the front, and drops the other changes of those files. Returns whether there were

@@ -175,7 +175,7 @@ impl WriteBack {
                 "the queued changes are not stored yet; the mount keeps trying until it gets another SIGTERM"
             );
             tokio::select! {
-                _ = self.sync_patiently() => {}
+                _ = self.sync_patiently(None) => {}
                 () = give_up => self.state.lock().lose_queue("the mount was stopped before it could store them"),
             }
         }
@@ -183,8 +183,8 @@ impl WriteBack {
     }
 
     /// Does what [`Self::sync`] does, however long it takes. Returns whether the changes are stored.
-    pub(crate) async fn sync_patiently(&self) -> bool {
-        while self.sync(None).await.is_err() && !self.has_failed() {}
+    pub(crate) async fn sync_patiently(&self, only: Option<Ino>) -> bool {
+        while self.sync(only).await.is_err() && !self.has_failed() {}
         !self.has_failed()
     }
 

@@ -56,7 +56,7 @@ pub(super) struct Directory {
 }
 
 /// A file, directory or symlink all of whose names are known.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Inode {
     pub(super) root: Ino,
     pub(super) metadata: Metadata,

@@ -56,7 +56,15 @@ pub(crate) struct OpenFile {
     /// The generation of which the kernel was told when a lock last came from the masters. It is held while that happens.
     pub(crate) announced: tokio::sync::Mutex<Option<u32>>,
     /// Keeps the file while it has no name, if this mount has removed it or created it that way.
-    kept: Mutex<Option<KeptOpen>>,
+    kept: Mutex<Option<Kept>>,
+}
+
+/// How a file without a name is kept.
+#[derive(Debug)]
+enum Kept {
+    /// Its removal is in the write-back queue. A renewal or a release would overtake that.
+    Queued,
+    ByMasters(KeptOpen),
 }
 
 #[derive(Debug)]
@@ -152,6 +160,9 @@ impl OpenFiles {
 
 impl Drop for OpenFile {
     fn drop(&mut self) {
+        if let (Some(Kept::Queued), Some(write_back)) = (self.kept.get_mut(), &self.context.write_back) {
+            write_back.close_removed(self.place.base);
+        }
         let mut table = self.table.0.lock();
         // The file may have been opened again since its last reference went.
         if table
@@ -340,15 +351,30 @@ impl OpenFile {
     }
 
     /// Keeps the file, which has no name, until it is closed.
-    pub(crate) fn keep(&self) {
-        if let Some(writer) = &self.writer {
-            self.kept.lock().get_or_insert_with(|| writer.keep_open());
+    pub(crate) fn keep(self: &Arc<Self>) {
+        let (ino, mut kept) = (self.place.base, self.kept.lock());
+        if matches!(*kept, Some(Kept::ByMasters(_))) {
+            return;
         }
+        let write_back = self.context.write_back.clone();
+        let Some(write_back) = write_back.filter(|write_back| write_back.is_pending(ino)) else {
+            *kept = self.writer.as_ref().map(|writer| Kept::ByMasters(writer.keep_open()));
+            return;
+        };
+        *kept = Some(Kept::Queued);
+        let file = Arc::downgrade(self);
+        tokio::spawn(async move {
+            if write_back.sync_patiently(Some(ino)).await
+                && let Some(file) = file.upgrade()
+            {
+                file.keep();
+            }
+        });
     }
 
     /// Records that the file has got a name, and needs no keeping.
     pub(crate) fn stop_keeping(&self) {
-        if let Some(kept) = self.kept.lock().take() {
+        if let Some(Kept::ByMasters(kept)) = self.kept.lock().take() {
             kept.cancel();
         }
     }
