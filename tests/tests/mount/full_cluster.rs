@@ -5,7 +5,7 @@ use gabion_tests::mount::{Mount, Program};
 use gabion_tests::skip::skip;
 use gabion_tests::{Cluster, DEADLINE, MIB, content, long, until};
 
-use super::write_back::{program_in_delegation, small_plan};
+use super::write_back::{evict, program_in_delegation, small_plan};
 
 /// Returns a cluster of one chunkserver on a disk of `bytes`, or `None` if the test is skipped. The disk must be dropped last.
 fn on_small_disk(bytes: u64, reserve: &str, tables: &str) -> Option<(SmallDisk, Cluster)> {
@@ -121,9 +121,20 @@ fn write_back_fills_the_cluster_without_a_loss_and_every_client_can_remove() {
     cluster.gabion().args(["rm", "-r", "--now", "/d"]).run().ok();
 }
 
-/// Queues the file `d/queued` in a mount that last saw ample space, although `fill` has used all of it up. The program runs
-/// `prepare` first.
+/// Queues the file `d/queued`, and then the empty `d/unwanted`, in a mount that last saw ample space, although `fill` has used all
+/// of it up. The program runs `prepare` first.
 fn queue_into_full_cluster(cluster: &Cluster, mount: &Mount, prepare: &str, fill: impl FnOnce()) -> Program {
+    queue_behind_content(
+        cluster,
+        mount,
+        prepare,
+        fill,
+        "close(open('unwanted', O_CREAT | O_WRONLY))",
+    )
+}
+
+/// Does what [`queue_into_full_cluster`] does, but queues `change` behind the content instead of the file `d/unwanted`.
+fn queue_behind_content(cluster: &Cluster, mount: &Mount, prepare: &str, fill: impl FnOnce(), change: &str) -> Program {
     let mut program = program_in_delegation(cluster, mount, "d");
     program.run(prepare);
     // The write is acknowledged now, and is queued when the file is closed.
@@ -134,8 +145,7 @@ fn queue_into_full_cluster(cluster: &Cluster, mount: &Mount, prepare: &str, fill
     until("the chunkserver knows that its disk is full", DEADLINE, || {
         (cluster.status().servers[0].load.bytes_free == 0).then_some(())
     });
-    // The file `unwanted` is queued behind the content.
-    program.begin("close(f); close(open('unwanted', O_CREAT | O_WRONLY))");
+    program.begin(&format!("close(f); {change}"));
     // On a slow machine, the mount may have flushed the file and returned the delegation. `close` may then report the error.
     let closed = program.finish();
     assert!(closed.is_ok() || closed == Err("ENOSPC".to_owned()), "{closed:?}");
@@ -281,6 +291,72 @@ fn a_queue_needs_no_space_for_files_that_have_been_removed() {
     program.run("unlink('queued'); Path('unwanted').unlink(missing_ok=True); fsync(open('.', O_RDONLY))");
     assert_eq!(cluster.names("/d"), ["direct", "old"]);
     mount.run("rm -rf d; [ ! -e d ]");
+}
+
+#[test]
+fn open_files_with_queued_changes_can_be_removed_and_remain_usable() {
+    needs!();
+    let Some((disk, cluster)) = with_large_file() else {
+        return;
+    };
+    cluster.gabion().args(["upload", "-", "/note"]).run_with(b"note").ok();
+    let mount = Mount::start(&cluster, &["--write-back"]);
+    let prepare = "rename('../note', 'note'); note = open('note', O_RDONLY)";
+    let mut program = queue_behind_content(&cluster, &mount, prepare, || disk.fill(), "chmod('note', 0o600)");
+    // The first removal finds out that the queue has stalled. The second one goes to the trash.
+    program.run("f = open('queued', O_RDWR); unlink('queued'); unlink('note')");
+    assert_eq!(program.run("sorted(listdir('.'))"), "['direct', 'old']");
+    assert_eq!(program.run("fstat(f).st_nlink, fstat(note).st_nlink"), "(0, 0)");
+
+    cluster.gabion().args(["rm", "--now", "/large"]).run().ok();
+    await_queue(&mut program, "open('.', O_RDONLY)");
+    assert_eq!(cluster.names("/d"), ["direct", "old"]);
+    if program.run("is_closed") == "1" {
+        program.run("ftruncate(f, 60000); posix_fadvise(f, 0, 0, POSIX_FADV_DONTNEED)");
+        assert_eq!(program.run("pread(f, 120000, 0) == b'queued' * 10000"), "True");
+    }
+    assert_eq!(program.run("read(note, 9)"), "b'note'");
+    cluster.gabion().args(["trash", "restore", "/d/note"]).run().ok();
+    assert_eq!(cluster.gabion().args(["cat", "/d/note"]).run().ok().text(), "note");
+}
+
+#[test]
+fn a_queue_needs_no_space_for_a_removed_file_once_that_is_closed() {
+    needs!();
+    let Some((disk, cluster)) = on_small_disk(320 * MIB, "8MiB", "") else {
+        return;
+    };
+    let mount = Mount::start(&cluster, &["--write-back", "--now"]);
+    let mut program = queue_behind_content(&cluster, &mount, "pass", || disk.fill(), "pass");
+    program.run("f = open('queued', O_RDONLY); unlink('queued'); close(f)");
+    await_queue(&mut program, "open('.', O_RDONLY)");
+    assert_eq!(cluster.names("/d"), ["direct", "old"]);
+}
+
+/// `gzip` closes its output and then removes its input. If the queue is lost, one of the two must remain.
+#[test]
+fn a_removal_from_before_a_stall_stays_behind_the_queued_content() {
+    needs!();
+    // On a slow machine, the stall can begin between the two calls, and the removal may then overtake. So the test tries again.
+    // A mount that breaks the order loses the input every time.
+    for _ in 0..20 {
+        let Some((disk, cluster)) = on_small_disk(320 * MIB, "8MiB", "") else {
+            return;
+        };
+        let mount = Mount::start(&cluster, &["--write-back", "--now"]);
+        let mut program = queue_behind_content(&cluster, &mount, "pass", || disk.fill(), "unlink('old')");
+        program.begin("fsync(open('.', O_RDONLY))");
+        if program.finish() != Err("ENOSPC".to_owned()) || program.run("is_closed") == "0" {
+            continue;
+        }
+        evict(&cluster);
+        if cluster.stat("/d/old").is_some() {
+            assert_eq!(cluster.gabion().args(["cat", "/d/old"]).run().ok().text(), "old");
+            assert!(cluster.stat("/d/queued").is_none_or(|file| file.length == 0));
+            return;
+        }
+    }
+    panic!("the input was removed although the output was never stored");
 }
 
 #[test]

@@ -40,7 +40,7 @@ pub(super) fn program_in_delegation(cluster: &Cluster, mount: &Mount, directory:
 }
 
 /// Evicts the only holder.
-fn evict(cluster: &Cluster) {
+pub(super) fn evict(cluster: &Cluster) {
     let holder = || cluster.operator().args(["admin", "holder"]);
     let listed = holder().args(["list", "-o", "json"]).run().ok().json();
     let id = listed["holders"][0]["id"].to_string();
