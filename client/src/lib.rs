@@ -92,6 +92,8 @@
 
 mod admin;
 mod bandwidth;
+#[doc(hidden)]
+pub mod buffered;
 mod builder;
 mod client;
 mod clock;
@@ -99,6 +101,7 @@ mod config;
 mod connection;
 mod deprecated;
 mod edit;
+mod errno;
 mod error;
 mod file;
 mod holder;

@@ -175,6 +175,10 @@ impl FileReader {
         &self.0.entry
     }
 
+    pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     /// Returns the path by which the file was opened.
     #[must_use]
     pub fn path(&self) -> &FsPath {

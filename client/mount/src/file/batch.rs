@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
+use gabion_client::buffered::WriteBuffer;
 use gabion_client::{AttributeChange, Error, File, Ino};
 use gabion_protocol::messages::master::{Allocation, FileTime};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::changes::{Changes, Stored};
-use super::write_buffer::WriteBuffer;
 use crate::attributes::Update;
 use crate::context::Context;
 use crate::locks::{Author, Clients};

@@ -12,13 +12,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use gabion_client::buffered::ReadAhead;
 use nix::fcntl::OFlag;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::batch::{Edit, EditOptions};
 use super::open::OpenFile;
-use super::read_ahead::ReadAhead;
 use crate::errors::{Errno, Result, by_inode};
 use crate::locks::Author;
 
@@ -149,7 +149,7 @@ impl Handle {
             let reader = self.file.reader().await?;
             let read = self
                 .read_ahead
-                .read(&reader, range.clone(), &self.file.context.read_memory);
+                .read(&reader.file, range.clone(), &self.file.context.read_memory);
             // A reader remembers which replicas were damaged, and they may be repaired by the next read.
             match read.await.inspect_err(|_| self.file.forget_reader()) {
                 Err(error) if error.is_conflict() => {}

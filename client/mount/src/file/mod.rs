@@ -2,12 +2,11 @@
 //!
 //! | module | task |
 //! |---|---|
-//! | [`write_buffer`] | pure: the changed ranges of a file |
 //! | [`view`] | pure: what the file looks like here, and whether the kernel's pages agree |
 //! | [`batch`] | the changes that go to the cluster together |
 //! | [`changes`], [`allocation`] | storing a batch; storing the change that `fallocate` makes |
 //! | [`open`] | what all handles of a file share: its view, and its queue of batches |
-//! | [`read_ahead`] | fetching what a program will probably read next |
+//! | [`reader`] | the stored content, and its holes |
 //! | [`handle`] | one `open` of a program |
 //! | [`handle_counts`] | how many handles of each kind a file has |
 
@@ -17,9 +16,8 @@ mod changes;
 mod handle;
 mod handle_counts;
 mod open;
-mod read_ahead;
+mod reader;
 mod view;
-mod write_buffer;
 
 pub(crate) use batch::{Edit, EditOptions};
 pub(crate) use changes::Changes;

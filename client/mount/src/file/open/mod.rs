@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 
 use super::batch::Batch;
 use super::handle_counts::HandleCounts;
-use super::read_ahead::Reader;
+use super::reader::Reader;
 use super::view::View;
 use crate::attributes::{Stat, Update};
 use crate::context::Context;

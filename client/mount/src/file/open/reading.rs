@@ -6,13 +6,13 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
+use gabion_client::buffered::Overlay;
 use gabion_client::{ErrorCode, FileReader};
 
 use super::{Flight, OpenFile, outcome};
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::batch::Batch;
-use crate::file::read_ahead::Reader;
-use crate::file::write_buffer::Overlay;
+use crate::file::reader::Reader;
 
 impl OpenFile {
     /// Returns the edits of `range` that are not sent yet, once all its other edits are stored. Fails if they cannot be.

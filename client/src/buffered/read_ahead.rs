@@ -1,4 +1,4 @@
-//! Fetching what a program will probably read next. The kernel's own read-ahead is too short to keep a network busy.
+//! Fetching what a program will probably read next.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -8,11 +8,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared, try_join_all};
-use gabion_client::{Error, FileReader};
 use gabion_protocol::limits::PACKET_BYTES;
 use parking_lot::Mutex;
-use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::task::AbortOnDropHandle;
+
+use crate::{Error, FileReader};
 
 /// Bytes that are fetched with one request.
 const PIECE: u64 = PACKET_BYTES as u64;
@@ -24,42 +25,6 @@ const RUN_MIN: u64 = PIECE / 4;
 const DISORDER: u64 = 4;
 /// Time without a read after which the memory is given to others.
 const IDLE: Duration = Duration::from_secs(5);
-
-/// Reads one generation of a file.
-#[derive(Debug)]
-pub(crate) struct Reader {
-    file: FileReader,
-    /// The ranges that are no holes, once a program has asked for them.
-    data: OnceCell<Vec<Range<u64>>>,
-}
-
-impl Reader {
-    pub(super) fn new(file: FileReader) -> Self {
-        Self {
-            file,
-            data: OnceCell::new(),
-        }
-    }
-
-    /// Returns the first offset from `offset` on at which there is data, or else a hole. The end of the file counts as
-    /// a hole, and behind it is nothing.
-    pub(super) async fn seek(&self, offset: u64, wants_data: bool) -> Result<Option<u64>, Error> {
-        let locate = || async {
-            let extents = self.file.all_extents().await?.1;
-            let runs = extents.chunk_by(|left, right| left.offset + left.length == right.offset);
-            let runs = runs.map(|run| run[0].offset..run[0].offset + run.iter().map(|part| part.length).sum::<u64>());
-            Ok::<_, Error>(runs.collect())
-        };
-        let data = self.data.get_or_try_init(locate).await?;
-        let next = data.get(data.partition_point(|run| run.end <= offset));
-        Ok(match next {
-            _ if offset >= self.file.entry().length => None,
-            _ if wants_data => next.map(|run| run.start.max(offset)),
-            Some(run) if run.start <= offset => Some(run.end),
-            _ => Some(offset),
-        })
-    }
-}
 
 /// Recognises reading in order.
 #[derive(Debug, Default)]
@@ -92,11 +57,11 @@ type Fetch = Shared<BoxFuture<'static, Result<Bytes, Error>>>;
 
 /// The read-ahead of one handle.
 #[derive(Debug, Default)]
-pub(super) struct ReadAhead(Mutex<Option<Window>>);
+pub struct ReadAhead(Mutex<Option<Window>>);
 
 #[derive(Debug)]
 struct Window {
-    reader: Arc<Reader>,
+    reader: FileReader,
     pattern: Pattern,
     pieces: BTreeMap<u64, (Fetch, OwnedSemaphorePermit)>,
     used: Instant,
@@ -104,18 +69,13 @@ struct Window {
 
 impl ReadAhead {
     /// Returns the bytes of `range`, or fewer at the end of the file. Fails as [`FileReader::read_at`] does.
-    pub(super) async fn read(
-        &self,
-        reader: &Arc<Reader>,
-        range: Range<u64>,
-        memory: &Arc<Semaphore>,
-    ) -> Result<Bytes, Error> {
-        let range = range.start..range.end.min(reader.file.entry().length);
+    pub async fn read(&self, reader: &FileReader, range: Range<u64>, memory: &Arc<Semaphore>) -> Result<Bytes, Error> {
+        let range = range.start..range.end.min(reader.entry().length);
         if range.is_empty() {
             return Ok(Bytes::new());
         }
         let Some(fetches) = self.advance(reader, &range, memory) else {
-            return reader.file.read_at(range.start, range.end - range.start).await;
+            return reader.read_at(range.start, range.end - range.start).await;
         };
         let mut parts = try_join_all(fetches).await?;
         for (part, number) in parts.iter_mut().zip(range.start / PIECE..) {
@@ -130,17 +90,17 @@ impl ReadAhead {
     }
 
     /// Moves the window to `range`, and returns the pieces that hold it, if all of them are in the window.
-    fn advance(&self, reader: &Arc<Reader>, range: &Range<u64>, memory: &Arc<Semaphore>) -> Option<Vec<Fetch>> {
+    fn advance(&self, reader: &FileReader, range: &Range<u64>, memory: &Arc<Semaphore>) -> Option<Vec<Fetch>> {
         let mut window = self.0.lock();
-        window.take_if(|window| !Arc::ptr_eq(&window.reader, reader));
+        window.take_if(|window| !window.reader.is_clone_of(reader));
         let window = window.get_or_insert_with(|| Window {
-            reader: Arc::clone(reader),
+            reader: reader.clone(),
             pattern: Pattern::default(),
             pieces: BTreeMap::new(),
             used: Instant::now(),
         });
         window.used = Instant::now();
-        let wanted = window.pattern.advance(range, reader.file.reads_in_flight() as u64);
+        let wanted = window.pattern.advance(range, reader.reads_in_flight() as u64);
         // A read that was overtaken finds its piece still there, and a failure of the past is not its answer.
         // A window that shrinks keeps the pieces that it has requested.
         let is_kept = |number: u64| !wanted.is_empty() && number + 2 >= wanted.start;
@@ -148,14 +108,14 @@ impl ReadAhead {
         window
             .pieces
             .retain(|number, (fetch, _)| is_kept(*number) && !has_failed(fetch));
-        for number in wanted.take_while(|number| number * PIECE < reader.file.entry().length) {
+        for number in wanted.take_while(|number| number * PIECE < reader.entry().length) {
             if window.pieces.contains_key(&number) {
                 continue;
             }
             let Ok(held) = Arc::clone(memory).try_acquire_many_owned(PIECE as u32) else {
                 break;
             };
-            let file = reader.file.clone();
+            let file = reader.clone();
             let task = AbortOnDropHandle::new(tokio::spawn(async move { file.read_at(number * PIECE, PIECE).await }));
             let fetch = task.map(|ended| ended.unwrap_or_else(|_| Err(Error::interrupted("read"))));
             window.pieces.insert(number, (fetch.boxed().shared(), held));
@@ -167,7 +127,7 @@ impl ReadAhead {
     }
 
     /// Frees what was fetched if nothing has been read for a while.
-    pub(super) fn free_if_idle(&self) {
+    pub fn free_if_idle(&self) {
         self.0.lock().take_if(|window| window.used.elapsed() > IDLE);
     }
 }

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use gabion_client::RangeWrite;
+
+use crate::RangeWrite;
 
 #[derive(Debug, Default)]
-pub(super) struct WriteBuffer {
+pub struct WriteBuffer {
     /// By their offsets. They do not overlap.
     pieces: BTreeMap<u64, Piece>,
     /// After a truncation: from the least length that the file had to the one that it has. What no piece covers of this
@@ -24,7 +25,7 @@ struct Piece {
 
 /// The changes within a range that is being read. Offsets count from its beginning.
 #[derive(Debug)]
-pub(super) struct Overlay {
+pub struct Overlay {
     /// Most stored bytes that still count.
     kept: usize,
     length_min: usize,
@@ -33,7 +34,7 @@ pub(super) struct Overlay {
 
 impl Overlay {
     /// Returns what the range holds, of which the cluster has `stored`.
-    pub(super) fn over(self, mut stored: Bytes) -> Bytes {
+    pub fn over(self, mut stored: Bytes) -> Bytes {
         stored.truncate(self.kept);
         if self.pieces.is_empty() && stored.len() >= self.length_min {
             return stored;
@@ -53,7 +54,7 @@ impl Overlay {
 
 impl WriteBuffer {
     /// Replaces `range` by `bytes` of its length, or else by zeros.
-    pub(super) fn write(&mut self, range: Range<u64>, bytes: Option<Bytes>) {
+    pub fn write(&mut self, range: Range<u64>, bytes: Option<Bytes>) {
         if range.is_empty() {
             return;
         }
@@ -69,14 +70,14 @@ impl WriteBuffer {
     }
 
     /// Sets the length of the file.
-    pub(super) fn truncate(&mut self, length: u64) {
+    pub fn truncate(&mut self, length: u64) {
         self.split_at(length);
         self.pieces.split_off(&length);
         self.cut = Some(self.cut.as_ref().map_or(length, |cut| cut.start.min(length))..length);
     }
 
     /// Returns the least length to which the file was truncated, if it was.
-    pub(super) fn cut_at(&self) -> Option<u64> {
+    pub fn cut_at(&self) -> Option<u64> {
         self.cut.as_ref().map(|cut| cut.start)
     }
 
@@ -97,7 +98,7 @@ impl WriteBuffer {
     }
 
     /// Returns the changes within `range`.
-    pub(super) fn overlay(&self, range: &Range<u64>) -> Overlay {
+    pub fn overlay(&self, range: &Range<u64>) -> Overlay {
         let within = |offset: u64| (offset.clamp(range.start, range.end) - range.start) as usize;
         let touched = self
             .pieces
@@ -123,7 +124,7 @@ impl WriteBuffer {
     }
 
     /// Returns the pieces if they begin at offset 0, have no gap, and are at most `bytes_max`.
-    pub(super) fn contiguous(&self, bytes_max: u64) -> Option<Vec<Bytes>> {
+    pub fn contiguous(&self, bytes_max: u64) -> Option<Vec<Bytes>> {
         self.pieces.last_key_value().filter(|(_, last)| last.end <= bytes_max)?;
         let mut end = 0;
         let next = |(offset, piece): (&u64, &Piece)| {
@@ -134,7 +135,7 @@ impl WriteBuffer {
     }
 
     /// Returns a range outside of which no byte is changed.
-    pub(super) fn span(&self) -> Range<u64> {
+    pub fn span(&self) -> Range<u64> {
         let start = self.pieces.first_key_value().map_or(u64::MAX, |(start, _)| *start);
         match &self.cut {
             Some(cut) => start.min(cut.start)..u64::MAX,
@@ -143,7 +144,7 @@ impl WriteBuffer {
     }
 
     /// Returns the ranges and the length that make the same changes in the cluster.
-    pub(super) fn into_ranges(self) -> (Vec<RangeWrite>, Option<u64>) {
+    pub fn into_ranges(self) -> (Vec<RangeWrite>, Option<u64>) {
         let length = self.cut.as_ref().map(|cut| cut.end);
         let hole = |offset: u64, end: u64| {
             (offset < end).then(|| RangeWrite::Hole {
