@@ -5,7 +5,16 @@ Usage: delay.py SUBNET ADDRESS SECONDS
 It prints a line when the delay is in place. The device and its routes disappear when the process ends.
 """
 
-import collections, contextlib, fcntl, os, select, socket, struct, subprocess, sys, time
+import collections
+import contextlib
+import fcntl
+import os
+import select
+import socket
+import struct
+import subprocess
+import sys
+import time
 
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x1, 0x1000
 subnet, address, delay = sys.argv[1], sys.argv[2], float(sys.argv[3])

@@ -83,7 +83,9 @@ def copy_range(source, target, source_offset, offset):
         done = 0
         # A file that is copied onto its own end would never stop growing.
         if os.path.sameopenfile(old.fileno(), new.fileno()):
-            return os.copy_file_range(old.fileno(), new.fileno(), min(offset - source_offset, 4096), source_offset, offset)
+            return os.copy_file_range(
+                old.fileno(), new.fileno(), min(offset - source_offset, 4096), source_offset, offset
+            )
         while copied := os.copy_file_range(old.fileno(), new.fileno(), 1 << 30, source_offset + done, offset + done):
             done += copied
         return done
@@ -306,7 +308,11 @@ class Run:
             (1, f"mknod {special}", lambda top: os.mknod(f"{top}/{special}", kind | 0o644, device)),
             (1, f"link {special} {other_special}", lambda top: os.link(f"{top}/{special}", f"{top}/{other_special}")),
             (1, f"unlink {special}", lambda top: os.unlink(f"{top}/{special}")),
-            (1, f"link_not_utf8 {path}", lambda top: os.link(f"{top}/{path}", f"{top}/{NOT_UTF8}", follow_symlinks=False)),
+            (
+                1,
+                f"link_not_utf8 {path}",
+                lambda top: os.link(f"{top}/{path}", f"{top}/{NOT_UTF8}", follow_symlinks=False),
+            ),
             (1, "unlink_not_utf8", lambda top: os.unlink(f"{top}/{NOT_UTF8}")),
             (4, f"overwrite {path}", lambda top: write(f"{top}/{path}", os.O_CREAT | os.O_TRUNC, data)),
             (4, f"append {path}", lambda top: write(f"{top}/{path}", os.O_CREAT | os.O_APPEND, data)),
@@ -372,7 +378,9 @@ class Run:
         found, expected = (outcome(getattr(one, call), offset, data) for one in (pair.real, pair.model))
         self.compare(f"{client}: {call} {len(data)} bytes at {offset} of what was {pair.path}", found, expected)
         if self.random.random() < 0.5:
-            found, expected = (outcome(copy_without_holes, f"{top}/{pair.path}") for top in (self.tops[client], self.model))
+            found, expected = (
+                outcome(copy_without_holes, f"{top}/{pair.path}") for top in (self.tops[client], self.model)
+            )
             self.compare(f"{client}: copy_without_holes {pair.path}", found, expected)
 
     def replace(self, path, data):
@@ -383,7 +391,10 @@ class Run:
         """The command line and S3 have rules of their own for errors and symlinks, so they get only calls that succeed."""
         kinds, path, other, data = tree(self.model), self.path(self.random.random() < 0.3), self.path(), self.data()
         kind, coin = kinds.get(path), self.random.randrange(4)
-        is_free = lambda path: path not in kinds and kinds.get(os.path.dirname(path), "/" not in path) in (True, "directory")
+
+        def is_free(path):
+            return path not in kinds and kinds.get(os.path.dirname(path), "/" not in path) in (True, "directory")
+
         key, local = f"{self.key}/{path}", f"{self.model}/{path}"
         if is_free(path) or (kind == "file" and coin == 0):
             self.history.append(f"{client}: replace {path}")

@@ -58,7 +58,9 @@ def visit(origin: str) -> dict:
     options = ["--headless", "--no-sandbox", "--disable-gpu", "--disable-background-networking", "--no-proxy-server"]
     options += [f"--host-resolver-rules=MAP * ~NOTFOUND, {hosts}", f"--user-data-dir=profile{origins.index(origin)}"]
     # Without a debugging port, a headless browser exits as soon as the page has loaded.
-    browser = subprocess.Popen(["/usr/bin/chromium", *options, "--remote-debugging-port=0", origin], start_new_session=True)
+    browser = subprocess.Popen(
+        ["/usr/bin/chromium", *options, "--remote-debugging-port=0", origin], start_new_session=True
+    )
     try:
         return reports.get(timeout=120)
     finally:
@@ -71,7 +73,12 @@ origins = [f"http://127.0.0.1:{server.server_port}" for server in servers]
 for server in servers:
     threading.Thread(target=server.serve_forever, daemon=True).start()
 
-rule = {"AllowedOrigins": origins[:1], "AllowedMethods": ["GET", "PUT", "POST"], "AllowedHeaders": ["*"], "ExposeHeaders": ["ETag"]}
+rule = {
+    "AllowedOrigins": origins[:1],
+    "AllowedMethods": ["GET", "PUT", "POST"],
+    "AllowedHeaders": ["*"],
+    "ExposeHeaders": ["ETag"],
+}
 s3.put_bucket_cors(Bucket=BUCKET, CORSConfiguration={"CORSRules": [rule]})
 grant = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{BUCKET}/public/*"}
 s3.put_bucket_policy(Bucket=BUCKET, Policy=json.dumps({"Version": "2012-10-17", "Statement": [grant]}))
@@ -85,7 +92,9 @@ assert s3.list_objects_v2(Bucket=BUCKET)["KeyCount"] == 2
 
 report = visit(origins[0])
 assert "error" not in report and report["widths"] == [7, 0], report
-assert report["image"] == IMAGE and "EntityTooLarge" in report["refusal"] and report["redirected"] == "forms/plain é.bin", report
+assert (
+    report["image"] == IMAGE and "EntityTooLarge" in report["refusal"] and report["redirected"] == "forms/plain é.bin"
+), report
 parts = [{"PartNumber": number, "ETag": etag} for number, etag in enumerate(report["etags"], 1)]
 s3.complete_multipart_upload(Bucket=BUCKET, Key="parts", UploadId=report["upload"], MultipartUpload={"Parts": parts})
 for key in ["put", "parts", "forms/naïve 文件.bin", "forms/plain é.bin"]:

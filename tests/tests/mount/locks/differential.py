@@ -38,7 +38,11 @@ def call(path, fds, action, slot, kind, start, length, byte):
         elif action.endswith("GETLK"):
             if kind != fcntl.F_UNLCK:
                 # If several locks are in the way, any of them may be reported.
-                return "free" if struct.unpack(FLOCK, fcntl.fcntl(fd, getattr(fcntl, action), lock))[0] == fcntl.F_UNLCK else "taken"
+                return (
+                    "free"
+                    if struct.unpack(FLOCK, fcntl.fcntl(fd, getattr(fcntl, action), lock))[0] == fcntl.F_UNLCK
+                    else "taken"
+                )
         else:
             fcntl.fcntl(fd, getattr(fcntl, action), lock)
             if kind != fcntl.F_UNLCK:

@@ -22,7 +22,9 @@ def changes(seed):
         files = [path for path, (_, content) in state.items() if content is not None]
         directories = [path for path in state if path not in files]
         new = os.path.join(draw.choice(["", *directories]), str(number))
-        kind = draw.choices(["create", "rename", "remove", "chmod", "mkdir", "move", "sync"], [60, 30, 2 * len(files), 20, 6, 1, 1])[0]
+        kind = draw.choices(
+            ["create", "rename", "remove", "chmod", "mkdir", "move", "sync"], [60, 30, 2 * len(files), 20, 6, 1, 1]
+        )[0]
         if kind == "create" or not files:
             state[new] = (0o644, b"")
             yield ("create", new), state
