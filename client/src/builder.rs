@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::{Client, ClientTls, Config, Error, Settings};
+use crate::{Client, ClientTls, Config, Error, KeyFile, Settings};
 
 /// Configures and connects a [`Client`]. What is not set here comes from the environment and the configuration files
 /// ([`Config::discover`]), unless [`Self::without_env`] is called.
@@ -11,6 +11,7 @@ use crate::{Client, ClientTls, Config, Error, Settings};
 #[must_use = "a builder does nothing until you call `connect`"]
 pub struct ClientBuilder {
     settings: Settings,
+    key: Option<KeyFile>,
     bandwidth: Option<u64>,
     memory_bytes_max: Option<u64>,
     tls: Option<ClientTls>,
@@ -27,6 +28,12 @@ impl ClientBuilder {
     /// Sets the file with the key of this client.
     pub fn key_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.settings.key_file = Some(path.into());
+        self
+    }
+
+    /// Sets the key itself, which then takes the place of any key file. See [`KeyFile::from_text`].
+    pub fn key(mut self, key: KeyFile) -> Self {
+        self.key = Some(key);
         self
     }
 
@@ -66,8 +73,8 @@ impl ClientBuilder {
     /// As [`Config::with_settings`].
     pub fn config(self) -> Result<Config, Error> {
         let config = match self.ignores_env {
-            true => Config::of_settings(self.settings)?,
-            false => Config::with_settings(self.settings)?,
+            true => Config::of_settings(self.settings, self.key)?,
+            false => Config::from_env(self.settings, self.key)?,
         };
         Ok(Config {
             bandwidth: self.bandwidth.unwrap_or(config.bandwidth),

@@ -199,6 +199,17 @@ impl Config {
     /// # Errors
     /// As [`Config::discover`].
     pub fn with_settings(settings: Settings) -> Result<Self, Error> {
+        Self::from_env(settings, None)
+    }
+
+    /// Returns the file that [`Self::key`] was read from, if it came from one.
+    #[must_use]
+    pub fn key_file(&self) -> Option<&Path> {
+        self.key_file.as_deref()
+    }
+
+    /// Does what [`Self::with_settings`] does. If `key` is given, no key file is read.
+    pub(crate) fn from_env(settings: Settings, key: Option<KeyFile>) -> Result<Self, Error> {
         let variable = |name: &str| std::env::var(name).ok();
         let home = variable("XDG_CONFIG_HOME")
             .filter(|value| !value.is_empty())
@@ -209,15 +220,20 @@ impl Config {
             .into_iter()
             .chain([PathBuf::from("/etc/gabion/client.toml")])
             .collect();
-        Self::find(settings, variable, &files)
+        Self::find(settings, key, variable, &files)
     }
 
     /// Returns the configuration that `settings` describe alone.
-    pub(crate) fn of_settings(settings: Settings) -> Result<Self, Error> {
-        Self::find(settings, |_| None, &[])
+    pub(crate) fn of_settings(settings: Settings, key: Option<KeyFile>) -> Result<Self, Error> {
+        Self::find(settings, key, |_| None, &[])
     }
 
-    fn find(settings: Settings, variable: impl Fn(&str) -> Option<String>, files: &[PathBuf]) -> Result<Self, Error> {
+    fn find(
+        settings: Settings,
+        key: Option<KeyFile>,
+        variable: impl Fn(&str) -> Option<String>,
+        files: &[PathBuf],
+    ) -> Result<Self, Error> {
         let file = read_first(files)?;
         let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
         let masters = settings
@@ -248,11 +264,15 @@ impl Config {
         let key_file = settings
             .key_file
             .or_else(|| variable("GABION_KEY_FILE").map(PathBuf::from))
-            .or(file.key_file);
-        let key = match &key_file {
-            Some(path) => load_key(path)?,
-            None if file.insecure || variable("GABION_INSECURE").is_some_and(|value| value == "1") => insecure_key(),
-            None => {
+            .or(file.key_file)
+            .filter(|_| key.is_none());
+        let key = match (key, &key_file) {
+            (Some(key), _) => key,
+            (None, Some(path)) => load_key(path)?,
+            (None, None) if file.insecure || variable("GABION_INSECURE").is_some_and(|value| value == "1") => {
+                insecure_key()
+            }
+            (None, None) => {
                 return Err(missing(
                     "no key file is configured",
                     "set GABION_KEY_FILE to the path of your key file, or pass --key-file",
@@ -400,7 +420,7 @@ mod tests {
         .unwrap();
         let files = [directory.path().join("absent"), file];
 
-        let config = Config::find(Settings::default(), |_| None, &files).unwrap();
+        let config = Config::find(Settings::default(), None, |_| None, &files).unwrap();
         assert_eq!(
             (config.masters, config.wait, config.memory_bytes_max),
             (vec!["f:1".to_owned()], Duration::from_secs(5), 64 << 20)
@@ -411,7 +431,7 @@ mod tests {
             "GABION_KEY_FILE" => Some(operator.display().to_string()),
             _ => None,
         };
-        let config = Config::find(Settings::default(), variable, &files).unwrap();
+        let config = Config::find(Settings::default(), None, variable, &files).unwrap();
         assert_eq!(config.masters, ["e:1", "e:2"]);
         assert_eq!(config.identity().unwrap().role, Role::Operator);
 
@@ -419,7 +439,10 @@ mod tests {
             masters: Some(vec!["[::1]:3".to_owned()]),
             ..Settings::default()
         };
-        assert_eq!(Config::find(settings, variable, &files).unwrap().masters, ["[::1]:3"]);
+        assert_eq!(
+            Config::find(settings, None, variable, &files).unwrap().masters,
+            ["[::1]:3"]
+        );
     }
 
     #[test]
@@ -428,10 +451,10 @@ mod tests {
         key_file(directory.path(), Role::Client);
         let file = directory.path().join("config.toml");
         std::fs::write(&file, "masters = [\"f:1\"]\nkey_file = \"client.key\"\nwait = \"5s\"").unwrap();
-        let config = Config::find(Settings::default(), |_| Some(String::new()), &[file]).unwrap();
+        let config = Config::find(Settings::default(), None, |_| Some(String::new()), &[file]).unwrap();
         assert_eq!(config.masters, ["f:1"]);
         assert_eq!(config.wait, Duration::from_secs(5));
-        let error = Config::find(Settings::default(), |_| Some(String::new()), &[]).unwrap_err();
+        let error = Config::find(Settings::default(), None, |_| Some(String::new()), &[]).unwrap_err();
         assert!(
             error.report().contains("no masters are configured"),
             "{}",
@@ -444,26 +467,26 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("config.toml");
         std::fs::write(&file, "master = [\"f:1\"]").unwrap();
-        let error = Config::find(Settings::default(), |_| None, &[file]).unwrap_err();
+        let error = Config::find(Settings::default(), None, |_| None, &[file]).unwrap_err();
         assert!(
             error.report().contains("master") && error.exit_code() == 2,
             "{}",
             error.report()
         );
 
-        let error = Config::find(Settings::default(), |_| None, &[]).unwrap_err();
+        let error = Config::find(Settings::default(), None, |_| None, &[]).unwrap_err();
         assert!(error.report().contains("GABION_MASTERS"), "{}", error.report());
 
         let masters = |text: &str| Settings {
             masters: Some(vec![text.to_owned()]),
             ..Settings::default()
         };
-        let error = Config::find(masters("nonsense"), |_| None, &[]).unwrap_err();
+        let error = Config::find(masters("nonsense"), None, |_| None, &[]).unwrap_err();
         assert!(error.report().contains("host:port"), "{}", error.report());
-        let error = Config::find(masters("http://127.0.0.1:7001"), |_| None, &[]).unwrap_err();
+        let error = Config::find(masters("http://127.0.0.1:7001"), None, |_| None, &[]).unwrap_err();
         assert_eq!(error.exit_code(), 2);
         assert!(error.report().contains("remove \"http://\""), "{}", error.report());
-        let error = Config::find(masters("h:1"), |_| None, &[]).unwrap_err();
+        let error = Config::find(masters("h:1"), None, |_| None, &[]).unwrap_err();
         assert!(error.report().contains("GABION_KEY_FILE"), "{}", error.report());
     }
 
@@ -475,7 +498,7 @@ mod tests {
             let text = format!("masters = [\"f:1\"]\ninsecure = true\ntls = \"{in_file}\"");
             std::fs::write(&files[0], text).unwrap();
             let variable = |name: &str| (name == "GABION_TLS").then(|| in_environment.to_owned());
-            let found = Config::find(Settings::default(), variable, &files);
+            let found = Config::find(Settings::default(), None, variable, &files);
             found.map(|config| config.tls).map_err(|error| error.report())
         };
         assert_eq!(find("Require", ""), Ok(ClientTls::Require));
@@ -493,7 +516,7 @@ mod tests {
         let find = |line: &str, in_environment: &str| {
             std::fs::write(&files[0], format!("masters = [\"f:1\"]\ninsecure = true\n{line}")).unwrap();
             let variable = |name: &str| (name == "GABION_STALL_TIMEOUT").then(|| in_environment.to_owned());
-            let found = Config::find(Settings::default(), variable, &files);
+            let found = Config::find(Settings::default(), None, variable, &files);
             let millis = found.map(|config| config.stall_timeout.as_millis());
             millis.map_err(|error| error.report())
         };

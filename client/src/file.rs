@@ -10,7 +10,7 @@ use gabion_protocol::limits::{FILE_BYTES_MAX, NAME_BYTES_MAX, SMALL_CHUNK_BYTES,
 use gabion_protocol::messages::master::{
     Change, ChangeOptions, Entry, Metadata, MutationTimes, Op, Response, SpliceAt,
 };
-use gabion_protocol::{ErrorCode, FsPath, WireError};
+use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
 
 use crate::error::{retold, unexpected_from_master, unpack};
 use crate::inner::Inner;
@@ -138,6 +138,10 @@ impl File {
             lease: None,
             ..self.0.target.clone()
         })
+    }
+
+    pub(crate) fn ino(&self) -> Ino {
+        self.0.target.file
     }
 
     /// Returns the path by which the file was opened.

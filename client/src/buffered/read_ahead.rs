@@ -77,16 +77,31 @@ impl ReadAhead {
         let Some(fetches) = self.advance(reader, &range, memory) else {
             return reader.read_at(range.start, range.end - range.start).await;
         };
-        let mut parts = try_join_all(fetches).await?;
-        for (part, number) in parts.iter_mut().zip(range.start / PIECE..) {
-            let within = |offset: u64| offset.saturating_sub(number * PIECE).min(PIECE) as usize;
-            *part = part.slice(within(range.start)..within(range.end));
-        }
+        let mut parts = parts_of(&range, fetches).await?;
         Ok(if parts.len() == 1 {
             parts.remove(0)
         } else {
             parts.concat().into()
         })
+    }
+
+    /// Reads as [`Self::read`] does, but passes the bytes to `sink` in order instead of joining them.
+    pub async fn read_into(
+        &self,
+        reader: &FileReader,
+        range: Range<u64>,
+        memory: &Arc<Semaphore>,
+        mut sink: impl FnMut(&[u8]),
+    ) -> Result<(), Error> {
+        let range = range.start..range.end.min(reader.entry().length);
+        let length = range.end.saturating_sub(range.start);
+        // A longer read keeps the network busy without help.
+        let uses_window = (1..=AHEAD_MAX).contains(&length);
+        let Some(fetches) = uses_window.then(|| self.advance(reader, &range, memory)).flatten() else {
+            return reader.read_into(range.start, length, sink).await;
+        };
+        parts_of(&range, fetches).await?.iter().for_each(|part| sink(part));
+        Ok(())
     }
 
     /// Moves the window to `range`, and returns the pieces that hold it, if all of them are in the window.
@@ -130,6 +145,16 @@ impl ReadAhead {
     pub fn free_if_idle(&self) {
         self.0.lock().take_if(|window| window.used.elapsed() > IDLE);
     }
+}
+
+/// Waits for the pieces that hold `range`, and cuts them to it.
+async fn parts_of(range: &Range<u64>, fetches: Vec<Fetch>) -> Result<Vec<Bytes>, Error> {
+    let mut parts = try_join_all(fetches).await?;
+    for (part, number) in parts.iter_mut().zip(range.start / PIECE..) {
+        let within = |offset: u64| offset.saturating_sub(number * PIECE).min(PIECE) as usize;
+        *part = part.slice(within(range.start)..within(range.end));
+    }
+    Ok(parts)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::RangeWrite;
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct WriteBuffer {
     /// By their offsets. They do not overlap.
     pieces: BTreeMap<u64, Piece>,
@@ -16,7 +16,7 @@ pub struct WriteBuffer {
     cut: Option<Range<u64>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Piece {
     end: u64,
     /// `None` for a hole.

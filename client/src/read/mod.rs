@@ -7,6 +7,8 @@
 //! | `keep` | keeps removed files readable while they are open |
 //! | `fetch` | fetches verified blocks from one replica or another |
 //! | `stream` | reads in order, with several reads in flight |
+//! | `batch` | reads many ranges or many files concurrently |
+//! | `bookmark` | lets another process open the same file |
 //! | `download` | fetches a whole file into a local one, which `writer` writes and `place` gives its name |
 //! | `resume` | continues a download that was interrupted |
 //! | `options` | what a program can choose for a download |
@@ -15,6 +17,8 @@
 //! chunk, and of the whole file if it is known, must be the one that the masters have recorded. Ranges that were never
 //! written read as zeros; `locate` represents them by extents without a chunk.
 
+mod batch;
+mod bookmark;
 mod content_state;
 mod download;
 mod fetch;

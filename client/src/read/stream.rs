@@ -150,6 +150,20 @@ impl FileReader {
         Ok(whole.freeze())
     }
 
+    /// Reads as [`Self::read_at`] does, but passes the verified pieces to `sink` in order. The caller can then copy them
+    /// straight to their destination.
+    ///
+    /// # Errors
+    /// As [`FileStream::next`]. `sink` may have received a part of the range by then.
+    pub async fn read_into(&self, offset: u64, length: u64, mut sink: impl FnMut(&[u8])) -> Result<(), Error> {
+        let mut stream = self.stream_range(offset, length.min(self.0.entry.length));
+        stream.may_mix = true;
+        while let Some(piece) = stream.next().await? {
+            sink(&piece);
+        }
+        Ok(())
+    }
+
     /// Returns a stream that reads the whole file in order. At its end, the CRC of the whole file has been compared, if
     /// it is known. The stream fails if it notices that the file was overwritten between two of its parts.
     #[must_use]

@@ -282,6 +282,17 @@ impl KeyFile {
         }
     }
 
+    /// Reads a key from the content of a key file, such as a secret in an environment variable.
+    ///
+    /// # Errors
+    /// The reason why `text` is no key, or that it is a root key. The reason never quotes the secret.
+    pub fn from_text(text: &str) -> Result<Self, String> {
+        match Self::parse(text)? {
+            (file, None) if file.holder != KeyOwner::Root => Ok(file),
+            _ => Err("it is the cluster's root key, which only masters may use".to_owned()),
+        }
+    }
+
     fn parse(text: &str) -> Result<(Self, Option<u32>), String> {
         // A parse error of toml quotes the line, which may be the key: so the error does not contain it.
         let text: KeyFileText = toml::from_str(text)
