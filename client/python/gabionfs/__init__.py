@@ -1,0 +1,39 @@
+"""The Python client of Gabion, a distributed file system.
+
+Call `connect` to get a `Client`. Its methods are named as in `os` and `shutil`, and `Client.aio` has them for asyncio.
+"""
+
+from ._aio import AsyncClient
+from ._client import Client, connect
+from ._errors import Error, OutcomeUnknownError, PreconditionError, TransferError, UnavailableError
+from ._files.opening import TextFile
+from ._files.reading import AsyncReadableFile, ReadableFile
+from ._files.upload import AsyncWritableFile, DiscardedFileWarning
+from ._files.writing import WritableFile
+from ._native import VERSION as _VERSION
+from ._values import DiskUsage, Entry, Progress, Quota, Snapshot, TransferReport, TrashEntry
+
+__version__ = _VERSION
+__all__ = [
+    "AsyncClient",
+    "AsyncReadableFile",
+    "AsyncWritableFile",
+    "Client",
+    "DiscardedFileWarning",
+    "DiskUsage",
+    "Entry",
+    "Error",
+    "OutcomeUnknownError",
+    "PreconditionError",
+    "Progress",
+    "Quota",
+    "ReadableFile",
+    "Snapshot",
+    "TextFile",
+    "TransferError",
+    "TransferReport",
+    "TrashEntry",
+    "UnavailableError",
+    "WritableFile",
+    "connect",
+]

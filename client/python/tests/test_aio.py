@@ -1,0 +1,49 @@
+"""The client for asyncio."""
+
+import asyncio
+import gc
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import gabionfs
+from gabionfs._waiting import _dispatchers
+
+
+def test_loops_share_a_client_and_leave_nothing_behind(fs, root):
+    async def work(directory):
+        await fs.aio.mkdir(directory)
+        paths = [f"{directory}/{number:02}" for number in range(50)]
+        await asyncio.gather(*(fs.aio.write_text(path, path) for path in paths))
+        assert await asyncio.gather(*map(fs.aio.read_text, paths)) == paths
+        assert [entry.path async for entry in fs.aio.scandir(directory)] == paths
+        # A notebook calls the blocking client inside a running loop.
+        assert next(fs.find(directory)).path == paths[0]
+        with pytest.raises(FileNotFoundError):
+            await fs.aio.stat(f"{directory}/none")
+
+    before = set(_dispatchers)
+    with ThreadPoolExecutor(2) as pool:
+        list(pool.map(asyncio.run, [work(f"{root}/{number}") for number in range(4)]))
+    gc.collect()
+    assert set(_dispatchers) <= before
+
+
+def test_files_appear_whole_or_not_at_all(fs, root):
+    async def work(path):
+        async with fs.aio.open(path, "wb") as file:
+            for part in b"a", b"b" * (2 << 20), b"c":
+                await file.write(part)
+            assert not await fs.aio.exists(path)
+        with pytest.raises(KeyError):
+            async with fs.aio.open(path, "wb") as file:
+                raise KeyError
+        with pytest.raises(OSError, match="earlier write"):
+            async with fs.aio.open(path, "wb") as file:
+                await asyncio.gather(file.write(bytes(2 << 20)), file.write(b"overtakes"), return_exceptions=True)
+        with pytest.warns(gabionfs.DiscardedFileWarning):
+            await fs.aio.open(path, "wb")
+        async with fs.aio.open(path, "rb") as file:
+            assert (await file.read(2), file.seek(-2, 2), await file.read()) == (b"ab", 2 << 20, b"bc")
+
+    asyncio.run(work(f"{root}/f"))

@@ -1,0 +1,96 @@
+"""The methods behave as their namesakes in `os` and `shutil`."""
+
+import errno
+import os
+import pickle
+import shutil
+from pathlib import PurePosixPath
+
+import pytest
+
+import gabionfs
+
+
+@pytest.fixture
+def tree(fs, root, tmp_path):
+    (tmp_path / "d/e").mkdir(parents=True)
+    (tmp_path / "f").write_text("f")
+    (tmp_path / "d/g").write_text("gg")
+    for name, target in [("link", "f"), ("dangling", "none"), ("loop", "loop")]:
+        (tmp_path / name).symlink_to(target)
+    fs.sync(tmp_path, f"gabion:{root}")
+
+
+CALLS = """
+    mkdir d, mkdir none/x, mkdir f/x, mkdir new, makedirs a/b/c, makedirs a/b, makedirs f, listdir f, listdir none,
+    remove new, remove none, rmdir f, rmdir d, rmdir new, rmtree f, rmtree none, rmtree a, readlink link, readlink f,
+    exists dangling, exists loop, exists f/x, islink dangling, isfile link, isdir d, getsize link, getsize dangling,
+    realpath link, copy f d, copyfile link h, copyfile f d, copyfile none x, copytree d x/y, copytree d x/y,
+    replace h f, replace f d/e, replace d f, replace d x, rename x z, move z d, move d/g f, unlink link
+"""
+
+
+def test_results_and_errors_match_the_local_ones(fs, root, tmp_path, tree):
+    def outcome(function, top, names):
+        try:
+            return str(function(*(f"{top}/{name}" for name in names))).removeprefix(str(top))
+        except OSError as error:
+            return error.errno, next(kind for kind in type(error).__mro__ if kind.__module__ == "builtins")
+
+    def listing(walk, top):
+        return sorted((path.removeprefix(top), sorted(dirs), sorted(files)) for path, dirs, files in walk(top))
+
+    for method, *names in map(str.split, CALLS.split(",")):
+        local = next(getattr(module, method) for module in (os, os.path, shutil) if hasattr(module, method))
+        assert outcome(getattr(fs, method), root, names) == outcome(local, tmp_path, names), (method, names)
+    assert listing(fs.walk, root) == listing(os.walk, str(tmp_path))
+
+
+def test_walks_can_be_pruned_and_reversed(fs, root, tree):
+    assert [path for path, _, _ in fs.walk(root, topdown=False)] == [f"{root}/d/e", f"{root}/d", root]
+    assert len([directories.clear() for _, directories, _ in fs.walk(root)]) == 1
+    assert [entry.name for entry in fs.find(root)] == ["d", "e", "g", "dangling", "f", "link", "loop"]
+    assert [entry.name for entry in fs.find(root, maxdepth=1)] == fs.listdir(root)
+    for method in fs.walk, fs.find, fs.scandir:
+        with pytest.raises(FileNotFoundError):
+            list(method(f"{root}/none"))
+
+
+def test_a_listing_has_several_pages(fs, root):
+    names = [f"{number:04}" for number in range(1100)]
+    fs.write_many((f"{root}/{name}", b"") for name in names)
+    with fs.scandir(root) as entries:
+        assert [entry.name for entry in entries] == names
+
+
+def test_attributes_and_spellings_of_a_path(fs, root):
+    path = f"{root}/ä ?#%20"
+    entry = fs.write_text(path, "text")
+    fs.truncate(path, 2)
+    fs.chmod(path, 0o600)
+    fs.utime(path, (0, 1234.5))
+    for spelling in entry, PurePosixPath(path), f"gabion:{path}", f"gabion:/{path}", f"gabion://{path}":
+        found = fs.stat(spelling)
+        assert (found.path, found.st_mode, found.st_mtime, found.st_size) == (path, 0o100600, 1234.5, 2)
+    for wrong, number in [("a", errno.EINVAL), ("/a/../b", errno.EINVAL), ("/" + "n" * 2000, errno.ENAMETOOLONG)]:
+        with pytest.raises(OSError) as raised:
+            fs.exists(wrong)
+        assert raised.value.errno == number
+
+
+def test_errors_survive_pickling(fs, root):
+    with pytest.raises(IsADirectoryError, match="help: use rmdir") as raised:
+        fs.remove(root)
+    copy = pickle.loads(pickle.dumps(raised.value))
+    assert isinstance(copy, gabionfs.Error) and isinstance(copy, IsADirectoryError)
+    assert (copy.errno, copy.filename, copy.code, str(copy)) == (errno.EISDIR, root, "IS_DIRECTORY", str(raised.value))
+
+
+def test_both_clients_and_the_reference_have_every_method():
+    def methods(kind):
+        return {name for name in dir(kind) if not name.startswith("_")}
+
+    assert methods(gabionfs.Client) == methods(gabionfs.AsyncClient) | {"close"}
+    with open(os.path.dirname(__file__) + "/../../../docs/reference/python.md", encoding="utf-8") as page:
+        text = page.read()
+    assert [name for name in methods(gabionfs.Client) if f"`{name}(" not in text] == []
