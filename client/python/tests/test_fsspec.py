@@ -1,0 +1,218 @@
+"""What the fsspec file system promises beyond the conformance suite."""
+
+import asyncio
+import gc
+import io
+import itertools
+import multiprocessing
+import pickle
+import signal
+import socket
+import threading
+import zipfile
+
+import fsspec
+import pytest
+
+import gabionfs
+
+pytestmark = pytest.mark.filterwarnings("ignore:discarded the writes", "error::pytest.PytestUnraisableExceptionWarning")
+
+DEADLINE = 120
+COMPRESSIONS = [None, "gzip", "xz", "zip"]
+
+
+@pytest.fixture
+def spec(fs):
+    return fsspec.filesystem("gabion")
+
+
+def test_every_spelling_names_the_same_file(spec, root):
+    name = f"{root}/a b#ü%20"
+    spec.pipe(name, b"x")
+    for url in [name[1:], f"gabion:{name}", f"gabion:/{name}", f"gabion://{name}", name.replace("/", "/.//")]:
+        assert spec.cat(url) == b"x"
+        assert spec.ls(url, detail=False) == [name]
+
+
+def test_ranges_work_like_slices(spec, root):
+    data, path = b"0123456789", f"{root}/f"
+    spec.pipe(path, data)
+    bounds = list(itertools.product([None, 0, 3, 10, 20, -3, -20], repeat=2))
+    expected = [data[start:end] for start, end in bounds]
+    assert [spec.cat_file(path, *pair) for pair in bounds] == expected
+    assert spec.cat_ranges([path] * len(bounds), *zip(*bounds, strict=True)) == expected
+    missing, found = spec.cat_ranges([f"{root}/missing", path], 1, 2)
+    assert isinstance(missing, FileNotFoundError) and found == b"1"
+    with pytest.raises(FileNotFoundError):
+        spec.cat_ranges([f"{root}/missing"], 1, 2, on_error="raise")
+
+
+def test_changes_of_another_client_show_immediately(spec, fs, root):
+    assert spec.ls(root) == []
+    fs.write_bytes(f"{root}/f", b"1")
+    version = spec.ls(root)[0]["version"]
+    fs.write_bytes(f"{root}/f", b"2")
+    assert spec.ukey(f"{root}/f") != version
+    with pytest.raises(gabionfs.PreconditionError):
+        spec.pipe_file(f"{root}/f", b"3", if_version=version)
+    spec.touch(f"{root}/f", truncate=False)
+    assert spec.cat(f"{root}/f") == b"2"
+
+
+def test_trees_are_moved_and_removed_in_one_step(spec, fs, root):
+    spec.pipe({f"{root}/a/x": b"1", f"{root}/a/b/y": b"22"})
+    assert (spec.du(f"{root}/a"), spec.du(f"{root}/a", maxdepth=1)) == (3, 1)
+    inode = fs.stat(f"{root}/a").st_ino
+    spec.mv(f"{root}/a", f"{root}/new/c", recursive=True)
+    assert fs.stat(f"{root}/new/c").st_ino == inode
+    with pytest.raises(IsADirectoryError):
+        spec.rm(f"{root}/new")
+    spec.rm(f"{root}/new/**", recursive=True)
+    fs.restore(f"{root}/new")
+    spec.rm(f"{root}/new/c", recursive=True, maxdepth=1)
+    assert spec.find(root) == [f"{root}/new/c/b/y"]
+    fsspec.filesystem("gabion", trash=False).rm(f"{root}/new", recursive=True)
+    assert [entry.path for entry in fs.trash() if entry.path.startswith(root)] == [f"{root}/new/c/x"]
+
+
+def test_wildcards_never_cost_another_file(spec, root):
+    spec.pipe({f"{root}/{name}": b"" for name in ["a/f1", "a/f[1]", "b/f1"]})
+    spec.rm(f"{root}/a/f[1]")
+    with pytest.raises(ValueError, match="destination of its own"):
+        spec.mv(f"{root}/*/f1", f"{root}/c")
+    spec.mv(f"{root}/a/*", f"{root}/c")
+    assert spec.find(root) == [f"{root}/b/f1", f"{root}/c/f1"]
+
+
+def test_symlinks_and_snapshots(spec, fs, root, tmp_path):
+    spec.pipe(f"{root}/kept/f", b"data")
+    spec.mkdir(f"{root}/links")
+    for name, target in {"dangling": "nowhere", "directory": "../kept", "file": "../kept/f", "loop": "loop"}.items():
+        fs.symlink(target, f"{root}/links/{name}")
+    assert [(info["type"], info["size"]) for info in spec.ls(f"{root}/links")] == [
+        ("link", 0),
+        ("link", 0),
+        ("file", 4),
+        ("link", 0),
+    ]
+    spec.get(f"{root}/links/file", str(tmp_path / "copy"))
+    assert (tmp_path / "copy").read_bytes() == b"data"
+    snapshot = fs.create_snapshot(root, "before").path
+    spec.rm(f"{root}/links/*", recursive=True)
+    assert spec.find(root) == [f"{root}/kept/f"]
+    assert spec.cat(f"{snapshot}/links/f*") == {f"{snapshot}/links/file": b"data"}
+
+
+@pytest.mark.parametrize("compression", COMPRESSIONS)
+@pytest.mark.parametrize(("kind", "data"), [("b", b"data"), ("t", "data")])
+@pytest.mark.parametrize("by_url", [False, True])
+def test_only_a_complete_file_is_published(spec, root, compression, kind, data, by_url):
+    def opened(action):
+        return (fsspec if by_url else spec).open(f"gabion://{root}/f", action + kind, compression=compression)
+
+    with opened("w") as file:
+        file.write(data)
+    with pytest.raises(KeyError), opened("w") as file:
+        file.write(data[:2])
+        raise KeyError
+    # fsspec's own wrapper for zip complains when it is collected.
+    if not (by_url and compression == "zip"):
+        opened("w").__enter__().write(data[:1])
+    gc.collect()
+    with opened("r") as file:
+        assert file.read() == data
+
+
+@pytest.mark.parametrize("compression", [None, "gzip"])
+def test_a_transaction_publishes_at_its_end(spec, root, compression):
+    paths = [f"{root}/{number:03}" for number in range(3 if compression else 70)]
+    with spec.transaction:
+        for path in paths:
+            spec.write_text(path, "good", compression=compression)
+        assert spec.ls(root) == []
+    with pytest.raises(KeyError), spec.transaction:
+        spec.write_text(paths[0], "bad", compression=compression)
+        raise KeyError
+    assert spec.find(root) == paths
+    assert spec.read_text(paths[0], compression=compression) == "good"
+
+
+def test_a_transaction_may_exceed_the_memory_limit(fs, root):
+    spec = fsspec.filesystem("gabion", memory=16 << 20)
+    with spec.transaction:
+        for number in range(12):
+            with spec.open(f"{root}/{number}", "wb") as file:
+                file.write(bytes(2_500_000))
+    assert spec.du(root) == 30_000_000
+
+
+def test_an_outage_does_not_look_like_a_missing_file(fs):
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        spec = fsspec.filesystem("gabion", masters=f"127.0.0.1:{closed.getsockname()[1]}", wait=0.1)
+        for call in [spec.exists, spec.isfile, spec.isdir, spec.find, spec.glob]:
+            with pytest.raises(gabionfs.UnavailableError):
+                call("/a*")
+
+
+def test_a_cached_instance_follows_the_environment(spec, monkeypatch, cluster):
+    assert fsspec.filesystem("gabion") is spec
+    monkeypatch.setenv("GABION_KEY_FILE", str(cluster.directory / "keys/client.key"))
+    assert fsspec.filesystem("gabion") is not spec
+
+
+def test_it_works_after_fork_and_pickling(spec, root):
+    spec.pipe(f"{root}/a", b"x")
+    child = multiprocessing.get_context("fork").Process(target=lambda: spec.pipe(f"{root}/b", spec.cat(f"{root}/a")))
+    child.start()
+    child.join()
+    assert pickle.loads(pickle.dumps(spec)).cat(f"{root}/b") == b"x"
+
+
+def test_ctrl_c_cancels_the_transfers_of_a_call(spec, root, monkeypatch):
+    cancelled = threading.Event()
+
+    async def stalled(*args, **kwargs):
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+        try:
+            await asyncio.Event().wait()
+        except asyncio.CancelledError:
+            cancelled.set()
+            raise
+
+    monkeypatch.setattr(spec.client.aio, "upload", stalled)
+    # A job in the background starts with SIGINT ignored.
+    previous = signal.signal(signal.SIGINT, signal.default_int_handler)
+    with pytest.raises(KeyboardInterrupt):
+        spec.put(__file__, f"{root}/f")
+    signal.signal(signal.SIGINT, previous)
+    assert cancelled.wait(DEADLINE)
+
+
+def test_transfers_report_progress(spec, root, tmp_path):
+    (tmp_path / "a").write_bytes(bytes(100_000))
+    callbacks, buffer = [fsspec.Callback() for _ in range(3)], io.BytesIO()
+    spec.put_file(tmp_path / "a", f"{root}/f", callback=callbacks[0])
+    spec.get_file(f"{root}/f", tmp_path / "b", callback=callbacks[1])
+    spec.get_file(f"{root}/f", buffer, callback=callbacks[2])
+    assert {(callback.value, callback.size) for callback in callbacks} == {(100_000, 100_000)}
+    assert buffer.getvalue() == (tmp_path / "b").read_bytes() == bytes(100_000)
+
+
+def test_asyncio(fs, root):
+    async def main():
+        spec = fsspec.filesystem("gabion", asynchronous=True)
+        async with await spec.open_async(f"{root}/d/f", "wb") as file:
+            await file.write(b"x")
+        return await spec._cat(f"{root}/*/*")
+
+    assert asyncio.run(main()) == {f"{root}/d/f": b"x"}
+
+
+def test_chained_urls(root):
+    with fsspec.open(f"simplecache::gabion://{root}/f", "wb") as file, zipfile.ZipFile(file, "w") as archive:
+        archive.writestr("member", b"data")
+    for layers in ["zip://member", "zip://member::simplecache"]:
+        with fsspec.open(f"{layers}::gabion://{root}/f") as file:
+            assert file.read() == b"data"

@@ -1,0 +1,106 @@
+"""Real data libraries read and write through the fsspec file system."""
+
+import duckdb
+import fsspec
+import numpy as np
+import pandas as pd
+import polars as pl
+import pyarrow as pa
+import pyarrow.dataset as ds
+import pyarrow.parquet as pq
+import pytest
+import zarr
+
+ROWS = 3000
+FRAME = pd.DataFrame({"id": range(ROWS), "part": np.arange(ROWS) % 3, "text": [f"rów {n}" for n in range(ROWS)]})
+TABLE = pa.Table.from_pandas(FRAME)
+
+
+@pytest.fixture
+def spec(fs):
+    return fsspec.filesystem("gabion")
+
+
+@pytest.fixture(params=["gabion:/", "gabion://"], ids=["two slashes", "three slashes"])
+def url(request, root, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    yield request.param + root
+    assert list(tmp_path.iterdir()) == [], "a library took the URL for a local path"
+
+
+@pytest.mark.parametrize("name", ["csv", "csv.gz", "csv.zip", "json", "parquet", "feather", "pickle"])
+def test_pandas(fs, root, url, name):
+    kind = name.split(".")[0]
+    getattr(FRAME, f"to_{kind}")(f"{url}/new/f.{name}", **({"index": False} if kind == "csv" else {}))
+    assert fs.listdir(f"{root}/new") == [f"f.{name}"]
+    pd.testing.assert_frame_equal(getattr(pd, f"read_{kind}")(f"{url}/new/f.{name}"), FRAME)
+
+
+def test_pandas_partitions_with_storage_options(cluster, url, monkeypatch):
+    monkeypatch.delenv("GABION_KEY_FILE")
+    FRAME.to_parquet(f"{url}/t", partition_cols=["part"], storage_options=cluster.storage_options)
+    found = pd.read_parquet(f"{url}/t", filters=[("part", "=", 1)], storage_options=cluster.storage_options)
+    assert sorted(found.id) == list(range(1, ROWS, 3))
+
+
+@pytest.mark.filterwarnings("ignore:discarded the writes")
+def test_a_failed_export_keeps_the_previous_file(fs, spec, root):
+    class Unprintable:
+        def __str__(self):
+            raise KeyError
+
+    fs.write_bytes(f"{root}/f", b"previous")
+    with pytest.raises(KeyError):
+        pd.DataFrame({"a": ["x" * 10_000, Unprintable()]}).to_csv(f"gabion://{root}/f", chunksize=1)
+    with pytest.raises(KeyError), pq.ParquetWriter(f"{root}/f", TABLE.schema, filesystem=spec) as writer:
+        writer.write_table(TABLE)
+        raise KeyError
+    assert fs.read_bytes(f"{root}/f") == b"previous"
+
+
+def test_pyarrow_reads_a_dataset_and_its_snapshot(fs, spec, root):
+    options = {"filesystem": spec, "format": "parquet"}
+    layout = {"partitioning": ["part"], "partitioning_flavor": "hive", "existing_data_behavior": "delete_matching"}
+    ds.write_dataset(TABLE, root, **options, **layout)
+    snapshot = fs.create_snapshot(root, "full").path
+    ds.write_dataset(TABLE[:6], root, **options, **layout)
+    for path, rows in [(root, 6), (snapshot, ROWS)]:
+        found = ds.dataset(path, partitioning="hive", **options).to_table(filter=ds.field("part") == 2)
+        assert sorted(found["id"].to_pylist()) == list(range(2, rows, 3))
+
+
+@pytest.mark.parametrize("kind", ["parquet", "csv"])
+def test_polars(spec, url, kind):
+    frame = pl.from_arrow(TABLE)
+    with spec.open(f"{url}/f", "wb") as file:
+        getattr(frame, f"write_{kind}")(file)
+    with spec.open(f"{url}/f") as file:
+        assert getattr(pl, f"read_{kind}")(file).equals(frame)
+    lazy = pl.scan_pyarrow_dataset(ds.dataset(f"{url}/f", filesystem=spec, format=kind))
+    assert lazy.filter(pl.col("id") < 10).collect().equals(frame[:10])
+
+
+@pytest.mark.parametrize("kind", ["parquet", "csv"])
+def test_duckdb(spec, url, kind):
+    with duckdb.connect(config={"autoinstall_known_extensions": False}) as db:
+        db.register_filesystem(spec)
+        db.register("source", TABLE)
+        db.sql(f"COPY source TO '{url}/t' (FORMAT {kind}, PARTITION_BY part)")
+        total = db.sql(f"SELECT sum(id) FROM '{url}/t/*/*.{kind}' WHERE part = 1")
+        assert total.fetchall() == [(sum(range(1, ROWS, 3)),)]
+        for rows in [5, 7]:
+            db.sql(f"COPY (FROM source LIMIT {rows}) TO '{url}/f.{kind}'")
+            assert db.sql(f"SELECT count(*) FROM '{url}/f.{kind}'").fetchall() == [(rows,)]
+
+
+@pytest.mark.parametrize(("version", "shards"), [(2, None), (3, None), (3, (20, 20))])
+def test_zarr(url, version, shards):
+    data = np.arange(1600).reshape(40, 40)
+    group = zarr.open_group(f"{url}/z", mode="w", zarr_format=version)
+    array = group.create_array("a/b", data=data, chunks=(10, 10), shards=shards)
+    # zarr deletes a chunk that has only the fill value.
+    array[:25, :25] = data[:25, :25] = 0
+    group = zarr.open_group(f"{url}/z", mode="r")
+    assert sorted(name for name, _ in group.members(max_depth=None)) == ["a", "a/b"]
+    np.testing.assert_array_equal(group["a/b"][15:28, 3:], data[15:28, 3:])
+    assert list(zarr.open_group(f"{url}/z", mode="w")) == []
