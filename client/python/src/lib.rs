@@ -12,6 +12,9 @@
 //!
 //! Invariant: the runtime's threads never call Python and own no Python object, so the interpreter can exit at any time.
 
+// `cargo test --lib` ignores `test = false`, and its program must link without libpython.
+#![cfg(not(test))]
+
 mod buffer;
 mod call;
 mod connection;
