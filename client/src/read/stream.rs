@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::{Buf as _, Bytes};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, FuturesOrdered};
 use futures_util::{Stream, StreamExt as _};
@@ -142,12 +142,13 @@ impl FileReader {
         if first.len() as u64 == length {
             return Ok(first);
         }
-        let mut whole = BytesMut::with_capacity(usize::try_from(length).map_err(|_| too_long(length))?);
+        let (mut whole, capacity) = (Vec::new(), usize::try_from(length).unwrap_or(usize::MAX));
+        whole.try_reserve_exact(capacity).map_err(|_| too_long(length))?;
         whole.extend_from_slice(&first);
         while let Some(next) = stream.next().await? {
             whole.extend_from_slice(&next);
         }
-        Ok(whole.freeze())
+        Ok(whole.into())
     }
 
     /// Reads as [`Self::read_at`] does, but passes the verified pieces to `sink` in order. The caller can then copy them
