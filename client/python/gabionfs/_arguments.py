@@ -34,6 +34,11 @@ class WriteOptions:
     replicas: int | None
 
     def __post_init__(self) -> None:
+        self.overwrite, self.parents = bool(self.overwrite), bool(self.parents)
+        if self.replicas is not None and self.replicas not in range(256):
+            raise ValueError(f"{self.replicas!r} is not a valid number of replicas")
+        if not isinstance(self.if_version, str | None):
+            raise TypeError("if_version must be the text that Entry.version or read_versioned gave you")
         if self.if_version is not None and not self.overwrite:
             raise ValueError("if_version applies only when a file is replaced")
 

@@ -2,6 +2,7 @@
 
 import functools
 import os
+import sys
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Iterator, Sequence
 from typing import Any, Concatenate, Literal, ParamSpec, Self, TypeVar, overload
 
@@ -25,10 +26,15 @@ class Results(Iterator[T]):
         self._generator = generator
 
     def __next__(self) -> T:
+        # A running event loop would adopt the generator, and end it early when the loop closes.
+        hooks = sys.get_asyncgen_hooks()
         try:
+            sys.set_asyncgen_hooks(None, None)
             return run(self._generator.asend(None))
         except StopAsyncIteration:
             raise StopIteration from None
+        finally:
+            sys.set_asyncgen_hooks(*hooks)
 
     def close(self) -> None:
         run(self._generator.aclose())

@@ -22,6 +22,11 @@ class Settings:
     def load(self) -> _native.Settings:
         if sum(source is not None for source in (self.key_file, self.key, self.key_env)) > 1:
             raise ValueError("pass only one of key_file, key and key_env")
+        for name, size in ("memory", self.memory), ("bandwidth", self.bandwidth):
+            if size is not None and not (isinstance(size, int) and size >= 0):
+                raise ValueError(f"{name} must be a whole number of bytes, but it is {size!r}")
+        if not isinstance(self.wait, int | float | None):
+            raise ValueError(f"wait must be a number of seconds, but it is {self.wait!r}")
         key = self.key
         if self.key_env is not None and not (key := os.environ.get(self.key_env)):
             # The argument is not quoted, because it might be the key itself.

@@ -7,7 +7,7 @@ so `run` completes it without an event loop.
 import asyncio
 import itertools
 import weakref
-from collections.abc import Coroutine
+from collections.abc import Coroutine, MutableMapping
 from typing import Any, TypeVar
 
 from . import _process
@@ -60,7 +60,7 @@ class _LoopWaiter(Waiter):
         key = (_process.current(), id(loop))
         dispatcher = _dispatchers.get(key)
         if dispatcher is None:
-            dispatcher = _dispatchers[key] = _Dispatcher(loop)
+            dispatcher = _dispatchers.setdefault(key, _Dispatcher(loop))
         return await dispatcher.ended(call, seconds)
 
 
@@ -76,7 +76,8 @@ class _Dispatcher:
 
     async def ended(self, call: Call[Any], seconds: float | None) -> bool:
         token = next(self._tokens)
-        future = self._waiting[token] = self._loop.create_future()
+        future: asyncio.Future[bool] = self._loop.create_future()
+        self._waiting[token] = future
         timer = None if seconds is None else self._loop.call_later(seconds, self._wake, token, False)
         try:
             call.notify(self._notifier, token)
@@ -96,7 +97,7 @@ class _Dispatcher:
             future.set_result(has_ended)
 
 
-_dispatchers = weakref.WeakValueDictionary[tuple[_process.Process, int], _Dispatcher]()
+_dispatchers: MutableMapping[tuple[_process.Process, int], _Dispatcher] = weakref.WeakValueDictionary()
 
 BLOCKING = Waiter()
 IN_LOOP = _LoopWaiter()

@@ -17,8 +17,6 @@ def test_loops_share_a_client_and_leave_nothing_behind(fs, root):
         await asyncio.gather(*(fs.aio.write_text(path, path) for path in paths))
         assert await asyncio.gather(*map(fs.aio.read_text, paths)) == paths
         assert [entry.path async for entry in fs.aio.scandir(directory)] == paths
-        # A notebook calls the blocking client inside a running loop.
-        assert next(fs.find(directory)).path == paths[0]
         with pytest.raises(FileNotFoundError):
             await fs.aio.stat(f"{directory}/none")
 
@@ -27,6 +25,16 @@ def test_loops_share_a_client_and_leave_nothing_behind(fs, root):
         list(pool.map(asyncio.run, [work(f"{root}/{number}") for number in range(4)]))
     gc.collect()
     assert set(_dispatchers) <= before
+
+
+def test_the_blocking_client_is_independent_of_a_running_loop(fs, root):
+    async def begin():
+        fs.write_many({f"{root}/d/a": b"", f"{root}/d/b": b""}, parents=True)
+        entries = fs.find(root)
+        assert [next(entries).name, next(entries).name] == ["d", "a"]
+        return entries
+
+    assert [entry.name for entry in asyncio.run(begin())] == ["b"]
 
 
 def test_files_appear_whole_or_not_at_all(fs, root):

@@ -58,6 +58,22 @@ def test_batches_keep_their_order_and_name_the_failure(fs, root):
     assert (raised.value.filename, fs.exists(paths[7])) == (paths[0], False)
 
 
+def test_a_file_that_does_not_fit_in_memory_raises_an_error(fs, root):
+    entry = fs.write_bytes(f"{root}/sparse", b"")
+    fs.truncate(entry, 1 << 58)
+    with pytest.raises(MemoryError):
+        fs.read_bytes(entry)
+    with pytest.raises(OSError, match="does not fit in memory"):
+        fs.read_many([entry])
+    fs.remove(entry, trash=False)
+
+
+@pytest.mark.parametrize("name, value", [("memory", "1GiB"), ("wait", "5s"), ("wait", -1), ("key", "client.key")])
+def test_a_wrong_setting_is_named(cluster, name, value):
+    with pytest.raises(ValueError, match=name):
+        cluster.connect(**{name: value})
+
+
 def test_conditional_writes_lose_no_update(fs, root):
     def increment(path):
         while True:

@@ -74,6 +74,6 @@ def test_an_open_file_survives_encoding_and_a_crash(new_cluster):
             time.sleep(0.1)
         cluster.kill("c1")
         assert b"".join(iter(lambda: file.read(100_000), b"")) == data
-        with fs.open("/cold/f", "r+b") as file:
-            file.write(b"new")
+        with fs.open("/cold/f", "r+b") as edited:
+            edited.write(b"new")
         assert fs.read_bytes("/cold/f") == b"new" + data[3:]

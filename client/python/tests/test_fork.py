@@ -1,6 +1,7 @@
 """Clients and files in other processes."""
 
 import asyncio
+import contextlib
 import gc
 import multiprocessing
 import os
@@ -20,7 +21,7 @@ import pytest
 import gabionfs
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
-FORKS = 1000
+FORKS = 1000 if os.environ.get("GABION_TEST_LONG") else 100
 
 
 def fork(work, *arguments):
@@ -143,22 +144,23 @@ def test_descendants_fork_again(fs, root, monkeypatch, has_memfd):
 
 def close_inherited_sockets(root):
     def sockets():
-        return {path.name for path in Path("/proc/self/fd").iterdir() if path.is_socket()}
+        found = set()
+        for path in Path("/proc/self/fd").iterdir():
+            with contextlib.suppress(FileNotFoundError):
+                found.add(os.readlink(path))
+        return {name for name in found if name.startswith("socket:")}
 
-    def connected(names):
-        for name in names:
-            with socket.socket(fileno=os.dup(int(name))) as found:
-                if found.family == socket.AF_INET:
-                    yield name
-
-    def child():
-        assert set(connected(sockets())) == before
-
-    with socket.create_server(("127.0.0.1", 0)):
-        before = set(connected(sockets()))
-        fs = gabionfs.connect()
-        join(fork(child))
-        assert fs.isdir(root)
+    fs = gabionfs.Client()
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        unrelated = sockets()
+        fs.stat(root)
+        connections = sockets() - unrelated
+        fs.stat(root)
+        join(fork(lambda: fs.write_text(f"{root}/sockets", " ".join(sockets()))))
+        in_child = set(fs.read_text(f"{root}/sockets").split())
+        connections &= sockets()
+        assert connections and connections.isdisjoint(in_child)
+        assert os.readlink(f"/proc/self/fd/{server.fileno()}") in in_child
 
 
 def test_a_child_closes_only_the_sockets_of_the_client(fs, root):

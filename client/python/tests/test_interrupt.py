@@ -91,7 +91,6 @@ def repeat(read):
 for read in lambda: fs.read_bytes(sys.argv[1]), lambda: asyncio.run(fs.aio.read_bytes(sys.argv[1])):
     threading.Thread(target=repeat, args=[read], daemon=True).start()
 busy.wait()
-fs.stat("/")
 """
 
 

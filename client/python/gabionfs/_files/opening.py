@@ -82,7 +82,8 @@ class TextFile(io.TextIOWrapper):
         return self._binary
 
     def reconfigure(self, **settings: Any) -> None:
-        super().reconfigure(**settings | {"write_through": True})
+        settings["write_through"] = True
+        super().reconfigure(**settings)
 
     def __exit__(self, *exception: Any) -> None:
         self._binary.__exit__(*exception)

@@ -23,7 +23,7 @@ _PEEK_BYTES = 1024
 
 if TYPE_CHECKING:
     # Libraries ask for `IO[bytes]`. The stubs of `io` declare its own classes in the same way.
-    class _Base(io.BufferedIOBase, BinaryIO): ...  # type: ignore[misc]
+    class _Base(io.BufferedIOBase, BinaryIO): ...
 else:
     _Base = io.BufferedIOBase
 
