@@ -216,3 +216,26 @@ def test_chained_urls(root):
     for layers in ["zip://member", "zip://member::simplecache"]:
         with fsspec.open(f"{layers}::gabion://{root}/f") as file:
             assert file.read() == b"data"
+
+
+@pytest.mark.parametrize("compression", COMPRESSIONS)
+def test_text_starts_with_its_byte_order_mark(spec, root, compression):
+    for opener in [spec.open, fsspec.open] if compression is None else [spec.open]:
+        with opener(f"gabion://{root}/f", "w", encoding="utf-16", compression=compression) as file:
+            file.write("é")
+        with spec.open(f"{root}/f", compression=compression) as file:
+            assert file.read() == "é".encode("utf-16")
+
+
+def test_an_existing_name_is_not_a_pattern(spec, root, tmp_path):
+    odd = f"{root}/run[1]"
+    spec.pipe({f"{odd}/f": b"right", f"{root}/run1/f": b"wrong"})
+    assert spec.cat(f"{odd}/f") == spec.get_mapper(odd)["f"] == b"right"
+    for copy, base, target in [(spec.cp, f"{root}/out", spec), (spec.get, tmp_path, fsspec.filesystem("file"))]:
+        copy(f"{odd}/f", f"{base}/file")
+        copy(f"{odd}/f", f"{base}/into/")
+        copy(odd, f"{base}/skipped")
+        copy(odd, f"{base}/tree", recursive=True)
+        copy(odd, f"{base}/tree", recursive=True)
+        expected = {f"{base}/{name}": b"right" for name in ["file", "into/f", "tree/f", "tree/run[1]/f"]}
+        assert {path: target.cat_file(path) for path in target.find(base)} == expected

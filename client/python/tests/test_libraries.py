@@ -104,3 +104,17 @@ def test_zarr(url, version, shards):
     assert sorted(name for name, _ in group.members(max_depth=None)) == ["a", "a/b"]
     np.testing.assert_array_equal(group["a/b"][15:28, 3:], data[15:28, 3:])
     assert list(zarr.open_group(f"{url}/z", mode="w")) == []
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-32"])
+def test_pandas_writes_a_byte_order_mark(fs, root, encoding):
+    FRAME.to_csv(f"gabion://{root}/f.csv", encoding=encoding)
+    assert fs.read_bytes(f"{root}/f.csv") == FRAME.to_csv().encode(encoding)
+
+
+def test_zarr_with_brackets_in_its_name_leaves_its_neighbour_alone(fs, root):
+    plain, odd = (zarr.create_array(f"gabion://{root}/{name}", shape=(1,), dtype="i1") for name in ["run1", "run[1]"])
+    plain[:] = 7
+    # zarr deletes a chunk of zeros without checking that it exists.
+    odd[:] = 0
+    assert plain[0] == 7

@@ -107,12 +107,8 @@ def open_text(
     # Wrong arguments must fail before a file is created.
     io.TextIOWrapper(io.BytesIO(), *settings).close()
     binary = open_binary(connector, path, mode, buffering)
-    if type(binary) is NewFile:
-        # The wrapper offers `tell` and writes a byte order mark only if the file is seekable at this point.
-        binary._is_seekable = True
-        file = TextFile(binary, *settings, write_through=True)
-        binary._is_seekable = False
-    else:
-        file = TextFile(binary, *settings, write_through=True)
+    if isinstance(binary, WritableFile):
+        binary._expects_text_wrapper = True
+    file = TextFile(binary, *settings, write_through=True)
     file.mode, file._binary = mode.text, binary
     return file

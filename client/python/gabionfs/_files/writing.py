@@ -51,6 +51,7 @@ class WritableFile(_Base):
         self._is_closed = False
         self._is_orphan = False
         self._is_seekable = True
+        self._expects_text_wrapper = False
         self._flushes_each_write = False
 
     # Each mode implements the following steps.
@@ -111,7 +112,8 @@ class WritableFile(_Base):
         return "+" in self.mode
 
     def seekable(self) -> bool:
-        return self._is_seekable
+        # A text wrapper offers `tell` and writes a byte order mark only if the file is seekable when it is wrapped.
+        return self._is_seekable or (self._expects_text_wrapper and self._position == 0)
 
     def write(self, data: Buffer, /) -> int:
         if isinstance(data, bytes):

@@ -15,6 +15,7 @@ from fsspec.asyn import AsyncFileSystem, get_loop
 from fsspec.callbacks import DEFAULT_CALLBACK, Callback
 from fsspec.compression import compr
 from fsspec.core import get_compression
+from fsspec.implementations.local import make_path_posix
 from fsspec.utils import isfilelike, stringify_path
 
 from .. import Client, Entry, Error, Progress
@@ -141,13 +142,77 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
     async def _rm_file(self, path: str, **kwargs: Any) -> None:
         await self._aio.remove(self._strip_protocol(path), trash=self._trash)
 
+    async def _is_literal(self, path: str) -> bool:
+        """Tell whether `path` has no wildcards, other than in the names of existing files and directories."""
+        for prefix in (path, *_ancestors(path)):
+            if has_magic(posixpath.basename(prefix)):
+                return await self._exists(prefix)
+        return True
+
+    async def _expand_path(
+        self, path: Any, recursive: bool = False, maxdepth: int | None = None, **kwargs: Any
+    ) -> list[str]:
+        found: set[str] = set()
+        others = []
+        for name in map(self._strip_protocol, [path] if isinstance(path, str | os.PathLike) else path):
+            if has_magic(name) and await self._is_literal(name):
+                found.update(await self._find(name, maxdepth, withdirs=True) if recursive else [name])
+            else:
+                others.append(name)
+        with suppress(FileNotFoundError):
+            found.update(await super()._expand_path(others, recursive, maxdepth, **kwargs))
+        if not found:
+            raise FileNotFoundError(path)
+        return sorted(found)
+
+    async def _pair_up(
+        self, source: Any, target: Any, recursive: bool, maxdepth: int | None, *, is_download: bool
+    ) -> tuple[Any, Any]:
+        """List the sources and targets of a copy if `source` only looks like a pattern. fsspec would misplace them."""
+        if not (isinstance(source, str | os.PathLike) and isinstance(target, str | os.PathLike)):
+            return source, target
+        top = self._strip_protocol(source)
+        if not (has_magic(top) and await self._is_literal(top)):
+            return source, target
+        base = make_path_posix(target) if is_download else self._strip_protocol(target)
+        is_directory = os.path.isdir(base) if is_download else await self._isdir(base)
+        if (is_directory or os.fspath(target).endswith("/")) and not os.fspath(source).endswith("/"):
+            base = posixpath.join(base, posixpath.basename(top))
+        paths = await self._expand_path(top, recursive, maxdepth)
+        if not recursive or maxdepth is not None:
+            paths = [path for path in paths if not await self._isdir(path)]
+        return paths, [base + path.removeprefix(top) for path in paths]
+
+    async def _copy(
+        self,
+        path1: Any,
+        path2: Any,
+        recursive: bool = False,
+        on_error: str | None = None,
+        maxdepth: int | None = None,
+        **kwargs: Any,
+    ) -> None:
+        pair = await self._pair_up(path1, path2, recursive, maxdepth, is_download=False)
+        await super()._copy(*pair, recursive, on_error, maxdepth, **kwargs)
+
+    async def _get(
+        self,
+        rpath: Any,
+        lpath: Any,
+        recursive: bool = False,
+        callback: Callback = DEFAULT_CALLBACK,
+        maxdepth: int | None = None,
+        **kwargs: Any,
+    ) -> Any:
+        pair = await self._pair_up(rpath, lpath, recursive, maxdepth, is_download=True)
+        return await super()._get(*pair, recursive, callback, maxdepth, **kwargs)
+
     async def _matches(self, patterns: str | list[str]) -> list[str]:
-        """Expand wildcards, except in the name of an existing file. Leave out whatever is below another match."""
+        """Expand wildcards, and leave out whatever is below another match."""
         paths: set[str] = set()
         for pattern in patterns if isinstance(patterns, list | tuple) else [patterns]:
             path = self._strip_protocol(pattern)
-            is_literal = not has_magic(path) or await self._exists(path)
-            paths.update([path] if is_literal else await self._glob(stringify_path(pattern)))
+            paths.update([path] if await self._is_literal(path) else await self._glob(stringify_path(pattern)))
         if patterns and not paths:
             raise FileNotFoundError(patterns)
         return sorted(path for path in paths if paths.isdisjoint(_ancestors(path)))
@@ -316,6 +381,7 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
         path = self._strip_protocol(path)
         file = self.client.open(path, mode, parents="r" not in mode, **options)
         file.fs, file.path = self, path
+        file._expects_text_wrapper = True
         return file
 
     async def open_async(self, path: str, mode: Any = "rb", **kwargs: Any) -> Any:
@@ -331,6 +397,7 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
     cp_file = blocking("_cp_file")
     du = blocking("_du")
     exists = blocking("_exists")
+    expand_path = blocking("_expand_path")
     find = blocking("_find")
     get = blocking("_get")
     get_file = blocking("_get_file")

@@ -19,6 +19,7 @@ class LayeredFile(WritableFile):
         self._stream: Any = _Sink(file)
         self._autocommit = autocommit
         self._is_seekable = self._is_complete = self._is_deferred = False
+        self._expects_text_wrapper = file.tell() == 0
         if compress is not None:
             self._stream = compress(self._stream, mode="w")
 
