@@ -1,10 +1,12 @@
 """Checks arguments, and brings them into the form that the extension takes."""
 
+import errno
 import operator
 import os
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias
 
+from ._errors import build
 from ._values import Entry
 
 LocalPath: TypeAlias = str | os.PathLike[str]
@@ -62,7 +64,27 @@ def remote(path: Path) -> str:
     """Return a path in the cluster as text, without the scheme of a URL."""
     if not isinstance(path, str):
         path = path.path if isinstance(path, Entry) else os.fsdecode(path)
-    return "/" + path.removeprefix(SCHEME).lstrip("/") if path.startswith(SCHEME) else path
+    return utf8("/" + path.removeprefix(SCHEME).lstrip("/") if path.startswith(SCHEME) else path)
+
+
+def remote_file(path: Path) -> str:
+    """Return the path of a file that is about to be written. The library would ignore a slash at its end."""
+    path = remote(path)
+    if path.endswith("/"):
+        message = f"cannot write {path}: a path that ends in a slash names a directory"
+        raise build(errno.EISDIR, message, path, "IS_DIRECTORY", "add a file name, or remove the slash")
+    return path
+
+
+def utf8(name: str) -> str:
+    """Return `name`, unless it has the surrogates by which Python represents bytes that it could not decode."""
+    try:
+        str.encode(name)
+    except UnicodeEncodeError:
+        message = f"cannot use the name {name!r}: it is not valid UTF-8"
+        advice = "choose another name, or decode this one with the encoding that it was written in"
+        raise build(errno.EILSEQ, message, name, "INVALID_ARGUMENT", advice) from None
+    return name
 
 
 def at_least(minimum: int, name: str, value: int) -> int:

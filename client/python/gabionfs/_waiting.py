@@ -7,7 +7,7 @@ so `run` completes it without an event loop.
 import asyncio
 import itertools
 import weakref
-from collections.abc import Coroutine, MutableMapping
+from collections.abc import Callable, Coroutine, MutableMapping
 from typing import Any, TypeVar
 
 from . import _process
@@ -42,6 +42,19 @@ class Waiter:
                 await self.ended(call, CLEANUP_SECONDS)
             raise
         return call.result(path)
+
+    async def lending(self, start: Callable[[], Call[T]], path: str, progress: ShowProgress = None) -> T:
+        """Start a call that borrows the caller's memory, and return its result.
+
+        A signal can raise an exception on entry to any function, and the traceback then keeps the arguments alive. Such a
+        call must end even then, because the wrappers of `io` free their memory whether or not it is still borrowed.
+        """
+        call = start()
+        try:
+            return await self(call, path, progress)
+        except BaseException:
+            call.cancel()
+            raise
 
     async def _watch(self, call: Call[Any], path: str | None, progress: ShowProgress) -> None:
         with observer(progress, path) as report:

@@ -26,6 +26,7 @@ CALLS = """
     remove new, remove none, rmdir f, rmdir d, rmdir new, rmtree f, rmtree none, rmtree a, readlink link, readlink f,
     exists dangling, exists loop, exists f/x, islink dangling, isfile link, isdir d, getsize link, getsize dangling,
     realpath link, copy f d, copyfile link h, copyfile f d, copyfile none x, copytree d x/y, copytree d x/y,
+    rename f n/, replace f n/, rename f/ n, remove f/, remove link/, mkdir m/, rename m/ n/, rmdir n/,
     replace h f, replace f d/e, replace d f, replace d x, rename x z, move z d, move d/g f, unlink link
 """
 
@@ -76,6 +77,36 @@ def test_attributes_and_spellings_of_a_path(fs, root):
         with pytest.raises(OSError) as raised:
             fs.exists(wrong)
         assert raised.value.errno == number
+
+
+def test_a_path_that_ends_in_a_slash_never_becomes_a_file(fs, root):
+    source, path = fs.write_text(f"{root}/f", "kept"), f"{root}/new/"
+    for method, *arguments in [
+        (fs.write_text, path, ""),
+        (fs.write_many, {path: b""}),
+        (fs.append, path, b"x"),
+        (fs.copyfile, source, path),
+        (fs.symlink, "f", path),
+        (fs.truncate, f"{root}/f/", 0),
+        *((fs.open, path, mode) for mode in ["w", "xb", "w+", "a"]),
+    ]:
+        with pytest.raises(IsADirectoryError, match="ends in a slash"):
+            method(*arguments)
+    assert (fs.listdir(root), fs.read_text(source)) == (["f"], "kept")
+
+
+def test_a_name_that_is_not_utf8_is_quoted_in_the_error(fs, root, tmp_path):
+    name = b"caf\xe9".decode(errors="surrogateescape")
+    for call in [
+        lambda: fs.write_text(f"{root}/{name}", ""),
+        lambda: fs.symlink(name, f"{root}/link"),
+        lambda: fs.create_snapshot(root, name),
+        lambda: fs.sync(tmp_path, f"gabion:{root}/{name}"),
+        lambda: fs.upload(tmp_path, root, exclude=name),
+    ]:
+        with pytest.raises(gabionfs.Error, match=r"caf\\udce9': it is not valid UTF-8") as raised:
+            call()
+        assert raised.value.errno == errno.EILSEQ
 
 
 def test_errors_survive_pickling(fs, root):

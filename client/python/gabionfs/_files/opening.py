@@ -5,7 +5,7 @@ import os
 import tempfile
 from typing import Any, Literal, TypeAlias
 
-from .._arguments import WriteOptions
+from .._arguments import WriteOptions, remote_file
 from .._settings import Connector
 from .._values import Entry
 from .._waiting import BLOCKING, Waiter, run, wait
@@ -36,7 +36,7 @@ async def start_reading(connector: Connector, waiter: Waiter, path: str) -> Asyn
 
 
 async def start_upload(connector: Connector, waiter: Waiter, path: str, mode: Mode) -> Upload:
-    return Upload(waiter, await waiter(connector.connection().create(path, mode.options), path), path)
+    return Upload(waiter, await waiter(connector.connection().create(remote_file(path), mode.options), path), path)
 
 
 def open_binary(connector: Connector, path: str, mode: Mode, buffering: int) -> ReadableFile | WritableFile:
@@ -44,7 +44,7 @@ def open_binary(connector: Connector, path: str, mode: Mode, buffering: int) -> 
         return ReadableFile(run(start_reading(connector, BLOCKING, path)), buffering if buffering > 1 else BLOCK_BYTES)
     if mode.action in ("r", "a"):
         kind, create = (AppendedFile, mode.options) if mode.action == "a" else (EditedFile, None)
-        file = kind(path, mode.binary, *wait(connector.connection().edit(path, create), path))
+        file = kind(path, mode.binary, *wait(connector.connection().edit(remote_file(path), create), path))
         file._flushes_each_write = buffering == 0
         return file
     upload = run(start_upload(connector, BLOCKING, path, mode))

@@ -45,7 +45,7 @@ class AsyncReadableFile:
     async def readinto(self, buffer: Buffer, /) -> int:
         start = self.tell()
         with byte_view(buffer) as view:
-            count = await self._wait(self._reader().read_into(view, start, True), self.entry.path)
+            count = await self._wait.lending(lambda: self._reader().read_into(view, start, True), self.entry.path)
         self._position = start + count
         return count
 

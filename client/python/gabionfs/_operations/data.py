@@ -3,7 +3,7 @@
 from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Literal, overload
 
-from .._arguments import Buffer, Path, WriteOptions, at_least, byte_view, remote
+from .._arguments import Buffer, Path, WriteOptions, at_least, byte_view, remote, remote_file
 from .._errors import Error
 from .._native import Reader
 from .._progress import ShowProgress, observer
@@ -48,7 +48,8 @@ class Data(Operations):
         """Fill a buffer, such as a NumPy array. Return the number of bytes, which is smaller only if the file ends."""
         with byte_view(buffer) as view:
             reader, entry = await self._open(path)
-            return await self._wait(reader.read_into(view, _start(entry, offset), False), entry.path, progress)
+            start = _start(entry, offset)
+            return await self._wait.lending(lambda: reader.read_into(view, start, False), entry.path, progress)
 
     async def read_ranges(self, path: Path, ranges: Iterable[tuple[int, int]]) -> list[bytes]:
         """Read ranges of one file concurrently. Each is an offset and a length, and neighbours share a request."""
@@ -100,9 +101,10 @@ class Data(Operations):
         With `overwrite=False`, the path must be free. With `if_version`, the file must still have that version.
         `parents` creates missing directories.
         """
-        path, options = remote(path), WriteOptions(overwrite, if_version, parents, replicas)
+        path, options = remote_file(path), WriteOptions(overwrite, if_version, parents, replicas)
         with byte_view(data) as view:
-            return Entry(*await self._wait(self._connection().write(path, view, options), path, progress))
+            fields = await self._wait.lending(lambda: self._connection().write(path, view, options), path, progress)
+        return Entry(*fields)
 
     async def write_text(
         self,
@@ -139,7 +141,7 @@ class Data(Operations):
 
     async def append(self, path: Path, data: Buffer) -> int:
         """Append one durable record, and return its offset. A missing file is created. Many clients can append at once."""
-        path = remote(path)
+        path = remote_file(path)
         return await self._wait(self._connection().append(path, _frozen(data)), path)
 
 
@@ -158,7 +160,7 @@ def _batches(files: Iterable[tuple[Path, Buffer]]) -> Iterator[list[tuple[str, b
     batch: dict[str, bytes] = {}
     size = 0
     for path, data in files:
-        name = remote(path)
+        name = remote_file(path)
         # Two writes to one path must keep their order.
         if name in batch or len(batch) == _BATCH_FILES or size >= _BATCH_BYTES:
             yield list(batch.items())

@@ -7,7 +7,7 @@ import time
 from collections.abc import AsyncGenerator, Callable
 from contextlib import suppress
 
-from .._arguments import LocalPath, Path, at_least, remote
+from .._arguments import LocalPath, Path, at_least, remote, remote_file, utf8
 from .._errors import Error, build
 from .._values import DiskUsage, Entry, Quota, Snapshot, TrashEntry
 from . import Operations
@@ -131,15 +131,23 @@ class Names(Operations):
             await self.makedirs(posixpath.dirname(path.rstrip("/")), exist_ok=True)
         await self._wait(self._names().mkdir(path, mode, exist_ok), path)
 
+    async def _check_slashes(self, action: str, path: str, *targets: str) -> None:
+        """Require `path` to be a directory if it or its new name ends in a slash."""
+        if any(name.endswith("/") for name in (path, *targets)) and not (await self.lstat(path)).is_dir():
+            message = f"cannot {action} {' to '.join((path, *targets))}: only a directory's path can end in a slash"
+            raise build(errno.ENOTDIR, message, path, "NOT_DIRECTORY")
+
     async def rename(self, src: Path, dst: Path) -> None:
         """Move a file or tree atomically. `dst` must not exist."""
-        src = remote(src)
-        await self._wait(self._names().rename(src, remote(dst), False), src)
+        src, dst = remote(src), remote(dst)
+        await self._check_slashes("move", src, dst)
+        await self._wait(self._names().rename(src, dst, False), src)
 
     async def replace(self, src: Path, dst: Path) -> None:
         """Move a file or tree atomically, and replace the file or empty directory at `dst`."""
-        src = remote(src)
-        await self._wait(self._names().rename(src, remote(dst), True), src)
+        src, dst = remote(src), remote(dst)
+        await self._check_slashes("move", src, dst)
+        await self._wait(self._names().rename(src, dst, True), src)
 
     async def remove(self, path: Path, *, trash: bool = True, if_version: str | None = None) -> None:
         """Move a file or symlink to the trash. With `trash=False`, delete it permanently."""
@@ -147,6 +155,7 @@ class Names(Operations):
         if await self._kind(path, follow_symlinks=False) == "directory":
             message = f"cannot remove {path}: it is a directory"
             raise build(errno.EISDIR, message, path, "IS_DIRECTORY", "use rmdir or rmtree")
+        await self._check_slashes("remove", path)
         await self._wait(self._names().remove(path, trash, if_version), path)
 
     unlink = remove
@@ -174,7 +183,7 @@ class Names(Operations):
 
     async def copyfile(self, src: Path, dst: Path, *, parents: bool = False) -> str:
         """Copy a file without moving any data, and return `dst`. A file at `dst` is replaced."""
-        src, dst = remote(src), remote(dst)
+        src, dst = remote(src), remote_file(dst)
         await self._wait(self._names().copy(src, dst, parents), src)
         return dst
 
@@ -202,7 +211,7 @@ class Names(Operations):
 
     async def symlink(self, src: LocalPath, dst: Path) -> None:
         """Create the symlink `dst` with the target `src`."""
-        dst = remote(dst)
+        dst = remote_file(dst)
         await self._wait(self._names().symlink(remote(src), dst), dst)
 
     async def readlink(self, path: Path) -> str:
@@ -222,7 +231,7 @@ class Names(Operations):
 
     async def truncate(self, path: Path, length: int) -> None:
         """Set the size of a file."""
-        path = remote(path)
+        path = remote_file(path)
         await self._wait(self._names().truncate(path, at_least(0, "length", length)), path)
 
     async def disk_usage(self) -> DiskUsage:
@@ -233,7 +242,7 @@ class Names(Operations):
     async def create_snapshot(self, directory: Path, name: str) -> Snapshot:
         """Take a snapshot of a directory."""
         path = remote(directory)
-        return Snapshot(*await self._wait(self._names().create_snapshot(path, name), path))
+        return Snapshot(*await self._wait(self._names().create_snapshot(path, utf8(name)), path))
 
     async def snapshots(self, directory: Path) -> list[Snapshot]:
         """Return the snapshots of a directory, oldest first."""
@@ -243,7 +252,7 @@ class Names(Operations):
     async def remove_snapshot(self, directory: Path, name: str) -> None:
         """Delete a snapshot permanently."""
         path = remote(directory)
-        await self._wait(self._names().remove_snapshot(path, name), path)
+        await self._wait(self._names().remove_snapshot(path, utf8(name)), path)
 
     async def quota(self, directory: Path) -> Quota:
         """Return the usage and the limits of a directory."""

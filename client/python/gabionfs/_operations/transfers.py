@@ -3,7 +3,7 @@
 import os
 from collections.abc import Iterable
 
-from .._arguments import SCHEME, LocalPath, Path, TransferOptions, remote
+from .._arguments import SCHEME, LocalPath, Path, TransferOptions, remote, utf8
 from .._errors import combine
 from .._progress import ShowProgress
 from .._values import TransferReport
@@ -95,4 +95,4 @@ class Transfers(Operations):
 
 
 def _patterns(exclude: Iterable[str]) -> list[str]:
-    return [exclude] if isinstance(exclude, str) else list(exclude)
+    return list(map(utf8, [exclude] if isinstance(exclude, str) else exclude))
