@@ -1,5 +1,6 @@
 """A job that fails never publishes half a file."""
 
+import asyncio
 import contextlib
 import errno
 import gc
@@ -121,3 +122,31 @@ def test_conditions_are_checked_when_the_file_is_published(fs, path, plus):
     with pytest.raises(FileExistsError), fs.open(path, "x" + plus):
         fs.write_text(path, "faster")
     assert fs.read_text(path) == "faster"
+
+
+def test_a_finaliser_publishes_only_the_files_that_it_opens(fs, path):
+    class Wrapper:
+        def __del__(self):
+            with contextlib.closing(fs.open(path, "w")) as own:
+                own.write("last")
+            file.close()
+
+    file = fs.open(path, "w")
+    file.write("half")
+    with pytest.warns(gabionfs.DiscardedFileWarning, match="never closed"):
+        Wrapper()
+    assert fs.read_text(path) == "last"
+
+
+@pytest.mark.parametrize("kind", [SystemExit, GeneratorExit])
+def test_an_exception_that_nobody_sees_discards_with_a_warning(fs, path, kind):
+    async def write():
+        with pytest.raises(kind):
+            async with fs.aio.open(path, "wb"):
+                raise kind
+
+    with pytest.warns(gabionfs.DiscardedFileWarning, match="commit"), pytest.raises(kind), fs.open(path, "w"):
+        raise kind
+    with pytest.warns(gabionfs.DiscardedFileWarning, match="commit"):
+        asyncio.run(write())
+    assert fs.read_text(path) == "good"

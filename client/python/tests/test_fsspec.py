@@ -210,6 +210,12 @@ def test_asyncio(fs, root):
     assert asyncio.run(main()) == {f"{root}/d/f": b"x"}
 
 
+def test_an_archive_that_fsspec_finishes_in_its_finaliser_is_kept(fs, root):
+    with fsspec.open(f"zip://member::gabion://{root}/f", "wb", zip={"mode": "w"}) as file:
+        file.write(b"data")
+    assert zipfile.ZipFile(fs.open(f"{root}/f", "rb")).read("member") == b"data"
+
+
 def test_chained_urls(root):
     with fsspec.open(f"simplecache::gabion://{root}/f", "wb") as file, zipfile.ZipFile(file, "w") as archive:
         archive.writestr("member", b"data")

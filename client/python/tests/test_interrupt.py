@@ -1,15 +1,18 @@
 """Ctrl-C and cancellation end calls that would otherwise take weeks."""
 
 import asyncio
+import itertools
 import signal
 import socket
 import subprocess
 import sys
 import threading
+from functools import partial
 
 import pytest
 
 import gabionfs
+from gabionfs._waiting import Waiter
 
 DATA = b"x" * (4 << 20)
 
@@ -62,6 +65,23 @@ def test_ctrl_c_ends_transfers(fs, slow, root, path, tmp_path, ctrl_c):
         buffer.append(0)
     assert fs.listdir(root) == ["f"]
     assert not (tmp_path / "f").exists()
+
+
+def test_ctrl_c_just_before_the_wait_returns_the_buffer(slow, path, monkeypatch):
+    buffer, wait, waits = bytearray(DATA), Waiter.__call__, itertools.count()
+
+    async def interrupted(self, call, *arguments):
+        # `read_into` first opens its file.
+        if next(waits) == 0:
+            return await wait(self, call, *arguments)
+        raise KeyboardInterrupt
+
+    reader, writer = slow.open(path, "rb"), slow.open(path, "wb")
+    monkeypatch.setattr(Waiter, "__call__", interrupted)
+    for use in partial(slow.read_into, path), partial(slow.write_bytes, path), reader.readinto, writer.write:
+        with pytest.raises(KeyboardInterrupt):
+            use(buffer)
+        buffer.append(0)
 
 
 def test_a_cancelled_task_returns_its_buffer(slow, path):

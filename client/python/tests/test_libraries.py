@@ -56,6 +56,9 @@ def test_a_failed_export_keeps_the_previous_file(fs, spec, root):
         writer.write_table(TABLE)
         raise KeyError
     assert fs.read_bytes(f"{root}/f") == b"previous"
+    # The writer's finaliser closes the file.
+    pq.ParquetWriter(f"{root}/f", TABLE.schema, filesystem=spec).write_table(TABLE)
+    assert fs.read_bytes(f"{root}/f") == b"previous"
 
 
 def test_pyarrow_reads_a_dataset_and_its_snapshot(fs, spec, root):

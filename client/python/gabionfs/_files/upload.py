@@ -1,6 +1,7 @@
 """A new file on its way to the cluster, and the rules that keep an incomplete one from being published."""
 
 import errno
+import inspect
 import os
 import sys
 import warnings
@@ -21,6 +22,14 @@ class DiscardedFileWarning(RuntimeWarning):
     """Data was discarded, because its file was never closed or was closed because of an exception."""
 
 
+def _is_in_finaliser() -> bool:
+    frame = inspect.currentframe()
+    # fsspec's zip:// has no other way to finish a file than to call `__exit__` from its finaliser.
+    while frame is not None and frame.f_code.co_name not in ("__del__", "__exit__"):
+        frame = frame.f_back
+    return frame is not None and frame.f_code.co_name == "__del__"
+
+
 class Guard:
     """Knows whether the data of a writable file can be trusted to be complete."""
 
@@ -30,6 +39,7 @@ class Guard:
         self._pid = os.getpid()
         # A file may be written inside an exception handler, for example to save a last checkpoint.
         self._handled = sys.exception()
+        self._began_in_finaliser = _is_in_finaliser()
 
     def is_inherited(self) -> bool:
         return os.getpid() != self._pid
@@ -38,6 +48,10 @@ class Guard:
         """Return whether an exception is active that was raised after the file was opened."""
         active = sys.exception()
         return active is not None and active is not self._handled
+
+    def is_collected(self) -> bool:
+        """Return whether the caller is the finaliser of a wrapper, such as that of pyarrow's `ParquetWriter`."""
+        return not self._began_in_finaliser and _is_in_finaliser()
 
     def check_process(self) -> None:
         if self.is_inherited():
@@ -54,6 +68,11 @@ class Guard:
 
     def warn_unwinding(self) -> None:
         self._warn("the file was closed during an exception; call commit() to keep the data anyway")
+
+    def warn_if_silent(self, error: object) -> None:
+        """Warn if `error` has ended a `with` block, but will not look like a failure to anyone."""
+        if isinstance(error, GeneratorExit) or (isinstance(error, SystemExit) and not error.code):
+            self._warn(f"{type(error).__name__} ended the `with` block; call commit() first to keep the data")
 
     def _warn(self, reason: str) -> None:
         if not (self.has_failed or self.is_inherited()):
@@ -79,7 +98,7 @@ class Upload:
         if not self.try_buffer(data):
             await self._send_pending()
             if not self.try_buffer(data):
-                await self._wait(self._writer.write(data), self._path)
+                await self._wait.lending(lambda: self._writer.write(data), self._path)
 
     async def _send_pending(self) -> None:
         pending, self._pending = self._pending, bytearray()
@@ -160,9 +179,10 @@ class AsyncWritableFile:
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(self, kind: object, *details: object) -> None:
+    async def __aexit__(self, kind: object, error: object, traceback: object) -> None:
         if not self.closed:
             await (self.commit() if kind is None else self.discard())
+            self._guard.warn_if_silent(error)
 
     def __del__(self) -> None:
         if not self.closed:

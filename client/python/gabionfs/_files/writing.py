@@ -224,6 +224,7 @@ class WritableFile(_Base):
         """
         if self._is_closed:
             return
+        self._is_orphan = self._is_orphan or self._guard.is_collected()
         if self._is_orphan:
             if self._abandon():
                 self._guard.warn_unclosed()
@@ -233,13 +234,13 @@ class WritableFile(_Base):
         else:
             self.commit()
 
-    def __exit__(self, kind: object, *details: object) -> None:
+    def __exit__(self, kind: object, error: object, traceback: object) -> None:
         if self._is_closed:
             return
         if kind is None:
             self.commit()
-        else:
-            self._abandon()
+        elif self._abandon():
+            self._guard.warn_if_silent(error)
 
     def _dealloc_warn(self, wrapper: object) -> None:
         """The wrappers of `io` call this before `close` if they are being garbage collected."""
