@@ -178,10 +178,8 @@ impl FileReader {
         FileStream::new(self.clone(), offset, length)
     }
 
-    /// Returns how many reads of 1 MiB should be in flight to fill the link. It is for Gabion's own programs.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn reads_in_flight(&self) -> usize {
+    /// Returns how many reads of 1 MiB should be in flight to fill the link.
+    pub(crate) fn reads_in_flight(&self) -> usize {
         *self.0.window.lock()
     }
 
