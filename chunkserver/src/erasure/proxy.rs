@@ -59,6 +59,7 @@ impl Proxy {
         length: u32,
         purpose: Purpose,
     ) -> Result<Blocks, WireError> {
+        tracing::debug!(%chunk, offset, "serving a read as a proxy for its stripe");
         let mut decoder = Decoder::new(&self.stripes, chunk, purpose).await?;
         let (chunk_length, chunk_crc) = decoder.length_and_crc();
         if offset >= chunk_length {

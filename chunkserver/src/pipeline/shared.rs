@@ -92,6 +92,7 @@ impl Pipeline {
         let count = group.len();
         self.forward_batch(group).await;
         if count > 1 {
+            tracing::debug!(count, "several appends shared one chunk");
             tokio::time::sleep(REFILL_WAIT).await;
         }
     }

@@ -25,6 +25,7 @@ const NEXT_ORDER: Duration = Duration::from_secs(5);
 
 /// Checks `stripe` and returns the verdict.
 pub(super) async fn run(context: &RepairContext, stripe: &StripeInfo, latest: &Latest) -> OrderResult {
+    tracing::debug!(chunk = %stripe.chunk, "checking a new stripe");
     let (first_shard, _) = latest.borrow().key();
     let failure = check(context, stripe, latest)
         .await
