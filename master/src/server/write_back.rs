@@ -122,6 +122,7 @@ impl Master {
             }
             for (delegated, holder) in found {
                 if self.with_holders(term, |memory| memory.condemn(holder, SILENCE))? {
+                    tracing::debug!(%holder, "a request needs the delegation of an unresponsive holder");
                     self.evict(term, holder, None).await?;
                     continue 'recalling;
                 }

@@ -244,6 +244,7 @@ impl RaftHandle {
                     .await?;
             }
             if let Some(slept) = slept {
+                tracing::debug!("a majority has confirmed this leader after its machine was suspended");
                 self.0.sleep.proven(slept);
             }
             let left = until.saturating_duration_since(Instant::now());
@@ -258,6 +259,7 @@ impl RaftHandle {
             if awake && started.elapsed() < limit {
                 return Ok(view);
             }
+            tracing::debug!("discarded a read, because its proof of leadership had become too old");
             if Instant::now() >= until {
                 return Err(ProposeError::RetrySoon("this master was paused".to_owned()));
             }

@@ -281,6 +281,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 return Ok(());
             }
         }
+        tracing::debug!(from, "removing log entries that conflict with those of the leader");
         let link = last_log_id.map(|last| self.shared.link_at(last.index)).transpose()?;
         {
             let mut tail = self.shared.tail.lock();

@@ -418,6 +418,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 .install(snapshot.path(), |db| snapshot.applied().check(db))?;
             *inner.applied.lock() = snapshot.applied().clone();
             inner.machine.snapshot_installed();
+            tracing::debug!(last = ?snapshot.applied().last, "installed a raft snapshot");
             Ok(())
         })
         .await

@@ -148,6 +148,7 @@ impl Master {
                     continue;
                 };
                 if self.with_holders(term, |memory| memory.condemn(*other, SILENCE))? {
+                    tracing::debug!(holder = %other, "a request needs the lock of an unresponsive holder");
                     self.evict(term, *other, None).await?;
                     continue 'probing;
                 }
