@@ -307,6 +307,8 @@ fn tuning(config: &Config) -> Tuning {
         snapshot_every: config.raft.snapshot_every,
         keep_entries: config.raft.keep_log,
         keep_bytes: config.raft.keep_bytes(),
+        // A larger batch would keep the entries of several snapshots, whatever `raft.keep_log` says.
+        purge_batch: Tuning::default().purge_batch.min(config.raft.snapshot_every),
         timings: Timings::new(config.raft.heartbeat.0),
         lease_reads: config.raft.lease_reads,
         memory: MemoryLimits {

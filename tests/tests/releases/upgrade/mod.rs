@@ -25,7 +25,7 @@ const SHORT_LOG: &str = "[raft]\nsnapshot_every = 1000\nkeep_log = 20\n";
 /// Keeps a busy machine from causing elections. The first release does not have this setting.
 const SLOW_HEARTBEAT: &str = "[raft]\nheartbeat = \"500ms\"\n";
 /// How far a snapshot must be ahead of a log entry before masters drop that entry. The masters of all releases keep
-/// `keep_log` entries, and drop no fewer than 4096 at a time.
+/// `keep_log` entries, and wait until they can drop up to 4096 at a time.
 const DROPPED_AFTER: u64 = 20 + 4096 + 1;
 
 /// Which programs a process runs.
