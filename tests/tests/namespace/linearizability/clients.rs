@@ -5,19 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use gabion_client::{
-    Client, CreateOptions, DirOptions, Entry, EntryKind, Error, ErrorCode, LinkOptions, Removed, snapshot_path,
-};
+use gabion_client::{Client, ErrorCode, snapshot_path};
+use gabion_linearizability::{Dice, Op, Record, Shape, Told, Tree, ask, bits, everything, must_be_serial};
 use gabion_tests::binaries::binary;
 use gabion_tests::cluster::{Access, Cluster, fs_path};
 use gabion_tests::command::{Outcome, Tool};
-use gabion_tests::load::{connect, put};
+use gabion_tests::load::connect;
 use gabion_tests::{DEADLINE, until, until_more};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
-
-use super::checker::{Doubt, Record, explain};
-use super::model::{Op, Seen, Shape, Told, Tree, bits, bytes};
 
 /// Clients with a session and connections of their own that do everything.
 const REGULARS: usize = 5;
@@ -31,172 +27,6 @@ const PHOTOGRAPHER: usize = COMMANDS + 1;
 const LAST: usize = PHOTOGRAPHER + 1;
 /// Longest pause of a client between two operations: a history stays short enough to be explained.
 const PAUSE_MS: u64 = 15;
-
-const TARGETS: [&str; 6] = ["b", "/a", "../c", "b/c", "/c/b", "a/../../b"];
-
-/// Numbers that look random, the same ones for the same seed.
-struct Dice(u64);
-
-impl Dice {
-    fn new(seed: usize) -> Self {
-        Self(0x9e37_79b9_7f4a_7c15 ^ (seed as u64 + 1).wrapping_mul(0x2545_f491_4f6c_dd1d))
-    }
-
-    fn roll(&mut self, sides: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 >> 20) % sides
-    }
-
-    fn coin(&mut self) -> bool {
-        self.roll(2) == 0
-    }
-
-    /// One of a few paths, all of which are in each other's way.
-    fn path(&mut self) -> String {
-        let depth = 1 + [0, 0, 0, 1, 1, 1, 1, 2][self.roll(8) as usize];
-        let names = (0..depth).map(|_| ["/a", "/b", "/c"][self.roll(3) as usize]);
-        names.collect()
-    }
-
-    fn question(&mut self) -> Op {
-        let path = self.path();
-        match self.roll(6) {
-            0 | 1 => Op::Stat { path },
-            2 => Op::Resolve { path },
-            3 => Op::Read { path },
-            4 => Op::List { path },
-            _ => Op::List { path: "/".to_owned() },
-        }
-    }
-
-    fn op(&mut self, tag: u64) -> Op {
-        let (path, replace) = (self.path(), self.coin());
-        match self.roll(24) {
-            0..=3 => Op::Mkdir { path, tag },
-            4 | 5 => Op::Create { path, replace, tag },
-            6 | 7 => Op::Put { path, replace, tag },
-            8 | 9 => Op::Link {
-                path,
-                target: TARGETS[self.roll(6) as usize],
-                replace,
-                tag,
-            },
-            10..=14 => Op::Rename {
-                from: path,
-                to: self.path(),
-                replace,
-            },
-            15..=17 => Op::Remove {
-                path,
-                recursive: self.roll(4) == 0,
-                trash: self.coin(),
-            },
-            18 => Op::Touch { path, tag },
-            _ => self.question(),
-        }
-    }
-}
-
-fn seen(entry: &Entry) -> Seen {
-    let tag = u64::try_from(entry.modified_ms).unwrap_or(u64::MAX);
-    let node = match &entry.kind {
-        EntryKind::Directory => Shape::Directory { tag: entry.mode.into() },
-        EntryKind::File => Shape::File { tag, crc: entry.crc },
-        EntryKind::Link { target } => Shape::Link {
-            tag,
-            target: target.clone(),
-        },
-    };
-    Seen {
-        node,
-        bytes: entry.length,
-    }
-}
-
-fn removed(removed: Removed) -> Told {
-    Told::Removed {
-        files: removed.files,
-        directories: removed.directories,
-        bytes: removed.bytes,
-    }
-}
-
-fn options(replace: bool, tag: u64, content: &[u8]) -> CreateOptions {
-    CreateOptions {
-        replace,
-        modified_ms: Some(tag as i64),
-        length_hint: Some(content.len() as u64),
-        ..CreateOptions::default()
-    }
-}
-
-/// Asks for an operation.
-async fn ask(client: &Client, op: &Op) -> Result<Told, Error> {
-    Ok(match op {
-        Op::Mkdir { path, tag } => {
-            let options = DirOptions::default().mode(bits(*tag));
-            Told::Entry(seen(&client.create_dir_with(&fs_path(path), options).await?))
-        }
-        Op::Create { path, replace, tag } => {
-            let made = client
-                .create_empty(&fs_path(path), options(*replace, *tag, &[]))
-                .await?;
-            Told::Entry(seen(&made))
-        }
-        Op::Put { path, replace, tag } => {
-            let content = bytes(*tag);
-            put(client, path, &content, options(*replace, *tag, &content)).await?;
-            Told::Done
-        }
-        Op::Link {
-            path,
-            target,
-            replace,
-            tag,
-        } => {
-            let options = LinkOptions {
-                replace: *replace,
-                modified_ms: Some(*tag as i64),
-                ..LinkOptions::default()
-            };
-            Told::Entry(seen(&client.link(target, &fs_path(path), options).await?))
-        }
-        Op::Rename { from, to, replace } => {
-            let (from, to) = (fs_path(from), fs_path(to));
-            let moved = match replace {
-                true => client.move_over(&from, &to).await?,
-                false => client.move_to(&from, &to).await?,
-            };
-            Told::Entry(seen(&moved))
-        }
-        Op::Remove { path, recursive, trash } => {
-            let path = fs_path(path);
-            removed(match (trash, recursive) {
-                (true, true) => client.move_all_to_trash(&path).await?.removed,
-                (true, false) => client.move_to_trash(&path).await?.removed,
-                (false, true) => client.delete_all(&path).await?,
-                (false, false) => client.delete(&path).await?,
-            })
-        }
-        Op::Touch { path, tag } => {
-            let (mode, time) = (Some(bits(*tag)), Some(*tag as i64));
-            Told::Entry(seen(&client.set_attributes(&fs_path(path), mode, time).await?))
-        }
-        Op::Stat { path } => Told::Entry(seen(&client.stat(&fs_path(path)).await?)),
-        Op::Resolve { path } => {
-            let (path, entry) = client.resolve(&fs_path(path)).await?;
-            Told::Resolved(path.to_string(), seen(&entry))
-        }
-        Op::List { path } => {
-            let entries = client.list_all(&fs_path(path)).await?;
-            Told::Names(entries.iter().map(|entry| (entry.name.clone(), seen(entry))).collect())
-        }
-        Op::Read { path } => Told::Content(client.read(&fs_path(path)).await?.to_vec()),
-        Op::Snapshot => unreachable!("it is made by one who looks at it later"),
-    })
-}
 
 /// What all clients were told.
 #[derive(Debug, Default)]
@@ -243,26 +73,11 @@ impl History {
         let begin = self.tick();
         let told = match ask(client, &op).await {
             Ok(told) => told,
-            Err(error) if is_refusal(&error) => Told::Refused(error.code()),
             Err(error) => panic!("{op:?} was not answered: {}", error.report()),
         };
         self.note(number, op, begin, Some(told.clone()));
         told
     }
-}
-
-/// Whether the masters looked at it and said no.
-fn is_refusal(error: &Error) -> bool {
-    matches!(
-        error.code(),
-        ErrorCode::NotFound
-            | ErrorCode::Exists
-            | ErrorCode::IsDirectory
-            | ErrorCode::NotDirectory
-            | ErrorCode::NotEmpty
-            | ErrorCode::InvalidArgument
-            | ErrorCode::LimitExceeded
-    )
 }
 
 async fn pause(dice: &mut Dice) {
@@ -304,26 +119,11 @@ async fn photographer(history: Arc<History>, access: Access) {
         made.unwrap_or_else(|error| panic!("{}", error.report()));
         pause(&mut dice).await;
         let shown = everything(&client, snapshot_path(&root, &name).expect("it is short").as_str()).await;
+        let shown = shown.unwrap_or_else(|error| panic!("{}", error.report()));
         history.note_told(PHOTOGRAPHER, Op::Snapshot, begin, Some((end, Told::All(shown))));
         let removed = client.remove_snapshot(&root, &name).await;
         removed.unwrap_or_else(|error| panic!("{}", error.report()));
     }
-}
-
-/// What is below a directory that nobody changes.
-async fn everything(client: &Client, root: &str) -> BTreeMap<String, Seen> {
-    let (mut all, mut directories) = (BTreeMap::new(), vec![String::new()]);
-    while let Some(directory) = directories.pop() {
-        let listed = client.list_all(&fs_path(&format!("{root}{directory}"))).await;
-        for entry in listed.unwrap_or_else(|error| panic!("{}", error.report())) {
-            let path = format!("{directory}/{}", entry.name);
-            if entry.is_directory() {
-                directories.push(path.clone());
-            }
-            all.insert(path, seen(&entry));
-        }
-    }
-    all
 }
 
 /// Runs commands as processes, and kills some of them: nobody knows what became of those.
@@ -469,20 +269,10 @@ fn is_varied(records: &[Record]) -> bool {
     has_snapshots && counts.len() == 11 && counts.values().all(|(done, refused)| *done > 0 && *refused > 0)
 }
 
-/// # Panics
-/// If no serial order explains the history, or none is found.
-pub(crate) fn must_be_serial(records: &[Record]) {
-    match explain(records, &Tree::new()) {
-        Ok(()) => {}
-        Err(Doubt::NotSerial(why)) => panic!("no serial order gives these answers: {why}"),
-        Err(Doubt::OutOfBudget) => panic!("no serial order was found in the time there was: nothing is proved"),
-    }
-}
-
 /// Operations of one client, none of which may be told anything but what the model says.
 pub(crate) async fn alone(access: Access, count: usize) {
     let client = connect(&access).await;
-    let (history, mut dice, mut tree) = (History::default(), Dice::new(77), Tree::new());
+    let (history, mut dice, mut tree) = (History::default(), Dice::new(77), Tree::default());
     for number in 0..count {
         let op = dice.op(history.tag());
         let (expected, after) = tree.run(&op);

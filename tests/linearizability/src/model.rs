@@ -10,7 +10,7 @@ const LINKS_MAX: usize = gabion_protocol::limits::LINKS_MAX;
 
 /// What is at a path. A tag says which operation made it, or touched it last, so that none is mistaken for another.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) enum Node {
+enum Node {
     Directory {
         tag: u64,
     },
@@ -40,7 +40,7 @@ impl Node {
 }
 
 /// Permission bits that stand for an operation on a directory, which shows no time of its own.
-pub(crate) fn bits(tag: u64) -> u32 {
+pub fn bits(tag: u64) -> u32 {
     (tag & 0o7777) as u32
 }
 
@@ -54,14 +54,14 @@ pub(crate) fn bytes(content: u64) -> Vec<u8> {
 
 /// What a client is told of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Seen {
-    pub(crate) node: Shape,
+pub struct Seen {
+    pub node: Shape,
     /// Of all that is below a directory.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Shape {
+pub enum Shape {
     Directory { tag: u64 },
     File { tag: u64, crc: u32 },
     Link { tag: u64, target: String },
@@ -69,7 +69,7 @@ pub(crate) enum Shape {
 
 /// One question or change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Op {
+pub enum Op {
     Mkdir {
         path: String,
         tag: u64,
@@ -124,7 +124,7 @@ pub(crate) enum Op {
 
 impl Op {
     /// A word for it.
-    pub(crate) fn kind(&self) -> &'static str {
+    pub fn kind(&self) -> &'static str {
         match self {
             Self::Mkdir { .. } => "mkdir",
             Self::Create { .. } => "create",
@@ -144,7 +144,7 @@ impl Op {
 
 /// An answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Told {
+pub enum Told {
     Done,
     Entry(Seen),
     Resolved(String, Seen),
@@ -170,7 +170,7 @@ struct Led {
 
 /// All names.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Tree(BTreeMap<String, Node>);
+pub struct Tree(BTreeMap<String, Node>);
 
 fn join(above: &str, name: &str) -> String {
     match above {
@@ -191,14 +191,16 @@ fn holds(path: &str, below: &str) -> bool {
     path == "/" || below == path || below.strip_prefix(path).is_some_and(|rest| rest.starts_with('/'))
 }
 
-impl Tree {
+impl Default for Tree {
     /// Nothing but the root.
-    pub(crate) fn new() -> Self {
+    fn default() -> Self {
         Self(BTreeMap::from([("/".to_owned(), Node::Directory { tag: 0 })]))
     }
+}
 
+impl Tree {
     /// The answer to one operation, and the tree after it if it changed.
-    pub(crate) fn run(&self, op: &Op) -> (Told, Option<Self>) {
+    pub fn run(&self, op: &Op) -> (Told, Option<Self>) {
         let ran = match op {
             Op::Mkdir { path, tag } => self.mkdir(path, *tag),
             Op::Create { path, replace, tag } => self.create(path, *replace, Node::File { tag: *tag, content: 0 }),

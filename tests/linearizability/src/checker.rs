@@ -11,7 +11,7 @@
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hasher as _};
 
-use super::model::{Op, Told, Tree};
+use crate::model::{Op, Told, Tree};
 
 /// Configurations looked at before the search gives up. Histories of these tests take some thousands.
 const BUDGET: usize = 5_000_000;
@@ -22,12 +22,12 @@ const SOON: u64 = 2_000;
 
 /// An operation of a history. Times are positions in the order of all beginnings and ends.
 #[derive(Debug, Clone)]
-pub(crate) struct Record {
-    pub(crate) client: usize,
-    pub(crate) op: Op,
-    pub(crate) begin: u64,
+pub struct Record {
+    pub client: usize,
+    pub op: Op,
+    pub begin: u64,
     /// When and what it was told; `None` if it never was.
-    pub(crate) told: Option<(u64, Told)>,
+    pub told: Option<(u64, Told)>,
 }
 
 impl Record {
@@ -38,7 +38,7 @@ impl Record {
 
 /// Why a history is not shown to be serial.
 #[derive(Debug)]
-pub(crate) enum Doubt {
+enum Doubt {
     /// No order explains it: how far the best one came, and what could not follow.
     NotSerial(String),
     /// The search came to no end. That proves nothing, so it is a failure, too.
@@ -105,11 +105,23 @@ struct Search<'a> {
     best: (Vec<usize>, Tree),
 }
 
+/// Checks a history that begins with an empty tree.
+///
+/// # Panics
+/// If no serial order explains the history, or none is found.
+pub fn must_be_serial(records: &[Record]) {
+    match explain(records, &Tree::default()) {
+        Ok(()) => {}
+        Err(Doubt::NotSerial(why)) => panic!("no serial order gives these answers: {why}"),
+        Err(Doubt::OutOfBudget) => panic!("no serial order was found in the time there was: nothing is proved"),
+    }
+}
+
 /// Looks for a serial order.
 ///
 /// # Errors
 /// If there is none, or none was found in time.
-pub(crate) fn explain(history: &[Record], initial: &Tree) -> Result<(), Doubt> {
+fn explain(history: &[Record], initial: &Tree) -> Result<(), Doubt> {
     assert!(history.is_sorted_by_key(|record| record.begin), "by their beginnings");
     // Any order that the first search finds is valid, but only the second can show that there is none.
     search(history, initial, SOON).or_else(|_| search(history, initial, u64::MAX))
@@ -251,3 +263,6 @@ fn hash(what: &impl std::hash::Hash) -> u64 {
     what.hash(&mut hasher);
     hasher.finish()
 }
+
+#[cfg(test)]
+mod tests;
