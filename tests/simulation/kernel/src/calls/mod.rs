@@ -1,0 +1,9 @@
+//! The functions of the C library that the simulation replaces, except those for disks.
+
+mod clocks;
+mod descriptors;
+mod directories;
+mod locks;
+mod machine;
+mod sockets;
+pub(crate) mod threads;

@@ -1,0 +1,208 @@
+//! Runs the chosen cases side by side, and reports on them.
+
+mod process;
+
+use std::cell::RefCell;
+use std::num::{NonZeroU64, NonZeroUsize};
+use std::time::Instant;
+
+use anyhow::{Context as _, bail, ensure};
+use futures_util::future::try_join_all;
+use gabion_protocol::output;
+
+use crate::case::{Case, SECONDS};
+use crate::scenarios;
+use crate::trace::{self, Counts};
+use process::Outcome;
+
+/// The beginnings of the log messages and counters that show whether the seeds test anything.
+const RARE: &str = include_str!("../../rare.txt");
+/// How much of the trace a failure shows.
+const LAST_EVENTS: usize = 40;
+const DEFAULT_SEEDS: u64 = 20;
+const PROGRESS_EVERY: u64 = 100;
+
+/// Simulate whole clusters under faults. The same seed always gives the same run.
+#[derive(clap::Parser)]
+#[command(bin_name = "ops/simulate")]
+pub(crate) struct Options {
+    /// Run this many seeds [default: 20, or 1 for each scenario]
+    #[arg(long, value_name = "N")]
+    seeds: Option<NonZeroU64>,
+    /// Begin with this seed
+    #[arg(long, value_name = "S", default_value_t = 1)]
+    first: u64,
+    /// Run only this seed
+    #[arg(long, value_name = "S", conflicts_with_all = ["seeds", "first"])]
+    seed: Option<u64>,
+    /// Run the fixed scenarios instead of random operations and faults
+    #[arg(long)]
+    scenarios: bool,
+    /// Run only the scenarios whose names contain this text
+    #[arg(long, value_name = "NAME", conflicts_with = "scenarios")]
+    scenario: Option<String>,
+    /// Run each seed twice, and fail if the traces differ
+    #[arg(long)]
+    twice: bool,
+    /// Print the whole trace. RUST_LOG adds to it, as in RUST_LOG=openraft=debug.
+    #[arg(long)]
+    trace: bool,
+    /// Print how often each rare branch was reached, and fail if one never was
+    #[arg(long)]
+    coverage: bool,
+    /// Stop after the first failure
+    #[arg(long)]
+    fail_fast: bool,
+    /// Run this many seeds at a time [default: one for each core]
+    #[arg(long, value_name = "J")]
+    jobs: Option<NonZeroUsize>,
+}
+
+impl Options {
+    fn cases(&self) -> anyhow::Result<impl Iterator<Item = Case>> {
+        let filter = self.scenario.as_deref().or_else(|| self.scenarios.then_some(""));
+        let names: Vec<_> = scenarios::all().map(|scenario| scenario.name).collect();
+        let chosen = match filter {
+            None => vec![None],
+            Some(filter) => names
+                .iter()
+                .copied()
+                .filter(|name| name.contains(filter))
+                .map(Some)
+                .collect(),
+        };
+        ensure!(
+            !chosen.is_empty(),
+            "no scenario has that name; the scenarios are:\n{}",
+            names.join("\n")
+        );
+        let default = if self.seed.is_some() || filter.is_some() {
+            1
+        } else {
+            DEFAULT_SEEDS
+        };
+        let first = self.seed.unwrap_or(self.first);
+        let last = first.checked_add(self.seeds.map_or(default, NonZeroU64::get) - 1);
+        let seeds = first..=last.context("the last seed does not fit into 64 bits")?;
+        Ok(seeds.flat_map(move |seed| {
+            chosen.clone().into_iter().map(move |name| Case {
+                seed,
+                scenario: name.map(str::to_owned),
+            })
+        }))
+    }
+}
+
+#[derive(Default)]
+struct Report {
+    passed: u64,
+    failed: Vec<String>,
+    /// The totals of the rare branches.
+    reached: Counts,
+    seconds: u64,
+}
+
+fn rare_branches() -> impl Iterator<Item = &'static str> {
+    RARE.lines().filter(|line| !line.is_empty() && !line.starts_with('#'))
+}
+
+impl Report {
+    fn add(&mut self, case: &Case, outcome: Outcome, options: &Options) -> std::io::Result<()> {
+        if options.trace {
+            output::data(&outcome.trace)?;
+        }
+        match outcome.result {
+            Ok(counts) => {
+                self.passed += 1;
+                self.seconds += trace::sum(&counts, SECONDS);
+                for branch in rare_branches() {
+                    *self.reached.entry(branch.to_owned()).or_default() += trace::sum(&counts, branch);
+                }
+                if self.passed.is_multiple_of(PROGRESS_EVERY) {
+                    output::note(format!(
+                        "{} passed and {} failed so far",
+                        self.passed,
+                        self.failed.len()
+                    ));
+                }
+            }
+            Err(reason) => {
+                self.failed.push(format!("  ops/simulate {case}"));
+                if !options.trace {
+                    let events: Vec<_> = outcome.trace.lines().collect();
+                    let last = events[events.len().saturating_sub(LAST_EVENTS)..].join("\n");
+                    output::data(&format!("\nthe last events of {case}:\n{last}\n"))?;
+                }
+                let twice = if options.twice { " --twice" } else { "" };
+                output::data(&format!(
+                    "FAILED {case}\n{reason}\nreplay it with: ops/simulate {case}{twice} --trace\n"
+                ))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn conclude(&self, options: &Options, began: Instant) -> anyhow::Result<()> {
+        let missed = self.reached.values().filter(|&&count| count == 0).count();
+        if options.coverage {
+            for (branch, count) in &self.reached {
+                output::data(&format!("{count:>9}  {branch}\n"))?;
+            }
+        }
+        // This is the format of `cargo test`, which ops/test adds up.
+        output::data(&format!(
+            "test result: {}. {} passed; {} failed; 0 ignored; reached {} of {} rare branches; simulated {} s in {} s\n",
+            if self.failed.is_empty() { "ok" } else { "FAILED" },
+            self.passed,
+            self.failed.len(),
+            self.reached.len() - missed,
+            rare_branches().count(),
+            self.seconds,
+            began.elapsed().as_secs(),
+        ))?;
+        ensure!(
+            self.failed.is_empty(),
+            "these simulations failed:\n{}",
+            self.failed.join("\n")
+        );
+        ensure!(
+            !options.coverage || missed == 0,
+            "{missed} of the rare branches were never reached"
+        );
+        Ok(())
+    }
+}
+
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn run(options: &Options) -> anyhow::Result<()> {
+    let (cases, report, began) = (
+        RefCell::new(options.cases()?),
+        RefCell::new(Report::default()),
+        Instant::now(),
+    );
+    let next = || {
+        cases
+            .borrow_mut()
+            .next()
+            .filter(|_| !options.fail_fast || report.borrow().failed.is_empty())
+    };
+    let work = async |slot| {
+        while let Some(case) = next() {
+            let mut outcome = process::run(&case, slot).await?;
+            if options.twice && outcome.result.is_ok() {
+                outcome = outcome.compare(&process::run(&case, slot).await?);
+            }
+            report.borrow_mut().add(&case, outcome, options)?;
+        }
+        anyhow::Ok(())
+    };
+    let jobs = options.jobs.map_or_else(std::thread::available_parallelism, Ok)?;
+    // Two small batches should not always compete for the first core.
+    let slots = (std::process::id() as usize..).take(jobs.get());
+    tokio::select! {
+        biased;
+        _ = gabion_protocol::process::stop_requested() => bail!("interrupted after {} had passed", report.borrow().passed),
+        result = try_join_all(slots.map(&work)) => result?,
+    };
+    report.into_inner().conclude(options, began)
+}

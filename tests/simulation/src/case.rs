@@ -1,0 +1,130 @@
+//! One simulation, which has a process to itself.
+
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::fmt;
+use std::panic::PanicHookInfo;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use gabion_protocol::{output, process};
+use gabion_simulated_kernel as kernel;
+use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
+
+use crate::cluster::{self, Shape};
+use crate::run::{self, Phase};
+use crate::{data, faults, masters, metadata, operators, scenarios, trace};
+
+/// The variable in which a process receives its [`Order`].
+pub(crate) const ORDER_VARIABLE: &str = "GABION_SIMULATION_ORDER";
+/// The file in which a process that has passed leaves its counts.
+pub(crate) const COUNTS_FILE: &str = "counts.json";
+/// The counter of virtual time.
+pub(crate) const SECONDS: &str = "simulated seconds";
+
+/// For how long a seed may inject faults. Short seeds try more combinations, and long ones outlast more timeouts.
+const FAULT_SECONDS: [u64; 6] = [4, 4, 6, 8, 8, 20];
+const HEALED: Duration = Duration::from_secs(1);
+/// The virtual time after which a case fails for lack of progress.
+const LIMIT: Duration = Duration::from_secs(600);
+
+/// All that determines a simulation.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Case {
+    pub(crate) seed: u64,
+    /// Without a scenario, the seed also chooses the cluster, the operations and the faults.
+    pub(crate) scenario: Option<String>,
+}
+
+/// Shows the options that select the case.
+impl fmt::Display for Case {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(scenario) = &self.scenario {
+            write!(f, "--scenario {scenario} ")?;
+        }
+        write!(f, "--seed {}", self.seed)
+    }
+}
+
+/// A case, and where to run it.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Order {
+    pub(crate) case: Case,
+    pub(crate) root: PathBuf,
+    pub(crate) slot: usize,
+}
+
+impl Order {
+    pub(crate) fn from_environment() -> Option<Self> {
+        Some(serde_json::from_str(&std::env::var(ORDER_VARIABLE).ok()?).expect("the order is valid"))
+    }
+
+    pub(crate) fn simulate(self) -> ! {
+        // The files of crashed hosts stay open.
+        process::raise_file_limit();
+        kernel::boot(self.case.seed, "director", self.slot, || {
+            cluster::exit("the process aborted")
+        });
+        std::panic::set_hook(Box::new(fail));
+        fastrand::seed(self.case.seed);
+        trace::begin(&self.root);
+        let runtime = cluster::runtime();
+        cluster::prepare(&self.root, runtime.handle().clone());
+        let main = match &self.case.scenario {
+            Some(name) => (scenarios::all()
+                .find(|scenario| scenario.name == name)
+                .expect("the scenario exists")
+                .run)(),
+            None => Box::pin(explore()),
+        };
+        let result = runtime.block_on(async { timeout(LIMIT, main).await });
+        assert!(
+            result.is_ok(),
+            "the run is still in the phase {:?} after {LIMIT:?}",
+            run::phase()
+        );
+
+        let kernel::Summary { threads, turns, digest } = kernel::summary();
+        tracing::info!(threads, turns, digest, "passed");
+        let mut counts = trace::counts();
+        counts.insert(SECONDS.to_owned(), kernel::now().as_secs());
+        let counts = serde_json::to_vec(&counts).expect("counts can be encoded");
+        kernel::outside(|| std::fs::write(self.root.join(COUNTS_FILE), counts)).expect("the counts can be written");
+        kernel::halt(0)
+    }
+}
+
+/// Runs all workloads on a random cluster under random faults.
+async fn explore() {
+    cluster::form(Shape::random()).await;
+    // The checks run in this order, and each expects that the earlier workloads have ended.
+    let checks = [
+        operators::start().await,
+        metadata::start().await,
+        data::start().await,
+        masters::start().await,
+    ];
+    run::enter(Phase::Faults);
+    faults::run(Duration::from_secs(faults::choose(&FAULT_SECONDS))).await;
+    run::enter(Phase::Healed);
+    sleep(HEALED).await;
+    run::enter(Phase::Checks);
+    for check in checks {
+        check.await;
+    }
+}
+
+/// Fails the case, whether the product or a check has panicked.
+fn fail(panic: &PanicHookInfo<'_>) {
+    kernel::outside(|| {
+        output::note(format!(
+            "thread {} {panic}",
+            std::thread::current().name().unwrap_or("of RocksDB")
+        ));
+        let backtrace = Backtrace::capture();
+        if backtrace.status() == BacktraceStatus::Captured {
+            output::note(backtrace);
+        }
+    });
+    kernel::halt(1)
+}

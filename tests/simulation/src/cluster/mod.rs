@@ -1,0 +1,112 @@
+//! The simulated cluster. A process has only one, so these are free functions, which any host can call.
+
+mod configs;
+mod nodes;
+mod processes;
+mod shape;
+
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use gabion_client::{Client, Config, Role};
+use gabion_protocol::messages::master::Health;
+use gabion_simulated_kernel::{Host, disk};
+
+pub(crate) use configs::{address, client_config, raft_address, set};
+use nodes::Program;
+pub(crate) use nodes::{
+    chunkservers, clients, dir, disks, host, leader, masters, number, prepare, raft, shape, store,
+};
+pub(crate) use processes::{crash, cut_power, exit, finished, retire, runtime, start, stop, tolerate_exits};
+pub(crate) use shape::Shape;
+
+use crate::run::until;
+
+const MASTER_DISK_BYTES: u64 = 8 << 30;
+const FORMING: Duration = Duration::from_secs(30);
+const RECONNECT: Duration = Duration::from_millis(200);
+
+static ADMIN: OnceLock<Client> = OnceLock::new();
+
+/// Starts the servers, and waits until all of them serve.
+pub(crate) async fn form(shape: Shape) {
+    tracing::info!(?shape, "forming a cluster");
+    nodes::SHAPE.set(shape.clone()).expect("a process forms one cluster");
+    // Each founder's configuration names the others.
+    let founders: Vec<_> = (0..shape.masters).map(|_| install_master()).collect();
+    founders.into_iter().for_each(start);
+    for _ in 0..shape.chunkservers {
+        add_chunkserver();
+    }
+    ADMIN
+        .set(connect(client_config(Role::Operator, "director")).await)
+        .expect("a process forms one cluster");
+    until("all servers serve", FORMING, async || {
+        let Ok(status) = admin().operator().status().await else {
+            return false;
+        };
+        let serving = status
+            .servers
+            .iter()
+            .filter(|server| server.health == Health::Alive && server.load.disks_ok > 0);
+        let has_joined = |master| raft(master).is_some_and(|raft| raft.applied_index() > 0);
+        serving.count() as u64 == shape.chunkservers && leader().is_some() && masters().into_iter().all(has_joined)
+    })
+    .await;
+}
+
+fn install_disk(dir: &Path, capacity: u64) {
+    std::fs::create_dir_all(dir).expect("a directory can be created");
+    disk::mount(dir, capacity);
+}
+
+fn install_master() -> Host {
+    let earlier = nodes::select(|node| matches!(node.program, Program::Master));
+    let master = nodes::add(&format!("m{}", earlier.len() + 1), Program::Master);
+    install_disk(&dir(master), MASTER_DISK_BYTES);
+    master
+}
+
+/// Starts an empty master, which waits until an operator adds it.
+pub(crate) fn add_master() -> Host {
+    let master = install_master();
+    start(master);
+    master
+}
+
+pub(crate) fn add_chunkserver() -> Host {
+    let earlier = nodes::select(|node| matches!(node.program, Program::Chunkserver));
+    let server = nodes::add(&format!("c{}", earlier.len() + 1), Program::Chunkserver);
+    for dir in disks(server) {
+        install_disk(&dir, fastrand::u64(shape().disk_mib..=2 * shape().disk_mib) << 20);
+    }
+    start(server);
+    server
+}
+
+/// Starts a host that runs `main`. After a crash, [`start`] runs it again, until it has returned once.
+pub(crate) fn add_client<F: Future<Output = ()> + 'static>(
+    name: &str,
+    main: impl Fn() -> F + Send + Sync + 'static,
+) -> Host {
+    let client = nodes::add(name, Program::Client(Arc::new(move || Box::pin(main()))));
+    start(client);
+    client
+}
+
+/// Connects from the calling host, however long that takes.
+pub(crate) async fn connect(config: Config) -> Client {
+    loop {
+        match Client::connect(config.clone()).await {
+            Ok(client) => return client,
+            Err(error) => tracing::info!(%error, "cannot connect yet"),
+        }
+        tokio::time::sleep(RECONNECT).await;
+    }
+}
+
+/// Returns the director's client, which has an operator's key. Other hosts must not use it.
+pub(crate) fn admin() -> Client {
+    ADMIN.get().expect("the cluster is formed").clone()
+}

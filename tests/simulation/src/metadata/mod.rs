@@ -1,0 +1,18 @@
+//! The workloads for names, locks and delegations, each with its invariants.
+
+mod delegations;
+mod holder;
+mod locks;
+pub(crate) mod names;
+
+use crate::run::Check;
+use crate::workload::start_some;
+
+pub(crate) async fn start() -> Check {
+    start_some(vec![
+        Box::pin(names::start()),
+        Box::pin(locks::start()),
+        Box::pin(delegations::start()),
+    ])
+    .await
+}

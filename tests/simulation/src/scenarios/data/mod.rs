@@ -1,0 +1,29 @@
+//! Fixed scenarios in which chunkservers fail at a particular step.
+
+mod erasure;
+mod repair;
+pub(super) mod steps;
+mod upkeep;
+
+use crate::run::Scenario;
+use erasure::*;
+use repair::*;
+use upkeep::*;
+
+pub(crate) const ALL: &[Scenario] = scenarios![
+    a_copy_survives_the_crash_of_its_target,
+    a_copy_survives_the_crash_of_its_source_and_the_leader,
+    last_replicas_are_repaired_first,
+    last_replicas_are_repaired_first_under_another_leader,
+    frequent_elections_do_not_delay_repair,
+    a_degraded_file_is_topped_up,
+    repair_passes_over_a_damaged_source,
+    restarts_delete_nothing,
+    compaction_survives_the_crash_of_a_builder,
+    lost_data_and_parity_are_rebuilt,
+    hung_servers_do_not_stop_a_read_of_a_stripe,
+    the_leader_crashes_at_each_step_of_a_stripe,
+    a_source_crashes_at_each_step_of_a_stripe,
+    a_target_crashes_at_each_step_of_a_stripe,
+    the_power_fails_at_each_step_of_a_stripe,
+];

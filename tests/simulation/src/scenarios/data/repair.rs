@@ -1,0 +1,160 @@
+//! Lost replicas are replaced, the most urgent ones first, whichever server fails meanwhile.
+
+use std::time::Duration;
+
+use gabion_protocol::messages::master::{ChunkProblem, ReplicaState};
+use gabion_simulated_kernel::Host;
+use tokio::time::{Instant, sleep};
+
+use super::steps::*;
+use crate::data::content::{KIB, MIB};
+use crate::data::replicas::{Rows, await_redundancy};
+use crate::faults::disks::{chunk_files, flip_bit};
+use crate::{cluster, run, trace};
+
+/// Crashes one holder of a file with two chunks, and waits until both are being copied, one from each remaining holder. Then `strike`
+/// is called with a source and a target.
+async fn interrupt_copies(strike: impl AsyncFnOnce(Host, Host)) {
+    let [c1, c2, c3, spares @ ..] = form::<6>(&[]).await;
+    let file = File::upload_to(&[c1, c2, c3], "/file", 8 * MIB).await;
+    limit_bandwidth(Some(MIB as u64));
+    cluster::crash(c1);
+    run::until("both copies have begun", DEADLINE, async || {
+        spares.map(chunk_files).concat().len() == 2
+    })
+    .await;
+    sleep(Duration::from_millis(1_500)).await;
+    let rows = Rows::read().await;
+    let targets = Vec::from_iter(
+        rows.chunks
+            .keys()
+            .flat_map(|chunk| rows.holders(*chunk, ReplicaState::Copying)),
+    );
+    assert_eq!(targets.len(), 2, "both copies are still in progress");
+    strike(c2, targets[0]).await;
+    limit_bandwidth(None);
+    await_redundancy().await;
+    file.assert_intact().await;
+    assert_clean().await;
+}
+
+pub(super) async fn a_copy_survives_the_crash_of_its_target() {
+    interrupt_copies(async |_, target| cluster::crash(target)).await;
+}
+
+pub(super) async fn a_copy_survives_the_crash_of_its_source_and_the_leader() {
+    interrupt_copies(async |source, _| {
+        cluster::crash(source);
+        crash_leader().await;
+    })
+    .await;
+}
+
+/// Two servers crash, and `meanwhile` happens. Chunks that are down to one replica are repaired before the servers count as lost,
+/// while the other chunks wait.
+async fn lose_two_servers(meanwhile: impl Future) {
+    let [c1, c2, c3, c4, _] = form(&["timing.lost=10m"]).await;
+    let urgent = [
+        File::upload_to(&[c1, c2, c3], "/urgent/large", MIB).await,
+        File::upload_to(&[c1, c2, c3], "/urgent/small", 3 * KIB).await,
+    ];
+    let other = File::upload_to(&[c1, c3, c4], "/other", 5 * MIB).await;
+    let before = Rows::read().await;
+    cluster::crash(c1);
+    cluster::crash(c2);
+    meanwhile.await;
+    for file in &urgent {
+        run::until("the last replica is copied", DEADLINE, async || {
+            file.holders().await.len() > 1
+        })
+        .await;
+        file.assert_intact().await;
+    }
+    let after = Rows::read().await;
+    for chunk in other.chunks().await {
+        assert_eq!(
+            after.chunks[&chunk], before.chunks[&chunk],
+            "its server is not lost yet"
+        );
+    }
+    let missing = cluster::admin()
+        .operator()
+        .unhealthy_chunks(ChunkProblem::Missing, None)
+        .await;
+    assert!(missing.expect("the masters answer").0.is_empty());
+    other.assert_intact().await;
+}
+
+pub(super) async fn last_replicas_are_repaired_first() {
+    lose_two_servers(async {}).await;
+}
+
+pub(super) async fn last_replicas_are_repaired_first_under_another_leader() {
+    lose_two_servers(crash_leader()).await;
+}
+
+/// No leader lasts long enough to see the server's whole silence, so each must learn about it from the other masters.
+pub(super) async fn frequent_elections_do_not_delay_repair() {
+    let [c1, c2, c3, _] = form(&["timing.suspect=2s", "timing.lost=8s"]).await;
+    let file = File::upload_to(&[c1, c2, c3], "/file", MIB).await;
+    // Followers receive a heartbeat every second.
+    sleep(Duration::from_secs(2)).await;
+    cluster::crash(c1);
+    let (crashed, mut next_election) = (Instant::now(), Instant::now());
+    run::until("repair begins", DEADLINE, async || {
+        if Instant::now() >= next_election {
+            next_election += Duration::from_secs(4);
+            cluster::start(crash_leader().await);
+        }
+        Rows::read().await.chunks.values().any(|chunk| chunk.replicas.len() > 3)
+    })
+    .await;
+    assert!(
+        crashed.elapsed() > Duration::from_secs(7),
+        "the server was not lost yet"
+    );
+    await_redundancy().await;
+    file.assert_intact().await;
+    assert_clean().await;
+}
+
+pub(super) async fn a_degraded_file_is_topped_up() {
+    let [_, _, c3] = form(&[]).await;
+    cluster::crash(c3);
+    let files = [File::upload("/small", 500).await, File::upload("/large", 5 * MIB).await];
+    let is_degraded = async |file: &File| {
+        cluster::admin()
+            .stat(&file.path)
+            .await
+            .expect("the file exists")
+            .degraded
+    };
+    for file in &files {
+        assert!(is_degraded(file).await);
+    }
+    cluster::start(c3);
+    for file in &files {
+        run::until("the file has all its replicas", DEADLINE, async || {
+            !is_degraded(file).await
+        })
+        .await;
+    }
+    assert_clean().await;
+}
+
+/// Each of the two remaining holders is the first source for one chunk, and one of them is damaged.
+pub(super) async fn repair_passes_over_a_damaged_source() {
+    let [c1, c2, c3, c4] = form(&[]).await;
+    let file = File::upload_to(&[c1, c2, c3], "/file", 7 * MIB).await;
+    chunk_files(c1).iter().for_each(|path| flip_bit(c1, path, 2_000_000));
+    cluster::crash(c3);
+    await_rows("the spare server has both chunks", |rows| {
+        rows.chunks
+            .keys()
+            .all(|chunk| rows.holders(*chunk, ReplicaState::Live).contains(&c4))
+    })
+    .await;
+    assert!(trace::counted("received incorrect data while copying a replica") > 0);
+    assert_clean().await;
+    file.assert_intact().await;
+}

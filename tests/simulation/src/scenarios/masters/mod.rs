@@ -1,0 +1,22 @@
+//! Fixed scenarios in which masters stop, hang or are cut off.
+
+mod failover;
+mod leases;
+mod steps;
+
+use crate::run::Scenario;
+use failover::*;
+use leases::*;
+
+pub(crate) const ALL: &[Scenario] = scenarios![
+    a_crashed_leader_is_not_noticed,
+    a_leader_that_is_cut_off_silently_is_not_noticed,
+    a_leader_that_only_clients_reach_is_not_noticed,
+    a_leader_that_only_one_other_hears_is_replaced,
+    a_leader_whose_disk_hangs_is_replaced,
+    a_follower_catches_up_by_snapshot,
+    a_command_runs_once_across_a_failover,
+    a_leader_that_hung_serves_nothing_old,
+    a_leader_that_was_suspended_serves_nothing_old,
+    a_leader_with_a_longer_lease_serves_nothing_old,
+];
