@@ -19,11 +19,11 @@ fn id(master: Host) -> MasterId {
 pub(super) async fn change() {
     let operator = cluster::admin().operator();
     run::reach(Phase::Faults).await;
-    pause(8000).await;
+    pause(4000).await;
     if fastrand::bool() && operator.transfer_leader(None).await.is_ok() {
         trace::count("operators: the leadership was transferred");
     }
-    pause(8000).await;
+    pause(4000).await;
     let old = fastrand::choice(cluster::masters()).expect("there are masters");
     let new = cluster::add_master();
     let mut voters = BTreeSet::from_iter(cluster::masters().into_iter().map(id));

@@ -15,7 +15,7 @@ pub(super) async fn replace() {
     }
     let operator = cluster::admin().operator();
     run::reach(Phase::Faults).await;
-    pause(12_000).await;
+    pause(6000).await;
     let old = cluster::chunkservers().pop().expect("there are chunkservers");
     let new = cluster::add_chunkserver();
     tracing::info!(%old, %new, "replacing a chunkserver");
