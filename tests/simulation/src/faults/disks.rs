@@ -7,9 +7,9 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use gabion_simulated_kernel::{self as kernel, Host, disk};
-use tokio::time::sleep;
 use walkdir::WalkDir;
 
+use super::victim::{OPERATION_MAX, last_for};
 use crate::cluster;
 
 #[derive(Debug, Clone, Copy)]
@@ -58,7 +58,7 @@ impl Fault {
         let mut faults = disk::Faults::default();
         match self {
             Self::Slow => faults.delay = Duration::from_millis(fastrand::u64(10..400)),
-            Self::Hang => faults.hangs_until = kernel::now() + duration,
+            Self::Hang => faults.hangs_until = kernel::now() + duration + OPERATION_MAX,
             Self::Full => faults.free_bytes = Some(if fastrand::bool() { 0 } else { fastrand::u64(..8 << 20) }),
             Self::ReadErrors => faults.read_error_percent = fastrand::u8(5..=100),
             Self::WriteErrors => faults.write_error_percent = fastrand::u8(2..=50),
@@ -77,7 +77,7 @@ impl Fault {
             cluster::tolerate_exits(host, true);
         }
         disk::set_faults(&dirs[fastrand::usize(..dirs.len())], faults);
-        sleep(duration).await;
+        last_for(duration).await;
         disk::set_faults(&cluster::dir(host), disk::Faults::default());
         // A disk that has failed stays out of service until its server is restarted.
         if has_errors {

@@ -1,16 +1,16 @@
 //! The schedule of faults that a seed chooses.
 //!
 //! Each seed enables a random subset of the kinds of faults, because a fault that is always present can mask others. In some seeds
-//! all faults hit one *victim*, and the other hosts' operations must succeed. In the others, faults overlap and hit any host.
+//! all faults hit one [`victim`]. In the others, faults overlap and hit any host.
 //!
 //! Faults that destroy synced data are confined to one chunkserver, so no schedule excuses the loss of acknowledged data.
 
 pub(crate) mod disks;
 pub(crate) mod network;
 mod processes;
+pub(crate) mod victim;
 
 use std::collections::BTreeSet;
-use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -19,6 +19,8 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::{cluster, trace};
+use victim::VICTIM;
+pub(crate) use victim::{has_one_victim, must_succeed};
 
 #[derive(Debug, Clone, Copy)]
 enum Fault {
@@ -27,20 +29,8 @@ enum Fault {
     Disk(disks::Fault),
 }
 
-static HAS_ONE_VICTIM: LazyLock<bool> = LazyLock::new(|| fastrand::u8(..3) == 0);
-static VICTIM: OnceLock<Host> = OnceLock::new();
 /// The hosts at which a fault is aimed at present. A second fault would end the first one early.
 static TARGETS: Mutex<BTreeSet<Host>> = Mutex::new(BTreeSet::new());
-
-/// Returns whether all faults of this seed hit the same host.
-pub(crate) fn has_one_victim() -> bool {
-    *HAS_ONE_VICTIM
-}
-
-/// Returns whether the operations of the calling host must succeed, because only one other host is faulty.
-pub(crate) fn must_succeed() -> bool {
-    has_one_victim() && VICTIM.get() != Some(&Host::current())
-}
 
 /// Injects faults for `period`. When it returns, all of them have ended and all hosts have been started.
 pub(crate) async fn run(period: Duration) {
@@ -64,7 +54,7 @@ pub(crate) async fn run(period: Duration) {
 /// Injects one of `faults` after the other.
 async fn inject_until(faults: &[Fault], end: Instant) {
     loop {
-        sleep_until(end.min(Instant::now() + Duration::from_millis(fastrand::u64(..2_000)))).await;
+        sleep_until(end.min(Instant::now() + Duration::from_millis(fastrand::u64(..1_000)))).await;
         let (fault, host) = loop {
             if Instant::now() >= end {
                 return;

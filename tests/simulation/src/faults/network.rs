@@ -5,6 +5,7 @@ use std::time::Duration;
 use gabion_simulated_kernel::{self as kernel, Host, Link};
 use tokio::time::{sleep, timeout};
 
+use super::victim::last_for;
 use crate::cluster;
 
 #[derive(Debug, Clone, Copy)]
@@ -54,7 +55,7 @@ impl Fault {
         }
         tracing::info!(?directions, ?link, "links are impaired");
         directions.iter().for_each(|(from, to)| set_links(from, to, link));
-        sleep(duration).await;
+        last_for(duration).await;
         directions
             .iter()
             .for_each(|(from, to)| set_links(from, to, Link::default()));

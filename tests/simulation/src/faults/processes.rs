@@ -5,6 +5,7 @@ use std::time::Duration;
 use gabion_simulated_kernel::Host;
 use tokio::time::sleep;
 
+use super::victim::last_for;
 use crate::cluster;
 
 #[derive(Debug, Clone, Copy)]
@@ -50,7 +51,7 @@ impl Fault {
                 host.shift_wall_clock(sign * (1 << fastrand::u8(10..=35)));
             }
         }
-        sleep(duration).await;
+        last_for(duration).await;
         match self {
             Self::Crash | Self::PowerCut | Self::Blackout | Self::Stop => cluster::start(host),
             Self::Hang | Self::Suspend => host.resume(),

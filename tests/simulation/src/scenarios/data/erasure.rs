@@ -76,13 +76,11 @@ async fn interrupt_each_step(fault: impl AsyncFn()) {
     let file = File::upload_to(&sources, "/cold/file", THREE_SHARDS).await;
     let strike = async || {
         fault().await;
-        limit_bandwidth(Some(3 * MIB as u64));
         start_all().await;
     };
-    // A shard now takes five seconds to transfer, and its server gets the instruction within two.
+    // A server gets its instruction within half a second, and a shard takes two seconds to transfer.
     let strike_during_transfer = async |bytes_in_step: fn(ErasureUsage) -> u64| {
-        limit_bandwidth(Some(200_000));
-        sleep(Duration::from_secs(3)).await;
+        sleep(Duration::from_secs(1)).await;
         assert_eq!(
             bytes_in_step(usage().await),
             THREE_SHARDS as u64,
@@ -91,7 +89,7 @@ async fn interrupt_each_step(fault: impl AsyncFn()) {
         strike().await;
     };
 
-    limit_bandwidth(Some(200_000));
+    limit_bandwidth(Some(500_000));
     set_policy().await;
     await_rows("encoding begins", |rows| {
         rows.chunks.values().any(|chunk| chunk.encoding().is_some())

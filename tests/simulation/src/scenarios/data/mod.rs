@@ -4,11 +4,13 @@ mod erasure;
 mod repair;
 pub(super) mod steps;
 mod upkeep;
+mod writes;
 
 use crate::run::Scenario;
 use erasure::*;
 use repair::*;
 use upkeep::*;
+use writes::*;
 
 pub(crate) const ALL: &[Scenario] = scenarios![
     a_copy_survives_the_crash_of_its_target,
@@ -18,7 +20,13 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     frequent_elections_do_not_delay_repair,
     a_degraded_file_is_topped_up,
     repair_passes_over_a_damaged_source,
+    a_reader_refuses_a_damaged_block,
+    appends_run_once_although_their_replies_are_lost,
+    a_leader_without_a_majority_acknowledges_no_append,
+    nothing_that_waits_for_a_hung_disk_counts_as_stored,
     restarts_delete_nothing,
+    a_late_drop_spares_a_newer_replica,
+    log_cleaning_keeps_live_chunks_through_a_power_cut,
     compaction_survives_the_crash_of_a_builder,
     lost_data_and_parity_are_rebuilt,
     hung_servers_do_not_stop_a_read_of_a_stripe,

@@ -158,3 +158,24 @@ pub(super) async fn repair_passes_over_a_damaged_source() {
     assert_clean().await;
     file.assert_intact().await;
 }
+
+/// The reader finds only the damaged replica at first, and must wait for an intact one.
+pub(super) async fn a_reader_refuses_a_damaged_block() {
+    let [c1, c2, c3] = form(&[]).await;
+    let file = File::upload("/file", 300 * KIB).await;
+    flip_bit(c1, &chunk_files(c1)[0], 7);
+    cluster::crash(c2);
+    cluster::crash(c3);
+    let reader = cluster::admin().open(&file.path).await.expect("the file exists");
+    let restart = async {
+        run::until("the damage is found", DEADLINE, async || {
+            trace::counted("detected a damaged replica") > 0
+        })
+        .await;
+        start_all().await;
+    };
+    // The checksum of the whole chunk does not protect so short a read.
+    let read = async { assert_eq!(reader.read_at(0, 10).await.expect("c2 returns"), file.bytes[..10]) };
+    tokio::join!(read, restart);
+    assert_clean().await;
+}

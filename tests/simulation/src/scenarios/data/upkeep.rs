@@ -6,9 +6,11 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::steps::*;
-use crate::data::content::{self, MIB};
+use crate::cluster::{self, Shape};
+use crate::data::content::{self, KIB, MIB};
+use crate::data::replicas;
 use crate::faults::disks::chunk_files;
-use crate::{cluster, run, trace};
+use crate::{run, trace};
 
 pub(super) async fn restarts_delete_nothing() {
     let servers = form::<3>(&["timing.token=10s", "timing.upload_lease=20s"]).await;
@@ -71,4 +73,54 @@ pub(super) async fn compaction_survives_the_crash_of_a_builder() {
     file.assert_intact().await;
     await_stored(3 * BTreeSet::from_iter(extents).len() as u64).await;
     assert_clean().await;
+}
+
+/// The audit repeats the first instruction when it sees the new replica.
+pub(super) async fn a_late_drop_spares_a_newer_replica() {
+    form::<3>(&[]).await;
+    let file = File::upload("/file", KIB).await;
+    let handle = cluster::admin().open_file(&file.path).await.expect("the file exists");
+    for replicas in [2, 3] {
+        handle.set_replicas(replicas).await.expect("the masters answer");
+        await_stored(replicas.into()).await;
+    }
+    run::until("the drop is repeated", DEADLINE, async || {
+        trace::counted("a drop instruction arrived late") > 0
+    })
+    .await;
+    assert_clean().await;
+    assert_eq!(trace::counted("replica deleted"), 1);
+}
+
+pub(super) async fn log_cleaning_keeps_live_chunks_through_a_power_cut() {
+    cluster::form(Shape {
+        chunkservers: 3,
+        disk_mib: 32,
+        ..Shape::default()
+    })
+    .await;
+    replicas::audit();
+    let mut kept = Vec::new();
+    for number in 0..90 {
+        let file = File::upload(&format!("/{number}"), 100 * KIB).await;
+        if number % 5 == 0 {
+            kept.push(file);
+        } else {
+            cluster::admin().delete(&file.path).await.expect("the file exists");
+        }
+    }
+    await_stored(3 * kept.len() as u64).await;
+    // A segment that fills up wakes the cleaner.
+    for number in 90..102 {
+        kept.push(File::upload(&format!("/{number}"), 100 * KIB).await);
+    }
+    run::until("a log is cleaned", DEADLINE, async || {
+        trace::counted("reclaimed log segments") > 0
+    })
+    .await;
+    cluster::chunkservers().into_iter().for_each(cluster::cut_power);
+    assert_clean().await;
+    for file in kept {
+        file.assert_intact().await;
+    }
 }
