@@ -196,40 +196,6 @@ impl Network {
         self.cut_off.borrow().contains(name)
     }
 
-    /// From now on nothing passes between `name` and `others`, silently, while everybody else reaches them all.
-    ///
-    /// # Panics
-    /// If the network refuses.
-    pub fn part(&self, name: &str, others: &[String]) {
-        // Frames to an unused hardware address are lost silently.
-        self.each_way(name, others, |host, other| {
-            let (namespace, address) = (&host.namespace, &other.address);
-            must(&format!(
-                "ip -n {namespace} neigh replace {address} lladdr 02:00:00:00:00:fe nud permanent dev eth0"
-            ));
-        });
-    }
-
-    /// Undoes [`Self::part`].
-    ///
-    /// # Panics
-    /// If the network refuses.
-    pub fn rejoin(&self, name: &str, others: &[String]) {
-        self.each_way(name, others, |host, other| {
-            must(&format!(
-                "ip -n {} neigh del {} dev eth0",
-                host.namespace, other.address
-            ));
-        });
-    }
-
-    fn each_way(&self, name: &str, others: &[String], change: impl Fn(&Host, &Host)) {
-        for other in others {
-            change(&self.host(name), &self.host(other));
-            change(&self.host(other), &self.host(name));
-        }
-    }
-
     fn set(&self, name: &str, state: &str) {
         let port = self.host(name).port;
         must(&format!("bridge link set dev {port} state {state}"));

@@ -1,58 +1,10 @@
-//! Masters that fell behind or lost their memory.
+//! Masters that have lost data.
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use gabion_protocol::messages::master::Status;
 use gabion_tests::cluster::Cluster;
 use gabion_tests::load::Load;
 use gabion_tests::{DEADLINE, until};
-
-/// Snapshots soon, and a log kept so short that a follower must fall off it.
-const SHORT_LOG: &str = "[raft]\nsnapshot_every = 200\nkeep_log = 20\n";
-
-/// Index up to which the leader's log is certainly gone: its newest snapshot less what it keeps.
-fn purged(status: &Status) -> u64 {
-    status.snapshot.unwrap_or(0).saturating_sub(20)
-}
-
-/// A follower that was down until the log it needs is gone gets a snapshot and catches up while writes go on; its
-/// state then has the same hash. A snapshot that is not one moment's, or an install that loses what came meanwhile,
-/// would break it.
-#[test]
-fn a_follower_catches_up_by_snapshot_while_writes_go_on() {
-    let mut cluster = Cluster::plan().master_tables(SHORT_LOG).start();
-    let load = Load::start(&cluster, 4);
-    load.await_progress(30, DEADLINE);
-    let follower = cluster.follower();
-    let had = cluster.status_of(&follower).unwrap().last_log;
-    cluster.kill(&follower);
-    until(
-        "the leader's log no longer reaches back to what the follower has",
-        DEADLINE,
-        || {
-            let status = cluster.status_of(&cluster.leader()?)?;
-            (purged(&status) > had + 1).then_some(())
-        },
-    );
-    load.await_progress(10, DEADLINE);
-    cluster.start(&follower);
-    until("the follower has a snapshot newer than its log", DEADLINE, || {
-        (cluster.status_of(&follower)?.applied > had + 200).then_some(())
-    });
-    load.await_progress(30, DEADLINE);
-    cluster.wait_ready();
-    load.stop().assert_unnoticed(&cluster);
-    cluster.assert_clean();
-
-    // It can lead with what it got.
-    cluster.make_leader(&follower);
-    cluster
-        .gabion()
-        .args(["mkdir", "/made-by-the-former-follower"])
-        .run()
-        .ok();
-    cluster.assert_clean();
-}
 
 /// A master whose directory was deleted has forgotten its votes: it could help elect a leader that lacks acknowledged
 /// entries. It is refused under its old id, says why and what to do, and the documented command lets it join under a

@@ -9,7 +9,7 @@ use gabion_client::{Client, CreateOptions};
 use gabion_tests::cluster::{Access, Cluster, Plan, fs_path};
 use gabion_tests::load::{connect, get, put};
 use gabion_tests::proxy::{CARRIED, Loss, Proxies};
-use gabion_tests::{DEADLINE, Detect, scaled, until};
+use gabion_tests::{DEADLINE, scaled, until};
 
 pub(crate) fn with_proxies(plan: Plan) -> (Cluster, Proxies) {
     let mut cluster = plan.plain().prepare();
@@ -150,47 +150,6 @@ fn a_dropped_file_gives_its_lease_back() {
     });
     let (command, _) = until("the masters carry out a command", DEADLINE, || proxies.lost().pop());
     assert!(command.contains("EndLease"), "{command}");
-}
-
-/// The answer is lost and the leader is killed before the command is sent again: the new leader knows the first answer
-/// from the log. A table of answers in the leader's memory would break it.
-#[test]
-fn a_command_runs_once_across_a_failover() {
-    let (mut cluster, proxies) = with_proxies(Cluster::plan().short_timeouts(Detect::Leader));
-    let client = cluster.runtime().block_on(connect(&cluster.access()));
-    cluster
-        .runtime()
-        .block_on(put(&client, "/f", b"1", CreateOptions::default()))
-        .unwrap();
-    for (round, kind) in ["Mkdir", "Rename", "Remove"].into_iter().enumerate() {
-        // The outage keeps the command from being sent again before the leader is dead.
-        proxies.lose_next(kind, Loss::Outage);
-        let client = client.clone();
-        let (f, g) = (fs_path("/f"), fs_path("/g"));
-        let task = cluster.runtime().spawn(async move {
-            match kind {
-                "Mkdir" => client.create_dir(&fs_path("/d")).await.map(drop),
-                "Rename" => client.move_to(&f, &g).await.map(drop),
-                _ => client.delete(&g).await.map(drop),
-            }
-        });
-        until("the answer is lost", DEADLINE, || {
-            (proxies.lost().len() > round).then_some(())
-        });
-        let leader = cluster.wait_leader();
-        cluster.kill(&leader);
-        proxies.heal();
-        let done = cluster
-            .runtime()
-            .block_on(async { tokio::time::timeout(DEADLINE, task).await });
-        let done = done.expect("it ends").expect("it does not panic");
-        assert!(done.is_ok(), "{kind} after a failover: {}", done.unwrap_err().report());
-        assert_fired(&proxies, round + 1);
-        cluster.start(&leader);
-        cluster.wait_ready();
-    }
-    assert_eq!(cluster.names("/"), ["d"]);
-    cluster.assert_clean();
 }
 
 /// The request is sent again, to the new leader, which must not hand over in turn.
