@@ -14,24 +14,17 @@ use crate::wait::{DEADLINE, until};
 
 /// The valves in front of a cluster's chunkservers.
 #[derive(Debug)]
-pub struct Valves(BTreeMap<String, Arc<Valve>>);
+pub struct Valves(Vec<Arc<Valve>>);
 
 impl Valves {
     /// Lets about `bytes` more pass through each valve, and holds up the rest.
     pub fn close_after(&self, bytes: u64) {
-        self.0.values().for_each(|valve| valve.close_after(bytes));
+        self.0.iter().for_each(|valve| valve.close_after(bytes));
     }
 
     /// Lets everything pass.
     pub fn open(&self) {
-        self.0.values().for_each(|valve| valve.open());
-    }
-
-    /// Returns the names of the chunkservers whose valves have closed.
-    #[must_use]
-    pub fn closed(&self) -> Vec<String> {
-        let closed = self.0.iter().filter(|(_, valve)| valve.is_closed());
-        closed.map(|(name, _)| name.clone()).collect()
+        self.0.iter().for_each(|valve| valve.open());
     }
 
     /// Waits until a valve has closed, which means that a transfer is held in its middle.
@@ -40,7 +33,9 @@ impl Valves {
     /// After [`DEADLINE`].
     #[track_caller]
     pub fn await_closed(&self) {
-        until("a valve closes", DEADLINE, || self.closed().pop());
+        until("a valve closes", DEADLINE, || {
+            self.0.iter().any(|valve| valve.is_closed()).then_some(())
+        });
     }
 }
 
@@ -123,12 +118,12 @@ impl Cluster {
     /// # Panics
     /// If a valve cannot listen.
     pub fn add_valves(&mut self) -> Valves {
-        let mut valves = BTreeMap::new();
+        let mut valves = Vec::new();
         for (number, name) in (0..).zip(self.chunkservers()) {
             let listen = self.spare_address(number);
             self.advertise(&name, &listen);
             let valve = Valve::new(self.runtime(), &listen, &self.node(&name).address);
-            valves.insert(name, valve);
+            valves.push(valve);
         }
         Valves(valves)
     }

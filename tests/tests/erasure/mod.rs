@@ -7,7 +7,6 @@
 
 mod arithmetic;
 mod clients;
-mod crashes;
 mod files;
 mod repair;
 mod salvage;

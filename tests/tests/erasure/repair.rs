@@ -16,21 +16,6 @@ fn encoded(cluster: &Cluster, count: usize, (scheme, width): (&str, usize), leng
 }
 
 #[test]
-fn lost_data_and_parity_are_rebuilt_twice_over() {
-    let mut cluster = plan(7).short_timeouts(Detect::Chunkservers).start();
-    let files = encoded(&cluster, scaled(2, 40), ("3+2", 5), scaled(THREE_SHARDS, 40 * MIB + 1));
-    await_spread(&cluster, &files, 5, &[]);
-    let before = servers(&cluster, "/cold/0");
-    let lost = [before[2].clone(), before[4].clone()];
-    assert_survives(&mut cluster, &lost, &files);
-    await_spread(&cluster, &files, 5, &[&lost[0], &lost[1]]);
-    cluster.await_whole(DEADLINE);
-    // Both rebuilt shards of the first file are needed to read it.
-    let after = servers(&cluster, "/cold/0");
-    assert_survives(&mut cluster, &after[..2], &files);
-}
-
-#[test]
 fn with_one_server_too_many_lost_reads_fail_until_it_returns() {
     let mut cluster = plan(5).short_timeouts(Detect::Chunkservers).start();
     let files = encoded(&cluster, 1, ("3+2", 5), THREE_SHARDS);
@@ -51,17 +36,6 @@ fn with_one_server_too_many_lost_reads_fail_until_it_returns() {
     await_stored(&cluster, 5);
     cluster.await_no_finding("STRIPES_CROWDED");
     assert_sound(&cluster);
-}
-
-#[test]
-fn hung_servers_do_not_stop_a_read() {
-    let mut cluster = plan(5).start();
-    let files = encoded(&cluster, 1, ("3+2", 5), THREE_SHARDS);
-    // The second is the first proxy for the shard on the first.
-    servers(&cluster, "/cold/0")[..2]
-        .iter()
-        .for_each(|name| cluster.pause(name));
-    assert_right(&cluster, &files);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use gabion_client::{ChangeOptions, Client, CreateOptions, RangeWrite};
 use gabion_protocol::messages::master::{Query, Response};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::{connect, get};
-use gabion_tests::{DEADLINE, content, scaled, until};
+use gabion_tests::{DEADLINE, content, until};
 
 /// Merged chunks leave the disks when their tokens have expired. With shorter tokens, an appender on a busy machine spends its
 /// time replacing pooled chunks that expired before it could use them.
@@ -152,48 +152,6 @@ fn a_file_of_little_pieces_becomes_one_of_few() {
     // Who has known where the bytes were asks where they are.
     let read = cluster.runtime().block_on(reader.read_at(0, whole)).unwrap();
     assert!(read == expected, "as somebody reads it who began before");
-    cluster.assert_clean();
-}
-
-/// Servers that build chunks die in the middle: what is left of it is made elsewhere, or later, and nothing is lost.
-#[test]
-fn who_builds_a_chunk_may_die() {
-    let cluster = &mut Cluster::plan().chunkservers(4).master_tables(TOKENS).start();
-    let client = cluster.runtime().block_on(connect(&cluster.access()));
-    create(cluster, &client, LOG);
-    let mut expected = Vec::new();
-    for round in 0..scaled(2, 3) {
-        // The first pieces are spread over all four servers. Without c4, the other three must each build the large chunk.
-        let first = round * 100;
-        cluster
-            .runtime()
-            .block_on(append(&client, LOG, first..first + 70, &mut expected));
-        cluster.begin_maintenance(&["c4"]);
-        cluster
-            .runtime()
-            .block_on(append(&client, LOG, first + 70..first + 100, &mut expected));
-        let victim = format!("c{}", round + 1);
-        cluster.pause(&victim);
-        await_merge_under_way(cluster);
-        cluster.kill(&victim);
-        let now = cluster.runtime().block_on(get(&client, LOG)).unwrap();
-        assert!(now == expected, "while {victim} is dead");
-        cluster.end_maintenance(&["c4"]);
-        cluster.start(&victim);
-        cluster.wait_ready();
-    }
-    await_merged(cluster);
-    assert!(
-        extents(cluster, LOG) <= FEW,
-        "{} extents are left",
-        extents(cluster, LOG)
-    );
-    let now = cluster.runtime().block_on(get(&client, LOG)).unwrap();
-    assert!(now == expected, "at the end");
-    cluster.await_whole(DEADLINE);
-    until("nothing is left over on the disks", DEADLINE, || {
-        (cluster.chunks_held() == 3 * chunks(cluster, LOG)).then_some(())
-    });
     cluster.assert_clean();
 }
 

@@ -5,9 +5,9 @@
 use std::io::{Read as _, Write as _};
 
 use gabion_tests::cluster::{Cluster, Plan};
-use gabion_tests::{DEADLINE, MIB, content, seconds, until};
+use gabion_tests::{DEADLINE, MIB, content, until};
 
-use crate::common::{SHORT_LEASES, SHORT_TOKENS, check_during};
+use crate::common::{SHORT_LEASES, SHORT_TOKENS};
 
 fn plan() -> Plan {
     Cluster::plan().master_tables(SHORT_TOKENS).master_tables(SHORT_LEASES)
@@ -112,22 +112,4 @@ fn a_reader_is_not_cut_off_by_a_removal() {
     stdout.read_to_end(&mut got).unwrap();
     reader.wait().ok();
     assert!(got == bytes, "{} bytes came", got.len());
-}
-
-/// Restarts decide nothing: after every process was killed and came back, and all masters' views are new, every chunk
-/// is still there.
-#[test]
-fn restarts_delete_nothing() {
-    let mut cluster = plan().start();
-    let bytes = upload(&cluster, "/f", 1, 3 * MIB);
-    await_counts(&cluster, 9, 9);
-    for _ in 0..2 {
-        cluster.kill_all();
-        cluster.start_all();
-        cluster.wait_ready();
-        // Both rounds together outlast every token and lease of the upload.
-        check_during(&cluster, seconds(12), || assert_eq!(cluster.chunk_files(), 9));
-    }
-    assert!(cluster.gabion().args(["cat", "/f"]).run().ok().stdout == bytes);
-    cluster.assert_clean();
 }

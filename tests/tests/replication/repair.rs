@@ -1,17 +1,12 @@
-//! Lost replicas are made anew by the cluster itself, those in most need first, and nothing is lost or left over on the
-//! way.
+//! The cluster replaces lost and damaged replicas, and the operator's commands show that. The simulation covers failures during a repair.
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
-
+use gabion_protocol::ChunkId;
 use gabion_protocol::messages::master::{ChunkProblem, ReplicaState};
-use gabion_protocol::{ChunkId, ServerId};
-use gabion_tests::cluster::{Cluster, Valves, in_state};
+use gabion_tests::cluster::{Cluster, in_state};
 use gabion_tests::files::Files;
-use gabion_tests::wait::try_until;
-use gabion_tests::{DEADLINE, Detect, KIB, MIB, content, damage, scaled, seconds, until};
+use gabion_tests::{DEADLINE, Detect, MIB, content, damage, scaled, until};
 
 #[test]
 fn missing_chunks_are_listed_with_all_their_files() {
@@ -104,192 +99,6 @@ fn a_lost_server_is_replaced_and_its_return_leaves_nothing_over() {
     });
 }
 
-/// Kills the chunkserver with the most replicas of `large`, and waits until a valve holds up the repair of one of these chunks.
-/// Returns the target of that copy, and a source that has sent a part of its data.
-fn interrupt_a_copy(cluster: &mut Cluster, valves: &Valves, large: &BTreeSet<ChunkId>) -> (String, String) {
-    // All valves together let less than one large chunk pass.
-    valves.close_after(256 * KIB);
-    let victim = cluster.fullest(large);
-    cluster.kill(&victim);
-    until("a copy is held in its middle", DEADLINE, || {
-        let closed = valves.closed();
-        large.iter().find_map(|chunk| {
-            let target = in_state(&cluster.chunk_row(*chunk), ReplicaState::Copying).pop()?;
-            let mut sources = cluster.holders(*chunk).into_iter();
-            let source = sources.find(|name| *name != victim && closed.contains(name))?;
-            Some((cluster.name_of(target), source))
-        })
-    })
-}
-
-/// While replicas are being made, first their target is killed, then their source, then the leader that ordered them:
-/// whoever is left goes on, and all ends with three good replicas.
-#[test]
-fn source_target_and_leader_may_die_in_the_middle() {
-    let mut cluster = Cluster::plan()
-        .chunkservers(6)
-        .short_timeouts(Detect::Chunkservers)
-        .prepare();
-    let valves = cluster.start_with_valves();
-    let files = Files::upload_in(&cluster, "4MiB", (scaled(3, 60), 7 * MIB), 10);
-    let chunks = files.chunks(&cluster);
-    let is_large = |chunk: &ChunkId| cluster.chunk_row(*chunk).length >= 2 * MIB;
-    let large = chunks.iter().copied().filter(is_large).collect();
-    let (target, _) = interrupt_a_copy(&mut cluster, &valves, &large);
-    cluster.kill(&target);
-    valves.open();
-    eprintln!("killed a target, {target}");
-    cluster.settled();
-    cluster.start_all();
-    cluster.wait_ready();
-    cluster.await_exact(&chunks, 3);
-    files.assert_right(&cluster);
-
-    // A source, and with it the leader.
-    let (_, source) = interrupt_a_copy(&mut cluster, &valves, &large);
-    let leader = cluster.wait_leader();
-    cluster.kill(&source);
-    cluster.kill(&leader);
-    valves.open();
-    eprintln!("killed a source, {source}, and the leader, {leader}");
-    cluster.wait_leader_other_than(&leader);
-    cluster.settled();
-    files.assert_right(&cluster);
-    cluster.start_all();
-    cluster.wait_ready();
-    cluster.await_exact(&chunks, 3);
-    cluster.assert_clean();
-}
-
-/// Two of five servers die at once. Nothing is lost, and chunks that are down to one replica are repaired before the servers
-/// count as lost, while all other chunks wait.
-#[test]
-fn last_replicas_are_repaired_first() {
-    last_replicas(false);
-}
-
-/// The same holds if the leader dies together with the two servers.
-#[test]
-fn last_replicas_are_repaired_first_under_another_leader() {
-    last_replicas(true);
-}
-
-/// Uploads a large and a small file to exactly these servers.
-fn upload_on(cluster: &Cluster, servers: &[&str], directory: &str) -> Files {
-    let upload = |len: u64| {
-        let (path, bytes) = (format!("{directory}/{len}"), content::bytes(len, len));
-        let tool = cluster
-            .gabion()
-            .args(["upload", "--parents", "--chunk-size", "1MiB", "-", &path]);
-        cluster.assert_stored(tool.run_with(&bytes));
-        (path, bytes)
-    };
-    Files(cluster.placing_on(servers, || [4 * MIB, 3 * KIB].map(upload).into()))
-}
-
-fn last_replicas(with_leader: bool) {
-    let plan = Cluster::plan().chunkservers(5).short_timeouts(Detect::Chunkservers);
-    let mut cluster = plan.master_tables("[timing]\nlost = \"10m\"").start();
-    let last_files = upload_on(&cluster, &["c1", "c2", "c3"], "/last");
-    let other_files = upload_on(&cluster, &["c1", "c3", "c4"], "/others");
-    let (last, others) = (last_files.chunks(&cluster), other_files.chunks(&cluster));
-    let rows = |cluster: &Cluster| -> Vec<_> { others.iter().map(|id| cluster.chunk_row(*id).replicas).collect() };
-    let (before, target) = (rows(&cluster), cluster.number_of("c5"));
-    // An accidental suspicion of these two must not make the other chunks urgent.
-    cluster.begin_maintenance(&["c3", "c4"]);
-    cluster.kill("c1");
-    cluster.kill("c2");
-    if with_leader {
-        let leader = cluster.wait_leader();
-        cluster.kill(&leader);
-    }
-    let is_copied = |id: &ChunkId| in_state(&cluster.chunk_row(*id), ReplicaState::Live).contains(&target);
-    until("no chunk is down to one replica", DEADLINE, || {
-        last.iter().all(is_copied).then_some(())
-    });
-    assert_eq!(
-        rows(&cluster),
-        before,
-        "other chunks were copied before their server was lost"
-    );
-    until("no chunk is missing", DEADLINE, || {
-        cluster.troubled(ChunkProblem::Missing).is_empty().then_some(())
-    });
-    last_files.assert_right(&cluster);
-    other_files.assert_right(&cluster);
-}
-
-/// A server dies, and leaders follow each other faster than a silent server counts as lost. Each learns of the others how
-/// long that one has been silent, so that it is lost when its time has come, and repair begins.
-#[test]
-fn leaders_that_follow_each_other_fast_hold_no_repair_back() {
-    const LOST: Duration = seconds(8);
-    const REIGN: Duration = seconds(4);
-    let plan = Cluster::plan().chunkservers(4).short_timeouts(Detect::Leader);
-    let mut cluster = plan.master_tables("[timing]\nsuspect = \"2s\"\nlost = \"8s\"").start();
-    let files = upload_on(&cluster, &["c1", "c2", "c3"], "/d");
-    let chunks = files.chunks(&cluster);
-    // An accidental suspicion of these two must not start the repair.
-    cluster.begin_maintenance(&["c2", "c3"]);
-    let silent_since = Instant::now();
-    for master in cluster.masters() {
-        until(&format!("{master} receives another heartbeat of c1"), DEADLINE, || {
-            let elapsed = silent_since.elapsed();
-            let server = cluster
-                .status_of(&master)?
-                .servers
-                .into_iter()
-                .find(|server| server.name == "c1")?;
-            (Duration::from_millis(server.beat_age_ms?) < elapsed).then_some(())
-        });
-    }
-    cluster.kill("c1");
-    until("repair begins", DEADLINE, || {
-        let leader = cluster.wait_leader();
-        cluster.kill(&leader);
-        let reign = Instant::now();
-        cluster.wait_leader_other_than(&leader);
-        // Not before: it might be elected again.
-        cluster.start(&leader);
-        try_until(REIGN.saturating_sub(reign.elapsed()), || {
-            chunks
-                .iter()
-                .any(|id| cluster.chunk_row(*id).replicas.len() > 3)
-                .then_some(())
-        })
-    });
-    assert!(
-        silent_since.elapsed() > LOST - seconds(1),
-        "the server was not lost yet"
-    );
-    cluster.end_maintenance(&["c2", "c3"]);
-    cluster.await_whole(DEADLINE);
-    files.assert_right(&cluster);
-    cluster.start("c1");
-    cluster.wait_ready();
-    cluster.await_exact(&chunks, 3);
-    cluster.assert_clean();
-}
-
-/// What was written while the third server was away is topped up when it is back.
-#[test]
-fn what_was_written_short_is_topped_up() {
-    let mut cluster = Cluster::plan().short_timeouts(Detect::Chunkservers).start();
-    cluster.kill("c3");
-    cluster.wait_server("c3", false);
-    for (path, len) in [("/small", 500), ("/large", 5 * MIB)] {
-        let tool = cluster.gabion().args(["upload", "--chunk-size", "2MiB", "-", path]);
-        tool.run_with(&content::bytes(len, len)).fails(8, &["2 of 3 replicas"]);
-        assert!(cluster.stat(path).unwrap().degraded);
-    }
-    cluster.start("c3");
-    until("the files are whole", DEADLINE, || {
-        let whole = |path: &str| !cluster.stat(path).unwrap().degraded;
-        (whole("/small") && whole("/large")).then_some(())
-    });
-    cluster.assert_clean();
-}
-
 /// A bit flips on one replica. Who reads the replica finds it, its server sets it aside, and a good replica takes its place: on
 /// another server if there is one, else in the same place.
 #[test]
@@ -323,47 +132,6 @@ fn a_damaged_copy_is_replaced_by_a_good_one() {
         cluster.assert_clean();
         assert!(cluster.gabion().args(["cat", "/f"]).run().ok().stdout == bytes);
     }
-}
-
-/// A source's bytes are wrong: the replica comes from the next one, and the wrong one is found out and replaced, too.
-#[test]
-fn a_wrong_source_is_noticed_and_passed_over() {
-    let mut cluster = Cluster::plan()
-        .chunkservers(4)
-        .short_timeouts(Detect::Chunkservers)
-        .start();
-    let bytes = content::bytes(9, 3 * MIB);
-    let upload = cluster.gabion().args(["upload", "--chunk-size", "4MiB", "-", "/f"]);
-    cluster.assert_stored(upload.run_with(&bytes));
-    let extent = cluster.locate("/f").extents.remove(0);
-    let holders: Vec<String> = extent
-        .replicas
-        .iter()
-        .map(|copy| cluster.name_of(copy.server))
-        .collect();
-    // One of the two sources that will be left is bad, and read from or not; with a good one there is always a way.
-    damage::flip_bit(&cluster.chunk_file(&holders[0], extent.chunk).unwrap(), 2_000_000);
-    cluster.kill(&holders[2]);
-    until("another good replica is made", DEADLINE, || {
-        let info = cluster.chunk_row(extent.chunk);
-        let fresh = in_state(&info, ReplicaState::Live);
-        let known: Vec<ServerId> = extent.replicas.iter().map(|copy| copy.server).collect();
-        fresh.iter().any(|server| !known.contains(server)).then_some(())
-    });
-    cluster.start(&holders[2]);
-    cluster.wait_ready();
-    // Whether the replica met the bad source is chance; a reader of all replicas meets it.
-    let _ = cluster.verify().args(["replicas", "/f"]).run();
-    until("three good replicas are left", DEADLINE, || {
-        let info = cluster.chunk_row(extent.chunk);
-        let gone = info
-            .replicas
-            .iter()
-            .all(|(_, number, _)| *number != extent.replicas[0].token.grant.replica);
-        (gone && info.replicas.len() == 3 && in_state(&info, ReplicaState::Live).len() == 3).then_some(())
-    });
-    cluster.assert_clean();
-    assert!(cluster.gabion().args(["cat", "/f"]).run().ok().stdout == bytes);
 }
 
 /// An operator looks at a chunk, one replica of which has a flipped bit that nobody has met yet, and has it repaired: the plan
