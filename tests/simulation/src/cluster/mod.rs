@@ -15,9 +15,7 @@ use gabion_simulated_kernel::{Host, disk};
 
 pub(crate) use configs::{address, client_config, raft_address, set};
 use nodes::Program;
-pub(crate) use nodes::{
-    chunkservers, clients, dir, disks, host, leader, masters, number, prepare, raft, shape, store,
-};
+pub(crate) use nodes::{chunkservers, clients, dir, disks, host, leader, masters, number, prepare, raft, shape, store};
 pub(crate) use processes::{crash, cut_power, exit, finished, retire, runtime, start, stop, tolerate_exits};
 pub(crate) use shape::Shape;
 
