@@ -97,17 +97,20 @@ impl Rows {
     }
 }
 
+const RECOUNTED: &str = "a change of the replica count succeeded";
+
 /// Starts the audit, which runs until the seed ends.
 pub(crate) fn audit() {
     tokio::spawn(async {
         let mut audit = Audit::default();
         loop {
+            let recounts = crate::trace::counted(RECOUNTED);
             let rows = Rows::read().await;
             if rows.revision > audit.previous.revision {
                 check_damage(&rows);
                 audit.check_drops(&rows);
                 audit.check_disks(&rows).await;
-                audit.previous = rows;
+                (audit.previous, audit.recounts) = (rows, recounts);
             }
             sleep(INTERVAL).await;
         }
@@ -117,6 +120,8 @@ pub(crate) fn audit() {
 #[derive(Default)]
 struct Audit {
     previous: Rows,
+    /// How many changes of a replica count had succeeded before those rows were read.
+    recounts: u64,
     /// The replicas that were found in each directory. A server gets a new directory with each restart.
     found: BTreeMap<PathBuf, BTreeSet<ReplicaNumber>>,
     /// The most recent live replica of each chunk on each server.
@@ -141,6 +146,9 @@ fn check_damage(rows: &Rows) {
 
 impl Audit {
     fn check_drops(&self, rows: &Rows) {
+        // A file may have gone down to two replicas and up again between two audits.
+        let is_steady = crate::trace::counted(RECOUNTED) == self.recounts;
+        let wanted_max = if is_steady { u8::MAX } else { 2 };
         for (id, before) in &self.previous.chunks {
             // The shards of a stripe are checked as chunks of their own.
             let is_changed = |after: &&Chunk| after.replicas != before.replicas && after.stripe().is_none();
@@ -149,7 +157,7 @@ impl Audit {
             };
             let live = before.replicas_in(ReplicaState::Live);
             let intact = live.filter(|replica| !self.previous.is_exempt(replica.server)).count();
-            let needed = intact.min(before.wanted.min(after.wanted).into());
+            let needed = intact.min(before.wanted.min(after.wanted).min(wanted_max).into());
             assert!(
                 after.live() >= needed,
                 "a needed replica of chunk {id} was dropped: {before:?} became {after:?}"
