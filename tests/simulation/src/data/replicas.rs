@@ -104,7 +104,7 @@ pub(crate) fn audit() {
     tokio::spawn(async {
         let mut audit = Audit::default();
         loop {
-            let recounts = crate::trace::counted(RECOUNTED);
+            let recounts = trace::counted(RECOUNTED);
             let rows = Rows::read().await;
             if rows.revision > audit.previous.revision {
                 check_damage(&rows);
@@ -147,7 +147,7 @@ fn check_damage(rows: &Rows) {
 impl Audit {
     fn check_drops(&self, rows: &Rows) {
         // A file may have gone down to two replicas and up again between two audits.
-        let is_steady = crate::trace::counted(RECOUNTED) == self.recounts;
+        let is_steady = trace::counted(RECOUNTED) == self.recounts;
         let wanted_max = if is_steady { u8::MAX } else { 2 };
         for (id, before) in &self.previous.chunks {
             // The shards of a stripe are checked as chunks of their own.
