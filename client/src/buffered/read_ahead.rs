@@ -96,7 +96,7 @@ impl ReadAhead {
         let range = range.start..range.end.min(reader.entry().length);
         let length = range.end.saturating_sub(range.start);
         // A longer read keeps the network busy without help.
-        let uses_window = (1..=AHEAD_MAX).contains(&length);
+        let uses_window = (1..=reader.reads_in_flight() as u64 * PIECE).contains(&length);
         let Some(fetches) = uses_window.then(|| self.advance(reader, &range, memory)).flatten() else {
             return reader.read_into(range.start, length, sink).await;
         };
