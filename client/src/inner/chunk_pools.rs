@@ -36,7 +36,7 @@ pub(crate) struct ReadyChunks {
 #[derive(Debug, Default)]
 struct ReadyState {
     ready: VecDeque<PooledChunk>,
-    /// Number of chunks that were requested last.
+    /// Number of chunks that were requested last, minus those discarded since. Discarded chunks are no sign of demand.
     last: usize,
     /// Whether a writer has found no chunk since then.
     has_run_out: bool,
@@ -114,6 +114,7 @@ impl ReadyChunks {
                         .iter()
                         .any(|replica| has_failed_since(replica.server))
                 {
+                    state.last = state.last.saturating_sub(1);
                     unfit.push(item);
                 } else {
                     break Some(item);
@@ -131,7 +132,11 @@ impl ReadyChunks {
 
     /// Drops all ready chunks, after the lease or the tokens of one have expired. The others are about as old.
     pub(crate) fn clear(&self) {
-        let ready = std::mem::take(&mut self.state.lock().ready);
+        let ready = {
+            let mut state = self.state.lock();
+            state.last = state.last.saturating_sub(state.ready.len());
+            std::mem::take(&mut state.ready)
+        };
         // Not under the lock: the last chunk of a pool gives the pool back.
         drop(ready);
     }
@@ -147,7 +152,7 @@ impl ReadyChunks {
         state.last > 1 && state.ready.len() <= mark
     }
 
-    /// Returns how many chunks to request next: twice as many as before, but more than one pool only if writers had to wait.
+    /// Returns how many chunks to request next: twice as many as were useful, but more than one pool only if writers had to wait.
     pub(crate) fn next_request(&self) -> usize {
         let mut state = self.state.lock();
         let most = match std::mem::take(&mut state.has_run_out) {

@@ -86,6 +86,12 @@ pub(crate) fn tolerates_delay(delayed: Duration, stall_timeout: Duration) -> boo
     HOP_TIMEOUT_MIN + delayed < stall_timeout
 }
 
+/// Returns the timeout of a request that the first chunkserver answers for its whole chain. A short `wait` must not end the
+/// request before the chain has reported whose disk hangs, or else the first chunkserver would get the blame.
+pub(crate) fn request_timeout(wait: Duration) -> Duration {
+    wait.max(STANDSTILL)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -30,7 +30,7 @@ use crate::Error;
 use crate::bandwidth::{Bandwidth, Turn};
 use crate::error::unexpected_from_chunkserver;
 use crate::inner::Inner;
-use crate::policy::chain::{ProbeResult, tolerates_delay};
+use crate::policy::chain::{ProbeResult, request_timeout, tolerates_delay};
 use crate::policy::troubles::{self, Evidence};
 use crate::random;
 use crate::servers::{FLOWING_BYTES, Lane};
@@ -557,7 +557,7 @@ pub(super) async fn push_record(
             order,
         };
         let connection = chain.connect(None).await?;
-        let wait = chain.inner.config.wait;
+        let wait = request_timeout(chain.inner.config.wait);
         let message = request.with_hints();
         let call = connection.call(Kind::DataRequest, &message, packet.bytes.clone(), wait);
         match call.await?.0 {

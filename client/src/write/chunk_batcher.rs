@@ -19,6 +19,7 @@ use super::chain::Chain;
 use super::packet::Packet;
 use crate::error::unexpected_from_chunkserver;
 use crate::inner::WaitingChunk;
+use crate::policy::chain::request_timeout;
 
 /// Writes a small chunk down its chain, together with others if there are some. Returns the length and CRC that the
 /// whole chain has sealed.
@@ -27,7 +28,7 @@ use crate::inner::WaitingChunk;
 /// The error of the first chunkserver of the chain, which names the one that it comes from; or of the connection to it.
 pub(super) async fn write_chunk(chain: &Chain<'_>, packet: &Packet) -> Result<(u64, u32), WireError> {
     let connection = chain.connect(None).await?;
-    let wait = chain.inner.config.wait;
+    let wait = request_timeout(chain.inner.config.wait);
     let chunk = SmallChunk {
         spec: chain.spec(0)?,
         length: u32::try_from(packet.bytes.len()).unwrap_or(u32::MAX),

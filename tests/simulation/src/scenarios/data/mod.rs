@@ -2,6 +2,7 @@
 
 mod erasure;
 mod repair;
+mod retries;
 pub(super) mod steps;
 mod upkeep;
 mod writes;
@@ -9,6 +10,7 @@ mod writes;
 use crate::run::Scenario;
 use erasure::*;
 use repair::*;
+use retries::*;
 use upkeep::*;
 use writes::*;
 
@@ -24,6 +26,8 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     appends_run_once_although_their_replies_are_lost,
     a_leader_without_a_majority_acknowledges_no_append,
     nothing_that_waits_for_a_hung_disk_counts_as_stored,
+    an_impatient_writer_leaves_out_the_server_whose_disk_hangs,
+    discarded_chunk_pools_do_not_grow,
     restarts_delete_nothing,
     a_late_drop_spares_a_newer_replica,
     log_cleaning_keeps_live_chunks_through_a_power_cut,
