@@ -116,7 +116,7 @@ impl NewChunk {
     ///
     /// # Errors
     /// [`DiskError::Fenced`] if another record is there.
-    pub fn is_missing(&self, record: &Record, stored: Option<&Record>) -> Result<bool, DiskError> {
+    pub(super) fn is_missing(&self, record: &Record, stored: Option<&Record>) -> Result<bool, DiskError> {
         let Some(stored) = stored else {
             return Ok(true);
         };
