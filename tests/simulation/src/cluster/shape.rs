@@ -64,7 +64,7 @@ impl Shape {
         // With so short a log, a master that was away needs a snapshot.
         if fastrand::u8(..3) == 0 {
             shape.master_settings.extend([
-                format!("raft.snapshot_every={}", fastrand::u32(100..300)),
+                format!("raft.snapshot_every={}", fastrand::u32(20..60)),
                 format!("raft.keep_log={}", fastrand::u32(5..20)),
                 "raft.keep_log_size=1KiB".to_owned(),
             ]);
