@@ -70,7 +70,7 @@ pub(super) struct Server {
 pub(super) struct State {
     /// Nobody if it is out of range.
     pub(super) leader: usize,
-    addresses: Vec<String>,
+    pub(super) addresses: Vec<String>,
     pub(super) masters: Vec<Mood>,
     /// Masters of the first release: they know no query with options.
     pub(super) old_masters: Vec<usize>,

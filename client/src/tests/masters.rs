@@ -320,3 +320,18 @@ async fn many_commands_share_a_window() {
     }
     assert_eq!(cluster.state.lock().ran.len(), 300);
 }
+
+#[tokio::test]
+async fn a_leader_that_not_even_a_relay_reaches_is_not_called_missing() {
+    let cluster = Cluster::start(3, 0).await;
+    // A socket that does not listen refuses connections, and no other test can take its port.
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let mut config = cluster.config();
+    config.masters[cluster.state.lock().leader] = closed.local_addr().unwrap().to_string();
+    config.wait = Duration::from_secs(5);
+    cluster.state.lock().addresses.clone_from(&config.masters);
+    let outcome = async { Client::connect(config).await?.create_dir(&path("/a")).await };
+    let error = outcome.await.unwrap_err().to_string();
+    assert!(error.contains("the leader cannot be reached"), "{error}");
+}

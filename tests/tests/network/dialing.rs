@@ -21,10 +21,6 @@ fn a_new_client_finds_the_leader_and_reports_truthfully_what_it_cannot_reach() {
     }
     let _direct = network.filter(&[(&["u1"], &[&leader])], Packets::All);
     stat("60s").ok();
-    {
-        let _relays = network.filter(&[(&MASTERS, &[&leader])], Packets::Opening);
-        stat("10s").fails(5, &["UNREACHABLE", "the leader cannot be reached"]);
-    }
     let _all = network.filter(&[(&["u1"], &MASTERS)], Packets::All);
     stat("2s").fails(5, &["UNREACHABLE", "no master can be reached"]);
 }

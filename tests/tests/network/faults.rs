@@ -25,6 +25,8 @@ pub(super) enum Fault<'a> {
     CutExcept(&'a [&'a str]),
     /// The host and these hosts are cut off from the rest together.
     SplitWith(&'a [&'a str]),
+    /// The host accepts no new connection, but its existing ones keep working.
+    Closed,
     /// The host loses 5 % of its packets in each direction.
     Loss,
     /// Large packets to and from the host are lost.
@@ -58,6 +60,7 @@ impl Fault<'_> {
                 let side = [one, hosts].concat();
                 separate(&side, &except(&side), Packets::All)
             }
+            Self::Closed => network.filter(&[(&all, one)], Packets::Opening),
             Self::Loss => separate(one, &all, Packets::Percent(5)),
             Self::Mtu => separate(one, &all, Packets::Large),
             Self::Forget => separate(one, &all, Packets::Forgotten(seconds(3600))),

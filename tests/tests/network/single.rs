@@ -71,6 +71,16 @@ fn a_leader_that_reaches_only_masters_gives_way() {
 }
 
 #[test]
+fn a_leader_that_accepts_no_new_connection_gives_way_even_for_one_client() {
+    run(1, |site| {
+        let old = site.cluster.wait_leader();
+        let _impairment = Fault::Closed.inject(&site.cluster, &old);
+        site.gabion("u1").args(["--wait", "60s", "stat", "/work"]).run().ok();
+        assert_ne!(site.cluster.wait_leader(), old);
+    });
+}
+
+#[test]
 fn a_chunkserver_that_loses_large_packets_is_named() {
     is_bypassed(chunkserver, Fault::Mtu, "PATH_BROKEN");
 }

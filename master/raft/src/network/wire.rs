@@ -585,10 +585,13 @@ mod tests {
                         leader: 2,
                         machine: [10, 0, 0, 7].into(),
                         is_client: true,
+                        has_failed: false,
                     }],
                     chunkservers: 3,
                 }),
-                vec![15, 6, 5, 0, 6, 1, 7, 2, 8, 3, 9, 4, 10, 5, 1, 2, 0, 10, 0, 0, 7, 1, 3],
+                vec![
+                    15, 6, 5, 0, 6, 1, 7, 2, 8, 3, 9, 4, 10, 5, 1, 2, 0, 10, 0, 0, 7, 1, 0, 3,
+                ],
             ),
         ];
         for (response, golden) in responses {

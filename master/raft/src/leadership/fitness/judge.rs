@@ -43,7 +43,7 @@ impl Handicap {
             Self::MissesMaster => "this master cannot reach one of the other masters",
             Self::Lossy => "this master's network is losing packets",
             Self::Slow => "this master's network is slow",
-            Self::OutOfReach => "several clients or chunkservers can reach this master only through a follower",
+            Self::OutOfReach => "several machines cannot connect to this master",
             Self::Choked => "this master's network is losing all large packets",
             Self::DiskStalled => "writes to the raft log have stalled on this master's disk",
         }
@@ -102,13 +102,13 @@ impl Situation {
             Link::Cut => return None,
         };
         let relayed = self.reports.values().flat_map(|(_, report)| &report.relayed);
-        let machines: BTreeSet<_> = relayed
-            .filter(|relay| relay.leader == master)
-            .map(|relay| relay.machine)
-            .collect();
+        let relayed = Vec::from_iter(relayed.filter(|relay| relay.leader == master));
+        let machines = BTreeSet::from_iter(relayed.iter().map(|relay| relay.machine));
+        // The follower is then the second machine that cannot reach the master.
+        let has_failed = relayed.iter().any(|relay| relay.has_failed);
         // One machine may have an address of each family.
         let ipv4 = machines.iter().filter(|machine| machine.is_ipv4()).count();
-        Some(match ipv4.max(machines.len() - ipv4) >= SEVERAL {
+        Some(match has_failed || ipv4.max(machines.len() - ipv4) >= SEVERAL {
             true => of_links.max(Handicap::OutOfReach),
             false => of_links,
         })

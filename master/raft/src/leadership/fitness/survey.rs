@@ -24,6 +24,8 @@ pub struct Relay {
     pub machine: IpAddr,
     /// Whether the connection is a client's, and not a chunkserver's.
     pub is_client: bool,
+    /// Whether the follower cannot connect to the leader's client address either.
+    pub has_failed: bool,
 }
 
 /// What one master sees of the network **[format]**.
@@ -93,6 +95,7 @@ mod tests {
             leader: u64::from(number % 6),
             machine: [number; 8].into(),
             is_client: true,
+            has_failed: false,
         };
         (0..1000).for_each(|number| survey.record_relay(relay(number), at(1)));
         assert!(gabion_protocol::messages::encode(&survey.report(1000, at(1))).len() < 1000);

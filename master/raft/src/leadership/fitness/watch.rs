@@ -84,6 +84,10 @@ impl RaftHandle {
                 .into_iter()
                 .filter_map(|(to, link)| Some((from, to, link.fault()?)));
             faults.links.extend(bad);
+            let failed = report.relayed.iter().filter(|relay| relay.has_failed);
+            faults
+                .links
+                .extend(failed.map(|relay| (from, relay.leader, Fault::Broken)));
             faults.relays.extend(report.relayed);
         }
         faults

@@ -8,6 +8,7 @@ fn relay(leader: u64, host: u8) -> Relay {
         leader,
         machine: [10, 0, 0, host].into(),
         is_client: true,
+        has_failed: false,
     }
 }
 
@@ -100,6 +101,17 @@ fn the_master_that_bridges_a_cut_takes_over_but_a_dead_one_changes_nothing() {
     model.report(2).links.insert(3, Link::Good);
     assert_eq!(model.run(3), [], "the leader may be about to reach it too");
     assert_eq!(model.run(60), [(2, Handicap::MissesMaster)]);
+}
+
+#[test]
+fn a_follower_that_cannot_relay_counts_as_the_second_machine() {
+    let mut model = Model::of(3);
+    model.report(3).chunkservers = 3;
+    model.report(2).relayed.push(Relay {
+        has_failed: true,
+        ..relay(1, 1)
+    });
+    assert_eq!(model.run(60), [(2, Handicap::OutOfReach)]);
 }
 
 #[test]
