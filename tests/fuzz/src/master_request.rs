@@ -2,7 +2,9 @@
 //!
 //! Whatever form a request arrives in, it can be sent on to a master of any release without changing its meaning, or not at all.
 
+use gabion_protocol::Feature;
 use gabion_protocol::hello::{LEVEL_FIRST, LEVEL_MAX};
+use gabion_protocol::messages::master::Call;
 use gabion_protocol::messages::master::compat::{request_for, upgrade_request};
 use gabion_protocol::messages::{decode, encode};
 
@@ -28,7 +30,12 @@ fn check(input: &[u8]) -> bool {
             continue;
         };
         let (received, _) = upgrade_request(decode(&encode(&sent)).expect("a translated request decodes"));
-        assert_eq!(received.call, envelope.call);
+        let mut expected = envelope.call.clone();
+        // Older masters know no network paths, so they ignore them without being asked.
+        if let Call::Query { fields, .. } = &mut expected {
+            fields.ignores_paths &= level >= Feature::Paths.level();
+        }
+        assert_eq!(received.call, expected);
         assert!(level < LEVEL_MAX || received.fields == envelope.fields);
     }
     true
