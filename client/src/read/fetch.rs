@@ -411,7 +411,7 @@ impl<'a> Fetch<'a> {
             )
             // Other files may still be readable: the failure is about the chunkservers of this one.
             .action(Action::Refresh)
-            .help("run `gabion admin status` to see which chunkservers are down, and start them")
+            .help("run `gabion admin status` to find stopped chunkservers, or else check the network path to them")
         };
         let error = self.tried.iter().fold(error, |error, (server, refusal)| {
             error.tried(servers.label(*server), refusal.message.clone())
