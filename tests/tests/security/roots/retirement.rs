@@ -212,11 +212,11 @@ fn a_backup_from_before_the_rotation_does_not_bring_back_the_old_root_key() {
         cluster.start("m1");
         cluster.wait_ready();
         assert_content(cluster, "/file", &bytes);
-        let status = status(cluster);
-        assert!(
-            status["oldest"] == oldest && status["old_servers"] == serde_json::json!([]),
-            "{status}"
-        );
+        assert_eq!(status(cluster)["oldest"], oldest);
+        // A chunkserver learns of the restore from the reply to its first heartbeat.
+        until("the chunkservers have registered their new keys", DEADLINE, || {
+            (status(cluster)["old_servers"] == serde_json::json!([])).then_some(())
+        });
         if oldest == 2 {
             assert_refused(cluster, &old_ways_to_master(cluster, "m1"));
         }
