@@ -1,4 +1,4 @@
-//! What operators do while the faults and the other workloads go on.
+//! What operators do while the faults and the other workloads run.
 
 mod grants;
 mod members;
