@@ -1,0 +1,1 @@
+//! The driver that provides Gabion directories as volumes in Kubernetes.
