@@ -133,6 +133,12 @@ impl<'b> Tx<'b> {
         self.world.now
     }
 
+    /// Returns the present on both clocks. `wall_ms` is the time that the leader has put into the command.
+    pub fn clocks(&self, wall_ms: i64) -> key::Now {
+        let state = self.now();
+        key::Now { wall_ms, state }
+    }
+
     /// Returns the revision of the command's log entry.
     pub(super) fn moment(&self) -> Revision {
         self.world.moment
