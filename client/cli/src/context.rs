@@ -41,7 +41,7 @@ impl Context {
         let client = match verb {
             Verb::Admin(admin) if admin.works_without_leader() => Client::connect_lazily(config).await?,
             // These open their session together with their first query.
-            Verb::Stat(_) | Verb::Upload(_) => Client::connect_lazily(config).await?,
+            Verb::Stat(_) | Verb::Upload(_) | Verb::Download(_) => Client::connect_lazily(config).await?,
             _ => Client::connect(config).await?,
         };
         Ok(Self {
@@ -51,6 +51,11 @@ impl Context {
             timeout,
             stop,
         })
+    }
+
+    /// Opens the session in the same round trip as `query`. If both fail, the session's error is the one to report.
+    pub(crate) async fn with_session<T>(&self, query: impl Future<Output = T>) -> Result<T, Error> {
+        Ok(tokio::try_join!(self.client.open_session(), query.map(Ok))?.1)
     }
 
     /// Returns the control for a procedure: it shows progress and notes, and is cancelled when the user stops the command.

@@ -308,6 +308,7 @@ impl<'a> Push<'a> {
             stream
                 .send(Kind::DataRequest, &request.with_hints(), Bytes::new())
                 .await?;
+            stream.connection().welcomed().await?;
             let frame = stream.receive().await.ok_or_else(lost)?;
             match read::<Answer<Response>>(&frame)?? {
                 Response::Opened { window_bytes } => Ok((open, u64::from(window_bytes))),

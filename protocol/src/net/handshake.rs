@@ -30,6 +30,8 @@ use crate::round_trip::timeout_for;
 /// How long an acceptor waits for the end of a handshake. Servers wait as long for a master: if they gave up sooner and dialed
 /// again, an overloaded master would spend its time on handshakes that never complete. A broken path fails sooner anyway.
 pub const HANDSHAKE_MAX: Duration = Duration::from_millis(HANDSHAKE_MS_MAX);
+/// From this round trip on, it pays to send file data to a server that may still refuse the connection.
+const FAR: Duration = Duration::from_millis(10);
 
 /// How a process introduces itself when it opens a connection, which peer it wants, and the key that it proves.
 #[derive(Debug, Clone)]
@@ -123,14 +125,15 @@ pub fn dial<'a>(address: &'a str, dialer: &'a Dialer, deadline: Duration) -> Dia
     Box::pin(dial_within(address, dialer, deadline, Mode::Direct, None))
 }
 
-/// Does what [`dial`] does, and tells `observer` how the TCP connection progresses.
+/// Does what [`dial`] does, and tells `observer` how the TCP connection progresses. If the peer is [`FAR`] away, this
+/// returns as soon as [`dial_early`] would.
 pub(crate) fn dial_observed<'a>(
     address: &'a str,
     dialer: &'a Dialer,
     deadline: Duration,
     observer: Observer,
 ) -> Dialing<'a> {
-    Box::pin(dial_within(address, dialer, deadline, Mode::Direct, Some(observer)))
+    Box::pin(dial_within(address, dialer, deadline, Mode::EarlyIfFar, Some(observer)))
 }
 
 /// Does what [`dial`] does, but never avoids large packets. Use it to test whether a path carries them.
@@ -173,6 +176,7 @@ enum Mode {
     Direct,
     FullSize,
     Early,
+    EarlyIfFar,
     Relayed,
 }
 
@@ -202,6 +206,10 @@ async fn dial_within(
     .await;
     let (socket, round_trip) = connected.map_err(|_| timed_out(deadline))??;
     let deadline = timeout_for(deadline, 2 * round_trip);
+    let mode = match mode {
+        Mode::EarlyIfFar if round_trip >= FAR => Mode::Early,
+        other => other,
+    };
     let handshake = client_handshake(socket, address, dialer, mode);
     let connection = timeout(deadline.saturating_sub(begun.elapsed()), handshake).await;
     connection.map_err(|_| timed_out(deadline))?
@@ -215,7 +223,7 @@ async fn client_handshake(
 ) -> Result<Connection, WireError> {
     let link = Link::dial(socket, address, dialer.tls.knowledge().dials_tls()).await?;
     let (link, address, relay) = match mode {
-        Mode::Direct | Mode::FullSize | Mode::Early => (link, address.to_owned(), None),
+        Mode::Direct | Mode::FullSize | Mode::Early | Mode::EarlyIfFar => (link, address.to_owned(), None),
         Mode::Relayed => {
             let (link, leader) = Box::pin(open_relay(link, address, dialer)).await?;
             (link, leader, Some(address.to_owned()))

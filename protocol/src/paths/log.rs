@@ -79,7 +79,8 @@ impl Watched {
 }
 
 impl PathLog {
-    /// Dials `address`, [observes](Self::observer) the attempt, and [watches](Self::watch) the connection.
+    /// Dials `address`, [observes](Self::observer) the attempt, and [watches](Self::watch) the connection. A distant peer
+    /// may not have [welcomed](Connection::welcomed) it yet.
     ///
     /// # Errors
     /// As [`crate::net::dial`].

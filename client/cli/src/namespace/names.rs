@@ -91,12 +91,8 @@ pub(crate) async fn stat(context: &Context, stat: Stat) -> Result<(), Failure> {
     let mut found = Vec::new();
     // The first path is usually the only one. It takes the same round trip as the session.
     let first = &stat.paths[0];
-    let (session, answer) = tokio::join!(
-        context.client.open_session(),
-        Box::pin(ask(context, first, stat.dereference, true))
-    );
-    session?;
-    let mut ahead = Some(answer);
+    let asking = Box::pin(ask(context, first, stat.dereference, true));
+    let mut ahead = Some(context.with_session(asking).await?);
     let paths = glob::expand(context, &stat.paths, &mut tally).await;
     each(&paths, &mut tally, async |path| {
         let (entry, attributes, version) = match ahead.take_if(|_| path == first) {

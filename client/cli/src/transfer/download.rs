@@ -40,7 +40,8 @@ pub(crate) async fn run(context: &Context, download: Download) -> Result<(), Fai
         .jobs(download.parallel.jobs);
     let control = show_events(&context.stop, context.quiet, !is_own_terminal(target));
     let format = download.printing.output;
-    let plan = download::plan(&context.client, &sources, target, &options, &control).await?;
+    let planning = download::plan(&context.client, &sources, target, &options, &control);
+    let plan = context.with_session(Box::pin(planning)).await??;
     if download.dry_run {
         return report::show_plan(&plan, format, Direction::Down);
     }
@@ -65,7 +66,9 @@ async fn download_to_stdout(context: &Context, download: &Download, sources: &[S
             "to print several files in sequence, use `gabion cat PATH…`",
         ));
     };
-    let (_, entry) = context.client.resolve(&source.path).await?;
+    let (_, entry) = context
+        .with_session(Box::pin(context.client.resolve(&source.path)))
+        .await??;
     records::require_file(&source.path, &entry)?;
     if download.dry_run {
         context.say(&format!("would write {} to standard output", text::size(entry.length)));

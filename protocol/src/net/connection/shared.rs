@@ -45,8 +45,11 @@ impl Shared {
         self.decided.cancel();
     }
 
-    /// Returns the error for a call on a connection that has ended.
+    /// Returns the error for a call on a connection that has ended. If the peer has refused the connection, that is the error.
     pub(super) fn lost(&self) -> WireError {
+        if let Some(Err(refusal)) = self.welcome.get() {
+            return WireError::clone(refusal);
+        }
         match self.gauge.is_broken() {
             true => broken_path(format!("the network stopped delivering data to {}", self.peer)),
             false => WireError::new(
