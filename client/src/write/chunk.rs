@@ -25,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use super::chain::{Chain, Failure, Probing, is_no_answer};
 use super::chunk_batcher::write_chunk;
 use super::packet::{Feed, Packet};
+use super::tried::Tried;
 use super::upload::Upload;
 use crate::Error;
 use crate::bandwidth::{Bandwidth, Turn};
@@ -110,7 +111,7 @@ pub(super) struct Attempts {
     count: u32,
     /// How many of the last attempts have failed for lack of space.
     full_chains: u32,
-    tried: Vec<(String, String)>,
+    tried: Tried,
 }
 
 impl Attempts {
@@ -121,7 +122,7 @@ impl Attempts {
             delays: Trouble::default(),
             count: 0,
             full_chains: 0,
-            tried: Vec::new(),
+            tried: Tried::default(),
         }
     }
 
@@ -178,8 +179,7 @@ impl Attempts {
             _ => labels.join(", "),
         };
         tracing::debug!(chunk = %chain.grant.chunk, %who, error = %failure.error, "write to a replica chain failed");
-        self.tried.retain(|(known, _)| *known != who);
-        self.tried.push((who, failure.error.message.clone()));
+        self.tried.record(&blamed, who, &failure.error);
         if is_new {
             (self.count, self.full_chains) = (0, 0);
         }
@@ -197,9 +197,12 @@ impl Attempts {
             if !failure.is_final {
                 self.inner.masters.report_failure(report).await;
             }
-            let mut error = failure.error;
-            for (what, result) in self.tried.drain(..) {
-                error = error.tried(what, result);
+            let mut error = self.tried.add_to(failure.error);
+            if is_gone && !failure.is_final && error.help.is_none() {
+                error = error.help(
+                    "run `gabion admin status` to find stopped chunkservers; if they are alive, check the firewalls \
+                     and routes on the way to these addresses",
+                );
             }
             return Err(error.into());
         }

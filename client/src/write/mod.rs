@@ -41,6 +41,7 @@ mod resume;
 mod seals;
 mod stream;
 mod target;
+mod tried;
 mod upload;
 
 pub use appender::Appender;
