@@ -116,7 +116,7 @@ checks! {
         "The masters refuse to register a chunkserver, because it is a clone of a running one, its name is already \
          in use, or its disks do not seem to be mounted.",
         "The refused chunkserver serves no data.",
-        "Run `gabion admin health --detail` to see the reason. Then stop the clone, give the chunkserver its own \
+        "Depending on the reason in the details, stop the clone, give the chunkserver its own \
          name, or mount its disks and restart it.";
     MASTER_UNUSED: Warning, exit EXIT_WARNING, grace 30,
         "A master listed in a server's configuration is running, but is not a member of the cluster.",
@@ -126,7 +126,8 @@ checks! {
         "A master is not responding.",
         "The cluster needs a majority of its masters to be running. A three-master cluster cannot tolerate losing a \
          second master.",
-        "Start the master. If its directory is lost and the cluster still has a leader, replace the master by \
+        "If the master has stopped, start it. If it is running, make sure that the other masters can reach its Raft \
+         port. If its directory is lost and the cluster still has a leader, replace the master by \
          running `gabion admin raft add` with `--replaces`.";
     SERVER_LOST: Warning, exit EXIT_WARNING, grace 0,
         "A chunkserver has not sent a heartbeat for longer than `timing.lost`, and is not in maintenance.",
@@ -147,7 +148,7 @@ checks! {
         "Running servers cannot connect to each other or exchange large packets, or several client machines cannot \
          reach the same server. The finding names that server, or both ends of a single broken path.",
         "Writes, reads and repair avoid the broken paths where they can. The cluster tolerates fewer further failures.",
-        "Run `gabion admin health --detail` to see the other ends. Check the firewalls, routes and MTU between them.";
+        "Check the firewalls, routes and MTU between the hosts that the details name.";
     PACKET_LOSS: Warning, exit EXIT_WARNING, grace 0,
         "A server, or the path between two servers, keeps losing packets.",
         "Transfers over these paths are slow, so other chunkservers are preferred.",
@@ -156,20 +157,20 @@ checks! {
         "At least three writes have failed or stalled within 15 minutes, the last one within 30 seconds, and no other \
          finding explains why. Refusals such as an exceeded quota or a denied path do not count.",
         "Some clients cannot store data.",
-        "Run `gabion admin health --detail` to see the errors, and the keys and chunkservers involved. Then check the \
+        "The details show the errors, and the keys and chunkservers involved. Check the \
          logs and disks of those chunkservers, and the network between them and the clients.";
     READS_FAILING: Warning, exit EXIT_WARNING, grace 0,
         "At least three reads have failed or stalled within 15 minutes, the last one within 30 seconds, and no other \
          finding explains why. Refusals such as a missing file or a denied path do not count.",
         "Some clients cannot read data.",
-        "Run `gabion admin health --detail` to see the errors, and the keys and chunkservers involved. Then check the \
+        "The details show the errors, and the keys and chunkservers involved. Check the \
          logs and disks of those chunkservers, and the network between them and the clients.";
     WORKER_FAILING: Warning, exit EXIT_WARNING, grace 0,
         "A background worker on the leader, such as repair or compaction, has been failing for 30 seconds, or has \
          been stuck in one round of its work for two minutes. Elections, timeouts and a lack of space do not count as \
          failures.",
         "That work makes no progress. The finding ends when the worker has run for 10 seconds without failing.",
-        "Run `gabion admin health --detail` to see the error, and check the leader's log and disk. If another master \
+        "The details show the error. Check the leader's log and disk. If another master \
          fails in the same way after `gabion admin raft transfer-leader`, report a bug.";
     TOO_FEW_MASTERS: Warning, exit EXIT_WARNING, grace 0,
         "The cluster has fewer than three masters, and fewer than the leader's `members` setting lists. After a \
@@ -274,7 +275,7 @@ checks! {
     CLIENT_NETWORK: Note, exit 0, grace 0,
         "A client machine has broken, lossy or slow paths to servers, and no finding about a server explains them.",
         "Only that machine is affected. It avoids the servers that it cannot reach.",
-        "Run `gabion admin health --detail` to see the servers, and check the network and firewall of that machine.";
+        "Check the network and firewall of that machine. The details name the servers.";
     SWITCHED_OFF: Note, exit 0, grace 0,
         "Rebalancing is stopped, a chunkserver is in maintenance, a chunkserver or disk is draining or drained, or a \
          replaced chunkserver has not been removed yet.",

@@ -1,7 +1,8 @@
 //! The checks about the network. The leader has already decided which hosts and links are to blame.
 
 use super::checks::{CLIENT_NETWORK, CONNECTIONS_LOST, PACKET_LOSS, PATH_BROKEN, SERVER_SLOW};
-use super::rules::{about, shorten, some_of};
+use super::rules::{about, shorten};
+use crate::limits::HEALTH_TEXT_BYTES_MAX;
 use crate::messages::master::Finding;
 use crate::paths::Fault;
 
@@ -39,8 +40,22 @@ impl NetworkProblem {
         };
         match &self.peers[..] {
             [peer] => (format!("{} and {peer}", self.host), format!("{what} between them")),
-            peers => (self.host.clone(), format!("{what} between it and {}", some_of(peers))),
+            peers => (self.host.clone(), format!("{what} between it and {}", list(peers))),
         }
+    }
+}
+
+/// Lists as many of `names` as fit into a line of the details, and counts the others.
+fn list(names: &[String]) -> String {
+    let mut bytes = 0;
+    let fits = |name: &&String| {
+        bytes += name.len() + ", ".len();
+        bytes <= HEALTH_TEXT_BYTES_MAX * 3 / 5
+    };
+    let shown = names.iter().take_while(fits).count().max(1);
+    match names.split_at_checked(shown) {
+        Some((first, rest @ [_, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
+        _ => names.join(", "),
     }
 }
 

@@ -7,6 +7,9 @@ use serde::Serialize;
 use crate::messages::master::{Finding, Overview, Severity};
 use crate::text::{printable, rough_span};
 
+/// The command that prints the detailed report, which therefore does not recommend it.
+const DETAIL_COMMAND: &str = "gabion admin health --detail";
+
 /// Returns the health of the cluster as lines of text. Warnings and errors come with their meaning and the next
 /// command, notes and muted findings in one line each. With `detail`, all come in full, with a line for each subject.
 #[must_use]
@@ -34,7 +37,9 @@ pub fn render(overview: &Overview, detail: bool) -> String {
                 lines.push(format!("  means: {}", check.meaning));
                 lines.push(format!("  to do: {}", check.advice));
             }
-            lines.push(format!("  next:  {}", printable(&finding.command)));
+            if !(detail && finding.command == DETAIL_COMMAND) {
+                lines.push(format!("  next:  {}", printable(&finding.command)));
+            }
         }
     }
     lines.join("\n") + "\n"
