@@ -10,6 +10,8 @@ const DISTANT: Duration = Duration::from_millis(100);
 const NARROW: f64 = 2.5e6;
 /// The least data from which a rate is computed.
 const BULK_BYTES: u64 = 128 << 10;
+/// This is more than a handshake sends.
+const PASSED_BYTES: u64 = 4 << 10;
 /// The least data in flight on average. The acknowledgement of less may wait for the peer's reply, and so for its disk.
 const IN_FLIGHT_BYTES: f64 = 10_000.0;
 /// The least delay that shows a queue in front of a bottleneck.
@@ -24,6 +26,7 @@ const LOSS_ONE_IN: u64 = 64;
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Traffic {
     pub(super) round_trip: Duration,
+    pub(super) round_trip_deviation: Duration,
     pub(super) round_trip_min: Duration,
     pub(super) segments: u64,
     pub(super) repeated: u64,
@@ -33,15 +36,24 @@ pub(super) struct Traffic {
 }
 
 impl Traffic {
+    /// Returns the round trip that most packets take. Distance and queues delay every packet. An outage or a lost
+    /// acknowledgement delays a few by a lot, which raises the deviation about twice as much as the average.
+    fn usual_round_trip(&self) -> Duration {
+        match self.round_trip_deviation < self.round_trip {
+            true => self.round_trip,
+            false => self.round_trip_min,
+        }
+    }
+
     /// Returns the fault that the traffic shows. A narrow path also has a long round trip and loses packets, so it is checked first.
     pub(super) fn fault(&self) -> Option<Fault> {
         let rate = self.bytes as f64 / self.sending.as_secs_f64();
         let is_bulk = self.bytes >= BULK_BYTES && rate * self.round_trip.as_secs_f64() >= IN_FLIGHT_BYTES;
         // Without a queue, a low rate comes from TCP's slow start or from its timeouts.
-        let has_queue = self.round_trip >= 4 * self.round_trip_min + QUEUE;
+        let has_queue = self.usual_round_trip() >= 4 * self.round_trip_min + QUEUE;
         if is_bulk && has_queue && rate < NARROW {
             Some(Fault::Narrow)
-        } else if self.segments > 0 && self.round_trip >= DISTANT {
+        } else if self.segments > 0 && self.usual_round_trip() >= DISTANT {
             Some(Fault::Distant)
         } else if self.repeated >= LOSSES_MIN && self.repeated * LOSS_ONE_IN >= self.segments {
             Some(Fault::Lossy)
@@ -54,8 +66,14 @@ impl Traffic {
     /// that even its shortest round trip is long.
     pub(super) fn fault_of_test(&self) -> Option<Fault> {
         let is_slow = self.bytes >= BULK_BYTES && (self.bytes as f64) < NARROW * self.sending.as_secs_f64();
-        let is_queued = self.round_trip >= 3 * QUEUE && self.sending > SLOW_START_ROUND_TRIPS * self.round_trip_min;
+        let is_queued =
+            self.usual_round_trip() >= 3 * QUEUE && self.sending > SLOW_START_ROUND_TRIPS * self.round_trip_min;
         self.fault().max((is_slow && is_queued).then_some(Fault::Narrow))
+    }
+
+    /// Returns whether loss explains why a test has stopped delivering. Unlike a broken path, it lets some large packets through.
+    pub(super) fn is_stalled_by_loss(&self) -> bool {
+        self.bytes >= PASSED_BYTES && self.fault_of_test() >= Some(Fault::Lossy)
     }
 
     /// Returns whether a busy receiver could explain `fault`. Its delayed acknowledgements look like a queue, but lose nothing.
@@ -115,6 +133,7 @@ mod tests {
         ] {
             let traffic = Traffic {
                 round_trip: Duration::from_millis(round_trip),
+                round_trip_deviation: Duration::from_millis(round_trip / 2),
                 round_trip_min: Duration::from_millis(least),
                 sending: Duration::from_millis(sending),
                 segments,
@@ -128,5 +147,43 @@ mod tests {
                 assert_eq!(traffic.fault_of_test(), fault, "{what}");
             }
         }
+    }
+
+    /// Returns the verdicts on a slow transfer with losses after each of these round trips, which are smoothed as in RFC 6298.
+    fn verdicts(millis: impl Iterator<Item = u64>) -> Vec<Option<Fault>> {
+        let mut traffic = Traffic {
+            sending: Duration::from_secs(2),
+            segments: 200,
+            repeated: 20,
+            bytes: 256 << 10,
+            ..Traffic::default()
+        };
+        Vec::from_iter(millis.map(Duration::from_millis).map(|sample| {
+            traffic.round_trip_deviation = (3 * traffic.round_trip_deviation + sample.abs_diff(traffic.round_trip)) / 4;
+            traffic.round_trip = (7 * traffic.round_trip + sample) / 8;
+            traffic.fault_of_test()
+        }))
+    }
+
+    #[test]
+    fn a_link_that_goes_down_and_up_is_lossy_and_never_slow() {
+        for (outage, period) in [(200, 5), (900, 5), (900, 50), (3000, 10)] {
+            let verdicts = verdicts((0..200).map(|packet| if packet % period == 0 { outage } else { 0 }));
+            assert_eq!(verdicts, [Some(Fault::Lossy); 200], "{outage} ms in {period} packets");
+        }
+        assert_eq!(verdicts([50; 7].into_iter())[6], Some(Fault::Narrow), "a queue");
+    }
+
+    #[test]
+    fn a_stalled_test_shows_a_broken_path_only_if_no_large_packet_has_passed() {
+        let after = |bytes| {
+            Traffic {
+                bytes,
+                repeated: 5,
+                ..Traffic::default()
+            }
+            .is_stalled_by_loss()
+        };
+        assert_eq!([900, 30_000].map(after), [false, true]);
     }
 }

@@ -49,7 +49,7 @@ impl Ledger {
         self.0.get(to)?.fault
     }
 
-    /// Records what ordinary traffic has shown. Without a fault, the path is only tested once.
+    /// Records what ordinary traffic has shown. Without a fault, the path is only tested until there is a result.
     pub(super) fn note(&mut self, to: Remote, fault: Option<Fault>, now: Duration) {
         if !self.0.contains_key(&to) && self.0.len() >= OBSERVATIONS_MAX {
             let Some(milder) = self
@@ -106,7 +106,9 @@ impl Ledger {
         let (room, mut due) = (TESTS_MAX.saturating_sub(recent.count()), Vec::new());
         for (to, path) in &mut self.0 {
             let age = now.saturating_sub(path.since);
-            let is_suspected = path.fault <= Some(Fault::Interrupted) && path.tested.is_none();
+            // Under heavy loss, the handshake of a test may time out.
+            let has_result = path.tested.is_some_and(|at| at <= path.observed);
+            let is_suspected = path.fault <= Some(Fault::Interrupted) && !has_result;
             let is_wanted = path.fault >= Some(least) || (is_suspected && least < Fault::Broken);
             let pause = match path.fault {
                 // Frequent tests from several servers would fill such a link.
@@ -247,13 +249,16 @@ mod tests {
     }
 
     #[test]
-    fn a_suspicion_costs_one_test_and_no_report() {
+    fn a_suspicion_is_tested_until_there_is_a_result_and_costs_no_report() {
         let (mut ledger, mut tests) = (Ledger::default(), 0);
         for second in 0..15 {
             ledger.note(server(1), None, at(second));
             assert_eq!(ledger.begin_tests(Broken, at(second)), []);
             tests += ledger.begin_tests(Distant, at(second)).len();
+            if second == 6 {
+                ledger.settle(&server(1), None, at(second));
+            }
         }
-        assert_eq!((tests, ledger.news(at(15)).len()), (1, 0));
+        assert_eq!((tests, ledger.news(at(15)).len()), (2, 0));
     }
 }

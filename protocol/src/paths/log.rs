@@ -263,6 +263,7 @@ async fn send_burst(
     let traffic = traffic(&PathStats::default(), &test.stats().unwrap_or_default());
     tracing::debug!(to, ?traffic, "tested a network path");
     match answer {
+        Err(error) if is_broken_path(&error) && traffic.is_stalled_by_loss() => Ok(traffic),
         Err(error) if error.code != ErrorCode::Timeout || traffic.fault_of_test().is_none() => Err(error),
         _ => Ok(traffic),
     }
@@ -271,6 +272,7 @@ async fn send_burst(
 fn traffic(start: &PathStats, end: &PathStats) -> Traffic {
     Traffic {
         round_trip: end.round_trip,
+        round_trip_deviation: end.round_trip_deviation,
         round_trip_min: end.round_trip_min,
         segments: end.segments_sent.saturating_sub(start.segments_sent),
         repeated: end.segments_repeated.saturating_sub(start.segments_repeated),

@@ -35,6 +35,17 @@ pub struct Verdict {
     pub peers: Vec<Host>,
 }
 
+impl Verdict {
+    /// Returns whether the host itself is at fault, and not just one link.
+    pub(super) fn is_culprit(&self) -> bool {
+        match (&self.host, &self.peers[..], self.fault) {
+            // Only the leader's test measures a chunkserver in this way. It confirms what another host has suspected.
+            (Host::Chunkserver(_), [Host::Master(_)], Fault::Lossy | Fault::Narrow) => true,
+            (_, peers, _) => peers.len() > 1,
+        }
+    }
+}
+
 /// Returns the verdicts that explain `paths`. The clients of one machine count as one, with an empty key.
 #[must_use]
 pub fn blame(paths: &[BadPath]) -> Vec<Verdict> {
@@ -42,7 +53,7 @@ pub fn blame(paths: &[BadPath]) -> Vec<Verdict> {
     for of_clients in [false, true] {
         for class in CLASSES {
             // A server that has merely lost its connections does not explain a fault that lasts.
-            let explains = |of: &&Verdict| of.peers.len() > 1 && (of.fault > Fault::Interrupted || class == [of.fault]);
+            let explains = |of: &&Verdict| of.is_culprit() && (of.fault > Fault::Interrupted || class == [of.fault]);
             let culprits = verdicts.iter().filter(explains).map(|of| of.host.clone()).collect();
             let selected = paths
                 .iter()

@@ -33,8 +33,7 @@ impl Detours {
             .filter(|path| !path.from.is_client() && path.fault > Fault::Interrupted);
         for verdict in blame(&Vec::from_iter(of_servers.cloned())) {
             match (verdict.host.chunkserver(), &verdict.peers[..], verdict.fault) {
-                // Only the leader's test measures a chunkserver in this way. It confirms what a client has suspected.
-                (Some(server), [Host::Master(_)], Fault::Lossy | Fault::Narrow) | (Some(server), [_, _, ..], _) => {
+                (Some(server), ..) if verdict.is_culprit() => {
                     detours.culprits.insert(server, verdict.fault);
                 }
                 (_, [peer], fault) => detours.add_link(&verdict.host, peer, fault),

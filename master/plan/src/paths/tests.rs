@@ -261,3 +261,18 @@ fn a_fault_that_was_observed_only_once_is_not_shown_however_old_it_is() {
     let of_a_command = |now| confirmed_blame(vec![bad(client(1, "ann"), 0, Broken)], at(now)).len();
     assert_eq!([1, 2].map(of_a_command), [0, 1]);
 }
+
+#[test]
+fn loss_that_the_leader_has_confirmed_explains_whatever_a_client_has_seen() {
+    for fault in [Interrupted, Distant, Lossy, Broken] {
+        let paths = [bad(LEADER, 3, Lossy), bad(client(1, "ann"), 3, fault)];
+        assert_eq!(blamed(&paths), [(server(3), 1)], "{fault:?}");
+    }
+}
+
+#[test]
+fn a_leader_that_reaches_no_chunkserver_is_the_culprit_and_none_is_avoided() {
+    let paths = [1, 2, 3].map(|number| bad(LEADER, number, Broken));
+    assert_eq!(blamed(&paths), [(LEADER, 3)]);
+    assert!(Detours::around(&paths).is_empty());
+}

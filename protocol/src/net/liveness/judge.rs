@@ -22,6 +22,8 @@ const PROBE_DOUBLINGS: u32 = 2;
 pub struct PathStats {
     /// The smoothed round trip. It includes queues and delayed acknowledgements, so a busy peer can add about 40 ms.
     pub round_trip: Duration,
+    /// The mean deviation of the recent round trips from the smoothed one.
+    pub round_trip_deviation: Duration,
     /// The shortest round trip of the last minutes.
     pub round_trip_min: Duration,
     /// The number of segments with data that were sent.

@@ -38,6 +38,7 @@ mod tcpi {
     pub(super) const LAST_DATA_SENT: usize = 44;
     pub(super) const LAST_DATA_RECV: usize = 52;
     pub(super) const RTT: usize = 68;
+    pub(super) const RTTVAR: usize = 72;
     pub(super) const TOTAL_RETRANS: usize = 100;
     pub(super) const BYTES_ACKED: usize = 120;
     pub(super) const BYTES_RECEIVED: usize = 128;
@@ -145,6 +146,7 @@ fn understand(answer: &[u8]) -> Option<Sample> {
     Some(Sample {
         stats: PathStats {
             round_trip: Duration::from_micros(round_trip),
+            round_trip_deviation: Duration::from_micros(short(tcpi::RTTVAR)?),
             round_trip_min: Duration::from_micros(short(tcpi::MIN_RTT)?.min(round_trip)),
             segments_sent: short(tcpi::DATA_SEGS_OUT)?,
             segments_repeated: short(tcpi::TOTAL_RETRANS)?.saturating_sub(short(tcpi::DSACK_DUPS).unwrap_or(0)),
