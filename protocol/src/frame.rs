@@ -58,7 +58,7 @@ kinds! {
     Retire = 7,
     /// A master's [`crate::tls::TlsSetting`]. It counts only on an encrypted connection.
     TlsSetting = 8,
-    /// The dialer's proof, if it asks a follower to relay the connection to the leader.
+    /// The dialer's proof and its machine's tag, if it asks a follower to relay the connection to the leader.
     Relay = 9,
     /// The first frame of a relayed connection, with the dialer's address. The leader echoes it without a message.
     Relayed = 10,

@@ -1,6 +1,25 @@
-//! How much memory this process may use. Defaults that follow the size of the machine are derived from it.
+//! The machine that this process runs on: what identifies it, and how much of its memory the process may use.
 
 use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+/// Tells machines apart, however many addresses each one has **[format]**. A container with its own network counts as a machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct MachineTag(pub [u8; 4]);
+
+impl MachineTag {
+    /// Returns the tag of this machine, which is derived from its boot id and network namespace, or else from its name.
+    #[must_use]
+    pub fn own() -> Self {
+        let of_kernel = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").and_then(|boot| {
+            let namespace = std::fs::read_link("/proc/self/ns/net")?;
+            Ok(format!("{boot}{}", namespace.display()).into_bytes())
+        });
+        let identity = of_kernel.unwrap_or_else(|_| rustix::system::uname().nodename().to_bytes().to_vec());
+        Self(crc32fast::hash(&identity).to_be_bytes())
+    }
+}
 
 /// Returns the machine's memory in bytes, or the limit of this process's control group if that is lower.
 #[must_use]

@@ -20,6 +20,7 @@ use crate::frame::Kind;
 use crate::hello::{
     Challenge, Hello, LEVEL_MAX, PeerInfo, Proof, Target, VERSION_MAX, VERSION_MIN, check_target, choose_version,
 };
+use crate::host::machine::MachineTag;
 use crate::ids::{ClusterId, Incarnation};
 use crate::keys::{Identity, Key, Purpose, Role, Ticket, unwrap_connection_key};
 use crate::limits::{HANDSHAKE_MS_MAX, SEND_QUEUE_FRAMES};
@@ -262,7 +263,7 @@ async fn open_relay(link: Link, follower: &str, dialer: &Dialer) -> Result<(Link
             &"it runs an older release, which cannot relay connections",
         ));
     }
-    link.send(Kind::Relay, &proof).await?;
+    link.send(Kind::Relay, &(proof, MachineTag::own())).await?;
     let leader = link.receive::<Answer<String>>(Kind::Welcome).await??;
     let with_tls = link.is_encrypted();
     Ok((link.redial(&leader, with_tls).await?, leader))
@@ -384,8 +385,12 @@ async fn server_handshake<T>(
     link.send(Kind::Challenge, &Answer::Ok(Challenge { version, from, proof }))
         .await?;
     let frame = link.next().await?;
-    let wants_relay = frame.kind == Kind::Relay && origin.is_none();
-    let proof: Proof = link.decode(&frame, if wants_relay { Kind::Relay } else { Kind::Proof })?;
+    let (proof, relay_for) = if frame.kind == Kind::Relay && origin.is_none() {
+        let (proof, tag) = link.decode::<(Proof, MachineTag)>(&frame, Kind::Relay)?;
+        (proof, Some(tag))
+    } else {
+        (link.decode::<Proof>(&frame, Kind::Proof)?, None)
+    };
     if !transcript.proves(&key, Purpose::ProofOfDialer, &proof.proof) {
         let message = format!(
             "authentication failed: {} at {address} has the wrong key",
@@ -415,8 +420,8 @@ async fn server_handshake<T>(
         is_encrypted: link.is_encrypted(),
         ticket_expires: hello.ticket.map(|ticket| ticket.expires),
     };
-    if wants_relay {
-        return Ok((Accepted::Relay(Box::new(RelayRequest { peer, link })), taken));
+    if let Some(tag) = relay_for {
+        return Ok((Accepted::Relay(Box::new(RelayRequest { peer, tag, link })), taken));
     }
     link.send(Kind::Welcome, &Answer::Ok(())).await?;
     let (sender, incoming) = mpsc::channel(SEND_QUEUE_FRAMES);

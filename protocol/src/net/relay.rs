@@ -1,7 +1,7 @@
 //! A follower's side of a relay, which carries the bytes of a peer that cannot reach the leader **[format]**.
 //!
 //! ```text
-//! dialer   → follower  Hello, and then Relay in place of Proof
+//! dialer   → follower  Hello, and then Relay in place of Proof: the proof and the machine's tag
 //! follower → leader    Relayed: the dialer's address
 //! leader   → follower  Relayed, without a message
 //! follower → dialer    Welcome: the leader's address              or an error
@@ -24,6 +24,7 @@ use super::liveness::segments::Sender;
 use super::liveness::{Gauge, Watchdog};
 use crate::error::{ErrorCode, WireError};
 use crate::frame::Kind;
+use crate::host::machine::MachineTag;
 use crate::keys::Role;
 use crate::limits::HANDSHAKE_MS_MAX;
 use crate::messages::Answer;
@@ -33,6 +34,7 @@ const BUFFER_BYTES: usize = 8 << 10;
 /// An authenticated peer that asks to be connected to the leader.
 pub struct RelayRequest {
     pub(super) peer: Peer,
+    pub(super) tag: MachineTag,
     pub(super) link: Link,
 }
 
@@ -49,6 +51,12 @@ impl RelayRequest {
     #[must_use]
     pub fn peer(&self) -> &Peer {
         &self.peer
+    }
+
+    /// Returns the tag that the peer has stated for its machine.
+    #[must_use]
+    pub fn tag(&self) -> MachineTag {
+        self.tag
     }
 
     /// Tells the peer why it is not relayed.

@@ -100,6 +100,9 @@ fn one_client_that_cannot_reach_the_leader_works_and_does_not_depose_it() {
     run(0, |site| {
         let leader = site.cluster.wait_leader();
         let _impairment = site.inject("u1", Fault::CutFrom(&[&leader]));
+        site.work();
+        // For a while, the followers now know this machine under two addresses.
+        site.upload("u1", |cluster| cluster.network().renumber("u1"));
         site.work_past_eviction();
         site.work_until_blamed("CLIENT_NETWORK", &site.cluster.network().address("u1"));
     });

@@ -584,13 +584,14 @@ mod tests {
                     relayed: vec![crate::Relay {
                         leader: 2,
                         machine: [10, 0, 0, 7].into(),
+                        tag: gabion_protocol::host::machine::MachineTag([9; 4]),
                         is_client: true,
                         has_failed: false,
                     }],
                     chunkservers: 3,
                 }),
                 vec![
-                    15, 6, 5, 0, 6, 1, 7, 2, 8, 3, 9, 4, 10, 5, 1, 2, 0, 10, 0, 0, 7, 1, 0, 3,
+                    15, 6, 5, 0, 6, 1, 7, 2, 8, 3, 9, 4, 10, 5, 1, 2, 0, 10, 0, 0, 7, 9, 9, 9, 9, 1, 0, 3,
                 ],
             ),
         ];

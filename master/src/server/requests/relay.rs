@@ -32,7 +32,7 @@ pub(super) async fn serve(master: &Master, request: RelayRequest) {
         let message = format!("m{} has no leader to relay the connection to", master.id);
         return request.refuse(WireError::new(ErrorCode::NoLeader, message)).await;
     };
-    let peer = request.peer().clone();
+    let (peer, tag) = (request.peer().clone(), request.tag());
     let identity = &peer.introduction.identity;
     let is_client = identity.role != Role::Chunkserver;
     // A key without any right has no say in who leads.
@@ -46,6 +46,7 @@ pub(super) async fn serve(master: &Master, request: RelayRequest) {
             master.raft.record_relay(Relay {
                 leader,
                 machine: address.ip().to_canonical(),
+                tag,
                 is_client,
                 has_failed,
             });

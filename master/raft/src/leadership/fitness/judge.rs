@@ -103,12 +103,12 @@ impl Situation {
         };
         let relayed = self.reports.values().flat_map(|(_, report)| &report.relayed);
         let relayed = Vec::from_iter(relayed.filter(|relay| relay.leader == master));
-        let machines = BTreeSet::from_iter(relayed.iter().map(|relay| relay.machine));
+        // A machine may have several addresses, and a client could invent tags, so both must differ.
+        let addresses = BTreeSet::from_iter(relayed.iter().map(|relay| relay.machine));
+        let tags = BTreeSet::from_iter(relayed.iter().map(|relay| relay.tag));
         // The follower is then the second machine that cannot reach the master.
         let has_failed = relayed.iter().any(|relay| relay.has_failed);
-        // One machine may have an address of each family.
-        let ipv4 = machines.iter().filter(|machine| machine.is_ipv4()).count();
-        Some(match has_failed || ipv4.max(machines.len() - ipv4) >= SEVERAL {
+        Some(match has_failed || addresses.len().min(tags.len()) >= SEVERAL {
             true => of_links.max(Handicap::OutOfReach),
             false => of_links,
         })

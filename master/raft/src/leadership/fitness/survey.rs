@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use gabion_protocol::host::machine::MachineTag;
 use serde::{Deserialize, Serialize};
 
 use super::link::Link;
@@ -11,7 +12,7 @@ use super::link::Link;
 /// How long a relayed connection is remembered after its end.
 const RELAY_KEPT: Duration = Duration::from_secs(10);
 /// Most relayed machines that are remembered for each master. A report must fit into one packet, because large frames may be lost.
-const RELAYED_MAX: usize = 8;
+const RELAYED_MAX: usize = 6;
 /// How long another master's report is used.
 const REPORT_KEPT: Duration = Duration::from_secs(2);
 
@@ -22,6 +23,8 @@ pub struct Relay {
     pub leader: u64,
     /// The machine's address, as the follower sees it.
     pub machine: IpAddr,
+    /// The tag that the machine has stated. It is the same for all its addresses.
+    pub tag: MachineTag,
     /// Whether the connection is a client's, and not a chunkserver's.
     pub is_client: bool,
     /// Whether the follower cannot connect to the leader's client address either.
@@ -94,6 +97,7 @@ mod tests {
         let relay = |number: u16| Relay {
             leader: u64::from(number % 6),
             machine: [number; 8].into(),
+            tag: MachineTag([0; 4]),
             is_client: true,
             has_failed: false,
         };

@@ -20,7 +20,7 @@ use crate::timer::every;
 pub struct NetworkFaults {
     /// The bad links, each from one master to another.
     pub links: Vec<(u64, u64, Fault)>,
-    /// The machines that could not reach this leader or an earlier one.
+    /// The machines that could not reach this leader or an earlier one, each under one of its addresses.
     pub relays: Vec<Relay>,
     /// This master, and those that any master can connect to.
     pub running: BTreeSet<u64>,
@@ -90,6 +90,10 @@ impl RaftHandle {
                 .extend(failed.map(|relay| (from, relay.leader, Fault::Broken)));
             faults.relays.extend(report.relayed);
         }
+        let mut machines = BTreeSet::new();
+        faults
+            .relays
+            .retain(|relay| machines.insert((relay.leader, relay.tag, relay.is_client)));
         faults
     }
 

@@ -1,3 +1,5 @@
+use gabion_protocol::host::machine::MachineTag;
+
 use super::*;
 use crate::leadership::fitness::survey::{NetworkReport, Relay};
 
@@ -7,6 +9,7 @@ fn relay(leader: u64, host: u8) -> Relay {
     Relay {
         leader,
         machine: [10, 0, 0, host].into(),
+        tag: MachineTag([host; 4]),
         is_client: true,
         has_failed: false,
     }
@@ -131,6 +134,17 @@ fn it_takes_two_machines_to_depose_a_leader_and_a_fit_successor() {
     assert_eq!(model.run(60), []);
     model.situation.nearly_full.clear();
     assert_eq!(model.run(60), [(2, Handicap::OutOfReach)]);
+}
+
+#[test]
+fn neither_a_second_address_nor_a_second_tag_makes_a_second_machine() {
+    let Relay { machine, tag, .. } = relay(1, 2);
+    for second in [Relay { machine, ..relay(1, 1) }, Relay { tag, ..relay(1, 1) }] {
+        let mut model = Model::of(3);
+        model.report(2).relayed.push(relay(1, 1));
+        model.report(3).relayed.push(second);
+        assert_eq!(model.run(60), [], "{second:?}");
+    }
 }
 
 #[test]
