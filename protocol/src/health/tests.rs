@@ -414,3 +414,24 @@ fn the_manual_shows_a_true_example() {
         "docs/reference/health.md must show:\n{example}"
     );
 }
+
+#[test]
+fn the_detailed_report_names_all_ends_that_fit_and_does_not_recommend_itself() {
+    let report = |peers: u32, detail| {
+        let mut overview = healthy(3);
+        overview.findings = network_findings(&[NetworkProblem {
+            host: "m1".to_owned(),
+            is_client: false,
+            fault: crate::paths::Fault::Broken,
+            peers: Vec::from_iter((1..=peers).map(|number| format!("c{number}"))),
+        }]);
+        render(&overview, detail)
+    };
+    assert!(report(5, true).contains("c1, c2, c3, c4, c5\n"));
+    assert!(report(1000, true).contains("c37 and 963 more\n"));
+    assert!(report(5, false).contains("--detail") && !report(5, true).contains("--detail"));
+    assert_eq!(
+        CHECKS.iter().find(|check| check.advice.contains("health --detail")),
+        None
+    );
+}

@@ -23,6 +23,8 @@ pub enum Packets {
     Large,
     /// The packets that open a connection. Existing connections keep working.
     Opening,
+    /// The packets to one TCP port.
+    ToPort(u16),
     /// The packets that a restarted firewall drops: those of older connections, and of connections that were idle for this long.
     Forgotten(Duration),
 }
@@ -35,6 +37,7 @@ impl Packets {
             Self::Percent(percent) => format!("numgen random mod 100 < {percent} counter drop"),
             Self::Large => "meta length > 1400 counter drop".to_owned(),
             Self::Opening => "tcp flags & (syn | ack) == syn counter drop".to_owned(),
+            Self::ToPort(port) => format!("tcp dport {port} counter drop"),
             Self::Forgotten(idle) => {
                 let flow = "ip saddr . tcp sport . ip daddr . tcp dport";
                 let accept = format!("update @known {{ {flow} timeout {}s }} accept", idle.as_secs());

@@ -1,5 +1,6 @@
 //! One test for each kind of fault. A fault ends only after the work has succeeded, so no test can pass by waiting it out.
 
+use gabion_tests::network::Packets;
 use gabion_tests::{Cluster, seconds};
 
 use super::elections::Elections;
@@ -77,6 +78,46 @@ fn a_leader_that_accepts_no_new_connection_gives_way_even_for_one_client() {
         let _impairment = Fault::Closed.inject(&site.cluster, &old);
         site.gabion("u1").args(["--wait", "60s", "stat", "/work"]).run().ok();
         assert_ne!(site.cluster.wait_leader(), old);
+    });
+}
+
+#[test]
+fn a_leader_that_cannot_dial_the_chunkservers_is_named_instead_of_them() {
+    run(0, |site| {
+        let leader = site.cluster.wait_leader();
+        let _firewall = site
+            .cluster
+            .network()
+            .filter(&[(&[&leader], &CHUNKSERVERS)], Packets::Opening);
+        site.work_until(|site| {
+            // Only the leader probes, and a stall of the test's machine can replace it.
+            site.cluster.make_leader(&leader);
+            let blamed = site.blamed()?;
+            require(
+                blamed == [("PATH_BROKEN".to_owned(), leader.clone())],
+                &format!("{blamed:?}"),
+            )
+        });
+    });
+}
+
+#[test]
+fn a_follower_whose_raft_port_is_blocked_is_known_to_be_running() {
+    run(0, |site| {
+        let (follower, masters) = (site.cluster.follower(), site.cluster.status().masters);
+        let member = masters
+            .iter()
+            .find(|master| format!("m{}", master.id) == follower)
+            .unwrap();
+        let port = member.raft_address.rsplit_once(':').unwrap().1.parse().unwrap();
+        let _firewall = site
+            .cluster
+            .network()
+            .filter(&[(&MASTERS, &[&follower])], Packets::ToPort(port));
+        site.work_until(|site| {
+            let health = site.operate("admin health").text();
+            require(health.contains(&format!("{follower} is running, but")), &health)
+        });
     });
 }
 

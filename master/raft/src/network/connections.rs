@@ -49,6 +49,8 @@ pub(crate) enum Purpose {
     Probe,
     /// One test of the link's bandwidth.
     Bandwidth,
+    /// Requests to try an address, which can take seconds each.
+    SecondOpinion,
 }
 
 /// How this master identifies itself to its peers.

@@ -4,6 +4,7 @@
 pub(crate) mod addresses;
 pub(crate) mod connections;
 pub(crate) mod pipeline;
+pub(crate) mod second_opinion;
 pub(crate) mod service;
 pub(crate) mod wire;
 

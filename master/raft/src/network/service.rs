@@ -24,6 +24,7 @@ use crate::log::store::LogStore;
 use crate::machine::{Inner, StateMachine};
 use crate::network::connections::PeerConnections;
 use crate::network::pipeline::WINDOW;
+use crate::network::second_opinion::Attempt;
 use crate::network::wire::{Append, AppendAnswer, Request, Response, TransferAnswer};
 use crate::restore::replaced::check_vote;
 use crate::snapshots::receiver::SnapshotReceiver;
@@ -245,6 +246,7 @@ impl Service {
             Request::Space => Ok(Response::Space(self.space.room())),
             Request::HeartbeatView => Ok(Response::HeartbeatView(self.fleet.heartbeat_view(monotonic()))),
             Request::Probe => Ok(Response::Probed),
+            Request::TryAddress(address) => Ok(Response::TriedAddress(Attempt::at(&address).await)),
             Request::NetworkReport => {
                 let chunkservers = self.fleet.read(|fleet| fleet.usable_count(monotonic()));
                 let report = self.links.survey.lock().report(chunkservers, monotonic());

@@ -15,6 +15,7 @@ use crate::fleet::HeartbeatView;
 use crate::leadership::fitness::survey::NetworkReport;
 use crate::log::codec::{self, CodecError};
 use crate::network::addresses::book::Profile;
+use crate::network::second_opinion::Attempt;
 use crate::snapshots::SnapshotFile;
 use crate::space::DiskSpace;
 use crate::types::{CommittedLeader, Entry, LogId, TypeConfig, Vote, log_id};
@@ -134,6 +135,9 @@ pub(crate) enum Request {
     Probe,
     /// Asks what the master sees of the network. Known from [`gabion_protocol::Feature::Paths`] on.
     NetworkReport,
+    /// Asks whether the master can open a TCP connection to a server's address. Known from
+    /// [`gabion_protocol::Feature::Paths`] on.
+    TryAddress(String),
 }
 
 /// The response to a request.
@@ -185,6 +189,8 @@ pub(crate) enum Response {
     Probed,
     /// To `NetworkReport`.
     NetworkReport(NetworkReport),
+    /// To `TryAddress`.
+    TriedAddress(Attempt),
 }
 
 impl From<AckedState> for Response {
@@ -508,6 +514,7 @@ mod tests {
             (Request::Roots(held.clone()), vec![14, 1, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3]),
             (Request::Probe, vec![15]),
             (Request::NetworkReport, vec![16]),
+            (Request::TryAddress("a".into()), vec![17, 1, b'a']),
         ];
         for (request, golden) in requests {
             assert_eq!(encode(&request), golden);
@@ -569,6 +576,9 @@ mod tests {
             ),
             (Response::Roots(held), vec![13, 1, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3]),
             (Response::Probed, vec![14]),
+            (Response::TriedAddress(Attempt::Failed), vec![16, 0]),
+            (Response::TriedAddress(Attempt::Connected), vec![16, 1]),
+            (Response::TriedAddress(Attempt::SameMachine), vec![16, 2]),
             (
                 Response::NetworkReport(NetworkReport {
                     links: (5..)
@@ -584,7 +594,7 @@ mod tests {
                     relayed: vec![crate::Relay {
                         leader: 2,
                         machine: [10, 0, 0, 7].into(),
-                        tag: gabion_protocol::host::machine::MachineTag([9; 4]),
+                        tag: gabion_protocol::machine::MachineTag([9; 4]),
                         is_client: true,
                         has_failed: false,
                     }],

@@ -200,6 +200,11 @@ impl Master {
         for master in &mut overview.masters {
             if let Some(peer) = peers.get(&master.info.id.0) {
                 let is_refusal = matches!(&peer.silent, Some(error) if error.code == ErrorCode::StaleDirectory);
+                if let Some(history) = self.memory.probes.lock().masters.get_mut(&master.info.id) {
+                    let code = peer.silent.as_ref().map(|error| error.code);
+                    let is_closed = matches!(code, Some(ErrorCode::Unreachable | ErrorCode::Timeout));
+                    history.record_raft(is_closed, monotonic());
+                }
                 master.level = peer.known;
                 master.silent = peer.silent.as_ref().map(|error| error.message.clone());
                 master.refused = master.silent.clone().filter(|_| is_refusal && own_refusal.is_none());
@@ -333,6 +338,12 @@ impl Master {
         // A master that only the leader cannot reach is reported as a broken link.
         if overview.leader.is_some() && self.masters_down(overview).is_empty() {
             findings.retain(|finding| finding.code != checks::MASTER_DOWN.code);
+        }
+        if let Some(down) = findings
+            .iter_mut()
+            .find(|finding| finding.code == checks::MASTER_DOWN.code)
+        {
+            down.summary += &self.closed_raft_ports();
         }
         let state_time = overview.now;
         let mut complete = |mut finding: Finding| {

@@ -88,7 +88,7 @@ impl PathWatch {
 }
 
 impl Master {
-    /// Records the bad links between masters, and the clients that needed a relay. Chunkservers report their own paths.
+    /// Records the bad paths of the masters, and the clients that needed a relay. Chunkservers report their own paths.
     fn record_faults_of_masters(&self) {
         if self.epoch().is_none() {
             return;
@@ -96,6 +96,10 @@ impl Master {
         let (faults, master) = (self.raft.network_faults(), |id| Host::Master(MasterId(id)));
         for (from, to, fault) in faults.links {
             self.record_path(master(from), master(to), fault);
+        }
+        let cut_off = self.memory.probes.lock().cut_off();
+        for to in cut_off {
+            self.record_path(Host::Master(self.id), to, Fault::Broken);
         }
         for relay in faults.relays.iter().filter(|relay| relay.is_client) {
             let (machine, key) = (relay.machine.to_string(), String::new());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use gabion_protocol::host::machine::MachineTag;
+use gabion_protocol::machine::MachineTag;
 use serde::{Deserialize, Serialize};
 
 use super::link::Link;

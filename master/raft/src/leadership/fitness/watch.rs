@@ -3,6 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
+use futures_util::future::join_all;
+use gabion_protocol::Feature;
+use gabion_protocol::net::names_loopback;
 use gabion_protocol::paths::Fault;
 use gabion_protocol::process::monotonic;
 use tokio::time::timeout;
@@ -13,6 +17,9 @@ use super::stall::{LogProgress, STALL_MAX, StallDetector};
 use super::survey::{Relay, Reports};
 use super::syncs::SlowSyncs;
 use crate::handle::RaftHandle;
+use crate::network::connections::Purpose;
+use crate::network::second_opinion::{Attempt, CONNECT_TIME};
+use crate::network::wire::{Request, Response};
 use crate::timer::every;
 
 /// What the masters have found wrong with their network.
@@ -95,6 +102,32 @@ impl RaftHandle {
             .relays
             .retain(|relay| machines.insert((relay.leader, relay.tag, relay.is_client)));
         faults
+    }
+
+    /// Returns whether the other masters can connect to `address` although this one cannot.
+    pub async fn is_alone_cut_off_from(&self, address: &str) -> bool {
+        let (members, links) = (self.watched().membership_config.membership().clone(), &self.0.links);
+        let (request, mut asked) = (Request::TryAddress(address.to_owned()), Vec::new());
+        for (id, node) in members.nodes() {
+            if *id != self.id() && links.last_level(*id) >= Some(Feature::Paths.level()) {
+                asked.push(links.ask(
+                    (*id, node),
+                    Purpose::SecondOpinion,
+                    &request,
+                    Bytes::new(),
+                    2 * CONNECT_TIME,
+                ));
+            }
+        }
+        if asked.is_empty() || names_loopback(address) {
+            return false;
+        }
+        let (own, answers) = tokio::join!(Attempt::at(address), join_all(asked));
+        let others = answers.into_iter().filter_map(|answer| match answer {
+            Ok(Response::TriedAddress(attempt)) => Some(attempt),
+            _ => None,
+        });
+        own.is_only_failure(&Vec::from_iter(others))
     }
 
     fn reports(&self) -> Reports {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use gabion_protocol::error::WireError;
+use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::frame::Kind;
 use gabion_protocol::health::{Observations, Overview};
 use gabion_protocol::hello::{PeerInfo, Target};
@@ -27,13 +27,13 @@ use gabion_protocol::process::monotonic;
 use super::worker::{Pace, Round, Worker};
 use crate::heartbeat_rows::HeartbeatRows;
 use crate::server::chunkservers::admission::subject;
-use crate::server::chunkservers::memory::processes::Run;
 use crate::server::shared::Master;
 use gabion_plan::paths::Host;
 use gabion_raft::root_keys::{dial_any, probe_identity};
 use gabion_state::key::Server;
 use gabion_state::read;
 use gabion_state::rows::RowsError;
+use memory::Probed;
 
 /// Time between two rounds. An address that has failed is probed in every round.
 const ROUND: Duration = Duration::from_millis(500);
@@ -96,11 +96,14 @@ impl Worker for MemberProbes {
         }
         let probe_one = |(id, address): (MasterId, String)| async move {
             let dialers = client_dialers(master, Role::Master, Some(&id.to_string()));
-            (id, probe(&address, &dialers).await)
+            (id, probe(master, &address, &dialers).await)
         };
         let results = join_all(due.into_iter().map(probe_one)).await;
         let mut peers = BTreeMap::new();
-        if results.iter().any(|(id, result)| *id != master.id && result.is_err()) {
+        if results
+            .iter()
+            .any(|(id, result)| *id != master.id && matches!(result, Probed::Failed(_)))
+        {
             peers = master.raft.peer_levels(TIMEOUT).await;
         }
         let histories = &mut master.memory.probes.lock().masters;
@@ -160,11 +163,21 @@ fn is_leader(master: &Master) -> bool {
     master.recent_leader().is_some_and(|(id, _)| id == master.id.0)
 }
 
-/// Connects to `address`, and returns the process that answers there.
-async fn probe(address: &str, dialers: &[Dialer]) -> Result<Run, WireError> {
-    let (connection, _) = dial_any(address, dialers, TIMEOUT).await?;
-    connection.close();
-    Ok(connection.peer().introduction.incarnation)
+/// Connects to `address`, and asks the other masters for a second opinion if the leader fails to.
+async fn probe(master: &Master, address: &str, dialers: &[Dialer]) -> Probed {
+    match dial_any(address, dialers, TIMEOUT).await {
+        Ok((connection, _)) => {
+            connection.close();
+            Probed::Answered(connection.peer().introduction.incarnation)
+        }
+        Err(error) => {
+            let is_unanswered = matches!(error.code, ErrorCode::Unreachable | ErrorCode::Timeout);
+            match is_unanswered && is_leader(master) && Box::pin(master.raft.is_alone_cut_off_from(address)).await {
+                true => Probed::CutOff,
+                false => Probed::Failed(error),
+            }
+        }
+    }
 }
 
 /// Returns how this master connects to the server `id` of `role`: as a client, because these ports admit no masters.
@@ -215,7 +228,7 @@ async fn probe_server(master: &Master, rows: &HeartbeatRows, id: ServerId, row: 
         let access = master.keys.access(id, row, &server_key, &dialer.identity, now);
         *dialer = dialer.for_chunkserver(&access);
     }
-    let result = probe(&row.address, &dialers).await;
+    let result = probe(master, &row.address, &dialers).await;
     // If the server cannot connect to this master either, the path is at fault and not the address.
     let way_back = master
         .memory
@@ -223,7 +236,7 @@ async fn probe_server(master: &Master, rows: &HeartbeatRows, id: ServerId, row: 
         .table
         .lock()
         .fault(Host::Chunkserver(id), Host::Master(master.id));
-    if result.is_err() && way_back == Some(Fault::Broken) {
+    if matches!(result, Probed::Failed(_)) && way_back == Some(Fault::Broken) {
         master.memory.probes.lock().servers.remove(&id);
     }
     // The history is gone if the server has registered meanwhile.
@@ -292,6 +305,16 @@ impl Master {
         Some(format!(
             "this master cannot reach its own client address {address}: {failure}"
         ))
+    }
+
+    /// Returns a remark for `MASTER_DOWN` about each master that is known to be running.
+    pub(in crate::server) fn closed_raft_ports(&self) -> String {
+        let probes = self.memory.probes.lock();
+        let running = probes
+            .masters
+            .iter()
+            .filter(|(_, history)| history.is_only_raft_closed());
+        String::from_iter(running.map(|(id, _)| format!("; m{id} is running, but does not answer at its Raft port")))
     }
 
     /// Returns what the probes and the refused registrations add to `overview`.

@@ -24,6 +24,10 @@ const FIRST_DEVICE: u32 = 1 << 19;
 
 override_libc! {
     fn open(path: *const c_char, flags: c_int, mode: c_uint) -> c_int {
+        // All hosts would share the real one. Without it, they are told apart by their names.
+        if as_path(path).ends_with("random/boot_id") {
+            return fail(libc::ENOENT);
+        }
         // RocksDB's text log describes the real processor and build, so its length would make the free space vary.
         let path = if as_path(path).ends_with("LOG") { c"/dev/null".as_ptr() } else { path };
         open_file(as_path(path), flags, |flags| open::real(path, flags, mode))

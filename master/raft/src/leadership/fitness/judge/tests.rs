@@ -1,4 +1,4 @@
-use gabion_protocol::host::machine::MachineTag;
+use gabion_protocol::machine::MachineTag;
 
 use super::*;
 use crate::leadership::fitness::survey::{NetworkReport, Relay};
