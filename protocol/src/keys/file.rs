@@ -1,7 +1,7 @@
 //! Key files, and the root keys that issue them **[format]**.
 
 use std::fmt;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -29,7 +29,7 @@ pub enum KeyFileError {
         /// The error of the operating system.
         source: std::io::Error,
     },
-    /// Group or others may access the file.
+    /// Other users may access the file. Only a file that root owns may be readable by its group.
     #[error("key file {path} is accessible to other users (mode {mode:o}); run `chmod 600 {path}`")]
     TooOpen {
         /// The file.
@@ -180,6 +180,13 @@ impl RootKey {
     }
 }
 
+/// Returns whether a file with this owner and mode may hold a key. As in PostgreSQL, the group may read a file that root owns,
+/// because that is how Kubernetes gives a Secret to a process without privileges.
+fn is_private(owner: u32, mode: u32) -> bool {
+    let forbidden = if owner == 0 { 0o037 } else { 0o077 };
+    mode & forbidden == 0
+}
+
 fn wrong_holder(path: &Path, found: &dyn fmt::Display, needed: &dyn fmt::Display) -> KeyFileError {
     KeyFileError::WrongHolder {
         path: path.display().to_string(),
@@ -239,7 +246,7 @@ impl KeyFile {
     /// Reads the key file at `path`.
     ///
     /// # Errors
-    /// [`KeyFileError::Io`] if it cannot be read, [`KeyFileError::TooOpen`] if group or others may access it,
+    /// [`KeyFileError::Io`] if it cannot be read, [`KeyFileError::TooOpen`] if other users may access it,
     /// [`KeyFileError::Malformed`] if it does not hold a key, [`KeyFileError::WrongHolder`] if it holds a later root key than
     /// the cluster's first.
     pub fn load(path: &Path) -> Result<Self, KeyFileError> {
@@ -261,8 +268,9 @@ impl KeyFile {
             path: shown.clone(),
             source,
         };
-        let mode = std::fs::metadata(path).map_err(io)?.permissions().mode() & 0o7777;
-        if mode & 0o077 != 0 {
+        let metadata = std::fs::metadata(path).map_err(io)?;
+        let mode = metadata.permissions().mode() & 0o7777;
+        if !is_private(metadata.uid(), mode) {
             return Err(KeyFileError::TooOpen { path: shown, mode });
         }
         let text = text_file::read(path).map_err(io)?;
@@ -403,7 +411,7 @@ mod tests {
             KeyFile::load_for(&path, &needed),
             Err(KeyFileError::WrongHolder { .. })
         ));
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o640)).unwrap();
+        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
         assert!(matches!(KeyFile::load(&path), Err(KeyFileError::TooOpen { .. })));
         let wrong = dir.path().join("wrong.key");
         std::fs::OpenOptions::new()
@@ -413,5 +421,12 @@ mod tests {
             .open(&wrong)
             .unwrap();
         assert!(matches!(KeyFile::load(&wrong), Err(KeyFileError::Malformed { .. })));
+    }
+
+    #[test]
+    fn only_root_may_let_the_group_read_a_key() {
+        let modes = [0o400, 0o600, 0o440, 0o640, 0o660, 0o604];
+        assert_eq!(modes.map(|mode| is_private(0, mode)), [true, true, true, true, false, false]);
+        assert_eq!(modes.map(|mode| is_private(7, mode)), [true, true, false, false, false, false]);
     }
 }
