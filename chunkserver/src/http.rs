@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use futures_util::future::BoxFuture;
 use gabion_protocol::messages::master::DiskState;
 use gabion_protocol::net::ConnectionLimiter;
 use gabion_protocol::process::wall_ms;
@@ -43,6 +44,10 @@ impl Source for ChunkserverSource {
             return Ok(());
         };
         Err(lack.to_owned())
+    }
+
+    fn repaired(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(self.pipeline.masters.check_repaired())
     }
 
     fn subject(&self) -> Subject<'_> {

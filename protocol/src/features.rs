@@ -98,6 +98,8 @@ features! {
         FailureReports,
         /// The masters store hidden attributes, and report the revision of an inode.
         HiddenAttributes,
+        /// The masters issue the keys of confined clients to operators.
+        KeyIssue,
         /// Processes report their bad network paths, and followers relay connections to the leader.
         Paths,
         /// A chunkserver rewrites only the bad blocks of a damaged replica.

@@ -96,6 +96,15 @@ pub(super) struct Inner {
     pub(super) counters: Arc<RequestCounters>,
     /// When this server started.
     pub(super) started: Instant,
+    pub(super) repair_progress: Mutex<RepairProgress>,
+}
+
+/// What the probe `/repaired` has found out so far.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct RepairProgress {
+    /// When the probe first found this server ready.
+    pub(super) ready_since: Option<Instant>,
+    pub(super) is_finished: bool,
 }
 
 impl Masters {
@@ -132,6 +141,7 @@ impl Masters {
             disk_balance: Mutex::default(),
             counters: Arc::default(),
             started: Instant::now(),
+            repair_progress: Mutex::default(),
         })))
     }
 

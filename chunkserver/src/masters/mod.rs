@@ -22,6 +22,7 @@ mod paths;
 mod pending;
 mod program;
 mod recheck;
+mod repaired;
 mod reports;
 mod restored;
 mod revocations;

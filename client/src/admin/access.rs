@@ -6,7 +6,7 @@ use gabion_protocol::messages::master::{
 use gabion_protocol::{ErrorCode, Feature, WireError};
 
 use crate::error::{Context as _, unpack};
-use crate::{Error, Operator};
+use crate::{Error, KeyFile, Operator};
 
 impl Operator {
     /// Returns all keys that have been used, granted a directory or revoked, sorted by role and name. The masters do not know
@@ -49,6 +49,19 @@ impl Operator {
         unpack!(answer, Response::KeyPlan(plan) => plan).context(|| what)
     }
 
+    /// Returns the key of the client `name`, which must have been granted a directory. The masters record this as an event.
+    ///
+    /// # Errors
+    /// [`ErrorCode::InvalidArgument`] if the connection does not use TLS, or if the key is revoked or not confined to
+    /// directories; [`ErrorCode::WrongVersion`] below feature level 4; otherwise as [`Self::keys`].
+    pub async fn issue_key(&self, name: &str) -> Result<KeyFile, Error> {
+        let request = KeyRequest::Issue { name: name.to_owned() };
+        let answer = self.ask_about_access(Admin::Keys(request)).await;
+        let key =
+            unpack!(answer, Response::IssuedKey(key) => key).context(|| format!("cannot issue the key {name}"))?;
+        KeyFile::from_text(&key.0).map_err(|why| Error::new(ErrorCode::Protocol, why))
+    }
+
     /// Lets client keys work again after a restore of the masters has suspended them. Unless `apply` is true, that is only
     /// described. The plan has no changes if the keys are not suspended.
     ///
@@ -74,6 +87,7 @@ impl Operator {
     pub(super) async fn ask_about_access(&self, request: Admin) -> Result<Response, WireError> {
         let level = match &request {
             Admin::Keys(KeyRequest::Resume { .. }) => Feature::Suspension.level(),
+            Admin::Keys(KeyRequest::Issue { .. }) => Feature::KeyIssue.level(),
             _ => Feature::Access.level(),
         };
         match self.inner.masters.admin(request).await {

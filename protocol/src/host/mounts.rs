@@ -77,6 +77,22 @@ pub fn resolve(path: &Path) -> PathBuf {
     resolved.unwrap_or(path)
 }
 
+/// Returns the mount point and the cluster directory of every Gabion mount. It touches no mount, so it cannot hang.
+///
+/// # Errors
+/// If the mount table cannot be read.
+pub fn gabion_mounts() -> std::io::Result<Vec<(PathBuf, String)>> {
+    let mountinfo = std::fs::read("/proc/self/mountinfo")?;
+    let mounts = rows(&mountinfo).filter_map(|row| Some((row.get(4)?.clone(), mounted_directory(&row)?.to_owned())));
+    Ok(mounts.collect())
+}
+
+fn mounted_directory(row: &[PathBuf]) -> Option<&str> {
+    // The type and the source follow a dash.
+    let source = row.iter().skip_while(|field| *field != Path::new("-")).nth(2)?;
+    source.to_str()?.strip_prefix(SOURCE_PREFIX)
+}
+
 /// If `dir` is in a Gabion mount, returns the path that it has in the mounted cluster. `dir` need not exist.
 #[must_use]
 pub fn path_in_gabion_mount(dir: &Path) -> Option<PathBuf> {
@@ -88,10 +104,8 @@ fn path_in_cluster(dir: &Path, mountinfo: &[u8]) -> Option<PathBuf> {
     // The root can be listed late, because it is moved into place at boot, but it hides nothing.
     let is_above = |mount_point: &PathBuf| dir.starts_with(mount_point) && mount_point.parent().is_some();
     let row = rows(mountinfo).filter(|row| row.get(4).is_some_and(is_above)).last()?;
-    // The type and the source follow a dash. The fourth field is the part of the source that a bind mount shows.
-    let source = row.iter().skip_while(|field| *field != Path::new("-")).nth(2)?;
-    let mounted = Path::new(source.to_str()?.strip_prefix(SOURCE_PREFIX)?);
-    let path = mounted
+    // The fourth field is the part of the source that a bind mount shows.
+    let path = Path::new(mounted_directory(&row)?)
         .join(row[3].strip_prefix("/").ok()?)
         .join(dir.strip_prefix(&row[4]).ok()?);
     Some(path.components().collect())

@@ -166,6 +166,18 @@ impl RootKey {
         }
     }
 
+    /// Reads a root key from the content of its file.
+    ///
+    /// # Errors
+    /// The reason why `text` is no root key. The reason never quotes the secret.
+    pub fn from_text(text: &str) -> Result<Self, String> {
+        let (file, number) = KeyFile::parse(text)?;
+        match file.holder {
+            KeyOwner::Root => Ok(Self::of(file, number.unwrap_or(FIRST_ROOT))),
+            KeyOwner::One(found) => Err(format!("it is the key for {found}")),
+        }
+    }
+
     /// Writes the key to a new file at `path`.
     ///
     /// # Errors
@@ -344,20 +356,29 @@ impl KeyFile {
         self.write(path, None)
     }
 
-    fn write(&self, path: &Path, number: Option<u32>) -> Result<(), KeyFileError> {
+    /// Returns the content of the key's file, including the secret.
+    #[must_use]
+    pub fn to_text(&self) -> String {
+        self.text(None)
+    }
+
+    fn text(&self, number: Option<u32>) -> String {
         let (role, id) = match &self.holder {
             KeyOwner::Root => ("root".to_owned(), String::new()),
             KeyOwner::One(identity) => (identity.role.to_string(), identity.id.clone()),
         };
-        let text = toml::to_string(&KeyFileText {
+        toml::to_string(&KeyFileText {
             cluster: self.cluster.to_string(),
             role,
             id,
             number,
             key: hex(&self.key.bytes),
         })
-        .expect("strings and a number are valid TOML");
-        durable::create_file(path, text.as_bytes(), 0o600).map_err(|source| KeyFileError::Io {
+        .expect("strings and a number are valid TOML")
+    }
+
+    fn write(&self, path: &Path, number: Option<u32>) -> Result<(), KeyFileError> {
+        durable::create_file(path, self.text(number).as_bytes(), 0o600).map_err(|source| KeyFileError::Io {
             path: path.display().to_string(),
             source,
         })
@@ -426,7 +447,13 @@ mod tests {
     #[test]
     fn only_root_may_let_the_group_read_a_key() {
         let modes = [0o400, 0o600, 0o440, 0o640, 0o660, 0o604];
-        assert_eq!(modes.map(|mode| is_private(0, mode)), [true, true, true, true, false, false]);
-        assert_eq!(modes.map(|mode| is_private(7, mode)), [true, true, false, false, false, false]);
+        assert_eq!(
+            modes.map(|mode| is_private(0, mode)),
+            [true, true, true, true, false, false]
+        );
+        assert_eq!(
+            modes.map(|mode| is_private(7, mode)),
+            [true, true, false, false, false, false]
+        );
     }
 }

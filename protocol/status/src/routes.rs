@@ -30,7 +30,7 @@ const EVENTS_MANY: u32 = 200;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
     Everything,
-    /// Only `/live` and `/ready`, because the port has a certificate and the connection is not encrypted.
+    /// Only the probes, because the port has a certificate and the connection is not encrypted.
     Probes,
 }
 
@@ -71,14 +71,14 @@ impl Site {
             // Probes need no token, which few supervisors could send. This one runs on the threads that serve clients: if
             // these hang, it is not answered.
             ("/live", _) => line(StatusCode::OK, &format!("{name} is alive")),
-            ("/ready", _) => match self.readiness() {
+            (path @ ("/ready" | "/repaired"), _) => match self.probe(path).await {
                 Ok(()) => line(StatusCode::OK, &format!("{name} is ready")),
                 Err(why) => line(StatusCode::SERVICE_UNAVAILABLE, &format!("{name} is not ready: {why}")),
             },
             // A client would follow a redirect silently, and keep sending its token unencrypted first.
             _ if scope == Scope::Probes => line(
                 StatusCode::BAD_REQUEST,
-                "this port requires HTTPS for everything except /live and /ready; use https:// instead of http://",
+                "this port requires HTTPS for everything except /live, /ready and /repaired; use https:// instead of http://",
             ),
             (_, Err((status @ StatusCode::UNAUTHORIZED, why))) => {
                 with(line(status, why), header::WWW_AUTHENTICATE, "Basic realm=\"Gabion\"")
@@ -87,6 +87,14 @@ impl Site {
             ("/metrics", Ok(())) => response(StatusCode::OK, Scrape::CONTENT_TYPE, self.scrape().await.into_text()),
             ("/health", Ok(())) => self.health(&request.uri).await,
             (_, Ok(())) => self.page(&request.uri).await,
+        }
+    }
+
+    async fn probe(&self, path: &str) -> Result<(), String> {
+        self.readiness()?;
+        match self.source.get() {
+            Some(source) if path == "/repaired" => source.repaired().await,
+            _ => Ok(()),
         }
     }
 

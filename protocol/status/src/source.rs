@@ -12,13 +12,19 @@ use gabion_protocol::tls::TlsMode;
 
 use crate::metrics::Scrape;
 
-/// A running master or chunkserver. No method waits for a disk or another server, so probes are answered in an outage, too.
+/// A running master or chunkserver. Only [`Self::repaired`] waits for another server, so the other probes are answered in an
+/// outage, too.
 pub trait Source: std::fmt::Debug + Send + Sync {
     /// Checks whether the server does its work.
     ///
     /// # Errors
     /// What it lacks, as a clause that begins with "it".
     fn readiness(&self) -> Result<(), String>;
+
+    /// Checks whether repair has finished since this server became ready. Fails like [`Self::readiness`].
+    fn repaired(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 
     /// Adds the server's own metrics to `scrape`.
     fn measure(&self, scrape: &mut Scrape);

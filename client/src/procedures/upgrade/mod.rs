@@ -4,10 +4,12 @@
 //! [`Status::newest_level`] with [`Operator::finish_upgrade`](crate::Operator::finish_upgrade).
 
 mod next;
+mod restart;
 mod status;
 mod step;
 
 pub use next::next;
+pub use restart::reason_to_wait;
 pub use status::{Readiness, State, Status, status};
 
 // A rotation of the root key restarts the servers one at a time too.

@@ -72,6 +72,19 @@ impl Cluster {
         self.followers.iter().chain([&self.leader])
     }
 
+    /// Returns why it is not safe to restart the server `name` now. If it is the only one that is down, a restart costs nothing.
+    pub(crate) fn obstacle_for(&self, name: &str) -> Option<Obstacle<'_>> {
+        let is_other_unready = |server: &&Server| server.name != name && server.state != State::Ready;
+        let servers = || self.masters().chain(&self.chunkservers);
+        if self.masters().any(|master| master.name == name) {
+            self.masters().find(is_other_unready).map(Obstacle::Server)
+        } else if servers().any(|server| server.name == name && server.state == State::Down) {
+            servers().find(is_other_unready).map(Obstacle::Server)
+        } else {
+            self.restart_obstacle()
+        }
+    }
+
     /// Returns why it is not safe to restart a chunkserver now.
     pub(crate) fn restart_obstacle(&self) -> Option<Obstacle<'_>> {
         let mut servers = self.masters().chain(&self.chunkservers);

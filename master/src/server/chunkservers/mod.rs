@@ -10,9 +10,11 @@
 //! | `scrub` | the progress of scrubs, and requests to start one |
 //! | `disks` | the state of disks, and requests to drain one |
 //! | `peer_heartbeats` | asks the other masters how long each chunkserver has been unresponsive |
+//! | `degraded` | tells a restarted chunkserver whether repair has finished |
 //! | `memory` | what this master remembers of all that |
 
 pub(super) mod admission;
+mod degraded;
 pub(super) mod disks;
 pub(super) mod heartbeat;
 pub(super) mod highest_ids;

@@ -6,6 +6,7 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{LIST_PAGE_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{AuditQuery, KeyChange, KeyList, KeyRequest, Response};
+use gabion_protocol::net::Peer;
 use gabion_protocol::process::wall_ms;
 
 use super::plan;
@@ -26,9 +27,10 @@ impl Master {
     /// The reason why the request is refused, or a redirect to the leader.
     pub(in crate::server) async fn key_request(
         &self,
-        operator: &Identity,
+        sender: &Peer,
         request: KeyRequest,
     ) -> Result<Response, WireError> {
+        let operator = &sender.introduction.identity;
         self.require_level(Feature::Access.level(), "cannot manage keys")
             .await?;
         // The answer must include the keys that have only just connected.
@@ -37,6 +39,7 @@ impl Master {
             KeyRequest::List { after } => self.list_keys(after).await,
             KeyRequest::Change { change, apply } => self.change_keys(operator, change, apply).await,
             KeyRequest::Resume { apply } => self.resume_keys(operator, apply).await,
+            KeyRequest::Issue { name } => self.issue_key(sender, name).await,
         }
     }
 

@@ -9,11 +9,13 @@
 //! | `health` | the findings about keys |
 //! | `uses` | logs which keys are in use |
 //! | `admin` | answers operators' requests about keys and the audit trail |
+//! | `issue` | issues client keys to operators |
 //! | `plan` | describes a change to keys before it is made |
 //! | `memory` | the revoked keys, and the keys in use |
 
 mod admin;
 mod health;
+mod issue;
 pub(super) mod memory;
 mod plan;
 mod reminders;

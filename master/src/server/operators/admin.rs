@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::ids::MasterId;
-use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{Admin, Response};
+use gabion_protocol::net::Peer;
 
 use crate::server::chunkservers::heartbeat::unexpected;
 use crate::server::shared::Master;
@@ -21,7 +21,8 @@ impl Master {
     ///
     /// # Errors
     /// The reason why the request is refused; or a redirect to the leader.
-    pub(in crate::server) async fn admin(&self, operator: &Identity, admin: Admin) -> Result<Response, WireError> {
+    pub(in crate::server) async fn admin(&self, sender: &Peer, admin: Admin) -> Result<Response, WireError> {
+        let operator = &sender.introduction.identity;
         if !matches!(
             admin,
             Admin::Overview | Admin::Programs | Admin::Events { .. } | Admin::Backup(_)
@@ -36,7 +37,7 @@ impl Master {
             Admin::Mute { code, for_ms } => self.mute(operator, &code, for_ms).await,
             Admin::Backup(request) => self.backup(request).await,
             Admin::Restore(request) => self.restore(request).await,
-            Admin::Keys(request) => self.key_request(operator, request).await,
+            Admin::Keys(request) => self.key_request(sender, request).await,
             Admin::Audit(query) => self.audit_page(query).await,
             Admin::Roots(request) => self.root_request(operator, request).await,
             Admin::Holders(request) => self.holder_request(operator, request).await,

@@ -241,6 +241,7 @@ async fn dispatch(master: &Arc<Master>, sender: &Peer, call: Call) -> Answer<Res
             ChunkserverCall::Program(report) => Box::pin(master.program_report(peer, report)),
             ChunkserverCall::Addresses(report) => Box::pin(master.address_report(peer, *report)),
             ChunkserverCall::Revocations(report) => Box::pin(master.revocation_report(report)),
+            ChunkserverCall::CountDegraded { within_ms } => Box::pin(master.count_degraded(within_ms)),
         },
         Call::Locks(request) => Box::pin(master.lock_request(identity, request)),
         Call::Watch { cache_ms } => Box::pin(master.watch(peer.incarnation, cache_ms)),
@@ -254,7 +255,7 @@ async fn dispatch(master: &Arc<Master>, sender: &Peer, call: Call) -> Answer<Res
             } else {
                 tracing::info!(by = %identity, ?admin, "admin request");
             }
-            Box::pin(master.admin(identity, admin))
+            Box::pin(master.admin(sender, admin))
         }
     };
     let mut response = answering.await?;

@@ -132,6 +132,7 @@ fn admin_rules(admin: &Admin) -> CallRules {
         Is::DiskPage { .. } => repeatable.since(Feature::LargeFleets),
         Is::LookUpChunks { .. } | Is::LookUpInode { .. } => repeatable.since(Feature::Salvage),
         Is::Settings { .. } => repeatable.since(Feature::Settings),
+        Is::Keys(super::KeyRequest::Issue { .. }) => repeatable.since(Feature::KeyIssue),
         Is::Keys(_) | Is::Audit(_) => repeatable.since(Feature::Access),
         Is::TlsStatus | Is::SetTls { .. } => repeatable.since(Feature::Tls),
         Is::Roots(_) => repeatable.since(Feature::Roots),

@@ -191,4 +191,9 @@ pub enum ChunkserverCall {
     Addresses(Box<AddressReport>),
     /// Compares the chunkserver's copy of the revoked keys with the leader's. Answer: see [`RevocationReport`].
     Revocations(RevocationReport),
+    /// Asks how many chunks need repair. Answer: `Response::DegradedChunks`.
+    CountDegraded {
+        /// The count must have begun at most this many milliseconds ago.
+        within_ms: u64,
+    },
 }

@@ -86,7 +86,7 @@ pub use request::{Request, UserCommand};
 pub use response::{Reply, Response};
 pub use security::audit::{AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord};
 pub use security::keys::{
-    ConnectionKind, DefaultAccess, KeyChange, KeyInfo, KeyList, KeyPlan, KeyRequest, KeyUse, OwnRights,
+    ConnectionKind, DefaultAccess, IssuedKey, KeyChange, KeyInfo, KeyList, KeyPlan, KeyRequest, KeyUse, OwnRights,
 };
 pub use security::roots::{HeldRoots, MasterRoots, OldKey, RootId, RootRequest, RootStatus};
 pub use security::tls::{PlainKey, TlsStatus};

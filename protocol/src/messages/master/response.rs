@@ -388,6 +388,10 @@ pub enum Response {
     Capacity(super::Capacity),
     /// An answer with optional fields. It is sent only in reply to an [`Envelope`](super::Envelope), and only if a field is set.
     Envelope(Box<Reply>),
+    /// The key that was issued.
+    IssuedKey(super::IssuedKey),
+    /// The number of chunks that lack a replica or have a damaged one; `None` if the last count is too old.
+    DegradedChunks(Option<u64>),
 }
 
 /// A master's answer with its optional fields **[format]**.

@@ -188,6 +188,7 @@ impl Admin {
                 request,
                 crate::messages::master::KeyRequest::Change { apply: true, .. }
                     | crate::messages::master::KeyRequest::Resume { apply: true }
+                    | crate::messages::master::KeyRequest::Issue { .. }
             ),
             Self::Erasure(request) => matches!(
                 request,

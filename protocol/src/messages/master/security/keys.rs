@@ -28,6 +28,22 @@ pub enum KeyRequest {
         /// Whether to end it. Otherwise that is only described.
         apply: bool,
     },
+    /// Issues the key of a client that has been granted a directory. Needs TLS and [`crate::Feature::KeyIssue`]. Answer:
+    /// `Response::IssuedKey`.
+    Issue {
+        /// The name of the key.
+        name: String,
+    },
+}
+
+/// The content of a key file. Its debug output omits the secret.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IssuedKey(pub String);
+
+impl std::fmt::Debug for IssuedKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("IssuedKey(..)")
+    }
 }
 
 /// A change to what keys may do **[format]**.
