@@ -111,6 +111,7 @@ impl Server {
             dialer,
             advertise: config.address().to_owned(),
             rack: config.rack.clone(),
+            disk_encryption: store.disk_encryption(config.assume_encrypted),
         };
         let masters = Masters::new(options, store.clone()).await?;
         let admitting = masters.clone();

@@ -22,8 +22,8 @@ use gabion_raft::root_keys::{RootFiles, RootsError};
 
 pub(crate) use check::involves;
 pub use tables::{
-    BalanceSettings, ClusterSettings, HealthSettings, InventorySettings, MemorySettings, RaftSettings, RepairSettings,
-    Timing,
+    BalanceSettings, ClusterSettings, EncryptedDisks, HealthSettings, InventorySettings, MemorySettings, RaftSettings,
+    RepairSettings, Timing,
 };
 
 /// The prefix of environment variables that change settings.

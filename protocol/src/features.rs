@@ -92,6 +92,8 @@ features! {
         Capacity,
         /// Chunkservers move replicas between their own disks.
         DiskBalance,
+        /// Servers report whether their disks are encrypted.
+        DiskEncryption,
         /// Requests, replies and logged commands have optional fields.
         Envelope,
         /// Clients report reads and writes that keep failing.

@@ -60,6 +60,8 @@ pub mod token;
 
 pub use error::{Action, ErrorCode, WireError};
 pub use features::Feature;
+#[doc(hidden)]
+pub use host::encryption;
 #[cfg(feature = "https")]
 #[doc(hidden)]
 pub use host::https;

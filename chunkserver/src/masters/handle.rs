@@ -10,7 +10,7 @@ use bytes::Bytes;
 use gabion_protocol::frame::Kind;
 use gabion_protocol::keys::{FIRST_ROOT, Identity, Key};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
-use gabion_protocol::messages::master::{AppendBatch, RecordPosition, Request, Response, ServerAccess};
+use gabion_protocol::messages::master::{AppendBatch, DiskEncryption, RecordPosition, Request, Response, ServerAccess};
 use gabion_protocol::net::{Connection, Dialer, timeout_for};
 use gabion_protocol::paths::PathLog;
 use gabion_protocol::{Action, Epoch, ErrorCode, ServerId, StateTime, Timeline, WireError};
@@ -44,6 +44,8 @@ pub struct MastersOptions {
     pub advertise: String,
     /// The rack of this server.
     pub rack: String,
+    /// The id and the encryption of each disk.
+    pub disk_encryption: Vec<([u8; 16], DiskEncryption)>,
 }
 
 /// The masters as this server knows them. Clones share the state.

@@ -1,8 +1,10 @@
-//! Tells each master this server's version and uptime, for the status.
+//! Tells each master what stays the same while this server runs: its program, and the encryption of its disks.
 
 use std::time::Duration;
 
-use gabion_protocol::messages::master::{Program, ProgramReport, Request};
+use gabion_protocol::messages::master::{
+    Call, EncryptionCall, EncryptionReport, Envelope, Program, ProgramReport, Request, RequestFields,
+};
 use gabion_protocol::net::Connection;
 use gabion_protocol::{Feature, ServerId};
 
@@ -12,22 +14,41 @@ use super::handle::{ANSWER, Masters, ask};
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 impl Masters {
-    /// Sends the report until the master accepts it. The master counts the uptime from there, so once is enough.
+    /// Sends both reports. The master counts the uptime from there, so once is enough.
     pub(super) async fn report_program(&self, server: ServerId, connection: &Connection) {
-        if connection.peer().introduction.level < Feature::Programs.level() {
-            return;
-        }
-        loop {
-            let report = ProgramReport {
+        let incarnation = self.0.store.identity().incarnation;
+        let program = || {
+            let program = Program::own(self.0.started.elapsed());
+            Request::Program(ProgramReport {
                 server,
-                incarnation: self.0.store.identity().incarnation,
-                program: Program::own(self.0.started.elapsed()),
-            };
-            let Err(error) = ask(connection, &Request::Program(report), ANSWER).await else {
-                return;
-            };
-            tracing::debug!(%error, "cannot report this chunkserver's version to a master; retrying");
-            tokio::time::sleep(RETRY_DELAY).await;
-        }
+                incarnation,
+                program,
+            })
+        };
+        let encryption = || {
+            let disks = self.0.options.disk_encryption.clone();
+            let call = Call::Encryption(EncryptionCall::Report(EncryptionReport {
+                server,
+                incarnation,
+                disks,
+            }));
+            let fields = RequestFields::default();
+            Request::Envelope(Envelope { call, fields })
+        };
+        tokio::join!(
+            deliver(connection, Feature::Programs, program),
+            deliver(connection, Feature::DiskEncryption, encryption)
+        );
+    }
+}
+
+/// Sends `report` until the master accepts it, unless the master lacks the `feature`.
+async fn deliver(connection: &Connection, feature: Feature, report: impl Fn() -> Request) {
+    if connection.peer().introduction.level < feature.level() {
+        return;
+    }
+    while let Err(error) = ask(connection, &report(), ANSWER).await {
+        tracing::debug!(%error, ?feature, "cannot send a report to a master; retrying");
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }

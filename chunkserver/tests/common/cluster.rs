@@ -260,6 +260,10 @@ impl FakeMaster {
             master::Request::Disks(_)
             | master::Request::Traffic(_)
             | master::Request::Program(_)
+            | master::Request::Envelope(master::Envelope {
+                call: master::Call::Encryption(_),
+                ..
+            })
             | master::Request::Revocations(_) => master::Response::Done,
             master::Request::Addresses(_) => master::Response::Reachability { failure: None },
             master::Request::Append(records) => {
@@ -334,6 +338,7 @@ impl Node {
             http_token_file: None,
             http_certificate: None,
             http_private_key: None,
+            assume_encrypted: false,
             masters: vec![master.address.clone()],
             rack: String::new(),
             reserve: Some(Size(0)),

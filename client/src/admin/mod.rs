@@ -2,6 +2,7 @@
 
 mod access;
 mod disks;
+mod encryption;
 mod erasure;
 mod fleet;
 mod health;

@@ -17,6 +17,16 @@ const fn ms(millis: u64) -> Span {
     Span::from_millis(millis)
 }
 
+/// Whether the operator expects the servers' disks to be encrypted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum EncryptedDisks {
+    /// Any disk will do.
+    Optional,
+    /// A disk that is not known to be encrypted is a health finding.
+    Expected,
+}
+
 settings! {
     /// What a new cluster begins with.
     pub struct ClusterSettings in "cluster" {
@@ -46,6 +56,9 @@ settings! {
         locks: LockScope = LockScope::Cluster => change(Stored(
             "A change applies to new mounts only, so remount those that are running"
         )),
+        /// Whether the disks of masters and chunkservers should be encrypted: `"optional"` or `"expected"`. With `"expected"`,
+        /// `DISK_NOT_ENCRYPTED` reports any other disk, and S3 gateways confirm encryption as long as there is none.
+        encrypted_disks: EncryptedDisks = EncryptedDisks::Optional => change(Online),
     }
 }
 

@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::Incarnation;
 use gabion_protocol::machine;
+use gabion_protocol::messages::master::DiskEncryption;
 use gabion_protocol::mounts::{self, MISSING_MOUNT_HELP};
 use gabion_protocol::net::{ConnectionLimiter, ConnectionLimits};
 use gabion_protocol::process::monotonic;
@@ -19,6 +20,7 @@ use super::access::Keys;
 use super::chunkservers::memory::ServerMemory;
 use super::chunkservers::memory::order_watch::OrderWatch;
 use super::memory::Memory;
+use super::operators::encryption;
 use super::operators::http::{MasterSource, count_leader_changes};
 use super::operators::{overview, tls};
 use super::requests::listen;
@@ -151,6 +153,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         mounts::require_mounted(&config.dir)
             .map_err(|cause| WireError::new(ErrorCode::DiskFailed, cannot_start(cause)).help(MISSING_MOUNT_HELP))?;
     }
+    let disk_encryption = gabion_protocol::encryption::of_directory(&config.dir, config.assume_encrypted);
     // Ports first: a second process on the same settings fails before it touches the directory.
     let raft_listener = bind("raft_listen", &config.raft_listen)?;
     let client_listener = bind("client_listen", &config.client_listen)?;
@@ -187,7 +190,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
             .iter()
             .map(|member| (member.id, member.raft.clone()))
             .collect(),
-        profile: profile(config),
+        profile: profile(config, disk_encryption),
         machine: Arc::new(Applier {
             replica_digests: Arc::clone(&replica_digests),
             heartbeat_rows: Arc::clone(&heartbeat_rows),
@@ -208,6 +211,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         boot: raft.boot(),
         incarnation,
         config: config.clone(),
+        disk_encryption,
         in_effect: Mutex::new((0, Arc::new(config.clone()))),
         tls,
         raft,
@@ -288,15 +292,17 @@ fn bind(key: &'static str, address: &str) -> Result<TcpListener, WireError> {
 }
 
 /// Returns what this master reports to the others about its configuration.
-fn profile(config: &Config) -> Profile {
+fn profile(config: &Config, disk_encryption: DiskEncryption) -> Profile {
     let own = |address: &str, is_advertised| {
         let address = address.to_owned();
         Some(OwnAddress { address, is_advertised })
     };
+    let mut settings = crate::settings::stated(config);
+    settings.insert(encryption::PROFILE_KEY.to_owned(), disk_encryption.name().to_owned());
     Profile {
         raft: own(config.raft_address(), config.raft_advertise.is_some()),
         client: own(config.client_address(), config.client_advertise.is_some()),
-        settings: crate::settings::stated(config),
+        settings,
     }
 }
 

@@ -45,6 +45,8 @@ pub(super) struct Master {
     pub(super) incarnation: Incarnation,
     /// The configuration that this master was started with. Read settings that operators can change from [`Self::settings`].
     pub(super) config: Config,
+    /// Whether this master's directory was on encrypted devices when it started.
+    pub(super) disk_encryption: gabion_protocol::messages::master::DiskEncryption,
     /// The settings in effect, and the number of operators' changes that they include.
     pub(super) in_effect: Mutex<(u64, Arc<Config>)>,
     /// The cluster's TLS mode, which all connections of this master follow.

@@ -247,6 +247,12 @@ checks! {
         "Anyone who has such a key, or who can intercept a connection without TLS, can bypass the grants.",
         "Grant every key its directories. Then run `gabion admin key default none` or `gabion admin tls require`, \
          whichever is still missing.";
+    DISK_NOT_ENCRYPTED: Warning, exit EXIT_WARNING, grace 0,
+        "`cluster.encrypted_disks` is `expected`, but a master or chunkserver has a disk that is not known to be \
+         encrypted.",
+        "Anyone who gets that disk may be able to read it. S3 gateways refuse requests that ask for encryption.",
+        "Replace the disk with an encrypted one. If it is encrypted by other means than dm-crypt, set \
+         `assume_encrypted = true` on its server. See docs/operate/encryption.md for the steps.";
     GRANTS_ORPHANED: Warning, exit EXIT_WARNING, grace 0,
         "A key has a grant on a directory that was renamed or removed.",
         "The key will have access to any directory that is later created at that path, or moved or restored to it.",

@@ -19,6 +19,8 @@ pub struct MasterFacts {
     pub orphaned_keys: Vec<String>,
     /// The background workers that keep failing or are stuck.
     pub failing_workers: Subjects,
+    /// The servers with a disk that should be encrypted, but is not known to be.
+    pub unencrypted: Subjects,
     /// The number of chunks whose replicas are all in one rack.
     pub chunks_in_one_rack: u64,
     /// One line for each loss of replicas that the counts of the overview do not show yet.
@@ -58,6 +60,8 @@ impl MasterFacts {
             let summary = format!("the cluster has only {voters}, but its configuration files list {configured}");
             add(&TOO_FEW_MASTERS, 1, &summary, Vec::new(), "admin raft status");
         }
+        let words = ("server", "without confirmed disk encryption");
+        found.extend(about(&DISK_NOT_ENCRYPTED, words, self.unencrypted, detail));
         let words = ("background worker", &*format!("failing on m{}", overview.made_by));
         found.extend(about(&WORKER_FAILING, words, self.failing_workers, detail));
         found.iter_mut().for_each(shorten);

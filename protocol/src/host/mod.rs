@@ -14,6 +14,7 @@
 //! | [`service`] | readiness and watchdog messages for a service manager |
 //! | [`output`] | writes data to standard output, and notes to standard error |
 //! | [`mounts`] | detects a data directory whose disk is not mounted |
+//! | `encryption` | detects whether a directory is on encrypted devices |
 //! | [`reserve`] | space that is allocated for the recovery from a full disk |
 //! | [`wal_tail`] | repairs RocksDB's write-ahead log after a power failure |
 
@@ -21,6 +22,9 @@ pub mod config;
 // For Gabion's own programs: no part of the stable API.
 #[doc(hidden)]
 pub mod durable;
+// For Gabion's own programs: no part of the stable API.
+#[doc(hidden)]
+pub mod encryption;
 pub mod http_port;
 // For Gabion's own programs: no part of the stable API.
 #[cfg(feature = "https")]

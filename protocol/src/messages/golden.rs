@@ -15,6 +15,7 @@ mod balance;
 mod batches;
 mod chunks;
 mod conditions;
+mod encryption;
 mod envelope;
 mod erasure;
 mod files;

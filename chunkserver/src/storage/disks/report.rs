@@ -5,8 +5,8 @@
 //! surplus replica. The same happens to a disk that an operator is draining.
 
 use gabion_protocol::limits::{DISKS_MAX, ERROR_TEXT_BYTES_MAX};
-use gabion_protocol::messages::master::{DiskInfo, DiskState};
-use gabion_protocol::{ChunkId, ReplicaNumber};
+use gabion_protocol::messages::master::{DiskEncryption, DiskInfo, DiskState};
+use gabion_protocol::{ChunkId, ReplicaNumber, encryption};
 
 use super::disk::{Disk, WRITING_FAILED};
 use crate::storage::error::DiskError;
@@ -32,6 +32,14 @@ impl Store {
             disk.info(sharing.map_or("", |(_, why)| why))
         });
         opened.chain(absent).take(DISKS_MAX).collect()
+    }
+
+    /// Returns the id and the encryption of each disk that could be opened. `is_declared` is the setting `assume_encrypted`.
+    pub(crate) fn disk_encryption(&self, is_declared: bool) -> Vec<([u8; 16], DiskEncryption)> {
+        let disks = self.disks().iter().take(DISKS_MAX);
+        disks
+            .map(|disk| (disk.id().0, encryption::of_device(disk.device, is_declared)))
+            .collect()
     }
 
     /// Lists at most `limit` sealed replicas on failing and draining disks, of chunks after `after`. Also returns the chunk after

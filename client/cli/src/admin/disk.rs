@@ -1,10 +1,11 @@
 //! `gabion admin disk`: the disks of the chunkservers.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use gabion_client::terminal::{Columns, Failure, Table, ago, or_dash, text};
 use gabion_protocol::ErrorCode;
-use gabion_protocol::messages::master::{DiskInfo, DiskState, ServerDisks};
+use gabion_protocol::messages::master::{DiskEncryption, DiskInfo, DiskState, ServerDisks};
 use serde::Serialize;
 
 use super::lookup::find_server;
@@ -45,10 +46,13 @@ struct DiskRecord {
     bytes_total: u64,
     bytes_free: u64,
     copies: Option<u64>,
+    /// `yes`, `declared`, `no` or `unknown`.
+    encrypted: &'static str,
 }
 
 impl DiskRecord {
-    fn new(server: &ServerDisks, age: u64, disk: &DiskInfo) -> Self {
+    fn new(server: &ServerDisks, age: u64, disk: &DiskInfo, encryption: &BTreeMap<[u8; 16], DiskEncryption>) -> Self {
+        let encryption = disk.disk.and_then(|id| encryption.get(&id));
         Self {
             server: server.server.0,
             server_name: server.name.clone(),
@@ -66,6 +70,7 @@ impl DiskRecord {
             bytes_total: disk.bytes_total,
             bytes_free: disk.bytes_free,
             copies: disk.copies,
+            encrypted: encryption.unwrap_or(&DiskEncryption::Unknown).name(),
         }
     }
 
@@ -92,7 +97,8 @@ impl DiskRecord {
 }
 
 pub(super) async fn record(context: &Context) -> Result<Disks, Failure> {
-    Ok(records(&context.operator.disks().await?))
+    let operator = &context.operator;
+    Ok(records(&operator.disks().await?, &operator.disk_encryption().await?))
 }
 
 pub(super) async fn list(context: &Context, arguments: DiskList) -> Result<(), Failure> {
@@ -100,7 +106,7 @@ pub(super) async fn list(context: &Context, arguments: DiskList) -> Result<(), F
     if let Some(wanted) = &arguments.server {
         servers = vec![find(&servers, wanted)?];
     }
-    let found = records(&servers);
+    let found = records(&servers, &context.operator.disk_encryption().await?);
     print_table(
         arguments.printing.output,
         &found,
@@ -232,13 +238,15 @@ pub(super) async fn drain(context: &Context, arguments: DiskDrain) -> Result<(),
     }
 }
 
-fn records(servers: &[ServerDisks]) -> Disks {
+fn records(servers: &[ServerDisks], encryption: &BTreeMap<[u8; 16], DiskEncryption>) -> Disks {
     let mut found = Disks::default();
     for server in servers {
         match server.age_ms {
             Some(age) => {
                 let disks = server.disks.iter();
-                found.disks.extend(disks.map(|disk| DiskRecord::new(server, age, disk)));
+                found
+                    .disks
+                    .extend(disks.map(|disk| DiskRecord::new(server, age, disk, encryption)));
             }
             None => found.unheard.push(text::printable(&server.name).into_owned()),
         }
@@ -256,6 +264,7 @@ fn table(disks: &[DiskRecord], exact: bool) -> Table {
         .numbers("replicas", |disk| or_dash(disk.copies))
         .numbers("reported", |disk| ago(Some(disk.report_age_ms)))
         .words("disk", |disk| or_dash(disk.disk.as_ref()))
+        .words("encrypted", |disk| disk.encrypted)
         .table()
 }
 
@@ -299,15 +308,18 @@ mod tests {
 
     #[test]
     fn the_list_is_pinned() {
-        let found = records(&[
-            server(1, Some(1200), DiskState::Serving),
-            server(2, Some(5), DiskState::OutOfService),
-            server(3, None, DiskState::Serving),
-        ]);
+        let found = records(
+            &[
+                server(1, Some(1200), DiskState::Serving),
+                server(2, Some(5), DiskState::OutOfService),
+                server(3, None, DiskState::Serving),
+            ],
+            &[([4; 16], DiskEncryption::Yes)].into(),
+        );
         let expected = "\
-SERVER  DIRECTORY  STATE             SIZE     FREE  REPLICAS    REPORTED  DISK
-c1      /disk      serving         10 GiB  4.0 GiB       7   1.2 s ago  04040404040404040404040404040404
-c2      /disk      out of service  10 GiB  4.0 GiB       -    5 ms ago  -
+SERVER  DIRECTORY  STATE             SIZE     FREE  REPLICAS    REPORTED  DISK                              ENCRYPTED
+c1      /disk      serving         10 GiB  4.0 GiB       7   1.2 s ago  04040404040404040404040404040404  yes
+c2      /disk      out of service  10 GiB  4.0 GiB       -    5 ms ago  -                                 unknown
 ";
         let squeeze = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
         assert_eq!(squeeze(&table(&found.disks, false).to_string()), squeeze(expected));

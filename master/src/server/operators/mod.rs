@@ -6,6 +6,7 @@
 //! | `audit`, `events` | logs an event for each change that an operator makes; logs and reads events |
 //! | `conditions` | changes the admin state of a chunkserver, after checking the effect on its chunks |
 //! | `settings` | the settings in effect, warnings about the configuration, and changes by operators |
+//! | `encryption` | which disks are encrypted |
 //! | `tls` | the cluster's TLS mode |
 //! | `overview`, `programs` | the overview of the cluster, on any master; the version of each server |
 //! | `chunk`, `unhealthy_chunks` | reports on one chunk; lists chunks with too few, damaged or unreachable replicas |
@@ -16,6 +17,7 @@ pub(super) mod admin;
 pub(super) mod audit;
 pub(super) mod chunk;
 pub(super) mod conditions;
+pub(super) mod encryption;
 pub(super) mod events;
 pub(super) mod http;
 pub(super) mod overview;

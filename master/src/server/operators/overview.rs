@@ -278,6 +278,7 @@ impl Master {
         facts.failing_workers = self.memory.worker_failures.failing(grace_max, monotonic());
         facts.configured_masters = self.configured_masters(overview);
         if overview.is_from_leader() {
+            facts.unencrypted = self.unencrypted_servers(log).await?;
             facts.chunks_in_one_rack = counts.in_one_rack;
             facts.uncounted_losses = self.uncounted_losses(overview, counts, log);
         }

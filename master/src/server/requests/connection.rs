@@ -245,6 +245,7 @@ async fn dispatch(master: &Arc<Master>, sender: &Peer, call: Call) -> Answer<Res
         },
         Call::Locks(request) => Box::pin(master.lock_request(identity, request)),
         Call::Watch { cache_ms } => Box::pin(master.watch(peer.incarnation, cache_ms)),
+        Call::Encryption(call) => Box::pin(master.encryption_call(identity, call)),
         Call::Capacity(layout) => Box::pin(master.answer_capacity(identity, layout)),
         Call::ReportFailure(report) => Box::pin(master.failure_report(identity, report)),
         Call::ReportPaths(news) => Box::pin(master.path_report(sender, news)),

@@ -36,6 +36,9 @@ macro_rules! settings {
                 key_file: Option<::std::path::PathBuf> = None,
                 /// Run without a key. This is only allowed on loopback addresses.
                 insecure: bool = false,
+                /// Report this server's disks as encrypted without checking them. Set this where the server cannot see the
+                /// encryption, as with self-encrypting drives, cloud volumes, ZFS and Btrfs.
+                assume_encrypted: bool = false,
                 /// The `host:port` for the status page, probes and metrics. Set it to `""` to turn them off.
                 http: Option<String> = None => otherwise("loopback, on the port for clients plus 50"),
                 /// A file with the token that HTTP clients must send. It is required unless `http` is a loopback address.

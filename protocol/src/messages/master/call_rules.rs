@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Admin, Call, CommandCall, Freshness, LockProbe, LockRequest, Query};
+use super::{Admin, Call, CommandCall, EncryptionCall, Freshness, LockProbe, LockRequest, Query};
 use crate::features::Feature;
 use crate::hello::LEVEL_FIRST;
 use crate::limits::{LOCK_POLL_MS, NOTICE_POLL_MS};
@@ -110,6 +110,12 @@ impl Call {
             Self::Locks(_) => files.since(Feature::Locks).repeatable(),
             // If this were repeated, one of the two answers would be discarded together with its notices.
             Self::Watch { .. } => files.since(Feature::Locks).waits_ms(NOTICE_POLL_MS),
+            Self::Encryption(call) => match call {
+                EncryptionCall::Report(_) => CallRules::new(Purpose::Chunkserver).any_master(),
+                EncryptionCall::IsComplete => files,
+                EncryptionCall::Reports { .. } => CallRules::new(Purpose::Admin),
+            }
+            .since(Feature::DiskEncryption).repeatable(),
             Self::Capacity(_) => files.since(Feature::Capacity).repeatable(),
             Self::ReportFailure(_) => files.since(Feature::FailureReports),
             Self::ReportPaths(_) => CallRules::new(Purpose::Access).since(Feature::Paths).repeatable(),

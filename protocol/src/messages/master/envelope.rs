@@ -123,6 +123,8 @@ pub enum Call {
     ReportFailure(FailureReport),
     /// Tells the leader about the sender's bad network paths. Answer: `Response::Done`.
     ReportPaths(Vec<Observation>),
+    /// A request about the encryption of disks. Answer: see each [`super::EncryptionCall`].
+    Encryption(super::EncryptionCall),
 }
 
 impl Call {

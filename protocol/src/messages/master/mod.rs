@@ -85,6 +85,7 @@ pub use mounts::write_back::{Delegated, QueuedMutation, WriteBack};
 pub use request::{Request, UserCommand};
 pub use response::{Reply, Response};
 pub use security::audit::{AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord};
+pub use security::encryption::{DiskEncryption, EncryptionAnswer, EncryptionCall, EncryptionReport};
 pub use security::keys::{
     ConnectionKind, DefaultAccess, IssuedKey, KeyChange, KeyInfo, KeyList, KeyPlan, KeyRequest, KeyUse, OwnRights,
 };

@@ -392,6 +392,8 @@ pub enum Response {
     IssuedKey(super::IssuedKey),
     /// The number of chunks that lack a replica or have a damaged one; `None` if the last count is too old.
     DegradedChunks(Option<u64>),
+    /// The answer to a question about the encryption of disks.
+    Encryption(super::EncryptionAnswer),
 }
 
 /// A master's answer with its optional fields **[format]**.

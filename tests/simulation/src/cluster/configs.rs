@@ -46,6 +46,8 @@ pub(super) fn master_config(master: Host) -> gabion_master::config::Config {
         format!("id={}", number(master)),
         format!("dir={:?}", dir(master)),
         format!("key_file={:?}", site().root.join("root.key")),
+        // Otherwise a run would depend on the disks of the real machine.
+        "assume_encrypted=true".to_owned(),
         format!("raft_listen={:?}", raft_address(master)),
         format!("client_listen={:?}", address(master)),
         if number(master) > shape().masters {
@@ -66,6 +68,8 @@ pub(super) fn chunkserver_config(server: Host) -> gabion_chunkserver::config::Co
         format!("name={server}"),
         format!("dirs={:?}", disks(server)),
         format!("key_file={:?}", site().root.join(format!("{server}.key"))),
+        // Otherwise a run would depend on the disks of the real machine.
+        "assume_encrypted=true".to_owned(),
         format!("listen={:?}", address(server)),
         format!("masters={:?}", master_addresses()),
     ];

@@ -13,12 +13,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
+use gabion_protocol::messages::master::EncryptionReport;
 use parking_lot::Mutex;
 
 /// What the chunkservers have reported, and which orders they have.
 #[derive(Debug, Default)]
 pub(crate) struct ServerMemory {
     pub(crate) disks: disks::Disks,
+    pub(crate) encryption: Mutex<BTreeMap<ServerId, EncryptionReport>>,
     pub(crate) highest_ids: highest_ids::HighestIds,
     pub(crate) inventories: inventories::Inventories,
     pub(crate) orders: Arc<order_watch::OrderWatch>,

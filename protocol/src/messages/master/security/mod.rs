@@ -1,6 +1,7 @@
 //! Keys, root keys, TLS and the audit trail.
 
 pub(super) mod audit;
+pub(super) mod encryption;
 pub(super) mod keys;
 pub(super) mod roots;
 pub(super) mod tls;

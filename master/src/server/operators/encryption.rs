@@ -1,0 +1,104 @@
+//! Tracks which disks are encrypted. Every server tells every master, so a new leader has the reports already.
+
+use gabion_protocol::Feature;
+use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::health::{Subjects, checks};
+use gabion_protocol::keys::Identity;
+use gabion_protocol::limits::{DISKS_MAX, MESSAGE_BYTES_MAX};
+use gabion_protocol::messages::master::{DiskEncryption, EncryptionAnswer, EncryptionCall, Response};
+
+use crate::config::EncryptedDisks;
+use crate::server::shared::{Master, read_view};
+use gabion_state::key::HealthLog;
+use gabion_state::{events, read};
+
+/// The key under which a master reports the encryption of its disk to the others, beside its settings. Older releases ignore it.
+pub(in crate::server) const PROFILE_KEY: &str = "disk_encryption";
+/// The most reports in one answer. A disk takes 17 bytes.
+const PAGE_REPORTS: usize = MESSAGE_BYTES_MAX / (32 * DISKS_MAX);
+
+impl Master {
+    /// Answers a request about the encryption of disks.
+    ///
+    /// # Errors
+    /// As [`Self::check_reporter`] for a report; otherwise a redirect to the leader.
+    pub(in crate::server) async fn encryption_call(
+        &self,
+        identity: &Identity,
+        call: EncryptionCall,
+    ) -> Result<Response, WireError> {
+        let answer = match call {
+            EncryptionCall::Report(report) => {
+                self.check_reporter(identity, report.server, report.incarnation).await?;
+                if report.disks.len() > DISKS_MAX {
+                    return Err(WireError::new(
+                        ErrorCode::InvalidArgument,
+                        "the report lists too many disks",
+                    ));
+                }
+                self.memory.servers.encryption.lock().insert(report.server, report);
+                return Ok(Response::Done);
+            }
+            EncryptionCall::IsComplete => EncryptionAnswer::IsComplete(self.is_encrypted().await?),
+            EncryptionCall::Reports { after } => {
+                self.view().await?;
+                let reports = self.memory.servers.encryption.lock();
+                let following = reports.values().filter(|report| Some(report.server) > after);
+                EncryptionAnswer::Reports(following.take(PAGE_REPORTS).cloned().collect())
+            }
+        };
+        Ok(Response::Encryption(answer))
+    }
+
+    fn expects_encryption(&self) -> bool {
+        self.settings().cluster.encrypted_disks == EncryptedDisks::Expected
+    }
+
+    async fn is_encrypted(&self) -> Result<bool, WireError> {
+        // A master that has just started may not have applied the stored settings yet.
+        self.refresh_settings(self.view().await?).await?;
+        if !self.expects_encryption() {
+            return Ok(false);
+        }
+        let (level, log) = read_view(self.view().await?, |view| {
+            Ok((read::level(view)?, events::health_log(view)?))
+        })
+        .await?;
+        Ok(level >= Feature::DiskEncryption.level() && self.unencrypted_servers(&log).await?.is_empty())
+    }
+
+    /// Returns the servers with a disk that should be encrypted, but is not known to be.
+    ///
+    /// A server that has been down since this master started counts only if the finding is open in `log`. That way, neither does a
+    /// restart hide a plain disk, nor does one failed server stop all uploads that ask for encryption.
+    pub(super) async fn unencrypted_servers(&self, log: &HealthLog) -> Result<Subjects, WireError> {
+        if !self.expects_encryption() {
+            return Ok(Subjects::new());
+        }
+        let mut all = vec![(format!("m{}", self.id), Some(self.disk_encryption))];
+        for (id, settings) in self.raft.peer_settings() {
+            let reported = settings.map(|mut settings| settings.remove(PROFILE_KEY).unwrap_or_default());
+            all.push((format!("m{id}"), reported.as_deref().map(DiskEncryption::from_name)));
+        }
+        let servers = self.server_programs().await?;
+        let reports = self.memory.servers.encryption.lock();
+        for server in servers {
+            let weakest = match (server.program, reports.get(&server.server)) {
+                (Some(program), _) if program.level < Feature::DiskEncryption.level() => Some(DiskEncryption::Unknown),
+                (_, report) => report.and_then(|report| report.disks.iter().map(|(_, value)| *value).min()),
+            };
+            all.push((server.name, weakest));
+        }
+        let is_open = log.open.contains_key(checks::DISK_NOT_ENCRYPTED.code);
+        let describe = |(name, encryption)| {
+            let why = match encryption {
+                Some(DiskEncryption::No) => "a disk is not encrypted",
+                Some(DiskEncryption::Unknown) => "it cannot tell whether a disk is encrypted",
+                None if is_open => "it has not reported its disks to this master",
+                None | Some(DiskEncryption::Declared | DiskEncryption::Yes) => return None,
+            };
+            Some((name, why.to_owned()))
+        };
+        Ok(all.into_iter().filter_map(describe).collect())
+    }
+}
