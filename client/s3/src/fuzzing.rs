@@ -11,6 +11,7 @@ use crate::forms;
 use crate::http::address::Domain;
 use crate::http::chunked::ChunkDecoder;
 use crate::http::normalize;
+use crate::http::proxies::Peer;
 use crate::operations::configuration;
 use crate::pipeline::routes;
 use crate::pipeline::screen::{Screen, Signing};
@@ -116,7 +117,7 @@ fn use_setting(kind: Kind, head: &Parts, body: &[u8]) -> S3Result {
         signer: None,
         action: Action::GetObject,
         target: Target::Object(head.uri.path()),
-        is_secure: false,
+        client: Peer::default(),
     };
     let _ = (
         settings.policy.map(|policy| policy.answer(&question)),

@@ -8,6 +8,7 @@ use gabion_protocol::config::{Size, Span};
 
 use crate::access::keys;
 use crate::command::secrets;
+use crate::http::network::Network;
 use crate::memory;
 
 /// The region that clients assume if they are told none.
@@ -49,6 +50,9 @@ pub(crate) struct Serve {
     /// Private key of the certificate (PEM)
     #[arg(long, value_name = "FILE", requires = "tls_certificate")]
     pub(crate) tls_key: Option<PathBuf>,
+    /// Accept X-Forwarded-For and X-Forwarded-Proto from these addresses or networks
+    #[arg(long, value_name = "CIDR,…", value_delimiter = ',')]
+    pub(crate) trusted_proxy: Vec<Network>,
     /// Serve unsigned requests where a bucket policy or an ACL allows them
     #[arg(long)]
     pub(crate) allow_anonymous: bool,

@@ -90,6 +90,7 @@ pub(crate) async fn run(common: &Common, serve: Serve) -> Result<(), Failure> {
         gateway: Arc::new(gateway),
         screen,
         domain: Domain::new(&serve.domain),
+        trusted_proxies: serve.trusted_proxy,
         gatekeeper: Gatekeeper::new(budget.requests, config.wait),
         spent: Mutex::default(),
         retry_time: serve.client_timeout.0,
@@ -157,7 +158,7 @@ async fn announce(
         false => None,
     };
     let has_tls = serve.tls_certificate.is_some();
-    if !address.ip().is_loopback() && !has_tls {
+    if !address.ip().is_loopback() && !has_tls && serve.trusted_proxy.is_empty() {
         tracing::warn!(%address, "serving unencrypted HTTP; use --tls-certificate or a TLS proxy unless you trust the network");
     }
     if address.ip().is_unspecified() {

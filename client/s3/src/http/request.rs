@@ -13,6 +13,7 @@ use hyper::body::Incoming;
 use s3s::{S3Result, s3_error};
 use tokio::sync::OwnedSemaphorePermit;
 
+use crate::http::proxies::Peer;
 use crate::settings::Settings;
 
 /// What a client must send within each timeout. A byte now and then does not keep a request alive.
@@ -32,8 +33,8 @@ pub(crate) struct Place {
 /// What is known of a running request.
 #[derive(Debug, Default)]
 pub(crate) struct RequestState {
-    /// Whether it has arrived over HTTPS.
-    pub(crate) is_secure: bool,
+    /// Its sender, which may be behind a trusted proxy.
+    pub(crate) client: Peer,
     /// Set when it is admitted.
     pub(crate) place: OnceLock<Place>,
     /// The settings of its bucket, whose CORS rules apply to the response even if that is an error.
@@ -46,16 +47,16 @@ pub(crate) struct RequestState {
 }
 
 impl RequestState {
-    pub(crate) fn new(is_secure: bool) -> Self {
+    pub(crate) fn new(client: Peer) -> Self {
         Self {
-            is_secure,
+            client,
             ..Self::default()
         }
     }
 
     /// Returns the scheme of the URLs that lead to this gateway.
     pub(crate) fn scheme(&self) -> &'static str {
-        if self.is_secure { "https" } else { "http" }
+        if self.client.is_secure { "https" } else { "http" }
     }
 
     /// Whether there was a body, and it was read to its end.

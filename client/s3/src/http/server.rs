@@ -1,6 +1,7 @@
 //! HTTP and HTTPS connections: how many there are, how long they may stall, and how they end.
 
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,8 +26,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::documents::xml_output;
+use crate::http::proxies::{self, Peer};
 use crate::http::request::{self, RequestState};
-use crate::http::{normalize, response};
+use crate::http::{normalize, probes, response};
 use crate::memory::CONNECTION_BYTES;
 use crate::pipeline::dispatch::Dispatcher;
 use crate::{errors, store};
@@ -37,8 +39,6 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
 const LINGER_TIME: Duration = Duration::from_secs(5);
 /// The most headers in a request. The 2 KiB of user metadata that S3 allows can be spread over hundreds.
 const HEADERS_MAX: usize = 1000;
-/// The path that load balancers ask for. It is no valid name of a bucket.
-const HEALTH_PATH: &str = "/_health";
 
 /// The HTTP server of a gateway.
 pub(crate) struct Server {
@@ -88,24 +88,25 @@ impl Server {
 
     async fn accept_all(self: &Arc<Self>, listener: TcpListener) -> Infallible {
         loop {
-            let (socket, _) = next_socket(&listener).await;
+            let (socket, address) = next_socket(&listener).await;
             let permit = Arc::clone(&self.connections).acquire_owned().await;
             let server = Arc::clone(self);
             self.tasks.spawn(async move {
-                server.serve_connection(socket).await;
+                server.serve_connection(socket, address.ip().to_canonical()).await;
                 drop(permit);
             });
         }
     }
 
-    async fn serve_connection(self: &Arc<Self>, socket: TcpStream) {
+    async fn serve_connection(self: &Arc<Self>, socket: TcpStream, address: IpAddr) {
+        let peer = |is_secure| Peer { address, is_secure };
         // Both fail only for a connection that has ended. With the second, the kernel ends one whose client does not
         // take its response.
         let _ = socket.set_nodelay(true);
         let timeout_ms = self.client_timeout.as_millis().min(i32::MAX as u128) as u32;
         let _ = rustix::net::sockopt::set_tcp_user_timeout(&socket, timeout_ms);
         let Some(tls) = &self.tls else {
-            return self.serve_stream(socket, false).await;
+            return self.serve_stream(socket, peer(false)).await;
         };
         let handshake = timeout(self.client_timeout, async {
             match https::client_speaks_tls(&socket, self.client_timeout).await? {
@@ -114,17 +115,17 @@ impl Server {
             }
         });
         match self.stopping.run_until_cancelled(Box::pin(handshake)).await {
-            Some(Ok(Ok(Ok(stream)))) => Box::pin(self.serve_stream(stream, true)).await,
+            Some(Ok(Ok(Ok(stream)))) => Box::pin(self.serve_stream(stream, peer(true))).await,
             // Its requests are refused, with an error that its user can understand.
-            Some(Ok(Ok(Err(plain)))) => self.serve_stream(plain, false).await,
+            Some(Ok(Ok(Err(plain)))) => self.serve_stream(plain, peer(false)).await,
             Some(Ok(Err(error))) => tracing::debug!(%error, "TLS handshake failed"),
             Some(Err(_)) => tracing::debug!("TLS handshake timed out"),
             None => {}
         }
     }
 
-    async fn serve_stream(self: &Arc<Self>, mut socket: impl AsyncRead + AsyncWrite + Unpin, is_secure: bool) {
-        if let Err(error) = self.serve_requests(&mut socket, is_secure).await {
+    async fn serve_stream(self: &Arc<Self>, mut socket: impl AsyncRead + AsyncWrite + Unpin, peer: Peer) {
+        if let Err(error) = self.serve_requests(&mut socket, peer).await {
             tracing::debug!(%error, "connection closed with an error");
         }
         // Closing with unread bytes resets the connection, and a client that is still sending would never see why its
@@ -139,9 +140,9 @@ impl Server {
     async fn serve_requests(
         self: &Arc<Self>,
         socket: impl AsyncRead + AsyncWrite + Unpin,
-        is_secure: bool,
+        peer: Peer,
     ) -> hyper::Result<()> {
-        let service = service_fn(|request| async move { Ok::<_, Infallible>(self.respond(request, is_secure).await) });
+        let service = service_fn(|request| async move { Ok::<_, Infallible>(self.respond(request, peer).await) });
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(self.client_timeout)
@@ -156,15 +157,17 @@ impl Server {
         connection.await
     }
 
-    async fn respond(self: &Arc<Self>, request: Request<Incoming>, is_secure: bool) -> HttpResponse {
+    async fn respond(self: &Arc<Self>, request: Request<Incoming>, peer: Peer) -> HttpResponse {
         let id = store::random_hex::<8>().unwrap_or_default();
         let (method, uri) = (request.method().clone(), request.uri().clone());
         let announces_body = !request.body().is_end_stream() || request.headers().contains_key(EXPECT);
         let origin = request.headers().get(ORIGIN).cloned();
-        let state = Arc::new(RequestState::new(is_secure));
-        let answered = match method.is_safe() {
-            true => Box::pin(self.call(request, &state)).await,
-            false => self.call_detached(request, Arc::clone(&state)).await,
+        let client = proxies::client(&self.dispatcher.trusted_proxies, peer, request.headers());
+        let state = Arc::new(RequestState::new(*client.as_ref().unwrap_or(&peer)));
+        let answered = match client {
+            Err(error) => Err(error),
+            Ok(_) if method.is_safe() => Box::pin(self.call(request, peer, &state)).await,
+            Ok(_) => self.call_detached(request, peer, Arc::clone(&state)).await,
         };
         let (path, region) = (uri.path(), &self.dispatcher.gateway.region);
         let mut response = answered.unwrap_or_else(|error| errors::response(&error, path, &id, region));
@@ -178,11 +181,12 @@ impl Server {
         }
         // The query is left out: it may hold a signature.
         let (status, operation) = (response.status(), state.operation.get().copied());
+        let client = state.client.address;
         if status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED {
             let error = response.body().bytes().unwrap_or_default();
-            tracing::warn!(id, %method, path, operation, %status, error = ?String::from_utf8_lossy(&error), "request failed");
+            tracing::warn!(id, %client, %method, path, operation, %status, error = ?String::from_utf8_lossy(&error), "request failed");
         } else {
-            tracing::debug!(id, %method, path, operation, %status, "request");
+            tracing::debug!(id, %client, %method, path, operation, %status, "request");
         }
         let headers = response.headers_mut();
         headers.insert("x-amz-request-id", id.parse().expect("hexadecimal digits"));
@@ -205,12 +209,13 @@ impl Server {
     async fn call_detached(
         self: &Arc<Self>,
         request: Request<Incoming>,
+        peer: Peer,
         state: Arc<RequestState>,
     ) -> S3Result<HttpResponse> {
         let (server, disconnected) = (Arc::clone(self), CancellationToken::new());
         let _connected = disconnected.clone().drop_guard();
         let task = self.tasks.spawn(async move {
-            let mut call = Box::pin(server.call(request, &state));
+            let mut call = Box::pin(server.call(request, peer, &state));
             match disconnected.run_until_cancelled(&mut call).await {
                 Some(answered) => answered,
                 None if state.place.get().is_some() => call.await,
@@ -220,12 +225,12 @@ impl Server {
         task.await.map_err(S3Error::internal_error)?
     }
 
-    async fn call(&self, request: Request<Incoming>, state: &Arc<RequestState>) -> S3Result<HttpResponse> {
+    async fn call(&self, request: Request<Incoming>, peer: Peer, state: &Arc<RequestState>) -> S3Result<HttpResponse> {
         let (mut head, body) = request.into_parts();
-        if head.method.is_safe() && head.uri == HEALTH_PATH && !head.headers.contains_key("authorization") {
-            return Ok(HttpResponse::new("ok\n".to_owned().into()));
+        if let Some(answer) = probes::answer(&head, &self.dispatcher.gateway.store).await {
+            return answer;
         }
-        if self.tls.is_some() && !state.is_secure {
+        if self.tls.is_some() && !peer.is_secure {
             return Err(s3_error!(
                 InvalidRequest,
                 "This port serves HTTPS. Use an endpoint that begins with https://."

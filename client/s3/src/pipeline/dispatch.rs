@@ -2,6 +2,7 @@
 //!
 //! A form is first turned into the PutObject request that it stands for.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use crate::errors::from_cluster;
 use crate::forms;
 use crate::http::address::Domain;
 use crate::http::headers::header;
+use crate::http::network::Network;
 use crate::http::request::{Place, RequestBody, RequestState};
 use crate::http::{chunked, normalize};
 use crate::pipeline::gatekeeper::Gatekeeper;
@@ -35,6 +37,7 @@ pub(crate) struct Dispatcher {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) screen: Screen,
     pub(crate) domain: Domain,
+    pub(crate) trusted_proxies: Vec<Network>,
     pub(crate) gatekeeper: Gatekeeper,
     pub(crate) spent: Mutex<SpentSignatures>,
     /// How long a client may repeat a change without signing it again.
@@ -143,6 +146,16 @@ impl Dispatcher {
         Ok(response)
     }
 
+    /// Returns the name of `requester` in the audit trail. An address is added only if the operator has named the proxies, because
+    /// it could otherwise be that of a proxy.
+    fn audited_user<'a>(&self, requester: &'a Requester) -> Cow<'a, str> {
+        let name = requester.key.as_ref().map_or(ANONYMOUS, |key| &key.name);
+        match self.trusted_proxies.is_empty() {
+            true => name.into(),
+            false => format!("{name} from {}", requester.client.address).into(),
+        }
+    }
+
     /// Runs a request on behalf of its `sender`, whom the audit trail then names for everything that it records.
     async fn run(&self, mut head: Parts, sender: Sender, state: Arc<RequestState>) -> S3Result<HttpResponse> {
         normalize::add_query_headers(&mut head.headers, &head.uri)?;
@@ -153,7 +166,7 @@ impl Dispatcher {
             gateway: Arc::clone(&self.gateway),
             requester: Arc::new(Requester {
                 key: sender.key,
-                is_secure: state.is_secure,
+                client: state.client,
                 allows_anonymous: self.screen.allows_anonymous,
             }),
             action: route.action,
@@ -172,8 +185,7 @@ impl Dispatcher {
         if !request.method.is_safe() && !route.is_optimistic {
             request.confirm_bucket().await?;
         }
-        let user = request.requester.key.as_ref().map_or(ANONYMOUS, |key| &key.name);
-        let response = on_behalf_of(user, (route.run)(&request)).await;
+        let response = on_behalf_of(&self.audited_user(&request.requester), (route.run)(&request)).await;
         if request.method.is_safe() && route.action.is_some() {
             request.confirm_read(&request.rights()).await?;
         }

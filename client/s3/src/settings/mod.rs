@@ -144,14 +144,20 @@ impl Settings {
         !self.block.ignores_acls && self.ownership == Ownership::WithAcls
     }
 
-    /// Whether the policy allows something to everyone.
-    pub(crate) fn has_public_policy(&self) -> bool {
-        !self.block.ignores_policy && !self.is_suspended && self.policy.as_ref().is_some_and(Policy::is_public)
+    /// Whether the statements for everyone have an effect.
+    pub(crate) fn honours_policy(&self) -> bool {
+        !(self.block.ignores_policy && self.has_public_policy())
     }
 
-    /// Whether the policy or the ACL of the bucket allows something to everyone.
+    /// See [`Policy::is_public`].
+    pub(crate) fn has_public_policy(&self) -> bool {
+        self.policy.as_ref().is_some_and(Policy::is_public)
+    }
+
+    /// Whether the policy or the ACL of the bucket allows something without a signature.
     pub(crate) fn is_public(&self) -> bool {
-        self.has_public_policy() || (self.acl == Acl::PublicRead && self.honours_acls() && !self.is_suspended)
+        let by_policy = self.honours_policy() && self.policy.as_ref().is_some_and(Policy::allows_anonymous);
+        !self.is_suspended && (by_policy || (self.acl == Acl::PublicRead && self.honours_acls()))
     }
 }
 

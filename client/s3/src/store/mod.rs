@@ -26,6 +26,7 @@ use crate::access::acl;
 use crate::access::records::{self, Stamps};
 use crate::errors::from_cluster;
 use crate::settings::Settings;
+use crate::store::cached::Cached;
 use crate::store::known_directories::KnownDirectories;
 use crate::store::rotation::Rotation;
 
@@ -40,6 +41,7 @@ pub(crate) struct Store {
     clients: Vec<Client>,
     without_symlinks: Client,
     rotation: Mutex<Rotation>,
+    reachable: Cached<()>,
     known_directories: Arc<KnownDirectories>,
     pub(crate) stamps: Arc<Stamps>,
     /// Its path, without symlinks.
@@ -82,6 +84,7 @@ impl Store {
             without_symlinks: client.without_symlinks(),
             clients,
             rotation: Mutex::default(),
+            reachable: Cached::default(),
             known_directories: Arc::new(KnownDirectories::new()),
             stamps: Arc::new(Stamps::new(&root)),
             root,
@@ -91,6 +94,12 @@ impl Store {
     /// Returns the client for a new request.
     pub(crate) fn client(&self) -> &Client {
         &self.clients[self.rotation.lock().choose(self.clients.len(), monotonic())]
+    }
+
+    /// Returns whether the masters have recently answered a query about the directory.
+    pub(crate) async fn is_reachable(&self) -> bool {
+        let read = || async { self.client().stat(&self.root).await.map(drop) };
+        self.reachable.get(|()| true, read).await.is_ok()
     }
 
     /// Returns the directory of all multipart uploads. No bucket can have its name.

@@ -7,6 +7,9 @@ mod pattern;
 
 pub(crate) use action::{Action, Class, Scope};
 
+use crate::http::network::Network;
+use crate::http::proxies::Peer;
+
 /// A policy that was checked against the name of its bucket.
 #[derive(Debug)]
 pub(crate) struct Policy {
@@ -28,17 +31,18 @@ struct Statement {
 
 #[derive(Debug, PartialEq, Eq)]
 struct Condition {
-    variable: Variable,
+    test: Test,
     has_wildcards: bool,
     is_negated: bool,
-    values: Vec<String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Variable {
-    Prefix,
-    Delimiter,
-    SecureTransport,
+/// A property of a request, and the values of which it must have one.
+#[derive(Debug, PartialEq, Eq)]
+enum Test {
+    Prefix(Vec<String>),
+    Delimiter(Vec<String>),
+    SecureTransport(Vec<bool>),
+    SourceIp(Vec<Network>),
 }
 
 /// What a request acts on in its bucket.
@@ -60,7 +64,7 @@ pub(crate) struct Question<'a> {
     pub(crate) signer: Option<&'a str>,
     pub(crate) action: Action,
     pub(crate) target: Target<'a>,
-    pub(crate) is_secure: bool,
+    pub(crate) client: Peer,
 }
 
 /// What a policy answers. If several statements apply, the greatest answer counts.
@@ -94,11 +98,24 @@ impl Policy {
         Self { statements }
     }
 
-    /// Whether any statement allows something to everyone.
+    fn grants_for_everyone(&self) -> impl Iterator<Item = &Statement> {
+        let statements = self.statements.iter();
+        statements.filter(|statement| statement.is_for_everyone && !statement.is_denial)
+    }
+
+    /// Whether any statement allows something without a signature.
+    pub(crate) fn allows_anonymous(&self) -> bool {
+        self.grants_for_everyone().next().is_some()
+    }
+
+    /// Whether the policy is public as S3 defines it: it allows something to everyone, and not only within certain networks.
     pub(crate) fn is_public(&self) -> bool {
-        self.statements
-            .iter()
-            .any(|statement| statement.is_for_everyone && !statement.is_denial)
+        let confines = |condition: &Condition| match &condition.test {
+            Test::SourceIp(networks) => !condition.is_negated && !networks.iter().any(Network::is_broad),
+            Test::Prefix(_) | Test::Delimiter(_) | Test::SecureTransport(_) => false,
+        };
+        self.grants_for_everyone()
+            .any(|grant| !grant.conditions.iter().any(confines))
     }
 
     /// Returns the names of the access keys that the policy mentions.
@@ -133,18 +150,22 @@ impl Statement {
 impl Condition {
     /// As in S3, a variable that the request lacks matches no value, so only a negated condition holds for it.
     fn holds(&self, question: &Question<'_>) -> bool {
-        let actual = match (self.variable, question.target) {
-            (Variable::SecureTransport, _) => Some(if question.is_secure { "true" } else { "false" }),
-            (Variable::Prefix, Target::Listing { prefix, .. }) => Some(prefix),
-            (Variable::Delimiter, Target::Listing { delimiter, .. }) => delimiter,
-            (Variable::Prefix | Variable::Delimiter, Target::Bucket | Target::Object(_)) => None,
-        };
-        let is_match = actual.is_some_and(|actual| {
-            self.values.iter().any(|value| match self.has_wildcards {
+        let is_among = |actual: &str, values: &[String]| {
+            values.iter().any(|value| match self.has_wildcards {
                 true => pattern::matches(value, actual),
                 false => value == actual,
             })
-        });
+        };
+        let Peer { address, is_secure } = question.client;
+        let is_match = match (&self.test, question.target) {
+            (Test::SecureTransport(values), _) => values.contains(&is_secure),
+            (Test::SourceIp(networks), _) => networks.iter().any(|network| network.contains(address)),
+            (Test::Prefix(values), Target::Listing { prefix, .. }) => is_among(prefix, values),
+            (Test::Delimiter(values), Target::Listing { delimiter, .. }) => {
+                delimiter.is_some_and(|text| is_among(text, values))
+            }
+            (Test::Prefix(_) | Test::Delimiter(_), Target::Bucket | Target::Object(_)) => false,
+        };
         is_match != self.is_negated
     }
 }

@@ -3,7 +3,7 @@
 use s3s::{S3Result, s3_error};
 use serde_json::{Map, Value};
 
-use super::{Action, Condition, Policy, Scope, Statement, Variable, pattern};
+use super::{Action, Condition, Policy, Scope, Statement, Test, pattern};
 use crate::documents::json_input;
 
 /// The result of reading a part of a policy. The error is the reason, as the end of a sentence.
@@ -82,7 +82,7 @@ fn statement(value: &Value, bucket: &str) -> Parsed<Statement> {
 /// Refuses a condition on the parameters of a listing in a statement about objects. It would read like a limit on their keys, but
 /// would not limit anything.
 fn check_listing_conditions(statement: &Statement) -> Parsed<()> {
-    let is_about_listing = |condition: &Condition| !matches!(condition.variable, Variable::SecureTransport);
+    let is_about_listing = |condition: &Condition| matches!(condition.test, Test::Prefix(_) | Test::Delimiter(_));
     let on_objects = statement.actions.iter().find(|action| action.scope() == Scope::Object);
     match on_objects.filter(|_| statement.conditions.iter().any(is_about_listing)) {
         Some(action) => Err(format!(
@@ -134,23 +134,33 @@ fn actions(name: &str, statement: &Statement) -> Parsed<Vec<Action>> {
 }
 
 fn conditions(value: &Value) -> Parsed<Vec<Condition>> {
-    let operators = ["Bool", "StringEquals", "StringLike", "StringNotEquals", "StringNotLike"];
+    let operators = [
+        "Bool",
+        "IpAddress",
+        "NotIpAddress",
+        "StringEquals",
+        "StringLike",
+        "StringNotEquals",
+        "StringNotLike",
+    ];
     let mut conditions = Vec::new();
     for (operator, tests) in object(value, "a Condition", &operators)? {
         let tests = tests.as_object().filter(|tests| !tests.is_empty());
         let tests = tests.ok_or_else(|| format!("{operator} must be an object that is not empty"))?;
         for name in tests.keys() {
-            let (variable, values) = match (operator == "Bool", name.to_ascii_lowercase().as_str()) {
-                (true, "aws:securetransport") => (Variable::SecureTransport, flags(tests, name)?),
-                (false, "s3:prefix") => (Variable::Prefix, owned(texts(tests, name)?)),
-                (false, "s3:delimiter") => (Variable::Delimiter, owned(texts(tests, name)?)),
+            let test = match name.to_ascii_lowercase().as_str() {
+                "aws:securetransport" if operator == "Bool" => Test::SecureTransport(flags(tests, name)?),
+                "aws:sourceip" if operator.ends_with("IpAddress") => {
+                    Test::SourceIp(texts(tests, name)?.into_iter().map(str::parse).collect::<Parsed<_>>()?)
+                }
+                "s3:prefix" if operator.starts_with("String") => Test::Prefix(owned(texts(tests, name)?)),
+                "s3:delimiter" if operator.starts_with("String") => Test::Delimiter(owned(texts(tests, name)?)),
                 _ => return Err(format!("the condition key {name:?} is not supported with {operator}")),
             };
             conditions.push(Condition {
-                variable,
+                test,
                 has_wildcards: operator.ends_with("Like"),
                 is_negated: operator.contains("Not"),
-                values,
             });
         }
     }
@@ -190,10 +200,10 @@ fn texts<'a>(fields: &'a Map<String, Value>, name: &str) -> Parsed<Vec<&'a str>>
     list(fields, name)?.iter().map(text).collect()
 }
 
-fn flags(fields: &Map<String, Value>, name: &str) -> Parsed<Vec<String>> {
-    let flag = |value: &Value| match value.to_string().trim_matches('"').to_ascii_lowercase() {
-        flag if flag == "true" || flag == "false" => Ok(flag),
-        _ => Err(format!("{name} must be true or false, not {value}")),
+fn flags(fields: &Map<String, Value>, name: &str) -> Parsed<Vec<bool>> {
+    let flag = |value: &Value| {
+        let flag = value.to_string().trim_matches('"').to_ascii_lowercase().parse::<bool>();
+        flag.map_err(|_| format!("{name} must be true or false, not {value}"))
     };
     list(fields, name)?.iter().map(flag).collect()
 }
@@ -231,8 +241,8 @@ mod tests {
             ("Resource", json!("arn:aws:s3:::b/${aws:username}"), "aws:username"),
             (
                 "Condition",
-                json!({ "IpAddress": { "aws:SourceIp": "::1" } }),
-                "IpAddress",
+                json!({ "IpAddress": { "aws:SourceIp": "::1/129" } }),
+                "::1/129",
             ),
             (
                 "Condition",

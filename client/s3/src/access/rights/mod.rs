@@ -18,14 +18,14 @@ use crate::access::acl::{Acl, Ownership};
 use crate::access::keys::AccessKey;
 use crate::access::policy::{Action, Answer, Class, Policy, Question, Target};
 use crate::errors;
+use crate::http::proxies::Peer;
 use crate::settings::{CONTESTED, Kind, Settings};
 
 /// Who has sent a request, and how.
 pub(crate) struct Requester {
     /// `None` if the request is anonymous.
     pub(crate) key: Option<AccessKey>,
-    /// Whether the request has arrived over HTTPS.
-    pub(crate) is_secure: bool,
+    pub(crate) client: Peer,
     /// Whether the gateway was started with `--allow-anonymous`.
     pub(crate) allows_anonymous: bool,
 }
@@ -161,7 +161,7 @@ impl Rights {
                 signer,
                 action,
                 target,
-                is_secure: self.requester.is_secure,
+                client: self.requester.client,
             })
         });
         self.combine(action, answer)
@@ -205,7 +205,7 @@ impl Rights {
                 Verdict::Allowed
             }
             (Answer::AllowsSigner, _) => Verdict::Allowed,
-            (Answer::AllowsEveryone, _) if is_open && !settings.block.ignores_policy => Verdict::Allowed,
+            (Answer::AllowsEveryone, _) if is_open && settings.honours_policy() => Verdict::Allowed,
             (_, ListBucket | ListBucketMultipartUploads | ListBucketVersions)
                 if has_acls && settings.acl == Acl::PublicRead =>
             {

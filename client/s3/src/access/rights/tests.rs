@@ -87,7 +87,7 @@ fn nobody_gets_more_than_was_granted() {
                 let rights = Rights {
                     requester: Arc::new(Requester {
                         key,
-                        is_secure: false,
+                        client: Peer::default(),
                         allows_anonymous,
                     }),
                     bucket: "b".to_owned(),

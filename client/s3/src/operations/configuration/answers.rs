@@ -5,7 +5,6 @@ use hyper::{HeaderMap, StatusCode};
 use s3s::{HttpResponse, S3Error, S3Result};
 
 use crate::access::acl::Acl;
-use crate::access::rights::Requester;
 use crate::documents::xml_tree::{Element, element};
 use crate::errors;
 use crate::http::response;
@@ -43,11 +42,11 @@ pub(super) fn acl(stored: &Stored, acl: Acl) -> HttpResponse {
     })
 }
 
-pub(super) fn policy_status(stored: &Stored, requester: &Requester) -> S3Result<HttpResponse> {
+pub(super) fn policy_status(stored: &Stored) -> S3Result<HttpResponse> {
     stored
         .document(Kind::Policy)
         .ok_or_else(|| absent("NoSuchBucketPolicy"))?;
-    let is_public = requester.allows_anonymous && Settings::new(stored).has_public_policy();
+    let is_public = Settings::new(stored).has_public_policy();
     Ok(xml(&element(
         "PolicyStatus",
         &element("IsPublic", &is_public.to_string()),

@@ -40,7 +40,7 @@ pub(crate) async fn get(request: &Verified, kind: Kind) -> S3Result<HttpResponse
 }
 
 pub(crate) async fn get_policy_status(request: &Verified) -> S3Result<HttpResponse> {
-    answers::policy_status(&read(request).await?, &request.requester)
+    answers::policy_status(&read(request).await?)
 }
 
 /// Answers a question about a feature that the gateway lacks with the element `root`, as for a bucket that does not use it.
@@ -163,7 +163,9 @@ fn complete(kind: Kind, mut document: Element) -> S3Result<String> {
 fn check_effect(kind: Kind, new: &Settings, rights: &Rights) -> S3Result {
     match kind {
         Kind::Acl => rights.check_acl(new.acl, None),
-        Kind::Policy if new.has_public_policy() => rights.check_publishing(rights.settings.block.refuses_policy),
+        Kind::Policy if new.is_public() => {
+            rights.check_publishing(rights.settings.block.refuses_policy && new.has_public_policy())
+        }
         Kind::Ownership if !new.honours_acls() && rights.settings.acl == Acl::PublicRead => {
             Err(creation::acl_without_ownership())
         }
