@@ -17,7 +17,7 @@ fn what_is_not_supported_is_a_501_and_changes_nothing() {
     for request in [
         s3.request("PUT", "/data?versioning")
             .body("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"),
-        s3.request("PUT", "/data?encryption"),
+        s3.request("PUT", "/data?replication"),
         s3.request("PUT", "/data?object-lock"),
         s3.request("GET", "/data?abac"),
         s3.request("GET", "/data/k?annotation"),

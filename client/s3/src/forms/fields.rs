@@ -10,6 +10,7 @@ use s3s::{S3Result, s3_error};
 use crate::documents::xml_tree::Element;
 use crate::errors;
 use crate::http::encoded_words;
+use crate::http::headers::ENCRYPTION;
 use crate::objects::attributes::{STORED_HEADERS, USER_HEADER_PREFIX};
 use crate::settings;
 
@@ -105,7 +106,7 @@ impl Form {
 
 fn is_header(field: &str) -> bool {
     STORED_HEADERS.contains(&field)
-        || matches!(field, "content-md5" | "x-amz-tagging")
+        || matches!(field, "content-md5" | ENCRYPTION | "x-amz-tagging")
         || field.starts_with(USER_HEADER_PREFIX)
         || field.starts_with("x-amz-checksum-")
 }

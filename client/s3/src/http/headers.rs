@@ -7,6 +7,10 @@ use hyper::{HeaderMap, Uri};
 use s3s::dto::{Timestamp, TimestampFormat};
 use s3s::{S3Error, S3Result, s3_error};
 
+/// The header that asks for server-side encryption or confirms it, and its only supported value.
+pub(crate) const ENCRYPTION: &str = "x-amz-server-side-encryption";
+pub(crate) const ENCRYPTION_ALGORITHM: &str = "AES256";
+
 /// Returns the first header called `name`, if there is one and it is UTF-8.
 pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     str::from_utf8(headers.get(name)?.as_bytes()).ok()

@@ -13,6 +13,7 @@ use s3s::xml::Deserialize;
 use s3s::{S3Error, S3Result, s3_error};
 
 use crate::documents::xml_input;
+use crate::documents::xml_tree::Element;
 use crate::errors::from_cluster;
 use crate::http::headers::{body_length, parameter};
 use crate::http::request::RequestState;
@@ -22,6 +23,7 @@ use crate::pipeline::verified::Verified;
 
 /// The longest body. S3 takes 5 GiB in one request; nothing here needs a limit below the 5 TiB of its objects.
 const BYTES_MAX: u64 = 5 << 40;
+const SMALL_DOCUMENT_BYTES_MAX: u64 = 4 << 10;
 
 /// Bytes that have not been read yet.
 pub(crate) struct Payload {
@@ -237,6 +239,12 @@ pub(crate) async fn required_document<T: for<'xml> Deserialize<'xml>>(request: &
             "This operation needs an XML document in the request body."
         )
     })
+}
+
+/// Returns the element `root` in the body of `request`, which has only a few fields. Fails if it is missing or malformed.
+pub(crate) async fn small_document(request: &Arc<Verified>, root: &str) -> S3Result<Element> {
+    let body = Payload::of_document(request, SMALL_DOCUMENT_BYTES_MAX, xml_input::too_long)?;
+    Element::parse(&body.into_bytes().await?.0, root)
 }
 
 fn too_large(bytes_max: u64) -> S3Error {

@@ -19,10 +19,11 @@ use crate::access::rights::Requester;
 use crate::errors::from_cluster;
 use crate::forms;
 use crate::http::address::Domain;
-use crate::http::headers::header;
+use crate::http::headers::{ENCRYPTION, header};
 use crate::http::network::Network;
 use crate::http::request::{Place, RequestBody, RequestState};
 use crate::http::{chunked, normalize};
+use crate::operations::encryption;
 use crate::pipeline::gatekeeper::Gatekeeper;
 use crate::pipeline::routes;
 use crate::pipeline::screen::{self, Screen, Signing};
@@ -185,10 +186,15 @@ impl Dispatcher {
         if !request.method.is_safe() && !route.is_optimistic {
             request.confirm_bucket().await?;
         }
+        let encryption = encryption::confirm(&request).await?;
         let response = on_behalf_of(&self.audited_user(&request.requester), (route.run)(&request)).await;
         if request.method.is_safe() && route.action.is_some() {
             request.confirm_read(&request.rights()).await?;
         }
-        response
+        let mut response = response?;
+        if let Some(algorithm) = encryption {
+            response.headers_mut().insert(ENCRYPTION, algorithm);
+        }
+        Ok(response)
     }
 }

@@ -14,7 +14,7 @@ use crate::access::policy::Action;
 use crate::http::headers::parameters;
 use crate::http::normalize;
 use crate::operations::configuration::{self as settings, absent, unused};
-use crate::operations::{buckets, copy, delete, listing, multipart, object_attributes, read, tags, write};
+use crate::operations::{buckets, copy, delete, encryption, listing, multipart, object_attributes, read, tags, write};
 use crate::pipeline::verified::Verified;
 use crate::settings::Kind;
 use crate::signature::version2;
@@ -98,8 +98,7 @@ static ROUTES: &[Route] = routes! {
         => unused("<AccelerateConfiguration></AccelerateConfiguration>");
     GetBucketAcl: GET Bucket ["acl"], GetBucketAcl => settings::get(Kind::Acl);
     GetBucketCors: GET Bucket ["cors"], GetBucketCORS => settings::get(Kind::Cors);
-    GetBucketEncryption: GET Bucket ["encryption"], GetEncryptionConfiguration
-        => absent("ServerSideEncryptionConfigurationNotFoundError");
+    GetBucketEncryption: GET Bucket ["encryption"], GetEncryptionConfiguration => encryption::get;
     GetBucketLifecycleConfiguration: GET Bucket ["lifecycle"], GetLifecycleConfiguration => settings::get(Kind::Lifecycle);
     GetBucketLocation: GET Bucket ["location"], GetBucketLocation => buckets::location;
     GetBucketLogging: GET Bucket ["logging"], GetBucketLogging => unused("<BucketLoggingStatus></BucketLoggingStatus>");
@@ -125,6 +124,7 @@ static ROUTES: &[Route] = routes! {
 
     PutBucketAcl: PUT Bucket ["acl"], PutBucketAcl => settings::put_acl;
     PutBucketCors: PUT Bucket ["cors"], PutBucketCORS => settings::put(Kind::Cors);
+    PutBucketEncryption: PUT Bucket ["encryption"], PutEncryptionConfiguration => encryption::put;
     PutBucketLifecycleConfiguration: PUT Bucket ["lifecycle"], PutLifecycleConfiguration => settings::put(Kind::Lifecycle);
     PutBucketOwnershipControls: PUT Bucket ["ownershipControls"], PutBucketOwnershipControls => settings::put(Kind::Ownership);
     PutBucketPolicy: PUT Bucket ["policy"], PutBucketPolicy => settings::put(Kind::Policy);
@@ -135,6 +135,7 @@ static ROUTES: &[Route] = routes! {
     DeleteObjects: POST Bucket ["delete"] + document, DeleteObject => delete::delete_many;
 
     DeleteBucketCors: DELETE Bucket ["cors"], PutBucketCORS => settings::delete(Kind::Cors);
+    DeleteBucketEncryption: DELETE Bucket ["encryption"], PutEncryptionConfiguration => encryption::delete;
     DeleteBucketLifecycle: DELETE Bucket ["lifecycle"], PutLifecycleConfiguration => settings::delete(Kind::Lifecycle);
     DeleteBucketOwnershipControls: DELETE Bucket ["ownershipControls"], PutBucketOwnershipControls => settings::delete(Kind::Ownership);
     DeleteBucketPolicy: DELETE Bucket ["policy"], DeleteBucketPolicy => settings::delete(Kind::Policy);
@@ -236,7 +237,7 @@ mod tests {
             (Method::GET, "/data/k?retention"),
             (Method::PUT, "/data?versioning"),
             (Method::PUT, "/data/k?uploadId=1"),
-            (Method::DELETE, "/data?encryption"),
+            (Method::DELETE, "/data?website"),
             (Method::POST, "/data/k?restore"),
             (Method::PATCH, "/data/k"),
         ] {

@@ -6,14 +6,17 @@ use s3s::{S3Error, S3Result, s3_error};
 use crate::access::acl::Acl;
 use crate::forms;
 use crate::http::address::Domain;
-use crate::http::headers::{is_aws_chunked, parameter, parameters};
+use crate::http::headers::{ENCRYPTION, ENCRYPTION_ALGORITHM, is_aws_chunked, parameter, parameters};
 use crate::signature::version2;
 use crate::signature::version4::{self, Credential};
 
 /// Headers that ask for a promise which the gateway does not keep. To ignore them would deceive the client.
 const UNSUPPORTED: [(&str, &str); 7] = [
-    ("x-amz-server-side-encryption", "Server-side encryption"),
-    ("x-amz-copy-source-server-side-encryption", "Server-side encryption"),
+    (ENCRYPTION, "This kind of server-side encryption"),
+    (
+        "x-amz-copy-source-server-side-encryption",
+        "Encryption with your own key",
+    ),
     ("x-amz-object-lock-", "Object Lock"),
     ("x-amz-bucket-object-lock-", "Object Lock"),
     ("x-amz-grant-", "An ACL with individual grants"),
@@ -130,6 +133,7 @@ fn unsupported_mechanism() -> S3Error {
 pub(crate) fn check_supported(name: &str, value: &str) -> S3Result {
     let feature = match name {
         "x-amz-acl" => return Acl::parse(value).map(drop),
+        ENCRYPTION if value == ENCRYPTION_ALGORITHM => None,
         "versionid" if !matches!(value, "" | "null") => Some("Versioning"),
         _ if value.is_empty() || value.eq_ignore_ascii_case("false") => None,
         _ => UNSUPPORTED

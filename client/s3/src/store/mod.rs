@@ -42,6 +42,7 @@ pub(crate) struct Store {
     without_symlinks: Client,
     rotation: Mutex<Rotation>,
     reachable: Cached<()>,
+    encrypted: Cached<bool>,
     known_directories: Arc<KnownDirectories>,
     pub(crate) stamps: Arc<Stamps>,
     /// Its path, without symlinks.
@@ -85,6 +86,7 @@ impl Store {
             clients,
             rotation: Mutex::default(),
             reachable: Cached::default(),
+            encrypted: Cached::default(),
             known_directories: Arc::new(KnownDirectories::new()),
             stamps: Arc::new(Stamps::new(&root)),
             root,
@@ -100,6 +102,12 @@ impl Store {
     pub(crate) async fn is_reachable(&self) -> bool {
         let read = || async { self.client().stat(&self.root).await.map(drop) };
         self.reachable.get(|()| true, read).await.is_ok()
+    }
+
+    /// Returns whether the masters have recently confirmed that the cluster's disks are encrypted.
+    pub(crate) async fn is_encrypted(&self) -> S3Result<bool> {
+        let read = || self.client().is_encrypted_at_rest();
+        Ok(*self.encrypted.get(|_| true, read).await.map_err(from_cluster)?)
     }
 
     /// Returns the directory of all multipart uploads. No bucket can have its name.

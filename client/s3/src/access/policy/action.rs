@@ -47,7 +47,7 @@ actions! {
         ListBucketMultipartUploads ListBucketVersions;
     Bucket Write: CreateBucket;
     Bucket Administer: DeleteBucket DeleteBucketPolicy PutBucketAcl PutBucketCORS PutBucketOwnershipControls
-        PutBucketPolicy PutBucketPublicAccessBlock PutBucketTagging PutLifecycleConfiguration;
+        PutBucketPolicy PutBucketPublicAccessBlock PutBucketTagging PutEncryptionConfiguration PutLifecycleConfiguration;
 }
 
 impl Action {
