@@ -117,7 +117,8 @@ fn value<'a>(element: &[u8], text: &'a str) -> S3Result<&'a str> {
         b"PartNumber" if trimmed.parse::<i32>().is_err() => {
             Err(malformed("a PartNumber element does not contain a valid integer"))
         }
-        b"PartNumber" | b"ETag" | b"LocationConstraint" => Ok(trimmed),
+        b"Size" if trimmed.parse::<u64>().is_err() => Err(malformed("a Size element does not contain a valid integer")),
+        b"PartNumber" | b"ETag" | b"Size" | b"LastModifiedTime" | b"VersionId" | b"LocationConstraint" => Ok(trimmed),
         _ if element.starts_with(b"Checksum") => Ok(trimmed),
         _ => Ok(text),
     }

@@ -11,7 +11,7 @@ use ring::digest;
 use s3s::checksum::ChecksumHasher;
 use s3s::crypto::{Checksum as _, Md5};
 use s3s::dto::{self, ChecksumType};
-use s3s::{S3Error, S3Result, s3_error};
+use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
 use crate::documents::xml_output::Xml;
 use crate::errors;
@@ -47,16 +47,20 @@ pub(crate) enum Algorithm {
 impl Algorithm {
     pub(crate) const ALL: [Self; 5] = [Self::Crc32, Self::Crc32c, Self::Crc64Nvme, Self::Sha1, Self::Sha256];
 
-    /// Returns the algorithm called `name`, in either case. Fails with `NotImplemented` for others.
+    /// Returns the algorithm called `name`, in either case. Fails with `NotImplemented` for one that only S3 has.
     pub(crate) fn parse(name: &str) -> S3Result<Self> {
         let found = Self::ALL
             .into_iter()
             .find(|known| known.name().eq_ignore_ascii_case(name));
         found.ok_or_else(|| {
             let known = Self::ALL.map(Self::name).join(", ");
-            s3_error!(
-                NotImplemented,
-                "The checksum algorithm {name:?} is not supported. Use one of {known}."
+            let code = match name.to_ascii_uppercase().as_str() {
+                "MD5" | "SHA512" | "XXHASH3" | "XXHASH64" | "XXHASH128" => S3ErrorCode::NotImplemented,
+                _ => S3ErrorCode::InvalidRequest,
+            };
+            S3Error::with_message(
+                code,
+                format!("The checksum algorithm {name:?} is not supported. Use one of {known}."),
             )
         })
     }
@@ -76,13 +80,23 @@ impl Algorithm {
         format!("{HEADER_PREFIX}{}", self.name().to_ascii_lowercase())
     }
 
-    /// Returns the CRC and its length in bytes, if this is one.
-    pub(crate) fn crc(self) -> Option<(CrcAlgorithm, usize)> {
+    /// Returns the CRC, if this is one.
+    fn crc(self) -> Option<CrcAlgorithm> {
         match self {
-            Self::Crc32 => Some((CrcAlgorithm::Crc32IsoHdlc, 4)),
-            Self::Crc32c => Some((CrcAlgorithm::Crc32Iscsi, 4)),
-            Self::Crc64Nvme => Some((CrcAlgorithm::Crc64Nvme, 8)),
+            Self::Crc32 => Some(CrcAlgorithm::Crc32IsoHdlc),
+            Self::Crc32c => Some(CrcAlgorithm::Crc32Iscsi),
+            Self::Crc64Nvme => Some(CrcAlgorithm::Crc64Nvme),
             Self::Sha1 | Self::Sha256 => None,
+        }
+    }
+
+    /// Returns the length of a checksum.
+    pub(crate) fn bytes(self) -> usize {
+        match self {
+            Self::Crc32 | Self::Crc32c => 4,
+            Self::Crc64Nvme => 8,
+            Self::Sha1 => 20,
+            Self::Sha256 => 32,
         }
     }
 
@@ -175,7 +189,7 @@ impl Checksum {
         }
     }
 
-    fn bytes(&self, algorithm: Algorithm) -> Option<Vec<u8>> {
+    pub(crate) fn bytes(&self, algorithm: Algorithm) -> Option<Vec<u8>> {
         BASE64_STANDARD
             .decode(&self.value)
             .ok()
@@ -222,6 +236,14 @@ impl Verifier {
             md5.ok_or_else(|| s3_error!(InvalidDigest, "Content-MD5 must be a base64-encoded 16-byte digest."))
         });
         let sent = Checksum::from_headers(headers)?;
+        if let Some(sent) = &sent
+            && sent
+                .bytes(sent.algorithm)
+                .is_none_or(|bytes| bytes.len() != sent.algorithm.bytes())
+        {
+            let (name, length) = (sent.algorithm.header_name(), sent.algorithm.bytes());
+            return Err(s3_error!(InvalidRequest, "{name} must be {length} bytes in base64."));
+        }
         let trailer = header(headers, "x-amz-trailer")
             .map(|name| Algorithm::parse(name.to_ascii_lowercase().trim_start_matches(HEADER_PREFIX)))
             .transpose()?;
@@ -352,7 +374,7 @@ impl Scheme {
         let algorithm = self.algorithm;
         let bytes_of = |part: &Digests| part.checksum.as_ref()?.bytes(algorithm);
         if self.is_full_object {
-            let (crc, width) = algorithm.crc()?;
+            let (crc, width) = (algorithm.crc()?, algorithm.bytes());
             let mut whole = 0;
             for (part, length) in parts.iter().filter(|(_, length)| *length > 0) {
                 let part = bytes_of(part)?.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));

@@ -2,8 +2,8 @@
 
 use gabion_client::{Metadata, Precondition};
 use hyper::HeaderMap;
-use s3s::S3Result;
 use s3s::dto::Timestamp;
+use s3s::{S3Result, s3_error};
 
 use crate::errors::precondition_failed;
 use crate::http::headers::{date, header};
@@ -56,6 +56,55 @@ pub(crate) fn if_match(found: &Metadata, etags: &str) -> S3Result<Precondition> 
         "*" => Ok(Precondition::Exists),
         _ if matches(etags, &attributes::etag(found)) => Ok(Precondition::Version(found.version())),
         _ => Err(precondition_failed()),
+    }
+}
+
+/// Returns the date in the header `name`. Unlike in a read, an invalid date is an error, because it guards a deletion.
+pub(crate) fn date_header(headers: &HeaderMap, name: &str) -> S3Result<Option<Timestamp>> {
+    let parse = |text| date(text).ok_or_else(|| s3_error!(InvalidArgument, "{name} must be an HTTP date."));
+    header(headers, name)
+        .filter(|text| !text.is_empty())
+        .map(parse)
+        .transpose()
+}
+
+/// The conditions under which an object is deleted.
+#[derive(Debug)]
+pub(crate) struct Expected<'a> {
+    /// With ETags, the object must also exist.
+    pub(crate) etags: Option<&'a str>,
+    pub(crate) size: Option<i64>,
+    pub(crate) modified: Option<Timestamp>,
+}
+
+impl<'a> Expected<'a> {
+    pub(crate) fn of_headers(headers: &'a HeaderMap) -> S3Result<Self> {
+        let condition = |name| header(headers, name).filter(|text| !text.is_empty());
+        let size = condition("x-amz-if-match-size").map(str::parse).transpose();
+        Ok(Self {
+            etags: condition("if-match"),
+            size: size.map_err(|_| s3_error!(InvalidArgument, "x-amz-if-match-size must be a number."))?,
+            modified: date_header(headers, "x-amz-if-match-last-modified-time")?,
+        })
+    }
+
+    pub(crate) fn is_conditional(&self) -> bool {
+        self.etags.is_some() || self.size.is_some() || self.modified.is_some()
+    }
+
+    /// Returns the precondition under which `found` still has the expected content. Fails if a condition is false now.
+    pub(crate) fn check(&self, found: &Metadata) -> S3Result<Precondition> {
+        let modified = attributes::timestamp(found.entry.modified_ms);
+        let holds = self.etags.is_none_or(|etags| matches(etags, &attributes::etag(found)))
+            && self
+                .size
+                .is_none_or(|size| u64::try_from(size) == Ok(attributes::length(found)))
+            && self.modified.as_ref().is_none_or(|expected| *expected == modified);
+        match (holds, self.is_conditional() && found.entry.is_file()) {
+            (false, _) => Err(precondition_failed()),
+            (true, true) => Ok(Precondition::Version(found.version())),
+            (true, false) => Ok(Precondition::Inode(found.entry.ino)),
+        }
     }
 }
 

@@ -4,5 +4,6 @@ pub(crate) mod attributes;
 pub(crate) mod checksums;
 pub(crate) mod conditions;
 pub(crate) mod hashing;
+pub(crate) mod part_checksums;
 pub(crate) mod part_sizes;
 pub(crate) mod payload;

@@ -21,7 +21,7 @@ use crate::http::response;
 use crate::objects::{attributes, payload};
 use crate::operations::{configuration, listing};
 use crate::pipeline::verified::Verified;
-use crate::settings::{CREATED, Kind, Stored};
+use crate::settings::{CREATED, DEFAULT_OWNERSHIP, Kind, Stored};
 use crate::store::empty_directories::{self, WithQuota};
 use crate::store::{self, Bucket, uploads};
 
@@ -54,7 +54,9 @@ async fn create_directory(bucket: &Bucket, settings: Vec<(Kind, String)>) -> S3R
     let (root, _) = bucket.path.parent_and_name().expect("a bucket is in a directory");
     let can_record = store::can_record(&bucket.client, &root).await.map_err(from_cluster)?;
     let mut changes = vec![attributes::set(CREATED, wall_ms().to_string())];
-    changes.extend(can_record.then(|| Kind::Policy.stamp()));
+    if can_record {
+        changes.extend([Kind::Policy.stamp(), attributes::set(DEFAULT_OWNERSHIP, "")]);
+    }
     for (kind, document) in &settings {
         changes.extend(kind.changes(&bucket.name, Some(document), can_record));
     }

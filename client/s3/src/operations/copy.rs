@@ -18,6 +18,7 @@ use crate::http::response;
 use crate::objects::attributes::{self, CHECKSUM, METADATA_GENERATION, ORIGIN, REDIRECT_HEADER};
 use crate::objects::checksums::{Algorithm, Checksum, Digests};
 use crate::objects::conditions::{self, Decision};
+use crate::objects::part_checksums::PART_CHECKSUMS;
 use crate::objects::part_sizes::PART_SIZES;
 use crate::objects::payload::Payload;
 use crate::operations::read::{self, Need};
@@ -132,7 +133,7 @@ async fn try_copy(target: &Object, request: &Verified) -> S3Result<Option<(Metad
 
     let has_digests = objects::stored_etag(&source.found).is_some();
     let mut by_reference = attributes::copied(&source.found, |name| {
-        has_digests && [ETAG, CHECKSUM, PART_SIZES].contains(&name)
+        has_digests && [ETAG, CHECKSUM, PART_SIZES, PART_CHECKSUMS].contains(&name)
     });
     by_reference.extend_from_slice(&changes);
     let mut copied = if source.object.path == target.path {

@@ -11,9 +11,9 @@ use s3s::{HttpResponse, S3ErrorCode, S3Result, s3_error};
 use crate::access::policy::{Action, Target};
 use crate::documents::xml_output::Xml;
 use crate::errors::{self, from_cluster};
-use crate::http::headers::header;
 use crate::http::response;
-use crate::objects::{attributes, conditions, payload};
+use crate::objects::conditions::Expected;
+use crate::objects::{attributes, payload};
 use crate::pipeline::verified::Verified;
 use crate::store::removal::Removal;
 use crate::store::{self, ATTEMPTS_MAX, Bucket, Object};
@@ -23,18 +23,18 @@ const KEYS_MAX: usize = 1000;
 /// Keys of one request that are deleted at the same time, so that they share entries of the masters' log.
 const IN_FLIGHT: usize = 32;
 
-/// Deletes the object that `request` is for, if its `If-Match` header allows that.
+/// Deletes the object that `request` is for, if its conditions hold.
 pub(crate) async fn delete_object(request: &Verified) -> S3Result<HttpResponse> {
-    let (etags, removal) = (header(&request.headers, "if-match"), request.gateway.removal);
-    let delete = |bucket| Box::pin(delete(bucket, &request.key, etags, removal));
+    let (expected, removal) = (&Expected::of_headers(&request.headers)?, request.gateway.removal);
+    let delete = |bucket| Box::pin(delete(bucket, &request.key, expected, removal));
     request.optimistically(request.locate_bucket()?, delete).await?;
     Ok(response::empty(StatusCode::NO_CONTENT))
 }
 
-/// Deletes the object `key`, and the directories that become empty by that. With `etags` it must exist and match them;
-/// otherwise a missing key is no error.
-async fn delete(bucket: Bucket, key: &str, etags: Option<&str>, removal: Removal) -> S3Result {
-    let etags = etags.filter(|etags| !etags.is_empty());
+/// Deletes the object `key`, and the directories that become empty by that. A missing key is an error only if an ETag is
+/// `expected`.
+async fn delete(bucket: Bucket, key: &str, expected: &Expected<'_>, removal: Removal) -> S3Result {
+    let etags = expected.etags;
     let object = &match bucket.readable(key).await {
         Err(error) if etags.is_none() && *error.code() == S3ErrorCode::NoSuchKey => return Ok(()),
         object => object?,
@@ -43,7 +43,8 @@ async fn delete(bucket: Bucket, key: &str, etags: Option<&str>, removal: Removal
     let mut attempts = 0..ATTEMPTS_MAX;
     loop {
         attempts.next().ok_or_else(errors::contended)?;
-        let found = match object.is_directory() {
+        // The modification time can change without the content, so it needs the revision too.
+        let found = match object.is_directory() || expected.modified.is_some() {
             true => Box::pin(object.inspect()).await?,
             false => object.find().await?,
         };
@@ -52,10 +53,7 @@ async fn delete(bucket: Bucket, key: &str, etags: Option<&str>, removal: Removal
             (None, Some(_)) => return Err(bucket.lacks(key).await),
             (None, None) => return bucket.require().await.map(drop),
         };
-        let precondition = match etags.filter(|etags| *etags != "*") {
-            Some(etags) => conditions::if_match(&found, etags)?,
-            None => Precondition::Inode(found.entry.ino),
-        };
+        let precondition = expected.check(&found)?;
         // A change of tags can replace the file of an object, so a deletion that finds another file must start again.
         if Box::pin(try_delete(object, &found, precondition, removal)).await? {
             break;
@@ -77,10 +75,12 @@ async fn delete(bucket: Bucket, key: &str, etags: Option<&str>, removal: Removal
 /// Deletes the object `found`. Returns `false` if another client has changed it first.
 async fn try_delete(object: &Object, found: &Metadata, precondition: Precondition, removal: Removal) -> S3Result<bool> {
     let (names, path) = (object.bucket.names(), &object.path);
-    let change = |changes| object.bucket.change(Some(precondition), changes);
+    let change = |changes| object.bucket.change(Some(precondition), changes).if_unchanged(found);
     let deleted = if object.is_directory() {
-        let change = change(attributes::replacing(found, Vec::new())).if_unchanged(found);
-        names.update(path, change).await.map(drop)
+        names
+            .update(path, change(attributes::replacing(found, Vec::new())))
+            .await
+            .map(drop)
     } else {
         removal.apply(object, change(Vec::new())).await
     };
@@ -119,17 +119,14 @@ pub(crate) async fn delete_many(request: &Arc<Verified>) -> S3Result<HttpRespons
 }
 
 async fn delete_named(request: &Verified, named: &ObjectIdentifier) -> S3Result {
-    if !matches!(named.version_id.as_deref(), None | Some("" | "null"))
-        || named.size.is_some()
-        || named.last_modified_time.is_some()
-    {
+    if !matches!(named.version_id.as_deref(), None | Some("" | "null")) {
         return Err(s3_error!(
             NotImplemented,
-            "Specifying a version ID, size or modification time in a delete request is not supported."
+            "Specifying a version ID in a delete request is not supported."
         ));
     }
     if named.key.is_empty() {
-        return Err(s3_error!(InvalidArgument, "A key cannot be empty."));
+        return Err(s3_error!(UserKeyMustBeSpecified, "A key cannot be empty."));
     }
     let rights = request.rights();
     let check = |action| rights.check(action, Target::Object(&named.key));
@@ -138,9 +135,13 @@ async fn delete_named(request: &Verified, named: &ObjectIdentifier) -> S3Result 
     if named.version_id.as_deref().is_some_and(|id| !id.is_empty()) {
         check(Action::DeleteObjectVersion)?;
     }
-    if named.e_tag.is_some() {
+    let expected = Expected {
+        etags: named.e_tag.as_ref().map(ETag::value).filter(|etag| !etag.is_empty()),
+        size: named.size,
+        modified: named.last_modified_time.clone(),
+    };
+    if expected.is_conditional() {
         check(Action::GetObject)?;
     }
-    let etag = named.e_tag.as_ref().map(ETag::value);
-    delete(request.locate_bucket()?, &named.key, etag, request.gateway.removal).await
+    delete(request.locate_bucket()?, &named.key, &expected, request.gateway.removal).await
 }

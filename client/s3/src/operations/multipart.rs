@@ -4,23 +4,24 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use gabion_client::objects::TAGS;
+use gabion_client::objects::{TAGS, upload_began_ms};
 use gabion_client::{FileVersion, Metadata};
 use gabion_protocol::checksum::RunningCrc;
 use hyper::header::{ETAG, HeaderName};
 use hyper::{HeaderMap, StatusCode};
 use s3s::dto::{CompletedMultipartUpload, CompletedPart, ETag, Range};
-use s3s::{HttpResponse, S3Error, S3Result, s3_error};
+use s3s::{HttpResponse, S3Error, S3ErrorCode, S3Result, s3_error};
 
 use crate::access::acl::Acl;
 use crate::documents::xml_input;
 use crate::documents::xml_output::Xml;
+use crate::errors::precondition_failed;
 use crate::http::headers::{header, value};
 use crate::http::response;
 use crate::objects::attributes::{self, ORIGIN};
 use crate::objects::checksums::{self, Algorithm, Checksum, Digests, Scheme, checksum_field};
-use crate::objects::part_sizes;
 use crate::objects::payload::{self, Payload};
+use crate::objects::{conditions, part_checksums, part_sizes};
 use crate::operations::copy::Source;
 use crate::operations::{listing, write};
 use crate::pipeline::verified::Verified;
@@ -164,7 +165,17 @@ pub(crate) async fn list_parts(request: &Verified) -> S3Result<HttpResponse> {
 /// Deletes an upload. Fails with `NoSuchUpload` if a concurrent request has completed it.
 pub(crate) async fn abort(request: &Verified) -> S3Result<HttpResponse> {
     let (object, id) = locate(request).await?;
-    Upload::open(&object, &id).await?.remove().await?;
+    let expected = conditions::date_header(&request.headers, "x-amz-if-match-initiated-time")?;
+    let upload = match Upload::open(&object, &id).await {
+        Err(error) if expected.is_some() && *error.code() == S3ErrorCode::NoSuchUpload => {
+            return Ok(response::empty(StatusCode::NO_CONTENT));
+        }
+        opened => opened?,
+    };
+    if expected.is_some() && expected != upload_began_ms(&id).map(attributes::timestamp) {
+        return Err(precondition_failed());
+    }
+    upload.remove().await?;
     // The object is put together inside the upload's directory, so it cannot appear after this removal.
     match write::made_by(&object, Some(&id)).await? {
         Some(_) => Err(uploads::no_such_upload(&object.bucket).await),
@@ -261,6 +272,11 @@ async fn join(
         (scheme, _) => scheme,
     };
     let sizes = Vec::from_iter(contents.iter().map(|(_, length)| *length));
+    let mut layout = Vec::from_iter(part_sizes::attribute(&sizes));
+    // A checksum is of no use without the bounds of its part.
+    if let Some(scheme) = scheme.filter(|_| !layout.is_empty()) {
+        layout.extend(part_checksums::attribute(&contents, scheme.algorithm));
+    }
     // Combining thousands of CRCs would hold up other requests.
     let digests = tokio::task::spawn_blocking(move || checksums::join(&contents, scheme)).await;
     let digests = digests.map_err(S3Error::internal_error)?;
@@ -277,7 +293,7 @@ async fn join(
     changes.extend(object_changes::initial_acl(object, acl).await?);
     changes.extend(attributes::for_digests(&digests, length, whole.crc()));
     changes.push(attributes::set(ORIGIN, upload.directory.entry.name.as_str()));
-    changes.extend(part_sizes::attribute(&sizes));
+    changes.extend(layout);
     let tags = attributes::tags_among(&changes);
     let mut made = upload.publish(&sources, &destination, changes).await?;
     made.attributes.extended.extend(tags);

@@ -1,5 +1,6 @@
 //! GetObjectAttributes.
 
+use gabion_client::Metadata;
 use hyper::HeaderMap;
 use hyper::header::LAST_MODIFIED;
 use s3s::{HttpResponse, S3Result, s3_error};
@@ -8,7 +9,7 @@ use crate::documents::xml_output::Xml;
 use crate::http::headers::{date_value, header};
 use crate::http::response;
 use crate::objects::checksums::Digests;
-use crate::objects::{attributes, part_sizes};
+use crate::objects::{attributes, part_checksums, part_sizes};
 use crate::operations::listing;
 use crate::pipeline::verified::Verified;
 
@@ -28,7 +29,7 @@ pub(crate) async fn get(request: &Verified) -> S3Result<HttpResponse> {
     let [wants_etag, wants_checksum, wants_parts, wants_class, wants_size] = NAMES.map(|name| names.contains(&name));
     let Digests { etag, checksum } = attributes::digests(&found);
     let sizes = part_sizes::of(&found).filter(|_| wants_parts);
-    let parts = sizes.map(|sizes| parts(&sizes, checksum.is_some(), headers));
+    let parts = sizes.map(|sizes| parts(&found, &sizes, checksum.is_some(), headers));
     let checksum = checksum.filter(|_| wants_checksum).map(|checksum| {
         let value = Xml::default().checksum(Some(&checksum.clone().without_part_count()));
         value.text("ChecksumType", checksum.kind())
@@ -47,7 +48,7 @@ pub(crate) async fn get(request: &Verified) -> S3Result<HttpResponse> {
 }
 
 /// Returns the number of parts. As in S3, a page of the parts themselves is added only if the object has a checksum.
-fn parts(sizes: &[u64], has_checksum: bool, headers: &HeaderMap) -> S3Result<Xml> {
+fn parts(found: &Metadata, sizes: &[u64], has_checksum: bool, headers: &HeaderMap) -> S3Result<Xml> {
     if !has_checksum {
         return Ok(Xml::default().text("PartsCount", sizes.len()));
     }
@@ -61,7 +62,11 @@ fn parts(sizes: &[u64], has_checksum: bool, headers: &HeaderMap) -> S3Result<Xml
     let after = listing::part_marker(number("x-amz-part-number-marker")?)?;
     let page = (1..).zip(sizes).skip(after as usize).take(limit);
     let last = page.clone().last().map_or(0, |(number, _)| number);
-    let page = page.map(|(number, size)| Xml::default().text("PartNumber", number).text("Size", size));
+    let checksums = part_checksums::of(found).unwrap_or_default();
+    let page = page.map(|(number, size): (usize, _)| {
+        let part = Xml::default().checksum(checksums.get(number - 1));
+        part.text("PartNumber", number).text("Size", size)
+    });
     Ok(Xml::default()
         .text("IsTruncated", (1..sizes.len()).contains(&last))
         .text("MaxParts", limit)

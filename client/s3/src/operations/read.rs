@@ -20,7 +20,7 @@ use crate::http::headers::{date_value, header, parameters, value};
 use crate::http::response;
 use crate::objects::attributes::{self, REDIRECT_HEADER, STORED_HEADERS};
 use crate::objects::conditions::{self, Decision};
-use crate::objects::part_sizes;
+use crate::objects::{part_checksums, part_sizes};
 use crate::pipeline::verified::Verified;
 use crate::store::{self, ATTEMPTS_MAX, Object, Store};
 
@@ -139,10 +139,15 @@ fn describe(key: &str, object: &Metadata, request: &Verified, part: Option<i32>)
     }
     let selected = selected.unwrap_or(0..length);
     if let Some(checksum) = digests.checksum
-        && selected == (0..length)
         && header(&request.headers, "x-amz-checksum-mode").is_some_and(|mode| mode.eq_ignore_ascii_case("ENABLED"))
     {
-        checksum.add_to(&mut headers)?;
+        let of_part = part.and_then(|number| part_checksums::of(object)?.into_iter().nth(number as usize - 1));
+        if let Some(of_part) = of_part {
+            of_part.add_to(&mut headers)?;
+            headers.insert("x-amz-checksum-type", HeaderValue::from_static(checksum.kind()));
+        } else if selected == (0..length) {
+            checksum.add_to(&mut headers)?;
+        }
     }
     for (name, text) in attributes::user_headers(object) {
         headers.insert(name, text);

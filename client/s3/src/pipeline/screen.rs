@@ -11,7 +11,7 @@ use crate::signature::version2;
 use crate::signature::version4::{self, Credential};
 
 /// Headers that ask for a promise which the gateway does not keep. To ignore them would deceive the client.
-const UNSUPPORTED: [(&str, &str); 7] = [
+const UNSUPPORTED: [(&str, &str); 6] = [
     (ENCRYPTION, "This kind of server-side encryption"),
     (
         "x-amz-copy-source-server-side-encryption",
@@ -21,7 +21,6 @@ const UNSUPPORTED: [(&str, &str); 7] = [
     ("x-amz-bucket-object-lock-", "Object Lock"),
     ("x-amz-grant-", "An ACL with individual grants"),
     ("x-amz-write-offset-bytes", "Appending to an object"),
-    ("x-amz-if-match-", "Matching on object size or timestamp"),
 ];
 
 /// How a request proves who has sent it.

@@ -23,7 +23,7 @@ use s3s::S3Result;
 
 pub(crate) use cache::SettingsCache;
 use stored::Source;
-pub(crate) use stored::{CREATED, Kind, Stored};
+pub(crate) use stored::{CREATED, DEFAULT_OWNERSHIP, Kind, Stored};
 
 use crate::access::acl::{Acl, Ownership, PublicAccessBlock};
 use crate::access::policy::Policy;

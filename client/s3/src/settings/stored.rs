@@ -12,6 +12,9 @@ use crate::store::{self, Bucket};
 
 /// The attribute with the time at which a gateway created the bucket, in milliseconds since 1970.
 pub(crate) const CREATED: &str = "s3.created";
+/// Marks a new bucket whose ownership controls were never put or deleted. S3 gives every new bucket some. Here they change nothing,
+/// so they are not stored as a setting, for which CreateBucket would have to wait.
+pub(crate) const DEFAULT_OWNERSHIP: &str = "s3-bucket.default-ownership";
 /// The hidden attribute for [`super::Settings::newest_key`], in decimal.
 const NEWEST_KEY: &str = "s3-bucket.newest-key";
 
@@ -125,7 +128,12 @@ pub(crate) struct Stored {
 impl Stored {
     /// Returns the filter with which a directory must be read for [`Self::of`].
     pub(crate) fn filter() -> AttributeFilter {
-        records::filter(Kind::ALL.map(Kind::attribute).into_iter().chain([NEWEST_KEY, CREATED]))
+        records::filter(
+            Kind::ALL
+                .map(Kind::attribute)
+                .into_iter()
+                .chain([NEWEST_KEY, CREATED, DEFAULT_OWNERSHIP]),
+        )
     }
 
     /// Returns `None` if `entry` is not a bucket.
@@ -164,6 +172,9 @@ impl Stored {
     pub(crate) fn change(&self, kind: Kind, document: Option<&str>, newest_key: u64) -> ChangeOptions {
         let can_record = self.can_record();
         let mut changes = kind.changes(self.bucket(), document, can_record);
+        if kind == Kind::Ownership {
+            changes.extend(attributes::unset(DEFAULT_OWNERSHIP));
+        }
         changes.extend((can_record && kind == Kind::Policy).then(|| record_newest_key(newest_key)));
         self.if_unchanged(changes)
     }
@@ -195,6 +206,11 @@ impl Stored {
     /// Returns whether the cluster can store [`records`].
     pub(crate) fn can_record(&self) -> bool {
         self.directory.has_revision()
+    }
+
+    /// See [`DEFAULT_OWNERSHIP`].
+    pub(crate) fn has_default_ownership(&self) -> bool {
+        self.directory.attribute(DEFAULT_OWNERSHIP).is_some() && self.document(Kind::Ownership).is_none()
     }
 
     pub(crate) fn bucket(&self) -> &str {

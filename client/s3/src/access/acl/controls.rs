@@ -91,10 +91,24 @@ impl Ownership {
         controls.allow_only(&["Rule"])?;
         let rule = controls.required("Rule")?;
         rule.allow_only(&["ObjectOwnership"])?;
-        match rule.required("ObjectOwnership")?.text()? {
-            "BucketOwnerEnforced" => Ok(Self::WithoutAcls),
-            "BucketOwnerPreferred" | "ObjectWriter" => Ok(Self::WithAcls),
-            other => Err(malformed(format_args!("{other:?} is not a valid ObjectOwnership"))),
+        let name = rule.required("ObjectOwnership")?.text()?;
+        Self::named(name).ok_or_else(|| malformed(format_args!("{name:?} is not a valid ObjectOwnership")))
+    }
+
+    fn named(name: &str) -> Option<Self> {
+        match name {
+            "BucketOwnerEnforced" => Some(Self::WithoutAcls),
+            "BucketOwnerPreferred" | "ObjectWriter" => Some(Self::WithAcls),
+            _ => None,
         }
+    }
+
+    /// Returns the `OwnershipControls` element for the ownership `name`. Fails with `InvalidArgument` if there is no such ownership.
+    pub(crate) fn document(name: &str) -> S3Result<String> {
+        Self::named(name).ok_or_else(|| s3_error!(InvalidArgument, "{name:?} is not a valid object ownership."))?;
+        Ok(element(
+            "OwnershipControls",
+            &element("Rule", &element("ObjectOwnership", name)),
+        ))
     }
 }

@@ -37,7 +37,13 @@ impl Acl {
             // The owner of the bucket owns every object anyway.
             "" | "private" | "bucket-owner-read" | "bucket-owner-full-control" => Ok(Self::Private),
             PUBLIC_READ => Ok(Self::PublicRead),
-            _ => Err(unsupported(&format!("The canned ACL {name:?}"))),
+            "authenticated-read" | "aws-exec-read" | "log-delivery-write" | "public-read-write" => {
+                Err(unsupported(&format!("The canned ACL {name:?}")))
+            }
+            _ => Err(s3_error!(
+                InvalidArgument,
+                "{name:?} is not a canned ACL. Use private or public-read."
+            )),
         }
     }
 

@@ -63,7 +63,10 @@ pub(crate) fn authorize(rights: &Rights, call: Call<'_>) -> S3Result {
         _ => {}
     }
     // The outcome of the condition tells whether the object has a certain content.
-    match matches!(action, Action::PutObject | Action::DeleteObject) && has("if-match") {
+    let is_conditional = ["if-match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time"]
+        .into_iter()
+        .any(has);
+    match matches!(action, Action::PutObject | Action::DeleteObject) && is_conditional {
         true => check(Action::GetObject),
         false => Ok(()),
     }

@@ -4,7 +4,7 @@ use hyper::header::HeaderValue;
 use hyper::{HeaderMap, StatusCode};
 use s3s::{HttpResponse, S3Error, S3Result};
 
-use crate::access::acl::Acl;
+use crate::access::acl::{Acl, Ownership};
 use crate::documents::xml_tree::{Element, element};
 use crate::errors;
 use crate::http::response;
@@ -20,6 +20,7 @@ pub(super) fn setting(stored: &Stored, kind: Kind) -> S3Result<HttpResponse> {
         Kind::Acl => return Ok(acl(stored, Settings::new(stored).acl)),
         Kind::Cors => "NoSuchCORSConfiguration",
         Kind::Lifecycle => "NoSuchLifecycleConfiguration",
+        Kind::Ownership if stored.has_default_ownership() => return Ok(xml(&Ownership::document("ObjectWriter")?)),
         Kind::Ownership => "OwnershipControlsNotFoundError",
         Kind::Policy => "NoSuchBucketPolicy",
         Kind::PublicAccessBlock => "NoSuchPublicAccessBlockConfiguration",

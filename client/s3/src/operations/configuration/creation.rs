@@ -3,10 +3,10 @@
 use hyper::{HeaderMap, StatusCode};
 use s3s::{S3Error, S3Result};
 
-use crate::access::acl::{Acl, PUBLIC_READ};
+use crate::access::acl::{Acl, Ownership, PUBLIC_READ};
 use crate::access::policy::{Action, Target};
 use crate::access::rights::Rights;
-use crate::documents::xml_tree::{Element, element, escape};
+use crate::documents::xml_tree::{Element, element};
 use crate::errors;
 use crate::http::headers::header;
 use crate::settings::{Kind, Settings};
@@ -22,8 +22,7 @@ pub(crate) fn initial_settings(rights: &Rights, headers: &HeaderMap, document: &
     }
     // The other two cannot give anybody access, so every key that may create the bucket may choose them.
     if let Some(ownership) = header(headers, "x-amz-object-ownership").filter(|name| !name.is_empty()) {
-        let rule = element("Rule", &element("ObjectOwnership", &escape(ownership)));
-        documents.push((Kind::Ownership, element("OwnershipControls", &rule)));
+        documents.push((Kind::Ownership, Ownership::document(ownership)?));
     }
     if document.len() as u64 > Kind::Tags.bytes_max() {
         return Err(Kind::too_long(Kind::Tags.bytes_max()));

@@ -8,7 +8,7 @@ mod creation;
 use std::sync::Arc;
 
 use hyper::StatusCode;
-use s3s::{HttpResponse, S3Result, s3_error};
+use s3s::{HttpResponse, S3ErrorCode, S3Result, s3_error};
 
 pub(crate) use creation::initial_settings;
 
@@ -207,9 +207,18 @@ async fn requested_acl(request: &Arc<Verified>) -> S3Result<Acl> {
     let (body, ..) = body.into_bytes().await?;
     match (request.headers.contains_key("x-amz-acl"), body.is_empty()) {
         (true, true) => Acl::of_headers(&request.headers),
-        (false, false) => Acl::of_document(&body),
-        _ => Err(s3_error!(
-            InvalidRequest,
+        (false, false) => Acl::of_document(&body).map_err(|mut error| {
+            if *error.code() == S3ErrorCode::MalformedXML {
+                error.set_code(S3ErrorCode::MalformedACLError);
+            }
+            error
+        }),
+        (true, false) => Err(s3_error!(
+            UnexpectedContent,
+            "A request with the header x-amz-acl cannot have a body."
+        )),
+        (false, true) => Err(s3_error!(
+            MissingSecurityHeader,
             "The request must have either the header x-amz-acl or an ACL in its body."
         )),
     }
