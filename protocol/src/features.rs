@@ -102,6 +102,8 @@ features! {
         HiddenAttributes,
         /// The masters issue the keys of confined clients to operators.
         KeyIssue,
+        /// Mounts hold leases on directories.
+        Leases,
         /// Processes report their bad network paths, and followers relay connections to the leader.
         Paths,
         /// A chunkserver rewrites only the bad blocks of a damaged replica.

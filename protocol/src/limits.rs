@@ -232,6 +232,12 @@ pub const RESERVED_INODES: u64 = 16_384;
 pub const NOTICE_POLL_MS: u64 = 5000;
 /// The longest cache time, in milliseconds, with which a mount gets notices: the leader remembers its answers that long.
 pub const NOTICE_CACHE_MS_MAX: u64 = 10 * 60 * 1000;
+/// How long the leader honours the leases of a mount after it has received a renewal, in milliseconds.
+pub const LEASE_MS: u64 = 2500;
+/// How long a mount uses its leases after it has sent a renewal, in milliseconds. The margin allows for clocks of different speeds.
+pub const LEASE_TRUST_MS: u64 = 2000;
+/// How long a renewal waits for events, in milliseconds. It is shorter than an election, so that mounts find a new leader in time.
+pub const LEASE_POLL_MS: u64 = 400;
 /// Milliseconds that a chunkserver waits for a connection to another one, such as the next in a chain. It is the shortest
 /// timeout between chunkservers.
 pub const PEER_DIAL_MS: u64 = 2000;

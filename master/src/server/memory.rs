@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 
 use super::chunkservers::memory::ServerMemory;
 use super::keys::memory::KeyMemory;
+use super::leases::memory::Leases;
 use super::levels::memory::Levels;
 use super::locks::memory::Holders;
 use super::operators::server_scans::ServerScans;
@@ -43,6 +44,7 @@ pub(crate) struct Memory {
     pub(crate) counters: Counters,
     pub(crate) requests: RequestLimits,
     pub(crate) watchers: Arc<Watchers>,
+    pub(crate) leases: Arc<Leases>,
 
     // What workers share with requests. What only a worker needs is a field of that worker.
     pub(crate) repairs: Repairs,

@@ -18,6 +18,7 @@
 //! | `keys` | enforces and changes what keys may do |
 //! | `roots` | the rotation of the root key |
 //! | `locks` | grants and recalls file locks, and evicts their holders |
+//! | `leases` | grants and recalls leases on directories |
 //! | `write_back` | recalls delegated directories for the requests that need them |
 //! | `shared` | the state of a running master, which all of the above use |
 //! | `access` | signs tokens for chunks and tickets for connections |
@@ -31,6 +32,7 @@ mod access;
 mod chunkservers;
 mod erasure;
 mod keys;
+mod leases;
 mod levels;
 mod locks;
 mod memory;

@@ -24,6 +24,7 @@ use super::operators::encryption;
 use super::operators::http::{MasterSource, count_leader_changes};
 use super::operators::{overview, tls};
 use super::requests::listen;
+use super::leases::memory::Leases;
 use super::requests::watchers::Watchers;
 use super::shared::{Master, liveness_timeouts};
 use super::workers;
@@ -44,7 +45,7 @@ use gabion_raft::{
     Tuning,
 };
 use gabion_state::rows::{Batch, Changes, REPLACE_MASTER_HELP, Rows, RowsError};
-use gabion_state::{LogAt, Reply, apply_bytes, level};
+use gabion_state::{LogAt, Reply, level};
 
 const NEWER_HELP: &str = "run the same release on this master as on the others; its directory has not been modified";
 
@@ -86,13 +87,14 @@ struct Applier {
     heartbeat_rows: Arc<HeartbeatRowsCache>,
     orders: Arc<OrderWatch>,
     watchers: Arc<Watchers>,
+    leases: Arc<Leases>,
     replica_counts: Arc<ReplicaCounter>,
     health: Arc<HealthMemory>,
 }
 
 impl Machine for Applier {
     fn apply(&self, batch: &mut Batch<'_>, at: LogAt, command: &[u8]) -> Result<Reply, RowsError> {
-        apply_bytes(batch, at, command)
+        self.leases.apply(batch, at, command)
     }
 
     fn observe(&self, changes: &Changes, index: u64) {
@@ -170,6 +172,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     };
     let orders = Arc::<OrderWatch>::default();
     let watchers = Arc::<Watchers>::default();
+    let leases = Arc::<Leases>::default();
     let (replica_counts, health) = (Arc::<ReplicaCounter>::default(), Arc::<HealthMemory>::default());
     let fleet = Arc::new(FleetMonitor::new(liveness_timeouts(config)));
     let tls = tls::first_policy(&config.dir);
@@ -196,6 +199,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
             heartbeat_rows: Arc::clone(&heartbeat_rows),
             orders: Arc::clone(&orders),
             watchers: Arc::clone(&watchers),
+leases: Arc::clone(&leases),
             replica_counts: Arc::clone(&replica_counts),
             health: Arc::clone(&health),
         }),
@@ -223,6 +227,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
                 ..ServerMemory::default()
             },
             watchers,
+leases,
             replica_counts,
             health,
             ..Memory::default()

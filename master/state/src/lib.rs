@@ -14,6 +14,7 @@
 //! | [`access`] | what each key may do, and the audit trail |
 //! | `files` | uploads, changes of files, compaction |
 //! | [`locks`] | file locks across machines, and their holders |
+//! | [`leases`] | the mounts that may hold leases on directories, and what a command outdates for them |
 //! | [`write_back`] | directories that are delegated to a mount, and the changes that it has queued there |
 //! | `replication` | chunks and their replicas: repair, balance, inventory |
 //! | [`erasure`] | stripes of shards in the place of replicas, and the policies that ask for them |
@@ -44,6 +45,7 @@ pub mod erasure;
 mod files;
 mod history;
 pub mod key;
+pub mod leases;
 pub mod locks;
 mod lookup;
 mod namespace;
@@ -150,6 +152,8 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
         } => servers::register(tx, name, *root, registration),
         Command::RetireRoots { oldest, event } => roots::retire(tx, *oldest, event),
         Command::Locks(command) => locks::run(tx, command),
+        Command::Subscribe(process) => Ok(leases::subscribe(tx, *process)?),
+        Command::Unsubscribe(ended) => Ok(leases::unsubscribe(tx, ended)?),
         Command::Erasure(step) => erasure::run(tx, step),
         Command::ReplicasDropped { server, done } => servers::dropped(tx, *server, done),
         Command::DamageFound { server, found } => servers::damage_found(tx, *server, found),

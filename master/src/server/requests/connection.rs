@@ -21,6 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{failures, roles};
 use crate::server::keys::uses::InUse;
+use crate::server::leases::barrier::Dependencies;
 use crate::server::shared::Master;
 use gabion_raft::root_keys::is_probe;
 
@@ -166,7 +167,13 @@ async fn handle(
     if let Err(error) = admit(master, &peer.introduction, &call).await {
         return (Err(error).into(), form);
     }
-    let mut reply = Reply::from(answer_in_time(master, peer, call, permit).await);
+    let (process, dependencies) = (peer.introduction.incarnation, Dependencies::of(&call));
+    if let Some(cursor) = fields.lease_cursor {
+        master.memory.leases.acknowledge(process, cursor);
+    }
+    let reply = Reply::from(answer_in_time(master, peer, call, &dependencies, permit).await);
+    let subscription = fields.lease_cursor.map(|cursor| cursor.subscription);
+    let mut reply = master.settle(dependencies, (process, subscription), reply).await;
     if fields.wants_members {
         reply.fields.members = master.members().into_iter().map(|(_, address)| address).collect();
     }
@@ -187,9 +194,10 @@ async fn answer_in_time(
     master: &Arc<Master>,
     peer: &Peer,
     call: Call,
+    dependencies: &Dependencies,
     permit: &mut OwnedSemaphorePermit,
 ) -> Answer<Response> {
-    if matches!(call, Call::Locks(_) | Call::Watch { .. }) {
+    if matches!(call, Call::Locks(_) | Call::Watch { .. } | Call::Leases(_)) {
         let limit = Arc::clone(&master.memory.requests.locks);
         *permit = limit.try_acquire_owned().map_err(|_| busy(master))?;
     }
@@ -200,7 +208,7 @@ async fn answer_in_time(
     };
     let direction = failures::direction(&call);
     let (durations, began) = (master.memory.counters.count(&call), Instant::now());
-    let done = tokio::time::timeout(REQUEST_MAX, dispatch(master, peer, call)).await;
+    let done = tokio::time::timeout(REQUEST_MAX, dispatch(master, peer, call, dependencies)).await;
     durations.record(began.elapsed());
     let answer = done.unwrap_or_else(|_| Err(timeout()));
     if let (Some(direction), Err(error)) = (direction, &answer) {
@@ -210,7 +218,7 @@ async fn answer_in_time(
 }
 
 /// Passes a request to the function that answers it.
-async fn dispatch(master: &Arc<Master>, sender: &Peer, call: Call) -> Answer<Response> {
+async fn dispatch(master: &Arc<Master>, sender: &Peer, call: Call, dependencies: &Dependencies) -> Answer<Response> {
     let peer = &sender.introduction;
     let identity = &peer.identity;
     let audit = match identity.role {
@@ -228,7 +236,7 @@ async fn dispatch(master: &Arc<Master>, sender: &Peer, call: Call) -> Answer<Res
             query,
             freshness,
             fields,
-        } => Box::pin(master.query(peer, query, freshness, fields)),
+        } => Box::pin(master.query(peer, query, freshness, fields, dependencies)),
         Call::Access { server } => Box::pin(master.access(identity, server)),
         Call::Chunkserver(call) => match call {
             ChunkserverCall::Register(registration) => Box::pin(master.register(peer, registration)),
@@ -246,6 +254,7 @@ async fn dispatch(master: &Arc<Master>, sender: &Peer, call: Call) -> Answer<Res
         Call::Locks(request) => Box::pin(master.lock_request(identity, request)),
         Call::Watch { cache_ms } => Box::pin(master.watch(peer.incarnation, cache_ms)),
         Call::Encryption(call) => Box::pin(master.encryption_call(identity, call)),
+        Call::Leases(request) => Box::pin(master.lease_request(peer, request)),
         Call::Capacity(layout) => Box::pin(master.answer_capacity(identity, layout)),
         Call::ReportFailure(report) => Box::pin(master.failure_report(identity, report)),
         Call::ReportPaths(news) => Box::pin(master.path_report(sender, news)),

@@ -9,6 +9,7 @@ use gabion_protocol::path::FsPath;
 
 use super::query::{PAGE_BYTES_MAX, Read, at_path};
 use crate::server::access::Signer;
+use crate::server::leases::requests::Grantor;
 use crate::server::shared::{Master, read_view};
 use gabion_raft::store::state_db::View;
 use gabion_state::Refusal;
@@ -18,7 +19,7 @@ use gabion_state::read::{self, key_listing, metadata};
 const SMALL_DIRECTORY_ENTRIES: u64 = 64;
 
 impl Master {
-    /// Answers `query` from `view`.
+    /// Answers `query` from `view`, with the leases that `grantor` grants.
     ///
     /// # Errors
     /// The refusal.
@@ -27,25 +28,26 @@ impl Master {
         asker: &Identity,
         mut view: View,
         query: MetadataQuery,
+ grantor: Option<Grantor>,
     ) -> Result<Response, WireError> {
         check_filter(&query.filter)?;
         match query.read.clone() {
             MetadataRead::Stat => {
-                let stat = reading("find", query, |view, query| {
+                let stat = reading("find", query, grantor, |view, query| {
                     let found = metadata::stat(view, query.base, &query.path, &query.filter)?;
                     Ok(Response::Metadata(Box::new(found)))
                 });
                 read_view(view, stat).await
             }
             MetadataRead::Walk => {
-                let walk = reading("find", query, |view, query| {
+                let walk = reading("find", query, grantor, |view, query| {
                     metadata::walk(view, query, PAGE_BYTES_MAX).map(Response::MetadataPage)
                 });
                 read_view(view, walk).await
             }
             MetadataRead::List { after, limit } => {
                 let is_small = query.path.is_root() && view.in_memory(|view| is_small(view, query.base)) == Some(true);
-                let list = reading("list", query, move |view, query| {
+                let list = reading("list", query, grantor, move |view, query| {
                     let path = read::absolute(view, query.base, &query.path)?;
                     metadata::list(view, &path, after.as_deref(), (limit, PAGE_BYTES_MAX), &query.filter)
                         .map(Response::MetadataPage)
@@ -56,14 +58,14 @@ impl Master {
                 self.read_listing(view, list).await
             }
             MetadataRead::ListStored { after } => {
-                let list = reading("list", query, move |view, query| {
+                let list = reading("list", query, grantor, move |view, query| {
                     metadata::list_stored(view, query, after.clone(), PAGE_BYTES_MAX).map(Response::MetadataPage)
                 });
                 self.read_listing(view, list).await
             }
             MetadataRead::Open { session } => {
                 let (keys, asker, fleet) = (self.keys.clone(), asker.clone(), self.fleet_now());
-                let open = reading("read", query, move |view, query| {
+                let open = reading("read", query, grantor, move |view, query| {
                     let read::Opened { place, name, handle } = read::open(view, Some(query.base), &query.path)?;
                     let metadata = Box::new(metadata::of_place(view, &name, &place, &query.filter)?);
                     if !metadata.entry.is_file() {
@@ -111,11 +113,16 @@ fn is_small(view: &View, directory: Ino) -> bool {
 fn reading(
     verb: &'static str,
     query: MetadataQuery,
+ grantor: Option<Grantor>,
     read: impl Fn(&View, &MetadataQuery) -> Result<Response, read::ReadError> + Send + 'static,
 ) -> Read {
     at_path(verb, query.path.clone(), move |view, _| {
         metadata::check_symlinks(view, &query)?;
-        read(view, &query)
+        let answer = read(view, &query);
+        match &grantor {
+            Some(grantor) => grantor.add_leases(view, &query, answer),
+            None => answer,
+        }
     })
 }
 

@@ -57,6 +57,7 @@ fn add_directories(response: &Response, directories: &mut BTreeSet<Ino>) {
     match response {
         Response::Metadata(found) | Response::Opened { metadata: found, .. } => add(found),
         Response::MetadataPage(page) => page.entries.iter().for_each(add),
+        Response::Leased(leased) => leased.page.entries.iter().for_each(add),
         Response::Mutated(mutated) => mutated.entry.iter().chain(&mutated.directories).for_each(add),
         Response::Answers(answers) => {
             let answered = answers.iter().flatten();

@@ -13,6 +13,8 @@ use gabion_protocol::messages::master::{Freshness, MasterInfo, Page, Query, Quer
 use gabion_protocol::path::FsPath;
 
 use super::open_files::FilePart;
+use crate::server::leases::barrier::Dependencies;
+use crate::server::leases::requests::Grantor;
 use crate::server::shared::{Master, defaults, just_beginning, no_such_server, read_few_with, read_many, read_view};
 use crate::server::workers;
 use crate::server::workers::health::replica_counts::ReplicaCounts;
@@ -49,7 +51,8 @@ impl Master {
         peer: &PeerInfo,
         query: Query,
         freshness: Freshness,
-        QueryFields { base, .. }: QueryFields,
+        QueryFields { base, lease, .. }: QueryFields,
+ dependencies: &Dependencies,
     ) -> Result<Response, WireError> {
         // The hash is that of this master's own state, whichever master leads.
         let is_local = matches!(query, Query::StateHash { .. });
@@ -58,14 +61,24 @@ impl Master {
             Freshness::Linearizable if !is_local => self.view().await?,
             Freshness::Linearizable | Freshness::Stale => self.raft.stale_view().await,
         };
-        if freshness == Freshness::Linearizable && conflicts::reads_files(&query) {
-            // If the row is not in memory, the slower way finds out.
-            if !matches!(view.in_memory(|view| delegations::exist(view)), Some(Ok(false))) {
-                let answer = |view| self.answer(&peer.identity, view, query.clone(), freshness, base);
-                return Box::pin(self.answer_after_recalls(Some(peer.incarnation), &query, view, answer)).await;
-            }
+        if freshness == Freshness::Stale || !conflicts::reads_files(&query) {
+            return self.answer(&peer.identity, view, query, freshness, base, None).await;
         }
-        self.answer(&peer.identity, view, query, freshness, base).await
+        let answer = |mut view: View, query: Query| async move {
+            let footprint = self.observe_if_unsettled(&mut view);
+            let grantor = lease.and_then(|id| self.grantor(peer.incarnation, id));
+            let answered = self.answer(&peer.identity, view, query, freshness, base, grantor).await;
+            if let Some(footprint) = footprint {
+                dependencies.add(footprint.lock().clone());
+            }
+            answered
+        };
+        // If the row is not in memory, the slower way finds out.
+        if matches!(view.in_memory(|view| delegations::exist(view)), Some(Ok(false))) {
+            return answer(view, query).await;
+        }
+        let answer = |view| answer(view, query.clone());
+        Box::pin(self.answer_after_recalls(Some(peer.incarnation), &query, view, answer)).await
     }
 
     /// Answers `query` from what `asker` may see of `view`, which has this `freshness`.
@@ -76,6 +89,7 @@ impl Master {
         query: Query,
         freshness: Freshness,
         base: Option<Ino>,
+grantor: Option<Grantor>,
     ) -> Result<Response, WireError> {
         let view = self.confine(asker, view).await?;
         read::rights::check_query(&view, &query).map_err(|error| refused("cannot inspect the cluster", error))?;
@@ -169,7 +183,7 @@ impl Master {
             }
             Query::ErasureSavings => return Ok(Response::ErasureSavings(self.replica_counts(asker).await.savings)),
             Query::Stripe { chunk } => return self.stripe(asker, view, chunk).await,
-            Query::Metadata(query) => return self.metadata(asker, view, query).await,
+            Query::Metadata(query) => return self.metadata(asker, view, query, grantor).await,
             Query::Keys { path, keys } => return self.list_object_keys(view, path, keys).await,
             Query::StateHash { index } => return self.state_hash(index).await,
             Query::Servers => return self.server_states(view).await,

@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 const CLIENT_REQUESTS_MAX: usize = 4096;
 /// The maximum number of concurrent requests of all chunkservers.
 const SERVER_REQUESTS_MAX: usize = 4096;
-/// The maximum number of concurrent requests about file locks and notices. A mount always has up to two.
+/// The maximum number of concurrent requests about file locks, leases and notices. A mount always has up to three.
 const LOCK_REQUESTS_MAX: usize = 5 * HOLDERS_MAX;
 /// The maximum number of listings that are read at once, for each core. Each has a thread, and some of them wait for the disk.
 /// Hundreds of such threads would leave so little CPU time to the others that heartbeats would be seconds late.

@@ -73,6 +73,7 @@ impl Command {
                 | CompactionStep::MarkFileDone { .. },
             ) => 1,
             Self::Merge(CompactionStep::Gather { .. }) => GATHER_LEVEL,
+            Self::Subscribe(_) | Self::Unsubscribe(_) => Feature::Leases.level(),
             Self::ExtendUnlinked { .. } | Self::ReclaimEarly { .. } => deadlines::READERS_LEVEL,
             Self::RecordEvent { .. } => events::LEVEL,
             Self::Recovery(RecoveryStep::Resume { .. }) => Feature::Suspension.level(),

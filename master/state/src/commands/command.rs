@@ -6,7 +6,7 @@
 //! leader logs nothing above the cluster's level, and `apply` refuses it too.
 
 use gabion_protocol::health::Event;
-use gabion_protocol::ids::{ChunkId, ClusterId, Ino, ReplicaNumber, ServerId, Timeline};
+use gabion_protocol::ids::{Incarnation, ChunkId, ClusterId, Ino, ReplicaNumber, ServerId, Timeline};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::DecodeError;
 use gabion_protocol::messages::master::{CommandFields, Damage, KeyChange, KeyUse, Registration};
@@ -18,7 +18,7 @@ use crate::cluster::events::HealthChange;
 use crate::cluster::settings::SettingUpdate;
 use crate::erasure::ErasureStep;
 use crate::files::compaction::{CompactionPlan, CompactionStep, GatherPlan};
-use crate::key::Settings;
+use crate::key::{Revision, Settings};
 use crate::locks::LockCommand;
 use crate::recovery::RecoveryStep;
 use crate::replication::balance::ReplicaMove;
@@ -228,6 +228,10 @@ pub enum Command {
         /// The fields as the client has sent them.
         fields: CommandFields,
     },
+    /// Records that a process may hold leases on directories. Answer: `Done`.
+    Subscribe(Incarnation),
+    /// Records that these processes, which have subscribed at these revisions, hold no more leases. Answer: `Done`.
+    Unsubscribe(Vec<(Incarnation, Revision)>),
 }
 
 /// The command that initialises a cluster.
@@ -306,6 +310,8 @@ impl Command {
             Self::Recovery(step) => step.cannot().to_owned(),
             Self::Locks(command) => command.cannot(),
             Self::Erasure(step) => step.cannot(),
+            Self::Subscribe(_) => "cannot grant leases".to_owned(),
+            Self::Unsubscribe(_) => "cannot end leases".to_owned(),
             Self::MarkHash => "cannot request a state hash".to_owned(),
             Self::SetLevel { level } => format!("cannot set the feature level to {level}"),
             Self::BeginTrash { .. } => "cannot set up the trash".to_owned(),

@@ -58,6 +58,16 @@ macro_rules! wrapped_numbers {
 
 wrapped_numbers!(Ino, ServerId, ReplicaNumber, StateTime, Revision, HolderId);
 
+impl Field for [u8; 16] {
+    fn write(&self, key: &mut RowKey) {
+        key.extend_from_slice(self);
+    }
+
+    fn read(rest: &mut &[u8]) -> Option<Self> {
+        take(rest)
+    }
+}
+
 impl Field for ChunkId {
     fn write(&self, key: &mut RowKey) {
         key.extend_from_slice(&self.to_bytes());

@@ -87,3 +87,10 @@ pub struct LockGrant {
 /// The holder that a session has joined. The row outlives that holder, and is deleted with the session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionHolder(pub HolderId);
+
+/// A mount that may hold leases on directories.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Subscriber {
+    /// The revision at which it has subscribed.
+    pub since: super::Revision,
+}

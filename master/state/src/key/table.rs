@@ -475,6 +475,9 @@ table! {
 
     /// The holders whose queues wait for free space.
     Backlog = 61: BacklogKey(HolderId) => Backlog,
+
+    /// The mounts that may hold leases on directories, by the incarnation of their process.
+    Subscriber = 70: SubscriberKey([u8; 16]) => Subscriber,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

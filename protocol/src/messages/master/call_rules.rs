@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::{Admin, Call, CommandCall, EncryptionCall, Freshness, LockProbe, LockRequest, Query};
+use super::{Admin, Call, CommandCall, EncryptionCall, Freshness, LeaseRequest, LockProbe, LockRequest, Query};
 use crate::features::Feature;
 use crate::hello::LEVEL_FIRST;
-use crate::limits::{LOCK_POLL_MS, NOTICE_POLL_MS};
+use crate::limits::{LEASE_POLL_MS, LOCK_POLL_MS, NOTICE_POLL_MS};
 
 /// What a request is for. This decides which roles may send it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,6 +116,8 @@ impl Call {
                 EncryptionCall::Reports { .. } => CallRules::new(Purpose::Admin),
             }
             .since(Feature::DiskEncryption).repeatable(),
+            Self::Leases(LeaseRequest::Renew { waits: true, .. }) => files.since(Feature::Leases).repeatable().waits_ms(LEASE_POLL_MS),
+            Self::Leases(_) => files.since(Feature::Leases).repeatable(),
             Self::Capacity(_) => files.since(Feature::Capacity).repeatable(),
             Self::ReportFailure(_) => files.since(Feature::FailureReports),
             Self::ReportPaths(_) => CallRules::new(Purpose::Access).since(Feature::Paths).repeatable(),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     AddressReport, Admin, AppendBatch, Defaults, DiskReport, FailureReport, Freshness, Heartbeat, InventoryReport,
-    LockRequest, ProgramReport, Query, Registration, RevocationReport, ScrubReport, SessionCommand, TrafficReport,
+    LeaseCursor, LeaseEvents, LeaseRequest, SubscriptionId, LockRequest, ProgramReport, Query, Registration, RevocationReport, ScrubReport, SessionCommand, TrafficReport,
 };
 use crate::features::Feature;
 use crate::ids::{Ino, ServerId};
@@ -20,6 +20,8 @@ tagged_fields! {
     pub struct RequestFields skips OddTags {
         /// Asks for the members of the cluster in the reply.
         1 => wants_members: bool,
+        /// Acknowledges events about the sender's leases, and asks for the later ones in the reply.
+        5 => lease_cursor: Option<LeaseCursor>,
     }
 }
 
@@ -34,6 +36,8 @@ tagged_fields! {
         /// Asks for the true state of located replicas. Otherwise those behind a bad network path are marked as unhealthy, so
         /// that the sender reads them last.
         3 => ignores_paths: bool,
+        /// Asks for leases on the directories that a [`Query::Metadata`] reads. The answer may then be `Response::Leased`.
+        7 => lease: Option<SubscriptionId>,
     }
 }
 
@@ -54,6 +58,8 @@ tagged_fields! {
     pub struct ReplyFields skips OddTags {
         /// The client addresses of the cluster's masters.
         1 => members: Vec<String>,
+        /// The events that the receiver must apply to its leases before it uses the answer.
+        4 => lease_events: Option<Box<LeaseEvents>>,
     }
 }
 
@@ -125,6 +131,8 @@ pub enum Call {
     ReportPaths(Vec<Observation>),
     /// A request about the encryption of disks. Answer: see each [`super::EncryptionCall`].
     Encryption(super::EncryptionCall),
+    /// A mount's request about its leases on directories. Answer: see each [`LeaseRequest`].
+    Leases(LeaseRequest),
 }
 
 impl Call {

@@ -76,6 +76,7 @@ pub use files::snapshots::{SnapshotAfter, SnapshotInfo, SnapshotPage};
 pub use files::trash::{TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals};
 pub use files::tree::{TreeCopy, TreeProgress};
 pub use freshness::Freshness;
+pub use mounts::leases::{LeaseChange, LeaseCursor, LeaseEvent, LeaseEvents, LeaseRequest, Leased, SubscriptionId};
 pub use mounts::locks::{
     GrantChange, HOLDER_SEQUENCE_FIRST, HolderCommand, HolderInfo, HolderRequest, LockProbe, LockRequest, Recall,
     Recalls,

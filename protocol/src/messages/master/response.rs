@@ -394,6 +394,15 @@ pub enum Response {
     DegradedChunks(Option<u64>),
     /// The answer to a question about the encryption of disks.
     Encryption(super::EncryptionAnswer),
+    /// Metadata, together with leases on it.
+    Leased(Box<super::Leased>),
+    /// The answer to a renewal of leases.
+    LeaseRenewal {
+        /// The events. If they belong to a new subscription, all earlier leases have ended.
+        events: super::LeaseEvents,
+        /// Whether the leases are renewed. If not, the mount must first acknowledge the events.
+        is_renewed: bool,
+    },
 }
 
 /// A master's answer with its optional fields **[format]**.
