@@ -107,6 +107,7 @@ mod file;
 mod holder;
 mod inner;
 mod kept_open;
+mod leases;
 mod local;
 mod masters;
 mod memory;
@@ -172,6 +173,8 @@ pub use gabion_protocol::{
 #[doc(hidden)]
 pub use holder::Holder;
 pub use kept_open::KeptOpen;
+#[doc(hidden)]
+pub use leases::Leases;
 pub use local::local_crc;
 pub use masters::on_behalf_of;
 pub use namespace::{At, CopyOptions, LinkAttributes, LinkOptions, Trashed, TreeCopier, Walk, snapshot_path};

@@ -35,6 +35,7 @@ use gabion_protocol::net::{Dialer, PathStats};
 use gabion_protocol::{ErrorCode, Feature, WireError};
 use parking_lot::Mutex;
 
+use crate::leases::cache::LeaseCache;
 use crate::policy::route::Route;
 use cluster_level::ClusterLevel;
 use command_batcher::CommandBatches;
@@ -58,6 +59,8 @@ pub(crate) struct Masters {
     wait: Duration,
     fleet: Mutex<MasterList>,
     check: Arc<ClusterCheck>,
+    /// Shared by all sessions and connections of the process, because any answer can carry events for it.
+    pub(crate) leases: Arc<LeaseCache>,
     /// The holder of file locks that every session joins before its first command.
     holder: Option<HolderId>,
     /// Whether commands are forbidden to follow symlinks.
@@ -152,7 +155,15 @@ impl Masters {
         for address in addresses {
             fleet.position(address);
         }
-        Self::with(fleet, Arc::new(ClusterCheck::new(addresses)), dialer, wait, None, false)
+        Self::with(
+            fleet,
+            Arc::new(ClusterCheck::new(addresses)),
+            Arc::default(),
+            dialer,
+            wait,
+            None,
+            false,
+        )
     }
 
     /// Returns the same masters with new sessions, which join `holder`. The connections are shared.
@@ -161,6 +172,7 @@ impl Masters {
         Self::with(
             fleet,
             Arc::clone(&self.check),
+            Arc::clone(&self.leases),
             self.dialer.clone(),
             self.wait,
             Some(holder),
@@ -174,6 +186,7 @@ impl Masters {
         Self::with(
             fleet,
             Arc::clone(&self.check),
+            Arc::clone(&self.leases),
             self.dialer.clone(),
             self.wait,
             self.holder,
@@ -190,6 +203,7 @@ impl Masters {
         Self::with(
             fleet,
             Arc::clone(&self.check),
+            Arc::clone(&self.leases),
             self.dialer.clone(),
             wait,
             None,
@@ -200,6 +214,7 @@ impl Masters {
     fn with(
         fleet: MasterList,
         check: Arc<ClusterCheck>,
+        leases: Arc<LeaseCache>,
         dialer: Dialer,
         wait: Duration,
         holder: Option<HolderId>,
@@ -212,6 +227,7 @@ impl Masters {
             refuses_symlinks,
             fleet: Mutex::new(fleet),
             check,
+            leases,
             sessions: Sessions::default(),
             records: Sessions::default(),
             level: ClusterLevel::default(),
@@ -499,10 +515,15 @@ impl Masters {
         deadline: Duration,
     ) -> Result<Response, WireError> {
         let wants_members = self.check.wants_members(call);
-        let fields = RequestFields::default().wants_members(wants_members);
+        let fields = RequestFields::default()
+            .wants_members(wants_members)
+            .lease_cursor(self.leases.cursor());
         let reply = endpoint.ask(&self.dialer, call, fields, doubts, deadline).await?;
         if wants_members {
             self.check.learn(&reply.fields.members);
+        }
+        if let Some(events) = reply.fields.lease_events {
+            self.leases.apply(*events);
         }
         reply.answer
     }

@@ -19,12 +19,12 @@ use tokio_util::task::TaskTracker;
 use super::access::Keys;
 use super::chunkservers::memory::ServerMemory;
 use super::chunkservers::memory::order_watch::OrderWatch;
+use super::leases::memory::Leases;
 use super::memory::Memory;
 use super::operators::encryption;
 use super::operators::http::{MasterSource, count_leader_changes};
 use super::operators::{overview, tls};
 use super::requests::listen;
-use super::leases::memory::Leases;
 use super::requests::watchers::Watchers;
 use super::shared::{Master, liveness_timeouts};
 use super::workers;
@@ -199,7 +199,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
             heartbeat_rows: Arc::clone(&heartbeat_rows),
             orders: Arc::clone(&orders),
             watchers: Arc::clone(&watchers),
-leases: Arc::clone(&leases),
+            leases: Arc::clone(&leases),
             replica_counts: Arc::clone(&replica_counts),
             health: Arc::clone(&health),
         }),
@@ -227,7 +227,7 @@ leases: Arc::clone(&leases),
                 ..ServerMemory::default()
             },
             watchers,
-leases,
+            leases,
             replica_counts,
             health,
             ..Memory::default()

@@ -26,11 +26,19 @@ impl Dependencies {
     pub(in crate::server) fn of(call: &Call) -> Self {
         let reply = |request: RequestId| Subject::Reply(ReplyKey::of(request.session, request.sequence));
         let subjects = match call {
-            Call::Command(_) | Call::Commands(_) => call.commands().iter().map(|call| reply(call.command.request)).collect(),
-            Call::Chunkserver(ChunkserverCall::Append(batch)) => {
-                batch.records.iter().map(|record| reply(record.unverified().request)).collect()
+            Call::Command(_) | Call::Commands(_) => {
+                call.commands().iter().map(|call| reply(call.command.request)).collect()
             }
-            Call::Query { query, freshness: Freshness::Linearizable, .. } if conflicts::reads_files(query) => Vec::new(),
+            Call::Chunkserver(ChunkserverCall::Append(batch)) => batch
+                .records
+                .iter()
+                .map(|record| reply(record.unverified().request))
+                .collect(),
+            Call::Query {
+                query,
+                freshness: Freshness::Linearizable,
+                ..
+            } if conflicts::reads_files(query) => Vec::new(),
             Call::Admin(admin @ (Admin::Keys(_) | Admin::Roots(_) | Admin::Restore(_))) if !admin.is_read_only() => {
                 vec![Subject::LeaderCommands]
             }
@@ -74,14 +82,21 @@ impl Master {
     ) -> Reply {
         let has_no_outcome = reply.answer.as_ref().is_err_and(|error| {
             use ErrorCode::{Busy, NoLeader, NoQuorum, NotLeader, Timeout, Unreachable};
-            matches!(error.code, NotLeader | NoLeader | NoQuorum | Busy | Timeout | Unreachable)
+            matches!(
+                error.code,
+                NotLeader | NoLeader | NoQuorum | Busy | Timeout | Unreachable
+            )
         });
         let Some(subjects) = dependencies.0.filter(|_| !has_no_outcome).map(Mutex::into_inner) else {
             return reply;
         };
         let Ok(term) = self.lease_term().await else {
             let subscribers = Box::pin(self.read_stale(|view| leases::subscribers(view))).await;
-            return if subscribers.is_ok_and(|all| all.is_empty()) { reply } else { deposed() };
+            return if subscribers.is_ok_and(|all| all.is_empty()) {
+                reply
+            } else {
+                deposed()
+            };
         };
         let waits = {
             let mut table = term.table.lock();
@@ -101,5 +116,9 @@ impl Master {
 
 /// Returns the reply of a leader that can no longer recall leases. A command may have run, so this is not a redirect.
 fn deposed() -> Reply {
-    Err(WireError::new(ErrorCode::Timeout, "the leader changed before all mounts had been told of a change")).into()
+    Err(WireError::new(
+        ErrorCode::Timeout,
+        "the leader changed before all mounts had been told of a change",
+    ))
+    .into()
 }

@@ -40,7 +40,11 @@ impl Contention {
     pub(super) fn forbids(&self, directory: Ino, client: u32, since: Duration) -> bool {
         self.0.get(&directory).is_some_and(|changes| {
             let (author, time) = changes.last;
-            let foreign = if author == Some(client) { changes.last_of_others } else { Some(time) };
+            let foreign = if author == Some(client) {
+                changes.last_of_others
+            } else {
+                Some(time)
+            };
             changes.recalls >= RECALLS_MAX && foreign > Some(since)
         })
     }

@@ -44,7 +44,9 @@ impl Term {
     /// Returns the events to attach to an answer for `process`, if there are any.
     pub(super) fn attachment(&self, process: Incarnation, id: SubscriptionId) -> Option<Box<LeaseEvents>> {
         let mut table = self.table.lock();
-        let subscription = table.active(process, id).filter(|subscription| subscription.backlog() > 0)?;
+        let subscription = table
+            .active(process, id)
+            .filter(|subscription| subscription.backlog() > 0)?;
         Some(Box::new(subscription.events(ATTACHED_BYTES_MAX)))
     }
 
@@ -73,7 +75,11 @@ impl Leases {
         term.take_if(|term| term.number < number);
         Arc::clone(term.get_or_insert_with(|| {
             let table = Mutex::new(Table::new(subscribers, RandomState::new(), *index, monotonic()));
-            Arc::new(Term { number, table, acknowledged: Notify::new() })
+            Arc::new(Term {
+                number,
+                table,
+                acknowledged: Notify::new(),
+            })
         }))
     }
 
@@ -100,7 +106,9 @@ impl Leases {
             0 => Effects::on_subscribers(batch)?,
             _ => Effects::of(batch)?,
         };
-        term.table.lock().applied(&effects, &read, &*batch, at.index, monotonic())?;
+        term.table
+            .lock()
+            .applied(&effects, &read, &*batch, at.index, monotonic())?;
         Ok(reply)
     }
 

@@ -28,7 +28,11 @@ impl Master {
     /// # Errors
     /// [`ErrorCode::LimitExceeded`] if too many mounts hold leases; [`ErrorCode::WrongVersion`] if the feature level is too low; or a
     /// redirect to the leader.
-    pub(in crate::server) async fn lease_request(&self, peer: &PeerInfo, request: LeaseRequest) -> Result<Response, WireError> {
+    pub(in crate::server) async fn lease_request(
+        &self,
+        peer: &PeerInfo,
+        request: LeaseRequest,
+    ) -> Result<Response, WireError> {
         let term = self.lease_term().await?;
         match request {
             LeaseRequest::Renew { cursor, waits } => self.renew_leases(&term, peer, cursor, waits).await,
@@ -39,14 +43,21 @@ impl Master {
                 });
                 term.acknowledged.notify_waiters();
                 if let Some(since) = since {
-                    self.propose_in_term(term.number, &Command::Unsubscribe(vec![(peer.incarnation, since)])).await?;
+                    self.propose_in_term(term.number, &Command::Unsubscribe(vec![(peer.incarnation, since)]))
+                        .await?;
                 }
                 Ok(Response::Done)
             }
         }
     }
 
-    async fn renew_leases(&self, term: &Term, peer: &PeerInfo, cursor: Option<LeaseCursor>, waits: bool) -> Result<Response, WireError> {
+    async fn renew_leases(
+        &self,
+        term: &Term,
+        peer: &PeerInfo,
+        cursor: Option<LeaseCursor>,
+        waits: bool,
+    ) -> Result<Response, WireError> {
         let process = peer.incarnation;
         if let Some(cursor) = cursor {
             self.memory.leases.acknowledge(process, cursor);
@@ -60,19 +71,35 @@ impl Master {
         let ending = || WireError::new(ErrorCode::Busy, "the previous leases of this mount are being removed");
         let (id, is_renewed, wake) = {
             let mut table = term.table.lock();
-            let subscription = table.subscription(process).filter(|known| !known.is_ending).ok_or_else(ending)?;
+            let subscription = table
+                .subscription(process)
+                .filter(|known| !known.is_ending)
+                .ok_or_else(ending)?;
             subscription.key = Some(peer.identity.holder());
-            (subscription.id, subscription.renew(monotonic()), Arc::clone(&subscription.wake))
+            (
+                subscription.id,
+                subscription.renew(monotonic()),
+                Arc::clone(&subscription.wake),
+            )
         };
         let woken = wake.notified();
-        let is_idle = term.table.lock().active(process, id).is_some_and(|known| !known.has_urgent_events());
+        let is_idle = term
+            .table
+            .lock()
+            .active(process, id)
+            .is_some_and(|known| !known.has_urgent_events());
         if waits && is_renewed && is_idle {
             tokio::select! {
                 _ = timeout(POLL, woken) => {}
                 () = self.wait_until_not_leader() => return Err(self.not_leader()),
             }
         }
-        let events = term.table.lock().active(process, id).ok_or_else(ending)?.events(MESSAGE_BYTES_MAX / 2);
+        let events = term
+            .table
+            .lock()
+            .active(process, id)
+            .ok_or_else(ending)?
+            .events(MESSAGE_BYTES_MAX / 2);
         Ok(Response::LeaseRenewal { events, is_renewed })
     }
 
@@ -82,10 +109,15 @@ impl Master {
             return Ok(());
         }
         if term.table.lock().subscribers() >= HOLDERS_MAX {
-            return Err(WireError::new(ErrorCode::LimitExceeded, "too many mounts ask for leases"));
+            return Err(WireError::new(
+                ErrorCode::LimitExceeded,
+                "too many mounts ask for leases",
+            ));
         }
         self.check_any_grant(&peer.identity, "cannot get leases").await?;
-        self.propose_in_term(term.number, &Command::Subscribe(peer.incarnation)).await.map(drop)
+        self.propose_in_term(term.number, &Command::Subscribe(peer.incarnation))
+            .await
+            .map(drop)
     }
 
     /// Returns what grants leases to the subscription `id`, if that belongs to `process`.
@@ -121,14 +153,25 @@ impl Grantor {
         let index = view.applied_index()?;
         let grant = |directory: Ino| -> Result<bool, ReadError> {
             let path = leases::leasable_path(view, directory)?;
-            Ok(path.is_some_and(|path| self.term.table.lock().grant(self.id, &path, index, self.quiet, monotonic())))
+            Ok(path.is_some_and(|path| {
+                self.term
+                    .table
+                    .lock()
+                    .grant(self.id, &path, index, self.quiet, monotonic())
+            }))
         };
         let has_outcome = matches!(answer, Ok(_) | Err(ReadError::Refused(Refusal::NotFound { .. })));
         let is_leased = reads_entries && has_outcome && grant(query.base)?;
         let page = match answer {
             Ok(Response::MetadataPage(page)) => page,
-            Ok(Response::Metadata(found)) => MetadataPage { entries: vec![*found], more: false },
-            Err(_) if is_leased => MetadataPage { entries: Vec::new(), more: false },
+            Ok(Response::Metadata(found)) => MetadataPage {
+                entries: vec![*found],
+                more: false,
+            },
+            Err(_) if is_leased => MetadataPage {
+                entries: Vec::new(),
+                more: false,
+            },
             other => return other,
         };
         let mut subdirectories = Vec::new();
@@ -136,7 +179,11 @@ impl Grantor {
             subdirectories.extend(grant(found.entry.ino)?.then_some(found.entry.ino));
         }
         let directory = is_leased.then(|| leases::stat(view, query.base)).transpose()?;
-        Ok(Response::Leased(Box::new(Leased { page, directory, subdirectories })))
+        Ok(Response::Leased(Box::new(Leased {
+            page,
+            directory,
+            subdirectories,
+        })))
     }
 }
 

@@ -69,7 +69,10 @@ impl Subscription {
     /// Returns the wait for all events so far. A later renewal does not prolong it, because its answer announces those events.
     pub(super) fn wait(&self) -> Wait {
         let position = self.acknowledged.unwrap_or(0) + self.events.len() as u64;
-        Wait { position, until: self.until }
+        Wait {
+            position,
+            until: self.until,
+        }
     }
 
     pub(super) fn is_pending(&self, wait: Wait, now: Duration) -> bool {
@@ -99,12 +102,16 @@ impl Subscription {
         let count = position.saturating_sub(start).min(self.events.len() as u64);
         self.acknowledged = Some(start + count);
         let events = self.events.drain(..count as usize).map(|(event, _)| event);
-        events.filter(|event| event.change == LeaseChange::Recalled).map(|event| event.directory).collect()
+        events
+            .filter(|event| event.change == LeaseChange::Recalled)
+            .map(|event| event.directory)
+            .collect()
     }
 
     /// Extends the leases, and returns whether it has. A mount that only sends, and receives nothing, must not delay writers for ever.
     pub(super) fn renew(&mut self, now: Duration) -> bool {
-        let keeps_up = self.acknowledged.is_some() && self.events.front().is_none_or(|(_, time)| now < *time + LEASE / 2);
+        let keeps_up =
+            self.acknowledged.is_some() && self.events.front().is_none_or(|(_, time)| now < *time + LEASE / 2);
         if keeps_up {
             self.until = self.until.max(now + LEASE);
         }
@@ -123,7 +130,10 @@ impl Subscription {
         if events.len() < self.events.len() {
             self.hurry(end);
         }
-        let start = LeaseCursor { subscription: self.id, position: self.acknowledged.unwrap_or(0) };
+        let start = LeaseCursor {
+            subscription: self.id,
+            position: self.acknowledged.unwrap_or(0),
+        };
         LeaseEvents { start, events, end }
     }
 }

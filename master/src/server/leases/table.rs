@@ -64,8 +64,13 @@ impl Table {
             moved: vec![0; STRIPES],
             floor,
         };
-        subscribers.into_iter().for_each(|subscriber| table.subscribe(subscriber, now));
-        let waits = table.subscriptions.iter().map(|(id, subscription)| (*id, subscription.wait()));
+        subscribers
+            .into_iter()
+            .for_each(|subscriber| table.subscribe(subscriber, now));
+        let waits = table
+            .subscriptions
+            .iter()
+            .map(|(id, subscription)| (*id, subscription.wait()));
         table.unsettled.set(vec![Subject::EarlierTerms], Waits(waits.collect()));
         table
     }
@@ -80,7 +85,8 @@ impl Table {
 
     /// Returns the subscription `id`, if it belongs to `process` and is not ending.
     pub(super) fn active(&mut self, process: Incarnation, id: SubscriptionId) -> Option<&mut Subscription> {
-        self.subscription(process).filter(|subscription| subscription.id == id && !subscription.is_ending)
+        self.subscription(process)
+            .filter(|subscription| subscription.id == id && !subscription.is_ending)
     }
 
     fn subscribe(&mut self, subscriber: (Incarnation, Revision), now: Duration) {
@@ -90,7 +96,11 @@ impl Table {
     }
 
     fn unsubscribe(&mut self, process: Incarnation) {
-        if let Some(mut ended) = self.processes.remove(&process).and_then(|id| self.subscriptions.remove(&id)) {
+        if let Some(mut ended) = self
+            .processes
+            .remove(&process)
+            .and_then(|id| self.subscriptions.remove(&id))
+        {
             for directory in ended.acknowledge(u64::MAX).into_iter().chain(ended.held.into_values()) {
                 self.tree.remove(directory, ended.id);
             }
@@ -111,7 +121,9 @@ impl Table {
     }
 
     pub(super) fn is_pending(&self, id: SubscriptionId, wait: Wait, now: Duration) -> bool {
-        self.subscriptions.get(&id).is_some_and(|subscription| subscription.is_pending(wait, now))
+        self.subscriptions
+            .get(&id)
+            .is_some_and(|subscription| subscription.is_pending(wait, now))
     }
 
     fn pending<'a>(&self, subjects: impl Iterator<Item = &'a Subject>, now: Duration) -> Waits {
@@ -148,7 +160,11 @@ impl Table {
         let mut ended = Vec::new();
         for subscription in self.subscriptions.values_mut() {
             subscription.is_ending |= now >= subscription.until + LINGER;
-            ended.extend(subscription.is_ending.then_some((subscription.process, subscription.since)));
+            ended.extend(
+                subscription
+                    .is_ending
+                    .then_some((subscription.process, subscription.since)),
+            );
         }
         ended
     }
@@ -158,7 +174,14 @@ impl Table {
 impl Table {
     /// Leases the last directory of `path` to `id`, for an answer that includes the log up to `index`. Returns whether it has. A
     /// contended directory must have been `quiet` for that long.
-    pub(super) fn grant(&mut self, id: SubscriptionId, path: &[Ino], index: u64, quiet: Duration, now: Duration) -> bool {
+    pub(super) fn grant(
+        &mut self,
+        id: SubscriptionId,
+        path: &[Ino],
+        index: u64,
+        quiet: Duration,
+        now: Duration,
+    ) -> bool {
         let (Some(&directory), Some(subscription)) = (path.last(), self.subscriptions.get(&id)) else {
             return false;
         };
@@ -167,7 +190,9 @@ impl Table {
         last_change <= index
             && subscription.key.is_some()
             && subscription.backlog() < BACKLOG_MAX
-            && !self.contention.forbids(directory, subscription.client(), now.saturating_sub(quiet))
+            && !self
+                .contention
+                .forbids(directory, subscription.client(), now.saturating_sub(quiet))
             && self.add_lease(id, path, now)
     }
 
@@ -190,7 +215,10 @@ impl Table {
 
     /// Recalls the leases that exceed the share of `id`.
     fn trim(&mut self, id: SubscriptionId, now: Duration) {
-        let (held, share) = (&self.subscriptions[&id].held, SHARE_MAX.min(LEASES_MAX / self.subscriptions.len()));
+        let (held, share) = (
+            &self.subscriptions[&id].held,
+            SHARE_MAX.min(LEASES_MAX / self.subscriptions.len()),
+        );
         for directory in Vec::from_iter(held.values().copied().take(held.len().saturating_sub(share))) {
             self.recall(directory, id, &mut Waits::default(), now);
         }
@@ -278,7 +306,13 @@ impl Table {
     }
 
     /// Recalls the leases on the changed directories, and returns those of the command's author instead of recalling them.
-    fn recall_from_others(&mut self, effects: &Effects, index: u64, waits: &mut Waits, now: Duration) -> Vec<(Ino, SubscriptionId)> {
+    fn recall_from_others(
+        &mut self,
+        effects: &Effects,
+        index: u64,
+        waits: &mut Waits,
+        now: Duration,
+    ) -> Vec<(Ino, SubscriptionId)> {
         let author = effects.reply.as_ref().map(|reply| reply.session.client());
         let mut own: Vec<(Ino, SubscriptionId)> = Vec::new();
         for &directory in effects.directories.keys() {
@@ -286,7 +320,8 @@ impl Table {
             let mut has_recalled = false;
             for id in Vec::from_iter(self.tree.holders(directory)) {
                 // Two mounts can have the same client number. It is safe to take either one for the author, but not both.
-                if Some(self.subscriptions[&id].client()) == author && own.first().is_none_or(|(_, first)| *first == id) {
+                if Some(self.subscriptions[&id].client()) == author && own.first().is_none_or(|(_, first)| *first == id)
+                {
                     own.push((directory, id));
                 } else {
                     has_recalled |= self.recall(directory, id, waits, now);
@@ -306,7 +341,10 @@ impl Table {
         rows: &dyn Rows,
         now: Duration,
     ) -> Result<(), RowsError> {
-        let mut changes = vec![(directory, LeaseChange::Attributes(Box::new(leases::stat(rows, directory)?)))];
+        let mut changes = vec![(
+            directory,
+            LeaseChange::Attributes(Box::new(leases::stat(rows, directory)?)),
+        )];
         for name in names {
             let Some(found) = leases::look_up(rows, &DentryKey::new(directory, name))?.map(Box::new) else {
                 changes.push((directory, LeaseChange::Removed(name.clone())));

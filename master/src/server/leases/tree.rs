@@ -73,7 +73,9 @@ impl Tree {
     }
 
     fn children_of(&self, directory: Ino) -> impl Iterator<Item = Ino> {
-        self.children.range((directory, Ino(0))..=(directory, Ino(u64::MAX))).map(|(_, child)| *child)
+        self.children
+            .range((directory, Ino(0))..=(directory, Ino(u64::MAX)))
+            .map(|(_, child)| *child)
     }
 
     fn is_needed(&self, directory: Ino) -> bool {

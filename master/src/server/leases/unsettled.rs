@@ -29,7 +29,10 @@ impl Subject {
     pub(super) fn read_in(footprint: Footprint) -> Vec<Self> {
         let inodes = footprint.inodes.into_iter().map(Self::Inode);
         let entries = footprint.entries.into_iter().map(Self::Entry);
-        inodes.chain(entries).chain(footprint.listed.into_iter().map(Self::Listing)).collect()
+        inodes
+            .chain(entries)
+            .chain(footprint.listed.into_iter().map(Self::Listing))
+            .collect()
     }
 
     pub(super) fn changed_by(effects: &Effects) -> Vec<Self> {
@@ -73,7 +76,8 @@ impl Unsettled {
     pub(super) fn set(&mut self, subjects: Vec<Subject>, waits: Waits) {
         if !waits.0.is_empty() {
             let waits = Arc::new(waits);
-            self.0.extend(subjects.into_iter().map(|subject| (subject, Arc::clone(&waits))));
+            self.0
+                .extend(subjects.into_iter().map(|subject| (subject, Arc::clone(&waits))));
         }
     }
 
@@ -82,11 +86,16 @@ impl Unsettled {
         let mut found = Vec::from_iter(subjects.filter_map(|subject| self.0.get(subject)));
         found.extend(self.0.get(&Subject::EarlierTerms));
         found.dedup_by(|one, other| Arc::ptr_eq(one, other));
-        found.into_iter().flat_map(|waits| &waits.0).map(|(id, wait)| (*id, *wait)).collect()
+        found
+            .into_iter()
+            .flat_map(|waits| &waits.0)
+            .map(|(id, wait)| (*id, *wait))
+            .collect()
     }
 
     /// Forgets the subjects that have no wait which `is_pending`.
     pub(super) fn sweep(&mut self, is_pending: impl Fn(SubscriptionId, Wait) -> bool) {
-        self.0.retain(|_, waits| waits.0.iter().any(|(id, wait)| is_pending(*id, *wait)));
+        self.0
+            .retain(|_, waits| waits.0.iter().any(|(id, wait)| is_pending(*id, *wait)));
     }
 }

@@ -36,7 +36,10 @@ impl Master {
             Call::Command(_) | Call::Commands(_) | Call::Locks(_) | Call::Chunkserver(ChunkserverCall::Append(_)) => {
                 true
             }
-            Call::OpenSession | Call::Watch { .. } | Call::Leases(_) | Call::Chunkserver(ChunkserverCall::Register(_)) => is_replaced,
+            Call::OpenSession
+            | Call::Watch { .. }
+            | Call::Leases(_)
+            | Call::Chunkserver(ChunkserverCall::Register(_)) => is_replaced,
             Call::Query { query, .. } => is_replaced && *query != Query::Status,
             _ => false,
         };

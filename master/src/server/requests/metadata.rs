@@ -28,7 +28,7 @@ impl Master {
         asker: &Identity,
         mut view: View,
         query: MetadataQuery,
- grantor: Option<Grantor>,
+        grantor: Option<Grantor>,
     ) -> Result<Response, WireError> {
         check_filter(&query.filter)?;
         match query.read.clone() {
@@ -113,7 +113,7 @@ fn is_small(view: &View, directory: Ino) -> bool {
 fn reading(
     verb: &'static str,
     query: MetadataQuery,
- grantor: Option<Grantor>,
+    grantor: Option<Grantor>,
     read: impl Fn(&View, &MetadataQuery) -> Result<Response, read::ReadError> + Send + 'static,
 ) -> Read {
     at_path(verb, query.path.clone(), move |view, _| {

@@ -52,7 +52,7 @@ impl Master {
         query: Query,
         freshness: Freshness,
         QueryFields { base, lease, .. }: QueryFields,
- dependencies: &Dependencies,
+        dependencies: &Dependencies,
     ) -> Result<Response, WireError> {
         // The hash is that of this master's own state, whichever master leads.
         let is_local = matches!(query, Query::StateHash { .. });
@@ -89,7 +89,7 @@ impl Master {
         query: Query,
         freshness: Freshness,
         base: Option<Ino>,
-grantor: Option<Grantor>,
+        grantor: Option<Grantor>,
     ) -> Result<Response, WireError> {
         let view = self.confine(asker, view).await?;
         read::rights::check_query(&view, &query).map_err(|error| refused("cannot inspect the cluster", error))?;

@@ -6,7 +6,7 @@
 //! leader logs nothing above the cluster's level, and `apply` refuses it too.
 
 use gabion_protocol::health::Event;
-use gabion_protocol::ids::{Incarnation, ChunkId, ClusterId, Ino, ReplicaNumber, ServerId, Timeline};
+use gabion_protocol::ids::{ChunkId, ClusterId, Incarnation, Ino, ReplicaNumber, ServerId, Timeline};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::DecodeError;
 use gabion_protocol::messages::master::{CommandFields, Damage, KeyChange, KeyUse, Registration};

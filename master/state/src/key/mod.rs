@@ -53,7 +53,9 @@ pub use field::Field;
 pub use health::{HealthLog, Mute, OpenFinding, StoredEvent};
 pub use history::{OldValue, Snapshot, must_keep};
 pub use inode::{Body, Content, Dentry, INO_FIRST, Inode, Parent, PosixFields, Upload};
-pub use locks::{Backlog, Delegation, InitialLockScope, LockGrant, LockHolder, SessionHolder, Subscriber, WriteBackState};
+pub use locks::{
+    Backlog, Delegation, InitialLockScope, LockGrant, LockHolder, SessionHolder, Subscriber, WriteBackState,
+};
 pub use meta::*;
 pub use quota::{Quota, Reservation};
 pub use recovery::{LastBackup, Restore, TokenTimeline};

@@ -61,7 +61,9 @@ impl Effects {
     pub fn of(batch: &Batch<'_>) -> Result<Self, RowsError> {
         let mut effects = Self::on_subscribers(batch)?;
         let mut replies = changes_of_kind(batch.changes(), ReplyKey::KIND as u8);
-        effects.reply = replies.find(|(_, value)| value.is_some()).and_then(|(key, _)| ReplyKey::decode(key));
+        effects.reply = replies
+            .find(|(_, value)| value.is_some())
+            .and_then(|(key, _)| ReplyKey::decode(key));
         effects.rights = rights_change(batch)?;
         for DentryKey { parent, name } in changed::<DentryKey>(batch) {
             effects.directories.entry(parent).or_default().insert(name);
@@ -86,7 +88,9 @@ impl Effects {
 
     fn compare(&mut self, ino: Ino, old: Option<Inode>, new: Option<Inode>) {
         let (old, new) = (old.map(without_layout), new.map(without_layout));
-        let Some(inode) = new.as_ref().or(old.as_ref()) else { return };
+        let Some(inode) = new.as_ref().or(old.as_ref()) else {
+            return;
+        };
         if old == new || matches!(inode.body, Body::Upload(_)) {
             return;
         }

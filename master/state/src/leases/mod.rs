@@ -42,7 +42,10 @@ pub(crate) fn unsubscribe(tx: &mut Tx<'_>, ended: &[(Incarnation, Revision)]) ->
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn subscribers(rows: &dyn Rows) -> Result<Vec<(Incarnation, Revision)>, RowsError> {
     let all = key::scan_prefix::<SubscriberKey>(rows, SubscriberKey::ALL, usize::MAX)?;
-    Ok(all.into_iter().map(|(key, row)| (Incarnation(key.0), row.since)).collect())
+    Ok(all
+        .into_iter()
+        .map(|(key, row)| (Incarnation(key.0), row.since))
+        .collect())
 }
 
 /// Returns the directories from the root to `directory`, if the reader of `rows` may lease it. It must be in the live tree, inside

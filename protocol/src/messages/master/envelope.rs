@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     AddressReport, Admin, AppendBatch, Defaults, DiskReport, FailureReport, Freshness, Heartbeat, InventoryReport,
-    LeaseCursor, LeaseEvents, LeaseRequest, SubscriptionId, LockRequest, ProgramReport, Query, Registration, RevocationReport, ScrubReport, SessionCommand, TrafficReport,
+    LeaseCursor, LeaseEvents, LeaseRequest, LockRequest, ProgramReport, Query, Registration, RevocationReport,
+    ScrubReport, SessionCommand, SubscriptionId, TrafficReport,
 };
 use crate::features::Feature;
 use crate::ids::{Ino, ServerId};

@@ -51,7 +51,10 @@ pub fn request_for(level: u32, call: &Call, fields: RequestFields) -> Option<imp
         return Some(Outgoing::Envelope(call, fields));
     }
     // All fields are named, so that a new one does not compile until it is either dropped here or makes this return `None`.
-    let RequestFields { wants_members: _, lease_cursor: _ } = fields;
+    let RequestFields {
+        wants_members: _,
+        lease_cursor: _,
+    } = fields;
     Some(Outgoing::Released(Box::new(downgrade(call.clone(), level)?)))
 }
 
@@ -70,7 +73,12 @@ fn downgrade(call: Call, level: u32) -> Option<Request> {
         Call::Query {
             query,
             freshness,
-            fields: QueryFields { base, ignores_paths: _, lease: _ },
+            fields:
+                QueryFields {
+                    base,
+                    ignores_paths: _,
+                    lease: _,
+                },
         } => {
             let gets_handle = matches!(query, Query::Locate { .. }) && level >= Feature::Handles.level();
             let options = QueryOptions { base };
