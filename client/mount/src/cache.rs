@@ -287,6 +287,11 @@ impl Cache {
         self.pages.lock().put(node, generation);
     }
 
+    /// Returns whether the kernel's pages of the closed file `node` belong to `generation`.
+    pub(crate) fn has_pages(&self, node: Node, generation: u32) -> bool {
+        self.pages.lock().peek(&node) == Some(&generation)
+    }
+
     /// Returns and forgets the generation to which the kernel's pages of `node` belong.
     pub(crate) fn take_pages(&self, node: Node) -> Option<u32> {
         self.pages.lock().pop(&node)

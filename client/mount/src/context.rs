@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use gabion_client::terminal::Failure;
 use gabion_client::{
-    AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, Metadata, MetadataPage,
+    AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, Leases, Metadata, MetadataPage,
     Precondition,
 };
 use gabion_protocol::Feature;
@@ -18,12 +18,10 @@ use crate::attributes::{Owners, Update};
 use crate::cache::Cache;
 use crate::files_ahead::FilesAhead;
 use crate::kernel::Kernel;
-use crate::list_ahead::ListAhead;
 use crate::locks::{Author, Clients, Locks};
 use crate::nodes::{Nodes, Place};
 use crate::options::MountOptions;
 use crate::recent_content::RecentContent;
-use crate::recent_listings::RecentListings;
 use crate::recent_lookups::RecentLookups;
 use crate::space::Space;
 use crate::times::Clock;
@@ -71,10 +69,12 @@ pub(crate) struct Context {
     pub(crate) nodes: Nodes,
     pub(crate) owners: Owners,
     pub(crate) cache: Cache,
-    pub(crate) list_ahead: ListAhead,
+    /// Answers lookups and listings, without a query if their directories are leased.
+    pub(crate) leases: Leases,
+    /// The memory for those answers.
+    pub(crate) lease_bytes: usize,
     pub(crate) files_ahead: FilesAhead,
     pub(crate) recent_content: RecentContent,
-    pub(crate) recent_listings: RecentListings,
     pub(crate) recent_lookups: RecentLookups,
     pub(crate) clock: Clock,
     pub(crate) kernel: Kernel,
@@ -99,7 +99,7 @@ impl Context {
         // Half of the memory is for writes, a quarter for reads, and an eighth each for the writing client and the cache.
         let eighth = options.memory_bytes / 8;
         let share = |eighths: u64| ((eighths * eighth) as usize).min(Semaphore::MAX_PERMITS);
-        let (recent_bytes, listing_bytes) = (share(2) / 8, share(1) / 8);
+        let (recent_bytes, lease_bytes) = (share(2) / 8, share(1) / 3);
         let mut config = options.config.clone();
         config.memory_bytes_max = eighth;
         let wait = config.wait;
@@ -149,11 +149,11 @@ impl Context {
             wait,
             nodes: Nodes::new(root),
             owners: Owners::new(options.uid, options.gid),
-            cache: Cache::new(options.cache, share(1) - listing_bytes),
-            list_ahead: ListAhead::default(),
+            cache: Cache::new(options.cache, share(1) - lease_bytes),
+            leases: client.leases(),
+            lease_bytes,
             files_ahead: FilesAhead::default(),
             recent_content: RecentContent::new(recent_bytes),
-            recent_listings: RecentListings::new(listing_bytes),
             recent_lookups: RecentLookups::default(),
             clock,
             kernel: Kernel::default(),
@@ -218,6 +218,7 @@ impl Context {
     pub(crate) async fn stat_with(&self, place: &Place, filter: AttributeFilter) -> Result<Metadata, Error> {
         let found = match &self.write_back {
             Some(write_back) => write_back.stat(place.base, &place.path, filter).await,
+            None if filter == AttributeFilter::for_stat() => self.leases.stat(place.base, &place.path).await,
             None => self.client.at(place.base).stat(&place.path, filter).await,
         };
         found.inspect(|found| self.clock.learn(found))
@@ -225,10 +226,9 @@ impl Context {
 
     /// Returns at most `limit` entries of the directory at `place` after the name `after`. Fails as [`gabion_client::At::list`] does.
     pub(crate) async fn list(&self, place: &Place, after: Option<&str>, limit: u32) -> Result<MetadataPage, Error> {
-        let (at, filter) = (self.client.at(place.base), AttributeFilter::for_stat());
         match &self.write_back {
             Some(write_back) => write_back.list(place.base, &place.path, after, limit).await,
-            None => at.list(&place.path, after, limit, filter).await,
+            None => self.leases.list(place.base, &place.path, after, limit).await,
         }
     }
 

@@ -1,13 +1,15 @@
 //! Decides which small files to fetch before they are opened. Programs such as `grep -r`, `tar` and `rsync` list a directory, and
 //! then read its files in that order.
 //!
-//! Fetched content belongs to one generation of its file, and `open` still asks the masters. So no read can be outdated.
+//! Fetched content belongs to one generation of its file, and `open` checks that generation. So no read can be outdated.
 
+use std::collections::HashMap;
 use std::num::NonZeroUsize;
 
 use gabion_client::Ino;
 use lru::LruCache;
 use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
 
 /// The most files that are fetched ahead of a program. More are fetched when half are left, so that their queries share a request.
 const AHEAD_MAX: usize = 32;
@@ -23,6 +25,8 @@ struct State {
     directories: LruCache<Ino, Listed>,
     /// How many of the last reads, in any directory, were in the order of a listing.
     run: usize,
+    /// The fetches in progress. Each token is cancelled when its fetch ends.
+    fetches: HashMap<Ino, CancellationToken>,
 }
 
 #[derive(Debug, Default)]
@@ -37,7 +41,11 @@ struct Listed {
 impl Default for FilesAhead {
     fn default() -> Self {
         let directories = LruCache::new(DIRECTORIES);
-        Self(Mutex::new(State { directories, run: 0 }))
+        Self(Mutex::new(State {
+            directories,
+            run: 0,
+            fetches: HashMap::new(),
+        }))
     }
 }
 
@@ -54,9 +62,14 @@ impl FilesAhead {
         }
     }
 
-    /// Records that a program has begun to read the small `file` in `directory`. Returns the files to fetch.
+    /// Records that a program has begun to read the small `file` in `directory`. Returns the files to fetch, for each of which
+    /// you must call [`Self::fetched`].
     pub(crate) fn read(&self, directory: Ino, file: Ino) -> Vec<Ino> {
-        let State { directories, run } = &mut *self.0.lock();
+        let State {
+            directories,
+            run,
+            fetches,
+        } = &mut *self.0.lock();
         let Some(listed) = directories.get_mut(&directory) else {
             return Vec::new();
         };
@@ -74,7 +87,26 @@ impl FilesAhead {
             return Vec::new();
         }
         listed.fetched = end;
-        listed.files[start..end].to_vec()
+        let new = Vec::from_iter(
+            listed.files[start..end]
+                .iter()
+                .copied()
+                .filter(|file| !fetches.contains_key(file)),
+        );
+        fetches.extend(new.iter().map(|file| (*file, CancellationToken::new())));
+        new
+    }
+
+    /// Records that the fetch of `file` has ended.
+    pub(crate) fn fetched(&self, file: Ino) {
+        if let Some(ended) = self.0.lock().fetches.remove(&file) {
+            ended.cancel();
+        }
+    }
+
+    /// Returns the token for the end of the fetch of `file`, if one is in progress.
+    pub(crate) fn fetch_of(&self, file: Ino) -> Option<CancellationToken> {
+        self.0.lock().fetches.get(&file).cloned()
     }
 }
 

@@ -18,21 +18,19 @@
 //! | [`options`], [`serve`], [`mount_table`] | the options; the mount from its start to its end; what is mounted where |
 //! | [`session`], [`kernel`] | the only modules that name `fuser`: requests of the kernel, and notices to it |
 //! | [`waiting`], [`errors`] | how a request ends that the cluster does not serve |
-//! | [`caller`] | the system call and the path behind a lookup, which decide how many queries it needs |
+//! | [`threads`] | the thread behind a request |
 //! | [`filesystem`] | what each request does |
 //! | [`mod@file`] | an open file: buffered writes, read-ahead, and keeping the kernel's pages true |
 //! | [`locks`] | file locks across machines, and the fence around programs that have lost one |
 //! | [`write_back`] | delegated directories, in which changes are queued |
 //! | [`context`], [`nodes`], [`cache`], [`attributes`] | what all requests share |
 //! | [`space`], [`times`] | whether a write may be buffered; the clock, and times that do not move when a write is flushed |
-//! | [`list_ahead`], [`files_ahead`], [`recent_content`], [`recent_listings`] | saving the queries of `stat`, the wait for small files, and repeated listings |
-//! | [`weighted_lru`] | the memory limit for recent content and listings |
+//! | [`files_ahead`], [`recent_content`], [`weighted_lru`] | saving the wait for small files, within a memory limit |
 //! | [`recent_lookups`] | opening a file that another client has just removed or replaced |
 //! | [`name_encoding`] | names that are not UTF-8 |
 //!
 //! Invariants:
-//! * Outside of delegations, the masters resolve every component of a path that a program opens, enters or changes. Only `stat`
-//!   gives results from cached names.
+//! * Every component of a path is resolved by the masters, or under a lease or a delegation. The kernel caches no live names.
 //! * The changes of a file are committed in the order in which they were flushed, and none after one that failed.
 //! * `fsync` and `close` succeed only if all that was written through their handle is durable. With `--write-back`, `close`
 //!   needs it only to be queued.
@@ -40,14 +38,12 @@
 
 mod attributes;
 mod cache;
-mod caller;
 mod context;
 mod errors;
 mod file;
 mod files_ahead;
 mod filesystem;
 mod kernel;
-mod list_ahead;
 mod locks;
 mod mount_table;
 mod name_encoding;
@@ -55,11 +51,11 @@ mod nodes;
 mod options;
 mod program;
 mod recent_content;
-mod recent_listings;
 mod recent_lookups;
 mod serve;
 mod session;
 mod space;
+mod threads;
 mod times;
 mod waiting;
 mod weighted_lru;

@@ -2,16 +2,22 @@
 //!
 //! The kernel reports every signal as an interrupt, but programs do not expect `EINTR` from files. So only a fatal
 //! signal ends a request, as on NFS.
+//!
+//! The mount cannot see which signal a thread outside its PID namespace has received. Any signal ends such a request, but only once it
+//! has waited for longer than a failover or an eviction takes.
 
 use std::time::Duration;
 
 use crate::errors::{Errno, Result};
+use crate::threads::read_proc;
 
 /// Time between two looks at a thread that was interrupted. A healthy cluster answers before the first.
 const LOOK: Duration = Duration::from_millis(500);
 /// The time that a wait for a lock is given before a signal ends it. Otherwise a program with a fast timer would start again and
 /// again, and never get even a free lock.
 const GRACE: Duration = Duration::from_millis(250);
+/// How long a request is given before a signal ends it that may or may not be fatal.
+const UNKNOWN_SIGNAL_GRACE: Duration = Duration::from_secs(15);
 /// The bit of `SIGKILL` in a set of signals. The kernel sets it for every signal that ends a process.
 const KILL: u64 = 1 << 8;
 
@@ -21,12 +27,13 @@ pub(crate) async fn killable<T>(
     interrupted: impl Future,
     work: impl Future<Output = Result<T>>,
 ) -> Result<T> {
+    let began = tokio::time::Instant::now();
     let killed = async {
         interrupted.await;
         loop {
             tokio::time::sleep(LOOK).await;
-            let status = tokio::fs::read(format!("/proc/{thread}/status")).await;
-            if status.is_ok_and(|status| is_dying(&String::from_utf8_lossy(&status))) {
+            let status = read_proc(thread, "status").await;
+            if status.map_or_else(|| began.elapsed() >= UNKNOWN_SIGNAL_GRACE, |status| is_dying(&status)) {
                 return;
             }
         }

@@ -29,7 +29,7 @@ impl Filesystem {
             self.stat(handle.file.node).await?;
         }
         if range.start == 0 && !handle.may_write {
-            self.fetch_following(&handle.file);
+            self.fetch_following(&handle.file).await;
         }
         handle.read(range).await
     }

@@ -25,22 +25,30 @@ impl Filesystem {
         }
     }
 
-    /// Records that a program begins to read `file`, and fetches the files that will probably follow.
-    pub(super) fn fetch_following(&self, file: &OpenFile) {
+    /// Records that a program begins to read `file`, and fetches the files that will probably follow. Waits if `file` itself is
+    /// being fetched.
+    pub(super) async fn fetch_following(&self, file: &OpenFile) {
         let found = file.stat().metadata;
         if let Some(directory) = found
             .parent
             .filter(|_| is_small_file(&found.entry) && !file.is_in_snapshot())
         {
             for next in self.context.files_ahead.read(directory, found.entry.ino) {
-                tokio::spawn(fetch(Arc::clone(&self.context), next));
+                let context = Arc::clone(&self.context);
+                tokio::spawn(async move {
+                    fetch(&context, next).await;
+                    context.files_ahead.fetched(next);
+                });
+            }
+            if let Some(ended) = self.context.files_ahead.fetch_of(found.entry.ino) {
+                ended.cancelled().await;
             }
         }
     }
 }
 
 /// If this fails, the program's own read reports why.
-async fn fetch(context: Arc<Context>, file: Ino) -> Option<()> {
+async fn fetch(context: &Context, file: Ino) -> Option<()> {
     let node = context.nodes.live(file);
     if context.recent_content.contains(node) {
         return None;

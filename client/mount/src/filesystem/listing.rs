@@ -4,74 +4,22 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use gabion_client::{Error, Metadata, MetadataPage};
+use gabion_client::{Metadata, MetadataPage};
 use gabion_protocol::Feature;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 
 use super::tables::{Filesystem, Listing};
 use crate::attributes::Stat;
-use crate::caller::Caller;
 use crate::errors::{Errno, Result, by_inode};
 use crate::nodes::{Node, Place};
-use crate::recent_listings::RecentListing;
 
 /// The position of the first entry after `.` and `..`.
 const FIRST: u64 = 2;
 
 impl Filesystem {
-    /// Opens `directory`, and returns the handle.
-    pub(crate) async fn open_directory(&self, directory: Node, caller: Caller) -> u64 {
-        let confirmed = async {
-            let (stamp, recent) = self.context.recent_listings.get(directory)?;
-            let (now, _) = self
-                .last_answer_of_call(caller)
-                .await?
-                .about(&self.context, directory)?;
-            (now.entries_stamp() == Some(stamp)).then_some(recent)
-        };
-        let listing = Listing {
-            recent: confirmed.await,
-            ..Listing::default()
-        };
-        self.listings.add(listing.into())
-    }
-
-    /// Returns whether `recent` is within the cache time, and nothing that the mount has done or learnt has overtaken any part of it.
-    fn is_current(&self, directory: Node, recent: &RecentListing) -> bool {
-        let (cache, nodes) = (&self.context.cache, &self.context.nodes);
-        // The kernel takes the attributes in a listing, even if it has had newer ones.
-        let is_latest = |listed: &Metadata| {
-            let node = nodes.live(listed.entry.ino);
-            let is_same = |known: &Metadata| {
-                (known.generation, known.entry.mode, known.posix())
-                    == (listed.generation, listed.entry.mode, listed.posix())
-            };
-            self.files.get(node).is_none()
-                && !cache.has_changed(node, recent.asked)
-                && cache.answer(node).is_some_and(|(known, _)| is_same(&known))
-        };
-        !cache.left_of(directory, recent.asked).is_zero() && recent.page.entries.iter().all(is_latest)
-    }
-
-    /// Asks for at most `limit` entries of `directory` after the name `after`. Returns them with the time of the question.
-    pub(super) async fn read_page(
-        &self,
-        (directory, place): (Node, &Place),
-        after: Option<&str>,
-        limit: u32,
-    ) -> std::result::Result<(Arc<MetadataPage>, Instant), Error> {
-        let context = &self.context;
-        // Write-back changes entries without the masters.
-        let known = context.cache.answer(directory).filter(|_| context.write_back.is_none());
-        let (stamp, asked) = (known.and_then(|(known, _)| known.entries_stamp()), Instant::now());
-        let page = Arc::new(context.list(place, after, limit).await?);
-        if let Some(stamp) = stamp.filter(|_| after.is_none() && !page.more) {
-            let page = Arc::clone(&page);
-            context
-                .recent_listings
-                .keep(directory, stamp, RecentListing { page, asked });
-        }
-        Ok((page, asked))
+    /// Opens a directory, and returns the handle.
+    pub(crate) fn open_directory(&self) -> u64 {
+        self.listings.add(Listing::default().into())
     }
 
     /// Reads a page without the entries that another mount's stalled queue changes, so that users can remove the rest.
@@ -176,11 +124,8 @@ impl Filesystem {
             }
             let cursor = listing.cursors.range(..=position).next_back();
             let (start, after) = cursor.map_or((FIRST, None), |(start, name)| (*start, Some(name.as_str())));
-            let recent = listing.recent.take();
-            let read = match recent.filter(|recent| self.is_current(directory, recent)) {
-                Some(RecentListing { page, asked }) => Ok((page, asked)),
-                None => self.read_page((directory, place), after, LIST_PAGE_MAX as u32).await,
-            };
+            let asked = Instant::now();
+            let read = self.context.list(place, after, LIST_PAGE_MAX as u32).await;
             let (page, asked) = match read.map_err(by_inode) {
                 // The C library takes `ENOENT` for the end of the listing, so the directory looks empty.
                 Err(Errno::ESTALE) if self.is_removed_directory(directory).await => return Err(Errno::ENOENT),
@@ -188,7 +133,7 @@ impl Filesystem {
                     listing.is_partial = true;
                     self.read_stored_page(place, after).await?
                 }
-                read => read?,
+                read => (Arc::new(read?), asked),
             };
             self.expect_reads(place, after.is_none(), &page);
             if let Some(last) = page.entries.last() {

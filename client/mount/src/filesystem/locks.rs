@@ -5,12 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::locks::{LockClass, LockRange, LockTarget};
+use nix::libc;
 
 use super::tables::Filesystem;
-use crate::caller::Caller;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::OpenFile;
 use crate::locks::{LockCall, wal};
+use crate::threads::{Caller, read_proc};
+
+/// Returns whether a `line` of `/proc/THREAD/syscall` shows `fcntl(F_SETLKW)`. It has the call's number, followed by its arguments.
+fn waits_for_process_lock(line: &str) -> bool {
+    let mut words = line.split(' ');
+    words.next() == Some(libc::SYS_fcntl.to_string().as_str())
+        && words.nth(1) == Some(format!("{:#x}", libc::F_SETLKW).as_str())
+}
 
 impl Filesystem {
     /// Locks a range of `file`. If someone else is in the way, it `waits` or fails with `EAGAIN`.
@@ -50,10 +58,10 @@ impl Filesystem {
             }
             // The system call shows only after the thread has gone to sleep.
             for pause in (0..16).map(|doublings| Duration::from_millis(1 << doublings)) {
-                match self.callers.call(caller).await {
-                    Some(system_call) if system_call.waits_for_process_lock() => return,
-                    Some(_) => break,
-                    None => tokio::time::sleep(pause).await,
+                match read_proc(caller.thread, "syscall").await {
+                    Some(line) if line.starts_with("running") => tokio::time::sleep(pause).await,
+                    Some(line) if waits_for_process_lock(&line) => return,
+                    Some(_) | None => break,
                 }
             }
         }

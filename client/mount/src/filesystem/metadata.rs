@@ -10,12 +10,12 @@ use nix::fcntl::OFlag;
 
 use super::tables::Filesystem;
 use crate::attributes::{Stat, Update};
-use crate::caller::Caller;
 use crate::context::Change;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Edit, EditOptions};
 use crate::locks::Author;
 use crate::nodes::{Node, ROOT};
+use crate::threads::Caller;
 
 /// The extended attributes that programs can use. Others would grant rights, and every client may set any.
 const XATTR_PREFIX: &str = "user.";
@@ -188,7 +188,7 @@ impl Filesystem {
         if let Some(length) = length {
             let handle = truncating.insert(match handle {
                 Some(number) => self.handles.get(number)?,
-                None => self.handle(node, OFlag::O_WRONLY, user, None).await?.into(),
+                None => self.handle(node, OFlag::O_WRONLY, user).await?.into(),
             });
             let options = EditOptions {
                 drops_privileges,

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`tables`] | none: what is open |
 //! | [`metadata`] | attributes, extended attributes, free space |
-//! | [`lookup`], [`walking`] | looking up a name; the rest of its path |
+//! | [`lookup`] | looking up a name |
 //! | [`names`] | creating and linking |
 //! | [`removal`] | removing |
 //! | [`renaming`] | renaming and exchanging |
@@ -36,7 +36,6 @@ mod renaming;
 mod retries;
 mod sticky;
 mod tables;
-mod walking;
 
 pub(crate) use copying::RangeCopy;
 pub(crate) use names::new_file;

@@ -10,18 +10,17 @@
 
 use std::time::Instant;
 
-use gabion_client::Right;
+use gabion_client::{Metadata, Right};
 use nix::fcntl::OFlag;
 
 use super::names::new_file;
 use super::removal::ATTEMPTS;
 use super::tables::{Filesystem, Rival};
-use super::walking::Answer;
 use crate::attributes::{STICKY, Stat};
-use crate::caller::Caller;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Edit, EditOptions, Handle};
 use crate::nodes::Node;
+use crate::threads::Caller;
 
 /// A request to open a file, and to create it if it is missing.
 #[derive(Debug, Clone, Copy)]
@@ -47,10 +46,7 @@ impl Filesystem {
         drops_privileges: bool,
     ) -> Result<Handle> {
         let is_repeated = self.end_attempt(caller.thread);
-        let looked_up = self.last_answer_of_call(caller).await;
-        let handle = self
-            .handle(node, flags, caller.user.unwrap_or_default(), looked_up)
-            .await?;
+        let handle = self.handle(node, flags, caller.user.unwrap_or_default()).await?;
         if would_lose_writes(&handle) && !is_repeated {
             self.repeated_opens.keep(caller.thread, ());
             return Err(Errno::ESTALE);
@@ -93,15 +89,9 @@ impl Filesystem {
         self.edit(handle, Edit::Truncate(0), options).await
     }
 
-    /// Returns a handle of `node`, after at most one round trip. What the same call has `looked_up` may save that. Fails with
+    /// Returns a handle of `node`, after at most one round trip. A lease may save that. Fails with
     /// `EACCES` if it is for writing and the key may not write, because a buffered write would be denied only at `close`.
-    pub(super) async fn handle(
-        &self,
-        node: Node,
-        flags: OFlag,
-        user: u32,
-        looked_up: Option<Answer>,
-    ) -> Result<Handle> {
+    pub(super) async fn handle(&self, node: Node, flags: OFlag, user: u32) -> Result<Handle> {
         let mut place = self.context.nodes.place(node)?;
         let will_write = flags.intersects(OFlag::O_ACCMODE | OFlag::O_TRUNC);
         if will_write {
@@ -112,19 +102,11 @@ impl Filesystem {
         let _open = self.files.get(node);
         let asked = Instant::now();
         let finding = async {
-            // A reader would have to wait for the queue, and the mount probably still has the content.
-            let is_queued = self
-                .context
-                .write_back_says(|write_back| write_back.is_pending(node.ino()));
-            let is_at_hand = is_queued || self.context.recent_content.contains(node);
-            if is_at_hand || flags.intersects(OFlag::O_WRONLY | OFlag::O_TRUNC) {
-                return Ok(match looked_up.and_then(|answer| answer.about(&self.context, node)) {
-                    Some((found, asked)) => (None, found, asked),
-                    None => (None, self.context.stat(&place).await?, asked),
-                });
+            if flags.intersects(OFlag::O_WRONLY | OFlag::O_TRUNC) || self.is_content_at_hand(node) {
+                return Ok((None, self.context.stat(&place).await?));
             }
             let (reader, found) = self.context.open(&place).await?;
-            Ok((Some(reader), found, asked))
+            Ok((Some(reader), found))
         };
         let checking = async {
             // Only a key that may write gets a delegation.
@@ -142,13 +124,31 @@ impl Filesystem {
                 checked => checked,
             }
         };
-        let ((reader, found, asked), ()) = match tokio::try_join!(finding, checking).map_err(by_inode) {
+        let ((reader, found), ()) = match tokio::try_join!(finding, checking).map_err(by_inode) {
             Err(Errno::ESTALE) if !place.is_in_snapshot() => return self.open_removed(node, flags, user, asked).await,
             answers => answers?,
         };
         let file = self.files.open(&self.context, node, &found, asked)?;
         file.learn(&found, asked, reader);
         Ok(Handle::new(file, flags, user))
+    }
+
+    /// Returns whether `node` can probably be read without locating its chunks. If not, the first read locates them.
+    fn is_content_at_hand(&self, node: Node) -> bool {
+        let context = &self.context;
+        let is_unchanged = |file: Metadata| {
+            let is_open = || {
+                self.files
+                    .get(node)
+                    .is_some_and(|open| open.generation() == file.generation)
+            };
+            file.entry.length == 0 || context.cache.has_pages(node, file.generation) || is_open()
+        };
+        // With queued changes, a reader would have to wait for the queue.
+        context.write_back_says(|write_back| write_back.is_pending(node.ino()))
+            || context.files_ahead.fetch_of(node.ino()).is_some()
+            || context.recent_content.contains(node)
+            || context.leases.known(node.ino()).is_some_and(is_unchanged)
     }
 
     /// Opens a file that this mount has just made, without a query.
@@ -240,7 +240,7 @@ impl Filesystem {
         let found = self.found(directory, &place, found, asked).await;
         self.context.recent_lookups.keep(&found);
         let user = call.caller.user.unwrap_or_default();
-        let handle = self.handle(found.node, flags, user, None).await?;
+        let handle = self.handle(found.node, flags, user).await?;
         if would_lose_writes(&handle) {
             return Ok(None);
         }

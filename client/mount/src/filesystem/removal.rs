@@ -1,4 +1,4 @@
-//! Removing names. The lookup before a removal usually needs no query, because the command names the inode that it expects.
+//! Removing names. Each command names the inode that it expects.
 //!
 //! After an `rmdir`, the kernel treats the directory that it has looked up as removed. So if that one has been moved away, the mount does
 //! not remove what has the name now, but fails with `ESTALE`. The kernel then repeats the call with a new lookup.
@@ -7,56 +7,23 @@ use gabion_client::{Ino, Precondition};
 use gabion_protocol::messages::master::EditAction;
 
 use super::tables::Filesystem;
-use crate::attributes::{STICKY, Stat};
-use crate::caller::{Caller, Removal};
 use crate::context::Change;
 use crate::errors::{Errno, Result};
 use crate::locks::Author;
 use crate::nodes::{Node, Place};
+use crate::threads::Caller;
 
 /// How often a call begins again because other clients have put something else under its name.
 pub(super) const ATTEMPTS: usize = 64;
 
-/// The bits of a directory's mode that allow its owner to remove entries.
-const OWNER_REMOVES: u32 = 0o300;
-
 impl Filesystem {
-    /// Returns the node that had this name last, if the kernel would pass on its `removal` by `caller`, however outdated it is. The
-    /// masters then find out what has the name now.
-    pub(super) fn known_for(&self, removal: Removal, directory: Node, name: &str, caller: Caller) -> Option<Stat> {
-        // Write-back learns from each lookup.
-        if self.context.write_back.is_some() {
-            return None;
-        }
-        let (above, last) = (self.known(directory)?.metadata, self.last_known(directory, name)?);
-        let is_owner = || caller.user == Some(self.context.owners.of(&above).0);
-        let may_remove_any = caller.user == Some(0) || is_owner() && above.entry.mode & OWNER_REMOVES == OWNER_REMOVES;
-        let is_passed_on = may_remove_any
-            && above.entry.mode & STICKY == 0
-            && last.metadata.entry.is_directory() == (removal == Removal::Rmdir)
-            // The kernel would take an open file for removed even if another one had its name.
-            && self.files.get(last.node).is_none();
-        is_passed_on.then_some(last)
-    }
-
-    /// Records that the kernel is about to remove `stat` from `directory` for `thread`, although the masters have not confirmed its name.
-    pub(super) fn note_unchecked(&self, thread: u32, directory: Node, stat: &Stat) {
-        let entry = &stat.metadata.entry;
-        if entry.is_directory() {
-            // The kernel refuses to remove a mount point without asking us. The next attempt must not get the same answer.
-            self.context.cache.take_name(directory, &entry.name);
-            self.unchecked_directories.keep(thread, entry.ino);
-        }
-    }
-
     /// Removes a file or symlink, or with `is_directory` an empty directory.
     pub(crate) async fn remove(&self, directory: Node, name: &str, is_directory: bool, caller: Caller) -> Result<()> {
-        let unchecked = self.unchecked_directories.take(caller.thread).filter(|_| is_directory);
         let author = self.context.locks.admit(caller.user.unwrap_or_default()).await?;
         let place = self.child(directory, name)?.writable()?;
         let cached = self.context.cache.take_name(directory, name);
         let cached = cached.filter(|guess| guess.is_directory == is_directory);
-        let looked_up = unchecked.or_else(|| cached.map(|guess| guess.ino));
+        let looked_up = cached.map(|guess| guess.ino);
         let mut guess = looked_up;
         for _ in 0..ATTEMPTS {
             let ino = match guess.take() {

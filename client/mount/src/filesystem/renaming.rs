@@ -8,11 +8,11 @@ use gabion_protocol::messages::master::{EditAction, Mutated};
 use super::removal::ATTEMPTS;
 use super::tables::Filesystem;
 use crate::attributes::Stat;
-use crate::caller::Caller;
 use crate::context::Change;
 use crate::errors::{Errno, Result};
 use crate::locks::Author;
 use crate::nodes::{Node, Place};
+use crate::threads::Caller;
 
 /// The result of a thread's latest successful lookup.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ impl Filesystem {
     ///
     /// If the name `was_known`, the kernel may only be checking its own entry. It can then answer the error by dropping that entry
     /// and repeating the lookup within the same attempt, so that repetition fails too.
-    pub(super) async fn check_rename_lookup(
+    pub(super) fn check_rename_lookup(
         &self,
         caller: Caller,
         previous: Option<LookedUp>,
@@ -45,18 +45,13 @@ impl Filesystem {
         };
         // All threads outside the mount's PID namespace have the number 0, so `previous` says nothing about them.
         if let Some(previous) = previous.filter(|previous| caller.thread != 0 && has_moved(previous)) {
-            let call = self.callers.call(caller).await;
-            if call.is_none_or(|call| call.renames()) {
-                if call.is_none() {
-                    // Any other call starts again too, and an open has then had its only retry.
-                    self.repeated_opens.keep(caller.thread, ());
-                }
-                if was_known && previous.refused.is_none() {
-                    let refused = Some(place);
-                    self.last_lookups.keep(caller.thread, LookedUp { refused, ..previous });
-                }
-                return Err(Errno::ESTALE);
+            // Any other call starts again too, and an open has then had its only retry.
+            self.repeated_opens.keep(caller.thread, ());
+            if was_known && previous.refused.is_none() {
+                let refused = Some(place);
+                self.last_lookups.keep(caller.thread, LookedUp { refused, ..previous });
             }
+            return Err(Errno::ESTALE);
         }
         let (node, refused) = (found.node, None);
         self.last_lookups.keep(caller.thread, LookedUp { place, node, refused });

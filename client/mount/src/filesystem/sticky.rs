@@ -7,9 +7,9 @@ use gabion_client::Ino;
 
 use super::tables::{Filesystem, SeenNames};
 use crate::attributes::STICKY;
-use crate::caller::Caller;
 use crate::errors::{Errno, Result};
 use crate::nodes::Node;
+use crate::threads::Caller;
 
 /// Returns whether the sticky bit may restrict `caller`. Threads outside the mount's PID namespace all have the number 0, so we
 /// cannot tell what the kernel has allowed them.

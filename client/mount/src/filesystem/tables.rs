@@ -6,19 +6,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use gabion_client::{Ino, Metadata, MetadataPage};
+use gabion_client::{Metadata, MetadataPage};
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, watch};
 
 use super::renaming::LookedUp;
-use super::walking::Answer;
 use crate::attributes::Stat;
-use crate::caller::{Callers, ThreadNotes, Walk};
 use crate::context::Context;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Handle, OpenFile, OpenFiles};
 use crate::nodes::{Node, Place};
-use crate::recent_listings::RecentListing;
+use crate::threads::ThreadNotes;
 
 /// Time between two looks at all handles.
 const SWEEP: Duration = Duration::from_millis(500);
@@ -35,11 +33,6 @@ pub(crate) struct Filesystem {
     pub(crate) handles: Numbered<Handle>,
     pub(crate) listings: Numbered<tokio::sync::Mutex<Listing>>,
     pub(super) files: Arc<OpenFiles>,
-    pub(super) callers: Callers,
-    /// The latest walk of each thread. Every lookup must take it, because the lookup may belong to a new call.
-    pub(super) walks: ThreadNotes<Walk<Answer>>,
-    /// The directory that a thread's `rmdir` has found in the cache. If the kernel refuses that call, the next one needs a second attempt.
-    pub(super) unchecked_directories: ThreadNotes<Ino>,
     /// What the latest lookup of each thread has found.
     pub(super) last_lookups: ThreadNotes<LookedUp>,
     /// The entries that the kernel has last checked for each thread.
@@ -77,8 +70,6 @@ pub(super) struct Retry {
 pub(crate) struct Listing {
     /// The page that was read last, with its position and the time at which it was asked for.
     pub(super) page: Option<(u64, Arc<MetadataPage>, Instant)>,
-    /// An earlier listing that was complete when the directory was opened. It can serve the first read.
-    pub(super) recent: Option<RecentListing>,
     /// The name before each page but the first, by the page's position.
     pub(super) cursors: BTreeMap<u64, String>,
     /// Whether a page lacks the entries that another mount cannot store. The listing then ends with `ENOSPC`.
@@ -123,9 +114,6 @@ impl Filesystem {
             handles: Numbered::new(),
             listings: Numbered::new(),
             files: Arc::default(),
-            callers: Callers::new(),
-            walks: ThreadNotes::default(),
-            unchecked_directories: ThreadNotes::default(),
             last_lookups: ThreadNotes::default(),
             seen_names: ThreadNotes::default(),
             closing_owners: ThreadNotes::default(),
@@ -180,6 +168,7 @@ impl Filesystem {
             None => Ok(()),
         };
         self.context.locks.finish().await;
+        self.context.leases.leave().await;
         stored.into_iter().chain([queued]).collect()
     }
 }

@@ -24,12 +24,12 @@ use nix::fcntl::OFlag;
 use nix::sys::stat::makedev;
 
 use crate::attributes::Stat;
-use crate::caller::Caller;
 use crate::file::Handle;
 use crate::filesystem::Filesystem;
 use crate::locks::{LockCall, Locker, wal};
 use crate::nodes::Node;
 use crate::options::{KernelFlag, MountOptions};
+use crate::threads::Caller;
 use crate::times::to_system_time;
 use crate::{errors, name_encoding, waiting};
 use dispatch::{Dispatcher, IN_PLACE_MAX};

@@ -471,8 +471,8 @@ impl AsyncFilesystem for Requests {
         Err(Errno::ENOTTY)
     }
 
-    async fn opendir(&self, request: &Request, node: INodeNo, _: OpenFlags) -> Result<OpenResponse> {
-        let handle = self.fs.open_directory(Node(node.0), caller(request)).await;
+    async fn opendir(&self, _: &Request, _: INodeNo, _: OpenFlags) -> Result<OpenResponse> {
+        let handle = self.fs.open_directory();
         Ok(OpenResponse::new(FileHandle(handle), FopenFlags::empty()))
     }
 

@@ -16,13 +16,6 @@ impl WriteBack {
         state.is_trusted() && state.tree.find(base, path).is_some()
     }
 
-    /// Returns whether no queued change can lie at or below the entry `path` of `base`, so that the masters know everything there.
-    pub(crate) fn is_outside(&self, base: Ino, path: &FsPath) -> bool {
-        let state = self.state.lock();
-        let leads_inside = only_name(path).is_none_or(|name| state.tree.roots_through(base, name).next().is_some());
-        !leads_inside && !state.tree.directories.contains_key(&base) && !state.has_failed
-    }
-
     /// Returns whether the masters lack a change of `ino`.
     pub(crate) fn is_pending(&self, ino: Ino) -> bool {
         self.state.lock().queue.last_of(ino) > 0
@@ -72,7 +65,10 @@ impl WriteBack {
             }
         }
         let asked = self.prepare(base, path).await?;
-        let mut answer = self.client.at(base).stat(path, filter).await;
+        let mut answer = match is_plain {
+            true => self.client.leases().stat(base, path).await,
+            false => self.client.at(base).stat(path, filter).await,
+        };
         let name = only_name(path);
         let is_worth_listing = self.learn(|tree| {
             match (&mut answer, name) {
@@ -133,11 +129,7 @@ impl WriteBack {
         } else {
             self.prepare(base, path).await?
         };
-        let mut page = self
-            .client
-            .at(base)
-            .list(path, after, limit, AttributeFilter::for_stat())
-            .await?;
+        let mut page = self.client.leases().list(base, path, after, limit).await?;
         if path.is_root() {
             self.learn(|tree| {
                 tree.learn_page(base, after.is_none(), &page, asked);

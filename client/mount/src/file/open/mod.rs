@@ -320,6 +320,11 @@ impl OpenFile {
         self.state.lock().view.is_truncated()
     }
 
+    /// Returns the generation that the file was last known to have.
+    pub(crate) fn generation(&self) -> u32 {
+        self.state.lock().view.known.generation
+    }
+
     /// Returns the directory and the name that the file was last known to have.
     pub(crate) fn location(&self) -> (Option<Ino>, String) {
         let known = &self.state.lock().view.known;
