@@ -21,6 +21,8 @@ impl Error {
             ErrorCode::QuotaExceeded => Errno::DQUOT,
             ErrorCode::NoSpace => Errno::NOSPC,
             ErrorCode::LimitExceeded => Errno::FBIG,
+            ErrorCode::Retained => Errno::PERM,
+            ErrorCode::Versioned => Errno::XDEV,
             ErrorCode::Conflict => Errno::BUSY,
             _ if self.is_permission_denied() => Errno::ACCESS,
             _ => Errno::IO,

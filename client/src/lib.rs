@@ -126,6 +126,7 @@ mod servers;
 pub mod terminal;
 #[cfg(test)]
 mod tests;
+pub mod versions;
 mod write;
 mod write_back;
 

@@ -92,6 +92,10 @@ pub enum ErrorCode {
     Unknown,
     /// The holder of file locks that the request acts for has ended, so the request was not carried out.
     HolderEnded,
+    /// A retention or a legal hold protects the version.
+    Retained,
+    /// A versioned directory does not allow this in one step. The files can be copied or removed one by one instead.
+    Versioned,
 }
 
 impl ErrorCode {
@@ -157,6 +161,8 @@ impl ErrorCode {
             Self::PreconditionFailed => ("PRECONDITION_FAILED", 4, GiveUp),
             Self::Unknown => ("UNKNOWN", 1, GiveUp),
             Self::HolderEnded => ("HOLDER_ENDED", 4, GiveUp),
+            Self::Retained => ("RETAINED", 4, GiveUp),
+            Self::Versioned => ("VERSIONED", 4, GiveUp),
         }
     }
 }

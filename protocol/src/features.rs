@@ -114,6 +114,8 @@ features! {
         Stall,
         /// A restore of the masters suspends all client keys, and invalidates all earlier tokens and tickets.
         Suspension,
+        /// Directories can keep the old versions of their files, and lock them.
+        Versions,
         /// A client can forbid its commands to follow symlinks.
         WithoutSymlinks,
     }

@@ -96,6 +96,7 @@ impl Update {
             | AttributeChange::Remove { .. }
             | AttributeChange::InheritGroup
             | AttributeChange::RequireInode(_)
+            | AttributeChange::Versions(_)
             | AttributeChange::RequireRevision(_)
             | AttributeChange::RequireAncestor { .. } => false,
         };

@@ -8,9 +8,11 @@ pub(crate) type Result<T> = std::result::Result<T, Errno>;
 
 /// Returns the errno for the failure of a request about a name. What the number cannot tell is logged.
 pub(crate) fn by_name(error: Error) -> Errno {
-    use Errno::{EEXIST, EISDIR, ENAMETOOLONG, ENOENT, ENOTDIR, ENOTEMPTY, EROFS, ESTALE};
+    use Errno::{EEXIST, EISDIR, ENAMETOOLONG, ENOENT, ENOTDIR, ENOTEMPTY, EROFS, ESTALE, EXDEV};
     let unusual = match Errno::from_raw(error.errno()) {
-        usual @ (ENOENT | EEXIST | EISDIR | ENOTDIR | ENOTEMPTY | ENAMETOOLONG | EROFS | ESTALE) => return usual,
+        usual @ (ENOENT | EEXIST | EISDIR | ENOTDIR | ENOTEMPTY | ENAMETOOLONG | EROFS | ESTALE | EXDEV) => {
+            return usual;
+        }
         unusual => unusual,
     };
     tracing::warn!(code = error.code().name(), error = ?error.to_string(), "request failed with {unusual}");

@@ -52,7 +52,11 @@ fn may_be_audited(op: &Op) -> bool {
 fn edit_may_be_audited(edit: &Edit) -> bool {
     let may_exist = edit.options.precondition != Some(Precondition::Absent);
     match &edit.action {
-        EditAction::Remove | EditAction::MoveToTrash | EditAction::Rename { .. } | EditAction::Exchange { .. } => true,
+        EditAction::Remove
+        | EditAction::MoveToTrash
+        | EditAction::Rename { .. }
+        | EditAction::Exchange { .. }
+        | EditAction::Version(_) => true,
         EditAction::CreateFile { options, .. } => options.replace && may_exist,
         EditAction::Commit { .. } | EditAction::Compose { .. } | EditAction::CopyRange(_) => may_exist,
         EditAction::Update

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use gabion_protocol::messages::master::{
-    AttributeFilter, ChangeOptions, EditAction, Metadata, MetadataPage, MetadataQuery, MetadataRead, Precondition,
-    Query, QuotaReport, Response,
+    AttributeFilter, ChangeOptions, Computed, EditAction, Metadata, MetadataPage, MetadataQuery, MetadataRead,
+    Precondition, Query, QuotaReport, Response,
 };
-use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
+use gabion_protocol::{ErrorCode, Feature, FsPath, Ino, WireError};
 
 use crate::edit::{edit, metadata};
 use crate::error::{Context as _, unpack};
@@ -251,7 +251,7 @@ impl At {
             .context(|| format!("cannot rename {from} to {to}"))
     }
 
-    async fn change(
+    pub(crate) async fn change(
         &self,
         verb: &str,
         path: &FsPath,
@@ -278,7 +278,25 @@ impl At {
         self.inner.masters.command(edit(base, path, action, options)).await
     }
 
-    async fn query(&self, path: &FsPath, filter: AttributeFilter, read: MetadataRead) -> Result<Response, WireError> {
+    /// Returns the namespace as seen from another inode.
+    pub(crate) fn rebased(&self, base: Ino) -> Self {
+        Self { base, ..self.clone() }
+    }
+
+    pub(crate) async fn query(
+        &self,
+        path: &FsPath,
+        mut filter: AttributeFilter,
+        read: MetadataRead,
+    ) -> Result<Response, WireError> {
+        // Older masters would ignore that name. Opening a session reveals the feature level.
+        let has_versions = || self.inner.masters.has_reached(Feature::Versions.level());
+        if filter.wants(Computed::Ordinary) && !has_versions() {
+            Box::pin(self.inner.masters.session()).await?;
+            if !has_versions() {
+                filter = AttributeFilter::All;
+            }
+        }
         let query = MetadataQuery {
             base: self.base,
             path: path.clone(),

@@ -11,6 +11,7 @@
 //! | `commands` | what is logged and what is answered |
 //! | `namespace` | directories, names, symlinks, quotas, snapshots, the trash |
 //! | `posix` | what only mounts do: mutations, hard links, special files, exchanges, shared ranges |
+//! | [`versions`] | the old versions of files, and Object Lock |
 //! | [`access`] | what each key may do, and the audit trail |
 //! | `files` | uploads, changes of files, compaction |
 //! | [`locks`] | file locks across machines, and their holders |
@@ -55,6 +56,7 @@ pub mod recovery;
 mod replication;
 pub mod rows;
 mod tx;
+pub mod versions;
 pub mod write_back;
 
 pub use cluster::deadlines::TICK_ROWS_MAX;

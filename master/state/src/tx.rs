@@ -7,7 +7,7 @@ use gabion_protocol::ids::{ChunkId, Ino, MasterId, ReplicaNumber, ServerId, Sess
 use gabion_protocol::messages::master::FileTime;
 
 use super::commands::client_command::Sender;
-use super::commands::reply::Refusal;
+use super::commands::reply::{Refusal, VersionRefusal};
 use super::key::{
     self, ClockKey, Cluster, ClusterKey, Counters, CountersKey, Inode, InodeKey, Key, LevelKey, Replica, ReplicaState,
     Revision, Value,
@@ -35,6 +35,12 @@ pub enum ApplyError {
     /// The store failed: the process must stop.
     #[error(transparent)]
     Rows(#[from] RowsError),
+}
+
+impl From<VersionRefusal> for ApplyError {
+    fn from(refusal: VersionRefusal) -> Self {
+        Refusal::Versions(refusal).into()
+    }
 }
 
 /// Returns the result of a step that a rule may forbid; `None` if one does.
@@ -90,6 +96,8 @@ pub struct Tx<'b> {
     pub(super) session: Option<SessionId>,
     /// The client for which the command reserves the files that it keeps open.
     pub(super) claimant: Option<u32>,
+    /// Whether the command copies a tree together with its old versions, so that the rules of versioning do not apply.
+    pub(super) is_verbatim: bool,
     batch: Batch<'b>,
 }
 
@@ -104,6 +112,7 @@ impl<'b> Tx<'b> {
             sender: None,
             session: None,
             claimant: None,
+            is_verbatim: false,
             batch: Batch::new(base),
         }
     }
@@ -137,6 +146,11 @@ impl<'b> Tx<'b> {
     pub fn clocks(&self, wall_ms: i64) -> key::Now {
         let state = self.now();
         key::Now { wall_ms, state }
+    }
+
+    /// Returns [`Self::clocks`] for a client's command, from feature level 2 on.
+    pub(super) fn client_clocks(&self) -> key::Now {
+        self.clocks(self.change_ms.unwrap_or_default())
     }
 
     /// Returns the revision of the command's log entry.

@@ -31,6 +31,7 @@ fn decodable_at(code: ErrorCode, level: u32) -> ErrorCode {
     match (code, level) {
         (_, 3..) => code,
         (ErrorCode::PreconditionFailed, 0 | 1) => ErrorCode::Conflict,
+        (ErrorCode::Retained | ErrorCode::Versioned, _) => ErrorCode::Conflict,
         _ if code as u32 <= ErrorCode::PreconditionFailed as u32 => code,
         // Add an arm above for a new code that has a better replacement.
         _ => ErrorCode::Internal,

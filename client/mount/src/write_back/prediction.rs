@@ -161,6 +161,7 @@ impl Tree {
             | AttributeChange::Create { .. }
             | AttributeChange::Replace { .. }
             | AttributeChange::Remove { .. }
+            | AttributeChange::Versions(_)
             | AttributeChange::RequireRevision(_)
             | AttributeChange::RequireAncestor { .. } => false,
         }))?;

@@ -18,6 +18,13 @@ use gabion_state::read::{self, key_listing, metadata};
 /// The most entries of a directory that is listed without a change of thread. Handing it over would take about as long.
 const SMALL_DIRECTORY_ENTRIES: u64 = 64;
 
+/// The limits for one page of keys or versions.
+const KEYS_BUDGET: key_listing::Budget = key_listing::Budget {
+    // Enough for a full page of files that each have a directory or two to themselves.
+    names: 4 * LIST_PAGE_MAX,
+    bytes: PAGE_BYTES_MAX,
+};
+
 impl Master {
     /// Answers `query` from `view`, with the leases that `grantor` grants.
     ///
@@ -38,6 +45,17 @@ impl Master {
                     Ok(Response::Metadata(Box::new(found)))
                 });
                 read_view(view, stat).await
+            }
+            MetadataRead::Version { id } => {
+                let find = reading("find", query, move |view, query| {
+                    let path = read::absolute(view, query.base, &query.path)?;
+                    let (path, found) = read::versions::find(view, &path, id, &query.filter)?;
+                    Ok(Response::Version {
+                        path,
+                        metadata: Box::new(found),
+                    })
+                });
+                read_view(view, find).await
             }
             MetadataRead::Walk => {
                 let walk = reading("find", query, grantor, |view, query| {
@@ -93,12 +111,17 @@ impl Master {
         query: KeyQuery,
     ) -> Result<Response, WireError> {
         check_filter(&query.attributes)?;
-        let budget = key_listing::Budget {
-            // Enough for a full page of files that each have a directory or two to themselves.
-            names: 4 * LIST_PAGE_MAX,
-            bytes: PAGE_BYTES_MAX,
+        let list =
+            move |view: &View, path: &FsPath| key_listing::list(view, path, &query, KEYS_BUDGET).map(Response::Keys);
+        self.read_listing(view, at_path("list", path, list)).await
+    }
+
+    /// Returns a page of the versions below the directory `path`.
+    pub(super) async fn list_versions(&self, view: View, path: FsPath, query: KeyQuery) -> Result<Response, WireError> {
+        check_filter(&query.attributes)?;
+        let list = move |view: &View, path: &FsPath| {
+            read::versions::list(view, path, &query, KEYS_BUDGET).map(Response::Versions)
         };
-        let list = move |view: &View, path: &FsPath| key_listing::list(view, path, &query, budget).map(Response::Keys);
         self.read_listing(view, at_path("list", path, list)).await
     }
 }

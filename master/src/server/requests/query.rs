@@ -185,6 +185,7 @@ impl Master {
             Query::Stripe { chunk } => return self.stripe(asker, view, chunk).await,
             Query::Metadata(query) => return self.metadata(asker, view, query, grantor).await,
             Query::Keys { path, keys } => return self.list_object_keys(view, path, keys).await,
+            Query::Versions { path, keys } => return self.list_versions(view, path, keys).await,
             Query::StateHash { index } => return self.state_hash(index).await,
             Query::Servers => return self.server_states(view).await,
             Query::ServerPlan { server } => return self.server_plan(view, server).await,
@@ -328,6 +329,7 @@ fn path_of(query: &mut Query) -> Option<&mut FsPath> {
         Query::Stat { path }
         | Query::List { path, .. }
         | Query::Keys { path, .. }
+        | Query::Versions { path, .. }
         | Query::Locate { path, .. }
         | Query::Attributes { path }
         | Query::Snapshots { path: Some(path), .. }

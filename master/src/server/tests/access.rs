@@ -59,6 +59,7 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Request)> {
         Read: Metadata(MetadataQuery { no_symlinks: base.is_some(), ..metadata(file(), MetadataRead::Stat) }),
         Read: Locate { path: file(), ino: target.open, offset: 0, limit: 9, session },
         Read: Keys { path: directory(), keys: KeyQuery::default() },
+        Read: Versions { path: directory(), keys: KeyQuery::default() },
         Read: Quota { path: directory() },
         Read: Snapshots { path: Some(directory()), after: None, limit: 9 },
         Read: Snapshots { path: None, after: None, limit: 9 },
@@ -68,7 +69,7 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Request)> {
         Write: CheckRight { path: file(), right: Right::Write },
         Manage: CheckRight { path: directory(), right: Right::Manage },
     };
-    let reads = samples! { MetadataRead: Read: Stat, Read: List { after: None, limit: 9 }, Read: Open { session }, Read: Walk, Read: ListStored { after: None }, };
+    let reads = samples! { MetadataRead: Read: Stat, Read: List { after: None, limit: 9 }, Read: Open { session }, Read: Walk, Read: ListStored { after: None }, Read: Version { id: None }, };
     // A walk is denied only at its first name.
     let reads = reads.into_iter().filter(|(_, read)| *read != MetadataRead::Walk || directory().names().count() == 1);
     all.extend(reads.map(|(needs, read)| {

@@ -23,11 +23,11 @@ fn query_rule(query: &Query) -> Rule {
         Is::Chunk { .. } | Is::Troubled { .. } | Is::Repairs | Is::Servers | Is::ServerPlan { .. } | Is::BalancePlan
         | Is::Merges | Is::StateHash { .. } | Is::Stripe { .. } | Is::ServerEstimate { .. } => Rule::Everywhere(Right::Read),
         Is::Stat { .. } | Is::List { .. } | Is::Resolve { .. } | Is::Place { .. } | Is::Attributes { .. } | Is::Locate { .. }
-        | Is::Keys { .. } | Is::Quota { .. } | Is::Snapshots { .. } | Is::Trash { .. } | Is::Trashed { .. }
+        | Is::Keys { .. } | Is::Versions { .. } | Is::Quota { .. } | Is::Snapshots { .. } | Is::Trash { .. } | Is::Trashed { .. }
         | Is::CheckRight { .. } => Rule::Paths,
         Is::Metadata(query) => match query.read {
             MetadataRead::Stat | MetadataRead::Walk | MetadataRead::List { .. } | MetadataRead::ListStored { .. }
-            | MetadataRead::Open { .. } => Rule::Paths,
+            | MetadataRead::Open { .. } | MetadataRead::Version { .. } => Rule::Paths,
         },
     }
 }
@@ -41,7 +41,7 @@ pub(crate) fn edit_need(action: &EditAction) -> Need {
         | Is::CreateUnnamed { .. } => Need::WRITE,
         Is::Mkdir { .. } | Is::Symlink { .. } | Is::CreateFile { .. } | Is::Commit { .. } | Is::Compose { .. }
         | Is::CopyRange(_) | Is::Rename { .. } | Is::Remove | Is::MoveToTrash
-        | Is::HardLink { .. } | Is::CreateSpecial { .. } | Is::Exchange { .. } => Need::Name,
+        | Is::HardLink { .. } | Is::CreateSpecial { .. } | Is::Exchange { .. } | Is::Version(_) => Need::Name,
     }
 }
 

@@ -29,6 +29,7 @@ mod quotas;
 mod snapshots;
 mod trash;
 mod uploads;
+mod versions;
 mod write_back;
 
 /// Findings that are kept, so that the report of a badly damaged state remains readable.
@@ -79,6 +80,7 @@ pub fn check(rows: &dyn Rows) -> Result<Report, RowsError> {
     state.check_names(&mut report);
     state.check_totals(&mut report);
     state.check_posix(&mut report);
+    state.check_versions(&mut report);
     state.check_quotas(&mut report);
     state.check_tree_copies(&mut report);
     state.check_trash(&mut report);

@@ -9,7 +9,8 @@ use gabion_protocol::ids::{Ino, RequestId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{
     AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, Edit, EditAction, FileChange,
-    HolderCommand, LinkChange, Logged, QuotaChange, SizeHint, SpliceAt, Stage, TrashRef, TreeCopy, WriteBack,
+    HolderCommand, LinkChange, Logged, QuotaChange, SizeHint, SpliceAt, Stage, TrashRef, TreeCopy, VersionAction,
+    WriteBack,
 };
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
@@ -195,7 +196,7 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         Is::SetAttributes { path, .. } => on("change ", path).writes(path),
         Is::ChangeAttributes { path, change } => match change {
             AttributeChange::Owner { .. } | AttributeChange::Set { .. } | AttributeChange::Create { .. }
-            | AttributeChange::Replace { .. } | AttributeChange::InheritGroup => on("change ", path).writes(path).needs_space(),
+            | AttributeChange::Replace { .. } | AttributeChange::InheritGroup | AttributeChange::Versions(_) => on("change ", path).writes(path).needs_space(),
             AttributeChange::Remove { .. } | AttributeChange::DropPrivileges | AttributeChange::RequireRevision(_)
             | AttributeChange::RequireAncestor { .. } | AttributeChange::RequireInode(_) => on("change ", path).writes(path),
         }
@@ -303,6 +304,12 @@ fn edit_rules(edit: &Edit) -> Rules<'_> {
         EditAction::CreateUnnamed { .. } => posix("create an unnamed file in directory ", &edit.base),
         EditAction::Exchange { other, .. } => posix("exchange ", other).and(" and ", &edit.path),
         EditAction::Share(_) => posix("copy into file ", &edit.base),
+        EditAction::Version(action) => match action {
+            VersionAction::Update(_) => on("change ", &edit.path).needs_space(),
+            VersionAction::Delete { .. } => on("delete a version of ", &edit.path),
+            VersionAction::AddMarker => on("remove ", &edit.path).needs_space(),
+        }
+        .needs_level(Feature::Versions.level()),
         EditAction::Allocate(_) => on("change file ", &edit.base).needs_level(Feature::AtomicCalls.level()),
     }
     .writes(&edit.path)
@@ -318,6 +325,7 @@ fn attribute_level(change: &AttributeChange) -> u32 {
         | AttributeChange::DropPrivileges
         | AttributeChange::InheritGroup
         | AttributeChange::RequireInode(_) => Feature::AtomicCalls.level(),
+        AttributeChange::Versions(_) => Feature::Versions.level(),
         AttributeChange::RequireRevision(_) | AttributeChange::RequireAncestor { .. } => {
             Feature::HiddenAttributes.level()
         }

@@ -10,6 +10,7 @@ use gabion_protocol::messages::master::{Delegated, Entry, FileVersion, Metadata,
 use serde::{Deserialize, Serialize};
 
 pub use super::refusal::Refusal;
+pub use super::refusal::versions::VersionRefusal;
 
 /// The result of a command: its outcome, or why it was refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -28,6 +28,7 @@ use crate::recovery::restored;
 use crate::replication::{chunks, replicas};
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
+use crate::versions::rules::{self, Rewrite};
 
 /// Changes a file, after checking the write lease where the change needs that.
 pub(crate) fn run(
@@ -73,6 +74,12 @@ pub(crate) fn run(
     }
 }
 
+/// Begins a change of a file's bytes, and returns its content. [`update`] ends the change.
+pub(crate) fn begin(tx: &mut Tx<'_>, file: Ino, rewrite: Rewrite) -> Result<Content, ApplyError> {
+    rules::before_write(tx, file, rewrite)?;
+    names::reachable(tx, file)
+}
+
 /// Puts sealed chunks into a file, at its end or at an offset.
 fn splice(
     tx: &mut Tx<'_>,
@@ -84,7 +91,7 @@ fn splice(
 ) -> Result<Outcome, ApplyError> {
     at_most(seals.len(), BATCH_ROWS_MAX)?;
     let (inode, mut upload) = owner.claim_chunks(tx)?;
-    let content = names::reachable(tx, file)?;
+    let content = begin(tx, file, Rewrite::Part)?;
     let (granted, asked) = (upload.content.replicas, content.replicas);
     if granted != asked {
         return Err(Refusal::PoolReplicas { granted, asked }.into());
@@ -127,7 +134,7 @@ fn append_shared(
     wall_ms: i64,
 ) -> Result<Outcome, ApplyError> {
     let (seal, chunk) = (&shared.seal, shared.seal.chunk);
-    let content = names::reachable(tx, file)?;
+    let content = begin(tx, file, Rewrite::Part)?;
     uploads::in_order(std::slice::from_ref(seal), content.chunk_bytes)?;
     let (from, length) = (record.chunk_offset, record.length);
     if length == 0 || from.checked_add(length).is_none_or(|end| end > seal.length) {
@@ -230,7 +237,7 @@ fn truncate(tx: &mut Tx<'_>, file: Ino, asked: u64, wall_ms: i64) -> Result<Outc
     if asked > FILE_BYTES_MAX {
         return Err(Refusal::FileTooLong.into());
     }
-    let content = names::reachable(tx, file)?;
+    let content = begin(tx, file, if asked == 0 { Rewrite::Whole } else { Rewrite::Part })?;
     let length = match asked < content.length {
         true => shortened(tx.rows(), file, asked, content.length)?,
         false => asked,

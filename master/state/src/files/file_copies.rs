@@ -20,7 +20,7 @@ use super::uploads::{self, Owner};
 use crate::access::keys;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::history::preserve;
-use crate::key::{self, Content, Extent, ExtentKey, FileCopy, FileCopyKey, Inode, InodeKey, Revision, SnapshotRef};
+use crate::key::{self, Content, Extent, ExtentKey, FileCopy, FileCopyKey, Inode, Revision, SnapshotRef};
 use crate::namespace::snapshots::{self, Place, ResolvedEntry};
 use crate::namespace::symlinks::{self, FinalSymlink, PathEnd};
 use crate::namespace::targets;
@@ -117,13 +117,9 @@ pub(crate) fn copy(tx: &mut Tx<'_>, copy: &CopyFiles, wall_ms: i64) -> Result<Ou
     }
     // It is not known if that of one source is not.
     content.crc = checksum::joined(found.iter().map(|source| (source.content.crc, source.content.length)));
-    let published = targets::publish_file(tx, to, &options, ino, content, wall_ms)?;
-    if let Some(kind) = first.inode.posix.special.filter(|_| found.len() == 1) {
-        let mut inode = tx.require(&InodeKey(ino))?;
-        inode.posix.special = Some(kind);
-        tx.put(&InodeKey(ino), &inode);
-    }
-    Ok(published)
+    let mut inode = targets::new_file(tx, &options, content, wall_ms);
+    inode.posix.special = first.inode.posix.special.filter(|_| found.len() == 1);
+    targets::publish(tx, to, &options, ino, inode, wall_ms)
 }
 
 /// Creates the file `to` with a range of another, in place of an older file.

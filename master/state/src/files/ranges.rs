@@ -13,9 +13,9 @@ use super::uploads::{self, Owner};
 use super::{changes, write_leases};
 use crate::commands::reply::Refusal;
 use crate::key::{Content, Extent, ExtentKey};
-use crate::namespace::names;
 use crate::replication::chunks;
 use crate::tx::{ApplyError, Tx, at_most};
+use crate::versions::rules::Rewrite;
 
 /// Changes ranges and the length of `file`.
 pub(crate) fn write(
@@ -26,7 +26,17 @@ pub(crate) fn write(
     wall_ms: i64,
 ) -> Result<(), ApplyError> {
     write_leases::check(tx, file, write.lease)?;
-    let old = names::reachable(tx, file)?;
+    let written = write
+        .ranges
+        .iter()
+        .map(|range| range.length)
+        .fold(0, u64::saturating_add);
+    let rewrite = if write.length == Some(written) {
+        Rewrite::Whole
+    } else {
+        Rewrite::Part
+    };
+    let old = changes::begin(tx, file, rewrite)?;
     let length = length_after(write, old.length)?;
     let (mut removed, mut added, mut cleared_bytes) = (0, 0, 0);
     let replaced = write

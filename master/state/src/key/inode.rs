@@ -1,10 +1,11 @@
 //! Inodes (files, directories, symlinks and uploads), and the directory entries that lead to them.
 
 use gabion_protocol::ids::{ChunkId, Ino, SessionId, StateTime, UploadGeneration};
-use gabion_protocol::messages::master::{FileTime, SpecialFile};
+use gabion_protocol::messages::master::{FileTime, SpecialFile, VERSIONS_DIRECTORY, Versioning};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
+use super::versions::{Version, VersionRole};
 use super::{DentryKey, Revision, Value, decode_postcard, unknown_version, versioned};
 
 /// Number of the first inode that is created after the root.
@@ -33,6 +34,9 @@ pub struct Inode {
     /// The fields that only mounts set, from feature level 3 on.
     #[serde(skip)]
     pub posix: PosixFields,
+    /// The part that the inode has in versioning, from feature level 4 on.
+    #[serde(skip)]
+    pub versions: Option<VersionRole>,
 }
 
 /// The fields of an inode for hard links, special files and exact times.
@@ -53,9 +57,9 @@ pub struct PosixFields {
 }
 
 /// An inode is written in the oldest version that can hold it: version 1 without a change time, version 2 without holes,
-/// version 3 without [`PosixFields`].
+/// version 3 without [`PosixFields`], version 4 without [`Inode::versions`].
 impl Value for Inode {
-    const VERSION: u8 = 4;
+    const VERSION: u8 = 5;
 
     fn encode(&self) -> Vec<u8> {
         let holes = match &self.body {
@@ -63,8 +67,11 @@ impl Value for Inode {
             Body::Directory | Body::Link { .. } => 0,
         };
         match (holes, self.changed_ms) {
+            (holes, changed_ms) if self.versions.is_some() => {
+                versioned(Self::VERSION, &(self, changed_ms, holes, &self.posix, &self.versions))
+            }
             (holes, changed_ms) if self.posix != PosixFields::default() => {
-                versioned(Self::VERSION, &(self, changed_ms, holes, &self.posix))
+                versioned(4, &(self, changed_ms, holes, &self.posix))
             }
             (0, None) => versioned(1, self),
             (0, Some(changed_ms)) => versioned(2, &(self, changed_ms)),
@@ -74,12 +81,15 @@ impl Value for Inode {
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
         match bytes.split_first() {
-            Some((4, rest)) => {
-                let (mut inode, changed_ms, holes, posix): (Self, _, _, _) = decode_postcard(rest)?;
+            Some((format @ (4 | 5), rest)) => {
+                let ((mut inode, changed_ms, holes, posix), versions): ((Self, _, _, _), _) = match format {
+                    4 => (decode_postcard(rest)?, None),
+                    _ => decode_postcard(rest)?,
+                };
                 if let Body::File(content) = &mut inode.body {
                     content.holes = holes;
                 }
-                (inode.changed_ms, inode.posix) = (changed_ms, posix);
+                (inode.changed_ms, inode.posix, inode.versions) = (changed_ms, posix, versions);
                 Ok(inode)
             }
             Some((3, rest)) => {
@@ -216,6 +226,7 @@ impl Inode {
             generation: 0,
             changed_ms: None,
             posix: PosixFields::default(),
+            versions: None,
         }
     }
 
@@ -289,6 +300,39 @@ impl Inode {
             Body::File(content) => Some(content),
             Body::Directory | Body::Upload(_) | Body::Link { .. } => None,
         }
+    }
+
+    /// Returns the version that a regular file holds. Unless one is stored, that is the null version with the number 0.
+    #[must_use]
+    pub fn version(&self) -> Option<Version> {
+        if let Some(VersionRole::File(version)) = &self.versions {
+            return Some(**version);
+        }
+        let is_regular = self.file().is_some() && self.posix.special.is_none();
+        is_regular.then(|| Version {
+            created_ms: self.modified_ms,
+            ..Version::default()
+        })
+    }
+
+    /// Stores the version that this file holds.
+    pub fn set_version(&mut self, version: Version) {
+        self.versions = Some(VersionRole::File(Box::new(version)));
+    }
+
+    /// Returns the settings of a versioned directory.
+    #[must_use]
+    pub fn versioning(&self) -> Option<Versioning> {
+        match self.versions {
+            Some(VersionRole::Directory(settings)) => Some(settings),
+            Some(VersionRole::File(_)) | None => None,
+        }
+    }
+
+    /// Returns whether listings of this directory omit the entry `name`.
+    #[must_use]
+    pub fn hides(&self, name: &str) -> bool {
+        self.versioning().is_some() && name == VERSIONS_DIRECTORY
     }
 }
 

@@ -38,6 +38,7 @@ mod table;
 mod total;
 mod trash;
 mod upload;
+mod versions;
 
 pub use access::{
     AccessPolicy, AuditCounter, AuditTrail, FormerPath, KeyRestriction, KeyUses, SessionOwner, StoredAudit, Suspension,
@@ -68,6 +69,7 @@ pub use table::*;
 pub use total::Total;
 pub use trash::{KeptOpen, Readers, ReclaimProgress, TrashPath, TrashRecord, Unlinked};
 pub use upload::{Resumable, UploadTarget, WriteLease};
+pub use versions::{Version, VersionRole, VersionedTree};
 
 /// The typed key of a row.
 pub trait Key: Sized {

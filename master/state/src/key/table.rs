@@ -478,6 +478,9 @@ table! {
 
     /// The mounts that may hold leases on directories, by the incarnation of their process.
     Subscriber = 70: SubscriberKey([u8; 16]) => Subscriber,
+
+    /// The versioned directories, and all directories above them.
+    VersionedTree = 80: VersionedTreeKey(Ino) => VersionedTree,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

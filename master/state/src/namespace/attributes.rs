@@ -14,6 +14,7 @@ use crate::access::paths::Need;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{Attributes, AttributesKey, InodeKey};
 use crate::tx::{ApplyError, Tx};
+use crate::versions::settings;
 
 const SETGID: u32 = 0o2000;
 
@@ -52,6 +53,9 @@ pub(crate) fn change_of(
     let level = tx.world.level;
     for change in changes {
         apply(&mut attributes, path, change, level)?;
+        if let AttributeChange::Versions(change) = change {
+            settings::change(tx, path, ino, *change)?;
+        }
         if let AttributeChange::Set { name, .. } = change
             && name.starts_with(STAMP_PREFIX)
         {
@@ -119,7 +123,10 @@ fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange, l
             return Err(Refusal::NoAttribute { path: path.clone() }.into());
         }
         // These need the inode, so the caller applies them.
-        AttributeChange::DropPrivileges | AttributeChange::InheritGroup | AttributeChange::RequireInode(_) => {}
+        AttributeChange::DropPrivileges
+        | AttributeChange::InheritGroup
+        | AttributeChange::RequireInode(_)
+        | AttributeChange::Versions(_) => {}
         // This was compared before the command changed anything.
         AttributeChange::RequireRevision(_) | AttributeChange::RequireAncestor { .. } => {}
         AttributeChange::Set { name, value }

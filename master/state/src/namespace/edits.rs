@@ -26,6 +26,7 @@ use crate::posix::{exchange, hard_links, new_files, sharing};
 use crate::read;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx, at_most, if_allowed};
+use crate::versions::{actions, slot};
 
 /// The place of an edit.
 struct Target {
@@ -48,7 +49,12 @@ pub(crate) struct Applied {
 /// Carries an edit out, and returns its answer.
 pub(crate) fn run(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, wall_ms: i64) -> Result<Outcome, ApplyError> {
     Ok(match apply(tx, session, edit, wall_ms)?.outcome {
-        Outcome::Entry(entry) => Outcome::Metadata(Box::new(describe(tx, edit, entry.ino, &AttributeFilter::None)?)),
+        Outcome::Entry(entry) => Outcome::Metadata(Box::new(describe(
+            tx,
+            edit,
+            entry.ino,
+            &AttributeFilter::None.and_versions(),
+        )?)),
         outcome => outcome,
     })
 }
@@ -161,9 +167,14 @@ fn target(tx: &Tx<'_>, session: SessionId, edit: &Edit) -> Result<Target, ApplyE
     if way.path.is_in_snapshot() {
         return Err(Refusal::InSnapshot { path: way.path }.into());
     }
-    let found = match way.end {
-        PathEnd::Entry { dentry, .. } => Some(dentry.ino),
-        PathEnd::Snapshots { .. } | PathEnd::Missing(_) | PathEnd::Blocked(_) => None,
+    // A writer whose file has become an old version is told that the file is gone.
+    if !matches!(edit.action, EditAction::Write(_) | EditAction::Allocate(_)) {
+        slot::refuse_archive(tx.rows(), &way.path)?;
+    }
+    let found = match (&edit.action, way.end) {
+        (EditAction::Version(action), _) => actions::subject(tx, &way.path, *action)?,
+        (_, PathEnd::Entry { dentry, .. }) => Some(dentry.ino),
+        (_, PathEnd::Snapshots { .. } | PathEnd::Missing(_) | PathEnd::Blocked(_)) => None,
     };
     Ok(Target {
         path: Some(way.path),
@@ -255,6 +266,7 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
             }
             names::rename(tx, &from, path?, *replace)
         }
+        EditAction::Version(action) => actions::run(tx, path?, *action),
         EditAction::Remove => names::remove(tx, path?, false),
         EditAction::MoveToTrash => trash::put(tx, path?, false, wall_ms),
         EditAction::Write(changes) => {

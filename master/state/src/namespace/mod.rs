@@ -2,7 +2,7 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `names`, `totals` | directories and their entries; the totals of each directory |
+//! | `names`, `entries`, `totals` | directories and their entries; the totals of each directory |
 //! | `targets` | the rules for the path of a new file or symlink |
 //! | `symlinks`, `link_changes` | resolving paths through symlinks; creating and changing symlinks |
 //! | `attributes` | owner, group and extended attributes |
@@ -15,6 +15,7 @@
 
 pub(super) mod attributes;
 pub(super) mod edits;
+pub(super) mod entries;
 pub(super) mod link_changes;
 pub(super) mod names;
 pub(super) mod quotas;

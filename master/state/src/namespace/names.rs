@@ -5,125 +5,34 @@
 
 use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::messages::master::{AuditAction, FileTime};
 use gabion_protocol::path::FsPath;
 
+use super::entries::{self, check_removal, is_empty, make};
+pub(crate) use super::entries::{directory, find, find_directory, prefix, removable};
 use super::symlinks::{self, FinalSymlink, PathEnd};
-use super::totals::{self, Weight};
+use super::totals::Weight;
 use super::unlinked;
 use super::unlinked::Top;
 use crate::access::paths::{self, Need};
 use crate::access::{audit, inodes};
 use crate::commands::reply::{Outcome, Refusal};
-use crate::history::preserve;
-use crate::key::{Body, Content, Dentry, DentryKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey};
+use crate::key::{Body, Content, Dentry, DentryKey, Inode, InodeKey, TotalKey};
+use crate::lookup;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, if_allowed};
-use crate::{key, lookup};
+use crate::versions::rules::{self, Departure};
 
-/// Returns the entry that a path without symlinks leads to. If there is none, the refusal names the first part of the
-/// path that is missing ([`Refusal::NotFound`]) or no directory ([`Refusal::NotDirectory`]).
-pub(crate) fn find(rows: &dyn Rows, path: &FsPath) -> Result<Dentry, ApplyError> {
-    let mut at = Dentry::directory(Ino::ROOT);
-    for (depth, name) in path.names().enumerate() {
-        if !at.directory {
-            let path = prefix(path, depth);
-            return Err(Refusal::NotDirectory { path }.into());
-        }
-        at = key::get(rows, &DentryKey::new(at.ino, name))?.ok_or_else(|| Refusal::NotFound {
-            path: prefix(path, depth + 1),
-        })?;
-    }
-    Ok(at)
+/// As [`entries::attach`]. In a versioned directory, a file becomes the newest version at its path.
+pub(crate) fn link(tx: &mut Tx<'_>, parent: Ino, name: &str, ino: Ino, mut inode: Inode) -> Result<Inode, ApplyError> {
+    rules::arrive(tx, (parent, name), ino, &mut inode)?;
+    Ok(entries::attach(tx, parent, name, ino, inode)?)
 }
 
-/// Returns the directory that a path without symlinks leads to. Refuses the command if there is none.
-pub(crate) fn find_directory(rows: &dyn Rows, path: &FsPath) -> Result<Ino, ApplyError> {
-    let dentry = find(rows, path)?;
-    if dentry.directory {
-        Ok(dentry.ino)
-    } else {
-        Err(Refusal::NotDirectory { path: path.clone() }.into())
-    }
-}
-
-/// Returns the path of the first `names` names of `path`.
-pub(crate) fn prefix(path: &FsPath, names: usize) -> FsPath {
-    let mut prefix = path.clone();
-    for _ in names..path.names().count() {
-        if let Some((parent, _)) = prefix.parent_and_name() {
-            prefix = parent;
-        }
-    }
-    prefix
-}
-
-/// Permission bits of missing directories that are created above a file or directory.
-const PARENTS_MODE: u32 = 0o755;
-
-/// Returns the directory at a path without symlinks. With `create`, it and those above are created if they are missing.
-pub(crate) fn directory(tx: &mut Tx<'_>, path: &FsPath, create: bool, wall_ms: i64) -> Result<Ino, ApplyError> {
-    if !create {
-        return find_directory(tx.rows(), path);
-    }
-    let mut at = Ino::ROOT;
-    for (depth, name) in path.names().enumerate() {
-        at = match tx.get(&DentryKey::new(at, name))? {
-            Some(dentry) if dentry.directory => dentry.ino,
-            Some(_) => {
-                let path = prefix(path, depth + 1);
-                return Err(Refusal::NotDirectory { path }.into());
-            }
-            None => make(tx, at, name, PARENTS_MODE, wall_ms)?,
-        };
-    }
-    Ok(at)
-}
-
-/// Creates an empty directory under a name that is free.
-fn make(tx: &mut Tx<'_>, parent: Ino, name: &str, mode: u32, wall_ms: i64) -> Result<Ino, RowsError> {
-    let ino = tx.next_ino()?;
-    let inode = Inode::new(Body::Directory, mode, wall_ms, tx.moment());
-    tx.put(&TotalKey(ino), &Total::default());
-    link(tx, parent, name, ino, inode)?;
-    Ok(ino)
-}
-
-/// Gives an inode the name `name` in the directory `parent`, which must have no such entry, and adds it to the totals
-/// above. Returns the inode as stored.
-pub(crate) fn link(tx: &mut Tx<'_>, parent: Ino, name: &str, ino: Ino, mut inode: Inode) -> Result<Inode, RowsError> {
-    let since = tx.moment();
-    inode.add_name(Parent {
-        ino: parent,
-        name: name.to_owned(),
-        since,
-    });
-    let dentry = Dentry {
-        ino,
-        directory: inode.is_directory(),
-        since,
-    };
-    tx.put(&DentryKey::new(parent, name), &dentry);
-    tx.put_changed(ino, &mut inode);
-    let weight = Weight::of(tx.rows(), ino, &inode)?;
-    totals::add(tx, parent, name, weight)?;
-    Ok(inode)
-}
-
-/// Removes the directory entry at a path without symlinks, which leads to `ino`, and subtracts the inode from the totals above.
-/// Returns the inode without that name. The caller must store it, and give it a new name or keep it as an unlinked inode if it
-/// has no other.
+/// As [`entries::detach`]. A versioned directory keeps a copy of the file.
 pub(crate) fn unlink(tx: &mut Tx<'_>, path: &FsPath, ino: Ino) -> Result<(Inode, Weight), ApplyError> {
-    let mut inode = tx.require(&InodeKey(ino))?;
-    let entry = match path.parent_and_name().filter(|_| inode.has_several_names()) {
-        Some((above, name)) => DentryKey::new(find_directory(tx.rows(), &above)?, name),
-        None => DentryKey::new(inode.parent.ino, &inode.parent.name),
-    };
-    let weight = Weight::of(tx.rows(), ino, &inode)?;
-    tx.delete(&entry);
-    totals::subtract(tx, entry.parent, weight)?;
-    inode.remove_name(&entry, tx.moment());
+    let (mut inode, weight) = entries::detach(tx, path, ino)?;
+    rules::depart(tx, path, ino, &mut inode, Departure::Moved)?;
     Ok((inode, weight))
 }
 
@@ -284,22 +193,6 @@ pub(crate) fn set_mode_and_time(
     Ok(())
 }
 
-/// Returns the inode at a path without symlinks if it may be removed: a directory must be empty unless `recursive`, and
-/// have no snapshots.
-pub(crate) fn removable(rows: &dyn Rows, path: &FsPath, recursive: bool) -> Result<Ino, ApplyError> {
-    if path.is_root() {
-        return Err(Refusal::Root.into());
-    }
-    let dentry = find(rows, path)?;
-    if dentry.directory && !recursive && !is_empty(rows, dentry.ino)? {
-        return Err(Refusal::NotEmpty { path: path.clone() }.into());
-    }
-    if dentry.directory {
-        check_removal(rows, path, dentry.ino)?;
-    }
-    Ok(dentry.ino)
-}
-
 /// Removes a file, directory or symlink for good, without the trash.
 pub(crate) fn remove(tx: &mut Tx<'_>, path: &FsPath, recursive: bool) -> Result<Outcome, ApplyError> {
     let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)?;
@@ -314,25 +207,18 @@ pub(crate) fn remove(tx: &mut Tx<'_>, path: &FsPath, recursive: bool) -> Result<
 
 /// Permanently removes the name `path` of the inode `ino`. If that was its last name, it is reclaimed with its contents once
 /// no client reads it. Files that others replace go this way too, not to the trash: a client replaces a file on purpose, and a
-/// job that rewrites its files every hour would fill the cluster with versions that no user asked to keep.
+/// job that rewrites its files every hour would fill the cluster with versions that no user asked to keep. A versioned directory does keep them.
 pub(crate) fn discard(tx: &mut Tx<'_>, ino: Ino, path: &FsPath, action: AuditAction) -> Result<Weight, ApplyError> {
-    let (mut inode, weight) = unlink(tx, path, ino)?;
+    let (mut inode, weight) = entries::detach(tx, path, ino)?;
     audit::record(tx, action, (path, None), weight)?;
-    if inode.has_name() {
-        tx.put_changed(ino, &mut inode);
-    } else if unlinked::keep(tx, ino, &inode, Some(path))? {
-        unlinked::unname(tx, ino, inode);
-    } else {
-        let deadline = tx.now();
-        unlinked::put(tx, ino, inode, deadline);
+    let why = match action {
+        AuditAction::Replace => Departure::Replaced,
+        _ => Departure::Removed,
+    };
+    if !rules::depart(tx, path, ino, &mut inode, why)? {
+        entries::release(tx, ino, inode, path)?;
     }
     Ok(weight)
-}
-
-/// Returns whether a directory has no entries.
-fn is_empty(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
-    let prefix = DentryKey::prefix(directory);
-    Ok(rows.scan(&prefix, &key::prefix_end(&prefix), 1)?.is_empty())
 }
 
 /// Returns the outcome of a command: the entry of the inode as it is stored, under the last name of `path`.
@@ -340,25 +226,6 @@ pub(crate) fn answer(tx: &Tx<'_>, path: &FsPath, ino: Ino) -> Result<Outcome, Ap
     let inode = tx.require(&InodeKey(ino))?;
     let name = path.name().unwrap_or("/");
     Ok(Outcome::Entry(lookup::entry(tx.rows(), name, ino, &inode)?))
-}
-
-/// Refuses to remove the directory `ino` if it, or a directory below it, has a snapshot reference: its snapshots could
-/// not be reached.
-fn check_removal(rows: &dyn Rows, path: &FsPath, ino: Ino) -> Result<(), ApplyError> {
-    for pin in preserve::pins(rows)?.live {
-        let mut at = pin.root;
-        for _ in 0..=DEPTH_MAX {
-            if at == ino {
-                return Err(Refusal::HasSnapshots { path: path.clone() }.into());
-            }
-            if at == Ino::ROOT {
-                break;
-            }
-            let inode: Inode = key::require(rows, &InodeKey(at))?;
-            at = inode.parent.ino;
-        }
-    }
-    Ok(())
 }
 
 /// Returns the content of a file that has a name or is kept open for the sender. A file in the trash, or below a directory there, is

@@ -30,6 +30,8 @@ use crate::key::{
 use crate::lookup;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, if_allowed};
+use crate::versions::rules;
+use crate::versions::slot::Slot;
 
 /// Returns how many quotas and reservations there are.
 pub(crate) fn in_use(rows: &dyn Rows) -> Result<QuotasInUse, RowsError> {
@@ -197,7 +199,11 @@ fn place(rows: &dyn Rows, path: &FsPath) -> Result<Place, RowsError> {
         match key::get(rows, &DentryKey::new(place.directory, name))? {
             Some(dentry) if dentry.directory => place.directory = dentry.ino,
             Some(dentry) => {
-                if let Body::File(content) = key::require(rows, &InodeKey(dentry.ino))?.body {
+                let inode = key::require(rows, &InodeKey(dentry.ino))?;
+                let versioned = Slot::of(rows, &led)?.zip(inode.version());
+                if let Body::File(content) = inode.body
+                    && !versioned.is_some_and(|(slot, version)| rules::is_kept(slot.settings, &version))
+                {
                     place.replaced = content.length;
                 }
                 break;

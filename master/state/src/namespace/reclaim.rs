@@ -12,7 +12,7 @@ use super::{quotas, trash, unlinked};
 use crate::cluster::deadlines;
 use crate::key::{
     self, AttributesKey, Body, DentryKey, ErasurePolicyKey, ExtentKey, FragmentedKey, InodeKey, Key, ReadersKey,
-    ReclaimKey, ReclaimProgress, ReclaimProgressKey, TotalKey, WriteLeaseKey,
+    ReclaimKey, ReclaimProgress, ReclaimProgressKey, TotalKey, VersionedTreeKey, WriteLeaseKey,
 };
 use crate::replication::chunks;
 use crate::rows::RowsError;
@@ -50,6 +50,7 @@ pub(crate) fn reclaim_due(tx: &mut Tx<'_>, swept: &mut StateTime, limit: usize) 
         if inode.is_directory() {
             quotas::forget(tx, row.ino)?;
             tx.remove(&ErasurePolicyKey(row.ino))?;
+            tx.remove(&VersionedTreeKey(row.ino))?;
             tx.delete(&TotalKey(row.ino));
             tx.remove(&AttributesKey(row.ino))?;
             tx.delete(&InodeKey(row.ino));

@@ -37,6 +37,7 @@ use crate::history;
 use crate::key::{self, Body, Dentry, DentryKey, InodeKey, Revision, SnapshotKey};
 use crate::rows::{Rows, Symlinks};
 use crate::tx::ApplyError;
+use crate::versions::slot;
 
 /// How a symlink at the end of a path is treated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -125,7 +126,7 @@ pub(crate) fn walk_as_of(
     }
 }
 
-/// Resolves the path of something that a command changes, for which it has `need`. Refuses paths into snapshots.
+/// Resolves the path of something that a command changes, for which it has `need`. Refuses paths into snapshots, and to old versions.
 pub(crate) fn resolve_writable(
     rows: &dyn Rows,
     path: &FsPath,
@@ -143,6 +144,7 @@ pub(super) fn walk_writable(
     need: Need,
 ) -> Result<ResolvedPath, ApplyError> {
     let way = walk_as_of(rows, path, last, need, None)?;
+    slot::refuse_archive(rows, &way.path)?;
     match way.path.is_in_snapshot() {
         true => Err(Refusal::InSnapshot { path: way.path }.into()),
         false => Ok(way),

@@ -70,10 +70,31 @@ pub(crate) fn publish_file(
     content: Content,
     wall_ms: i64,
 ) -> Result<Outcome, ApplyError> {
+    let inode = new_file(tx, options, content, wall_ms);
+    publish(tx, path, options, ino, inode, wall_ms)
+}
+
+/// Returns the inode of a new file.
+pub(crate) fn new_file(tx: &Tx<'_>, options: &UploadOptions, content: Content, wall_ms: i64) -> Inode {
+    Inode::new(
+        Body::File(content),
+        options.mode,
+        options.modified_ms.unwrap_or(wall_ms),
+        tx.moment(),
+    )
+}
+
+/// As [`publish_file`], for an inode from [`new_file`].
+pub(crate) fn publish(
+    tx: &mut Tx<'_>,
+    path: &FsPath,
+    options: &UploadOptions,
+    ino: Ino,
+    inode: Inode,
+    wall_ms: i64,
+) -> Result<Outcome, ApplyError> {
     let place = Place::of(path, options.parents, options.replace);
     let (parent, path) = prepare_target(tx, place, wall_ms)?;
-    let modified_ms = options.modified_ms.unwrap_or(wall_ms);
-    let inode = Inode::new(Body::File(content), options.mode, modified_ms, tx.moment());
     let name = path.name().unwrap_or_default();
     let inode = names::link(tx, parent, name, ino, inode)?;
     Ok(Outcome::Entry(lookup::entry(tx.rows(), name, ino, &inode)?))

@@ -17,10 +17,10 @@ use gabion_protocol::limits;
 use gabion_protocol::messages::master::{AuditAction, TrashId, TrashRef};
 use gabion_protocol::path::FsPath;
 
-use super::names;
 use super::symlinks::{self, FinalSymlink};
 use super::totals::Weight;
 use super::unlinked;
+use super::{entries, names};
 use crate::access::audit;
 use crate::access::paths::{self, Need};
 use crate::commands::reply::{Outcome, Refusal};
@@ -31,6 +31,7 @@ use crate::key::{
 use crate::posix::hard_links;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most, if_allowed};
+use crate::versions::rules;
 
 /// Sets how long removals can be undone, unless that is set already.
 pub(crate) fn begin(tx: &mut Tx<'_>, keep_ms: u64) -> Result<Outcome, RowsError> {
@@ -58,6 +59,9 @@ pub(crate) fn put(tx: &mut Tx<'_>, path: &FsPath, recursive: bool, wall_ms: i64)
     }
     let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Keep, Need::Name)?;
     let ino = names::removable(tx.rows(), path, recursive)?;
+    if rules::govern_removal(tx, path, ino)? {
+        return names::remove(tx, path, recursive);
+    }
     if !hard_links::fits_trash(&tx.require(&InodeKey(ino))?) {
         return hard_links::remove_past_trash(tx, ino, path);
     }
@@ -74,9 +78,9 @@ pub(crate) fn put(tx: &mut Tx<'_>, path: &FsPath, recursive: bool, wall_ms: i64)
     let (mut inode, weight) = names::unlink(tx, path, ino)?;
     let (ino, inode) = if inode.has_name() {
         tx.put_changed(ino, &mut inode);
-        hard_links::copy_for_trash(tx, ino, &inode, path)?
+        entries::duplicate(tx, ino, &inode, path)?
     } else if stays_open(tx, ino, &inode)? {
-        let copy = hard_links::copy_for_trash(tx, ino, &inode, path)?;
+        let copy = entries::duplicate(tx, ino, &inode, path)?;
         unlinked::keep(tx, ino, &inode, Some(path))?;
         unlinked::unname(tx, ino, inode);
         copy

@@ -21,7 +21,7 @@ use super::totals::Weight;
 use super::{quotas, targets, unlinked};
 use crate::access::inodes;
 use crate::access::paths::Need;
-use crate::commands::reply::{Outcome, Refusal};
+use crate::commands::reply::{Outcome, Refusal, VersionRefusal};
 use crate::files::uploads::{self, Owner};
 use crate::key::{
     self, Attributes, AttributesKey, Body, Content, Dentry, DentryKey, Extent, ExtentKey, Frame, HistoryKey, Inode,
@@ -30,6 +30,7 @@ use crate::key::{
 use crate::replication::chunks;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx};
+use crate::versions::slot::Slot;
 use crate::{history, lookup};
 
 /// Directories that one page of entries may add to those still to be copied. It bounds the row that holds these.
@@ -90,6 +91,10 @@ fn begin(
     let total = history::require(tx.rows(), &TotalKey(original.ino), Some(pin.moment))?;
     if !Weight::of_directory(&total).fits(to) {
         return Err(Refusal::PathsTooLong.into());
+    }
+    // The last step would refuse this too.
+    if total.files > 0 && Slot::of(tx.rows(), to)?.is_some() {
+        return Err(VersionRefusal::WholeTree.into());
     }
     let content = Content {
         chunk_bytes: 0,

@@ -10,10 +10,8 @@ use gabion_protocol::path::FsPath;
 
 use crate::access::inodes;
 use crate::commands::reply::{Outcome, Refusal};
-use crate::key::{self, Attributes, AttributesKey, Body, Extent, ExtentKey, Inode, InodeKey, Key as _, PosixFields};
+use crate::key::{Inode, InodeKey};
 use crate::namespace::{names, targets, unlinked};
-use crate::replication::chunks;
-use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx};
 
 /// Gives `file` the further name `path`.
@@ -49,38 +47,4 @@ pub(crate) fn remove_past_trash(tx: &mut Tx<'_>, ino: Ino, path: &FsPath) -> Res
         return Err(Refusal::TooManyPieces { limit }.into());
     }
     Ok(removed)
-}
-
-/// Copies the file or symlink `ino` by reference, after it has lost the name `path`. Returns the number and the inode of the
-/// copy, which the caller must store.
-pub(crate) fn copy_for_trash(
-    tx: &mut Tx<'_>,
-    ino: Ino,
-    inode: &Inode,
-    path: &FsPath,
-) -> Result<(Ino, Inode), RowsError> {
-    let (number, since) = (tx.next_ino()?, tx.moment());
-    let mut copy = Inode {
-        changed_ms: inode.changed_ms,
-        posix: PosixFields {
-            other_names: Vec::new(),
-            was_linked: false,
-            ..inode.posix
-        },
-        ..Inode::new(inode.body.clone(), inode.mode, inode.modified_ms, since)
-    };
-    path.name().unwrap_or_default().clone_into(&mut copy.parent.name);
-    if let Body::File(content) = &mut copy.body {
-        // The chunks still count for the file that they were written for.
-        content.degraded = 0;
-    }
-    for (row, extent) in key::scan_prefix::<ExtentKey>(tx.rows(), &ExtentKey::prefix(ino), COPY_EXTENTS_MAX)? {
-        chunks::add_reference(tx, extent.chunk)?;
-        tx.put(&ExtentKey::at(number, row.offset), &Extent { since, ..extent });
-    }
-    let attributes = tx.get(&AttributesKey(ino))?.map(Attributes::without_hidden);
-    if let Some(attributes) = attributes.filter(|attributes| !attributes.is_empty()) {
-        tx.put(&AttributesKey(number), &Attributes { since, ..attributes });
-    }
-    Ok((number, copy))
 }

@@ -72,9 +72,11 @@ pub(crate) fn apply_all<'a>(
 fn creates_inode(action: &EditAction) -> Result<bool, Refusal> {
     use EditAction as Is;
     match action {
-        Is::Commit { .. } | Is::Compose { .. } | Is::CopyRange(_) | Is::Mkdir { parents: true, .. } => {
-            Err(Refusal::NotMutation)
-        }
+        Is::Commit { .. }
+        | Is::Compose { .. }
+        | Is::CopyRange(_)
+        | Is::Version(_)
+        | Is::Mkdir { parents: true, .. } => Err(Refusal::NotMutation),
         Is::CreateFile { options, .. } if options.parents => Err(Refusal::NotMutation),
         Is::Mkdir { .. }
         | Is::Symlink { .. }

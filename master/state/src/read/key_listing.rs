@@ -12,7 +12,7 @@ use std::ops::ControlFlow;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LIST_PAGE_MAX, NAME_BYTES_MAX};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{KeyPage, KeyQuery, ListedKey};
+use gabion_protocol::messages::master::{KeyPage, KeyQuery, ListedKey, VERSIONS_DIRECTORY};
 use gabion_protocol::path::{FsPath, check_name};
 
 use super::{Place, ReadError, metadata, page_limit, resolve};
@@ -47,15 +47,25 @@ pub fn list(rows: &dyn Rows, path: &FsPath, query: &KeyQuery, budget: Budget) ->
     if !top.inode.is_directory() {
         return Err(Refusal::NotDirectory { path: path.clone() }.into());
     }
+    Ok(list_below(rows, (top.ino, top.at), query, budget)?)
+}
+
+/// As [`list`], for the directory `top` at a revision.
+pub(super) fn list_below(
+    rows: &dyn Rows,
+    (top, at): (Ino, Option<Revision>),
+    query: &KeyQuery,
+    budget: Budget,
+) -> Result<KeyPage, RowsError> {
     let mut walk = Walk {
-        tree: Tree { rows, at: top.at },
+        tree: Tree { rows, at },
         query,
         limit: page_limit(query.limit, LIST_PAGE_MAX),
         budget,
         keys: Vec::new(),
         position: None,
     };
-    let has_stopped = walk.start(top.ino)?.is_break();
+    let has_stopped = walk.start(top)?.is_break();
     Ok(KeyPage {
         keys: walk.keys,
         next: walk.position.filter(|_| has_stopped),
@@ -73,11 +83,15 @@ impl Tree<'_> {
     /// Returns the directory `name` in `parent`; `None` if nothing or something else has that name.
     fn subdirectory(self, parent: Ino, name: &str) -> Result<Option<Ino>, RowsError> {
         // The name is any text of a client. With a NUL byte it would match the history of another name.
-        if check_name(name).is_err() {
+        if check_name(name).is_err() || self.hides(parent, name)? {
             return Ok(None);
         }
         let dentry = history::get(self.rows, &DentryKey::new(parent, name), self.at)?;
         Ok(dentry.filter(|dentry| dentry.directory).map(|dentry| dentry.ino))
+    }
+
+    fn hides(self, parent: Ino, name: &str) -> Result<bool, RowsError> {
+        Ok(name == VERSIONS_DIRECTORY && Place::read(self.rows, parent, self.at)?.inode.hides(name))
     }
 }
 
@@ -262,6 +276,7 @@ impl Walk<'_> {
                 let place = Place::read(self.tree.rows, dentry.ino, self.tree.at)?;
                 self.object(place.named(directory, last_name(key)), key)?
             }
+            Some(_) if self.tree.hides(directory, last_name(key))? => None,
             Some(dentry) if self.query.is_recursive => return self.directory(dentry.ino, key),
             Some(dentry) if self.may_hold_keys(dentry.ino)? => Some(ListedKey {
                 key: key.to_owned(),

@@ -21,6 +21,7 @@ use crate::namespace::revisions;
 use crate::namespace::snapshots::{self, ResolvedEntry};
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::rows::{Rows, RowsError};
+use crate::versions::transfer;
 use crate::write_back::backlogs;
 use crate::{Refusal, history, lookup};
 
@@ -71,9 +72,10 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     entry.modified_ms = stat.modified.ms();
     let stored = history::get(rows, &AttributesKey(ino), at)?.unwrap_or_default();
     let stored = inodes::without_secrets(rows, ino, stored)?;
+    let wants_ordinary = filter.wants(Computed::Ordinary);
     let extended = stored.extended.into_iter().filter(|(name, _)| match filter {
         AttributeFilter::None => false,
-        AttributeFilter::Named(names) => names.contains(name),
+        AttributeFilter::Named(names) => names.contains(name) || wants_ordinary && !name.starts_with(HIDDEN_PREFIX),
         AttributeFilter::All => !name.starts_with(HIDDEN_PREFIX),
     });
     let holes = inode.file().map(|content| content.holes);
@@ -87,6 +89,10 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
         entries_stamp: has_stamp.then(|| rows.entries_stamp(ino)).flatten(),
         hole_bytes: holes.filter(|holes| *holes > 0 && filter.wants(Computed::HoleBytes)),
         posix: has_posix.then_some(stat),
+        versions: match inode.versions.is_some() && filter.wants(Computed::Versions) {
+            true => transfer::export(inode, lookup::now(rows)?),
+            false => None,
+        },
         revision: has_revision.then(|| revisions::of(rows, ino, inode)).transpose()?,
     };
     Ok(Metadata {
@@ -284,7 +290,7 @@ pub fn check_symlinks(rows: &dyn Rows, query: &MetadataQuery) -> Result<(), Read
         _ if !query.no_symlinks => return Ok(()),
         MetadataRead::Walk => return Ok(()),
         MetadataRead::Stat | MetadataRead::Open { .. } if query.path.is_root() => return Ok(()),
-        MetadataRead::Stat => FinalSymlink::Keep,
+        MetadataRead::Stat | MetadataRead::Version { .. } => FinalSymlink::Keep,
         MetadataRead::List { .. } | MetadataRead::ListStored { .. } | MetadataRead::Open { .. } => FinalSymlink::Follow,
     };
     let path = absolute(rows, query.base, &query.path)?;

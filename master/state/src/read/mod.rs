@@ -6,6 +6,7 @@ pub mod key_listing;
 pub mod locks;
 pub mod metadata;
 pub mod rights;
+pub mod versions;
 
 use gabion_protocol::access::Reach;
 use gabion_protocol::ids::{Ino, RequestId, ServerId};
@@ -179,15 +180,16 @@ type Children = (Vec<(String, Place)>, bool);
 /// Returns the names and inodes of a page of [`list`].
 fn children(rows: &dyn Rows, path: &FsPath, after: Option<&str>, limit: u32) -> Result<Children, ReadError> {
     let limit = page_limit(limit, LIST_PAGE_MAX);
-    let (directory, at) = match snapshots::resolve_visible(rows, path, FinalSymlink::Follow)? {
+    let (directory, at, inode) = match snapshots::resolve_visible(rows, path, FinalSymlink::Follow)? {
         ResolvedEntry::Entry(place) if place.is_bare => return list_ancestor(rows, path, place.ino, after, limit),
-        ResolvedEntry::Entry(place) if place.inode.is_directory() => (place.ino, place.at),
+        ResolvedEntry::Entry(place) if place.inode.is_directory() => (place.ino, place.at, place.inode),
         ResolvedEntry::Entry(_) => return Err(Refusal::NotDirectory { path: path.clone() }.into()),
         ResolvedEntry::List { root } => return Ok(list_snapshots(rows, root, after, limit)?),
     };
     let prefix = DentryKey::prefix(directory);
     let from = after.map_or_else(|| prefix.clone(), |after| key::after(&DentryKey::new(directory, after)));
-    let mut names = history::scan::<DentryKey>(rows, &from, &key::prefix_end(&prefix), limit + 1, at)?;
+    let mut names = history::scan::<DentryKey>(rows, &from, &key::prefix_end(&prefix), limit + 2, at)?;
+    names.retain(|(row, _)| !inode.hides(&row.name));
     let more = key::cut(&mut names, limit);
     let mut entries = Vec::with_capacity(names.len());
     let live = names.iter().filter(|_| at.is_none()).map(|(_, dentry)| dentry.ino);

@@ -21,6 +21,7 @@ use crate::history::preserve;
 use crate::key::{self, Body, ChunkKey, ExtentKey, InodeKey, Key as _};
 use crate::namespace::names;
 use crate::tx::{ApplyError, Tx};
+use crate::versions::retention;
 
 /// Sets the wanted number of replicas to `asked` for a file, and for at most [`BATCH_ROWS_MAX`] of its chunks from the
 /// offset `from` on.
@@ -28,7 +29,9 @@ pub(crate) fn set(tx: &mut Tx<'_>, file: Ino, asked: u8, from: u64) -> Result<Ou
     if !uploads::replicas_fit(asked) {
         return Err(Refusal::Replicas { asked }.into());
     }
-    names::reachable(tx, file)?;
+    if asked < names::reachable(tx, file)?.replicas {
+        retention::refuse_locked(tx, file)?;
+    }
     let (begin, end) = ExtentKey::range_from(file, from);
     let mut extents = key::scan::<ExtentKey>(tx.rows(), &begin, &end, BATCH_ROWS_MAX + 1)?;
     let next = extents.get(BATCH_ROWS_MAX).map(|(key, _)| key.offset);

@@ -109,7 +109,7 @@ pub fn reads_files(query: &Query) -> bool {
     use Query as Is;
     match query {
         Is::Stat { .. } | Is::List { .. } | Is::Resolve { .. } | Is::Place { .. } | Is::Attributes { .. } | Is::Locate { .. }
-        | Is::Keys { .. } | Is::Quota { .. } | Is::CheckRight { .. } | Is::Metadata(_) => true,
+        | Is::Keys { .. } | Is::Versions { .. } | Is::Quota { .. } | Is::CheckRight { .. } | Is::Metadata(_) => true,
         Is::Snapshots { path, .. } => path.is_some(),
         Is::Trash { .. } | Is::Trashed { .. } | Is::Rights | Is::Status | Is::Reclaimable | Is::ErasureSavings | Is::Chunk { .. }
         | Is::Troubled { .. } | Is::Repairs | Is::Servers | Is::ServerPlan { .. } | Is::BalancePlan | Is::Merges
@@ -136,14 +136,14 @@ pub fn of_query(
             footprint.inodes = &footprint.inodes - &backlogs::inodes(rows)?;
         }
         // A listing of keys leaves out the directories whose totals show no files.
-        Query::Keys { .. } => {
+        Query::Keys { .. } | Query::Versions { .. } => {
             if let Some(directory) = first_with_delegations(rows, std::mem::take(&mut footprint.totals))? {
                 return Ok(Some(directory));
             }
         }
         _ => {}
     }
-    let removes: Option<&[Ino]> = (!matches!(query, Query::Keys { .. })).then_some(&[]);
+    let removes: Option<&[Ino]> = (!matches!(query, Query::Keys { .. } | Query::Versions { .. })).then_some(&[]);
     Covers::new(rows).foreign(&footprint, removes, |cover| Some(cover.process) == process)
 }
 

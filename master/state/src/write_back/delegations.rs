@@ -12,6 +12,8 @@ use crate::key::{self, Delegation, DelegationKey, InodeKey, Key as _, LockHolder
 use crate::namespace::names;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most, if_allowed};
+use crate::versions::index;
+use crate::versions::slot::Slot;
 
 /// Returns whether any directory is delegated.
 ///
@@ -96,10 +98,12 @@ pub(super) fn is_held(rows: &dyn Rows, directory: Ino, holder: HolderId) -> Resu
 /// Delegates `directory` to `holder`.
 ///
 /// The root is never delegated, so that a dead mount cannot block the whole cluster. Neither is a tree with snapshots, because
-/// the holder could not predict which of its directories may be removed.
+/// the holder could not predict which of its directories may be removed. It could not predict the rules of versioning either.
 pub(super) fn grant(tx: &mut Tx<'_>, directory: Ino, holder: HolderId, process: Incarnation) -> Result<(), ApplyError> {
     let path = names::absolute(tx.rows(), directory, &FsPath::root())?;
     let is_suitable = tx.require(&InodeKey(directory))?.is_directory()
+        && !index::contains_versioned(tx.rows(), directory)?
+        && Slot::of(tx.rows(), &path)?.is_none()
         && if_allowed(names::removable(tx.rows(), &path, true))?.is_some();
     if !is_suitable || tx.get(&DelegationKey(directory))?.is_some() {
         return Err(Refusal::NotDelegable.into());

@@ -96,6 +96,7 @@ impl Call {
             Self::Commands(commands) => commands.iter().fold(files.repeatable().since(Feature::Batches), CallRules::carrying),
             Self::Query { query, freshness, fields } => match query {
                 Query::Rights | Query::CheckRight { .. } => files.since(Feature::Access),
+                Query::Versions { .. } => files.since(Feature::Versions),
                 Query::ServerEstimate { .. } => files.since(Feature::LargeFleets),
                 _ if fields.base.is_some() => files.since(Feature::Handles),
                 _ => files,

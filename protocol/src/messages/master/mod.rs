@@ -58,7 +58,7 @@ pub use files::edit::{
     AttributeUpdate, ChangeOptions, ChangedRange, Edit, EditAction, Precondition, RangeChanges, SealedChunk,
     SourceRange,
 };
-pub use files::key_listing::{KeyPage, KeyQuery, ListedKey};
+pub use files::key_listing::{KeyPage, KeyQuery, ListedKey, ListedVersion, VersionPage};
 pub use files::links::LinkChange;
 pub use files::metadata::{AttributeFilter, Metadata, MetadataPage, MetadataQuery, MetadataRead};
 pub use files::namespace::{
@@ -75,6 +75,11 @@ pub use files::replica::Replica;
 pub use files::snapshots::{SnapshotAfter, SnapshotInfo, SnapshotPage};
 pub use files::trash::{TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals};
 pub use files::tree::{TreeCopy, TreeProgress};
+pub use files::versions::{
+    DRAFT_MS, DefaultRetention, RETENTION_MAX, Retention, RetentionMode, RetentionPeriod, VERSION_SEPARATOR,
+    VERSIONS_DIRECTORY, VersionAction, VersionChange, VersionId, VersionInfo, VersionState, Versioning,
+    split_version_position, version_position,
+};
 pub use freshness::Freshness;
 pub use mounts::leases::{LeaseChange, LeaseCursor, LeaseEvent, LeaseEvents, LeaseRequest, Leased, SubscriptionId};
 pub use mounts::locks::{

@@ -403,6 +403,15 @@ pub enum Response {
         /// Whether the leases are renewed. If not, the mount must first acknowledge the events.
         is_renewed: bool,
     },
+    /// A version of a file.
+    Version {
+        /// The path at which the version is stored.
+        path: FsPath,
+        /// The version.
+        metadata: Box<Metadata>,
+    },
+    /// A page of versions.
+    Versions(super::VersionPage),
 }
 
 /// A master's answer with its optional fields **[format]**.

@@ -13,6 +13,7 @@ impl Refusal {
             Self::Denied { .. } | Self::NoGrant { .. } | Self::ForeignSession => ErrorCode::WrongRole,
             Self::KeyRevoked { .. } => ErrorCode::WrongKey,
             Self::HolderEnded => ErrorCode::HolderEnded,
+            Self::Versions(refusal) => refusal.code(),
             Self::Malformed => ErrorCode::Protocol,
             Self::Level { .. } => ErrorCode::WrongVersion,
             Self::SessionExpired | Self::AnsweredBefore => ErrorCode::OutcomeUnknown,

@@ -4,6 +4,7 @@
 
 mod advice;
 mod code;
+pub(super) mod versions;
 
 use gabion_protocol::access::Right;
 use gabion_protocol::error::WireError;
@@ -514,6 +515,9 @@ pub enum Refusal {
         /// The path of the file.
         path: FsPath,
     },
+    /// A rule of versioning or Object Lock forbids the command.
+    #[error("{0}")]
+    Versions(versions::VersionRefusal),
 }
 
 impl Refusal {

@@ -5,6 +5,7 @@ use gabion_protocol::messages::master::{
     Mutation, MutationTimes, QueuedMutation, RangeChanges, SealedChunk, SharedChunk, SharedRange, SourceRange,
     SpecialFile, SpliceAt, TreeCopy, WriteBack,
 };
+use gabion_protocol::messages::master::{VersionAction, VersionId};
 
 use super::*;
 
@@ -149,6 +150,7 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
         Write: Exchange { other_base: Ino::ROOT, other: own_file() },
         Write: Share(share((Ino::ROOT, own_file()), own_ino)),
         Write: Allocate(gabion_protocol::messages::master::Allocation::Extend { length: 20 }),
+        Write: Version(VersionAction::Delete { id: VersionId::Null, bypass_governance: false }),
     };
     let edits_from_target = [
         (Needs::Read, EditAction::Compose { sources: vec![file()] }),

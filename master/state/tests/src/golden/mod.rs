@@ -120,6 +120,7 @@ fn inode(body: Body) -> Inode {
         generation: 0,
         changed_ms: None,
         posix: PosixFields::default(),
+        versions: None,
     }
 }
 
@@ -1006,6 +1007,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
     all.push(Refusal::NotEncodable { chunk: CHUNK });
     all.extend(write_back::refusals());
     all.push(Refusal::AttributeExists { path: path("/a") });
+    all.push(Refusal::Versions(gabion_state::reply::VersionRefusal::LegalHold));
     assert_eq!(all.len(), super::access::variants::<Refusal>());
     for (number, refusal) in all.into_iter().enumerate() {
         assert_eq!(

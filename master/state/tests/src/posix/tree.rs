@@ -249,6 +249,7 @@ impl Tree {
             EditAction::Commit { .. }
             | EditAction::Compose { .. }
             | EditAction::CopyRange(_)
+            | EditAction::Version(_)
             | EditAction::Allocate(_) => return None,
         }
         if let Some(file) =

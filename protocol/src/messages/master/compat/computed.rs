@@ -4,7 +4,10 @@
 //! type can grow. Each further field is therefore kept among the extended attributes, under a name with a NUL, which no ordinary
 //! attribute can have **[format]**. Only this module knows these names and how their values are encoded.
 
-use crate::messages::master::{AttributeChange, AttributeFilter, ChangeOptions, InodeRevision, Metadata, PosixStat};
+use crate::messages::master::{
+    AttributeChange, AttributeFilter, ChangeOptions, InodeRevision, Metadata, PosixStat, VersionInfo, VersionState,
+    Versioning,
+};
 use crate::messages::{decode, encode};
 
 /// The name under which [`Metadata`] holds [`Computed::HoleBytes`].
@@ -31,6 +34,10 @@ pub enum Computed {
     Revision,
     /// See [`Metadata::path_revisions`].
     PathRevisions,
+    /// See [`Metadata::version_info`] and [`Metadata::versioning`].
+    Versions,
+    /// Adds the attributes that [`AttributeFilter::All`] returns.
+    Ordinary,
 }
 
 impl Computed {
@@ -41,6 +48,8 @@ impl Computed {
             Self::Posix => "\0posix",
             Self::Revision => "\0revision",
             Self::PathRevisions => "\0path-revisions",
+            Self::Versions => "\0versions",
+            Self::Ordinary => "\0ordinary",
         }
     }
 }
@@ -56,6 +65,8 @@ pub struct ComputedFields {
     pub posix: Option<PosixStat>,
     /// The value of [`Computed::Revision`].
     pub revision: Option<InodeRevision>,
+    /// The value of [`Computed::Versions`].
+    pub versions: Option<VersionState>,
 }
 
 impl ComputedFields {
@@ -67,6 +78,7 @@ impl ComputedFields {
             (Computed::HoleBytes, self.hole_bytes.map(number)),
             (Computed::Posix, self.posix.as_ref().map(encode)),
             (Computed::Revision, self.revision.as_ref().map(encode)),
+            (Computed::Versions, self.versions.as_ref().map(encode)),
         ];
         values
             .into_iter()
@@ -98,6 +110,23 @@ impl AttributeFilter {
     #[must_use]
     pub fn wants(&self, field: Computed) -> bool {
         matches!(self, Self::Named(names) if names.iter().any(|name| name == field.name()))
+    }
+
+    /// Returns this filter together with [`Computed::Versions`].
+    #[must_use]
+    pub fn and_versions(self) -> Self {
+        match self {
+            _ if self.wants(Computed::Versions) => self,
+            Self::None => Self::computed::<&str>(&[Computed::Versions], []),
+            Self::Named(names) => Self::computed(&[Computed::Versions], names),
+            Self::All => Self::all_with_versions(),
+        }
+    }
+
+    /// Returns the filter for all extended attributes and for [`Computed::Versions`].
+    #[must_use]
+    pub fn all_with_versions() -> Self {
+        Self::computed::<&str>(&[Computed::Versions, Computed::Ordinary], [])
     }
 }
 
@@ -157,6 +186,25 @@ impl Metadata {
     #[must_use]
     pub fn has_revision(&self) -> bool {
         self.attribute(Computed::Revision.name()).is_some()
+    }
+
+    /// Returns which version this file is. The answers to edits always say so, and queries if they ask for [`Computed::Versions`].
+    /// Files that are not versioned, or that predate versioning, return `None`.
+    #[must_use]
+    pub fn version_info(&self) -> Option<VersionInfo> {
+        match decode(self.attribute(Computed::Versions.name())?).ok()? {
+            VersionState::File(version) => Some(version),
+            VersionState::Directory(_) => None,
+        }
+    }
+
+    /// Returns the settings of a versioned directory, if [`Computed::Versions`] was asked for.
+    #[must_use]
+    pub fn versioning(&self) -> Option<Versioning> {
+        match decode(self.attribute(Computed::Versions.name())?).ok()? {
+            VersionState::Directory(settings) => Some(settings),
+            VersionState::File(_) => None,
+        }
     }
 }
 

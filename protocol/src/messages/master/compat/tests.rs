@@ -225,6 +225,7 @@ fn computed_fields_keep_their_names_and_bytes() {
         entries_stamp: Some(7),
         hole_bytes: Some(300),
         posix: Some(posix),
+        versions: None,
         revision: Some(InodeRevision {
             ino: Ino(3),
             changed: 4,

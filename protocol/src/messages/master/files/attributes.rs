@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::versions::VersionChange;
 use crate::ids::Ino;
 
 /// Owner, group and extended attributes of a file or directory.
@@ -72,6 +73,14 @@ pub enum AttributeChange {
     /// Changes nothing, but fails the whole command with [`crate::ErrorCode::PreconditionFailed`] unless the changes apply to this
     /// inode. In a rename or an exchange, they apply to the inode that arrives.
     RequireInode(Ino),
+    /// Changes the versioning of a directory, or the lock of a version.
+    Versions(VersionChange),
+}
+
+impl From<VersionChange> for AttributeChange {
+    fn from(change: VersionChange) -> Self {
+        Self::Versions(change)
+    }
 }
 
 /// Changes with the content, the attributes, the names and the quota of an inode, but not with the entries of a directory

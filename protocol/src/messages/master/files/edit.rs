@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::versions::{VersionAction, VersionChange};
 use crate::ids::{Ino, UploadGeneration};
 use crate::messages::master::{
     Allocation, AttributeChange, FileVersion, Seal, SharedRange, SpecialFile, UploadOptions,
@@ -118,6 +119,8 @@ pub enum EditAction {
     Share(SharedRange),
     /// Extends a file, or punches a hole into it. This needs [`crate::Feature::AtomicCalls`].
     Allocate(Allocation),
+    /// Changes the versions at the place. This needs [`crate::Feature::Versions`].
+    Version(VersionAction),
 }
 
 /// A range of a file that is copied. The masters see no bytes, so they can give each extent of the copy a CRC only if the range
@@ -159,6 +162,14 @@ impl From<Precondition> for ChangeOptions {
             precondition: Some(precondition),
             ..Self::default()
         }
+    }
+}
+
+impl From<VersionChange> for ChangeOptions {
+    fn from(change: VersionChange) -> Self {
+        let mut options = Self::default();
+        options.attributes.changes.push(change.into());
+        options
     }
 }
 

@@ -57,3 +57,40 @@ pub struct KeyPage {
     /// The [`KeyQuery::after`] of the next page; `None` if nothing follows.
     pub next: Option<String>,
 }
+
+/// A version, a marked directory, or a prefix that keys have in common.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedVersion {
+    /// The whole key or common prefix.
+    pub key: String,
+    /// The version or marked directory; `None` for a common prefix.
+    pub metadata: Option<Metadata>,
+    /// Whether the key has no newer version.
+    pub is_latest: bool,
+}
+
+impl ListedVersion {
+    /// Returns the number of the version, or 0 if it has none.
+    #[must_use]
+    pub fn number(&self) -> u64 {
+        self.metadata
+            .as_ref()
+            .and_then(Metadata::version_info)
+            .map_or(0, |version| version.number)
+    }
+
+    /// Returns the [`KeyQuery::after`] with which a listing continues after this entry.
+    #[must_use]
+    pub fn position(&self) -> String {
+        super::versions::version_position(&self.key, self.number())
+    }
+}
+
+/// A page of versions.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct VersionPage {
+    /// The entries in the order of their keys. The versions of a key begin with the newest.
+    pub versions: Vec<ListedVersion>,
+    /// The [`KeyQuery::after`] of the next page; `None` if nothing follows.
+    pub next: Option<String>,
+}

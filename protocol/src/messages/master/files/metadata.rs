@@ -108,4 +108,9 @@ pub enum MetadataRead {
         /// The name after which the page begins; from the first if `None`.
         after: Option<String>,
     },
+    /// One of the versions at the path. Since [`crate::Feature::Versions`]. Answer: `Response::Version`.
+    Version {
+        /// The version; the newest if `None`.
+        id: Option<super::versions::VersionId>,
+    },
 }

@@ -16,3 +16,4 @@ pub(super) mod shard_extents;
 pub(super) mod snapshots;
 pub(super) mod trash;
 pub(super) mod tree;
+pub(super) mod versions;

@@ -227,6 +227,13 @@ pub enum Query {
         /// The chunkserver.
         server: ServerId,
     },
+    /// Lists the versions below a directory. Masters know it from [`crate::Feature::Versions`] on. Answer: `Response::Versions`.
+    Versions {
+        /// The directory at which keys begin.
+        path: FsPath,
+        /// Which keys are listed.
+        keys: crate::messages::master::KeyQuery,
+    },
 }
 
 /// A chunk granted for writing. The write chain is in the order of `replicas`.

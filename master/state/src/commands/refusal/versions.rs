@@ -1,0 +1,93 @@
+//! The refusals of versioning and Object Lock **[format]**.
+
+use gabion_protocol::error::ErrorCode;
+use gabion_protocol::limits::COPY_EXTENTS_MAX;
+use gabion_protocol::messages::master::{RetentionMode, VERSIONS_DIRECTORY};
+use serde::{Deserialize, Serialize};
+
+/// The rule of versioning that has forbidden a command. Append only.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum VersionRefusal {
+    #[error("the path is not in a versioned directory")]
+    NotVersioned,
+    #[error("there is no such version")]
+    NoSuchVersion,
+    #[error("{VERSIONS_DIRECTORY} holds the old versions, and is read-only")]
+    ReadOnly,
+    #[error("a directory with versioned files cannot be moved, copied or removed in one step")]
+    WholeTree,
+    #[error("a versioned directory does not support hard links")]
+    HardLink,
+    #[error(
+        "the path of a versioned file must not contain the byte 0x01, and is limited to 4,069 bytes, 127 components and 238 bytes in the last one"
+    )]
+    Name,
+    #[error("the current version has more than {COPY_EXTENTS_MAX} extents, which is too many to keep a copy of it")]
+    TooManyExtents,
+    #[error("the previous version cannot become current, because another entry blocks its path")]
+    PathTaken,
+    #[error("a versioned directory cannot be the root, or be inside another versioned directory")]
+    Nested,
+    #[error("the directory already has an entry named {VERSIONS_DIRECTORY}")]
+    NameTaken,
+    #[error("Object Lock requires versioning to be enabled, and to stay enabled")]
+    LockNeedsVersioning,
+    #[error("Object Lock is not enabled for this directory")]
+    NoObjectLock,
+    #[error("only a regular file can be locked")]
+    NotLockable,
+    #[error("a retention must end in the future, and within 100 years")]
+    RetentionTime,
+    #[error("the version is retained in {mode} mode for another {}", remaining(.remaining_ms))]
+    Retained { mode: RetentionMode, remaining_ms: u64 },
+    #[error("the version is under a legal hold")]
+    LegalHold,
+}
+
+fn remaining(ms: &u64) -> String {
+    let seconds = ms.div_ceil(1000);
+    let units = [(86_400, "day"), (3600, "hour"), (60, "minute")];
+    let (length, unit) = units
+        .into_iter()
+        .find(|(length, _)| seconds > *length)
+        .unwrap_or((1, "second"));
+    gabion_protocol::text::count(seconds.div_ceil(length), unit)
+}
+
+impl VersionRefusal {
+    pub(super) fn code(self) -> ErrorCode {
+        match self {
+            Self::NoSuchVersion => ErrorCode::NotFound,
+            Self::ReadOnly => ErrorCode::ReadOnly,
+            Self::WholeTree | Self::HardLink => ErrorCode::Versioned,
+            Self::Name => ErrorCode::InvalidPath,
+            Self::TooManyExtents => ErrorCode::LimitExceeded,
+            Self::PathTaken | Self::Nested | Self::NameTaken | Self::LockNeedsVersioning => ErrorCode::Conflict,
+            Self::NotVersioned | Self::NoObjectLock | Self::NotLockable | Self::RetentionTime => {
+                ErrorCode::InvalidArgument
+            }
+            Self::Retained { .. } | Self::LegalHold => ErrorCode::Retained,
+        }
+    }
+
+    pub(super) fn help(self) -> Option<&'static str> {
+        Some(match self {
+            Self::NotVersioned => "enable versioning with `gabion versions enable`",
+            Self::NoSuchVersion => "list the versions with `gabion versions list`",
+            Self::ReadOnly => "use `gabion versions restore` or `gabion versions rm`",
+            Self::WholeTree => "copy the files with `gabion cp -r`, and remove them with `gabion rm -r`",
+            Self::HardLink | Self::TooManyExtents => {
+                "work on a copy outside the directory, and then replace the file with it"
+            }
+            Self::PathTaken => "remove that entry, or delete the older versions first",
+            Self::NameTaken => "rename that entry first",
+            Self::NoObjectLock => "enable it with `gabion versions enable --object-lock`",
+            Self::Retained {
+                mode: RetentionMode::Governance,
+                ..
+            } => "a key with the `manage` right can override this with --bypass-governance",
+            Self::LegalHold => "a key with the `manage` right can lift it with `gabion versions hold --lift`",
+            _ => return None,
+        })
+    }
+}

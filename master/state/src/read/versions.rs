@@ -1,0 +1,158 @@
+//! Finds and lists versions.
+//!
+//! A listing merges a page of the current files with a page of the archive. Both come from the same rows, so a version that moves
+//! between the two is neither missed nor repeated.
+
+use std::collections::BTreeMap;
+
+use gabion_protocol::access::Right;
+use gabion_protocol::limits::LIST_PAGE_MAX;
+use gabion_protocol::messages::master::{
+    AttributeFilter, KeyPage, KeyQuery, ListedKey, ListedVersion, Metadata, VersionId, VersionPage,
+    split_version_position, version_position,
+};
+use gabion_protocol::path::FsPath;
+
+use super::key_listing::{self, Budget};
+use super::{ReadError, metadata, page_limit};
+use crate::access::inodes;
+use crate::commands::reply::{Refusal, VersionRefusal};
+use crate::namespace::symlinks::{self, FinalSymlink};
+use crate::rows::{Rows, RowsError};
+use crate::versions::slot::{self, Slot};
+
+/// Returns the version `id` at `path`, or the newest one, with the path at which it is stored.
+///
+/// # Errors
+/// [`VersionRefusal::NoSuchVersion`]. An old version needs the right to read the whole versioned directory.
+pub fn find(
+    rows: &dyn Rows,
+    path: &FsPath,
+    id: Option<VersionId>,
+    filter: &AttributeFilter,
+) -> Result<(FsPath, Metadata), ReadError> {
+    let mut path = symlinks::walk(rows, path, FinalSymlink::Keep)?.path;
+    let found = slot::find(rows, &path, id)?.ok_or(VersionRefusal::NoSuchVersion)?;
+    if let Some(slot) = Slot::of(rows, &path)?.filter(|_| found.version.is_old) {
+        inodes::require(rows, slot.root, Right::Read)?;
+        path = slot.path_of(&found.version)?;
+    }
+    let described = metadata::stat(rows, gabion_protocol::Ino::ROOT, &path, &filter.clone().and_versions())?;
+    Ok((path, described))
+}
+
+/// Returns a page of the versions below the directory at `path`. It may be short or empty although more follow.
+///
+/// # Errors
+/// As [`key_listing::list`]. The key must be allowed to read the whole versioned directory.
+pub fn list(rows: &dyn Rows, path: &FsPath, query: &KeyQuery, budget: Budget) -> Result<VersionPage, ReadError> {
+    let path = &symlinks::walk(rows, path, FinalSymlink::Follow)?.path;
+    let slot = Slot::of_directory(rows, path)?;
+    if path.is_in_snapshot() || slot.as_ref().is_some_and(Slot::is_in_archive) {
+        return Err(VersionRefusal::NotVersioned.into());
+    }
+    let query = &KeyQuery {
+        attributes: query.attributes.clone().and_versions(),
+        ..query.clone()
+    };
+    let budget = Budget {
+        bytes: budget.bytes / 2,
+        ..budget
+    };
+    let mut archive = None;
+    if let Some(slot) = slot {
+        inodes::require(rows, slot.root, Right::Read)?;
+        archive = slot.archive_directory(rows)?;
+    }
+    let old = archive.map(|archive| key_listing::list_below(rows, (archive, None), query, budget));
+    let old = old.transpose()?.unwrap_or_default();
+    let current = match key_listing::list(rows, path, query, budget) {
+        // The directory may have been removed together with its files.
+        Err(ReadError::Refused(Refusal::NotFound { .. } | Refusal::NotDirectory { .. })) if archive.is_some() => {
+            KeyPage::default()
+        }
+        listed => listed?,
+    };
+
+    // The two pages are complete only up to the earlier of their ends.
+    let old_end = old.next.map(|last| {
+        if last.ends_with('/') {
+            version_position(&last, 0)
+        } else {
+            last
+        }
+    });
+    let mut next = current
+        .next
+        .map(|key| version_position(&key, 0))
+        .into_iter()
+        .chain(old_end)
+        .min();
+    let resumed = resume(rows, path, query)?;
+    let mut merged = BTreeMap::new();
+    for ListedKey { key, metadata } in old
+        .keys
+        .into_iter()
+        .map(without_number)
+        .chain(current.keys)
+        .chain(resumed.current)
+    {
+        let version = ListedVersion {
+            key,
+            metadata,
+            is_latest: false,
+        };
+        let position = version.position();
+        if version.key.starts_with(&query.prefix) && next.as_ref().is_none_or(|end| position <= *end) {
+            merged.insert(position, version);
+        }
+    }
+    let mut versions: Vec<_> = merged.into_values().collect();
+    if crate::key::cut(&mut versions, page_limit(query.limit, LIST_PAGE_MAX)) {
+        next = versions.last().map(ListedVersion::position);
+    }
+    let mut previous = resumed.passed_latest;
+    for ListedVersion { key, is_latest, .. } in &mut versions {
+        *is_latest = previous.replace(key.as_str()) != Some(key.as_str());
+    }
+    Ok(VersionPage { versions, next })
+}
+
+fn without_number(mut listed: ListedKey) -> ListedKey {
+    if let Some((key, _)) = split_version_position(&listed.key) {
+        listed.key.truncate(key.len());
+    }
+    listed
+}
+
+/// The state of the key among whose versions a listing continues.
+#[derive(Default)]
+struct Resumed<'a> {
+    /// The key, if its newest version lies before this page.
+    passed_latest: Option<&'a str>,
+    /// Its current file, if that belongs to this page because the newer versions have been deleted.
+    current: Option<ListedKey>,
+}
+
+fn resume<'a>(rows: &dyn Rows, directory: &FsPath, query: &'a KeyQuery) -> Result<Resumed<'a>, RowsError> {
+    let mut resumed = Resumed::default();
+    if let Some((key, after)) = query.after.as_deref().and_then(split_version_position)
+        && key
+            .strip_prefix(&query.prefix)
+            .is_some_and(|rest| query.is_recursive || !rest.contains('/'))
+        && !key.split('/').any(str::is_empty)
+        && let Ok(path) = FsPath::parse(&format!("{directory}/{key}"))
+        && let Some(newest) = slot::find(rows, &path, None)?
+    {
+        if newest.version.number >= after {
+            resumed.passed_latest = Some(key);
+        } else if !newest.version.is_old {
+            let metadata = Some(metadata::of_inode(rows, newest.ino, false, &query.attributes)?);
+            resumed.current = Some(ListedKey {
+                key: key.to_owned(),
+                metadata,
+            });
+        }
+    }
+    Ok(resumed)
+}

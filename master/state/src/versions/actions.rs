@@ -1,0 +1,74 @@
+//! The edits that name a version, or add a delete marker.
+
+use gabion_protocol::access::Right;
+use gabion_protocol::ids::Ino;
+use gabion_protocol::messages::master::{AttributeFilter, AuditAction, VersionAction, VersionId};
+use gabion_protocol::path::FsPath;
+
+use super::slot::{self, Found, Slot};
+use super::{archive, retention, rules};
+use crate::access::inodes;
+use crate::commands::reply::{Outcome, VersionRefusal};
+use crate::namespace::names;
+use crate::read::metadata;
+use crate::rows::RowsError;
+use crate::tx::{ApplyError, Tx};
+
+/// Returns the file with which the precondition of `action` at `path` is compared.
+pub(crate) fn subject(tx: &Tx<'_>, path: &FsPath, action: VersionAction) -> Result<Option<Ino>, RowsError> {
+    let found = match action {
+        VersionAction::Update(id) | VersionAction::Delete { id, .. } => slot::find(tx.rows(), path, Some(id))?,
+        VersionAction::AddMarker => slot::current(tx.rows(), path)?,
+    };
+    Ok(found.map(|found| found.ino))
+}
+
+/// Carries out `action` at a path without symlinks. Only an update returns an entry, which then gets the edit's attributes.
+pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, action: VersionAction) -> Result<Outcome, ApplyError> {
+    let slot = Slot::of(tx.rows(), path)?;
+    match action {
+        VersionAction::Update(id) => {
+            let found = require(tx, path, Some(id))?;
+            if let Some(slot) = slot.filter(|_| found.version.is_old) {
+                inodes::require(tx.rows(), slot.root, Right::Write)?;
+            }
+            names::answer(tx, path, found.ino)
+        }
+        VersionAction::Delete { id, bypass_governance } => {
+            let found = require(tx, path, Some(id))?;
+            let deleted = describe(tx, &found)?;
+            match slot {
+                Some(slot) => delete(tx, &slot, &found, bypass_governance)?,
+                None => _ = names::discard(tx, found.ino, path, AuditAction::Remove)?,
+            }
+            Ok(deleted)
+        }
+        VersionAction::AddMarker => {
+            let slot = slot.ok_or(VersionRefusal::NotVersioned)?;
+            match slot::current(tx.rows(), path)? {
+                Some(current) => _ = names::discard(tx, current.ino, path, AuditAction::Remove)?,
+                None => rules::add_marker(tx, &slot)?,
+            }
+            describe(tx, &require(tx, path, None)?)
+        }
+    }
+}
+
+fn delete(tx: &mut Tx<'_>, slot: &Slot, found: &Found, bypass_governance: bool) -> Result<(), ApplyError> {
+    inodes::require(tx.rows(), slot.root, Right::Write)?;
+    retention::check_unlocked(tx, slot, &found.version, bypass_governance)?;
+    archive::destroy(tx, slot, found)?;
+    match slot::find(tx.rows(), &slot.path, None)? {
+        Some(newest) if newest.version.is_old && !newest.version.is_marker => archive::make_current(tx, slot, &newest),
+        Some(_) | None => Ok(()),
+    }
+}
+
+fn require(tx: &Tx<'_>, path: &FsPath, id: Option<VersionId>) -> Result<Found, ApplyError> {
+    Ok(slot::find(tx.rows(), path, id)?.ok_or(VersionRefusal::NoSuchVersion)?)
+}
+
+fn describe(tx: &Tx<'_>, found: &Found) -> Result<Outcome, ApplyError> {
+    let described = metadata::of_inode(tx.rows(), found.ino, false, &AttributeFilter::None.and_versions())?;
+    Ok(Outcome::Metadata(Box::new(described)))
+}

@@ -1,0 +1,83 @@
+//! The index of versioned directories. Each one has a row, and so has every directory above it.
+//!
+//! One lookup therefore tells whether a tree contains a versioned directory, and one at the root whether the cluster does.
+
+use gabion_protocol::ids::Ino;
+use gabion_protocol::limits::DEPTH_MAX;
+use gabion_protocol::messages::master::RetentionMode;
+
+use crate::key::{self, Deadline, Inode, InodeKey, Key as _, Version, VersionedTreeKey};
+use crate::rows::{Rows, RowsError};
+use crate::tx::Tx;
+
+/// Returns whether `directory` is versioned, or has a versioned directory below it.
+pub(crate) fn contains_versioned(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
+    Ok(key::get(rows, &VersionedTreeKey(directory))?.is_some())
+}
+
+/// Returns `directory` and all directories above it.
+fn way_up(rows: &dyn Rows, mut directory: Ino) -> Result<Vec<Ino>, RowsError> {
+    let mut way = vec![directory];
+    while directory != Ino::ROOT
+        && way.len() <= DEPTH_MAX
+        && let Some(inode) = key::get(rows, &InodeKey(directory))?.filter(Inode::has_name)
+    {
+        directory = inode.parent.ino;
+        way.push(directory);
+    }
+    Ok(way)
+}
+
+/// Adds `count` versioned directories to the rows from `directory` upwards, or subtracts them, as `change` does.
+pub(super) fn count(tx: &mut Tx<'_>, directory: Ino, count: u64, change: fn(u64, u64) -> u64) -> Result<(), RowsError> {
+    for row in way_up(tx.rows(), directory)?.into_iter().map(VersionedTreeKey) {
+        let mut tree = tx.get(&row)?.unwrap_or_default();
+        tree.directories = change(tree.directories, count);
+        match tree.directories {
+            0 => tx.delete(&row),
+            _ => tx.put(&row, &tree),
+        }
+    }
+    Ok(())
+}
+
+/// Updates the index after `parent` has gained or lost the subdirectory `moved`.
+pub(crate) fn count_tree(
+    tx: &mut Tx<'_>,
+    parent: Ino,
+    moved: Ino,
+    change: fn(u64, u64) -> u64,
+) -> Result<(), RowsError> {
+    match tx.get(&VersionedTreeKey(moved))? {
+        Some(tree) => count(tx, parent, tree.directories, change),
+        None => Ok(()),
+    }
+}
+
+/// Records the retention of a version below the versioned `directory`, for [`compliance_until`].
+pub(super) fn note_retention(tx: &mut Tx<'_>, directory: Ino, version: &Version) -> Result<(), RowsError> {
+    if let Some((RetentionMode::Compliance, until)) = version.retention {
+        let mut tree = tx.require(&VersionedTreeKey(directory))?;
+        tree.compliance_until = Some(tree.compliance_until.unwrap_or(until).extended_to(until));
+        tx.put(&VersionedTreeKey(directory), &tree);
+    }
+    Ok(())
+}
+
+/// Returns a deadline after which the versioned directories at or below `directory` retain nothing in compliance mode.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn compliance_until(rows: &dyn Rows, directory: Ino) -> Result<Option<Deadline>, RowsError> {
+    let mut latest: Option<Deadline> = None;
+    for (VersionedTreeKey(versioned), tree) in
+        key::scan_prefix::<VersionedTreeKey>(rows, VersionedTreeKey::ALL, usize::MAX)?
+    {
+        if let Some(until) = tree.compliance_until
+            && way_up(rows, versioned)?.contains(&directory)
+        {
+            latest = Some(latest.unwrap_or(until).extended_to(until));
+        }
+    }
+    Ok(latest)
+}

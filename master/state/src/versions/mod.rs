@@ -1,0 +1,29 @@
+//! Versions and Object Lock. `docs/design/versions.md` explains the design.
+//!
+//! The current version is the ordinary file at its path. Older versions and delete markers are ordinary files in the *archive*,
+//! which is the subdirectory `.versions` of the versioned directory.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `index`, `slot` | finding the versioned directory above a path, and the versions at that path |
+//! | `archive` | adding files to the archive, and taking them out |
+//! | `rules` | what happens when a file gets a name, loses one, or is written to |
+//! | `actions` | deleting a version, and adding a delete marker |
+//! | `settings`, `retention` | the settings of a directory; the lock of a version |
+//! | `transfer` | the state that clients see and mirrors copy |
+//!
+//! Invariants: a path has a file exactly if its newest version is no delete marker; only an explicit deletion destroys a
+//! permanent version, except that a new null version replaces the previous one.
+
+pub(crate) mod actions;
+mod archive;
+pub(crate) mod index;
+pub(crate) mod retention;
+pub(crate) mod rules;
+pub(crate) mod settings;
+pub(crate) mod slot;
+pub(crate) mod transfer;
+
+pub use index::compliance_until;
+pub use slot::Slot;
+pub use transfer::{export, import};

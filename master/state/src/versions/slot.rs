@@ -1,0 +1,197 @@
+//! Finds the versioned directory above a path, and the versions at that path. No path here contains a symlink.
+
+use gabion_protocol::ids::Ino;
+use gabion_protocol::messages::master::{
+    VERSION_SEPARATOR, VERSIONS_DIRECTORY, VersionId, Versioning, version_position,
+};
+use gabion_protocol::path::FsPath;
+
+use super::index;
+use crate::commands::reply::VersionRefusal;
+use crate::key::{self, Dentry, DentryKey, Inode, InodeKey, Key as _, Parent, Version};
+use crate::lookup;
+use crate::rows::{Rows, RowsError};
+use crate::tx::ApplyError;
+
+/// A path in a versioned directory.
+#[derive(Debug)]
+pub struct Slot {
+    pub(crate) path: FsPath,
+    /// The versioned directory.
+    pub(crate) root: Ino,
+    /// The length of that directory's path.
+    root_bytes: usize,
+    pub(crate) settings: Versioning,
+}
+
+/// A version, and the file that holds it.
+#[derive(Debug)]
+pub(crate) struct Found {
+    pub(crate) ino: Ino,
+    pub(crate) version: Version,
+}
+
+impl Slot {
+    /// Returns the slot for `path` if a directory above it is versioned.
+    ///
+    /// # Errors
+    /// [`RowsError`] if the store fails or a row is damaged.
+    pub fn of(rows: &dyn Rows, path: &FsPath) -> Result<Option<Self>, RowsError> {
+        Ok(Self::of_directory(rows, path)?.filter(|slot| !slot.key().is_empty()))
+    }
+
+    /// As [`Self::of`], but `path` may also be the versioned directory itself.
+    pub(crate) fn of_directory(rows: &dyn Rows, path: &FsPath) -> Result<Option<Self>, RowsError> {
+        let (mut root, mut root_bytes, mut names) = (Ino::ROOT, 0, path.names());
+        while index::contains_versioned(rows, root)? {
+            if let Some(settings) = key::require(rows, &InodeKey(root))?.versioning() {
+                let path = path.clone();
+                return Ok(Some(Self {
+                    path,
+                    root,
+                    root_bytes,
+                    settings,
+                }));
+            }
+            let Some(name) = names.next() else { break };
+            let Some(below) = key::get(rows, &DentryKey::new(root, name))? else {
+                break;
+            };
+            (root, root_bytes) = (below.ino, root_bytes + 1 + name.len());
+        }
+        Ok(None)
+    }
+
+    /// Returns the slot for the first of `names` that is in a versioned directory.
+    pub(crate) fn of_names<'a>(
+        rows: &dyn Rows,
+        names: impl IntoIterator<Item = &'a Parent>,
+    ) -> Result<Option<Self>, RowsError> {
+        for name in names {
+            if let (Ino::ROOT, path) = lookup::climb(rows, name.clone())?
+                && let Ok(path) = FsPath::parse(&path)
+                && let Some(slot) = Self::of(rows, &path)?
+            {
+                return Ok(Some(slot));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the path relative to the versioned directory.
+    fn key(&self) -> &str {
+        self.path.as_str().get(self.root_bytes + 1..).unwrap_or_default()
+    }
+
+    /// Returns whether the path is the archive, or leads into it.
+    pub(crate) fn is_in_archive(&self) -> bool {
+        self.key().split('/').next() == Some(VERSIONS_DIRECTORY)
+    }
+
+    /// Returns the path at which the version `number` is stored once it is old.
+    pub(crate) fn archive_path(&self, number: u64) -> Result<FsPath, VersionRefusal> {
+        let (root, position) = (
+            &self.path.as_str()[..self.root_bytes],
+            version_position(self.key(), number),
+        );
+        let path = FsPath::parse(&format!("{root}/{VERSIONS_DIRECTORY}/{position}")).ok();
+        path.filter(|_| !self.key().contains(VERSION_SEPARATOR))
+            .ok_or(VersionRefusal::Name)
+    }
+
+    /// Returns the path at which `version` is stored now.
+    pub(crate) fn path_of(&self, version: &Version) -> Result<FsPath, VersionRefusal> {
+        match version.is_old {
+            true => self.archive_path(version.number),
+            false => Ok(self.path.clone()),
+        }
+    }
+
+    /// Returns the directory in the archive that holds the old versions below this path.
+    pub(crate) fn archive_directory(&self, rows: &dyn Rows) -> Result<Option<Ino>, RowsError> {
+        self.in_archive(rows, self.key())
+    }
+
+    fn in_archive(&self, rows: &dyn Rows, path: &str) -> Result<Option<Ino>, RowsError> {
+        descend(
+            rows,
+            self.root,
+            [VERSIONS_DIRECTORY].into_iter().chain(path.split_terminator('/')),
+        )
+    }
+
+    /// Returns the newest version in the archive.
+    pub(crate) fn newest_old(&self, rows: &dyn Rows) -> Result<Option<Found>, RowsError> {
+        let (above, name) = self.key().rsplit_once('/').unwrap_or_else(|| ("", self.key()));
+        let Some(directory) = self.in_archive(rows, above)? else {
+            return Ok(None);
+        };
+        let prefix = DentryKey::new(directory, &format!("{name}{VERSION_SEPARATOR}")).encode();
+        let first = key::scan_prefix::<DentryKey>(rows, &prefix, 1)?.pop();
+        read(rows, first.map(|(_, dentry)| dentry.ino))
+    }
+
+    /// Returns the version `number` if it is in the archive.
+    pub(super) fn old(&self, rows: &dyn Rows, number: u64) -> Result<Option<Found>, RowsError> {
+        read(rows, self.in_archive(rows, &version_position(self.key(), number))?)
+    }
+}
+
+/// Returns the inode to which `names` lead from `directory`.
+fn descend<'a>(
+    rows: &dyn Rows,
+    mut directory: Ino,
+    names: impl Iterator<Item = &'a str>,
+) -> Result<Option<Ino>, RowsError> {
+    for name in names {
+        match key::get(rows, &DentryKey::new(directory, name))? {
+            Some(Dentry { ino, .. }) => directory = ino,
+            None => return Ok(None),
+        }
+    }
+    Ok(Some(directory))
+}
+
+/// Returns the version that `ino` holds, if it is a regular file.
+fn read(rows: &dyn Rows, ino: Option<Ino>) -> Result<Option<Found>, RowsError> {
+    let Some(ino) = ino else { return Ok(None) };
+    let inode: Inode = key::require(rows, &InodeKey(ino))?;
+    Ok(inode.version().map(|version| Found { ino, version }))
+}
+
+/// Returns the regular file at `path`.
+pub(crate) fn current(rows: &dyn Rows, path: &FsPath) -> Result<Option<Found>, RowsError> {
+    read(rows, descend(rows, Ino::ROOT, path.names())?)
+}
+
+/// Returns the version `id` at `path`, or the newest one. Outside versioned directories, each file is a null version.
+pub(crate) fn find(rows: &dyn Rows, path: &FsPath, id: Option<VersionId>) -> Result<Option<Found>, RowsError> {
+    let slot = Slot::of(rows, path)?;
+    let newest = match (current(rows, path)?, &slot) {
+        (_, Some(slot)) if slot.is_in_archive() => None,
+        (None, Some(slot)) => slot.newest_old(rows)?,
+        (current, _) => current,
+    };
+    let Some(newest) = newest else { return Ok(None) };
+    let number = match id {
+        None => newest.version.number,
+        Some(VersionId::Null) => newest.version.null_number,
+        Some(VersionId::Number(number)) => number,
+    };
+    let found = match slot {
+        _ if number == newest.version.number => Some(newest),
+        Some(slot) => slot.old(rows, number)?,
+        None => None,
+    };
+    Ok(found.filter(|found| id != Some(VersionId::Null) || found.version.is_null()))
+}
+
+/// Refuses a change at `path` if that leads into an archive.
+pub(crate) fn refuse_archive(rows: &dyn Rows, path: &FsPath) -> Result<(), ApplyError> {
+    if path.names().any(|name| name == VERSIONS_DIRECTORY)
+        && Slot::of(rows, path)?.is_some_and(|slot| slot.is_in_archive())
+    {
+        return Err(VersionRefusal::ReadOnly.into());
+    }
+    Ok(())
+}

@@ -1,0 +1,64 @@
+//! Converts between the stored state of an inode, and the form that clients see and mirrors copy.
+
+use gabion_protocol::ids::{Ino, StateTime};
+use gabion_protocol::messages::master::VersionState;
+
+use super::index;
+use super::slot::Slot;
+use crate::commands::reply::Refusal;
+use crate::key::{Deadline, Inode, InodeKey, Version, VersionRole};
+use crate::tx::{ApplyError, Tx};
+
+/// Returns the part that `inode` has in versioning, at the state time `now`.
+#[must_use]
+pub fn export(inode: &Inode, now: StateTime) -> Option<VersionState> {
+    Some(match inode.versions.as_ref()? {
+        VersionRole::Directory(settings) => VersionState::Directory(*settings),
+        VersionRole::File(version) => VersionState::File(version.info(now)),
+    })
+}
+
+/// Gives the inode `ino`, which must have its name already, the `state` that another cluster has exported. This obeys no lock, so
+/// only a mirror may call it. A draft arrives as a permanent version.
+///
+/// # Errors
+/// [`Refusal::Malformed`] if the state is that of another kind of inode.
+pub fn import(tx: &mut Tx<'_>, ino: Ino, state: Option<VersionState>) -> Result<(), ApplyError> {
+    let (mut inode, now) = (tx.require(&InodeKey(ino))?, tx.client_clocks());
+    if export(&inode, now.state) == state {
+        return Ok(());
+    }
+    let was_versioned = inode.versioning().is_some();
+    match state {
+        None => inode.versions = None,
+        Some(VersionState::Directory(settings)) if inode.is_directory() => {
+            inode.versions = Some(VersionRole::Directory(settings))
+        }
+        Some(VersionState::File(info)) if inode.version().is_some() => {
+            let version = Version {
+                number: info.number,
+                null_number: info.null_number,
+                created_ms: info.created_ms,
+                is_marker: info.is_marker,
+                is_old: info.is_old,
+                draft_until: None,
+                retention: info
+                    .retention
+                    .map(|retention| (retention.mode, Deadline::at(now, retention.until_ms))),
+                has_legal_hold: info.has_legal_hold,
+            };
+            if let Some(slot) = Slot::of_names(tx.rows(), inode.names())? {
+                index::note_retention(tx, slot.root, &version)?;
+            }
+            inode.set_version(version);
+        }
+        Some(_) => return Err(Refusal::Malformed.into()),
+    }
+    match (was_versioned, inode.versioning().is_some()) {
+        (false, true) => index::count(tx, ino, 1, u64::saturating_add)?,
+        (true, false) => index::count(tx, ino, 1, u64::saturating_sub)?,
+        _ => {}
+    }
+    tx.put_changed(ino, &mut inode);
+    Ok(())
+}
