@@ -110,6 +110,8 @@ features! {
         RepairInPlace,
         /// Chunkservers keep a copy of the revoked keys.
         Revocations,
+        /// Snapshots have schedules and locks. The masters index them by directory, and track what changes between them.
+        Schedules,
         /// A mount can report that its queue waits for space, so that others may remove files meanwhile.
         Stall,
         /// A restore of the masters suspends all client keys, and invalidates all earlier tokens and tickets.

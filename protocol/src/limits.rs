@@ -74,9 +74,18 @@ pub const LINKED_TOTALS_MAX: usize = 10_000;
 /// Extents that one command may copy by reference: a few rows each, so that the entry takes the masters some ten
 /// milliseconds. A copy of more extents is made in steps.
 pub const COPY_EXTENTS_MAX: usize = 4000;
-/// Snapshots in the whole cluster: every change checks which of them contain what it changes, so their list must stay
-/// short.
-pub const SNAPSHOTS_MAX: usize = 1000;
+/// Snapshots in the whole cluster, including copies in progress. The leader regularly reads them all to find the expired ones.
+pub const SNAPSHOTS_MAX: usize = 20_000;
+/// The same below [`crate::Feature::Schedules`], where every command decodes a list of all snapshots.
+pub const LISTED_SNAPSHOTS_MAX: usize = 1000;
+/// Snapshots that all schedules together may ask to keep. Other snapshots cannot use this part of [`SNAPSHOTS_MAX`].
+pub const SCHEDULED_SNAPSHOTS_MAX: usize = 10_000;
+/// Rules in one schedule.
+pub const SCHEDULE_RULES_MAX: usize = 8;
+/// The shortest period of a schedule. Each snapshot suspends write-back in its directory for half a minute.
+pub const SCHEDULE_MINUTES_MIN: u32 = 5;
+/// The longest lock, lifetime or period of a snapshot: ten years. A mistaken lock cannot be undone.
+pub const SNAPSHOT_MS_MAX: u64 = 3653 * 86_400_000;
 /// The name under which a directory's snapshots are read. No file or directory can have it.
 pub const SNAPSHOT_DIRECTORY: &str = ".snapshot";
 /// Source servers in one order to make a replica: if none of them provides the chunk, another order will name others.

@@ -690,6 +690,7 @@ impl State {
             | Op::ChangeFile(_)
             | Op::CreateSnapshot { .. }
             | Op::RemoveSnapshot { .. }
+            | Op::KeepSnapshots { .. }
             | Op::ResumeSized { .. }
             | Op::SetQuota { .. }
             | Op::CopyTree(_)

@@ -21,6 +21,7 @@
 //! | [`erasure`] | stripes of shards in the place of replicas, and the policies that ask for them |
 //! | `cluster` | chunkservers, sessions, the feature level, settings, events, time |
 //! | [`recovery`] | backups, restores and salvage |
+//! | [`schedules`] | snapshots that are taken and removed automatically |
 //! | `history` | the old values of rows that snapshots still see |
 //! | [`read`], `lookup` | queries, and the reads that commands share with them |
 //! | [`key`], [`rows`], `tx` | what is stored, and the transaction in which a command reads and changes it |
@@ -55,6 +56,7 @@ pub mod read;
 pub mod recovery;
 mod replication;
 pub mod rows;
+pub mod schedules;
 mod tx;
 pub mod versions;
 pub mod write_back;
@@ -65,10 +67,12 @@ pub use cluster::servers::DAMAGE_TEXT_BYTES_MAX;
 pub use cluster::{conditions, events, level, roots, sessions, settings};
 pub use commands::client_command;
 pub use commands::command::{Bootstrap, ClientCommand, ClientRequest, Command, CommandError, Sender};
+pub use commands::refusal::SnapshotRefusal;
 pub use commands::reply::{GrantedChunk, Outcome, Refusal, Reply};
 pub use commands::{command, reply};
 pub use files::compaction;
 pub use files::uploads::OPEN_CHUNKS_MAX;
+pub use history::prune;
 pub use key::Settings;
 pub use namespace::{tree_copies, unlinked};
 pub use recovery::{restored, salvage};
@@ -80,7 +84,7 @@ use cluster::{clock, servers};
 use files::{changes, chunk_pools, file_copies, holes, resumable, upload_end, uploads};
 use gabion_protocol::ids::{Ino, UploadGeneration};
 use gabion_protocol::keys::FIRST_ROOT;
-use gabion_protocol::messages::master::{CommandFields, SizeHint};
+use gabion_protocol::messages::master::{CommandFields, SizeHint, SnapshotChange};
 use key::{
     Body, Clock, ClockKey, Cluster, ClusterKey, Counters, CountersKey, INO_FIRST, Inode, InodeKey, Key, Level,
     LevelKey, Total, TotalKey,
@@ -163,6 +167,8 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
         Command::RecordEvent { event, change } => events::record(tx, event, change),
         Command::Recovery(step) => recovery::run(tx, step),
         Command::ChangeSetting { update, event } => settings::change(tx, update, event),
+        Command::Schedule { step, wall_ms } => schedules::run(tx, *step, *wall_ms),
+        Command::Prune(step) => prune::apply(tx, step),
         Command::MarkHash => Ok(Outcome::Marked { index: at.index }),
         Command::SetLevel { level } => level::set(tx, *level),
         Command::BeginTrash { keep_ms } => Ok(trash::begin(tx, *keep_ms)?),
@@ -374,7 +380,11 @@ fn carry_out(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyE
         ClientCommand::SetCondition { server, change, .. } => conditions::set(tx, *server, *change),
         ClientCommand::SetBalance { runs } => Ok(balance::set(tx, *runs)),
         ClientCommand::CreateSnapshot { path, name } => snapshots::create(tx, path, name, request.wall_ms),
-        ClientCommand::RemoveSnapshot { path, name } => snapshots::remove(tx, path, name),
+        ClientCommand::RemoveSnapshot { path, name } => snapshots::remove(tx, path, name, request.wall_ms),
+        ClientCommand::KeepSnapshots { path, change } => match change {
+            SnapshotChange::Schedule(rules) => schedules::set(tx, path, rules, request.wall_ms),
+            SnapshotChange::Lock { name, end } => snapshots::lock(tx, path, name, *end, request.wall_ms),
+        },
         ClientCommand::OpenSized {
             path,
             options,

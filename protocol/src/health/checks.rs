@@ -241,6 +241,11 @@ checks! {
         "The last backup is older than `health.backup_age`. This check applies only after the cluster's first backup.",
         "If you lose the masters, all changes since that backup will be lost or will have to be salvaged.",
         "Run `gabion admin backup create`, and find out why your scheduled backup did not succeed.";
+    SNAPSHOT_OVERDUE: Warning, exit EXIT_WARNING, grace 0,
+        "A scheduled snapshot is more than five minutes late.",
+        "No snapshot protects the recent changes in that directory.",
+        "Find the directory with `gabion snapshot schedule list`. The finding WORKER_FAILING gives the cause, such as a \
+         mount whose queued changes cannot be stored.";
     GRANTS_UNPROTECTED: Warning, exit EXIT_WARNING, grace 0,
         "Some keys are confined to directories, but keys without a grant can still access everything, or TLS is \
          not required.",

@@ -17,6 +17,8 @@ pub struct MasterFacts {
     pub are_clients_suspended: bool,
     /// The names of the keys that have a grant on a path at which there is no directory. Findings must not contain the paths.
     pub orphaned_keys: Vec<String>,
+    /// The number of directories whose scheduled snapshot is overdue.
+    pub overdue_schedules: u64,
     /// The background workers that keep failing or are stuck.
     pub failing_workers: Subjects,
     /// The servers with a disk that should be encrypted, but is not known to be.
@@ -45,6 +47,10 @@ impl MasterFacts {
         let keys = self.orphaned_keys.len() as u64;
         let summary = count(keys, "key") + " with a grant on a directory that no longer exists";
         add(&GRANTS_ORPHANED, keys, &summary, self.orphaned_keys, "admin key list");
+
+        let overdue = self.overdue_schedules;
+        let summary = count(overdue, "directory") + " with an overdue snapshot";
+        add(&SNAPSHOT_OVERDUE, overdue, &summary, Vec::new(), "snapshot schedule list");
 
         let chunks = self.chunks_in_one_rack;
         let summary = count(chunks, "chunk") + " with all replicas in one rack";

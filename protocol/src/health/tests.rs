@@ -208,14 +208,16 @@ fn each_fault_has_its_finding_and_no_other() {
     let facts = MasterFacts {
         are_clients_suspended: true,
         orphaned_keys: vec!["a".to_owned()],
+        overdue_schedules: 1,
         failing_workers: vec![("repair".to_owned(), "x".repeat(9999))],
         chunks_in_one_rack: 1,
         uncounted_losses: vec!["a".to_owned()],
         configured_masters: 3,
     };
     let found = facts.findings(&healthy(3));
-    assert_eq!(found[4].summary, "1 background worker failing on m1: repair");
-    assert!(found[4].details[0].len() <= crate::limits::HEALTH_TEXT_BYTES_MAX);
+    let worker = found.iter().find(|finding| finding.code == "WORKER_FAILING").unwrap();
+    assert_eq!(worker.summary, "1 background worker failing on m1: repair");
+    assert!(worker.details[0].len() <= crate::limits::HEALTH_TEXT_BYTES_MAX);
     covered.extend(found.iter().map(|finding| &finding.check().unwrap().code));
     assert_eq!(MasterFacts::default().findings(&healthy(3)), []);
     use crate::paths::Fault::{Broken, Interrupted, Lossy, Narrow};

@@ -2,8 +2,8 @@
 
 use gabion_protocol::access::DirectoryGrant;
 use gabion_protocol::keys::{Identity, Role};
-use gabion_protocol::limits::{HEALTH_TEXT_BYTES_MAX, SNAPSHOTS_MAX};
-use gabion_protocol::messages::master::{DefaultAccess, KeyChange, KeyInfo, KeyPlan};
+use gabion_protocol::limits::HEALTH_TEXT_BYTES_MAX;
+use gabion_protocol::messages::master::{SnapshotAfter, SnapshotInfo, DefaultAccess, KeyChange, KeyInfo, KeyPlan};
 use gabion_protocol::path::FsPath;
 use gabion_protocol::text::{count, cut};
 
@@ -187,7 +187,12 @@ fn other_holders(directory: &FsPath, names: &[String], known: &[KeyInfo]) -> Opt
 /// Returns warnings about the old contents of `directory` that a grant exposes: its snapshots, and its entries in the trash.
 fn exposed(rows: &dyn Rows, directory: &FsPath) -> Result<Vec<String>, ReadError> {
     let mut warnings = Vec::new();
-    let mut snapshots = read::snapshots(rows, None, None, SNAPSHOTS_MAX as u32)?.snapshots;
+    let (mut snapshots, mut more) = (Vec::<SnapshotInfo>::new(), true);
+    while more {
+        let page = read::snapshots(rows, None, snapshots.last().map(SnapshotAfter::from).as_ref(), u32::MAX)?;
+        snapshots.extend(page.snapshots);
+        more = page.more;
+    }
     snapshots.retain(|snapshot| directory.holds(&snapshot.directory));
     if !snapshots.is_empty() {
         let names: Vec<_> = snapshots

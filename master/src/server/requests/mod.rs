@@ -12,6 +12,7 @@
 //! | `capacity` | how much file data still fits |
 //! | `failures` | records failed reads and writes for the health checks |
 //! | `query`, `metadata` | reads; entries with their versions and attributes |
+//! | `snapshots` | lists snapshots and schedules, and compares directories |
 //! | `notices` | tells mounts what is outdated in their caches |
 //! | `open_files` | locates the bytes of files, including open files that were renamed |
 //! | `watchers` | the mounts that get notices |
@@ -32,4 +33,5 @@ pub(super) mod records;
 mod relay;
 pub(super) mod request_limits;
 pub(super) mod roles;
+mod snapshots;
 pub(super) mod watchers;

@@ -9,7 +9,7 @@ use gabion_protocol::ids::{Ino, MasterId, ServerId};
 use gabion_protocol::keys::{Identity, Role, unhex};
 use gabion_protocol::limits::MESSAGE_BYTES_MAX;
 use gabion_protocol::messages::encode_onto;
-use gabion_protocol::messages::master::{Freshness, MasterInfo, Page, Query, QueryFields, Response, Status};
+use gabion_protocol::messages::master::{Freshness, MasterInfo, Page, Query, QueryFields, Response, SnapshotQuery, Status};
 use gabion_protocol::path::FsPath;
 
 use super::open_files::FilePart;
@@ -182,6 +182,7 @@ impl Master {
                 return Ok(Response::Reclaimable { bytes });
             }
             Query::ErasureSavings => return Ok(Response::ErasureSavings(self.replica_counts(asker).await.savings)),
+            Query::AboutSnapshots(query) => return self.about_snapshots(view, query).await,
             Query::Stripe { chunk } => return self.stripe(asker, view, chunk).await,
             Query::Metadata(query) => return self.metadata(asker, view, query, grantor).await,
             Query::Keys { path, keys } => return self.list_object_keys(view, path, keys).await,
@@ -333,6 +334,7 @@ fn path_of(query: &mut Query) -> Option<&mut FsPath> {
         | Query::Locate { path, .. }
         | Query::Attributes { path }
         | Query::Snapshots { path: Some(path), .. }
+        | Query::AboutSnapshots(SnapshotQuery::Details { path: Some(path), .. } | SnapshotQuery::Schedules { path: Some(path), .. })
         | Query::Quota { path }
         | Query::Resolve { path }
         | Query::Place { path } => Some(path),
@@ -347,7 +349,7 @@ fn fitting(mut page: Page) -> Page {
 }
 
 /// Removes the entries at the end that would not fit one message, and returns whether there were any.
-fn cut<T: serde::Serialize>(entries: &mut Vec<T>) -> bool {
+pub(super) fn cut<T: serde::Serialize>(entries: &mut Vec<T>) -> bool {
     let mut encoded = Vec::new();
     let fit = entries.iter().take_while(|entry| {
         encoded = encode_onto(std::mem::take(&mut encoded), *entry);

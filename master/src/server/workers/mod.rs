@@ -10,6 +10,7 @@
 //! | `encoder` | turns replicated chunks into erasure-coded stripes |
 //! | `builds` | passes the chunks that chunkservers have built to `compaction` and `encoder` |
 //! | `reclaim` | deletes removed data early while chunkservers are short of space |
+//! | `snapshots` | runs the snapshot schedules, and prunes history |
 //! | `health` | checks the cluster's health once a second, and logs the changes |
 //! | `probes` | connects to advertised addresses as a client would |
 //! | `addresses` | records the new addresses of masters that have moved |
@@ -29,6 +30,7 @@ pub(super) mod probes;
 pub(super) mod reclaim;
 pub(super) mod repair;
 pub(super) mod runner;
+mod snapshots;
 pub(super) mod space;
 mod ticks;
 pub(super) mod worker;
@@ -75,6 +77,8 @@ fn of_leader(master: &Arc<Master>, term: u64) -> Vec<BoxFuture<'static, ()>> {
         run(master, compaction::Compactor::new(master, term)),
         run(master, encoder::Encoder::new(master, term)),
         run(master, reclaim::Reclaimer { term }),
+        run(master, snapshots::Scheduler),
+        run(master, snapshots::Pruner::default()),
         run(master, addresses::AddressRecorder::default()),
         run(master, levels::NewClusterLevel::default()),
         run(master, keys::uses::KeyUseLog),

@@ -19,6 +19,7 @@ fn query_rule(query: &Query) -> Rule {
         Is::Rights => Rule::Anybody,
         // `gabion df` and a mount's `statfs` need these.
         Is::Status | Is::Reclaimable | Is::ErasureSavings => Rule::Somewhere(Right::Read),
+        Is::AboutSnapshots(_) => Rule::Paths,
         // The length and CRC of a chunk can give away a small file.
         Is::Chunk { .. } | Is::Troubled { .. } | Is::Repairs | Is::Servers | Is::ServerPlan { .. } | Is::BalancePlan
         | Is::Merges | Is::StateHash { .. } | Is::Stripe { .. } | Is::ServerEstimate { .. } => Rule::Everywhere(Right::Read),

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet, btree_map};
 
 use gabion_protocol::ids::{ChunkId, Ino, StateTime, Timeline};
 
-use super::history::preserve;
 use super::key::*;
 use super::namespace::symlinks;
 use super::replication::balance;
@@ -319,7 +318,7 @@ impl Loaded {
             *references.entry(extent.chunk).or_default() += 1;
         }
         for (row, past) in self.all::<HistoryKey>() {
-            if let Ok(Some(chunk)) = preserve::chunk_of(&row.key, &past) {
+            if let Ok(Some(chunk)) = past.chunk(&row.key) {
                 *references.entry(chunk).or_default() += 1;
             }
         }

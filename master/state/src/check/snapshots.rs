@@ -4,10 +4,9 @@ use gabion_protocol::ids::Ino;
 
 use super::content::Walked;
 use super::{Loaded, Report, count};
-use crate::history::preserve;
 use crate::history::{self, SnapshotScope};
 use crate::key::{
-    self, Body, DentryKey, ExtentKey, FileCopyKey, HistoryKey, InodeKey, Key, PruningKey, Revision, SnapshotKey,
+    self, Body, DirectoryPinsKey, PruneRequestKey, SnapshotRefs, DentryKey, ExtentKey, FileCopyKey, HistoryKey, InodeKey, Key, PruningKey, Revision, SnapshotKey,
     SnapshotRef, SnapshotRefsKey, Total, TotalKey, TreeCopyKey, Versioned,
 };
 use crate::rows::{Rows, RowsError};
@@ -16,7 +15,7 @@ impl Loaded {
     /// Checks that snapshot references are those of snapshots and copies in progress, that history holds only what they
     /// see, and that each shows a whole tree.
     pub(super) fn check_snapshots(&self, rows: &dyn Rows, report: &mut Report) -> Result<(), RowsError> {
-        let pins = self.get(&SnapshotRefsKey).unwrap_or_default().live;
+        let pins = self.pins(report);
         let snapshots = self.all::<SnapshotKey>().map(|(key, row)| (row.moment, key.root));
         let tree_copies = self.all::<TreeCopyKey>().map(|(_, row)| (row.pin.moment, row.pin.root));
         let file_copies = self.all::<FileCopyKey>().map(|(_, row)| (row.moment, Ino::ROOT));
@@ -28,13 +27,13 @@ impl Loaded {
                 "snapshots and copies need the revisions {named:?}, but the pinned revisions are {pinned:?}"
             ));
         }
-        let mut reach = SnapshotScope::new(rows);
+        let mut scope = SnapshotScope::new(rows)?;
+        let is_being_pruned = self.has(&PruningKey) || self.has(&PruneRequestKey);
         for (row, past) in self.all::<HistoryKey>() {
             if past.since >= row.until {
                 report.find(format!("history row {row:02x?} ends before it begins"));
             }
-            let is_seen = preserve::is_seen(&mut reach, &pins, &row.key, past.since, Some(row.until))?;
-            if !is_seen && !self.has(&PruningKey) {
+            if !is_being_pruned && !scope.sees(&row.key, past.since..row.until)? {
                 report.find(format!("history row {row:02x?} is not used by any snapshot"));
             }
         }
@@ -42,6 +41,29 @@ impl Loaded {
             self.check_snapshot(rows, pin, report)?;
         }
         Ok(())
+    }
+
+    /// Returns all pins, the oldest first, and checks them against their summary.
+    fn pins(&self, report: &mut Report) -> Vec<SnapshotRef> {
+        let mut pins = Vec::new();
+        for (DirectoryPinsKey(root), row) in self.all() {
+            if row.0.is_empty() || !row.0.is_sorted() {
+                report.find(format!("the pins of directory {root} are empty or out of order"));
+            }
+            pins.extend(row.0.into_iter().map(|moment| SnapshotRef { moment, root }));
+        }
+        pins.sort_unstable();
+        let scheduled = self.all::<SnapshotKey>().filter(|(_, row)| row.deadlines.expiry.is_some()).count();
+        match self.get(&SnapshotRefsKey) {
+            None if pins.is_empty() => {}
+            Some(SnapshotRefs::Listed(listed)) if pins.is_empty() => return listed,
+            Some(SnapshotRefs::Indexed(summary))
+                if summary.scheduled as usize == scheduled
+                    && summary.requested as usize + scheduled == pins.len()
+                    && pins.last().is_some_and(|pin| pin.moment <= summary.newest) => {}
+            summary => report.find(format!("the pins of the directories do not match {summary:?}")),
+        }
+        pins
     }
 
     /// Checks the tree that a snapshot shows.

@@ -6,8 +6,9 @@ use super::deadlines::TICK_ROWS_MAX;
 use super::{conditions, sessions};
 use crate::commands::reply::Outcome;
 use crate::files::upload_end;
+use crate::history::prune;
 use crate::key::ClockKey;
-use crate::namespace::{reclaim, snapshots, unlinked};
+use crate::namespace::{reclaim, unlinked};
 use crate::recovery::restored;
 use crate::replication::{chunks, inventory};
 use crate::rows::RowsError;
@@ -27,7 +28,7 @@ pub(crate) fn tick(tx: &mut Tx<'_>, advance_ms: u64) -> Result<Outcome, RowsErro
         sessions::expire(tx, &mut swept.sessions, TICK_ROWS_MAX)?,
         upload_end::expire(tx, &mut swept.uploads, TICK_ROWS_MAX)?,
         reclaim(tx, &mut swept.trash)?,
-        snapshots::prune(tx, TICK_ROWS_MAX)?,
+        prune::in_tick(tx, TICK_ROWS_MAX)?,
         may_delete && chunks::drop_garbage(tx, &mut swept.garbage, TICK_ROWS_MAX)?,
         conditions::advance_removals(tx, TICK_ROWS_MAX)?,
         may_delete && inventory::expire(tx, TICK_ROWS_MAX)?,

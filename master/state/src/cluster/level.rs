@@ -47,6 +47,7 @@ impl Command {
             }
             Self::ChangeKeys { .. } | Self::KeysUsed(_) => Feature::Access.level(),
             Self::RegisterServerWithRoot { .. } | Self::RetireRoots { .. } => Feature::Roots.level(),
+            Self::Schedule { .. } | Self::Prune(_) => Feature::Schedules.level(),
             Self::Locks(_) => Feature::Locks.level(),
             Self::Erasure(_) => Feature::Erasure.level(),
             Self::Tick { .. }

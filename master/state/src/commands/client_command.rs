@@ -11,6 +11,7 @@ use gabion_protocol::messages::master::{
     AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, Edit, EditAction, FileChange,
     HolderCommand, LinkChange, Logged, QuotaChange, SizeHint, SpliceAt, Stage, TrashRef, TreeCopy, VersionAction,
     WriteBack,
+SnapshotChange,
 };
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
@@ -22,7 +23,7 @@ pub struct ClientRequest {
     pub request: RequestId,
     /// The client has received the answers to all sequence numbers below this one.
     pub answered_below: u64,
-    /// The leader's wall clock, in milliseconds since 1970. It is shown to people and decides nothing.
+    /// The leader's wall clock, in milliseconds since 1970. It never decides anything alone: see [`crate::key::Deadline`].
     pub wall_ms: i64,
     /// The command.
     pub op: ClientCommand,
@@ -191,6 +192,16 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         Is::EmptyTrash { entries } => on("empty the trash", &"").access(Paths).list("trash entries", entries.len()),
         Is::CreateSnapshot { path, name } => on("create the snapshot ", path).and("@", name).writes(path).needs_space(),
         Is::RemoveSnapshot { path, name } => on("remove the snapshot ", path).and("@", name).writes(path),
+        // A mistaken lock cannot be undone, and takes space until it ends.
+        Is::KeepSnapshots { path, change } => match change {
+            SnapshotChange::Lock { name, .. } => on("lock the snapshot ", path).and("@", name).writes(path).for_operators("lock snapshots"),
+            SnapshotChange::Schedule(schedule) if schedule.is_empty() => on("clear the schedule of ", path).writes(path),
+            SnapshotChange::Schedule(schedule) => {
+                let rules = on("set the schedule of ", path).writes(path).needs_space();
+                if schedule.iter().any(|rule| rule.locked) { rules.for_operators("lock snapshots") } else { rules }
+            }
+        }
+        .needs_level(Feature::Schedules.level()),
 
         // Permission bits and times replace a row by another one.
         Is::SetAttributes { path, .. } => on("change ", path).writes(path),

@@ -232,6 +232,15 @@ pub enum Command {
     Subscribe(Incarnation),
     /// Records that these processes, which have subscribed at these revisions, hold no more leases. Answer: `Done`.
     Unsubscribe(Vec<(Incarnation, Revision)>),
+    /// Takes or removes scheduled snapshots.
+    Schedule {
+        /// The work.
+        step: crate::schedules::ScheduleStep,
+        /// The leader's wall clock, in milliseconds since 1970.
+        wall_ms: i64,
+    },
+    /// Deletes history that no snapshot sees any more.
+    Prune(crate::prune::PruneStep),
 }
 
 /// The command that initialises a cluster.
@@ -312,6 +321,8 @@ impl Command {
             Self::Erasure(step) => step.cannot(),
             Self::Subscribe(_) => "cannot grant leases".to_owned(),
             Self::Unsubscribe(_) => "cannot end leases".to_owned(),
+            Self::Schedule { step, .. } => step.cannot(),
+            Self::Prune(_) => "cannot delete the history of removed snapshots".to_owned(),
             Self::MarkHash => "cannot request a state hash".to_owned(),
             Self::SetLevel { level } => format!("cannot set the feature level to {level}"),
             Self::BeginTrash { .. } => "cannot set up the trash".to_owned(),

@@ -24,7 +24,7 @@ use gabion_protocol::limits::{CHUNK_BYTES_MAX, COMPACTION_INPUTS_MAX, COMPACTION
 use gabion_protocol::messages::master::Seal;
 
 use crate::commands::reply::{Outcome, Refusal};
-use crate::history::{SnapshotScope, preserve};
+use crate::history::SnapshotScope;
 use crate::key::{
     self, Body, ChunkKey, Compaction, CompactionKey, Content, Extent, ExtentKey, Fragmented, FragmentedKey, Gathered,
     InodeKey, InputExtent, Key as _, Revision,
@@ -341,11 +341,6 @@ pub fn extents(rows: &dyn Rows, file: Ino, from: u64, limit: usize) -> Result<Ve
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn newest_snapshot(rows: &dyn Rows, file: Ino) -> Result<Option<Revision>, RowsError> {
-    let mut scope = SnapshotScope::new(rows);
-    for snapshot in preserve::pins(rows)?.live.iter().rev() {
-        if scope.holds(snapshot, file)? {
-            return Ok(Some(snapshot.moment));
-        }
-    }
-    Ok(None)
+    let newest = SnapshotScope::new(rows)?.newest(file, Revision(0)..Revision::MAX)?;
+    Ok(newest.map(|pin| pin.moment))
 }

@@ -19,8 +19,8 @@ use super::holes;
 use super::uploads::{self, Owner};
 use crate::access::keys;
 use crate::commands::reply::{Outcome, Refusal};
-use crate::history::preserve;
 use crate::key::{self, Content, Extent, ExtentKey, FileCopy, FileCopyKey, Inode, Revision, SnapshotRef};
+use crate::history::pins::{self, Origin};
 use crate::namespace::snapshots::{self, Place, ResolvedEntry};
 use crate::namespace::symlinks::{self, FinalSymlink, PathEnd};
 use crate::namespace::targets;
@@ -179,7 +179,7 @@ fn moment(tx: &mut Tx<'_>, upload: Ino) -> Result<Revision, ApplyError> {
     if let Some(copy) = tx.get(&row)? {
         return Ok(copy.moment);
     }
-    let SnapshotRef { moment, .. } = snapshots::add_snapshot_ref(tx, Ino::ROOT, None)?;
+    let SnapshotRef { moment, .. } = pins::add(tx, Ino::ROOT, None, Origin::Request)?;
     tx.put(&row, &FileCopy { moment });
     Ok(moment)
 }
@@ -187,14 +187,14 @@ fn moment(tx: &mut Tx<'_>, upload: Ino) -> Result<Revision, ApplyError> {
 /// Removes the snapshot reference of an upload that gets no more parts.
 pub(crate) fn end(tx: &mut Tx<'_>, upload: Ino) -> Result<(), RowsError> {
     // Without snapshot references no upload has one, and that row has been read already.
-    if preserve::pins(tx.rows())?.live.is_empty() {
+    if !pins::exist(tx.rows())? {
         return Ok(());
     }
     let row = FileCopyKey(upload);
     if let Some(FileCopy { moment }) = tx.get(&row)? {
         tx.delete(&row);
         let root = Ino::ROOT;
-        snapshots::remove_snapshot_ref(tx, SnapshotRef { moment, root })?;
+        pins::remove(tx, SnapshotRef { moment, root }, Origin::Request)?;
     }
     Ok(())
 }

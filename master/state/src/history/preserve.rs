@@ -8,15 +8,11 @@
 //! in history keeps its reference to the chunk; values that are written while there are snapshots hold the revision at
 //! which they were set.
 
-use gabion_protocol::ids::{ChunkId, Ino};
-
-use super::read::SnapshotScope;
-use crate::key::{
-    self, Attributes, Dentry, Extent, HistoryKey, Inode, Kind, OldValue, Revision, SnapshotRef, SnapshotRefs,
-    SnapshotRefsKey, Total, Value, Versioned, must_keep,
-};
+use super::scope::SnapshotScope;
+use super::{pins, tracking};
+use crate::key::{self, Attributes, Dentry, Extent, HistoryKey, Inode, Kind, OldValue, Revision, Total, Versioned};
 use crate::replication::chunks;
-use crate::rows::{Rows, RowsError};
+use crate::rows::RowsError;
 use crate::tx::Tx;
 
 /// Handles the values of one kind of row that snapshots see.
@@ -56,54 +52,17 @@ impl Stamp {
     }
 }
 
-/// Returns all snapshot references.
-pub(crate) fn pins(rows: &dyn Rows) -> Result<SnapshotRefs, RowsError> {
-    Ok(key::get(rows, &SnapshotRefsKey)?.unwrap_or_default())
-}
-
-/// Returns the inode to which a row of such a kind belongs: each of their keys begins with its number.
-pub(crate) fn inode_of(key: &[u8]) -> Option<Ino> {
-    let number = key.get(1..9)?.first_chunk::<8>()?;
-    Some(Ino(u64::from_be_bytes(*number)))
-}
-
-/// Returns the chunk to which the old value `past` of the row `key` keeps a reference; `None` unless it is an extent.
-pub(crate) fn chunk_of(key: &[u8], past: &OldValue) -> Result<Option<ChunkId>, RowsError> {
-    let extent = (Kind::of(key) == Some(Kind::Extent)).then(|| Extent::decode(&past.value));
-    let extent = extent.transpose().map_err(|why| key::corrupt(key, why))?;
-    Ok(extent.map(|extent| extent.chunk))
-}
-
-/// Returns whether a snapshot sees a value that was valid from `since` until `until`, or until this command if that is
-/// `None`.
-pub(crate) fn is_seen(
-    reach: &mut SnapshotScope<'_>,
-    pins: &[SnapshotRef],
-    key: &[u8],
-    since: Revision,
-    until: Option<Revision>,
-) -> Result<bool, RowsError> {
-    let Some(ino) = inode_of(key) else {
-        return Ok(false);
-    };
-    // The newest first: it most likely sees what changes.
-    let pins = pins.iter().rev();
-    let in_time = pins.filter(|pin| until.is_none_or(|until| pin.moment < until));
-    must_keep(since, in_time, |pin| reach.holds(pin, ino))
-}
-
 /// Stores the old values of the rows that the command changes in history, as far as snapshots see them.
 pub(crate) fn preserve(tx: &mut Tx<'_>) -> Result<(), RowsError> {
-    let pins = pins(tx.rows())?.live;
-    if pins.is_empty() {
+    if !pins::exist(tx.rows())? {
         return Ok(());
     }
-    let until = tx.moment();
+    if let Some(summary) = pins::summary(tx.base())? {
+        tracking::record(tx, summary.newest)?;
+    }
     // A snapshot that this command creates sees the values after the command, not those before.
-    let pins = pins.split_at(pins.partition_point(|pin| pin.moment < until)).0;
-    let newest = pins.last().map(|pin| pin.moment);
-    let base = tx.base();
-    let mut reach = SnapshotScope::new(base);
+    let (base, until) = (tx.base(), tx.moment());
+    let mut scope = SnapshotScope::during_command(base, tx.rows())?;
     let mut kept = Vec::new();
     let mut stamped = Vec::new();
     for (key, new) in tx.changes() {
@@ -124,7 +83,7 @@ pub(crate) fn preserve(tx: &mut Tx<'_>) -> Result<(), RowsError> {
             continue;
         };
         let since = (stamp.since)(&value).map_err(corrupt)?;
-        if Some(since) <= newest && is_seen(&mut reach, pins, key, since, None)? {
+        if scope.sees(key, since..until)? {
             kept.push((key.to_vec(), OldValue { since, value }));
         }
     }
@@ -132,7 +91,7 @@ pub(crate) fn preserve(tx: &mut Tx<'_>) -> Result<(), RowsError> {
         tx.set_raw(key, Some(value));
     }
     for (key, past) in kept {
-        if let Some(chunk) = chunk_of(&key, &past)? {
+        if let Some(chunk) = past.chunk(&key)? {
             chunks::add_reference(tx, chunk)?;
         }
         tx.put(&HistoryKey { key, until }, &past);

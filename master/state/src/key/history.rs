@@ -1,8 +1,11 @@
-//! Snapshots, the old values that they still see, and the rule that says which those are.
+//! Snapshots, their schedules, and the old values that they still see.
 
+use gabion_protocol::ids::{ChunkId, Ino};
+use gabion_protocol::messages::master::ScheduleRule;
 use serde::{Deserialize, Serialize};
 
-use super::{Revision, SnapshotRef};
+use crate::rows::RowsError;
+use super::{Deadline, Extent, Kind, corrupt, Revision, Value, decode_postcard, unknown_version, versioned};
 
 /// A snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -11,6 +14,45 @@ pub struct Snapshot {
     pub moment: Revision,
     /// Time of its creation for people, in milliseconds since 1970.
     pub created_ms: i64,
+    /// Its expiry and its lock.
+    #[serde(skip)]
+    pub deadlines: SnapshotDeadlines,
+}
+
+/// The deadlines of a snapshot, from feature level 4 on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct SnapshotDeadlines {
+    /// When the masters remove the snapshot. Only a scheduled snapshot has this, and it never changes.
+    pub expiry: Option<Deadline>,
+    /// Until when nobody can remove the snapshot.
+    pub lock: Option<Deadline>,
+}
+
+/// A snapshot without deadlines is written in version 1.
+impl Value for Snapshot {
+    const VERSION: u8 = 2;
+
+    fn encode(&self) -> Vec<u8> {
+        match self.deadlines == SnapshotDeadlines::default() {
+            true => versioned(1, self),
+            false => versioned(Self::VERSION, &(self, self.deadlines)),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        match bytes.split_first() {
+            Some((2, rest)) => decode_postcard(rest).map(|(snapshot, deadlines)| Self { deadlines, ..snapshot }),
+            Some((1, rest)) => decode_postcard(rest),
+            _ => Err(unknown_version(bytes)),
+        }
+    }
+}
+
+/// The schedule of a directory.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Schedule {
+    /// The rules, each with the beginning of its next period.
+    pub rules: Vec<(ScheduleRule, Deadline)>,
 }
 
 /// A value that was valid from the revision `since` until that in its key.
@@ -22,21 +64,78 @@ pub struct OldValue {
     pub value: Vec<u8>,
 }
 
-/// Returns whether a value that was set at `since` must be kept when it is changed: one of `snapshots` is not older
-/// than the value, and reaches it. `reaches` walks up the parents as of a snapshot; it is asked last because it reads
-/// rows.
-///
-/// # Errors
-/// Any error of `reaches`.
-pub fn must_keep<'a, E>(
-    since: Revision,
-    snapshots: impl Iterator<Item = &'a SnapshotRef>,
-    mut reaches: impl FnMut(&SnapshotRef) -> Result<bool, E>,
-) -> Result<bool, E> {
-    for snapshot in snapshots {
-        if since <= snapshot.moment && reaches(snapshot)? {
-            return Ok(true);
+impl OldValue {
+    /// Returns the chunk to which this old value of the row `key` keeps a reference, if it is an extent.
+    pub(crate) fn chunk(&self, key: &[u8]) -> Result<Option<ChunkId>, RowsError> {
+        let extent = (Kind::of(key) == Some(Kind::Extent)).then(|| Extent::decode(&self.value));
+        let extent = extent.transpose().map_err(|why| corrupt(key, why))?;
+        Ok(extent.map(|extent| extent.chunk))
+    }
+}
+
+/// A snapshot reference, or *pin*: keeps all values that were below a directory at a revision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SnapshotRef {
+    /// The revision: everything is kept as it was after the command of this log position.
+    pub moment: Revision,
+    /// The directory.
+    pub root: Ino,
+}
+
+/// What every command must know about the pins. There is no row if there are none.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SnapshotRefs {
+    /// All pins, the oldest first. This form lasts until a pin is added or removed at feature level 4.
+    Listed(Vec<SnapshotRef>),
+    /// A summary of the pins, which are stored in [`DirectoryPins`].
+    Indexed(PinSummary),
+}
+
+impl Value for SnapshotRefs {
+    const VERSION: u8 = 2;
+
+    fn encode(&self) -> Vec<u8> {
+        match self {
+            Self::Listed(pins) => versioned(1, pins),
+            Self::Indexed(summary) => versioned(Self::VERSION, summary),
         }
     }
-    Ok(false)
+
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        match bytes.split_first() {
+            Some((2, rest)) => decode_postcard(rest).map(Self::Indexed),
+            Some((1, rest)) => decode_postcard(rest).map(Self::Listed),
+            _ => Err(unknown_version(bytes)),
+        }
+    }
+}
+
+/// A summary of all pins, whose size does not depend on their number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PinSummary {
+    /// The number of pins that belong to scheduled snapshots.
+    pub scheduled: u32,
+    /// The number of other pins.
+    pub requested: u32,
+    /// No pin is newer than this revision.
+    pub newest: Revision,
+    /// All changes after this revision are counted in [`super::Total::changes`].
+    pub tracked_since: Revision,
+}
+
+/// The pinned revisions of one directory, the oldest first. A revision occurs once for each pin.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct DirectoryPins(pub Vec<Revision>);
+
+/// The revision at which a pin was last removed. The row exists until the leader has scanned all history since then.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PruneRequest(pub Revision);
+
+/// A record in the journal of a large directory.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangedName {
+    /// The number of changes that the directory had counted before this one.
+    pub number: u64,
+    /// The name of the entry.
+    pub name: String,
 }

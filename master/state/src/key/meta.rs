@@ -1,10 +1,9 @@
 //! Facts about the cluster, a row each: they are apart because they change at different times.
 
-use gabion_protocol::ids::{ChunkId, ClusterId, Ino, ReplicaNumber, StateTime, Timeline, VolumeId};
+use gabion_protocol::ids::{ChunkId, ClusterId, ReplicaNumber, StateTime, Timeline, VolumeId};
 use gabion_protocol::limits;
 use serde::{Deserialize, Serialize};
 
-use super::Revision;
 
 /// Identity and settings of the cluster. Written by its first command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -163,25 +162,7 @@ impl ForgottenIds {
     }
 }
 
-/// The snapshot references, which keep old values in history. Without snapshots there is no row, so that a command that
-/// changes something reads no more than that.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct SnapshotRefs {
-    /// All references, the oldest first. A copy of a directory or of files in progress has one too, perhaps of the same
-    /// revision as a snapshot.
-    pub live: Vec<SnapshotRef>,
-}
-
-/// A snapshot reference: keeps all values that were below a directory at a revision.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SnapshotRef {
-    /// The revision: everything is kept as it was after the command of this log position.
-    pub moment: Revision,
-    /// The directory.
-    pub root: Ino,
-}
-
-/// How far history is pruned after snapshots were removed. There is no row when nothing is left to prune.
+/// How far history is pruned after snapshots were removed below feature level 4. There is no row when nothing is left to prune.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Pruning {
     /// Key of the last history row that was checked; empty at the beginning.

@@ -52,7 +52,7 @@ pub use erasure::{ChunkRole, ErasurePolicy, Stripe, StripeState};
 pub use extent::Extent;
 pub use field::Field;
 pub use health::{HealthLog, Mute, OpenFinding, StoredEvent};
-pub use history::{OldValue, Snapshot, must_keep};
+pub use history::{ChangedName, DirectoryPins, OldValue, PinSummary, PruneRequest, Schedule, Snapshot, SnapshotDeadlines, SnapshotRef, SnapshotRefs};
 pub use inode::{Body, Content, Dentry, INO_FIRST, Inode, Parent, PosixFields, Upload};
 pub use locks::{
     Backlog, Delegation, InitialLockScope, LockGrant, LockHolder, SessionHolder, Subscriber, WriteBackState,
@@ -66,7 +66,7 @@ pub use server::{Condition, Named, Server};
 pub use session::{Answered, Session};
 pub use settings::{FileDefaults, OperatorSettings};
 pub use table::*;
-pub use total::Total;
+pub use total::{ChangeCount, Total};
 pub use trash::{KeptOpen, Readers, ReclaimProgress, TrashPath, TrashRecord, Unlinked};
 pub use upload::{Resumable, UploadTarget, WriteLease};
 pub use versions::{Version, VersionRole, VersionedTree};
@@ -168,6 +168,11 @@ impl Value for KeyOnly {}
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Revision(pub u64);
+
+impl Revision {
+    /// A revision that the log never reaches.
+    pub const MAX: Self = Self(u64::MAX);
+}
 
 /// A value that snapshots see: it holds the revision at which it was set.
 pub trait Versioned: Value {

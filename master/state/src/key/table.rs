@@ -88,6 +88,8 @@ macro_rules! value {
     (Chunk) => {};
     (Inode) => {};
     (Total) => {};
+    (Snapshot) => {};
+    (SnapshotRefs) => {};
     (Compaction) => {};
     (KeptOpen) => {};
     ($value:ident) => {
@@ -149,6 +151,7 @@ table! {
         TrashTotalKey = 9 => TrashTotal,
         SnapshotRefsKey = 12 => SnapshotRefs,
         PruningKey = 13 => Pruning,
+        PruneRequestKey = 14 => PruneRequest,
         HealthLogKey = 20 => HealthLog,
         ForgottenIdsKey = 22 => ForgottenIds,
         RestoreKey = 23 => Restore,
@@ -282,7 +285,7 @@ table! {
 
     /// History: old values that a snapshot still sees. Those of a row lie together, the earliest first.
     ///
-    /// `state::history::preserve` writes the rows, `state::history` reads them, and `state::snapshots` removes them.
+    /// `state::history::preserve` writes the rows, `state::history` reads them, and `state::history::prune` removes them.
     History = 19: HistoryKey {
         /// The live row's key, with its kind.
         key: Vec<u8>,
@@ -475,6 +478,20 @@ table! {
 
     /// The holders whose queues wait for free space.
     Backlog = 61: BacklogKey(HolderId) => Backlog,
+
+    /// The pins of directories, from feature level 4 on.
+    DirectoryPins = 62: DirectoryPinsKey(Ino) => DirectoryPins,
+
+    /// The journals of large directories. Each one is a ring of the names that have changed last.
+    Journal = 63: JournalKey {
+        /// The directory.
+        directory: Ino,
+        /// The position in the ring.
+        slot: u32,
+    } => ChangedName,
+
+    /// The snapshot schedules of directories.
+    Schedule = 64: ScheduleKey(Ino) => Schedule,
 
     /// The mounts that may hold leases on directories, by the incarnation of their process.
     Subscriber = 70: SubscriberKey([u8; 16]) => Subscriber,

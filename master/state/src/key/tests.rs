@@ -7,8 +7,8 @@ use super::*;
 
 #[test]
 fn kinds_have_distinct_numbers_above_the_adaptors() {
-    let numbers = (1..=32).chain(35..=61);
-    assert!(numbers.eq(Kind::ALL.iter().map(|kind| *kind as u8)));
+    let numbers = Vec::from_iter(Kind::ALL.iter().map(|kind| *kind as u8));
+    assert!(numbers.is_sorted() && [0, 33, 34].iter().all(|free| !numbers.contains(free)));
     for kind in Kind::ALL.iter().copied() {
         assert_eq!(Kind::of(&[kind as u8]), Some(kind));
     }
@@ -19,32 +19,6 @@ fn kinds_have_distinct_numbers_above_the_adaptors() {
 fn a_prefix_ends_before_the_next() {
     assert_eq!(prefix_end(&[4, 7]), [4, 8]);
     assert_eq!(prefix_end(&[4, 255, 255]), [5]);
-}
-
-#[test]
-fn history_is_kept_only_for_snapshots_that_reach_it() {
-    let pin = |moment| SnapshotRef {
-        moment: Revision(moment),
-        root: Ino::ROOT,
-    };
-    let keep = |since, snapshots: &[u64], reached: u64| {
-        let snapshots: Vec<_> = snapshots.iter().copied().map(pin).collect();
-        must_keep(Revision(since), snapshots.iter(), |snapshot| {
-            Ok::<_, ()>(snapshot.moment == Revision(reached))
-        })
-        .unwrap()
-    };
-    assert!(!keep(5, &[], 0), "without snapshots nothing is");
-    assert!(!keep(5, &[4], 4), "newer than the snapshot");
-    assert!(keep(5, &[5], 5));
-    assert!(keep(5, &[3, 7, 9], 9));
-    assert!(!keep(5, &[7], 0), "the snapshot is of another tree");
-    assert!(
-        !must_keep(Revision(5), [pin(4)].iter(), |_| Err::<bool, _>(
-            "a newer value walks nothing"
-        ))
-        .unwrap()
-    );
 }
 
 fn name() -> impl Strategy<Value = String> {

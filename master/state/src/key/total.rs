@@ -35,6 +35,20 @@ pub struct Total {
     /// feature level 3. Read it with [`Self::subdirectories`].
     #[serde(skip)]
     pub counted_subdirectories: Option<u64>,
+    /// Counts the changes below the directory while the cluster has snapshots, from feature level 4 on.
+    #[serde(skip)]
+    pub changes: ChangeCount,
+}
+
+/// How often the entries of a directory have changed. See `state::history::tracking`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct ChangeCount {
+    /// The number of all counted changes.
+    pub all: u64,
+    /// The number of changes after `snapshot`.
+    pub recent: u64,
+    /// The revision of the cluster's newest snapshot at the time of the last change.
+    pub snapshot: Revision,
 }
 
 /// The fields of version 1, from `files` to `longest`. Later versions add one field each.
@@ -82,19 +96,22 @@ impl Total {
             modified_ms: None,
             modified_nanos: 0,
             counted_subdirectories: None,
+            changes: ChangeCount::default(),
         }
     }
 }
 
 /// Each value is written in the oldest version that can hold it: version 1 while there are no snapshots, version 2
 /// where no write in progress reserves entries against a quota, version 3 without a modification time, version 4 without
-/// nanoseconds and a count of subdirectories.
+/// nanoseconds and a count of subdirectories, version 5 without a count of changes.
 impl Value for Total {
-    const VERSION: u8 = 5;
+    const VERSION: u8 = 6;
 
     fn encode(&self) -> Vec<u8> {
-        if self.modified_nanos != 0 || self.counted_subdirectories.is_some() {
-            versioned(Self::VERSION, &(self, self.modified(), self.counted_subdirectories))
+        if self.changes != ChangeCount::default() {
+            versioned(Self::VERSION, &(self, self.modified(), self.counted_subdirectories, self.changes))
+        } else if self.modified_nanos != 0 || self.counted_subdirectories.is_some() {
+            versioned(5, &(self, self.modified(), self.counted_subdirectories))
         } else if let Some(modified_ms) = self.modified_ms {
             versioned(4, &(self, modified_ms))
         } else if self.reserved_entries != 0 {
@@ -108,6 +125,11 @@ impl Value for Total {
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
         match bytes.split_first() {
+            Some((6, rest)) => decode_postcard(rest).map(|(mut total, modified, counted, changes): (Self, _, _, _)| {
+                total.set_modified(modified);
+                (total.counted_subdirectories, total.changes) = (counted, changes);
+                total
+            }),
             Some((5, rest)) => decode_postcard(rest).map(|(mut total, modified, counted): (Self, _, _)| {
                 total.set_modified(modified);
                 total.counted_subdirectories = counted;

@@ -2,13 +2,13 @@
 //! versions. Commands use `names`, which adds those rules.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::{COPY_EXTENTS_MAX, DEPTH_MAX};
+use gabion_protocol::limits::{COPY_EXTENTS_MAX};
 use gabion_protocol::path::FsPath;
 
 use super::totals::{self, Weight};
 use super::unlinked;
 use crate::commands::reply::Refusal;
-use crate::history::preserve;
+use crate::history::pins;
 use crate::key::{
     self, Attributes, AttributesKey, Body, Dentry, DentryKey, Extent, ExtentKey, Inode, InodeKey, Key as _, Parent,
     PosixFields, Total, TotalKey,
@@ -154,18 +154,8 @@ pub(super) fn is_empty(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsErro
 /// Refuses to remove the directory `ino` if it, or a directory below it, has a snapshot reference: its snapshots could
 /// not be reached.
 pub(super) fn check_removal(rows: &dyn Rows, path: &FsPath, ino: Ino) -> Result<(), ApplyError> {
-    for pin in preserve::pins(rows)?.live {
-        let mut at = pin.root;
-        for _ in 0..=DEPTH_MAX {
-            if at == ino {
-                return Err(Refusal::HasSnapshots { path: path.clone() }.into());
-            }
-            if at == Ino::ROOT {
-                break;
-            }
-            let inode: Inode = key::require(rows, &InodeKey(at))?;
-            at = inode.parent.ino;
-        }
+    if pins::exist_below(rows, ino)? {
+        return Err(Refusal::HasSnapshots { path: path.clone() }.into());
     }
     Ok(())
 }

@@ -10,9 +10,11 @@ use gabion_protocol::ids::{Ino, StateTime};
 use super::unlinked::put;
 use super::{quotas, trash, unlinked};
 use crate::cluster::deadlines;
+use crate::history::tracking;
 use crate::key::{
     self, AttributesKey, Body, DentryKey, ErasurePolicyKey, ExtentKey, FragmentedKey, InodeKey, Key, ReadersKey,
     ReclaimKey, ReclaimProgress, ReclaimProgressKey, TotalKey, VersionedTreeKey, WriteLeaseKey,
+ScheduleKey,
 };
 use crate::replication::chunks;
 use crate::rows::RowsError;
@@ -51,6 +53,8 @@ pub(crate) fn reclaim_due(tx: &mut Tx<'_>, swept: &mut StateTime, limit: usize) 
             quotas::forget(tx, row.ino)?;
             tx.remove(&ErasurePolicyKey(row.ino))?;
             tx.remove(&VersionedTreeKey(row.ino))?;
+            tx.remove(&ScheduleKey(row.ino))?;
+            left = left.saturating_sub(tracking::forget(tx, row.ino)?);
             tx.delete(&TotalKey(row.ino));
             tx.remove(&AttributesKey(row.ino))?;
             tx.delete(&InodeKey(row.ino));

@@ -9,13 +9,13 @@
 //!
 //! Copies that take several steps keep a revision in the same way (`tree_copies`, `file_copies`).
 //!
-//! Invariants: the snapshot references are exactly those of the snapshots and the copies in progress, in the order of
-//! their revisions; what only a removed snapshot saw stays in history no longer than pruning takes.
+//! Invariants: the pins are exactly those of the snapshots and the copies in progress; a locked snapshot is never removed, and its
+//! lock is never shortened.
 
 use gabion_protocol::access::{Reach, Right};
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::{SNAPSHOT_DIRECTORY, SNAPSHOTS_MAX};
-use gabion_protocol::messages::master::{AuditAction, Entry, SnapshotAfter, SnapshotInfo, SnapshotPage};
+use gabion_protocol::limits::{SNAPSHOT_DIRECTORY, SNAPSHOT_MS_MAX};
+use gabion_protocol::messages::master::{AuditAction, Entry, LockEnd, SnapshotInfo};
 use gabion_protocol::path::FsPath;
 
 use super::names;
@@ -26,19 +26,16 @@ use crate::access::paths::{self, Need};
 use crate::commands::client_command::rules;
 use crate::commands::command::ClientCommand;
 use crate::commands::reply::{Outcome, Refusal};
-use crate::history::preserve;
-use crate::history::{self, SnapshotScope};
-use crate::key::{
-    self, HistoryKey, Inode, InodeKey, Key, Pruning, PruningKey, Revision, Snapshot, SnapshotKey, SnapshotRef,
-    SnapshotRefsKey, TotalKey,
-};
+use crate::commands::refusal::SnapshotRefusal;
+use crate::history;
+use crate::history::pins::{self, Origin};
+use crate::key::{self, Deadline, Inode, InodeKey, Key, Revision, Snapshot, SnapshotDeadlines, SnapshotKey, SnapshotRef, TotalKey};
 use crate::lookup;
-use crate::replication::chunks;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};
 
 /// What creating or removing a snapshot needs. It is more than `write`, so that a stolen key cannot destroy the snapshots too.
-const MANAGE: Need = Need::Entry(Right::Manage);
+pub(crate) const MANAGE: Need = Need::Entry(Right::Manage);
 
 /// An inode, live or in a snapshot.
 #[derive(Debug, Clone)]
@@ -139,7 +136,7 @@ fn entry_at_end(rows: &dyn Rows, way: ResolvedPath, reach: Reach) -> Result<Reso
 }
 
 /// Returns the path at which the snapshot `name` of a directory is read.
-fn place(directory: &FsPath, name: &str) -> Result<FsPath, Refusal> {
+pub(crate) fn place(directory: &FsPath, name: &str) -> Result<FsPath, Refusal> {
     let below = directory.join(SNAPSHOT_DIRECTORY).and_then(|all| all.join(name));
     below.map_err(|_| Refusal::SnapshotName)
 }
@@ -159,115 +156,75 @@ pub(crate) fn create(tx: &mut Tx<'_>, path: &FsPath, name: &str, wall_ms: i64) -
     if tx.get(&row)?.is_some() {
         return Err(Refusal::Exists { path: shown }.into());
     }
-    let snapshot = Snapshot {
-        moment: add_snapshot_ref(tx, row.root, None)?.moment,
-        created_ms: wall_ms,
-    };
-    tx.put(&row, &snapshot);
-    let info = info(tx.rows(), &row, snapshot)?;
-    Ok(Outcome::Snapshot(info))
+    let snapshot = insert(tx, &row, wall_ms, SnapshotDeadlines::default())?;
+    Ok(Outcome::Snapshot(info(tx.rows(), &row, snapshot)?))
 }
 
-/// Removes a snapshot. What only it saw is deleted from history in steps.
-pub(crate) fn remove(tx: &mut Tx<'_>, path: &FsPath, name: &str) -> Result<Outcome, ApplyError> {
+/// Takes the snapshot `row`, whose name must be free.
+pub(crate) fn insert(tx: &mut Tx<'_>, row: &SnapshotKey, created_ms: i64, deadlines: SnapshotDeadlines) -> Result<Snapshot, ApplyError> {
+    let moment = pins::add(tx, row.root, None, origin(deadlines))?.moment;
+    let snapshot = Snapshot { moment, created_ms, deadlines };
+    tx.put(row, &snapshot);
+    Ok(snapshot)
+}
+
+fn origin(deadlines: SnapshotDeadlines) -> Origin {
+    deadlines.expiry.map_or(Origin::Request, |_| Origin::Schedule)
+}
+
+/// Returns a snapshot that the sender may manage, with the path at which it is read.
+fn find(tx: &Tx<'_>, path: &FsPath, name: &str) -> Result<(SnapshotKey, Snapshot, FsPath), ApplyError> {
     let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, MANAGE)?;
     let shown = place(path, name)?;
     let row = SnapshotKey {
         root: names::find(tx.rows(), path)?.ino,
         name: name.to_owned(),
     };
-    let Some(snapshot) = tx.get(&row)? else {
-        return Err(Refusal::NotFound { path: shown }.into());
-    };
+    match tx.get(&row)? {
+        Some(snapshot) => Ok((row, snapshot, shown)),
+        None => Err(Refusal::NotFound { path: shown }.into()),
+    }
+}
+
+/// Removes a snapshot for a client.
+pub(crate) fn remove(tx: &mut Tx<'_>, path: &FsPath, name: &str, wall_ms: i64) -> Result<Outcome, ApplyError> {
+    let (row, snapshot, shown) = find(tx, path, name)?;
     let total = history::require(tx.rows(), &TotalKey(row.root), Some(snapshot.moment))?;
-    audit::record(
-        tx,
-        AuditAction::RemoveSnapshot,
-        (&shown, None),
-        Weight::of_directory(&total),
-    )?;
-    tx.delete(&row);
-    let pin = SnapshotRef {
-        moment: snapshot.moment,
-        root: row.root,
-    };
-    remove_snapshot_ref(tx, pin)?;
+    audit::record(tx, AuditAction::RemoveSnapshot, (&shown, None), Weight::of_directory(&total))?;
+    delete(tx, &row, snapshot, wall_ms)?;
     Ok(Outcome::Done)
 }
 
-/// Adds a snapshot reference, which keeps what the directory `root` holds after this command; or, if `at` is the
-/// revision of a snapshot, a second one for that snapshot. Refuses it if there are as many as are possible.
-pub(crate) fn add_snapshot_ref(tx: &mut Tx<'_>, root: Ino, at: Option<Revision>) -> Result<SnapshotRef, ApplyError> {
-    let mut pins = preserve::pins(tx.rows())?;
-    if pins.live.len() >= SNAPSHOTS_MAX {
-        return Err(Refusal::TooManySnapshots.into());
+/// Deletes a snapshot unless it is locked. No other function may delete one. Its history is pruned later.
+pub(crate) fn delete(tx: &mut Tx<'_>, row: &SnapshotKey, snapshot: Snapshot, wall_ms: i64) -> Result<(), ApplyError> {
+    let Snapshot { moment, deadlines, .. } = snapshot;
+    let left_ms = deadlines.lock.map_or(0, |lock| lock.remaining_ms(tx.clocks(wall_ms)));
+    if left_ms > 0 {
+        return Err(Refusal::Snapshot(SnapshotRefusal::Locked { left_ms }).into());
     }
-    let moment = tx.moment();
-    let (place, pin) = match pins.live.iter().position(|pin| Some(pin.moment) == at) {
-        Some(place) => (place, pins.live[place]),
-        None => (pins.live.len(), SnapshotRef { moment, root }),
-    };
-    pins.live.insert(place, pin);
-    tx.put(&SnapshotRefsKey, &pins);
-    Ok(pin)
+    tx.delete(row);
+    Ok(pins::remove(tx, SnapshotRef { moment, root: row.root }, origin(deadlines))?)
 }
 
-/// Removes a snapshot reference, and has history pruned. Other references may keep the same revision.
-pub(crate) fn remove_snapshot_ref(tx: &mut Tx<'_>, pin: SnapshotRef) -> Result<(), RowsError> {
-    let mut pins = preserve::pins(tx.rows())?;
-    if let Some(place) = pins.live.iter().position(|live| *live == pin) {
-        pins.live.remove(place);
-    }
-    if pins.live.is_empty() {
-        tx.delete(&SnapshotRefsKey);
-    } else {
-        tx.put(&SnapshotRefsKey, &pins);
-    }
-    let begun = tx.get(&PruningKey)?;
-    let pruning = Pruning {
-        again: begun.is_some(),
-        last: begun.map(|begun| begun.last).unwrap_or_default(),
+/// Locks a snapshot, or extends its lock.
+pub(crate) fn lock(tx: &mut Tx<'_>, path: &FsPath, name: &str, end: LockEnd, wall_ms: i64) -> Result<Outcome, ApplyError> {
+    let (row, mut snapshot, _) = find(tx, path, name)?;
+    let now = tx.clocks(wall_ms);
+    let new = match end {
+        LockEnd::AfterMs(ms) => Deadline::after(now, ms),
+        LockEnd::AtMs(date) => Deadline::at(now, date),
     };
-    tx.put(&PruningKey, &pruning);
-    Ok(())
-}
-
-/// Deletes old values from history that no snapshot sees, checking at most `limit` rows. Returns whether more is to be
-/// done.
-pub(crate) fn prune(tx: &mut Tx<'_>, limit: usize) -> Result<bool, RowsError> {
-    let Some(mut pruning) = tx.get(&PruningKey)? else {
-        return Ok(false);
-    };
-    let pins = preserve::pins(tx.rows())?.live;
-    let after = match pruning.last.as_slice() {
-        [] => None,
-        last => Some(key::decode::<HistoryKey>(last)?),
-    };
-    let page = key::scan_after(tx.rows(), HistoryKey::ALL, after.as_ref(), limit)?;
-    let is_last = page.len() < limit;
-    // The walk uses the rows as they were before this command: what the same tick has reclaimed goes into history
-    // only at its end, and until then its parents could not be found.
-    let mut reach = SnapshotScope::new(tx.base());
-    for (row, past) in &page {
-        if preserve::is_seen(&mut reach, &pins, &row.key, past.since, Some(row.until))? {
-            continue;
-        }
-        if let Some(chunk) = preserve::chunk_of(&row.key, past)? {
-            chunks::remove_reference(tx, chunk)?;
-        }
-        tx.delete(row);
+    if !(1..=SNAPSHOT_MS_MAX).contains(&new.remaining_ms(now)) {
+        return Err(Refusal::Snapshot(SnapshotRefusal::LockEnd).into());
     }
-    match page.last() {
-        Some((last, _)) if !is_last => pruning.last = last.encode(),
-        // Another snapshot was removed meanwhile, and what only that saw may lie before this place.
-        _ if pruning.again => pruning = Pruning::default(),
-        _ => {
-            tx.delete(&PruningKey);
-            return Ok(false);
-        }
+    let old = snapshot.deadlines.lock.unwrap_or(new);
+    if new.wall_ms < old.wall_ms {
+        let left_ms = old.remaining_ms(now);
+        return Err(Refusal::Snapshot(SnapshotRefusal::Locked { left_ms }).into());
     }
-    tx.put(&PruningKey, &pruning);
-    Ok(true)
+    snapshot.deadlines.lock = Some(old.extended_to(new));
+    tx.put(&row, &snapshot);
+    Ok(Outcome::Done)
 }
 
 /// Returns the path of a live directory.
@@ -277,7 +234,7 @@ fn path_of(rows: &dyn Rows, ino: Ino) -> Result<FsPath, RowsError> {
 }
 
 /// Returns what clients are told about a snapshot.
-fn info(rows: &dyn Rows, row: &SnapshotKey, snapshot: Snapshot) -> Result<SnapshotInfo, RowsError> {
+pub(crate) fn info(rows: &dyn Rows, row: &SnapshotKey, snapshot: Snapshot) -> Result<SnapshotInfo, RowsError> {
     let total = history::require(rows, &TotalKey(row.root), Some(snapshot.moment))?;
     Ok(SnapshotInfo {
         directory: path_of(rows, row.root)?,
@@ -289,39 +246,4 @@ fn info(rows: &dyn Rows, row: &SnapshotKey, snapshot: Snapshot) -> Result<Snapsh
         directories: total.directories,
         bytes: total.bytes,
     })
-}
-
-/// Returns at most `limit` snapshots after `after`, of the directory `of` or of all, in the order of the directories'
-/// inode numbers and of names. A confined key gets only the snapshots of directories that it may read.
-pub(crate) fn page(
-    rows: &dyn Rows,
-    of: Option<&FsPath>,
-    after: Option<&SnapshotAfter>,
-    limit: usize,
-) -> Result<SnapshotPage, ApplyError> {
-    let prefix = match of {
-        Some(path) => {
-            let path = symlinks::walk(rows, path, FinalSymlink::Follow)?.path;
-            SnapshotKey::prefix(names::find(rows, &path)?.ino)
-        }
-        None => SnapshotKey::ALL.to_vec(),
-    };
-    let after = after.map(|after| SnapshotKey {
-        root: after.root,
-        name: after.name.clone(),
-    });
-    let scanned = if rows.rights().is_some() {
-        SNAPSHOTS_MAX
-    } else {
-        limit.saturating_add(1)
-    };
-    let mut snapshots = Vec::new();
-    for (row, snapshot) in key::scan_after(rows, &prefix, after.as_ref(), scanned)? {
-        let info = info(rows, &row, snapshot)?;
-        if paths::allows(rows, Need::READ, &info.directory) {
-            snapshots.push(info);
-        }
-    }
-    let more = key::cut(&mut snapshots, limit);
-    Ok(SnapshotPage { snapshots, more })
 }

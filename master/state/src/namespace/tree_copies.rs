@@ -23,6 +23,7 @@ use crate::access::inodes;
 use crate::access::paths::Need;
 use crate::commands::reply::{Outcome, Refusal, VersionRefusal};
 use crate::files::uploads::{self, Owner};
+use crate::history::pins::{self, Origin};
 use crate::key::{
     self, Attributes, AttributesKey, Body, Content, Dentry, DentryKey, Extent, ExtentKey, Frame, HistoryKey, Inode,
     InodeKey, Key, Parent, PartFile, Revision, SnapshotRef, Total, TotalKey, TreeCopy, TreeCopyKey,
@@ -87,7 +88,7 @@ fn begin(
         return Err(Refusal::IntoItself.into());
     }
     check_free(tx, to, options.parents)?;
-    let pin = snapshots::add_snapshot_ref(tx, original.ino, original.at)?;
+    let pin = pins::add(tx, original.ino, original.at, Origin::Request)?;
     let total = history::require(tx.rows(), &TotalKey(original.ino), Some(pin.moment))?;
     if !Weight::of_directory(&total).fits(to) {
         return Err(Refusal::PathsTooLong.into());
@@ -276,6 +277,7 @@ fn copy_inode(
                 reserved: 0,
                 reserved_entries: 0,
                 since: Revision::default(),
+                changes: key::ChangeCount::default(),
                 ..total
             };
             total.set_modified(total.modified().filter(|_| row.keep_times));
@@ -357,7 +359,7 @@ fn go_on_with_file(
 
 fn forget(tx: &mut Tx<'_>, copy: Ino, pin: SnapshotRef) -> Result<(), RowsError> {
     tx.delete(&TreeCopyKey(copy));
-    snapshots::remove_snapshot_ref(tx, pin)
+    pins::remove(tx, pin, Origin::Request)
 }
 
 /// Gives up a copy that never got its name: what was built of it is reclaimed.

@@ -1,6 +1,7 @@
 //! Queries: what the master's server reads of the state. Pure functions over rows, as of a snapshot or of the latest
 //! command.
 
+pub mod about_snapshots;
 mod handles;
 pub mod key_listing;
 pub mod locks;
@@ -12,7 +13,7 @@ use gabion_protocol::access::Reach;
 use gabion_protocol::ids::{Ino, RequestId, ServerId};
 use gabion_protocol::limits::{GRANT_CHUNKS_MAX, LIST_PAGE_MAX, SNAPSHOT_DIRECTORY, SNAPSHOTS_MAX};
 use gabion_protocol::messages::master::{
-    Attributes, Entry, Page, QuotaReport, SnapshotAfter, SnapshotPage, TrashAfter, TrashEntry, TrashId, TrashPage,
+    Attributes, Entry, Page, QuotaReport, TrashAfter, TrashEntry, TrashId, TrashPage,
     TrashRef, TrashTotals,
 };
 use gabion_protocol::path::FsPath;
@@ -38,6 +39,7 @@ pub use super::replication::chunk_lookup::{
     chunk, chunk_info, chunks, damage, damage_reports, damage_reports_after, damaged, degraded, drop_orders,
     drop_orders_in_turn, held, is_damaged, server, servers,
 };
+pub use about_snapshots::snapshots;
 pub use handles::{Opened, absolute, handle_of, inode, open, stat_inode};
 
 /// Returns whether the command `request` has run and its reply is still stored.
@@ -268,20 +270,6 @@ fn list_snapshots(rows: &dyn Rows, root: Ino, after: Option<&str>, limit: usize)
         entries.push((name, Place::read(rows, root, Some(snapshot.moment))?));
     }
     Ok((entries, more))
-}
-
-/// Returns at most `limit` snapshots after `after`, of the directory `of` or of all directories.
-///
-/// # Errors
-/// [`Refusal::NotFound`] if nothing is at the path; [`Refusal::NotDirectory`] if a file is where a directory must be;
-/// [`Refusal::TooManyLinks`] if following symlinks does not end; or [`ReadError::Rows`].
-pub fn snapshots(
-    rows: &dyn Rows,
-    of: Option<&FsPath>,
-    after: Option<&SnapshotAfter>,
-    limit: u32,
-) -> Result<SnapshotPage, ReadError> {
-    snapshots::page(rows, of, after, page_limit(limit, LIST_PAGE_MAX))
 }
 
 /// Returns the quota and use of the directory at `path`, and those of the directories above it that have a quota.

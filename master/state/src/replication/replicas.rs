@@ -17,7 +17,6 @@ use super::chunks;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::files::uploads;
 use crate::history::SnapshotScope;
-use crate::history::preserve;
 use crate::key::{self, Body, ChunkKey, ExtentKey, InodeKey, Key as _};
 use crate::namespace::names;
 use crate::tx::{ApplyError, Tx};
@@ -36,11 +35,10 @@ pub(crate) fn set(tx: &mut Tx<'_>, file: Ino, asked: u8, from: u64) -> Result<Ou
     let mut extents = key::scan::<ExtentKey>(tx.rows(), &begin, &end, BATCH_ROWS_MAX + 1)?;
     let next = extents.get(BATCH_ROWS_MAX).map(|(key, _)| key.offset);
     extents.truncate(BATCH_ROWS_MAX);
-    let pins = preserve::pins(tx.rows())?.live;
-    let mut reach = SnapshotScope::new(tx.base());
+    let mut scope = SnapshotScope::new(tx.base())?;
     for (key, extent) in extents {
         let old = tx.require(&ChunkKey(extent.chunk))?;
-        let is_others = old.references > 1 || preserve::is_seen(&mut reach, &pins, &key.encode(), extent.since, None)?;
+        let is_others = old.references > 1 || scope.sees(&key.encode(), extent.since..tx.moment())?;
         if asked == old.wanted || asked < old.wanted && is_others {
             continue;
         }

@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::ids::{HolderId, Incarnation, Ino};
 use gabion_protocol::limits::DEPTH_MAX;
-use gabion_protocol::messages::master::{Edit, EditAction, MetadataRead, Query, WriteBack};
+use gabion_protocol::messages::master::{Edit, EditAction, MetadataRead, Query, SnapshotQuery, WriteBack};
 
 use super::backlogs;
 use super::footprint::Footprint;
 use crate::commands::client_command::{ClientCommand, ClientRequest};
 use crate::commands::reply::{Outcome, Refusal};
-use crate::history::preserve::{inode_of, pins};
-use crate::key::{self, Delegation, DelegationKey, InodeKey, Key as _, Kind, SessionHolderKey, SnapshotRefsKey};
+use crate::history::{inode_of, pins};
+use crate::key::{self, Delegation, DelegationKey, InodeKey, Kind, SessionHolderKey};
 use crate::rows::{Rows, RowsError, changes_of_kind};
 use crate::tx::{ApplyError, Tx};
 
@@ -111,6 +111,8 @@ pub fn reads_files(query: &Query) -> bool {
         Is::Stat { .. } | Is::List { .. } | Is::Resolve { .. } | Is::Place { .. } | Is::Attributes { .. } | Is::Locate { .. }
         | Is::Keys { .. } | Is::Versions { .. } | Is::Quota { .. } | Is::CheckRight { .. } | Is::Metadata(_) => true,
         Is::Snapshots { path, .. } => path.is_some(),
+        Is::AboutSnapshots(SnapshotQuery::Details { path, .. } | SnapshotQuery::Schedules { path, .. }) => path.is_some(),
+        Is::AboutSnapshots(SnapshotQuery::Diff { older, newer, .. }) => !(older.is_in_snapshot() && newer.is_in_snapshot()),
         Is::Trash { .. } | Is::Trashed { .. } | Is::Rights | Is::Status | Is::Reclaimable | Is::ErasureSavings | Is::Chunk { .. }
         | Is::Troubled { .. } | Is::Repairs | Is::Servers | Is::ServerPlan { .. } | Is::BalancePlan | Is::Merges
         | Is::StateHash { .. } | Is::Stripe { .. } | Is::ServerEstimate { .. } => false,
@@ -135,8 +137,8 @@ pub fn of_query(
             footprint.listed.clear();
             footprint.inodes = &footprint.inodes - &backlogs::inodes(rows)?;
         }
-        // A listing of keys leaves out the directories whose totals show no files.
-        Query::Keys { .. } | Query::Versions { .. } => {
+        // A listing of keys leaves out the directories whose totals show no files, and a diff those that show no change.
+        Query::AboutSnapshots(SnapshotQuery::Diff { .. }) | Query::Keys { .. } | Query::Versions { .. } => {
             if let Some(directory) = first_with_delegations(rows, std::mem::take(&mut footprint.totals))? {
                 return Ok(Some(directory));
             }
@@ -176,6 +178,14 @@ pub(crate) fn check_command(
     conflict.map_or(result, |directory| Err(Refusal::Delegated { directory }.into()))
 }
 
+/// Refuses a command of the leader whose changes conflict with a delegation.
+pub(crate) fn check_changes(tx: &Tx<'_>) -> Result<(), ApplyError> {
+    match of_changes(&mut Covers::new(tx.base()), tx)? {
+        Some(directory) => Err(Refusal::Delegated { directory }.into()),
+        None => Ok(()),
+    }
+}
+
 /// Returns whether `op` does nothing but remove entries.
 #[must_use]
 pub fn only_removes(op: &ClientCommand) -> bool {
@@ -202,11 +212,7 @@ fn of_changes(covers: &mut Covers<'_>, tx: &Tx<'_>) -> Result<Option<Ino>, RowsE
     let before = covers.rows;
     // These must not lie below a delegated directory either.
     let mut trees: Vec<Ino> = changed(tx, Kind::Quota).collect();
-    if tx.changes().contains_key(&SnapshotRefsKey.row_key()) {
-        let old = pins(before)?.live;
-        let new = pins(tx.rows())?.live.into_iter().filter(|pin| !old.contains(pin));
-        trees.extend(new.map(|pin| pin.root));
-    }
+    trees.extend(pins::added(tx)?);
     for tree in &trees {
         if let Some(cover) = covers.of(*tree)? {
             return Ok(Some(cover.directory));

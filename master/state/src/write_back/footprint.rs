@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use gabion_protocol::access::Rights;
 use gabion_protocol::ids::Ino;
 
-use crate::history::preserve::inode_of;
+use crate::history::inode_of;
 use crate::key::{DentryKey, Key as _, Kind};
 use crate::rows::{Row, RowKey, Rows, RowsError, Symlinks};
 

@@ -153,9 +153,18 @@ impl Machine {
 
     pub fn tick(&mut self, advance_ms: u64) -> bool {
         match self.apply(&Command::Tick { advance_ms }).0 {
-            Ok(Outcome::Ticked { more, .. }) => more,
+            Ok(Outcome::Ticked { more, .. }) => self.prune() || more,
             other => panic!("{other:?}"),
         }
+    }
+
+    /// Plays the leader's scan of history. Returns whether one was needed.
+    pub fn prune(&mut self) -> bool {
+        let (mut scan, first) = (prune::Scan::default(), self.index);
+        while let Some(step) = scan.advance(&self.rows).unwrap() {
+            self.apply(&Command::Prune(step)).0.unwrap();
+        }
+        self.index > first
     }
 
     /// Ticks without moving time until nothing is due.

@@ -95,6 +95,7 @@ impl Call {
             Self::Command(command) => files.repeatable().carrying(command),
             Self::Commands(commands) => commands.iter().fold(files.repeatable().since(Feature::Batches), CallRules::carrying),
             Self::Query { query, freshness, fields } => match query {
+                Query::AboutSnapshots(_) => files.since(Feature::Schedules),
                 Query::Rights | Query::CheckRight { .. } => files.since(Feature::Access),
                 Query::Versions { .. } => files.since(Feature::Versions),
                 Query::ServerEstimate { .. } => files.since(Feature::LargeFleets),

@@ -360,6 +360,14 @@ pub enum ClientCommand<S: Stage> {
     /// Takes or returns a delegation, or stores what a mount has queued. Needs [`crate::Feature::WriteBack`]. Answer: see
     /// [`super::WriteBack`].
     WriteBack(super::WriteBack),
+    /// Changes the schedule of a directory, or locks one of its snapshots. Needs [`crate::Feature::Schedules`]. Answer:
+    /// `Response::Done`.
+    KeepSnapshots {
+        /// The path of the directory.
+        path: FsPath,
+        /// The change.
+        change: super::SnapshotChange,
+    },
 }
 
 /// Moves a command into its next stage: by its fields where they are the same, and by the rules behind them where they
@@ -413,6 +421,7 @@ impl Op {
                 SetBalance { runs }
                 CreateSnapshot { path, name }
                 RemoveSnapshot { path, name }
+                KeepSnapshots { path, change }
                 SetQuota { path, change }
                 SealSparse { upload, generation, seals, length }
                 (Copy, ChangeFile, CopyTree, Link, Edit, Salvage, Holder, Mutate, WriteBack)

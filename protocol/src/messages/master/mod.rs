@@ -72,7 +72,8 @@ pub use files::posix::{
 pub use files::quota::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse, SizeHint};
 pub use files::record::{AppendBatch, AppendCommand, RecordPosition, SignedAppend};
 pub use files::replica::Replica;
-pub use files::snapshots::{SnapshotAfter, SnapshotInfo, SnapshotPage};
+pub use files::schedules::{Period, ScheduleInfo, ScheduleRule, scheduled_name};
+pub use files::snapshots::{DiffPage, LockEnd, SnapshotAnswer, SnapshotChange, SnapshotDetails, SnapshotQuery, SnapshotAfter, SnapshotInfo, SnapshotPage};
 pub use files::trash::{TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals};
 pub use files::tree::{TreeCopy, TreeProgress};
 pub use files::versions::{

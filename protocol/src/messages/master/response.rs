@@ -412,6 +412,8 @@ pub enum Response {
     },
     /// A page of versions.
     Versions(super::VersionPage),
+    /// The answer to a query about snapshots and schedules.
+    AboutSnapshots(super::SnapshotAnswer),
 }
 
 /// A master's answer with its optional fields **[format]**.

@@ -82,6 +82,14 @@ impl Master {
         low.map(|(id, _)| *id).collect()
     }
 
+    /// Refuses background work that needs space while the masters' disks are full. The message begins with `cannot`.
+    pub(in crate::server) fn check_not_full(&self, cannot: &str) -> Result<(), WireError> {
+        match &*self.memory.space.0.lock() {
+            (WritePolicy::Closed, voters) => Err(refusal(cannot, voters)),
+            _ => Ok(()),
+        }
+    }
+
     /// Refuses `op` if it needs more space than the masters' disks have. A command that has run already gets its answer,
     /// though: a refusal would be false.
     ///

@@ -58,6 +58,7 @@ impl Refusal {
                 "find the snapshots with `gabion snapshot list` and remove them first; if a copy is in progress, wait \
                  for it to finish"
             }
+            Self::Snapshot(refusal) => return refusal.help(),
             Self::TooManySnapshots => {
                 "list the snapshots with `gabion snapshot list`, and remove some with `gabion snapshot rm`"
             }

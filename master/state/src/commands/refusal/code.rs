@@ -71,6 +71,7 @@ impl Refusal {
             | Self::ChunkFenced { .. }
             | Self::LeaseLost { .. } => ErrorCode::Fenced,
             Self::Length { .. } | Self::Crc { .. } | Self::ReplicaDiffers { .. } => ErrorCode::ChecksumMismatch,
+            Self::Snapshot(refusal) => refusal.code(),
             Self::InSnapshot { .. } => ErrorCode::ReadOnly,
             Self::QuotaExceeded { .. } => ErrorCode::QuotaExceeded,
             Self::PreconditionFailed { .. } => ErrorCode::PreconditionFailed,

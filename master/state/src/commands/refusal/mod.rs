@@ -5,6 +5,7 @@
 mod advice;
 mod code;
 pub(super) mod versions;
+mod snapshots;
 
 use gabion_protocol::access::Right;
 use gabion_protocol::error::WireError;
@@ -13,12 +14,14 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{
     ATTRIBUTES_BYTES_MAX, BLOCK_BYTES, CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, DEPTH_MAX, FILE_BYTES_MAX,
     GRANT_PATH_BYTES_MAX, GRANTS_MAX, HARD_LINKS_MAX, KEY_NAME_BYTES_MAX, LINKED_TOTALS_MAX, LINKS_MAX,
-    MAINTENANCE_MS_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX, REPLICAS_MAX, REPLY_SLOTS, SNAPSHOT_DIRECTORY, SNAPSHOTS_MAX,
+    MAINTENANCE_MS_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX, REPLICAS_MAX, REPLY_SLOTS, SNAPSHOT_DIRECTORY, LISTED_SNAPSHOTS_MAX,
     WALK_NAMES_MAX, WRITE_LEASE_MS_MAX,
 };
 use gabion_protocol::messages::master::{FileVersion, TrashRef};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
+
+pub use snapshots::SnapshotRefusal;
 
 /// Why a command was refused. A refused command changed nothing. The order of the variants is the format: append only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -365,7 +368,7 @@ pub enum Refusal {
     #[error("a snapshot name must be a valid file name other than `{SNAPSHOT_DIRECTORY}`, and must not contain `@`")]
     SnapshotName,
     /// There are as many snapshots, and copies in progress, as are possible.
-    #[error("the cluster has reached the limit of {SNAPSHOTS_MAX} snapshots")]
+    #[error("the cluster has reached the limit of {LISTED_SNAPSHOTS_MAX} snapshots")]
     TooManySnapshots,
     /// The directory would hold more than its quota allows.
     #[error(
@@ -518,6 +521,9 @@ pub enum Refusal {
     /// A rule of versioning or Object Lock forbids the command.
     #[error("{0}")]
     Versions(versions::VersionRefusal),
+    /// A rule about schedules or locked snapshots forbids the command.
+    #[error(transparent)]
+    Snapshot(SnapshotRefusal),
 }
 
 impl Refusal {

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use gabion_protocol::limits::SNAPSHOTS_MAX;
+use gabion_protocol::limits::LISTED_SNAPSHOTS_MAX;
 use gabion_protocol::messages::master::{AttributeChange, Change, FileChange};
 
 use crate::*;
@@ -210,7 +210,7 @@ fn many_snapshots_of_others_cost_no_reads() {
     client.run(&mut machine, mkdir("/other")).unwrap();
     client.run(&mut machine, create("/other", "first")).unwrap();
     let with_one = cost(&machine, &mut client, rename("/a/b/c/f", "/a/g", false)).0;
-    for n in 1..SNAPSHOTS_MAX {
+    for n in 1..LISTED_SNAPSHOTS_MAX {
         client.run(&mut machine, create("/other", &n.to_string())).unwrap();
     }
     assert_eq!(

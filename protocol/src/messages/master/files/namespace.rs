@@ -234,6 +234,8 @@ pub enum Query {
         /// Which keys are listed.
         keys: crate::messages::master::KeyQuery,
     },
+    /// Asks about snapshots and schedules. Masters know it from [`crate::Feature::Schedules`] on. Answer: `Response::AboutSnapshots`.
+    AboutSnapshots(super::snapshots::SnapshotQuery),
 }
 
 /// A chunk granted for writing. The write chain is in the order of `replicas`.

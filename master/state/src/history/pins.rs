@@ -1,0 +1,183 @@
+//! Stores the pins. Each snapshot has one, and so does each copy that takes several steps.
+//!
+//! Earlier releases list all pins in one row, which every command decodes. The first change of a pin at [`Feature::Schedules`] moves
+//! them into a row for each directory, and leaves a small summary.
+
+use std::collections::BTreeSet;
+
+use gabion_protocol::Feature;
+use gabion_protocol::ids::Ino;
+use gabion_protocol::limits::{LISTED_SNAPSHOTS_MAX, SCHEDULED_SNAPSHOTS_MAX, SNAPSHOTS_MAX};
+
+use super::prune;
+use super::scope::{SnapshotScope, inode_of};
+use crate::commands::refusal::{Refusal, SnapshotRefusal};
+use crate::key::{
+    self, DirectoryPinsKey, InodeKey, Key as _, Kind, PinSummary, Revision, SnapshotRef, SnapshotRefs, SnapshotRefsKey, TotalKey,
+};
+use crate::rows::{Rows, RowsError, changes_of_kind};
+use crate::tx::{ApplyError, Tx};
+
+/// What has created a pin. This decides which limit applies to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Request,
+    Schedule,
+}
+
+impl Origin {
+    fn count(self, summary: &mut PinSummary) -> &mut u32 {
+        match self {
+            Self::Request => &mut summary.requested,
+            Self::Schedule => &mut summary.scheduled,
+        }
+    }
+}
+
+/// Returns whether there are any pins.
+pub(crate) fn exist(rows: &dyn Rows) -> Result<bool, RowsError> {
+    let mut exist = false;
+    rows.lend(&SnapshotRefsKey.row_key(), &mut |_| exist = true)?;
+    Ok(exist)
+}
+
+/// Returns the summary of the pins, if there are any and they are indexed.
+pub(crate) fn summary(rows: &dyn Rows) -> Result<Option<PinSummary>, RowsError> {
+    Ok(match read(rows)? {
+        SnapshotRefs::Indexed(summary) => Some(summary),
+        SnapshotRefs::Listed(_) => None,
+    })
+}
+
+fn read(rows: &dyn Rows) -> Result<SnapshotRefs, RowsError> {
+    Ok(key::get(rows, &SnapshotRefsKey)?.unwrap_or_else(|| SnapshotRefs::Listed(Vec::new())))
+}
+
+/// Returns whether `directory` or a directory below it has a pin.
+pub(crate) fn exist_below(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
+    let roots: Vec<Ino> = match read(rows)? {
+        SnapshotRefs::Listed(pins) => pins.iter().map(|pin| pin.root).collect(),
+        SnapshotRefs::Indexed(_) if key::require(rows, &TotalKey(directory))?.directories == 0 => {
+            return Ok(key::get(rows, &DirectoryPinsKey(directory))?.is_some());
+        }
+        SnapshotRefs::Indexed(_) => {
+            let found = rows.scan(DirectoryPinsKey::ALL, &key::prefix_end(DirectoryPinsKey::ALL), usize::MAX)?;
+            found.iter().filter_map(|(row, _)| inode_of(row)).collect()
+        }
+    };
+    let mut climbed = BTreeSet::from([Ino::ROOT]);
+    for mut at in roots {
+        while at != directory && climbed.insert(at) {
+            at = key::require(rows, &InodeKey(at))?.parent.ino;
+        }
+        if at == directory {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns the directories whose present state the command has pinned.
+pub(crate) fn added(tx: &Tx<'_>) -> Result<Vec<Ino>, RowsError> {
+    let mut roots = Vec::new();
+    if tx.changes().contains_key(&SnapshotRefsKey.row_key())
+        && let SnapshotRefs::Listed(pins) = read(tx.rows())?
+    {
+        roots.extend(pins.iter().filter(|pin| pin.moment == tx.moment()).map(|pin| pin.root));
+    }
+    for root in changes_of_kind(tx.changes(), Kind::DirectoryPins as u8).filter_map(|(row, _)| inode_of(row)) {
+        if tx.get(&DirectoryPinsKey(root))?.unwrap_or_default().0.last() == Some(&tx.moment()) {
+            roots.push(root);
+        }
+    }
+    Ok(roots)
+}
+
+/// Pins what the directory `root` holds after this command. If `at` is the revision of a snapshot that contains `root`, this adds a
+/// second pin for that snapshot instead.
+pub(crate) fn add(tx: &mut Tx<'_>, root: Ino, at: Option<Revision>, origin: Origin) -> Result<SnapshotRef, ApplyError> {
+    let (mut refs, moment) = (read_for_change(tx)?, tx.moment());
+    let mut pin = SnapshotRef { moment, root };
+    match &mut refs {
+        SnapshotRefs::Listed(pins) => {
+            if pins.len() >= LISTED_SNAPSHOTS_MAX {
+                return Err(Refusal::TooManySnapshots.into());
+            }
+            let place = pins.iter().position(|pin| Some(pin.moment) == at);
+            pin = place.map_or(pin, |place| pins[place]);
+            pins.insert(place.unwrap_or(pins.len()), pin);
+        }
+        SnapshotRefs::Indexed(summary) => {
+            *origin.count(summary) += 1;
+            let (requested, scheduled) = (summary.requested as usize, summary.scheduled as usize);
+            if requested > SNAPSHOTS_MAX - SCHEDULED_SNAPSHOTS_MAX || requested + scheduled > SNAPSHOTS_MAX {
+                return Err(Refusal::Snapshot(SnapshotRefusal::TooMany).into());
+            }
+            if let Some(at) = at {
+                pin = SnapshotScope::new(tx.base())?.newest(root, at..Revision(at.0 + 1))?.unwrap_or(pin);
+            }
+            summary.newest = summary.newest.max(pin.moment);
+            index(tx, pin)?;
+        }
+    }
+    tx.put(&SnapshotRefsKey, &refs);
+    Ok(pin)
+}
+
+/// Removes a pin, and requests that history is pruned. Other pins may keep the same revision.
+pub(crate) fn remove(tx: &mut Tx<'_>, pin: SnapshotRef, origin: Origin) -> Result<(), RowsError> {
+    let mut refs = read_for_change(tx)?;
+    let was_last = match &mut refs {
+        SnapshotRefs::Listed(pins) => {
+            remove_one(pins, &pin);
+            pins.is_empty()
+        }
+        SnapshotRefs::Indexed(summary) => {
+            let row = DirectoryPinsKey(pin.root);
+            let mut pins = tx.get(&row)?.unwrap_or_default();
+            *origin.count(summary) -= u32::from(remove_one(&mut pins.0, &pin.moment));
+            match pins.0.is_empty() {
+                true => tx.delete(&row),
+                false => tx.put(&row, &pins),
+            }
+            summary.requested + summary.scheduled == 0
+        }
+    };
+    match was_last {
+        true => tx.delete(&SnapshotRefsKey),
+        false => tx.put(&SnapshotRefsKey, &refs),
+    }
+    prune::request(tx)
+}
+
+/// Removes the first `item` from `items`, and returns whether there was one.
+fn remove_one<T: PartialEq>(items: &mut Vec<T>, item: &T) -> bool {
+    let place = items.iter().position(|other| other == item);
+    place.map(|place| items.remove(place)).is_some()
+}
+
+/// Returns the pins in the form that the feature level asks for. The caller must store the result.
+fn read_for_change(tx: &mut Tx<'_>) -> Result<SnapshotRefs, RowsError> {
+    match read(tx.rows())? {
+        SnapshotRefs::Listed(pins) if tx.world.level >= Feature::Schedules.level() => {
+            pins.iter().try_for_each(|pin| index(tx, *pin))?;
+            Ok(SnapshotRefs::Indexed(PinSummary {
+                scheduled: 0,
+                requested: pins.len() as u32,
+                newest: tx.moment(),
+                tracked_since: tx.moment(),
+            }))
+        }
+        refs => Ok(refs),
+    }
+}
+
+/// Adds `pin` to the row of its directory.
+fn index(tx: &mut Tx<'_>, pin: SnapshotRef) -> Result<(), RowsError> {
+    let row = DirectoryPinsKey(pin.root);
+    let mut pins = tx.get(&row)?.unwrap_or_default();
+    let place = pins.0.partition_point(|moment| *moment < pin.moment);
+    pins.0.insert(place, pin.moment);
+    tx.put(&row, &pins);
+    Ok(())
+}
