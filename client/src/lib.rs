@@ -161,6 +161,7 @@ pub use gabion_protocol::messages::master::{
 pub use gabion_protocol::messages::master::{Capacity, HolderInfo};
 pub use gabion_protocol::messages::master::{HeldRoots, MasterRoots, OldKey, RootId, RootStatus};
 pub use gabion_protocol::messages::master::{KeyPage, KeyQuery, ListedKey};
+pub use gabion_protocol::messages::master::{LockEnd, Period, ScheduleInfo, ScheduleRule, SnapshotDetails};
 pub use gabion_protocol::messages::master::{
     PlainKey, SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource, TlsStatus,
 };

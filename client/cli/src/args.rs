@@ -26,6 +26,7 @@ mod quota;
 pub(crate) mod recovery;
 pub(crate) mod root;
 pub(crate) mod salvage;
+mod schedule;
 mod server;
 mod sibling;
 mod snapshot;
@@ -53,10 +54,11 @@ pub(crate) use disk::{Disk, DiskDrain, DiskList};
 pub(crate) use find::{EntryType, Find, Tree, with_two_dashes};
 pub(crate) use links::{MakeLinks, ReadLinks};
 pub(crate) use quota::{Quota, QuotaClear, QuotaGet, QuotaSet};
+pub(crate) use schedule::{Schedule, period_text};
 pub(crate) use server::{Server, ServerDrain, ServerMaintenance, ServerRemove, ServerShow};
 pub(crate) use sibling::{Passed, Serve, Umount};
 pub(crate) use snapshot::{
-    Snapshot, SnapshotCreate, SnapshotDiff, SnapshotList, SnapshotRemove, SnapshotRestore, SnapshotState,
+    Snapshot, SnapshotCreate, SnapshotDiff, SnapshotList, SnapshotLock, SnapshotRemove, SnapshotRestore, SnapshotState,
 };
 pub(crate) use transfer::{Check, Download, Sync, Upload};
 pub(crate) use trash::{Trash, TrashEmpty, TrashList, TrashRestore};
@@ -161,7 +163,7 @@ pub(crate) enum Verb {
     /// List, restore or permanently delete the contents of the trash
     #[command(subcommand)]
     Trash(Trash),
-    /// Create, compare, restore and delete snapshots of directories
+    /// Create, schedule, lock, compare, restore and delete snapshots
     #[command(subcommand)]
     Snapshot(Snapshot),
     /// Set, show and clear directory quotas

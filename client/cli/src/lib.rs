@@ -138,6 +138,8 @@ async fn run(arguments: Arguments, stop: Control) -> Result<(), Failure> {
         Verb::Snapshot(Snapshot::List(list)) => Box::pin(snapshot::list(&context, list)),
         Verb::Snapshot(Snapshot::Diff(diff)) => Box::pin(snapshot::diff(&context, diff)),
         Verb::Snapshot(Snapshot::Restore(restore)) => Box::pin(snapshot::restore(&context, restore)),
+        Verb::Snapshot(Snapshot::Lock(lock)) => Box::pin(snapshot::lock(&context, lock)),
+        Verb::Snapshot(Snapshot::Schedule(verb)) => Box::pin(namespace::schedule::run(&context, verb)),
         Verb::Snapshot(Snapshot::Rm(remove)) => Box::pin(snapshot::remove(&context, remove)),
         Verb::Quota(Quota::Set(set)) => Box::pin(quota::set(&context, set)),
         Verb::Quota(Quota::Get(get)) => Box::pin(quota::get(&context, get)),

@@ -2,10 +2,13 @@
 
 use gabion_protocol::FsPath;
 use gabion_protocol::limits::{LIST_PAGE_MAX, SNAPSHOT_DIRECTORY};
-use gabion_protocol::messages::master::{Op, Query, Response, SnapshotAfter, SnapshotInfo};
+use gabion_protocol::messages::master::{
+    LockEnd, Op, Query, Response, ScheduleInfo, ScheduleRule, SnapshotAfter, SnapshotAnswer, SnapshotChange,
+    SnapshotDetails, SnapshotInfo, SnapshotQuery,
+};
 
 use crate::error::{Context as _, unpack};
-use crate::{Client, Error};
+use crate::{Client, Error, ErrorCode};
 
 impl Client {
     /// Creates the snapshot `name` of a directory and returns it. That takes the same short time whatever the directory
@@ -29,8 +32,8 @@ impl Client {
     /// Removes the snapshot `name` of a directory. The space that only this snapshot took is freed in the background.
     ///
     /// # Errors
-    /// `ErrorCode::NotFound` if there is no such directory or snapshot, and any error of reaching the masters
-    /// ([`Error`]).
+    /// `ErrorCode::NotFound` if there is no such directory or snapshot, `ErrorCode::ReadOnly` if it is locked, and any error of
+    /// reaching the masters ([`Error`]).
     pub async fn remove_snapshot(&self, directory: &FsPath, name: &str) -> Result<(), Error> {
         let op = Op::RemoveSnapshot {
             path: directory.clone(),
@@ -45,18 +48,12 @@ impl Client {
     /// # Errors
     /// `ErrorCode::NotFound` if there is no such directory, and any error of reaching the masters ([`Error`]).
     pub async fn snapshots(&self, directory: Option<&FsPath>) -> Result<Vec<SnapshotInfo>, Error> {
-        let what = || match directory {
-            Some(directory) => format!("cannot list the snapshots of {directory}"),
-            None => "cannot list the snapshots".to_owned(),
-        };
+        let what = || cannot_list("snapshots", directory);
         let mut all: Vec<SnapshotInfo> = Vec::new();
         loop {
             let query = Query::Snapshots {
                 path: directory.cloned(),
-                after: all.last().map(|last| SnapshotAfter {
-                    root: last.root,
-                    name: last.name.clone(),
-                }),
+                after: all.last().map(SnapshotAfter::from),
                 limit: LIST_PAGE_MAX as u32,
             };
             let answer = self.inner.masters.query(query).await;
@@ -67,6 +64,103 @@ impl Client {
                 return Ok(all);
             }
         }
+    }
+
+    /// Returns the same snapshots as [`Self::snapshots`], each with its expiry and its lock.
+    ///
+    /// # Errors
+    /// As [`Self::snapshots`].
+    pub async fn snapshot_details(&self, directory: Option<&FsPath>) -> Result<Vec<SnapshotDetails>, Error> {
+        let mut all: Vec<SnapshotDetails> = Vec::new();
+        loop {
+            let (path, after) = (
+                directory.cloned(),
+                all.last().map(|last| SnapshotAfter::from(&last.info)),
+            );
+            let answer = self
+                .inner
+                .masters
+                .query(Query::AboutSnapshots(SnapshotQuery::Details { path, after }))
+                .await;
+            let page = unpack!(answer, Response::AboutSnapshots(SnapshotAnswer::Details { snapshots, more }) => (snapshots, more));
+            let (snapshots, more) = match page.context(|| cannot_list("snapshots", directory)) {
+                // Masters of earlier releases know neither the query nor any dates.
+                Err(error) if error.code() == ErrorCode::Protocol => {
+                    let undated = |info| SnapshotDetails {
+                        info,
+                        expires_ms: None,
+                        locked_until_ms: None,
+                    };
+                    return Ok(self.snapshots(directory).await?.into_iter().map(undated).collect());
+                }
+                page => page?,
+            };
+            all.extend(snapshots);
+            if !more {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Locks a snapshot, or extends its lock. Nobody can then remove it before `end`, and this cannot be undone.
+    ///
+    /// # Errors
+    /// `ErrorCode::WrongRole` without an operator's key, `ErrorCode::ReadOnly` if the snapshot is already locked for longer,
+    /// `ErrorCode::InvalidArgument` unless `end` is within the next ten years, `ErrorCode::NotFound` if there is no such snapshot,
+    /// `ErrorCode::WrongVersion` below feature level 4, and any error of reaching the masters ([`Error`]).
+    pub async fn lock_snapshot(&self, directory: &FsPath, name: &str, end: LockEnd) -> Result<(), Error> {
+        let (path, change) = (
+            directory.clone(),
+            SnapshotChange::Lock {
+                name: name.to_owned(),
+                end,
+            },
+        );
+        let answer = self.inner.masters.command(Op::KeepSnapshots { path, change }).await;
+        unpack!(answer, Response::Done => ()).context(|| format!("cannot lock the snapshot {directory}@{name}"))
+    }
+
+    /// Replaces the snapshot schedule of a directory, or removes it if there are no `rules`. A new rule takes its first snapshot
+    /// within seconds. Existing snapshots keep their expiry and their locks.
+    ///
+    /// # Errors
+    /// `ErrorCode::WrongRole` if an old or a new rule is locked and the key is not an operator's, `ErrorCode::InvalidArgument` for
+    /// an invalid rule, `ErrorCode::LimitExceeded` if the schedules would keep too many snapshots, `ErrorCode::NotFound` if there
+    /// is no such directory, `ErrorCode::WrongVersion` below feature level 4, and any error of reaching the masters ([`Error`]).
+    pub async fn set_snapshot_schedule(&self, directory: &FsPath, rules: &[ScheduleRule]) -> Result<(), Error> {
+        let (path, change) = (directory.clone(), SnapshotChange::Schedule(rules.to_vec()));
+        let answer = self.inner.masters.command(Op::KeepSnapshots { path, change }).await;
+        let verb = if rules.is_empty() { "clear" } else { "set" };
+        unpack!(answer, Response::Done => ()).context(|| format!("cannot {verb} the schedule of {directory}"))
+    }
+
+    /// Returns the snapshot schedule of `directory` if it has one, or those of all directories if that is `None`.
+    ///
+    /// # Errors
+    /// As [`Self::snapshots`].
+    pub async fn snapshot_schedules(&self, directory: Option<&FsPath>) -> Result<Vec<ScheduleInfo>, Error> {
+        let mut all: Vec<ScheduleInfo> = Vec::new();
+        loop {
+            let (path, after) = (directory.cloned(), all.last().map(|last| last.root));
+            let answer = self
+                .inner
+                .masters
+                .query(Query::AboutSnapshots(SnapshotQuery::Schedules { path, after }))
+                .await;
+            let page = unpack!(answer, Response::AboutSnapshots(SnapshotAnswer::Schedules { schedules, more }) => (schedules, more));
+            let (schedules, more) = page.context(|| cannot_list("schedules", directory))?;
+            all.extend(schedules);
+            if !more {
+                return Ok(all);
+            }
+        }
+    }
+}
+
+fn cannot_list(what: &str, directory: Option<&FsPath>) -> String {
+    match directory {
+        Some(directory) => format!("cannot list the {what} of {directory}"),
+        None => format!("cannot list the {what}"),
     }
 }
 

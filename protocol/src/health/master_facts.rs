@@ -50,7 +50,13 @@ impl MasterFacts {
 
         let overdue = self.overdue_schedules;
         let summary = count(overdue, "directory") + " with an overdue snapshot";
-        add(&SNAPSHOT_OVERDUE, overdue, &summary, Vec::new(), "snapshot schedule list");
+        add(
+            &SNAPSHOT_OVERDUE,
+            overdue,
+            &summary,
+            Vec::new(),
+            "snapshot schedule list",
+        );
 
         let chunks = self.chunks_in_one_rack;
         let summary = count(chunks, "chunk") + " with all replicas in one rack";

@@ -166,7 +166,7 @@ pub(crate) struct Touch {
 }
 
 /// Milliseconds since 1970 of a time in RFC 3339, or of a date or time without a zone: that is UTC, as all commands show it.
-fn time(text: &str) -> Result<i64, String> {
+pub(super) fn time(text: &str) -> Result<i64, String> {
     let without_zone = || {
         let time: jiff::civil::DateTime = text.parse().ok()?;
         let zoned = time.to_zoned(jiff::tz::TimeZone::UTC).ok()?;

@@ -4,6 +4,7 @@ use clap::{Args, Subcommand};
 use gabion_protocol::FsPath;
 
 use super::common::{Printing, PrintingSizes, remote_path};
+use super::schedule::{Schedule, long_span};
 
 /// A snapshot as the user writes it: `PATH@NAME`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,6 +33,11 @@ pub(crate) enum Snapshot {
     /// Delete snapshots and reclaim the space used only by them
     #[command(visible_alias = "remove")]
     Rm(SnapshotRemove),
+    /// Protect a snapshot from deletion until a date
+    Lock(SnapshotLock),
+    /// Take and delete snapshots automatically
+    #[command(subcommand)]
+    Schedule(Schedule),
 }
 
 #[derive(Debug, Args)]
@@ -105,6 +111,26 @@ pub(crate) struct SnapshotRestore {
     /// Show what would be restored or removed, without changing anything
     #[arg(short = 'n', long)]
     pub(crate) dry_run: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("end").required(true), after_help = "\
+Until the lock ends, no key can delete the snapshot or its directory. You can extend a lock, but
+nobody can shorten or lift it. This command needs an operator key.
+
+Examples:
+  # Keep a snapshot for at least 90 days
+  gabion snapshot lock /photos@monday --for 90d")]
+pub(crate) struct SnapshotLock {
+    /// Snapshot to lock
+    #[arg(value_name = "PATH@NAME", value_parser = snapshot_name)]
+    pub(crate) of: SnapshotName,
+    /// Lock it for this long, such as 12h, 90d, 8w or 1y (at most 10y)
+    #[arg(long = "for", value_name = "DURATION", group = "end", value_parser = long_span)]
+    pub(crate) for_ms: Option<u64>,
+    /// Lock it until this time, such as 2030-12-31; without an offset, the time is in UTC
+    #[arg(long = "until", value_name = "TIME", group = "end", value_parser = super::attributes::time)]
+    pub(crate) until_ms: Option<i64>,
 }
 
 /// What a snapshot is compared with.

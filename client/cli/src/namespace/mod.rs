@@ -8,6 +8,7 @@ pub(crate) mod links;
 pub(crate) mod list;
 pub(crate) mod names;
 pub(crate) mod quota;
+pub(crate) mod schedule;
 pub(crate) mod snapshot;
 pub(crate) mod trash;
 mod tree_size;

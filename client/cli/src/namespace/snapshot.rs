@@ -1,14 +1,19 @@
-//! `gabion snapshot`: creates, lists, compares, restores and removes snapshots.
+//! `gabion snapshot`: creates, lists, locks, compares, restores and removes snapshots.
+
+use std::time::Duration;
 
 use gabion_client::procedures::parts::kind_name;
 use gabion_client::procedures::snapshot::{self, Change, Difference, RestoreOptions};
 use gabion_client::procedures::transfer::{Act, Step};
 use gabion_client::terminal::{Columns, Failure, Format, Output, Table, Tally, print, text};
-use gabion_client::{SnapshotInfo, snapshot_path};
+use gabion_client::{LockEnd, SnapshotDetails, snapshot_path};
 use gabion_protocol::ErrorCode;
+use gabion_protocol::text::rough_span;
 use serde::Serialize;
 
-use crate::args::{SnapshotCreate, SnapshotDiff, SnapshotList, SnapshotRemove, SnapshotRestore, SnapshotState};
+use crate::args::{
+    SnapshotCreate, SnapshotDiff, SnapshotList, SnapshotLock, SnapshotRemove, SnapshotRestore, SnapshotState,
+};
 use crate::context::Context;
 use crate::each::{each, finish};
 use crate::print::Named;
@@ -24,10 +29,13 @@ struct Record {
     bytes: u64,
     /// The path at which it can be read.
     path: String,
+    expires: Option<String>,
+    locked_until: Option<String>,
 }
 
 impl Record {
-    fn new(info: &SnapshotInfo) -> Result<Self, Failure> {
+    fn new(details: &SnapshotDetails) -> Result<Self, Failure> {
+        let info = &details.info;
         Ok(Self {
             directory: info.directory.to_string(),
             name: info.name.clone(),
@@ -36,6 +44,8 @@ impl Record {
             directories: info.directories,
             bytes: info.bytes,
             path: snapshot_path(&info.directory, &info.name)?.to_string(),
+            expires: details.expires_ms.map(text::rfc3339),
+            locked_until: details.locked_until_ms.map(text::rfc3339),
         })
     }
 }
@@ -65,8 +75,22 @@ pub(crate) async fn remove(context: &Context, remove: SnapshotRemove) -> Result<
     finish(tally, "snapshot", "removed")
 }
 
+pub(crate) async fn lock(context: &Context, lock: SnapshotLock) -> Result<(), Failure> {
+    let SnapshotLock { of, for_ms, until_ms } = lock;
+    let (end, shown) = match (until_ms, for_ms.unwrap_or_default()) {
+        (Some(date), _) => (LockEnd::AtMs(date), format!("until {}", text::rfc3339(date))),
+        (None, ms) => (
+            LockEnd::AfterMs(ms),
+            format!("for {}", rough_span(Duration::from_millis(ms))),
+        ),
+    };
+    context.client.lock_snapshot(&of.directory, &of.name, end).await?;
+    context.say(&text::printable(&format!("locked {of} {shown}")));
+    Ok(())
+}
+
 pub(crate) async fn list(context: &Context, list: SnapshotList) -> Result<(), Failure> {
-    let found = context.client.snapshots(list.path.as_ref()).await?;
+    let found = context.client.snapshot_details(list.path.as_ref()).await?;
     let records: Vec<Record> = found.iter().map(Record::new).collect::<Result<_, _>>()?;
     let all = Named("snapshots", &records);
     print(list.printing.output, &all, &records, || {
@@ -76,10 +100,20 @@ pub(crate) async fn list(context: &Context, list: SnapshotList) -> Result<(), Fa
 
 fn table(records: &[Record], exact: bool) -> Table {
     let name = |record: &Record| format!("{}@{}", record.directory, record.name);
-    Columns::of(records)
+    let mut columns = Columns::of(records)
         .words("created", |record| &record.created)
         .numbers("files", |record| record.files)
-        .sizes("size", exact, |record| record.bytes)
+        .sizes("size", exact, |record| record.bytes);
+    // Scripts for earlier releases expect the name in the next column.
+    if records
+        .iter()
+        .any(|record| record.expires.is_some() || record.locked_until.is_some())
+    {
+        columns = columns
+            .words("expires", |record| record.expires.as_deref().unwrap_or("-"))
+            .words("locked until", |record| record.locked_until.as_deref().unwrap_or("-"));
+    }
+    columns
         .words("snapshot", |record| text::printable(&name(record)).into_owned())
         .table()
 }

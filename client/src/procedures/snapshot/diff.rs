@@ -36,6 +36,9 @@ pub struct Difference {
 /// An added or removed directory is reported without its contents. An entry that was renamed, or has changed its kind,
 /// is reported as removed and added.
 ///
+/// Between two states of the same directory, the time depends on the number of changes, not on the size of the tree. That needs
+/// snapshots that were taken at feature level 4.
+///
 /// # Errors
 /// The first error of `each` or of listing a directory.
 pub async fn diff<E: From<Error>>(

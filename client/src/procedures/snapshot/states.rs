@@ -1,8 +1,11 @@
 //! Compares two states of a directory, entry by entry.
 
+use gabion_protocol::messages::master::{DiffPage, Query, Response, SnapshotAnswer, SnapshotQuery};
+
 use super::same_content::holds_same;
+use crate::error::{Context as _, unpack};
 use crate::procedures::tree::place::remote_below;
-use crate::{Client, Entry, Error, FsPath, Walk};
+use crate::{Client, Entry, Error, ErrorCode, FsPath, Walk};
 
 /// Two states of a directory tree: a snapshot, and a later snapshot or the present.
 #[derive(Debug)]
@@ -13,10 +16,54 @@ pub(super) struct States {
 }
 
 impl States {
-    /// Calls `each` for all names that a directory has in either state, in name order. `is_in_newer` says whether the
-    /// newer state has the directory at all. The last argument of `each` says whether both states have the name, with the
-    /// same content.
+    /// Calls `each` in name order for the entries of a directory that may differ, or that may have differences below them.
+    /// `is_in_newer` says whether the newer state has the directory at all. The last argument of `each` says whether both states
+    /// have the name, with the same content.
     pub(super) async fn names(
+        &self,
+        below: &str,
+        is_in_newer: bool,
+        mut each: impl FnMut(Option<Entry>, Option<Entry>, bool),
+    ) -> Result<(), Error> {
+        if !is_in_newer {
+            return self.all_names(below, false, each).await;
+        }
+        let mut page = match self.page(below, None).await {
+            // Masters of earlier releases cannot compare directories.
+            Err(error) if error.code() == ErrorCode::Protocol => return self.all_names(below, true, each).await,
+            page => page?,
+        };
+        loop {
+            for (old, new) in page.entries {
+                let is_same = self.is_same(below, old.as_ref().zip(new.as_ref())).await?;
+                each(old, new, is_same);
+            }
+            let Some(after) = page.next else { return Ok(()) };
+            page = self.page(below, Some(after)).await?;
+        }
+    }
+
+    async fn page(&self, below: &str, after: Option<String>) -> Result<DiffPage, Error> {
+        let (older, newer) = (remote_below(&self.older, below)?, remote_below(&self.newer, below)?);
+        let cannot = format!("cannot compare {older} with {newer}");
+        let query = Query::AboutSnapshots(SnapshotQuery::Diff { older, newer, after });
+        let answer = self.client.inner.masters.query(query).await;
+        unpack!(answer, Response::AboutSnapshots(SnapshotAnswer::Diff(page)) => page).context(|| cannot)
+    }
+
+    async fn is_same(&self, below: &str, both: Option<(&Entry, &Entry)>) -> Result<bool, Error> {
+        let Some((old, new)) = both else { return Ok(false) };
+        holds_same(
+            &self.client,
+            (&self.older, &self.newer),
+            &name_of(below, old),
+            (old, new),
+        )
+        .await
+    }
+
+    /// Does what [`Self::names`] does by listing the directory in both states.
+    async fn all_names(
         &self,
         below: &str,
         is_in_newer: bool,
@@ -39,13 +86,7 @@ impl States {
             if right.is_some() {
                 new = next(&mut news).await?;
             }
-            let is_same = match (&left, &right) {
-                (Some(old), Some(new)) => {
-                    let roots = (&self.older, &self.newer);
-                    holds_same(&self.client, roots, &name_of(below, old), (old, new)).await?
-                }
-                _ => false,
-            };
+            let is_same = self.is_same(below, left.as_ref().zip(right.as_ref())).await?;
             each(left, right, is_same);
         }
     }

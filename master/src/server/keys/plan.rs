@@ -3,7 +3,7 @@
 use gabion_protocol::access::DirectoryGrant;
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::limits::HEALTH_TEXT_BYTES_MAX;
-use gabion_protocol::messages::master::{SnapshotAfter, SnapshotInfo, DefaultAccess, KeyChange, KeyInfo, KeyPlan};
+use gabion_protocol::messages::master::{DefaultAccess, KeyChange, KeyInfo, KeyPlan, SnapshotAfter, SnapshotInfo};
 use gabion_protocol::path::FsPath;
 use gabion_protocol::text::{count, cut};
 

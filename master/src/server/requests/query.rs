@@ -9,7 +9,9 @@ use gabion_protocol::ids::{Ino, MasterId, ServerId};
 use gabion_protocol::keys::{Identity, Role, unhex};
 use gabion_protocol::limits::MESSAGE_BYTES_MAX;
 use gabion_protocol::messages::encode_onto;
-use gabion_protocol::messages::master::{Freshness, MasterInfo, Page, Query, QueryFields, Response, SnapshotQuery, Status};
+use gabion_protocol::messages::master::{
+    Freshness, MasterInfo, Page, Query, QueryFields, Response, SnapshotQuery, Status,
+};
 use gabion_protocol::path::FsPath;
 
 use super::open_files::FilePart;
@@ -334,7 +336,9 @@ fn path_of(query: &mut Query) -> Option<&mut FsPath> {
         | Query::Locate { path, .. }
         | Query::Attributes { path }
         | Query::Snapshots { path: Some(path), .. }
-        | Query::AboutSnapshots(SnapshotQuery::Details { path: Some(path), .. } | SnapshotQuery::Schedules { path: Some(path), .. })
+        | Query::AboutSnapshots(
+            SnapshotQuery::Details { path: Some(path), .. } | SnapshotQuery::Schedules { path: Some(path), .. },
+        )
         | Query::Quota { path }
         | Query::Resolve { path }
         | Query::Place { path } => Some(path),

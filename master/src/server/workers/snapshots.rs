@@ -28,7 +28,9 @@ impl Worker for Scheduler {
             return Ok(());
         }
         let found = read_many(master.raft.stale_view().await, |view| {
-            let expired = schedules::expired(view, wall_ms())?.into_iter().map(ScheduleStep::Expire);
+            let expired = schedules::expired(view, wall_ms())?
+                .into_iter()
+                .map(ScheduleStep::Expire);
             let due = schedules::due(view, wall_ms())?.into_iter().map(ScheduleStep::Take);
             Ok(expired.chain(due).collect::<Vec<_>>())
         });

@@ -25,7 +25,11 @@ impl Loaded {
         let is_deleted = |ino: Ino| (self.trash.contains_key(&ino) || is_unlinked(ino)) && !self.has(&TrashKey(ino));
         require(&[Kind::WriteLease, Kind::Fragmented], "a file", &is_file);
         require(&[Kind::Quota, Kind::ErasurePolicy], "a directory", &is_directory);
-        require(&[Kind::DirectoryPins, Kind::Journal, Kind::Schedule], "a directory", &is_directory);
+        require(
+            &[Kind::DirectoryPins, Kind::Journal, Kind::Schedule],
+            "a directory",
+            &is_directory,
+        );
         require(&[Kind::Attributes], "a file, directory or symlink", &is_entry);
         require(&[Kind::Reservation, Kind::FileCopy], "an upload", &is(is_upload));
         require(&[Kind::UploadTarget], "the upload of a file", &is_file_upload);

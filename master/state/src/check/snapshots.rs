@@ -6,8 +6,9 @@ use super::content::Walked;
 use super::{Loaded, Report, count};
 use crate::history::{self, SnapshotScope};
 use crate::key::{
-    self, Body, DirectoryPinsKey, PruneRequestKey, SnapshotRefs, DentryKey, ExtentKey, FileCopyKey, HistoryKey, InodeKey, Key, PruningKey, Revision, SnapshotKey,
-    SnapshotRef, SnapshotRefsKey, Total, TotalKey, TreeCopyKey, Versioned,
+    self, Body, DentryKey, DirectoryPinsKey, ExtentKey, FileCopyKey, HistoryKey, InodeKey, Key, PruneRequestKey,
+    PruningKey, Revision, SnapshotKey, SnapshotRef, SnapshotRefs, SnapshotRefsKey, Total, TotalKey, TreeCopyKey,
+    Versioned,
 };
 use crate::rows::{Rows, RowsError};
 
@@ -53,7 +54,10 @@ impl Loaded {
             pins.extend(row.0.into_iter().map(|moment| SnapshotRef { moment, root }));
         }
         pins.sort_unstable();
-        let scheduled = self.all::<SnapshotKey>().filter(|(_, row)| row.deadlines.expiry.is_some()).count();
+        let scheduled = self
+            .all::<SnapshotKey>()
+            .filter(|(_, row)| row.deadlines.expiry.is_some())
+            .count();
         match self.get(&SnapshotRefsKey) {
             None if pins.is_empty() => {}
             Some(SnapshotRefs::Listed(listed)) if pins.is_empty() => return listed,

@@ -9,9 +9,8 @@ use gabion_protocol::ids::{Ino, RequestId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{
     AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, Edit, EditAction, FileChange,
-    HolderCommand, LinkChange, Logged, QuotaChange, SizeHint, SpliceAt, Stage, TrashRef, TreeCopy, VersionAction,
-    WriteBack,
-SnapshotChange,
+    HolderCommand, LinkChange, Logged, QuotaChange, SizeHint, SnapshotChange, SpliceAt, Stage, TrashRef, TreeCopy,
+    VersionAction, WriteBack,
 };
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};

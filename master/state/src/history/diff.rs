@@ -61,12 +61,21 @@ pub(crate) fn page(
 }
 
 /// Returns whether a row that exists at both revisions was written between them.
-fn has_changed<K: Key<Value: Versioned>>(rows: &dyn Rows, row: &K, (first, last): (Revision, Revision)) -> Result<bool, RowsError> {
+fn has_changed<K: Key<Value: Versioned>>(
+    rows: &dyn Rows,
+    row: &K,
+    (first, last): (Revision, Revision),
+) -> Result<bool, RowsError> {
     Ok(require(rows, row, Some(last))?.since() > first)
 }
 
 /// Returns the names that the directory has recorded between its two states, or `None` if it has not kept them all.
-fn from_journal(rows: &dyn Rows, older: Directory, newer: Directory, after: Option<&str>) -> Result<Option<DifferingNames>, RowsError> {
+fn from_journal(
+    rows: &dyn Rows,
+    older: Directory,
+    newer: Directory,
+    after: Option<&str>,
+) -> Result<Option<DifferingNames>, RowsError> {
     let count = |(directory, at): Directory| require(rows, &TotalKey(directory), at).map(|total| total.changes.all);
     let (old, new) = (count(older)?, count(newer)?);
     let Some(recorded) = tracking::names(rows, older.0, old.min(new)..old.max(new))? else {
@@ -81,7 +90,12 @@ fn from_journal(rows: &dyn Rows, older: Directory, newer: Directory, after: Opti
 }
 
 /// Returns the next names of both directories, whether they differ or not.
-fn from_entries(rows: &dyn Rows, older: Directory, newer: Directory, after: Option<&str>) -> Result<DifferingNames, RowsError> {
+fn from_entries(
+    rows: &dyn Rows,
+    older: Directory,
+    newer: Directory,
+    after: Option<&str>,
+) -> Result<DifferingNames, RowsError> {
     let (mut both, mut ends) = (BTreeMap::<String, [Option<Dentry>; 2]>::new(), Vec::new());
     for (side, (directory, at)) in [older, newer].into_iter().enumerate() {
         let from = key::after(&DentryKey::new(directory, after.unwrap_or_default()));
@@ -96,7 +110,9 @@ fn from_entries(rows: &dyn Rows, older: Directory, newer: Directory, after: Opti
     }
     // Beyond the earlier end, only one side has been read.
     let next = ends.into_iter().min();
-    let known = both.into_iter().take_while(|(name, _)| next.as_ref().is_none_or(|next| name <= next));
+    let known = both
+        .into_iter()
+        .take_while(|(name, _)| next.as_ref().is_none_or(|next| name <= next));
     let names = known.map(|(name, [old, new])| (name, old, new)).collect();
     Ok(DifferingNames { names, next })
 }

@@ -13,7 +13,8 @@ use super::prune;
 use super::scope::{SnapshotScope, inode_of};
 use crate::commands::refusal::{Refusal, SnapshotRefusal};
 use crate::key::{
-    self, DirectoryPinsKey, InodeKey, Key as _, Kind, PinSummary, Revision, SnapshotRef, SnapshotRefs, SnapshotRefsKey, TotalKey,
+    self, DirectoryPinsKey, InodeKey, Key as _, Kind, PinSummary, Revision, SnapshotRef, SnapshotRefs, SnapshotRefsKey,
+    TotalKey,
 };
 use crate::rows::{Rows, RowsError, changes_of_kind};
 use crate::tx::{ApplyError, Tx};
@@ -61,7 +62,11 @@ pub(crate) fn exist_below(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsE
             return Ok(key::get(rows, &DirectoryPinsKey(directory))?.is_some());
         }
         SnapshotRefs::Indexed(_) => {
-            let found = rows.scan(DirectoryPinsKey::ALL, &key::prefix_end(DirectoryPinsKey::ALL), usize::MAX)?;
+            let found = rows.scan(
+                DirectoryPinsKey::ALL,
+                &key::prefix_end(DirectoryPinsKey::ALL),
+                usize::MAX,
+            )?;
             found.iter().filter_map(|(row, _)| inode_of(row)).collect()
         }
     };
@@ -114,7 +119,9 @@ pub(crate) fn add(tx: &mut Tx<'_>, root: Ino, at: Option<Revision>, origin: Orig
                 return Err(Refusal::Snapshot(SnapshotRefusal::TooMany).into());
             }
             if let Some(at) = at {
-                pin = SnapshotScope::new(tx.base())?.newest(root, at..Revision(at.0 + 1))?.unwrap_or(pin);
+                pin = SnapshotScope::new(tx.base())?
+                    .newest(root, at..Revision(at.0 + 1))?
+                    .unwrap_or(pin);
             }
             summary.newest = summary.newest.max(pin.moment);
             index(tx, pin)?;

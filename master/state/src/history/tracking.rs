@@ -94,7 +94,11 @@ fn slot(directory: Ino, number: u64) -> JournalKey {
 }
 
 /// Returns the names for the changes of `directory` with these `numbers`, or `None` if its journal does not have them all.
-pub(super) fn names(rows: &dyn Rows, directory: Ino, numbers: Range<u64>) -> Result<Option<BTreeSet<String>>, RowsError> {
+pub(super) fn names(
+    rows: &dyn Rows,
+    directory: Ino,
+    numbers: Range<u64>,
+) -> Result<Option<BTreeSet<String>>, RowsError> {
     if numbers.end - numbers.start > JOURNAL_SLOTS {
         return Ok(None);
     }

@@ -4,8 +4,8 @@ use gabion_protocol::ids::{ChunkId, Ino};
 use gabion_protocol::messages::master::ScheduleRule;
 use serde::{Deserialize, Serialize};
 
+use super::{Deadline, Extent, Kind, Revision, Value, corrupt, decode_postcard, unknown_version, versioned};
 use crate::rows::RowsError;
-use super::{Deadline, Extent, Kind, corrupt, Revision, Value, decode_postcard, unknown_version, versioned};
 
 /// A snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

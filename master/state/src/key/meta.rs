@@ -4,7 +4,6 @@ use gabion_protocol::ids::{ChunkId, ClusterId, ReplicaNumber, StateTime, Timelin
 use gabion_protocol::limits;
 use serde::{Deserialize, Serialize};
 
-
 /// Identity and settings of the cluster. Written by its first command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {

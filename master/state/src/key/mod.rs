@@ -52,7 +52,10 @@ pub use erasure::{ChunkRole, ErasurePolicy, Stripe, StripeState};
 pub use extent::Extent;
 pub use field::Field;
 pub use health::{HealthLog, Mute, OpenFinding, StoredEvent};
-pub use history::{ChangedName, DirectoryPins, OldValue, PinSummary, PruneRequest, Schedule, Snapshot, SnapshotDeadlines, SnapshotRef, SnapshotRefs};
+pub use history::{
+    ChangedName, DirectoryPins, OldValue, PinSummary, PruneRequest, Schedule, Snapshot, SnapshotDeadlines, SnapshotRef,
+    SnapshotRefs,
+};
 pub use inode::{Body, Content, Dentry, INO_FIRST, Inode, Parent, PosixFields, Upload};
 pub use locks::{
     Backlog, Delegation, InitialLockScope, LockGrant, LockHolder, SessionHolder, Subscriber, WriteBackState,

@@ -109,7 +109,10 @@ impl Value for Total {
 
     fn encode(&self) -> Vec<u8> {
         if self.changes != ChangeCount::default() {
-            versioned(Self::VERSION, &(self, self.modified(), self.counted_subdirectories, self.changes))
+            versioned(
+                Self::VERSION,
+                &(self, self.modified(), self.counted_subdirectories, self.changes),
+            )
         } else if self.modified_nanos != 0 || self.counted_subdirectories.is_some() {
             versioned(5, &(self, self.modified(), self.counted_subdirectories))
         } else if let Some(modified_ms) = self.modified_ms {

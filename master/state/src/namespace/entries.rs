@@ -2,7 +2,7 @@
 //! versions. Commands use `names`, which adds those rules.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::{COPY_EXTENTS_MAX};
+use gabion_protocol::limits::COPY_EXTENTS_MAX;
 use gabion_protocol::path::FsPath;
 
 use super::totals::{self, Weight};

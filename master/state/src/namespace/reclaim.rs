@@ -13,8 +13,7 @@ use crate::cluster::deadlines;
 use crate::history::tracking;
 use crate::key::{
     self, AttributesKey, Body, DentryKey, ErasurePolicyKey, ExtentKey, FragmentedKey, InodeKey, Key, ReadersKey,
-    ReclaimKey, ReclaimProgress, ReclaimProgressKey, TotalKey, VersionedTreeKey, WriteLeaseKey,
-ScheduleKey,
+    ReclaimKey, ReclaimProgress, ReclaimProgressKey, ScheduleKey, TotalKey, VersionedTreeKey, WriteLeaseKey,
 };
 use crate::replication::chunks;
 use crate::rows::RowsError;

@@ -25,11 +25,13 @@ use crate::access::audit;
 use crate::access::paths::{self, Need};
 use crate::commands::client_command::rules;
 use crate::commands::command::ClientCommand;
-use crate::commands::reply::{Outcome, Refusal};
 use crate::commands::refusal::SnapshotRefusal;
+use crate::commands::reply::{Outcome, Refusal};
 use crate::history;
 use crate::history::pins::{self, Origin};
-use crate::key::{self, Deadline, Inode, InodeKey, Key, Revision, Snapshot, SnapshotDeadlines, SnapshotKey, SnapshotRef, TotalKey};
+use crate::key::{
+    self, Deadline, Inode, InodeKey, Key, Revision, Snapshot, SnapshotDeadlines, SnapshotKey, SnapshotRef, TotalKey,
+};
 use crate::lookup;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};
@@ -161,9 +163,18 @@ pub(crate) fn create(tx: &mut Tx<'_>, path: &FsPath, name: &str, wall_ms: i64) -
 }
 
 /// Takes the snapshot `row`, whose name must be free.
-pub(crate) fn insert(tx: &mut Tx<'_>, row: &SnapshotKey, created_ms: i64, deadlines: SnapshotDeadlines) -> Result<Snapshot, ApplyError> {
+pub(crate) fn insert(
+    tx: &mut Tx<'_>,
+    row: &SnapshotKey,
+    created_ms: i64,
+    deadlines: SnapshotDeadlines,
+) -> Result<Snapshot, ApplyError> {
     let moment = pins::add(tx, row.root, None, origin(deadlines))?.moment;
-    let snapshot = Snapshot { moment, created_ms, deadlines };
+    let snapshot = Snapshot {
+        moment,
+        created_ms,
+        deadlines,
+    };
     tx.put(row, &snapshot);
     Ok(snapshot)
 }
@@ -190,7 +201,12 @@ fn find(tx: &Tx<'_>, path: &FsPath, name: &str) -> Result<(SnapshotKey, Snapshot
 pub(crate) fn remove(tx: &mut Tx<'_>, path: &FsPath, name: &str, wall_ms: i64) -> Result<Outcome, ApplyError> {
     let (row, snapshot, shown) = find(tx, path, name)?;
     let total = history::require(tx.rows(), &TotalKey(row.root), Some(snapshot.moment))?;
-    audit::record(tx, AuditAction::RemoveSnapshot, (&shown, None), Weight::of_directory(&total))?;
+    audit::record(
+        tx,
+        AuditAction::RemoveSnapshot,
+        (&shown, None),
+        Weight::of_directory(&total),
+    )?;
     delete(tx, &row, snapshot, wall_ms)?;
     Ok(Outcome::Done)
 }
@@ -203,11 +219,21 @@ pub(crate) fn delete(tx: &mut Tx<'_>, row: &SnapshotKey, snapshot: Snapshot, wal
         return Err(Refusal::Snapshot(SnapshotRefusal::Locked { left_ms }).into());
     }
     tx.delete(row);
-    Ok(pins::remove(tx, SnapshotRef { moment, root: row.root }, origin(deadlines))?)
+    Ok(pins::remove(
+        tx,
+        SnapshotRef { moment, root: row.root },
+        origin(deadlines),
+    )?)
 }
 
 /// Locks a snapshot, or extends its lock.
-pub(crate) fn lock(tx: &mut Tx<'_>, path: &FsPath, name: &str, end: LockEnd, wall_ms: i64) -> Result<Outcome, ApplyError> {
+pub(crate) fn lock(
+    tx: &mut Tx<'_>,
+    path: &FsPath,
+    name: &str,
+    end: LockEnd,
+    wall_ms: i64,
+) -> Result<Outcome, ApplyError> {
     let (row, mut snapshot, _) = find(tx, path, name)?;
     let now = tx.clocks(wall_ms);
     let new = match end {

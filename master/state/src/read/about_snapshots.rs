@@ -23,9 +23,16 @@ const LAG_MS: u64 = 60_000;
 ///
 /// # Errors
 /// As [`super::stat`] for `of`.
-pub fn snapshots(rows: &dyn Rows, of: Option<&FsPath>, after: Option<&SnapshotAfter>, limit: u32) -> Result<SnapshotPage, ReadError> {
+pub fn snapshots(
+    rows: &dyn Rows,
+    of: Option<&FsPath>,
+    after: Option<&SnapshotAfter>,
+    limit: u32,
+) -> Result<SnapshotPage, ReadError> {
     let limit = super::page_limit(limit, LIST_PAGE_MAX);
-    let (snapshots, more) = page(rows, of, after.map(row_of), limit, |row, snapshot, _| info(rows, row, snapshot))?;
+    let (snapshots, more) = page(rows, of, after.map(row_of), limit, |row, snapshot, _| {
+        info(rows, row, snapshot)
+    })?;
     Ok(SnapshotPage { snapshots, more })
 }
 
@@ -39,7 +46,10 @@ pub fn details(
     after: Option<&SnapshotAfter>,
     wall_ms: i64,
 ) -> Result<(Vec<SnapshotDetails>, bool), ReadError> {
-    let now = Now { wall_ms, state: lookup::now(rows)? };
+    let now = Now {
+        wall_ms,
+        state: lookup::now(rows)?,
+    };
     let date = |deadline: Deadline| {
         let expected = wall_ms.saturating_add_unsigned(deadline.remaining_ms(now));
         let is_delayed = !deadline.has_passed(now) && expected.abs_diff(deadline.wall_ms) > LAG_MS;
@@ -49,7 +59,10 @@ pub fn details(
         let locked_until_ms = snapshot.deadlines.lock.filter(|lock| !lock.has_passed(now)).map(date);
         Ok(SnapshotDetails {
             info: info(rows, row, snapshot)?,
-            expires_ms: snapshot.deadlines.expiry.and_then(|expiry| locked_until_ms.max(Some(date(expiry)))),
+            expires_ms: snapshot
+                .deadlines
+                .expiry
+                .and_then(|expiry| locked_until_ms.max(Some(date(expiry)))),
             locked_until_ms,
         })
     })
@@ -59,14 +72,28 @@ pub fn details(
 ///
 /// # Errors
 /// As [`snapshots`].
-pub fn schedules(rows: &dyn Rows, of: Option<&FsPath>, after: Option<Ino>) -> Result<(Vec<ScheduleInfo>, bool), ReadError> {
-    page(rows, of, after.map(ScheduleKey), LIST_PAGE_MAX, |row, schedule, directory| {
-        Ok(ScheduleInfo {
-            directory: directory.clone(),
-            root: row.0,
-            rules: schedule.rules.iter().map(|(rule, next)| (*rule, next.wall_ms)).collect(),
-        })
-    })
+pub fn schedules(
+    rows: &dyn Rows,
+    of: Option<&FsPath>,
+    after: Option<Ino>,
+) -> Result<(Vec<ScheduleInfo>, bool), ReadError> {
+    page(
+        rows,
+        of,
+        after.map(ScheduleKey),
+        LIST_PAGE_MAX,
+        |row, schedule, directory| {
+            Ok(ScheduleInfo {
+                directory: directory.clone(),
+                root: row.0,
+                rules: schedule
+                    .rules
+                    .iter()
+                    .map(|(rule, next)| (*rule, next.wall_ms))
+                    .collect(),
+            })
+        },
+    )
 }
 
 fn row_of(after: &SnapshotAfter) -> SnapshotKey {
@@ -111,7 +138,13 @@ fn page<K: Key<First = Ino>, T>(
 ///
 /// # Errors
 /// As [`super::list`] for either path.
-pub fn diff(rows: &dyn Rows, older: &FsPath, newer: &FsPath, after: Option<&str>, bytes_max: usize) -> Result<DiffPage, ReadError> {
+pub fn diff(
+    rows: &dyn Rows,
+    older: &FsPath,
+    newer: &FsPath,
+    after: Option<&str>,
+    bytes_max: usize,
+) -> Result<DiffPage, ReadError> {
     let directory = |path: &FsPath| match resolve(rows, path, FinalSymlink::Follow)? {
         ResolvedEntry::Entry(place) if place.inode.is_directory() => Ok(place),
         _ => Err(ReadError::from(Refusal::NotDirectory { path: path.clone() })),
@@ -123,7 +156,11 @@ pub fn diff(rows: &dyn Rows, older: &FsPath, newer: &FsPath, after: Option<&str>
         if older.inode.hides(&name) || newer.inode.hides(&name) {
             continue;
         }
-        let entry = |dentry: Option<Dentry>, at| dentry.map(|dentry| Place::read(rows, dentry.ino, at)?.entry(rows, &name)).transpose();
+        let entry = |dentry: Option<Dentry>, at| {
+            dentry
+                .map(|dentry| Place::read(rows, dentry.ino, at)?.entry(rows, &name))
+                .transpose()
+        };
         let pair = (entry(old, older.at)?, entry(new, newer.at)?);
         bytes += encode(&pair).len();
         entries.push(pair);

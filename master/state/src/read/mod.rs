@@ -13,8 +13,7 @@ use gabion_protocol::access::Reach;
 use gabion_protocol::ids::{Ino, RequestId, ServerId};
 use gabion_protocol::limits::{GRANT_CHUNKS_MAX, LIST_PAGE_MAX, SNAPSHOT_DIRECTORY, SNAPSHOTS_MAX};
 use gabion_protocol::messages::master::{
-    Attributes, Entry, Page, QuotaReport, TrashAfter, TrashEntry, TrashId, TrashPage,
-    TrashRef, TrashTotals,
+    Attributes, Entry, Page, QuotaReport, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals,
 };
 use gabion_protocol::path::FsPath;
 

@@ -28,7 +28,10 @@ pub(crate) fn set(tx: &mut Tx<'_>, path: &FsPath, rules: &[ScheduleRule], wall_m
     check(rules).map_err(Refusal::Snapshot)?;
     snapshots::place(&path, &scheduled_name(wall_ms)).map_err(|_| Refusal::PathsTooLong)?;
     let all = key::scan_prefix::<ScheduleKey>(tx.rows(), ScheduleKey::ALL, usize::MAX)?;
-    let others = all.iter().filter(|(other, _)| *other != row).flat_map(|(_, schedule)| &schedule.rules);
+    let others = all
+        .iter()
+        .filter(|(other, _)| *other != row)
+        .flat_map(|(_, schedule)| &schedule.rules);
     let free = (SCHEDULED_SNAPSHOTS_MAX as u64).saturating_sub(others.map(|(rule, _)| share(rule)).sum());
     let needed: u64 = rules.iter().map(share).sum();
     if needed > free {

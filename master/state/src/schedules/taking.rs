@@ -40,7 +40,10 @@ pub fn overdue(rows: &dyn Rows, wall_ms: i64) -> Result<Vec<Ino>, RowsError> {
 fn late_by(rows: &dyn Rows, wall_ms: i64, ms: u64) -> Result<Vec<Ino>, RowsError> {
     let (state, mut found) = (lookup::now(rows)?, Vec::new());
     for (ScheduleKey(directory), schedule) in key::scan_prefix::<ScheduleKey>(rows, ScheduleKey::ALL, usize::MAX)? {
-        let is_late = schedule.rules.iter().any(|(_, next)| began(*next, Now { wall_ms, state }, ms));
+        let is_late = schedule
+            .rules
+            .iter()
+            .any(|(_, next)| began(*next, Now { wall_ms, state }, ms));
         if is_late && is_active(rows, directory)? {
             found.push(directory);
         }

@@ -73,7 +73,10 @@ pub use files::quota::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse, SizeHint
 pub use files::record::{AppendBatch, AppendCommand, RecordPosition, SignedAppend};
 pub use files::replica::Replica;
 pub use files::schedules::{Period, ScheduleInfo, ScheduleRule, scheduled_name};
-pub use files::snapshots::{DiffPage, LockEnd, SnapshotAnswer, SnapshotChange, SnapshotDetails, SnapshotQuery, SnapshotAfter, SnapshotInfo, SnapshotPage};
+pub use files::snapshots::{
+    DiffPage, LockEnd, SnapshotAfter, SnapshotAnswer, SnapshotChange, SnapshotDetails, SnapshotInfo, SnapshotPage,
+    SnapshotQuery,
+};
 pub use files::trash::{TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals};
 pub use files::tree::{TreeCopy, TreeProgress};
 pub use files::versions::{

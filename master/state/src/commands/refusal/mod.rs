@@ -4,8 +4,8 @@
 
 mod advice;
 mod code;
-pub(super) mod versions;
 mod snapshots;
+pub(super) mod versions;
 
 use gabion_protocol::access::Right;
 use gabion_protocol::error::WireError;
@@ -14,8 +14,8 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{
     ATTRIBUTES_BYTES_MAX, BLOCK_BYTES, CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, DEPTH_MAX, FILE_BYTES_MAX,
     GRANT_PATH_BYTES_MAX, GRANTS_MAX, HARD_LINKS_MAX, KEY_NAME_BYTES_MAX, LINKED_TOTALS_MAX, LINKS_MAX,
-    MAINTENANCE_MS_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX, REPLICAS_MAX, REPLY_SLOTS, SNAPSHOT_DIRECTORY, LISTED_SNAPSHOTS_MAX,
-    WALK_NAMES_MAX, WRITE_LEASE_MS_MAX,
+    LISTED_SNAPSHOTS_MAX, MAINTENANCE_MS_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX, REPLICAS_MAX, REPLY_SLOTS,
+    SNAPSHOT_DIRECTORY, WALK_NAMES_MAX, WRITE_LEASE_MS_MAX,
 };
 use gabion_protocol::messages::master::{FileVersion, TrashRef};
 use gabion_protocol::path::FsPath;

@@ -13,7 +13,9 @@ const REQUESTED_MAX: usize = SNAPSHOTS_MAX - SCHEDULED_SNAPSHOTS_MAX;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum SnapshotRefusal {
     /// The cluster has too many snapshots.
-    #[error("the cluster has reached the limit of {REQUESTED_MAX} manual snapshots, or of {SNAPSHOTS_MAX} snapshots in total")]
+    #[error(
+        "the cluster has reached the limit of {REQUESTED_MAX} manual snapshots, or of {SNAPSHOTS_MAX} snapshots in total"
+    )]
     TooMany,
     /// The snapshot is locked.
     #[error("it is locked for another {}", span(.left_ms))]
@@ -62,10 +64,14 @@ impl SnapshotRefusal {
 
     pub(super) fn help(self) -> Option<&'static str> {
         Some(match self {
-            Self::TooMany => "list the snapshots with `gabion snapshot list`, and remove some with `gabion snapshot rm`",
+            Self::TooMany => {
+                "list the snapshots with `gabion snapshot list`, and remove some with `gabion snapshot rm`"
+            }
             Self::Locked { .. } => "no key can lift or shorten a lock; `gabion snapshot list` shows when it ends",
             Self::NoShare { .. } => "keep fewer snapshots, or give one schedule to a common parent directory",
-            Self::OperatorsSchedule | Self::TooManyRules | Self::LockEnd | Self::Period | Self::Lifetime => return None,
+            Self::OperatorsSchedule | Self::TooManyRules | Self::LockEnd | Self::Period | Self::Lifetime => {
+                return None;
+            }
         })
     }
 }

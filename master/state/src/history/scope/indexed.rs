@@ -37,11 +37,22 @@ struct LiveInode {
 impl<'a> IndexedScope<'a> {
     pub(super) fn new(inodes: &'a dyn Rows, pins: &'a dyn Rows, newest: Revision) -> Self {
         let (live, past) = (BTreeMap::new(), BTreeMap::new());
-        Self { inodes, pins, newest, live, past }
+        Self {
+            inodes,
+            pins,
+            newest,
+            live,
+            past,
+        }
     }
 
     /// Returns the newest pin in `during` whose tree contains `ino`. The climb has passed `height` inodes so far.
-    pub(super) fn newest(&mut self, ino: Ino, during: Range<Revision>, height: usize) -> Result<Option<SnapshotRef>, RowsError> {
+    pub(super) fn newest(
+        &mut self,
+        ino: Ino,
+        during: Range<Revision>,
+        height: usize,
+    ) -> Result<Option<SnapshotRef>, RowsError> {
         if during.is_empty() || during.start > self.newest || height > DEPTH_MAX + 1 {
             return Ok(None);
         }
@@ -69,7 +80,12 @@ impl<'a> IndexedScope<'a> {
     }
 
     /// Continues the climb in the directories of `stay`.
-    fn above(&mut self, stay: &Stay, during: &Range<Revision>, height: usize) -> Result<Option<SnapshotRef>, RowsError> {
+    fn above(
+        &mut self,
+        stay: &Stay,
+        during: &Range<Revision>,
+        height: usize,
+    ) -> Result<Option<SnapshotRef>, RowsError> {
         let during = during.start.max(stay.during.start)..during.end.min(stay.during.end);
         let mut newest = None;
         for directory in &stay.directories {
@@ -96,7 +112,11 @@ impl<'a> IndexedScope<'a> {
             during: since..Revision::MAX,
             directories: inode.iter().flat_map(Inode::names).map(|name| name.ino).collect(),
         };
-        Ok(Rc::clone(self.live.entry(ino).or_insert_with(|| Rc::new(LiveInode { stay, pins }))))
+        Ok(Rc::clone(
+            self.live
+                .entry(ino)
+                .or_insert_with(|| Rc::new(LiveInode { stay, pins })),
+        ))
     }
 
     /// Returns the places that history has for an inode, the oldest first.

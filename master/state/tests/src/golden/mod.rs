@@ -744,7 +744,11 @@ fn snapshots(golden: &mut Golden) {
         name: "ü".to_owned(),
     };
     let moment = Revision(300);
-    let snapshot = Snapshot { moment, created_ms: -2, deadlines: SnapshotDeadlines::default() };
+    let snapshot = Snapshot {
+        moment,
+        created_ms: -2,
+        deadlines: SnapshotDeadlines::default(),
+    };
     golden.row("snapshot", &row, &snapshot);
     let pin = SnapshotRef { moment, root: Ino(2) };
     golden.row("meta.pins", &SnapshotRefsKey, &SnapshotRefs::Listed(vec![pin]));
