@@ -1,0 +1,172 @@
+//! A client for the Kubernetes API, which acts as the pod's service account. It is used only for Secrets, pods and StatefulSets.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full};
+use hyper::{Method, Request, StatusCode, header};
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName};
+use serde_json::{Value, json};
+use tokio::net::TcpStream;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::messages::Strings;
+use crate::status::{Code, Status};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+type AnyError = Box<dyn std::error::Error + Send + Sync>;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Kubernetes {
+    /// Kubernetes namespace to work in
+    #[arg(long, value_name = "NAME")]
+    pub(crate) namespace: String,
+    /// Host of the Kubernetes API
+    #[arg(long, value_name = "HOST", env = "KUBERNETES_SERVICE_HOST")]
+    api_host: String,
+    /// Port of the Kubernetes API
+    #[arg(long, value_name = "PORT", env = "KUBERNETES_SERVICE_PORT")]
+    api_port: u16,
+    /// Directory with the files ca.crt and token
+    #[arg(
+        long,
+        value_name = "DIR",
+        default_value = "/var/run/secrets/kubernetes.io/serviceaccount"
+    )]
+    service_account: PathBuf,
+}
+
+impl Kubernetes {
+    /// Returns one entry of a Secret; `None` if there is no such Secret.
+    pub(crate) async fn secret(&self, name: &str, entry: &str) -> Result<Option<String>, Status> {
+        let secret = match self.core(Method::GET, &format!("secrets/{name}"), None).await {
+            Err(status) if status.code == Code::NotFound => return Ok(None),
+            secret => secret?,
+        };
+        let bytes = secret["data"][entry]
+            .as_str()
+            .and_then(|text| STANDARD.decode(text).ok());
+        let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
+        let missing = || Code::FailedPrecondition.because(format!("the Secret {name} has no text named {entry:?}"));
+        text.map(Some).ok_or_else(missing)
+    }
+
+    /// Creates a Secret, or fails with [`Code::AlreadyExists`].
+    pub(crate) async fn create_secret(&self, name: &str, entries: &Strings) -> Result<(), Status> {
+        self.core(Method::POST, "secrets", Some(secret(name, entries)))
+            .await
+            .map(drop)
+    }
+
+    /// Creates a Secret, or replaces its entries.
+    pub(crate) async fn put_secret(&self, name: &str, entries: &Strings) -> Result<(), Status> {
+        match self.create_secret(name, entries).await {
+            Err(status) if status.code == Code::AlreadyExists => {
+                let resource = format!("secrets/{name}");
+                self.core(Method::PUT, &resource, Some(secret(name, entries)))
+                    .await
+                    .map(drop)
+            }
+            created => created,
+        }
+    }
+
+    /// Deletes a resource such as `pods/NAME`, if it exists.
+    pub(crate) async fn delete(&self, resource: &str) -> Result<(), Status> {
+        match self.core(Method::DELETE, resource, None).await {
+            Err(status) if status.code != Code::NotFound => Err(status),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) async fn stateful_set(&self, name: &str) -> Result<Value, Status> {
+        let path = format!("/apis/apps/v1/namespaces/{}/statefulsets/{name}", self.namespace);
+        self.request(Method::GET, &path, None).await
+    }
+
+    /// Sends a request about a resource of the core API group.
+    pub(crate) async fn core(&self, method: Method, resource: &str, body: Option<Value>) -> Result<Value, Status> {
+        self.request(
+            method,
+            &format!("/api/v1/namespaces/{}/{resource}", self.namespace),
+            body,
+        )
+        .await
+    }
+
+    async fn request(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, Status> {
+        let what = format!("the Kubernetes request {method} {path} has failed");
+        let answer = tokio::time::timeout(TIMEOUT, Box::pin(self.exchange(method, path, body))).await;
+        let answer = answer.unwrap_or_else(|_| Err("it timed out".into()));
+        let (status, body) = answer.map_err(|error| Code::Unavailable.because(format!("{what}: {error}")))?;
+        let code = match status {
+            _ if status.is_success() => return Ok(body),
+            StatusCode::NOT_FOUND => Code::NotFound,
+            StatusCode::CONFLICT => Code::AlreadyExists,
+            _ => Code::Unavailable,
+        };
+        let reason = body["message"].as_str().unwrap_or_default();
+        Err(code.because(format!("{what} with {status}: {reason}")))
+    }
+
+    /// Uses a new connection, and reads the credentials again, because the kubelet renews them.
+    async fn exchange(&self, method: Method, path: &str, body: Option<Value>) -> Result<(StatusCode, Value), AnyError> {
+        let host = match self.api_host.contains(':') {
+            true => format!("[{}]:{}", self.api_host, self.api_port),
+            false => format!("{}:{}", self.api_host, self.api_port),
+        };
+        let body = Bytes::from(body.map(|body| body.to_string()).unwrap_or_default());
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(header::HOST, &host)
+            .header(
+                header::AUTHORIZATION,
+                format!("Bearer {}", self.credential("token")?.trim()),
+            )
+            .header(header::CONTENT_TYPE, "application/json")
+            .body(Full::new(body))?;
+        let (connector, name) = (self.connector()?, ServerName::try_from(self.api_host.clone())?);
+        let stream = TcpStream::connect(&host).await?;
+        stream.set_nodelay(true)?;
+        let stream = connector.connect(name, stream).await?;
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        let body = body.collect().await?.to_bytes();
+        // A proxy may answer an error in plain text.
+        match serde_json::from_slice(&body) {
+            Err(error) if head.status.is_success() => Err(error.into()),
+            body => Ok((head.status, body.unwrap_or(Value::Null))),
+        }
+    }
+
+    fn connector(&self) -> Result<tokio_rustls::TlsConnector, AnyError> {
+        let mut roots = rustls::RootCertStore::empty();
+        for certificate in CertificateDer::pem_slice_iter(self.credential("ca.crt")?.as_bytes()) {
+            roots.add(certificate?)?;
+        }
+        let config = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        Ok(Arc::new(config).into())
+    }
+
+    fn credential(&self, name: &str) -> Result<String, String> {
+        let path = self.service_account.join(name);
+        std::fs::read_to_string(&path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+    }
+}
+
+fn secret(name: &str, entries: &Strings) -> Value {
+    let labels = json!({ "app.kubernetes.io/managed-by": "gabion-csi" });
+    json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": name, "labels": labels }, "stringData": entries })
+}

@@ -1,0 +1,90 @@
+//! One `gabion-mount` process.
+
+use std::io;
+use std::process::Stdio;
+use std::time::Instant;
+
+use gabion_protocol::output::note;
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::process::{Child, ChildStderr, Command};
+use tokio::sync::watch;
+
+use crate::status::{Code, Status};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Phase {
+    Starting,
+    Serving,
+    /// The process has exited. If it never served, this is what it printed.
+    Ended(String),
+}
+
+pub(super) struct MountProcess {
+    /// It is reaped only after it is dropped, so its process id is never reused before then.
+    child: Child,
+    phase: watch::Receiver<Phase>,
+    pub(super) started: Instant,
+}
+
+impl MountProcess {
+    /// Runs `command`, and copies its log to ours, with `label` before each line.
+    pub(super) fn start(command: &mut Command, label: String) -> io::Result<Self> {
+        let mut child = command.stdin(Stdio::null()).stderr(Stdio::piped()).spawn()?;
+        let (sender, phase) = watch::channel(Phase::Starting);
+        tokio::spawn(follow(child.stderr.take().expect("it is piped"), label, sender));
+        Ok(Self {
+            child,
+            phase,
+            started: Instant::now(),
+        })
+    }
+
+    pub(super) fn is_serving(&self) -> bool {
+        *self.phase.borrow() == Phase::Serving && !self.has_ended()
+    }
+
+    /// A killed mount may keep a thread until its successor answers the kernel, so this looks at the main thread.
+    pub(super) fn has_ended(&self) -> bool {
+        let stat = self
+            .child
+            .id()
+            .and_then(|id| std::fs::read_to_string(format!("/proc/{id}/stat")).ok());
+        matches!(*self.phase.borrow(), Phase::Ended(_)) || stat.is_some_and(|stat| stat.contains(") Z "))
+    }
+
+    /// Waits until the process serves its mount.
+    pub(super) async fn serving(&self) -> Result<(), Status> {
+        match self.wait_for(|phase| *phase != Phase::Starting).await {
+            Some(Phase::Ended(output)) => Err(Code::Unavailable.because(format!("gabion-mount has exited: {output}"))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Sends `signal`, and waits for the process to exit.
+    pub(super) async fn end(&self, signal: Signal) {
+        let pid = self.child.id().and_then(|id| Pid::from_raw(id as i32));
+        if !self.has_ended() && pid.is_some_and(|pid| kill_process(pid, signal).is_ok()) {
+            self.wait_for(|phase| matches!(phase, Phase::Ended(_))).await;
+        }
+    }
+
+    async fn wait_for(&self, is_awaited: fn(&Phase) -> bool) -> Option<Phase> {
+        let mut phase = self.phase.clone();
+        phase.wait_for(is_awaited).await.ok().map(|phase| phase.clone())
+    }
+}
+
+async fn follow(stderr: ChildStderr, label: String, phase: watch::Sender<Phase>) {
+    let (mut lines, mut output) = (BufReader::new(stderr).split(b'\n'), Vec::new());
+    while let Ok(Some(line)) = lines.next_segment().await {
+        let line = String::from_utf8_lossy(&line);
+        note(format_args!("{label}: {line}"));
+        if line.starts_with("mounted ") || line.starts_with("resumed ") {
+            phase.send_replace(Phase::Serving);
+        } else if *phase.borrow() == Phase::Starting {
+            output.push(line.trim().to_owned());
+        }
+    }
+    phase.send_replace(Phase::Ended(output.join("; ")));
+}

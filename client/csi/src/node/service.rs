@@ -1,0 +1,167 @@
+//! Answers the kubelet's calls.
+
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use gabion_client::{FsPath, KeyFile};
+use rustix::io::Errno;
+
+use super::binds;
+use super::mounts::Mounts;
+use super::records::{Staged, unless_missing};
+use crate::busy::Busy;
+use crate::grpc::{Reply, Service, decode, encode};
+use crate::messages::{
+    Capabilities, Id, KEY_ENTRY, NodeGetVolumeStatsResponse, NodePublishVolumeRequest, NodeStageVolumeRequest,
+    PATH_ENTRY, PluginInfo, RegistrationStatus, VolumeAtPath, VolumeCondition, VolumeUsage,
+};
+use crate::status::{Code, Status, cannot, require};
+use crate::{capability, identity};
+
+/// `STAGE_UNSTAGE_VOLUME`, `GET_VOLUME_STATS`, `VOLUME_CONDITION` and `SINGLE_NODE_MULTI_WRITER`.
+const CAPABILITIES: [i32; 4] = [1, 2, 4, 5];
+const UNIT_BYTES: i32 = 1;
+const UNIT_INODES: i32 = 2;
+
+pub(super) struct Node {
+    pub(super) driver_name: String,
+    pub(super) id: String,
+    pub(super) socket: PathBuf,
+    pub(super) mounts: Mounts,
+    /// The paths at which volumes are being published or unpublished.
+    pub(super) busy: Busy,
+}
+
+impl Service for Node {
+    async fn call(&self, method: &str, request: Bytes) -> Reply {
+        match method {
+            "/csi.v1.Node/NodeGetCapabilities" => Ok(encode(Capabilities::of(&CAPABILITIES))),
+            "/csi.v1.Node/NodeGetInfo" => Ok(encode(Id { id: self.id.clone() })),
+            "/csi.v1.Node/NodeStageVolume" => self.stage(decode(request)?).await.map(encode),
+            "/csi.v1.Node/NodeUnstageVolume" => self.mounts.unstage(&path_in(request)?).await.map(encode),
+            "/csi.v1.Node/NodePublishVolume" => self.publish(decode(request)?).await.map(encode),
+            "/csi.v1.Node/NodeUnpublishVolume" => self.unpublish(path_in(request)?).await.map(encode),
+            "/csi.v1.Node/NodeGetVolumeStats" => usage(path_in(request)?).await.map(encode),
+            "/pluginregistration.Registration/GetInfo" => Ok(encode(PluginInfo {
+                kind: "CSIPlugin".to_owned(),
+                name: self.driver_name.clone(),
+                endpoint: self.socket.display().to_string(),
+                supported_versions: vec!["1.0.0".to_owned()],
+            })),
+            "/pluginregistration.Registration/NotifyRegistrationStatus" => {
+                let RegistrationStatus {
+                    plugin_registered,
+                    error,
+                } = decode(request)?;
+                match plugin_registered {
+                    true => tracing::info!("registered with the kubelet"),
+                    false => tracing::error!(error, "the kubelet has refused the driver"),
+                }
+                Ok(Vec::new())
+            }
+            _ => identity::call(&self.driver_name, method),
+        }
+    }
+}
+
+impl Node {
+    async fn stage(&self, request: NodeStageVolumeRequest) -> Result<(), Status> {
+        let invalid = |message: &str| Code::InvalidArgument.because(message);
+        require("volume id", &request.volume_id)?;
+        let mount_point = binds::mount_point("staging path", &request.staging_target_path)?;
+        let options = capability::mount_options(request.volume_capability.as_ref())?;
+        let directory = request.volume_context.get(PATH_ENTRY);
+        let directory =
+            directory.ok_or_else(|| invalid("the volume names no directory; set `volumeAttributes.path`"))?;
+        let key = request.secrets.get(KEY_ENTRY).ok_or_else(|| {
+            invalid("the volume has no key; `nodeStageSecretRef` must name a Secret with the entry `key`")
+        })?;
+        let key =
+            KeyFile::from_text(key).map_err(|why| invalid(&format!("cannot use the key in the Secret: {why}")))?;
+        let directory = FsPath::parse(directory)?.as_str().to_owned();
+        self.mounts
+            .stage(
+                &Staged {
+                    mount_point,
+                    directory,
+                    options,
+                },
+                &key.to_text(),
+            )
+            .await
+    }
+
+    async fn publish(&self, request: NodePublishVolumeRequest) -> Result<(), Status> {
+        require("volume id", &request.volume_id)?;
+        let target = binds::mount_point("target path", &request.target_path)?;
+        capability::mount_options(request.volume_capability.as_ref())?;
+        let staging = binds::mount_point("staging path", &request.staging_target_path)?;
+        let _turn = self.busy.enter(&target.to_string_lossy())?;
+        let staged = self.mounts.staged(&staging).await?;
+        blocking(move || binds::bind(&staged, &target, request.readonly)).await?
+    }
+
+    async fn unpublish(&self, target: PathBuf) -> Result<(), Status> {
+        let _turn = self.busy.enter(&target.to_string_lossy())?;
+        blocking(move || {
+            binds::unmount(&target)?;
+            unless_missing(std::fs::remove_dir(&target))
+                .map(drop)
+                .map_err(cannot("remove", &target))
+        })
+        .await?
+    }
+}
+
+fn path_in(request: Bytes) -> Result<PathBuf, Status> {
+    let VolumeAtPath { volume_id, path } = decode(request)?;
+    require("volume id", &volume_id)?;
+    binds::mount_point("path", &path)
+}
+
+/// Returns what `df` shows at `path`, which the mount takes from the volume's quota.
+async fn usage(path: PathBuf) -> Result<NodeGetVolumeStatsResponse, Status> {
+    if binds::mounted_at(&path)?.is_none() {
+        return Err(Code::NotFound.because(format!("no volume is mounted at {}", path.display())));
+    }
+    let figures = |unit, size: u64, total: u64, free: u64| {
+        let [total, available] =
+            [total, free].map(|count| i64::try_from(count.saturating_mul(size)).unwrap_or(i64::MAX));
+        VolumeUsage {
+            available,
+            total,
+            used: total - available,
+            unit,
+        }
+    };
+    let found = blocking(move || rustix::fs::statvfs(&path)).await?;
+    let message = match &found {
+        Ok(_) => "the volume is working".to_owned(),
+        Err(Errno::NOTCONN) => {
+            "the mount and its keeper have both stopped; delete the pod to mount the volume again".to_owned()
+        }
+        Err(error) => format!("cannot use the volume: {error}"),
+    };
+    let volume_condition = Some(VolumeCondition {
+        abnormal: found.is_err(),
+        message,
+    });
+    // The kubelet ignores the condition in a response without figures.
+    let usage = match found {
+        Ok(found) => vec![
+            figures(UNIT_BYTES, found.f_frsize, found.f_blocks, found.f_bavail),
+            figures(UNIT_INODES, 1, found.f_files, found.f_ffree),
+        ],
+        Err(_) => vec![figures(UNIT_BYTES, 0, 0, 0)],
+    };
+    Ok(NodeGetVolumeStatsResponse {
+        usage,
+        volume_condition,
+    })
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|error| Code::Internal.because(error))
+}
