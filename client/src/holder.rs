@@ -27,6 +27,17 @@ const TRUST: Duration = Duration::from_millis(HOLDER_TRUST_MS);
 const EXTRA_WAIT: Duration = Duration::from_millis(HOLDER_SILENCE_MS + HOLDER_TRUST_MS);
 /// The most requests of each kind in flight. Together they leave room for `Listen` within a master's limit for one connection.
 const REQUESTS_MAX: usize = 64;
+/// More changes of grants than a process can send between handing its holder over and exiting.
+const LATE_CHANGES_MAX: u64 = 1 << 32;
+
+/// How far the write-back of a holder has come.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct WriteBackCounters {
+    /// The version of the last step.
+    pub(crate) version: u64,
+    /// The number of changes that are known to be stored.
+    pub(crate) stored: u64,
+}
 
 /// A registration with the masters under which a mount is granted ranges of files.
 ///
@@ -38,8 +49,9 @@ pub struct Holder {
     /// Has its own connections, so that a busy mount is not mistaken for a dead one.
     masters: Arc<Masters>,
     last_version: AtomicU64,
+    pub(crate) write_back: Arc<Mutex<WriteBackCounters>>,
     /// When the last request was sent whose answer has confirmed the holder.
-    confirmed: Mutex<Timestamp>,
+    confirmed: Mutex<Option<Timestamp>>,
     /// Separate limits keep the requests that wait for other holders from delaying those that others wait for.
     changing: Semaphore,
     probing: Semaphore,
@@ -75,15 +87,45 @@ impl Client {
         let description = cut(&description, HOLDER_DESCRIPTION_BYTES_MAX).to_owned();
         let (masters, sent) = (&self.inner.masters, Timestamp::now());
         let answer = masters.command(Op::Holder(HolderCommand::Open { description })).await;
-        Ok(Holder {
-            id: unpack!(answer, Response::Holder(id) => id)?,
-            masters: masters.with_own_connections(self.inner.config.wait.saturating_add(EXTRA_WAIT)),
-            last_version: AtomicU64::new(0),
-            confirmed: Mutex::new(sent),
+        let holder = self.adopt_holder(unpack!(answer, Response::Holder(id) => id)?, [0; 3]);
+        *holder.confirmed.lock() = Some(sent);
+        Ok(holder)
+    }
+
+    /// Continues the holder `id` of a process that has ended, from its [`Holder::counters`]. The holder is not trusted until the
+    /// masters have confirmed it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn adopt_holder(&self, id: HolderId, [grants, steps, stored]: [u64; 3]) -> Holder {
+        let wait = self.inner.config.wait.saturating_add(EXTRA_WAIT);
+        Holder {
+            id,
+            masters: self.inner.masters.with_own_connections(wait),
+            last_version: AtomicU64::new(grants),
+            write_back: Arc::new(Mutex::new(WriteBackCounters { version: steps, stored })),
+            confirmed: Mutex::new(None),
             changing: Semaphore::new(REQUESTS_MAX),
             probing: Semaphore::new(REQUESTS_MAX),
             waiting: Semaphore::new(REQUESTS_MAX),
-        })
+        }
+    }
+
+    /// Returns a new client that has `number` as its [`gabion_protocol::ids::SessionId::client`]. It may change the removed files that
+    /// an earlier client with that number has kept open.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_number(&self, number: [u8; 3]) -> Self {
+        let mut dialer = self.inner.masters.dialer().clone();
+        dialer.incarnation.0[..number.len()].copy_from_slice(&number);
+        Self::start(self.inner.config.clone(), dialer)
+    }
+
+    /// Returns the number for [`Self::with_number`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn number(&self) -> [u8; 3] {
+        let [a, b, c, ..] = self.inner.masters.dialer().incarnation.0;
+        [a, b, c]
     }
 
     /// Returns a client with connections, sessions and memory of its own, which the masters take for the same process as this one.
@@ -115,19 +157,30 @@ impl Holder {
     /// Returns whether the masters have confirmed the holder so recently that they cannot have evicted it for its silence.
     #[must_use]
     pub fn is_trusted(&self) -> bool {
-        self.confirmed.lock().elapsed() < TRUST
+        self.confirmed.lock().is_some_and(|sent| sent.elapsed() < TRUST)
+    }
+
+    /// Returns the numbers from which another process can continue this holder. Its write-back must be idle.
+    #[must_use]
+    pub fn counters(&self) -> [u64; 3] {
+        let WriteBackCounters { version, stored } = *self.write_back.lock();
+        [
+            self.last_version.load(Ordering::Relaxed) + LATE_CHANGES_MAX,
+            version,
+            stored,
+        ]
     }
 
     /// Has the masters confirm the holder, and returns what they recall. It waits for a recall for up to a second.
     pub async fn listen(&self) -> Result<Recalls, Error> {
         let (holder, sent) = (self.id, Timestamp::now());
-        let waits = self.confirmed.lock().elapsed() < TRUST / 2;
+        let waits = self.confirmed.lock().is_some_and(|sent| sent.elapsed() < TRUST / 2);
         let answer = self
             .masters
             .ask(Call::Locks(LockRequest::Listen { holder, waits }))
             .await;
         let recalls = unpack!(answer, Response::Recalls(recalls) => recalls)?;
-        *self.confirmed.lock() = sent;
+        *self.confirmed.lock() = Some(sent);
         Ok(recalls)
     }
 

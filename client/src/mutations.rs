@@ -1,7 +1,7 @@
 //! Edits as a mount sends them: with its own exact times where the cluster stores those.
 
 use gabion_protocol::WireError;
-use gabion_protocol::messages::master::{Edit, Mutated, MutationTimes, Response};
+use gabion_protocol::messages::master::{Edit, Mutated, Mutation, MutationTimes, Op, Response};
 
 use crate::edit::command;
 use crate::error::unexpected_from_master;
@@ -18,6 +18,18 @@ impl Client {
         let keeps_open = edit.options.keep_open;
         let answer = self.inner.masters.command(command(edit, times)).await?;
         Ok(mutated(answer, keeps_open)?)
+    }
+
+    /// Carries out all `mutations` or none, and returns the result of the last one. This needs feature level 3.
+    ///
+    /// # Errors
+    /// As [`Self::mutate`].
+    #[doc(hidden)]
+    pub async fn mutate_all(&self, mutations: Vec<Mutation>) -> Result<Mutated, Error> {
+        Ok(mutated(
+            self.inner.masters.command(Op::Mutate(mutations)).await?,
+            false,
+        )?)
     }
 
     /// Returns whether the cluster is known to be at feature level `level` or higher. The client learns the level with its first

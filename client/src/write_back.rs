@@ -3,14 +3,17 @@
 //! This is not part of the library's stable interface.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::config::Span;
 use gabion_protocol::limits::NOTICE_POLL_MS;
 use gabion_protocol::messages::master::{Call, Delegated, Notices, Op, Response, WriteBack};
 use gabion_protocol::{Ino, WireError};
+use parking_lot::Mutex;
 
 use crate::error::unpack;
+use crate::holder::WriteBackCounters;
 use crate::write::{QueuedChange, store_queued};
 use crate::{Client, Error, Holder};
 
@@ -22,9 +25,7 @@ use crate::{Client, Error, Holder};
 pub struct WriteBackSession {
     /// Has sessions of its own, so that the queue never waits behind a command that waits for another mount.
     client: Client,
-    version: u64,
-    /// The number of changes that are known to be stored.
-    stored: u64,
+    counters: Arc<Mutex<WriteBackCounters>>,
 }
 
 impl Client {
@@ -34,8 +35,7 @@ impl Client {
     pub fn write_back(&self, holder: &Holder) -> WriteBackSession {
         WriteBackSession {
             client: self.fenced_by(holder),
-            version: 0,
-            stored: 0,
+            counters: Arc::clone(&holder.write_back),
         }
     }
 
@@ -79,8 +79,9 @@ impl WriteBackSession {
 
     /// Stores the next changes of the queue, all or none. After an error, the next call must begin with the same change.
     pub async fn store(&mut self, changes: &[QueuedChange]) -> Result<(), Error> {
-        store_queued(&self.client.inner, self.stored, changes).await?;
-        self.stored += changes.len() as u64;
+        let stored = self.counters.lock().stored;
+        store_queued(&self.client.inner, stored, changes).await?;
+        self.counters.lock().stored += changes.len() as u64;
         Ok(())
     }
 
@@ -95,11 +96,8 @@ impl WriteBackSession {
     }
 
     async fn step(&mut self, step: impl FnOnce(u64) -> WriteBack) -> Result<Response, WireError> {
-        self.version += 1;
-        self.client
-            .inner
-            .masters
-            .command(Op::WriteBack(step(self.version)))
-            .await
+        self.counters.lock().version += 1;
+        let version = self.counters.lock().version;
+        self.client.inner.masters.command(Op::WriteBack(step(version))).await
     }
 }
