@@ -22,7 +22,7 @@ pub struct MountOptions {
     pub read_only: bool,
     /// Whether other users of this machine may access the mount.
     pub allow_other: bool,
-    /// How far `stat` and open files may lag behind changes on other machines.
+    /// How far open files may lag behind changes on other machines. With zero, the mount also takes no leases.
     pub cache: Duration,
     /// The limit for buffers, read-ahead and caches. It must be at least 32 MiB.
     pub memory_bytes: u64,

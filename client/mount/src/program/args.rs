@@ -42,7 +42,7 @@ pub(crate) struct Arguments {
     /// Let other users of this machine access the mount, subject to file permissions
     #[arg(long)]
     allow_other: bool,
-    /// How long to cache metadata; changes from other machines can take this long to appear
+    /// How long changes from other machines can take to appear in open files; 0s turns off all metadata caching
     #[arg(long, value_name = "TIME", default_value = "1s")]
     cache: Span,
     /// Memory limit for buffered writes and read-ahead
