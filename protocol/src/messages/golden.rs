@@ -22,6 +22,7 @@ mod files;
 mod healing;
 mod health;
 mod large_fleets;
+mod leases;
 mod locks;
 mod masters;
 mod posix;
@@ -168,6 +169,7 @@ fn golden_messages() {
     all.extend(large_fleets::large_fleets());
     all.extend(write_back::write_back());
     all.extend(envelope::envelope());
+    all.extend(leases::leases());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

@@ -60,12 +60,13 @@ fn tar_needs_two_commands_for_a_file_and_rm_one() {
     needs!("tar");
     let (cluster, mount) = start();
     mount.run(&format!("{TREE}; tar -cf $L/archive -C $L tree"));
-    assert!(costs(&cluster, &mount, "tar -xf $L/archive").commands <= 2.5);
+    let unpacking = costs(&cluster, &mount, "tar -xf $L/archive");
+    assert!(unpacking.commands <= 2.5 && unpacking.queries <= 0.2);
     // The mount knows the attributes and the content of what it has just written.
     assert!(costs(&cluster, &mount, "stat tree/{1..5}/{10..29} > /dev/null").queries <= 0.2);
     assert!(costs(&cluster, &mount, "diff -r tree $L/tree").reads == 0.0);
     let removal = costs(&cluster, &mount, "rm -r tree");
-    assert!(removal.commands <= 1.1 && removal.queries <= 0.8);
+    assert!(removal.commands <= 1.1 && removal.queries <= 0.2);
 }
 
 #[test]
@@ -79,21 +80,8 @@ fn a_new_file_is_written_without_a_query_for_its_quota() {
         let script = format!("set +x; cd {directory}; for f in {{1..100}}; do echo x > $f; done");
         costs(&cluster, &mount, &script).queries
     };
-    assert!(queries("free") <= 1.5);
-    assert!(queries("limited/below") >= 2.0);
-}
-
-#[test]
-fn unlink_needs_no_query_for_a_name_that_has_expired() {
-    needs!();
-    let (cluster, first) = start();
-    first.run("set +x; touch {1..100}");
-    let mount = Mount::start(&cluster, &["--cache", "1s"]);
-    // No event marks the end of the cache time.
-    mount.run("ls > /dev/null; sleep 1.1");
-    let unlink = "python3 -c 'import os; [os.unlink(str(name)) for name in range(1, 101)]'";
-    let removal = costs(&cluster, &mount, unlink);
-    assert!(removal.commands >= 1.0 && removal.queries <= 0.6);
+    assert!(queries("free") <= 0.5);
+    assert!(queries("limited/below") >= 1.0);
 }
 
 /// Between two commands, another machine could write to the file, and would lose that write.
@@ -110,22 +98,17 @@ fn an_open_file_is_removed_or_replaced_with_one_command() {
 }
 
 #[test]
-fn rmdir_needs_no_query_for_a_name_that_is_known() {
+fn reading_a_tree_takes_a_query_for_each_directory_and_file_and_then_none() {
     needs!();
-    let (cluster, mount) = start();
-    mount.run("set +x; mkdir {1..100}");
-    let removal = costs(&cluster, &mount, "rmdir {1..100}");
-    assert!(removal.commands >= 1.0 && removal.queries <= 0.6);
-}
-
-#[test]
-fn a_lookup_asks_for_the_rest_of_its_path_and_serves_the_open() {
-    needs!();
-    let (cluster, mount) = start();
-    mount.run("set +x; for n in {1..100}; do mkdir -p $n/a/b/c; echo $n | tee $n/a/b/c/f > f$n; done");
-    assert!(costs(&cluster, &mount, "cat f{1..100} > /dev/null").queries <= 1.5);
-    assert!(costs(&cluster, &mount, "cat {1..100}/a/b/c/f > /dev/null").queries <= 1.5);
-    assert!(costs(&cluster, &mount, "fails 'No such' cat {1..100}/a/b/c/missing").queries <= 1.5);
+    let (cluster, first) = start();
+    first.run(&format!("{TREE}; gabion upload -qr $L/tree /"));
+    // Leases do not depend on the cache time.
+    let mount = Mount::start(&cluster, &["--cache", "1ms"]);
+    let reading = "cat tree/{1..5}/{10..29} > /dev/null; fails 'No such' cat tree/{1..5}/{30..49}; ls -lR > /dev/null";
+    assert!(costs(&cluster, &mount, reading).queries <= 1.2);
+    assert!(costs(&cluster, &mount, reading).queries <= 0.2);
+    // A file that is fetched ahead is located only once.
+    assert!(costs(&cluster, &first, "grep -rc 1 tree > /dev/null").queries <= 1.2);
 }
 
 #[test]
@@ -134,8 +117,8 @@ fn an_unchanged_directory_is_not_listed_again() {
     let (cluster, mount) = start();
     mount.run("mkdir d; touch d/{1..9}");
     let list = "python3 -c 'import os; assert all(len(os.listdir(\"d\")) == 9 for _ in range(100))'";
-    assert!(costs(&cluster, &mount, list).queries <= 1.5);
-    // No notice reports this change, but an open does. The older attributes in the listing must not reach the kernel after that.
+    assert!(costs(&cluster, &mount, list).queries <= 0.2);
+    // The older attributes in the listing must not reach the kernel after a change.
     mount.run("echo new | gabion append - /d/1; cat d/1 > /dev/null");
     let sizes =
         "python3 -c 'import os; f = os.open(\"d/1\", os.O_PATH); os.listdir(\"d\"); print(os.fstat(f).st_size)'";
@@ -152,22 +135,18 @@ fn git_status_lists_directories_instead_of_asking_for_each_file() {
         "{TREE}; touch -d yesterday $L/tree/*/*; gabion upload -qr $L/tree /; git init -q --bare $L/git; cd tree; {git} add ."
     ));
     let (cold, local) = (Mount::start(&cluster, &["--cache", "1h"]), mount.run("echo -n $L"));
-    let status = costs(
-        &cluster,
-        &cold,
-        &format!("L={local}; cd tree; {git} status > /dev/null; {git} diff --quiet"),
-    );
-    assert!(status.queries <= 0.6 && status.reads == 0.0);
+    let script = format!("L={local}; cd tree; {git} status > /dev/null; {git} diff --quiet");
+    let [first, second] = [(); 2].map(|()| costs(&cluster, &cold, &script));
+    assert!(first.queries <= 0.14 && first.reads == 0.0 && second.queries <= 0.05);
 }
 
 #[test]
 fn a_snapshot_is_not_listed_into_the_cache_of_the_live_files() {
     needs!();
     let (cluster, first) = start();
-    first.run("mkdir d many; touch many/{10..49}; echo old > d/f; gabion snapshot create /d@s; echo more >> d/f");
-    // After the hits in `many`, the mount lists a directory at its first lookup.
+    first.run("mkdir d; echo old > d/f; gabion snapshot create /d@s; echo more >> d/f");
     let sizes = Mount::start(&cluster, &["--cache", "1h"])
-        .run("stat d/f many/{10..49} > /dev/null; stat -c %s d/.snapshot/s/f d/f");
+        .run("ls d d/.snapshot/s > /dev/null; stat -c %s d/.snapshot/s/f d/f");
     assert_eq!(sizes, "4\n9\n");
 }
 
@@ -198,7 +177,7 @@ fn what_saves_a_request_hides_no_change() {
         [ $(cat many/{30..33} | tr -d '\\n') = oldoldnewoold ]",
     );
 
-    // A name that a listing lacks is still looked up.
+    // A name that a listing lacks appears as soon as it is created.
     let cold = Mount::start(&cluster, &["--cache", "1h"]);
     cold.run("stat a b c d > /dev/null; gabion touch /f; stat f > /dev/null; gabion rm /e; fails 'No such' cat e");
 }

@@ -1,11 +1,11 @@
-"""Makes random calls on a few paths through two mounts, the command line and S3, and the same calls on a local directory.
+"""Makes random calls on a few paths through mounts, the command line and S3, and the same calls on a local directory.
 
 Every result must be the same. The test relies only on what the manual promises: it syncs a writer before another client
 acts, and it closes a descriptor for reading once another client has changed the file's content.
 
-Usage: differential.py MOUNT MOUNT LOCAL FIRST_SEED SEEDS STEPS [OPENING]
+Usage: differential.py MOUNT:MOUNT[:MOUNT] LOCAL FIRST_SEED SEEDS STEPS [OPENING]
 With OPENING, one mount first makes up to that many calls alone.
-Both mounts show the root of the cluster. The environment names the cluster and the gateway, whose bucket is `shared`.
+All mounts show the root of the cluster. The environment names the cluster and the gateway, whose bucket is `shared`.
 """
 
 import ctypes
@@ -107,23 +107,18 @@ def publish(directory, path, data):
         os.close(fd)
 
 
-def current_stat(path):
-    """Returns the attributes that the cluster has at this moment. Those of stat may be outdated."""
-    fd = os.open(path, os.O_PATH)
-    try:
-        return os.fstat(fd)
-    finally:
-        os.close(fd)
+def kind_of(path):
+    return stat.S_IFMT(os.stat(path).st_mode)
 
 
 def set_times(path, times):
     os.utime(path, ns=times)
-    found = current_stat(path)
+    found = os.stat(path)
     return found.st_atime_ns, found.st_mtime_ns
 
 
 def count_links(path, is_local):
-    found = current_stat(path)
+    found = os.stat(path)
     if is_local and stat.S_ISDIR(found.st_mode):
         # Not every local file system counts the links of a directory.
         return 2 + sum(entry.is_dir(follow_symlinks=False) for entry in os.scandir(path))
@@ -164,7 +159,7 @@ def tree(top):
         elif entry.is_file():
             found[entry.name] = "file"
         else:
-            node = current_stat(entry.path)
+            node = os.stat(entry.path)
             found[entry.name] = f"special {stat.S_IFMT(node.st_mode):o} {node.st_rdev}"
     return dict(sorted(found.items()))
 
@@ -262,8 +257,9 @@ class Run:
         self.renamed = {False: "f", True: "d"}
         # The names in a tree that was removed as a whole count as links until it is reclaimed.
         self.are_links_exact = True
+        self.is_opening = True
         self.key = f"/shared/{seed}"
-        self.tops = {name: f"{mount}/s3{self.key}" for name, mount in zip("AB", mounts)}
+        self.tops = {name: f"{mount}/s3{self.key}" for name, mount in zip("ABC", mounts)}
         self.model = f"{local}/{seed}"
         os.mkdir(self.model)
         os.mkdir(self.tops["A"])
@@ -336,8 +332,10 @@ class Run:
             ),
         ]
         _, what, call = self.random.choices(calls, [weight for weight, _, _ in calls])[0]
-        # The answer of stat may be outdated. It fills the caches, which must mislead no other call.
-        outcome(os.stat, f"{self.tops[client]}/{self.path()}")
+        # Every mount keeps taking leases, so that most changes have some to recall.
+        onlooker, seen = self.random.choice([client] if self.is_opening else [*self.tops]), self.path()
+        kinds = [outcome(kind_of, f"{top}/{seen}") for top in (self.tops[onlooker], self.model)]
+        assert kinds[0] == kinds[1], f"{onlooker}: stat {seen}: found {kinds[0]}, expected {kinds[1]}"
         found = outcome(call, self.tops[client])
         if found == "ESTALE" and what.startswith("rename") and any(pair.client == client for pair in self.pairs):
             # The manual names this case: a directory with an open file in it has been moved by another client.
@@ -447,8 +445,9 @@ class Run:
     def run(self, steps, opening):
         if opening:
             self.turn(self.random.choice("AB"), self.random.randint(10, opening))
+        self.is_opening = False
         while len(self.history) < steps:
-            self.turn(self.random.choices(["A", "B", "gabion", "S3"], [4, 4, 1, 1])[0], self.random.randint(1, 4))
+            self.turn(self.random.choice([*self.tops] * 4 + ["gabion", "S3"]), self.random.randint(1, 4))
         expected = tree(self.model)
         for client, top in self.tops.items():
             self.compare(f"{client}: tree", tree(top), expected)
@@ -460,9 +459,9 @@ class Run:
         shutil.rmtree(self.model)
 
 
-def main(one, other, local, first_seed, seeds, steps, opening=0):
+def main(mounts, local, first_seed, seeds, steps, opening=0):
     for seed in range(int(first_seed), int(first_seed) + int(seeds)):
-        run = Run([one, other], local, seed)
+        run = Run(mounts.split(":"), local, seed)
         try:
             run.run(int(steps), int(opening))
         except BaseException:

@@ -1,4 +1,4 @@
-//! Random calls through two mounts, the command line and S3, compared with a local file system by `differential.py`. In the
+//! Random calls through two or three mounts, the command line and S3, compared with a local file system by `differential.py`. In the
 //! concurrent mode, `at_once.py`, two mounts act at the same moment.
 
 use std::time::Instant;
@@ -8,33 +8,39 @@ use gabion_tests::mount::Mount;
 use gabion_tests::s3::Gateway;
 use gabion_tests::{Cluster, DEADLINE, Detect, long, scaled, seconds, until};
 
+use super::leases::ALWAYS_LEASED;
+
 /// The clients of one cluster.
 struct Clients {
-    mounts: [Mount; 2],
+    mounts: Vec<Mount>,
     gateway: Gateway,
 }
 
 impl Clients {
-    fn start(cluster: &Cluster, options: &[&str]) -> Self {
+    fn start(cluster: &Cluster, count: usize, options: &[&str]) -> Self {
         let gateway = Gateway::start(cluster, &[]);
         if cluster.stat("/s3/shared").is_none() {
             gateway.create_bucket("shared");
         }
         // No cache of the first mount ever expires, so a call that wrongly relies on one is always caught.
-        let mounts = [&[&["--cache", "1h"], options].concat(), options].map(|options| Mount::start(cluster, options));
+        let mut mounts = vec![Mount::start(cluster, &[&["--cache", "1h"], options].concat())];
+        mounts.resize_with(count, || Mount::start(cluster, options));
         Self { mounts, gateway }
     }
 
     /// Returns a shell for `script`, in which `calls FIRST_SEED SEEDS STEPS [OPENING]` runs the comparison.
     fn shell(&self, script: &str) -> Tool {
-        let calls = r#"calls() { python3 -I "$SCRIPT" "$M" "$OTHER" "$L" "$@"; }"#;
+        let calls = r#"calls() { python3 -I "$SCRIPT" "$MOUNTS" "$L" "$@"; }"#;
         self.mounts[0]
             .shell(&format!("{calls}\n{script}"))
             .env(
                 "SCRIPT",
                 concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mount/differential.py"),
             )
-            .env("OTHER", self.mounts[1].path())
+            .env(
+                "MOUNTS",
+                std::env::join_paths(self.mounts.iter().map(Mount::path)).unwrap(),
+            )
             .env("S3_ADDRESS", self.gateway.address.to_string())
             .env("S3_KEY", &self.gateway.key.id)
             .env("S3_SECRET", &self.gateway.key.secret)
@@ -52,7 +58,15 @@ impl Clients {
 fn all_clients_agree_with_a_local_file_system() {
     needs!();
     let cluster = Cluster::plan().start();
-    Clients::start(&cluster, &[]).compare(5, 0);
+    Clients::start(&cluster, 2, &[]).compare(3, 0);
+}
+
+#[test]
+fn three_mounts_agree_if_every_directory_is_leased() {
+    needs!();
+    let cluster = Cluster::plan().master_tables(ALWAYS_LEASED).start();
+    Clients::start(&cluster, 3, &[]).compare(scaled(3, 100), 100);
+    Clients::start(&cluster, 3, &["--write-back"]).compare(scaled(2, 100), 100);
 }
 
 /// A directory is not delegated again soon after a recall, so each seed opens with many calls of one mount.
@@ -60,7 +74,7 @@ fn all_clients_agree_with_a_local_file_system() {
 fn all_clients_agree_with_write_back() {
     needs!();
     let cluster = Cluster::plan().start();
-    Clients::start(&cluster, &["--write-back"]).compare(scaled(8, 300), 250);
+    Clients::start(&cluster, 2, &["--write-back"]).compare(scaled(8, 300), 250);
 }
 
 /// Lets every pair of calls in `groups` meet `rounds` times. Each group has its own deadline.
@@ -125,7 +139,7 @@ fn all_clients_agree_while_leaders_are_killed() {
     for round in (1..).take_while(|_| began.elapsed() < seconds(span)) {
         // The calls continue until the test says that another master leads.
         let (seed, (options, opening)) = (round * 1000, variants[round % 2]);
-        let clients = Clients::start(&cluster, options);
+        let clients = Clients::start(&cluster, 3, options);
         let script =
             format!("s={seed}; until calls $((s++)) 1 500 {opening} || exit; [ -e $L/killed-{round} ]; do :; done");
         let mut calls = clients.shell(&script).start();

@@ -18,6 +18,7 @@ mod differential;
 mod exercisers;
 mod faults;
 mod full_cluster;
+mod leases;
 mod locks;
 mod memory;
 mod mounting;

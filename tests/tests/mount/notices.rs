@@ -2,7 +2,6 @@
 
 use gabion_tests::mount::Mount;
 use gabion_tests::{Cluster, Detect};
-use rustix::process::Signal;
 
 /// Longer than any of these tests may wait.
 const CACHE: [&str; 2] = ["--cache", "10m"];
@@ -22,17 +21,4 @@ fn stat_and_open_files_follow_changes_also_after_an_election() {
     cluster.kill(&leader);
     cluster.wait_leader_other_than(&leader);
     mount.run("gabion rm /d/g; soon '[ ! -e d/g ]'");
-}
-
-#[test]
-fn a_stopped_mount_delays_no_writer_and_catches_up() {
-    needs!();
-    let cluster = Cluster::borrowed();
-    let (mut reader, writer) = (Mount::start(&cluster, &CACHE), Mount::start(&cluster, &[]));
-    writer.run("touch {1..50}");
-    reader.run("stat {1..50}");
-    reader.signal(Signal::STOP);
-    writer.run("chmod 600 {1..50}");
-    reader.signal(Signal::CONT);
-    reader.run(r#"soon '[ "$(stat -c %a {1..50} | sort -u)" = 600 ]'"#);
 }

@@ -80,6 +80,33 @@ fn a_directory_that_is_out_of_reach_does_not_look_empty() {
 }
 
 #[test]
+fn a_lease_ends_with_the_right_to_read() {
+    if !is_possible(&[]) {
+        return;
+    }
+    let cluster = start(Cluster::plan().masters(1));
+    let (ann, _) = two_teams(&cluster);
+    operate(
+        &cluster,
+        "mkdir -p /teams/a/moved/below/name /teams/a/name /shared/name",
+    );
+    let mount = mount(&cluster, &ann, &["--cache", "1h"]);
+    let mut program = mount.program();
+    for (directory, change) in [
+        ("teams/a/moved/below", "mv /teams/a/moved /teams/b/moved"),
+        ("teams/a", "admin key withdraw ann /teams/a --apply"),
+        ("shared", "admin key revoke ann --role client --apply"),
+    ] {
+        program.run(&format!(
+            "held = open('{directory}', O_PATH); stat('name', dir_fd=held)"
+        ));
+        operate(&cluster, change);
+        program.begin("stat('name', dir_fd=held)");
+        program.finish().unwrap_err();
+    }
+}
+
+#[test]
 fn an_open_file_fails_once_it_leaves_the_grant_or_the_key_is_revoked() {
     if !is_possible(&[]) {
         return;

@@ -21,3 +21,6 @@ mod subscription;
 mod table;
 mod tree;
 mod unsettled;
+
+#[cfg(test)]
+mod tests;

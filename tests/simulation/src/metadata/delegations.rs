@@ -1,4 +1,4 @@
-//! A holder queues numbered directories under a delegation, while another client lists them.
+//! A holder queues numbered directories under a delegation, while another client lists them, under a lease if it gets one.
 //!
 //! Invariants: the queue is stored once and in order. A listing shows all that was queued before it began, unless the holder has
 //! ended. A holder that has ended trusts its delegation no longer, and stores nothing more.
@@ -10,6 +10,7 @@ use gabion_protocol::messages::master::{Edit, EditAction, FileTime, Mutation, Mu
 use parking_lot::Mutex;
 
 use super::holder::Mount;
+use super::leases::walk;
 use crate::run::{self, Check};
 use crate::workload::{is_accepted, next_number, one_in, path, pause, repeat};
 use crate::{cluster, trace};
@@ -52,11 +53,20 @@ pub(super) async fn start() -> Check {
         Ok(())
     });
     let reader = repeat("lister", Role::Client, async |client: &Client| {
-        pause(2000).await;
-        let newest = QUEUES.lock().keys().last().copied();
-        match newest {
-            Some(number) => list(client, number).await,
-            None => Ok(()),
+        let listing = async {
+            for _ in (0..4).take_while(|_| !run::is_over()) {
+                pause(2000).await;
+                let newest = QUEUES.lock().keys().last().copied();
+                if let Some(number) = newest {
+                    list(client, number).await?;
+                }
+            }
+            Ok::<_, Error>(())
+        };
+        let leases = client.leases();
+        tokio::select! {
+            listed = listing => listed,
+            () = leases.keep(1 << 20) => unreachable!("the client never leaves"),
         }
     });
     Box::pin(async move {
@@ -132,7 +142,12 @@ fn mkdir(base: Ino, name: usize, new: Ino) -> QueuedChange {
 
 async fn list(client: &Client, number: u64) -> Result<(), Error> {
     let before = QUEUES.lock()[&number];
-    let entries = client.list_all(&directory(number)).await?;
+    let leases = client.leases();
+    let found = walk(&leases, Ino::ROOT, &format!("delegations/{number}"))
+        .await?
+        .expect("the directory exists");
+    let page = leases.list(found.entry.ino, &FsPath::root(), None, 1000).await?;
+    let entries = Vec::from_iter(page.entries.into_iter().map(|found| found.entry));
     for (position, entry) in entries.iter().enumerate() {
         assert_eq!(entry.name.parse(), Ok(position), "queue {number} was stored with a gap");
     }

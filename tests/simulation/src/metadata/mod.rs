@@ -1,7 +1,8 @@
-//! The workloads for names, locks and delegations, each with its invariants.
+//! The workloads for names, locks, leases and delegations, each with its invariants.
 
 mod delegations;
 mod holder;
+pub(crate) mod leases;
 mod locks;
 pub(crate) mod names;
 
@@ -13,6 +14,7 @@ pub(crate) async fn start() -> Check {
         Box::pin(names::start()),
         Box::pin(locks::start()),
         Box::pin(delegations::start()),
+        Box::pin(leases::start()),
     ])
     .await
 }

@@ -24,6 +24,7 @@ mod erasure;
 mod events;
 mod holes;
 mod inventory;
+mod leases;
 mod locks;
 mod merges;
 mod posix;
@@ -985,6 +986,7 @@ fn bytes_are_frozen() {
         posix::all,
         erasure::all,
         write_back::all,
+        leases::all,
     ] {
         part(&mut golden);
     }

@@ -2,11 +2,13 @@
 
 mod failover;
 mod leases;
+mod mounts;
 mod steps;
 
 use crate::run::Scenario;
 use failover::*;
 use leases::*;
+use mounts::*;
 
 pub(crate) const ALL: &[Scenario] = scenarios![
     a_crashed_leader_is_not_noticed,
@@ -19,4 +21,7 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     a_leader_that_hung_serves_nothing_old,
     a_leader_that_was_suspended_serves_nothing_old,
     a_leader_with_a_longer_lease_serves_nothing_old,
+    a_silent_mount_delays_only_its_directories_and_only_once,
+    a_new_leader_honours_the_leases_of_a_silent_mount,
+    healthy_mounts_delay_neither_a_writer_nor_a_failover,
 ];
