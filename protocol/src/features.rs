@@ -100,6 +100,8 @@ features! {
         FailureReports,
         /// The masters store hidden attributes, and report the revision of an inode.
         HiddenAttributes,
+        /// A directory can be the mirror of one in another cluster.
+        Mirrors,
         /// The masters issue the keys of confined clients to operators.
         KeyIssue,
         /// Mounts hold leases on directories.

@@ -695,7 +695,7 @@ impl State {
             | Op::SetQuota { .. }
             | Op::CopyTree(_)
             | Op::Edit(_)
-            | Op::Mutate(_)
+            | Op::Mutate(_) | Op::Mirror(_)
             | Op::Salvage(_)
             | Op::Holder(_)
             | Op::WriteBack(_)

@@ -17,6 +17,7 @@
 //! | [`locks`] | file locks across machines, and their holders |
 //! | [`leases`] | the mounts that may hold leases on directories, and what a command outdates for them |
 //! | [`write_back`] | directories that are delegated to a mount, and the changes that it has queued there |
+//! | [`mirrors`] | directories that follow one in another cluster |
 //! | `replication` | chunks and their replicas: repair, balance, inventory |
 //! | [`erasure`] | stripes of shards in the place of replicas, and the policies that ask for them |
 //! | `cluster` | chunkservers, sessions, the feature level, settings, events, time |
@@ -50,6 +51,7 @@ pub mod key;
 pub mod leases;
 pub mod locks;
 mod lookup;
+pub mod mirrors;
 mod namespace;
 mod posix;
 pub mod read;
@@ -281,7 +283,8 @@ fn client(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyErro
     snapshots::check_written(&request.op)?;
     access::requests::check_command(tx.rows(), &request.op)?;
     let outcome = carry_out(tx, request)?;
-    totals::check(tx)?;
+    if !matches!(request.op, ClientCommand::Mirror(_)) { mirrors::guard::check(tx)?; }
+totals::check(tx)?;
     quotas::check(tx)?;
     Ok(outcome)
 }
@@ -407,7 +410,8 @@ fn carry_out(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyE
         ClientCommand::Link(change) => link_changes::change(tx, change, request.wall_ms),
         ClientCommand::Salvage(steps) => salvage::run(tx, steps, request.wall_ms),
         ClientCommand::Holder(command) => locks::holders::run(tx, session, command, request.wall_ms),
-        ClientCommand::Mutate(mutations) => posix::mutations::run(tx, session, mutations, request.wall_ms),
+        ClientCommand::Mirror(command) => mirrors::roles::run(tx, session, command, request.wall_ms),
+ClientCommand::Mutate(mutations) => posix::mutations::run(tx, session, mutations, request.wall_ms),
         ClientCommand::WriteBack(command) => write_back::run(tx, session, command, request.wall_ms),
     }
 }

@@ -246,6 +246,11 @@ checks! {
         "No snapshot protects the recent changes in that directory.",
         "Find the directory with `gabion snapshot schedule list`. The finding WORKER_FAILING gives the cause, such as a \
          mount whose queued changes cannot be stored.";
+    MIRROR_BEHIND: Warning, exit EXIT_WARNING, grace 0,
+        "The newest state that both ends of a mirror have is older than the mirror's maximum lag. Both clusters report this.",
+        "If you lose the source, you lose all changes since then. The source also keeps deleted data for the mirror.",
+        "Check that `gabion mirror run` is running at the target, and read its log. After a promotion, run `gabion mirror \
+         failback` at the former source. If the mirror is no longer needed, run `gabion mirror remove`.";
     GRANTS_UNPROTECTED: Warning, exit EXIT_WARNING, grace 0,
         "Some keys are confined to directories, but keys without a grant can still access everything, or TLS is \
          not required.",

@@ -124,7 +124,8 @@ impl ClusterSource for MasterSource {
             let layout = defaults(&master.settings().cluster_settings());
             Ok(ClusterDetails {
                 capacity: master.capacity(layout).await?,
-                backup_age: master.backup_age().await?,
+                mirrors: master.mirror_states().await?,
+backup_age: master.backup_age().await?,
                 tls: master.tls.setting().mode,
                 schemes,
                 savings: master.count_chunks(COUNT_MAX).await.savings,

@@ -211,6 +211,7 @@ impl Master {
             Mutated(mutated),
             Delegated(delegated),
             Inodes(inodes),
+            Mirror(answer),
             Removed { files, directories, bytes },
             Trashed { ino, files, directories, bytes, keep_ms },
             Snapshot(info),

@@ -25,6 +25,7 @@ pub(super) mod counters;
 mod failures;
 pub(super) mod listen;
 pub(super) mod metadata;
+mod mirrors;
 mod notices;
 pub(super) mod open_files;
 pub(super) mod placement;

@@ -63,6 +63,7 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Request)> {
         Read: Quota { path: directory() },
         Read: Snapshots { path: Some(directory()), after: None, limit: 9 },
         Read: Snapshots { path: None, after: None, limit: 9 },
+        Read: Mirror(Box::new(gabion_protocol::messages::master::mirrors::MirrorQuery::List { after: None })),
         Read: Trash { after: None, limit: 9 },
         Read: Trashed { what: target.trash.clone() },
         Read: CheckRight { path: file(), right: Right::Read },

@@ -22,6 +22,7 @@ mod erasure;
 mod identities;
 mod inventory;
 mod locks;
+mod mirrors;
 mod owners;
 mod posix;
 mod quotas;
@@ -98,6 +99,7 @@ pub fn check(rows: &dyn Rows) -> Result<Report, RowsError> {
     state.check_keys(&mut report);
     state.check_audit(&mut report);
     state.check_locks(&mut report);
+state.check_mirrors(&mut report);
     state.check_write_back(&mut report);
     state.check_servers(&mut report);
     state.check_clock(&mut report);

@@ -18,7 +18,8 @@ impl Loaded {
                 true => may_be_linked && (inode.has_name() || !inode.has_several_names()),
                 false => !inode.has_several_names(),
             };
-            if !is_sound || names.len() != inode.names().count() || names.len() > HARD_LINKS_MAX {
+            // During a round of a mirror, a file may have both its old names and its new ones.
+if !is_sound || names.len() != inode.names().count() || names.len() > 2 * HARD_LINKS_MAX {
                 report.find(format!("inode {ino} has invalid hard links: {inode:?}"));
             }
             if inode.posix.special.is_some() && inode.file().is_none_or(|content| content.length > 0) {

@@ -7,15 +7,16 @@ use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::messages::master::{VERSIONS_DIRECTORY, split_version_position};
 
 use super::{Loaded, Report};
-use crate::key::{Inode, Parent, Version, VersionedTreeKey};
+use crate::key::{Inode, MirrorKey, Parent, Version, VersionedTreeKey};
 
 impl Loaded {
     pub(super) fn check_versions(&self, report: &mut Report) {
         self.check_version_index(report);
+let in_round = Vec::from_iter(self.all::<MirrorKey>().filter_map(|(end, row)| row.state.round.map(|_| end.root)));
         let mut slots = BTreeMap::<(Ino, String), Vec<Version>>::new();
         for (ino, inode) in &self.inodes {
             let Some(version) = inode.version() else { continue };
-            for name in inode.names().filter(|name| self.is_settled(name.ino)) {
+            for name in inode.names().filter(|name| self.is_settled(name.ino, &in_round)) {
                 let Some((root, path)) = self.versioned_path(name) else {
                     if inode.versions.is_some() {
                         report.find(format!("inode {ino} is a version, but is not in a versioned directory"));
@@ -66,9 +67,9 @@ impl Loaded {
         }
     }
 
-    /// Returns whether the rules of versioning hold in `directory`.
-    fn is_settled(&self, directory: Ino) -> bool {
-        self.upwards(directory).any(|(ino, _)| ino == Ino::ROOT)
+    /// Returns whether the rules of versioning hold in `directory`. They do not below a mirror that is `in_round`.
+    fn is_settled(&self, directory: Ino, in_round: &[Ino]) -> bool {
+        self.upwards(directory).any(|(ino, _)| ino == Ino::ROOT) && !self.upwards(directory).any(|(ino, _)| in_round.contains(&ino))
     }
 
     /// Returns `directory` and the directories above it.

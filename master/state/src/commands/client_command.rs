@@ -12,6 +12,7 @@ use gabion_protocol::messages::master::{
     HolderCommand, LinkChange, Logged, QuotaChange, SizeHint, SnapshotChange, SpliceAt, Stage, TrashRef, TreeCopy,
     VersionAction, WriteBack,
 };
+use gabion_protocol::messages::master::mirrors::{MirrorAction, RoundAction};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
@@ -227,6 +228,16 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         }
         .access(Inode(*file, Right::Write)),
         Is::Edit(edit) => edit_rules(edit),
+        Is::Mirror(command) => match command.action {
+            MirrorAction::Create(_) => on("create the mirror", &"").needs_space(),
+            MirrorAction::Offer => on("take a snapshot of the mirror's source", &"").needs_space(),
+            MirrorAction::Round { action: RoundAction::Apply(_), .. } => on("apply the changes", &"").needs_space(),
+            MirrorAction::Attach | MirrorAction::Round { .. } => on("update the mirror", &""),
+            MirrorAction::Confirm(_) | MirrorAction::Withdraw(_) => on("release a snapshot of the mirror's source", &""),
+            MirrorAction::Remove | MirrorAction::SetMaxLag(_) | MirrorAction::Demote | MirrorAction::Promote
+            | MirrorAction::Reverse { .. } => on("change the mirror", &""),
+        }
+        .access(Inode(command.end.root, Right::Manage)).needs_level(Feature::Mirrors.level()),
         Is::Mutate(mutations) => {
             let mut rules = match mutations.as_slice() {
                 [only] => edit_rules(&only.edit),

@@ -27,6 +27,7 @@ mod history;
 mod inode;
 mod locks;
 mod meta;
+mod mirror;
 mod quota;
 mod recovery;
 mod replica;
@@ -61,6 +62,7 @@ pub use locks::{
     Backlog, Delegation, InitialLockScope, LockGrant, LockHolder, SessionHolder, Subscriber, WriteBackState,
 };
 pub use meta::*;
+pub use mirror::{Mirror, ReadOnlyTrees};
 pub use quota::{Quota, Reservation};
 pub use recovery::{LastBackup, Restore, TokenTimeline};
 pub use replica::{Damage, Excess, Move, ReplicaEntry, Unknown, UnknownStats, Wanting};

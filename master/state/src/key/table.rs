@@ -165,6 +165,7 @@ table! {
         SuspensionKey = 41 => Suspension,
         TokenTimelineKey = 42 => TokenTimeline,
         OperatorSettingsKey = 60 => OperatorSettings,
+        ReadOnlyTreesKey = 90 => ReadOnlyTrees,
     }
 
     /// Files, directories, symlinks and uploads.
@@ -498,6 +499,14 @@ table! {
 
     /// The versioned directories, and all directories above them.
     VersionedTree = 80: VersionedTreeKey(Ino) => VersionedTree,
+
+    /// The ends of mirrors.
+    Mirror = 90: MirrorKey {
+        /// The directory.
+        root: Ino,
+        /// The number that both ends share.
+        id: u64,
+    } => Mirror,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

@@ -33,6 +33,7 @@ use crate::key::{
     self, Deadline, Inode, InodeKey, Key, Revision, Snapshot, SnapshotDeadlines, SnapshotKey, SnapshotRef, TotalKey,
 };
 use crate::lookup;
+use crate::mirrors::guard;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};
 
@@ -169,7 +170,13 @@ pub(crate) fn insert(
     created_ms: i64,
     deadlines: SnapshotDeadlines,
 ) -> Result<Snapshot, ApplyError> {
-    let moment = pins::add(tx, row.root, None, origin(deadlines))?.moment;
+    let at = guard::last_complete(tx.rows(), row.root)?;
+insert_as_of(tx, row, at, created_ms, deadlines)
+}
+
+/// Takes the snapshot `row` of the live tree, or `at` the revision of another snapshot.
+pub(crate) fn insert_as_of(tx: &mut Tx<'_>, row: &SnapshotKey, at: Option<Revision>, created_ms: i64, deadlines: SnapshotDeadlines) -> Result<Snapshot, ApplyError> {
+let moment = pins::add(tx, row.root, at, origin(deadlines))?.moment;
     let snapshot = Snapshot {
         moment,
         created_ms,

@@ -23,8 +23,8 @@ pub fn export(inode: &Inode, now: StateTime) -> Option<VersionState> {
 ///
 /// # Errors
 /// [`Refusal::Malformed`] if the state is that of another kind of inode.
-pub fn import(tx: &mut Tx<'_>, ino: Ino, state: Option<VersionState>) -> Result<(), ApplyError> {
-    let (mut inode, now) = (tx.require(&InodeKey(ino))?, tx.client_clocks());
+pub fn import(tx: &mut Tx<'_>, ino: Ino, state: Option<VersionState>, wall_ms: i64) -> Result<(), ApplyError> {
+    let (mut inode, now) = (tx.require(&InodeKey(ino))?, tx.clocks(wall_ms));
     if export(&inode, now.state) == state {
         return Ok(());
     }

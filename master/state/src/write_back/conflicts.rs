@@ -17,6 +17,7 @@ use crate::commands::client_command::{ClientCommand, ClientRequest};
 use crate::commands::reply::{Outcome, Refusal};
 use crate::history::{inode_of, pins};
 use crate::key::{self, Delegation, DelegationKey, InodeKey, Kind, SessionHolderKey};
+use crate::mirrors::guard;
 use crate::rows::{Rows, RowsError, changes_of_kind};
 use crate::tx::{ApplyError, Tx};
 
@@ -110,6 +111,7 @@ pub fn reads_files(query: &Query) -> bool {
     match query {
         Is::Stat { .. } | Is::List { .. } | Is::Resolve { .. } | Is::Place { .. } | Is::Attributes { .. } | Is::Locate { .. }
         | Is::Keys { .. } | Is::Versions { .. } | Is::Quota { .. } | Is::CheckRight { .. } | Is::Metadata(_) => true,
+        Is::Mirror(_) => false,
         Is::Snapshots { path, .. } => path.is_some(),
         Is::AboutSnapshots(SnapshotQuery::Details { path, .. } | SnapshotQuery::Schedules { path, .. }) => path.is_some(),
         Is::AboutSnapshots(SnapshotQuery::Diff { older, newer, .. }) => !(older.is_in_snapshot() && newer.is_in_snapshot()),
@@ -213,6 +215,9 @@ fn of_changes(covers: &mut Covers<'_>, tx: &Tx<'_>) -> Result<Option<Ino>, RowsE
     // These must not lie below a delegated directory either.
     let mut trees: Vec<Ino> = changed(tx, Kind::Quota).collect();
     trees.extend(pins::added(tx)?);
+if tx.changes().contains_key(&key::Key::row_key(&key::ReadOnlyTreesKey)) {
+trees.extend(guard::read_only_trees(tx.rows())?);
+}
     for tree in &trees {
         if let Some(cover) = covers.of(*tree)? {
             return Ok(Some(cover.directory));

@@ -98,6 +98,7 @@ impl Call {
                 Query::AboutSnapshots(_) => files.since(Feature::Schedules),
                 Query::Rights | Query::CheckRight { .. } => files.since(Feature::Access),
                 Query::Versions { .. } => files.since(Feature::Versions),
+                Query::Mirror(_) => files.since(Feature::Mirrors),
                 Query::ServerEstimate { .. } => files.since(Feature::LargeFleets),
                 _ if fields.base.is_some() => files.since(Feature::Handles),
                 _ => files,

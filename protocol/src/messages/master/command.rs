@@ -368,6 +368,8 @@ pub enum ClientCommand<S: Stage> {
         /// The change.
         change: super::SnapshotChange,
     },
+/// Changes one end of a mirror. Needs [`crate::Feature::Mirrors`]. Answer: `Response::Mirror`.
+Mirror(Box<super::mirrors::MirrorCommand>),
 }
 
 /// Moves a command into its next stage: by its fields where they are the same, and by the rules behind them where they
@@ -424,7 +426,7 @@ impl Op {
                 KeepSnapshots { path, change }
                 SetQuota { path, change }
                 SealSparse { upload, generation, seals, length }
-                (Copy, ChangeFile, CopyTree, Link, Edit, Salvage, Holder, Mutate, WriteBack)
+                (Copy, ChangeFile, CopyTree, Link, Edit, Salvage, Holder, Mirror, Mutate, WriteBack)
             },
             Self::OpenUpload { path, options, .. } => ClientCommand::OpenUpload { path, options, placements },
             Self::OpenSized { path, options, room, .. } => ClientCommand::OpenSized { path, options, placements, room },

@@ -15,6 +15,7 @@ pub mod compat;
 mod envelope;
 mod files;
 mod freshness;
+pub mod mirrors;
 mod mounts;
 mod request;
 mod response;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use gabion_protocol::messages::master::mirrors::MirrorState;
 use gabion_protocol::health::{CHECKS, Finding, Overview};
 use gabion_protocol::limits::REPLICAS_MAX;
 
@@ -88,4 +89,14 @@ pub(crate) fn measure(scrape: &mut Scrape, overview: &Overview) {
             "Unix time at which the chunks were last counted, or 0 if they have not been counted yet",
         )
         .seconds(Duration::from_millis(counted_at));
+}
+
+/// Adds a series for each end of a mirror.
+pub(crate) fn measure_mirrors(scrape: &mut Scrape, mirrors: &[MirrorState]) {
+    let help = "Unix time of the newest state that both ends of a mirror have, with the labels `mirror` and `role`";
+    let synced = scrape.gauge("gabion_mirror_synced_timestamp_seconds", help);
+    for mirror in mirrors {
+        let seconds = u64::try_from(mirror.synced_ms() / 1000).unwrap_or(0);
+        synced.with(&[("mirror", &mirror.name), ("role", mirror.role.name())], seconds);
+    }
 }

@@ -30,6 +30,7 @@ pub(crate) fn cluster(
         (findings::list(overview))
         div.tiles { (space(overview, details.capacity)) (replicas(overview)) (files(overview)) }
         (protection::tiles(overview, details))
+        (super::mirrors::list(&details.mirrors))
         h2 { "Masters" }
         (table(
             ["Name", "State", "Version", "Address", "Log", "Space"],

@@ -13,7 +13,8 @@ impl Refusal {
                 "`gabion whoami` shows what this key may do; an operator can grant more with `gabion admin key grant`"
             }
             Self::Versions(refusal) => return refusal.help(),
-            Self::KeyRevoked { .. } => "ask an operator for a new key, which must have a different name",
+            Self::Mirror(refusal) => refusal.help(),
+Self::KeyRevoked { .. } => "ask an operator for a new key, which must have a different name",
             Self::TooManyGrants { .. } => {
                 "grant a common parent directory instead, or withdraw some of the key's grants"
             }

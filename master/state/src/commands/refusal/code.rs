@@ -14,7 +14,8 @@ impl Refusal {
             Self::KeyRevoked { .. } => ErrorCode::WrongKey,
             Self::HolderEnded => ErrorCode::HolderEnded,
             Self::Versions(refusal) => refusal.code(),
-            Self::Malformed => ErrorCode::Protocol,
+            Self::Mirror(refusal) => refusal.code(),
+Self::Malformed => ErrorCode::Protocol,
             Self::Level { .. } => ErrorCode::WrongVersion,
             Self::SessionExpired | Self::AnsweredBefore => ErrorCode::OutcomeUnknown,
             Self::WindowExceeded { .. }

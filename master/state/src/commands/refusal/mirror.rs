@@ -1,0 +1,75 @@
+//! The refusals that concern mirrors **[format]**.
+
+use gabion_protocol::error::ErrorCode;
+use gabion_protocol::messages::master::mirrors::{MIRROR_NAME_BYTES_MAX, MirrorRole};
+use serde::{Deserialize, Serialize};
+
+/// Why a request was refused because of a mirror. Append only.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum MirrorRefusal {
+    /// A client has tried to change a target or a demoted source.
+    #[error("it belongs to a read-only mirror")]
+    ReadOnly,
+    /// The end does not exist.
+    #[error("this cluster has no such mirror")]
+    Unknown,
+    /// The name is invalid.
+    #[error("the name of a mirror must have 1 to {MIRROR_NAME_BYTES_MAX} ASCII letters, digits, dots, hyphens or underscores")]
+    Name,
+    /// Another end with this role has the name.
+    #[error("this cluster already has a mirror with that name")]
+    NameTaken,
+    /// A target would overlap another end.
+    #[error("the directory overlaps with the directory of another mirror, or with the other end")]
+    Overlap,
+    /// The action does not apply to an end with this role.
+    #[error("the role of this end is `{}`", .0.name())]
+    Role(MirrorRole),
+    /// Another process has attached.
+    #[error("another process has taken the mirror over")]
+    Superseded,
+    /// The target is in a round, or has never completed one.
+    #[error("the mirror has not completed its round")]
+    Incomplete,
+    /// A client has tried to remove a snapshot of a mirror.
+    #[error("a mirror needs the snapshot")]
+    SnapshotNeeded,
+    /// The snapshot that the other end refers to is gone.
+    #[error("the two ends of the mirror have no snapshot in common")]
+    NoCommonSnapshot,
+    /// The result of a round differs from its source.
+    #[error("the copy differs from its source in size or checksum")]
+    Differs,
+/// The directory lies below a versioned one.
+#[error("the directory is inside a versioned directory")]
+InVersioned,
+}
+
+impl MirrorRefusal {
+    pub(super) fn code(&self) -> ErrorCode {
+        match self {
+            Self::ReadOnly => ErrorCode::ReadOnly,
+            Self::Unknown | Self::NoCommonSnapshot => ErrorCode::NotFound,
+            Self::Name | Self::Overlap | Self::InVersioned => ErrorCode::InvalidArgument,
+            Self::NameTaken => ErrorCode::Exists,
+            Self::Role(_) | Self::Incomplete | Self::SnapshotNeeded => ErrorCode::Conflict,
+            Self::Superseded => ErrorCode::HolderEnded,
+            Self::Differs => ErrorCode::ChecksumMismatch,
+        }
+    }
+
+    pub(super) fn help(&self) -> &'static str {
+        match self {
+            Self::ReadOnly => "write at the source, or make this copy writable with `gabion mirror promote`",
+            Self::Name | Self::NameTaken => "choose another name",
+Self::InVersioned => "mirror the whole versioned directory",
+            Self::SnapshotNeeded => "the next round removes it, and so does `gabion mirror remove`",
+            Self::NoCommonSnapshot | Self::Differs => {
+                "this happens after the masters were restored from a backup; create a new mirror in an empty directory"
+            }
+            Self::Unknown | Self::Overlap | Self::Role(_) | Self::Superseded | Self::Incomplete => {
+                "run `gabion mirror status` at both sites"
+            }
+        }
+    }
+}

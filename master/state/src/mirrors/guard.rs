@@ -1,0 +1,89 @@
+//! Protects mirrors from all other commands. It checks the rows that a command has changed, so no command can forget it.
+
+use std::collections::BTreeSet;
+
+use gabion_protocol::ids::Ino;
+use gabion_protocol::messages::master::mirrors::MIRRORS_MAX;
+
+use crate::commands::reply::{MirrorRefusal, Refusal};
+use crate::history::inode_of;
+use crate::key::{self, Body, Inode, InodeKey, Key as _, Kind, Mirror, MirrorKey, ReadOnlyTreesKey, Revision, SnapshotKey};
+use crate::rows::{Rows, RowsError, changes_of_kind};
+use crate::tx::{ApplyError, Tx};
+
+impl From<MirrorRefusal> for ApplyError {
+fn from(refusal: MirrorRefusal) -> Self { Refusal::Mirror(refusal).into() }
+}
+
+/// Returns the directories that mirrors keep read-only.
+pub(crate) fn read_only_trees(rows: &dyn Rows) -> Result<BTreeSet<Ino>, RowsError> {
+    Ok(key::get(rows, &ReadOnlyTreesKey)?.unwrap_or_default().0)
+}
+
+/// Returns whether one of `inodes` is one of the directories `trees`, or has a name below one.
+pub(super) fn any_within(rows: &dyn Rows, mut inodes: Vec<Ino>, trees: &BTreeSet<Ino>) -> Result<bool, RowsError> {
+    let mut seen = BTreeSet::new();
+    while let Some(ino) = inodes.pop() {
+        if trees.contains(&ino) {
+            return Ok(true);
+        }
+        if seen.insert(ino)
+            && let Some(inode) = key::get(rows, &InodeKey(ino))?
+        {
+            inodes.extend(inode.names().map(|name| name.ino));
+        }
+    }
+    Ok(false)
+}
+
+/// Returns whether a mirror keeps the inode `ino` read-only.
+pub(crate) fn is_read_only(rows: &dyn Rows, ino: Ino) -> Result<bool, RowsError> {
+    let trees = read_only_trees(rows)?;
+    Ok(!trees.is_empty() && any_within(rows, vec![ino], &trees)?)
+}
+
+fn ends_at(rows: &dyn Rows, root: Ino) -> Result<impl Iterator<Item = Mirror>, RowsError> {
+    let ends = key::scan_prefix::<MirrorKey>(rows, &MirrorKey::prefix(root), MIRRORS_MAX)?;
+    Ok(ends.into_iter().map(|(_, row)| row))
+}
+
+/// Returns the revision of the last complete round if `root` is a target in the middle of another. A new snapshot shows that revision.
+pub(crate) fn last_complete(rows: &dyn Rows, root: Ino) -> Result<Option<Revision>, RowsError> {
+    let busy = ends_at(rows, root)?.find(|row| row.state.round.is_some());
+    Ok(busy.map(|row| Revision(row.state.base.revision)))
+}
+
+/// Refuses a command that has changed a read-only tree, or has removed a snapshot that a mirror needs.
+pub(crate) fn check(tx: &Tx<'_>) -> Result<(), ApplyError> {
+    let before = tx.base();
+    for (row, _) in changes_of_kind(tx.changes(), Kind::Snapshot as u8).filter(|(_, value)| value.is_none()) {
+        let SnapshotKey { root, name } = key::decode(row)?;
+        if ends_at(before, root)?.any(|row| row.state.snapshots().any(|needed| needed.name == name)) {
+            return Err(MirrorRefusal::SnapshotNeeded.into());
+        }
+    }
+    let trees = read_only_trees(before)?;
+    if trees.is_empty() {
+        return Ok(());
+    }
+    let owners = |kind: Kind| changes_of_kind(tx.changes(), kind as u8).filter_map(|(row, _)| inode_of(row));
+    let mut changed: Vec<Ino> = [Kind::Dentry, Kind::Extent, Kind::Attributes].into_iter().flat_map(owners).collect();
+    for row in owners(Kind::Inode).map(InodeKey) {
+        if key::get(before, &row)?.map(without_health) != tx.get(&row)?.map(without_health) {
+            changed.push(row.0);
+        }
+    }
+    match any_within(before, changed, &trees)? {
+        true => Err(MirrorRefusal::ReadOnly.into()),
+        false => Ok(()),
+    }
+}
+
+/// Clears the count of degraded chunks, which also changes through a copy that shares them.
+fn without_health(mut inode: Inode) -> Inode {
+    inode.since = Revision::default();
+    if let Body::File(content) = &mut inode.body {
+        content.degraded = 0;
+    }
+    inode
+}

@@ -1,0 +1,28 @@
+//! Mirrors: a source reports the changes between two snapshots, and a target applies them. See `docs/design/mirrors.md`.
+//!
+//! | module | task |
+//! |---|---|
+//! | [`ends`] | finds and lists the ends |
+//! | `roles` | creates ends, and changes their roles |
+//! | `guard` | keeps targets read-only |
+//! | `bases` | takes and releases the snapshots |
+//! | [`changes`], `spans` | compare two snapshots |
+//! | `nodes` | reads and sets the attributes that are copied |
+//! | `rounds` | begins, advances and ends a round |
+//! | `entries`, `content` | apply one step |
+//! | `retained` | keeps locked versions that a round would harm |
+//!
+//! Invariants: between rounds, a target equals its base; the cursor changes in the same log entry as the tree, so each step is applied
+//! exactly once; a round deletes no inode before all its steps are applied.
+
+mod bases;
+pub mod changes;
+mod content;
+pub mod ends;
+mod entries;
+pub(crate) mod guard;
+mod nodes;
+pub(crate) mod roles;
+mod retained;
+mod rounds;
+mod spans;

@@ -1,0 +1,58 @@
+//! Reads and sets the attributes that a mirror copies. Hidden attributes grant access, so they stay local.
+
+use gabion_protocol::access::hidden::HIDDEN_PREFIX;
+use gabion_protocol::ids::{Ino, StateTime};
+use gabion_protocol::messages::master::mirrors::Node;
+use gabion_protocol::messages::master::{AttributeChange, Attributes};
+use gabion_protocol::path::FsPath;
+
+use crate::commands::reply::Refusal;
+use crate::{history, versions};
+use crate::key::{AttributesKey, Inode, InodeKey, Revision, TotalKey};
+use crate::namespace::{attributes, names};
+use crate::rows::{Rows, RowsError};
+use crate::tx::{ApplyError, Tx};
+
+/// Returns the attributes of `inode`, which was read at the revision `at`.
+pub(super) fn read(rows: &dyn Rows, ino: Ino, inode: &Inode, at: Revision) -> Result<Node, RowsError> {
+    let stored = history::get(rows, &AttributesKey(ino), Some(at))?.unwrap_or_default().without_hidden();
+    let total = inode.is_directory().then(|| history::require(rows, &TotalKey(ino), Some(at)));
+    Ok(Node {
+        mode: inode.mode & 0o7777,
+        modified: inode.modified(),
+        accessed: inode.posix.accessed,
+// A draft arrives as a permanent version.
+versions: versions::export(inode, StateTime(u64::MAX)),
+        entries_modified: total.transpose()?.and_then(|total| total.modified()),
+        attributes: Attributes {
+            owner: stored.owner,
+            group: stored.group,
+            extended: stored.extended.into_iter().collect(),
+        },
+    })
+}
+
+/// Gives the inode `ino` at `path` the attributes `node`.
+pub(super) fn set(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, node: &Node, wall_ms: i64) -> Result<(), ApplyError> {
+    names::check_mode(Some(node.mode))?;
+    let Attributes { owner, group, extended } = node.attributes.clone();
+    if extended.iter().any(|(name, _)| name.starts_with(HIDDEN_PREFIX)) {
+        return Err(Refusal::AttributeName.into());
+    }
+    let old = tx.get(&AttributesKey(ino))?.unwrap_or_default().without_hidden();
+    if !old.is_empty() || node.attributes != Attributes::default() {
+        let mut changes = vec![AttributeChange::Owner { owner: Some(owner), group: Some(group) }];
+        changes.extend(old.extended.into_keys().map(|name| AttributeChange::Remove { name }));
+        changes.extend(extended.into_iter().map(|(name, value)| AttributeChange::Set { name, value }));
+        attributes::change_of(tx, path, ino, &changes)?;
+    }
+    let mut inode = tx.require(&InodeKey(ino))?;
+    (inode.mode, inode.posix.accessed, inode.changed_ms) = (node.mode, node.accessed, Some(wall_ms));
+    inode.set_modified(node.modified);
+    tx.put_changed(ino, &mut inode);
+    if inode.is_directory() {
+        let mut total = tx.require(&TotalKey(ino))?;
+        total.set_modified(node.entries_modified);
+        tx.put(&TotalKey(ino), &total); }
+versions::import(tx, ino, node.versions, wall_ms)
+}

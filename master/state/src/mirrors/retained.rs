@@ -1,0 +1,100 @@
+//! Keeps the versions that Object Lock retains in compliance mode.
+//!
+//! A round may harm such a version: in a rollback, or because the source has broken its own lock. Refusing would stop the mirror for
+//! years. Instead, the snapshot that the round starts from is locked until the retention ends.
+
+use gabion_protocol::ids::Ino;
+use gabion_protocol::messages::master::mirrors::MirrorState;
+use gabion_protocol::messages::master::{RetentionMode, VersionState};
+use gabion_protocol::path::FsPath;
+
+use super::bases::Bases;
+use crate::key::{Deadline, Inode, InodeKey, Revision, SnapshotKey, TotalKey, Version};
+use crate::rows::RowsError;
+use crate::tx::Tx;
+use crate::versions::{self, Slot};
+use crate::history;
+
+/// The snapshot that a round starts from.
+pub(super) struct Start {
+    row: SnapshotKey,
+    pub(super) revision: Revision,
+    wall_ms: i64,
+}
+
+fn retained_until(version: &Version) -> Option<Deadline> {
+    version.retention.filter(|(mode, _)| *mode == RetentionMode::Compliance).map(|(_, until)| until)
+}
+
+impl Start {
+    pub(super) fn of(state: &MirrorState, Bases { root, wall_ms }: Bases) -> Self {
+        let snapshot = state.rolls_back_from().unwrap_or(&state.base);
+        Self { row: SnapshotKey { root, name: snapshot.name.clone() }, revision: Revision(snapshot.revision), wall_ms }
+    }
+
+    fn lock(&self, tx: &mut Tx<'_>, until: Option<Deadline>) -> Result<(), RowsError> {
+        if let Some(until) = until.filter(|until| !until.has_passed(tx.clocks(self.wall_ms))) {
+            let mut snapshot = tx.require(&self.row)?;
+            snapshot.deadlines.lock = Some(snapshot.deadlines.lock.unwrap_or(until).extended_to(until));
+            tx.put(&self.row, &snapshot);
+        }
+        Ok(())
+    }
+
+    /// Keeps all retained versions of the mirror.
+    pub(super) fn keep_all(&self, tx: &mut Tx<'_>) -> Result<(), RowsError> {
+        let until = versions::compliance_until(tx.rows(), self.row.root)?;
+        self.lock(tx, until)
+    }
+
+    /// Keeps the file `ino` if it is retained, before it is overwritten or deleted. A file that this round has created needs no keeping.
+    pub(super) fn keep(&self, tx: &mut Tx<'_>, ino: Ino) -> Result<(), RowsError> {
+        let until = tx.require(&InodeKey(ino))?.version().as_ref().and_then(retained_until);
+        if until.is_some()
+            && let Some(old) = history::get(tx.base(), &InodeKey(ino), Some(self.revision))?
+        {
+            self.lock(tx, old.version().as_ref().and_then(retained_until))?;
+        }
+        Ok(())
+    }
+
+    /// Keeps what would lose its protection because the inode `ino` has got the name `path`.
+    pub(super) fn check_place(&self, tx: &mut Tx<'_>, ino: Ino, path: &FsPath) -> Result<(), RowsError> {
+        if !versions::index::contains_versioned(tx.rows(), self.row.root)? || Slot::of(tx.rows(), path)?.is_some() {
+            return Ok(());
+        }
+        let at = Some(self.revision);
+        if history::get(tx.base(), &TotalKey(ino), at)?.is_none_or(|total| total.files == 0) {
+            return self.keep(tx, ino);
+        }
+        let mut directory = ino;
+        while directory != self.row.root {
+            directory = history::require(tx.base(), &InodeKey(directory), at)?.parent.ino;
+            if history::require(tx.base(), &InodeKey(directory), at)?.versioning().is_some() {
+                return self.keep_all(tx);
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps what would lose its protection if the inode `ino` got the state `new`.
+    pub(super) fn check_state(&self, tx: &mut Tx<'_>, (ino, inode): (Ino, &Inode), new: Option<VersionState>) -> Result<(), RowsError> {
+        if inode.versioning().is_some_and(|old| old.has_object_lock)
+            && !matches!(new, Some(VersionState::Directory(new)) if new.has_object_lock && !new.is_suspended)
+        {
+            return self.keep_all(tx);
+        }
+        let Some((old, until)) = inode.version().and_then(|old| Some((old, retained_until(&old)?))) else {
+            return Ok(());
+        };
+        match new {
+            Some(VersionState::File(new))
+                if (new.number, new.is_marker) == (old.number, old.is_marker)
+                    && new.retention.is_some_and(|new| new.mode == RetentionMode::Compliance && new.until_ms >= until.wall_ms) =>
+            {
+                Ok(())
+            }
+            _ => self.keep(tx, ino),
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Creates and removes the ends of mirrors, and changes their roles.
+
+use gabion_protocol::ids::SessionId;
+use gabion_protocol::messages::master::mirrors::{
+    MIRROR_NAME_BYTES_MAX, MIRRORS_MAX, MirrorAction, MirrorAnswer, MirrorCommand, MirrorEnd, MirrorRole,
+    MirrorSnapshot, MirrorState, NewMirror, RoundKind,
+};
+use gabion_protocol::path::FsPath;
+
+use super::bases::Bases;
+use super::retained::Start;
+use super::{ends, guard, rounds};
+use crate::commands::reply::{MirrorRefusal, Outcome, Refusal};
+use crate::key::{Mirror, ReadOnlyTrees, ReadOnlyTreesKey};
+use crate::namespace::names;
+use crate::rows::Rows;
+use crate::versions::Slot;
+use crate::tx::{ApplyError, Tx, at_most};
+
+/// Carries out a command for one end of a mirror.
+pub(crate) fn run(tx: &mut Tx<'_>, session: SessionId, command: &MirrorCommand, wall_ms: i64) -> Result<Outcome, ApplyError> {
+    use MirrorRole::{Demoted, Source, Target};
+    let (end, action) = (command.end, &command.action);
+    let bases = Bases { root: end.root, wall_ms };
+    let mut row = match action {
+        MirrorAction::Create(new) => create(tx, end, new, bases)?,
+        _ => ends::find(tx.rows(), end)?,
+    };
+    // Old versions are stored at the top of their versioned directory, so a part of one cannot be mirrored.
+if !matches!(action, MirrorAction::Remove | MirrorAction::Promote) && Slot::of(tx.rows(), &names::absolute(tx.rows(), end.root, &FsPath::root())?)?.is_some() {
+return Err(MirrorRefusal::InVersioned.into());
+}
+let (old, mut answer) = (row.state.clone(), None);
+    match (action, old.role) {
+        (MirrorAction::Create(_), _) => {}
+        (MirrorAction::Remove, _) => remove(tx, &old, bases)?,
+        (MirrorAction::SetMaxLag(ms), _) => row.state.max_lag_ms = *ms,
+        (MirrorAction::Offer, Source | Demoted) => {
+            if old.offered.is_none() {
+                row.state.offered = Some(bases.take_consistent(tx, &old.name)?);
+            }
+        }
+        (MirrorAction::Confirm(snapshot), Source | Demoted) => confirm(tx, &mut row.state, snapshot, bases)?,
+        (MirrorAction::Withdraw(snapshot), Source | Demoted) => {
+if let Some(unused) = row.state.offered.take_if(|offered| *offered == *snapshot) { bases.release(tx, &unused)?; }
+}
+(MirrorAction::Demote, Source | Demoted) => row.state.role = Demoted,
+        (MirrorAction::Promote, Target) if old.round.is_some() || old.received.is_none() => {
+            return Err(MirrorRefusal::Incomplete.into());
+        }
+        (MirrorAction::Promote, _) => row.state.role = Source,
+        (MirrorAction::Reverse { common, copy }, Source | Demoted) => {
+            if !old.snapshots().any(|own| own == common) {
+                return Err(MirrorRefusal::NoCommonSnapshot.into());
+            }
+            confirm(tx, &mut row.state, common, bases)?;
+            if let Some(unused) = row.state.offered.take() {
+                bases.release(tx, &unused)?;
+            }
+            let diverged = bases.take(tx, "diverged", &old.name)?;
+            (row.state.role, row.state.received, row.state.writer) = (Target, Some(copy.clone()), tx.moment().0);
+            rounds::begin(tx, &mut row, RoundKind::Rejoin(diverged));
+        }
+        (MirrorAction::Attach, Target) => (row.state.writer, row.reserved) = (tx.moment().0, Vec::new()),
+        (MirrorAction::Round { writer, action }, Target) if *writer == old.writer => {
+            answer = rounds::run(tx, session, &mut row, action, bases)?;
+        }
+        (MirrorAction::Round { .. }, _) => return Err(MirrorRefusal::Superseded.into()),
+        (_, role) => return Err(MirrorRefusal::Role(role).into()),
+    }
+    match action {
+        MirrorAction::Remove => tx.delete(&ends::row_key(end)),
+        _ => tx.put(&ends::row_key(end), &row),
+    }
+    if row.state.role != old.role || matches!(action, MirrorAction::Create(_) | MirrorAction::Remove) {
+        update_read_only(tx, end)?;
+    }
+    Ok(Outcome::Mirror(match answer {
+        Some(answer) => answer,
+        None => MirrorAnswer::End(Box::new(ends::describe(tx.rows(), end, row.state)?)),
+    }))
+}
+
+fn create(tx: &mut Tx<'_>, end: MirrorEnd, new: &NewMirror, bases: Bases) -> Result<Mirror, ApplyError> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    if !(1..=MIRROR_NAME_BYTES_MAX).contains(&new.name.len()) || !new.name.bytes().all(is_allowed) {
+        return Err(MirrorRefusal::Name.into());
+    }
+    let path = names::absolute(tx.rows(), end.root, &FsPath::root())?;
+    names::find_directory(tx.rows(), &path)?;
+    let others = ends::all(tx.rows())?;
+    at_most(others.len() + 1, MIRRORS_MAX)?;
+    if others.iter().any(|(other, _)| *other == end) {
+        return Err(MirrorRefusal::Overlap.into());
+    }
+    if others.iter().any(|(other, state)| state.name == new.name && other.id != end.id) {
+        return Err(MirrorRefusal::NameTaken.into());
+    }
+    // An end always has a snapshot, so its directory cannot be removed.
+    let base = bases.take_consistent(tx, &new.name)?;
+    if new.role == MirrorRole::Target && base.totals != [0; 3] {
+        return Err(Refusal::NotEmpty { path }.into());
+    }
+    let state = MirrorState {
+        name: new.name.clone(),
+        role: new.role,
+        peer: new.peer.clone(),
+        max_lag_ms: new.max_lag_ms,
+        base,
+        received: None,
+        offered: None,
+        round: None,
+        writer: 0,
+    };
+    Ok(Mirror { state, reserved: Vec::new(), swept: None })
+}
+
+fn remove(tx: &mut Tx<'_>, state: &MirrorState, bases: Bases) -> Result<(), ApplyError> {
+    // In the middle of a round, only the snapshots hold a consistent state.
+    if state.round.is_some() && state.received.is_some() { return Ok(Start::of(state, bases).keep_all(tx)?);
+    }
+    state.snapshots().try_for_each(|snapshot| bases.release(tx, snapshot))
+}
+
+/// Makes `snapshot` the base if it is on offer. A late confirmation from a superseded process therefore changes nothing.
+fn confirm(tx: &mut Tx<'_>, state: &mut MirrorState, snapshot: &MirrorSnapshot, bases: Bases) -> Result<(), ApplyError> {
+    if let Some(new) = state.offered.take_if(|offered| *offered == *snapshot) {
+        bases.release(tx, &std::mem::replace(&mut state.base, new))?;
+        state.received = None;
+    }
+    Ok(())
+}
+
+/// Stores the list of read-only directories after the role of `end` has changed.
+fn update_read_only(tx: &mut Tx<'_>, end: MirrorEnd) -> Result<(), ApplyError> {
+    let all = ends::all(tx.rows())?.into_iter();
+    let all = Vec::from_iter(all.map(|(end, state)| (end, state.role != MirrorRole::Source)));
+    if let Some(own) = all.iter().find(|(other, _)| *other == end) {
+        for other in all.iter().filter(|other| *other != own) {
+            check_apart(tx.rows(), *own, *other)?;
+            check_apart(tx.rows(), *other, *own)?;
+        }
+    }
+    let read_only = all.iter().filter(|(_, is_read_only)| *is_read_only);
+    match ReadOnlyTrees(read_only.map(|(end, _)| end.root).collect()) {
+        trees if trees.0.is_empty() => tx.delete(&ReadOnlyTreesKey),
+        trees => tx.put(&ReadOnlyTreesKey, &trees),
+    }
+    Ok(())
+}
+
+/// Refuses `inner` at or below `outer` if a mirror would then copy itself, or change the directory of another. Each end comes with
+/// whether it is read-only. A target may be the source of a further mirror.
+fn check_apart(rows: &dyn Rows, inner: (MirrorEnd, bool), outer: (MirrorEnd, bool)) -> Result<(), ApplyError> {
+    let ((inner, is_inner_read_only), (outer, is_outer_read_only)) = (inner, outer);
+    let conflicts = inner.id == outer.id || is_outer_read_only && (is_inner_read_only || inner.root != outer.root);
+    if conflicts && guard::any_within(rows, vec![inner.root], &[outer.root].into())? {
+        return Err(MirrorRefusal::Overlap.into());
+    }
+    Ok(())
+}

@@ -1,0 +1,19 @@
+//! Mirrors: directories that follow a directory of another cluster **[format]**. They need [`crate::Feature::Mirrors`].
+
+mod changes;
+mod requests;
+mod state;
+
+pub use changes::{
+    ChangePage, ContentChange, ContentEnd, Cursor, EntryChange, NewFile, Node, NodeKind, Placement, Span, Step,
+    TreeChange,
+};
+pub use requests::{MirrorAction, MirrorAnswer, MirrorCommand, MirrorQuery, NewMirror, RoundAction};
+pub use state::{MirrorEnd, MirrorInfo, MirrorPeer, MirrorRole, MirrorSnapshot, MirrorState, Round, RoundKind};
+
+/// The most ends of mirrors in one cluster. Every command reads the list of the read-only ones.
+pub const MIRRORS_MAX: usize = 256;
+/// The most bytes in the name of a mirror.
+pub const MIRROR_NAME_BYTES_MAX: usize = 64;
+/// The number of inodes that [`RoundAction::Reserve`] reserves.
+pub const MIRROR_INODES: u64 = 4096;

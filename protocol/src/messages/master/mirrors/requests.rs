@@ -1,0 +1,123 @@
+//! The commands and queries of mirrors. All except a listing need `manage` on the directory.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use super::changes::{ChangePage, Cursor, Step};
+use super::state::{MirrorEnd, MirrorInfo, MirrorPeer, MirrorRole, MirrorSnapshot};
+use crate::ids::SessionId;
+
+/// A command for one end of a mirror. The answer is [`MirrorAnswer::End`], unless the action names another.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MirrorCommand {
+    /// The end.
+    pub end: MirrorEnd,
+    /// What to do.
+    pub action: MirrorAction,
+}
+
+/// The settings of a new end.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewMirror {
+    /// The name: ASCII letters, digits, dots, hyphens and underscores.
+    pub name: String,
+    /// The role. The directory of a target must be empty.
+    pub role: MirrorRole,
+    /// The other end.
+    pub peer: MirrorPeer,
+    /// The lag above which health reports the mirror, in milliseconds.
+    pub max_lag_ms: u64,
+}
+
+/// What a [`MirrorCommand`] does. Append only.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MirrorAction {
+    /// Creates the end.
+    Create(NewMirror),
+    /// Removes the end and its snapshots, and leaves the directory writable.
+    Remove,
+    /// Changes the lag above which health reports the mirror, in milliseconds.
+    SetMaxLag(u64),
+    /// Takes a snapshot of a source for the next round, unless one is on offer already.
+    Offer,
+    /// Tells a source that the target has this snapshot. If it is the one on offer, it replaces the base.
+    Confirm(MirrorSnapshot),
+/// Removes this snapshot of a source if it is on offer.
+Withdraw(MirrorSnapshot),
+    /// Makes a source read-only.
+    Demote,
+    /// Makes the directory a writable source. A target must be between two rounds.
+    Promote,
+    /// Turns a source into the target of its promoted peer, and begins to roll it back.
+    Reverse {
+        /// The snapshot of this end that the peer has received last.
+        common: MirrorSnapshot,
+        /// The peer's copy of it.
+        copy: MirrorSnapshot,
+    },
+    /// Makes the sender the only writer of a target.
+    Attach,
+    /// Advances a round of a target.
+    Round {
+        /// The number that [`Self::Attach`] has returned.
+        writer: u64,
+        /// What to do.
+        action: RoundAction,
+    },
+}
+
+/// What the writer of a target does. Append only.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RoundAction {
+    /// Begins to receive this snapshot of the source.
+    Begin(MirrorSnapshot),
+    /// Abandons the snapshot that is being received, and begins to roll back.
+    Undo,
+    /// Reserves inode numbers, which must be used in ascending order. Answer: [`MirrorAnswer::Inodes`].
+    Reserve,
+    /// Applies as many of these steps as one log entry may. Answer: [`MirrorAnswer::Applied`].
+    Apply(Vec<Step>),
+    /// Deletes some displaced entries. If none is left, it takes the new base and ends the round.
+    Finish,
+}
+
+/// A query about mirrors. Append only.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MirrorQuery {
+    /// Lists some of the ends whose directories the key may read. Answer: [`MirrorAnswer::List`], which is empty after the last one.
+    List {
+        /// The end after which the page begins.
+        after: Option<MirrorEnd>,
+    },
+    /// Reads one end. Answer: [`MirrorAnswer::End`].
+    Show(MirrorEnd),
+    /// Reads a page of changes. Answer: [`MirrorAnswer::Changes`].
+    Changes {
+        /// The end that has both snapshots.
+        end: MirrorEnd,
+        /// The first snapshot; `None` stands for an empty directory.
+        from: Option<MirrorSnapshot>,
+        /// The second snapshot, which may be the older one.
+        to: MirrorSnapshot,
+        /// The position after which the page begins.
+        after: Option<Cursor>,
+        /// The session for which read tokens are signed.
+        session: SessionId,
+    },
+}
+
+/// The answer to a command or query about mirrors. Append only.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MirrorAnswer {
+    /// An end.
+    End(Box<MirrorInfo>),
+    /// Several ends.
+    List(Vec<MirrorInfo>),
+    /// A page of changes.
+    Changes(Box<ChangePage>),
+    /// The reserved inode numbers.
+    Inodes(Range<u64>),
+    /// The number of steps that are complete. The others must be sent again.
+    Applied(u32),
+}
