@@ -20,6 +20,7 @@ pub(crate) mod health;
 pub(crate) mod holder;
 pub(crate) mod inventory;
 mod links;
+pub(crate) mod mirror;
 pub(crate) mod monitoring;
 mod patterns;
 mod quota;
@@ -166,6 +167,9 @@ pub(crate) enum Verb {
     /// Create, schedule, lock, compare, restore and delete snapshots
     #[command(subcommand)]
     Snapshot(Snapshot),
+    /// Keep a copy of another cluster's directory, and switch between the two
+    #[command(subcommand)]
+    Mirror(mirror::Mirror),
     /// Set, show and clear directory quotas
     #[command(subcommand)]
     Quota(Quota),

@@ -19,6 +19,7 @@ mod data;
 mod each;
 mod erasure;
 mod help;
+mod mirror;
 mod namespace;
 mod print;
 mod records;
@@ -72,6 +73,7 @@ fn runtime(verb: &Verb) -> std::io::Result<tokio::runtime::Runtime> {
         Verb::Upload(_)
         | Verb::Download(_)
         | Verb::Sync(_)
+        | Verb::Mirror(_)
         | Verb::Check(_)
         | Verb::Append(_)
         | Verb::Cat(_)
@@ -144,6 +146,7 @@ async fn run(arguments: Arguments, stop: Control) -> Result<(), Failure> {
         Verb::Quota(Quota::Set(set)) => Box::pin(quota::set(&context, set)),
         Verb::Quota(Quota::Get(get)) => Box::pin(quota::get(&context, get)),
         Verb::Quota(Quota::Clear(clear)) => Box::pin(quota::clear(&context, clear)),
+        Verb::Mirror(command) => mirror::run(&context, command),
         Verb::Ec(command) => Box::pin(erasure::run(&context, command)),
         Verb::Chmod(change) => Box::pin(attributes::change_mode(&context, change)),
         Verb::Chown(change) => Box::pin(attributes::change_owner(&context, change)),

@@ -6,6 +6,7 @@
 //! | [`sync`] | make one tree like another, and transfer only the differences |
 //! | [`compare`] | find the differences between a local tree and one on the cluster |
 //! | [`snapshot`] | list the changes since a snapshot, or restore it |
+//! | [`mirror`] | keep a directory up to date with one in another cluster |
 //! | [`backup`] | back up the masters' metadata |
 //! | [`salvage`] | rebuild files from chunks that the masters have lost |
 //! | [`upgrade`] | find the next safe step of a rolling upgrade |
@@ -41,6 +42,7 @@ pub mod compare;
 mod control;
 pub mod download;
 mod filter;
+pub mod mirror;
 mod next_step;
 mod outcome;
 pub mod root_rotation;
@@ -95,6 +97,11 @@ mod tests {
             drop(salvage.apply(control, |_| Ok::<_, Error>(())).await?);
             salvage::count_lost_stripes(client, &Default::default(), control).await?;
             root_rotation::advance(&operator, local, false, Default::default(), control).await?;
+            let mut end = mirror::create("", (client, path), (client, path), Default::default()).await?;
+            mirror::update(&mut end.peer(client).await?, &mut end, control).await?;
+            mirror::plan_switch(end.clone(), end, mirror::Goal::Switch)?
+                .apply(control)
+                .await?;
             upgrade::status(&operator).await?;
             upgrade::next(&operator, Default::default(), control).await
         }

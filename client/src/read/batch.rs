@@ -57,7 +57,7 @@ impl FileReader {
 }
 
 /// Copies a short result, which would otherwise keep a whole network buffer alive.
-fn compact(bytes: Bytes) -> Bytes {
+pub(crate) fn compact(bytes: Bytes) -> Bytes {
     match bytes.len() < PACKET_BYTES {
         true => Bytes::copy_from_slice(&bytes),
         false => bytes,

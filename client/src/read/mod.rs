@@ -41,6 +41,7 @@ use parking_lot::Mutex;
 use crate::error::{Context as _, retold};
 use crate::inner::{Inner, OpenReader};
 use crate::{Client, Error};
+pub(crate) use batch::compact;
 use content_state::ContentState;
 pub(crate) use keep::keep_readable;
 use locate::{Map, PAGE};

@@ -695,7 +695,8 @@ impl State {
             | Op::SetQuota { .. }
             | Op::CopyTree(_)
             | Op::Edit(_)
-            | Op::Mutate(_) | Op::Mirror(_)
+            | Op::Mutate(_)
+            | Op::Mirror(_)
             | Op::Salvage(_)
             | Op::Holder(_)
             | Op::WriteBack(_)

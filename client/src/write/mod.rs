@@ -16,6 +16,7 @@
 //! | `target`, `appender` | write to files that exist |
 //! | `ranges`, `range_steps` | write many ranges at once; cut them into what one command takes |
 //! | `queued` | stores the changes that a mount has queued |
+//! | `loose_chunk` | seals chunks that a mirror puts into files later |
 //! | `append_progress` | knows how much an appender has put into its file |
 //! | `record_batcher` | appends small records in batches |
 //!
@@ -31,6 +32,7 @@ mod chunk_batcher;
 mod chunk_pool;
 mod file_writer;
 mod local;
+mod loose_chunk;
 mod options;
 mod packet;
 mod queued;
@@ -48,6 +50,7 @@ pub use appender::Appender;
 pub use file_writer::FileWriter;
 pub(crate) use file_writer::create_empty;
 pub(crate) use local::upload_file;
+pub(crate) use loose_chunk::LooseChunk;
 pub use options::CreateOptions;
 pub use queued::QueuedChange;
 pub(crate) use queued::store_queued;

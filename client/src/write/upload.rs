@@ -259,6 +259,12 @@ impl Upload {
         Ok(opened)
     }
 
+    /// Keeps the upload from requesting chunks in advance.
+    pub(super) fn for_one_chunk(mut self) -> Self {
+        self.chunks_total = Some(1);
+        self
+    }
+
     /// Takes over the upload that was left on its way to `path`, or begins one. Returns it with length and CRC of what
     /// is recorded.
     pub(super) async fn resume(

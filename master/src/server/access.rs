@@ -255,13 +255,22 @@ impl<'a> Signer<'a> {
 
     /// Returns the extents of the file `entry` from `offset` on, at most `limit`, as of revision `at` (as they are if
     /// `None`), with read tokens for their replicas and the chunkservers to connect to.
-    pub(super) fn locate(&mut self, entry: Entry, at: Option<Revision>, range: (u64, u32), fleet: &FleetAtTime) -> Result<Located, RowsError> {
-let located = self.locate_without_servers(entry, at, range, fleet)?;
-Ok(Located { servers: self.accesses(), ..located })
-}
+    pub(super) fn locate(
+        &mut self,
+        entry: Entry,
+        at: Option<Revision>,
+        range: (u64, u32),
+        fleet: &FleetAtTime,
+    ) -> Result<Located, RowsError> {
+        let located = self.locate_without_servers(entry, at, range, fleet)?;
+        Ok(Located {
+            servers: self.accesses(),
+            ..located
+        })
+    }
 
-/// As [`Self::locate`], for an answer that lists the chunkservers once for many files.
-pub(super) fn locate_without_servers(
+    /// As [`Self::locate`], for an answer that lists the chunkservers once for many files.
+    pub(super) fn locate_without_servers(
         &mut self,
         entry: Entry,
         at: Option<Revision>,
@@ -282,7 +291,8 @@ pub(super) fn locate_without_servers(
         Ok(Located {
             entry,
             extents,
-            servers: Vec::new(), more,
+            servers: Vec::new(),
+            more,
         })
     }
 

@@ -283,8 +283,10 @@ fn client(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyErro
     snapshots::check_written(&request.op)?;
     access::requests::check_command(tx.rows(), &request.op)?;
     let outcome = carry_out(tx, request)?;
-    if !matches!(request.op, ClientCommand::Mirror(_)) { mirrors::guard::check(tx)?; }
-totals::check(tx)?;
+    if !matches!(request.op, ClientCommand::Mirror(_)) {
+        mirrors::guard::check(tx)?;
+    }
+    totals::check(tx)?;
     quotas::check(tx)?;
     Ok(outcome)
 }
@@ -411,7 +413,7 @@ fn carry_out(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyE
         ClientCommand::Salvage(steps) => salvage::run(tx, steps, request.wall_ms),
         ClientCommand::Holder(command) => locks::holders::run(tx, session, command, request.wall_ms),
         ClientCommand::Mirror(command) => mirrors::roles::run(tx, session, command, request.wall_ms),
-ClientCommand::Mutate(mutations) => posix::mutations::run(tx, session, mutations, request.wall_ms),
+        ClientCommand::Mutate(mutations) => posix::mutations::run(tx, session, mutations, request.wall_ms),
         ClientCommand::WriteBack(command) => write_back::run(tx, session, command, request.wall_ms),
     }
 }

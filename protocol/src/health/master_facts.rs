@@ -29,8 +29,8 @@ pub struct MasterFacts {
     pub uncounted_losses: Vec<String>,
     /// The number of masters that the configuration files list.
     pub configured_masters: usize,
-/// The mirrors whose lag exceeds its limit.
-pub late_mirrors: Subjects,
+    /// The mirrors whose lag exceeds its limit.
+    pub late_mirrors: Subjects,
 }
 
 impl MasterFacts {
@@ -78,8 +78,13 @@ impl MasterFacts {
         found.extend(about(&DISK_NOT_ENCRYPTED, words, self.unencrypted, detail));
         let words = ("background worker", &*format!("failing on m{}", overview.made_by));
         found.extend(about(&WORKER_FAILING, words, self.failing_workers, detail));
-        found.extend(about(&MIRROR_BEHIND, ("mirror", "behind"), self.late_mirrors, "mirror status"));
-found.iter_mut().for_each(shorten);
+        found.extend(about(
+            &MIRROR_BEHIND,
+            ("mirror", "behind"),
+            self.late_mirrors,
+            "mirror status",
+        ));
+        found.iter_mut().for_each(shorten);
         found
     }
 }

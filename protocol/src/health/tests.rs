@@ -209,7 +209,7 @@ fn each_fault_has_its_finding_and_no_other() {
         are_clients_suspended: true,
         orphaned_keys: vec!["a".to_owned()],
         overdue_schedules: 1,
- late_mirrors: vec![("a".to_owned(), "b".to_owned())],
+        late_mirrors: vec![("a".to_owned(), "b".to_owned())],
         failing_workers: vec![("repair".to_owned(), "x".repeat(9999))],
         chunks_in_one_rack: 1,
         uncounted_losses: vec!["a".to_owned()],

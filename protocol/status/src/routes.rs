@@ -137,7 +137,7 @@ impl Site {
                 scrape
                     .gauge("gabion_writable_bytes", help)
                     .is(details.capacity.bytes_free);
-metrics::cluster::measure_mirrors(&mut scrape, &details.mirrors);
+                metrics::cluster::measure_mirrors(&mut scrape, &details.mirrors);
             }
         }
         scrape

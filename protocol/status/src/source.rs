@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use gabion_protocol::WireError;
 use gabion_protocol::erasure::Scheme;
-use gabion_protocol::messages::master::mirrors::MirrorState;
 use gabion_protocol::health::{Event, Overview};
+use gabion_protocol::messages::master::mirrors::MirrorState;
 use gabion_protocol::messages::master::{Capacity, DiskInfo, ErasureSavings, Programs};
 use gabion_protocol::tls::TlsMode;
 
@@ -56,8 +56,8 @@ pub struct ClusterDetails {
     pub schemes: Vec<Scheme>,
     /// What erasure coding saves.
     pub savings: ErasureSavings,
-/// The ends of mirrors.
-pub mirrors: Vec<MirrorState>,
+    /// The ends of mirrors.
+    pub mirrors: Vec<MirrorState>,
 }
 
 /// What a master knows of the cluster.

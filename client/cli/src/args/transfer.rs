@@ -235,7 +235,7 @@ pub(crate) struct Check {
 }
 
 /// Parses a number of bytes per second: `500k`, `10M`, or a size as it is written elsewhere.
-fn rate(text: &str) -> Result<Size, String> {
+pub(super) fn rate(text: &str) -> Result<Size, String> {
     let units = [("k", "KiB"), ("K", "KiB"), ("M", "MiB"), ("G", "GiB")];
     let short = units
         .iter()

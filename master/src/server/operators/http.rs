@@ -125,7 +125,7 @@ impl ClusterSource for MasterSource {
             Ok(ClusterDetails {
                 capacity: master.capacity(layout).await?,
                 mirrors: master.mirror_states().await?,
-backup_age: master.backup_age().await?,
+                backup_age: master.backup_age().await?,
                 tls: master.tls.setting().mode,
                 schemes,
                 savings: master.count_chunks(COUNT_MAX).await.savings,

@@ -280,7 +280,7 @@ impl Master {
         if overview.is_from_leader() {
             facts.unencrypted = self.unencrypted_servers(log).await?;
             facts.late_mirrors = self.late_mirrors().await?;
-facts.chunks_in_one_rack = counts.in_one_rack;
+            facts.chunks_in_one_rack = counts.in_one_rack;
             let overdue = self.read_stale(|view| gabion_state::schedules::overdue(view, wall_ms()));
             facts.overdue_schedules = overdue.await?.len() as u64;
             facts.uncounted_losses = self.uncounted_losses(overview, counts, log);

@@ -190,7 +190,7 @@ impl Master {
             Query::Keys { path, keys } => return self.list_object_keys(view, path, keys).await,
             Query::Versions { path, keys } => return self.list_versions(view, path, keys).await,
             Query::Mirror(query) => return self.mirror_query(asker, view, *query).await,
-Query::StateHash { index } => return self.state_hash(index).await,
+            Query::StateHash { index } => return self.state_hash(index).await,
             Query::Servers => return self.server_states(view).await,
             Query::ServerPlan { server } => return self.server_plan(view, server).await,
             Query::ServerEstimate { server } => return self.server_estimate(view, server).await,

@@ -13,7 +13,10 @@ impl Loaded {
         for (MirrorKey { root, .. }, row) in self.all() {
             let state = row.state;
             for needed in state.snapshots() {
-                let found = self.get(&SnapshotKey { root, name: needed.name.clone() });
+                let found = self.get(&SnapshotKey {
+                    root,
+                    name: needed.name.clone(),
+                });
                 if found.is_none_or(|found| found.moment.0 != needed.revision) {
                     report.find(format!("mirror {} has lost its snapshot {}", state.name, needed.name));
                 }
@@ -25,7 +28,9 @@ impl Loaded {
         }
         let stored = self.get(&ReadOnlyTreesKey).unwrap_or_default().0;
         if stored != read_only {
-            report.find(format!("the directories {read_only:?} should be read-only, but {stored:?} are"));
+            report.find(format!(
+                "the directories {read_only:?} should be read-only, but {stored:?} are"
+            ));
         }
     }
 }

@@ -99,7 +99,7 @@ pub fn check(rows: &dyn Rows) -> Result<Report, RowsError> {
     state.check_keys(&mut report);
     state.check_audit(&mut report);
     state.check_locks(&mut report);
-state.check_mirrors(&mut report);
+    state.check_mirrors(&mut report);
     state.check_write_back(&mut report);
     state.check_servers(&mut report);
     state.check_clock(&mut report);

@@ -19,7 +19,7 @@ impl Loaded {
                 false => !inode.has_several_names(),
             };
             // During a round of a mirror, a file may have both its old names and its new ones.
-if !is_sound || names.len() != inode.names().count() || names.len() > 2 * HARD_LINKS_MAX {
+            if !is_sound || names.len() != inode.names().count() || names.len() > 2 * HARD_LINKS_MAX {
                 report.find(format!("inode {ino} has invalid hard links: {inode:?}"));
             }
             if inode.posix.special.is_some() && inode.file().is_none_or(|content| content.length > 0) {

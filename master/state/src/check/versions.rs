@@ -12,7 +12,10 @@ use crate::key::{Inode, MirrorKey, Parent, Version, VersionedTreeKey};
 impl Loaded {
     pub(super) fn check_versions(&self, report: &mut Report) {
         self.check_version_index(report);
-let in_round = Vec::from_iter(self.all::<MirrorKey>().filter_map(|(end, row)| row.state.round.map(|_| end.root)));
+        let in_round = Vec::from_iter(
+            self.all::<MirrorKey>()
+                .filter_map(|(end, row)| row.state.round.map(|_| end.root)),
+        );
         let mut slots = BTreeMap::<(Ino, String), Vec<Version>>::new();
         for (ino, inode) in &self.inodes {
             let Some(version) = inode.version() else { continue };
@@ -69,7 +72,8 @@ let in_round = Vec::from_iter(self.all::<MirrorKey>().filter_map(|(end, row)| ro
 
     /// Returns whether the rules of versioning hold in `directory`. They do not below a mirror that is `in_round`.
     fn is_settled(&self, directory: Ino, in_round: &[Ino]) -> bool {
-        self.upwards(directory).any(|(ino, _)| ino == Ino::ROOT) && !self.upwards(directory).any(|(ino, _)| in_round.contains(&ino))
+        self.upwards(directory).any(|(ino, _)| ino == Ino::ROOT)
+            && !self.upwards(directory).any(|(ino, _)| in_round.contains(&ino))
     }
 
     /// Returns `directory` and the directories above it.

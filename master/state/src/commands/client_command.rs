@@ -7,12 +7,12 @@ use gabion_protocol::access::Right;
 use gabion_protocol::hello::LEVEL_FIRST;
 use gabion_protocol::ids::{Ino, RequestId};
 use gabion_protocol::keys::Identity;
+use gabion_protocol::messages::master::mirrors::{MirrorAction, RoundAction};
 use gabion_protocol::messages::master::{
     AdminStateChange, AttributeChange, Change, ClientCommand as CommandIn, CopyFiles, Edit, EditAction, FileChange,
     HolderCommand, LinkChange, Logged, QuotaChange, SizeHint, SnapshotChange, SpliceAt, Stage, TrashRef, TreeCopy,
     VersionAction, WriteBack,
 };
-use gabion_protocol::messages::master::mirrors::{MirrorAction, RoundAction};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 

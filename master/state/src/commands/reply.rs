@@ -6,8 +6,8 @@
 
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::{ChunkId, Generation, HolderId, Ino, ReplicaNumber, ServerId, StateTime, UploadGeneration};
-use gabion_protocol::messages::master::{Delegated, Entry, FileVersion, Metadata, Mutated, SnapshotInfo, TreeProgress};
 use gabion_protocol::messages::master::mirrors::MirrorAnswer;
+use gabion_protocol::messages::master::{Delegated, Entry, FileVersion, Metadata, Mutated, SnapshotInfo, TreeProgress};
 use serde::{Deserialize, Serialize};
 
 pub use super::refusal::Refusal;
@@ -173,8 +173,8 @@ pub enum Outcome {
     Returned,
     /// The inode numbers that were reserved.
     Inodes(std::ops::Range<u64>),
-/// The answer to a command for a mirror.
-Mirror(MirrorAnswer),
+    /// The answer to a command for a mirror.
+    Mirror(MirrorAnswer),
 }
 
 /// A chunk that a client may write. The server that answers the client adds the tokens.

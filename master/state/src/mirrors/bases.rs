@@ -28,8 +28,17 @@ impl Bases {
         self.take_at(tx, "mirror", mirror, at)
     }
 
-    fn take_at(self, tx: &mut Tx<'_>, purpose: &str, mirror: &str, at: Option<Revision>) -> Result<MirrorSnapshot, ApplyError> {
-        let mut row = SnapshotKey { root: self.root, name: format!("{purpose}-{mirror}-{}", tx.moment().0) };
+    fn take_at(
+        self,
+        tx: &mut Tx<'_>,
+        purpose: &str,
+        mirror: &str,
+        at: Option<Revision>,
+    ) -> Result<MirrorSnapshot, ApplyError> {
+        let mut row = SnapshotKey {
+            root: self.root,
+            name: format!("{purpose}-{mirror}-{}", tx.moment().0),
+        };
         while tx.get(&row)?.is_some() {
             row.name.push('0');
         }
@@ -45,7 +54,10 @@ impl Bases {
 
     /// Removes a snapshot. If it is locked, it stays as an ordinary one.
     pub(super) fn release(self, tx: &mut Tx<'_>, snapshot: &MirrorSnapshot) -> Result<(), ApplyError> {
-        let row = SnapshotKey { root: self.root, name: snapshot.name.clone() };
+        let row = SnapshotKey {
+            root: self.root,
+            name: snapshot.name.clone(),
+        };
         if let Some(found) = tx.get(&row)? {
             if_allowed(snapshots::delete(tx, &row, found, self.wall_ms))?;
         }

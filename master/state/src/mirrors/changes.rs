@@ -10,7 +10,8 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::mirrors::{
-    ChangePage, ContentChange, ContentEnd, Cursor, EntryChange, MirrorEnd, MirrorSnapshot, NodeKind, Placement, TreeChange,
+    ChangePage, ContentChange, ContentEnd, Cursor, EntryChange, MirrorEnd, MirrorSnapshot, NodeKind, Placement,
+    TreeChange,
 };
 use gabion_protocol::messages::master::{Entry, Located};
 use gabion_protocol::path::FsPath;
@@ -52,7 +53,11 @@ pub fn page<'a>(
     locate: &'a mut Locate<'a>,
 ) -> Result<ChangePage, ApplyError> {
     let state = ends::find(rows, end)?.state;
-    if !from.into_iter().chain([to]).all(|asked| state.snapshots().any(|own| own == asked)) {
+    if !from
+        .into_iter()
+        .chain([to])
+        .all(|asked| state.snapshots().any(|own| own == asked))
+    {
         return Err(MirrorRefusal::NoCommonSnapshot.into());
     }
     let mut walk = Walk {
@@ -67,9 +72,16 @@ pub fn page<'a>(
         last: None,
     };
     let names = after.map(|after| Vec::from_iter(after.path.names()));
-    let resume = names.as_deref().zip(after).map(|(names, after)| Resume { names, offset: after.offset });
+    let resume = names.as_deref().zip(after).map(|(names, after)| Resume {
+        names,
+        offset: after.offset,
+    });
     let is_complete = walk.entry(&FsPath::root(), [from.map(|_| end.root), Some(end.root)], resume)?;
-    Ok(ChangePage { changes: walk.changes, next: walk.last.filter(|_| !is_complete), servers: Vec::new() })
+    Ok(ChangePage {
+        changes: walk.changes,
+        next: walk.last.filter(|_| !is_complete),
+        servers: Vec::new(),
+    })
 }
 
 /// The part of a cursor that lies below an entry.
@@ -104,7 +116,11 @@ impl Walk<'_> {
     /// Adds a change to the page, if it fits. One without an entry and content only advances the position.
     fn push(&mut self, path: &FsPath, entry: Option<EntryChange>, content: Option<ContentChange>) -> bool {
         let offset = content.as_ref().and_then(|content| content.end.next_offset());
-        let change = (entry.is_some() || content.is_some()).then(|| TreeChange { path: path.clone(), entry, content });
+        let change = (entry.is_some() || content.is_some()).then(|| TreeChange {
+            path: path.clone(),
+            entry,
+            content,
+        });
         let bytes = change.as_ref().map_or(0, |change| encode(change).len());
         if self.last.is_some() && (bytes > self.left.bytes || self.left.rows == 0) {
             return false;
@@ -112,7 +128,10 @@ impl Walk<'_> {
         self.left.bytes = self.left.bytes.saturating_sub(bytes);
         self.spend(1);
         self.changes.extend(change);
-        self.last = Some(Cursor { path: path.clone(), offset });
+        self.last = Some(Cursor {
+            path: path.clone(),
+            offset,
+        });
         true
     }
 
@@ -123,7 +142,10 @@ impl Walk<'_> {
     /// Reports the changes at and below `path`. With `resume`, the entry itself has been reported.
     fn entry(&mut self, path: &FsPath, [was, is]: Pair, resume: Option<Resume<'_>>) -> Result<bool, ApplyError> {
         let Some(ino) = is else {
-            let removal = EntryChange { placement: Placement::Removed, node: None };
+            let removal = EntryChange {
+                placement: Placement::Removed,
+                node: None,
+            };
             return Ok(resume.is_some() || self.push(path, Some(removal), None));
         };
         if was == is && self.is_unchanged(ino)? {
@@ -177,7 +199,11 @@ impl Walk<'_> {
         let mut has_content = placement == Placement::New(NodeKind::File);
         if let Some(from) = self.from
             && let Some(before) = history::get(self.rows, &InodeKey(ino), Some(from))?
-            && let Some(known) = if is_kept { Some(Placement::Kept) } else { self.former_place(&before, from, inode)? }
+            && let Some(known) = if is_kept {
+                Some(Placement::Kept)
+            } else {
+                self.former_place(&before, from, inode)?
+            }
         {
             (placement, old) = (known, Some(from));
             has_node = nodes::read(self.rows, ino, &before, from)? != node;
@@ -207,7 +233,9 @@ impl Walk<'_> {
             let Some(path) = self.path_of(name, from)? else {
                 continue;
             };
-            let is_kept = now.names().any(|other| other.ino == name.ino && other.name == name.name);
+            let is_kept = now
+                .names()
+                .any(|other| other.ino == name.ino && other.name == name.name);
             if !is_kept || self.directory_path(name.ino, self.to, 0)?.is_none() {
                 return Ok(Some(Placement::Moved(path)));
             }
@@ -232,7 +260,12 @@ impl Walk<'_> {
     }
 
     /// Returns the path of `directory` at a revision, unless it was outside the mirror. `climbed` counts the recursion.
-    fn directory_path(&mut self, directory: Ino, at: Revision, climbed: usize) -> Result<Option<Rc<FsPath>>, ApplyError> {
+    fn directory_path(
+        &mut self,
+        directory: Ino,
+        at: Revision,
+        climbed: usize,
+    ) -> Result<Option<Rc<FsPath>>, ApplyError> {
         if let Some(known) = self.directories.get(&(at, directory)) {
             return Ok(known.clone());
         }
@@ -260,24 +293,43 @@ impl Walk<'_> {
     ) -> Result<bool, ApplyError> {
         let key::Content { length, crc, .. } = inode.file().ok_or(Refusal::FileGone { file })?;
         let former = match old {
-Some(at) => { let before = history::require(self.rows, &InodeKey(file), old)?; self.first_path(&before, at)? }
-None => None,
-};
-loop {
+            Some(at) => {
+                let before = history::require(self.rows, &InodeKey(file), old)?;
+                self.first_path(&before, at)?
+            }
+            None => None,
+        };
+        loop {
             let before = Window::read(self.rows, file, old, offset)?;
             let after = Window::read(self.rows, file, Some(self.to), offset)?;
             self.spend(before.rows() + after.rows());
             let until = before.end.min(after.end).min(length);
             let spans = spans::between(&before, &after, offset, until);
             let located = match spans.iter().find(|span| !span.is_hole) {
-                Some(first) => Some(Box::new((self.locate)(lookup::entry(self.rows, "", file, inode)?, first.offset)?)),
+                Some(first) => Some(Box::new((self.locate)(
+                    lookup::entry(self.rows, "", file, inode)?,
+                    first.offset,
+                )?)),
                 None => None,
             };
             let end = match until < length {
                 true => ContentEnd::Continues(until),
-                false => ContentEnd::Complete { length, crc, generation: old.is_none().then_some(inode.generation) },
+                false => ContentEnd::Complete {
+                    length,
+                    crc,
+                    generation: old.is_none().then_some(inode.generation),
+                },
             };
-            let fits = self.push(path, entry.take(), Some(ContentChange { former: former.clone(), spans, end, located }));
+            let fits = self.push(
+                path,
+                entry.take(),
+                Some(ContentChange {
+                    former: former.clone(),
+                    spans,
+                    end,
+                    located,
+                }),
+            );
             if !fits || until == length {
                 return Ok(fits);
             }
@@ -286,48 +338,75 @@ loop {
     }
 
     /// Reports how the entries of `directory` differ from those at the revision `old`.
-    fn directory(&mut self, path: &FsPath, directory: Ino, old: Option<Revision>, resume: Option<Resume<'_>>) -> Result<bool, ApplyError> {
-let mut after = None;
-if let Some(Resume { names: [name, names @ ..], offset }) = resume {
-    let entry = DentryKey::new(directory, name);
-    let was = old.map(|at| history::get(self.rows, &entry, Some(at))).transpose()?.flatten();
-    let is = history::get(self.rows, &entry, Some(self.to))?;
-    if !self.entry(&join(path, name)?, inodes(was, is), Some(Resume { names, offset }))? {
-        return Ok(false);
-    }
-    after = Some(entry.name);
-}
-loop {
-    let page = self.names(directory, old, after.as_deref())?;
-    for (name, was, is) in page.names {
-        if !self.entry(&join(path, &name)?, inodes(was, is), None)? {
-            return Ok(false);
+    fn directory(
+        &mut self,
+        path: &FsPath,
+        directory: Ino,
+        old: Option<Revision>,
+        resume: Option<Resume<'_>>,
+    ) -> Result<bool, ApplyError> {
+        let mut after = None;
+        if let Some(Resume {
+            names: [name, names @ ..],
+            offset,
+        }) = resume
+        {
+            let entry = DentryKey::new(directory, name);
+            let was = old
+                .map(|at| history::get(self.rows, &entry, Some(at)))
+                .transpose()?
+                .flatten();
+            let is = history::get(self.rows, &entry, Some(self.to))?;
+            if !self.entry(&join(path, name)?, inodes(was, is), Some(Resume { names, offset }))? {
+                return Ok(false);
+            }
+            after = Some(entry.name);
         }
-        after = Some(name);
+        loop {
+            let page = self.names(directory, old, after.as_deref())?;
+            for (name, was, is) in page.names {
+                if !self.entry(&join(path, &name)?, inodes(was, is), None)? {
+                    return Ok(false);
+                }
+                after = Some(name);
+            }
+            let Some(next) = page.next else {
+                return Ok(true);
+            };
+            if after.as_ref() != Some(&next) && !self.push(&join(path, &next)?, None, None) {
+                return Ok(false);
+            }
+            after = Some(next);
+        }
     }
-    let Some(next) = page.next else {
-        return Ok(true);
-    };
-    if after.as_ref() != Some(&next) && !self.push(&join(path, &next)?, None, None) {
-        return Ok(false);
-    }
-    after = Some(next);
-}
-}
 
-/// Returns the next names in `directory` that may have changed since the revision `old`.
-fn names(&mut self, directory: Ino, old: Option<Revision>, after: Option<&str>) -> Result<DifferingNames, RowsError> {
-    if old.is_some() {
-        self.spend(NAMES_MAX);
-        return diff::page(self.rows, (directory, old), (directory, Some(self.to)), after, NAMES_MAX);
+    /// Returns the next names in `directory` that may have changed since the revision `old`.
+    fn names(
+        &mut self,
+        directory: Ino,
+        old: Option<Revision>,
+        after: Option<&str>,
+    ) -> Result<DifferingNames, RowsError> {
+        if old.is_some() {
+            self.spend(NAMES_MAX);
+            return diff::page(
+                self.rows,
+                (directory, old),
+                (directory, Some(self.to)),
+                after,
+                NAMES_MAX,
+            );
+        }
+        let from = key::after(&DentryKey::new(directory, after.unwrap_or_default()));
+        let to = key::prefix_end(&DentryKey::prefix(directory));
+        let found = history::scan::<DentryKey>(self.rows, &from, &to, NAMES_MAX, Some(self.to))?;
+        let next = found.get(NAMES_MAX - 1).map(|(row, _)| row.name.clone());
+        let names = found
+            .into_iter()
+            .map(|(row, dentry)| (row.name, None, Some(dentry)))
+            .collect();
+        Ok(DifferingNames { names, next })
     }
-    let from = key::after(&DentryKey::new(directory, after.unwrap_or_default()));
-    let to = key::prefix_end(&DentryKey::prefix(directory));
-    let found = history::scan::<DentryKey>(self.rows, &from, &to, NAMES_MAX, Some(self.to))?;
-    let next = found.get(NAMES_MAX - 1).map(|(row, _)| row.name.clone());
-    let names = found.into_iter().map(|(row, dentry)| (row.name, None, Some(dentry))).collect();
-    Ok(DifferingNames { names, next })
-}
 }
 
 fn inodes(was: Option<Dentry>, is: Option<Dentry>) -> Pair {

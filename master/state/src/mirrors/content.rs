@@ -29,7 +29,16 @@ pub(super) fn write(
     let mut inode = tx.require(&InodeKey(file))?;
     inode.set_modified(before.modified());
     inode.changed_ms = Some(wall_ms);
-    if let (None, ContentEnd::Complete { length, crc, generation }, Some(own)) = (&clearing, end, inode.file()) {
+    if let (
+        None,
+        ContentEnd::Complete {
+            length,
+            crc,
+            generation,
+        },
+        Some(own),
+    ) = (&clearing, end, inode.file())
+    {
         if own.length != length || own.crc.zip(crc).is_some_and(|(own, expected)| own != expected) {
             return Err(MirrorRefusal::Differs.into());
         }
@@ -40,9 +49,17 @@ pub(super) fn write(
 }
 
 /// Returns holes over the first extents that `changes` replace, if there are too many of those for one command.
-fn first_clearing(tx: &Tx<'_>, file: Ino, changes: &RangeChanges, length: u64) -> Result<Option<RangeChanges>, ApplyError> {
+fn first_clearing(
+    tx: &Tx<'_>,
+    file: Ino,
+    changes: &RangeChanges,
+    length: u64,
+) -> Result<Option<RangeChanges>, ApplyError> {
     at_most(changes.ranges.len(), WRITE_RANGES_MAX)?;
-    let replaced = changes.ranges.iter().map(|range| (range.offset, range.offset.saturating_add(range.length)));
+    let replaced = changes
+        .ranges
+        .iter()
+        .map(|range| (range.offset, range.offset.saturating_add(range.length)));
     let cut_off = changes.length.map(|new| (new, length));
     let (mut ranges, mut left) = (Vec::new(), BATCH_ROWS_MAX);
     for (offset, end) in replaced.chain(cut_off).filter(|(offset, end)| offset < end) {
@@ -51,10 +68,19 @@ fn first_clearing(tx: &Tx<'_>, file: Ino, changes: &RangeChanges, length: u64) -
         let excess = found.get(left).map(|(row, _)| row.offset);
         let length = excess.unwrap_or(end) - offset;
         if !found.is_empty() && length > 0 && ranges.len() < WRITE_RANGES_MAX {
-            ranges.push(ChangedRange { offset, length, crc: None });
+            ranges.push(ChangedRange {
+                offset,
+                length,
+                crc: None,
+            });
         }
         if excess.is_some() {
-            return Ok(Some(RangeChanges { lease: None, chunk: None, ranges, length: None }));
+            return Ok(Some(RangeChanges {
+                lease: None,
+                chunk: None,
+                ranges,
+                length: None,
+            }));
         }
         left -= found.len();
     }

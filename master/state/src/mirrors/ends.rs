@@ -24,7 +24,9 @@ pub(super) fn row_key(MirrorEnd { root, id }: MirrorEnd) -> MirrorKey {
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn all(rows: &dyn Rows) -> Result<Vec<(MirrorEnd, MirrorState)>, RowsError> {
     let all = key::scan_prefix::<MirrorKey>(rows, MirrorKey::ALL, MIRRORS_MAX)?.into_iter();
-    Ok(all.map(|(MirrorKey { root, id }, row)| (MirrorEnd { root, id }, row.state)).collect())
+    Ok(all
+        .map(|(MirrorKey { root, id }, row)| (MirrorEnd { root, id }, row.state))
+        .collect())
 }
 
 /// Returns the row of an end, which the reader of `rows` must be allowed to manage.
@@ -36,7 +38,12 @@ pub(super) fn find(rows: &dyn Rows, end: MirrorEnd) -> Result<Mirror, ApplyError
 pub(super) fn describe(rows: &dyn Rows, end: MirrorEnd, state: MirrorState) -> Result<MirrorInfo, ApplyError> {
     let cluster = key::require(rows, &ClusterKey)?.cluster;
     let path = names::absolute(rows, end.root, &FsPath::root())?;
-    Ok(MirrorInfo { cluster, end, path, state })
+    Ok(MirrorInfo {
+        cluster,
+        end,
+        path,
+        state,
+    })
 }
 
 /// Returns one end.
@@ -54,7 +61,8 @@ pub fn show(rows: &dyn Rows, end: MirrorEnd) -> Result<MirrorInfo, ApplyError> {
 pub fn list(rows: &dyn Rows, after: Option<MirrorEnd>) -> Result<Vec<MirrorInfo>, ApplyError> {
     let mut page = Vec::new();
     for (end, state) in all(rows)? {
-        if Some(row_key(end)) > after.map(row_key) && page.len() < PAGE && inodes::allows(rows, end.root, Right::Read)? {
+        if Some(row_key(end)) > after.map(row_key) && page.len() < PAGE && inodes::allows(rows, end.root, Right::Read)?
+        {
             page.push(describe(rows, end, state)?);
         }
     }

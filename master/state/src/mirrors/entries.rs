@@ -5,8 +5,8 @@
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::HARD_LINKS_MAX;
-use gabion_protocol::messages::master::{AuditAction, UploadOptions};
 use gabion_protocol::messages::master::mirrors::{EntryChange, NewFile, NodeKind, Placement};
+use gabion_protocol::messages::master::{AuditAction, UploadOptions};
 use gabion_protocol::path::FsPath;
 
 use super::retained::Start;
@@ -41,8 +41,17 @@ fn join(directory: &FsPath, name: &str) -> Result<FsPath, Refusal> {
 impl Tree {
     /// Returns the directory `root` for the round that `began` at this revision.
     pub(super) fn new(tx: &Tx<'_>, root: Ino, start: Start, began: u64, wall_ms: i64) -> Result<Self, ApplyError> {
-        let (path, parked) = (names::absolute(tx.rows(), root, &FsPath::root())?, format!(".mirror-{began}-"));
-        Ok(Self { root, path, start, parked, wall_ms })
+        let (path, parked) = (
+            names::absolute(tx.rows(), root, &FsPath::root())?,
+            format!(".mirror-{began}-"),
+        );
+        Ok(Self {
+            root,
+            path,
+            start,
+            parked,
+            wall_ms,
+        })
     }
 
     /// Returns the live inode at `path`. Symlinks are never followed.
@@ -71,8 +80,8 @@ impl Tree {
         };
         if let Some((ino, node)) = ino.zip(change.node.as_deref()) {
             let inode = tx.require(&InodeKey(ino))?;
-self.start.check_state(tx, (ino, &inode), node.versions)?;
-nodes::set(tx, path, ino, node, self.wall_ms)?;
+            self.start.check_state(tx, (ino, &inode), node.versions)?;
+            nodes::set(tx, path, ino, node, self.wall_ms)?;
         }
         Ok(ino)
     }
@@ -88,7 +97,9 @@ nodes::set(tx, path, ino, node, self.wall_ms)?;
         if path.is_in_snapshot() {
             return Err(Refusal::InSnapshot { path: path.clone() }.into());
         }
-        let above = above.names().try_fold(self.path.clone(), |path, name| join(&path, name))?;
+        let above = above
+            .names()
+            .try_fold(self.path.clone(), |path, name| join(&path, name))?;
         let (parent, whole) = (names::find_directory(tx.rows(), &above)?, join(&above, name)?);
         if let Some(displaced) = tx.get(&DentryKey::new(parent, name))? {
             self.park(tx, &whole, displaced.ino)?;
@@ -107,7 +118,7 @@ nodes::set(tx, path, ino, node, self.wall_ms)?;
             return Err(Refusal::IsDirectory { path: whole }.into());
         }
         link(tx, parent, &whole, ino, inode)?;
-self.start.check_place(tx, ino, &whole)?;
+        self.start.check_place(tx, ino, &whole)?;
         Ok(Some(ino))
     }
 
@@ -140,7 +151,10 @@ self.start.check_place(tx, ino, &whole)?;
                 return Err(Refusal::IntoItself.into());
             }
             let directory = self.find_as_of(tx, &above, Some(self.start.revision))?;
-            for entry in [DentryKey::new(directory, name), DentryKey::new(self.root, &self.parked_name(ino))] {
+            for entry in [
+                DentryKey::new(directory, name),
+                DentryKey::new(self.root, &self.parked_name(ino)),
+            ] {
                 if tx.get(&entry)?.is_some_and(|found| found.ino == ino) {
                     let path = path_of(tx, &entry)?;
                     return Ok((ino, names::unlink(tx, &path, ino)?.0));
@@ -166,7 +180,9 @@ self.start.check_place(tx, ino, &whole)?;
         match kind {
             NodeKind::File => inode.generation = UNFINISHED_GENERATION,
             NodeKind::Special(special) => inode.posix.special = Some(*special),
-            NodeKind::Symlink(target) if symlinks::is_target(target) => inode.body = Body::Link { target: target.clone() },
+            NodeKind::Symlink(target) if symlinks::is_target(target) => {
+                inode.body = Body::Link { target: target.clone() }
+            }
             NodeKind::Symlink(_) => return Err(Refusal::LinkTarget.into()),
             NodeKind::Directory => {
                 inode.body = Body::Directory;
@@ -178,30 +194,35 @@ self.start.check_place(tx, ino, &whole)?;
 
     /// Deletes some parked entries after the position `swept`, and returns the next position unless none is left. Trees are deleted
     /// entry by entry, because the names in a removed directory would still count as hard links in the new base.
-    pub(super) fn sweep(&self, tx: &mut Tx<'_>, swept: Option<(Ino, String)>) -> Result<Option<(Ino, String)>, ApplyError> {
+    pub(super) fn sweep(
+        &self,
+        tx: &mut Tx<'_>,
+        swept: Option<(Ino, String)>,
+    ) -> Result<Option<(Ino, String)>, ApplyError> {
         let (parent, name) = swept.unwrap_or_else(|| (self.root, self.parked.clone()));
         let mut at = DentryKey { parent, name };
         for _ in 0..SWEPT_MAX {
             let next = key::scan_after(tx.rows(), &DentryKey::prefix(at.parent), Some(&at), 1)?.pop();
             let ino;
-(at, ino) = match next.filter(|(entry, _)| entry.parent != self.root || entry.name.starts_with(&self.parked)) {
-                Some((_, dentry)) if dentry.directory => {
-                    at = DentryKey::new(dentry.ino, "");
-                    continue;
-                }
-                Some((entry, dentry)) => (entry, dentry.ino),
-                None if at.parent == self.root => return Ok(None),
-                None => {
-                    let emptied = tx.require(&InodeKey(at.parent))?.parent;
-                    (DentryKey::new(emptied.ino, &emptied.name), at.parent)
-                }
-            };
+            (at, ino) =
+                match next.filter(|(entry, _)| entry.parent != self.root || entry.name.starts_with(&self.parked)) {
+                    Some((_, dentry)) if dentry.directory => {
+                        at = DentryKey::new(dentry.ino, "");
+                        continue;
+                    }
+                    Some((entry, dentry)) => (entry, dentry.ino),
+                    None if at.parent == self.root => return Ok(None),
+                    None => {
+                        let emptied = tx.require(&InodeKey(at.parent))?.parent;
+                        (DentryKey::new(emptied.ino, &emptied.name), at.parent)
+                    }
+                };
             let path = path_of(tx, &at)?;
             if tx.get(&TotalKey(ino))?.is_some() && history::pins::exist_below(tx.rows(), ino)? {
-return Err(Refusal::HasSnapshots { path }.into());
-}
-self.start.keep(tx, ino)?;
-names::discard(tx, ino, &path, AuditAction::Remove)?;
+                return Err(Refusal::HasSnapshots { path }.into());
+            }
+            self.start.keep(tx, ino)?;
+            names::discard(tx, ino, &path, AuditAction::Remove)?;
         }
         Ok(Some((at.parent, at.name)))
     }

@@ -7,12 +7,16 @@ use gabion_protocol::messages::master::mirrors::MIRRORS_MAX;
 
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::history::inode_of;
-use crate::key::{self, Body, Inode, InodeKey, Key as _, Kind, Mirror, MirrorKey, ReadOnlyTreesKey, Revision, SnapshotKey};
+use crate::key::{
+    self, Body, Inode, InodeKey, Key as _, Kind, Mirror, MirrorKey, ReadOnlyTreesKey, Revision, SnapshotKey,
+};
 use crate::rows::{Rows, RowsError, changes_of_kind};
 use crate::tx::{ApplyError, Tx};
 
 impl From<MirrorRefusal> for ApplyError {
-fn from(refusal: MirrorRefusal) -> Self { Refusal::Mirror(refusal).into() }
+    fn from(refusal: MirrorRefusal) -> Self {
+        Refusal::Mirror(refusal).into()
+    }
 }
 
 /// Returns the directories that mirrors keep read-only.
@@ -67,7 +71,10 @@ pub(crate) fn check(tx: &Tx<'_>) -> Result<(), ApplyError> {
         return Ok(());
     }
     let owners = |kind: Kind| changes_of_kind(tx.changes(), kind as u8).filter_map(|(row, _)| inode_of(row));
-    let mut changed: Vec<Ino> = [Kind::Dentry, Kind::Extent, Kind::Attributes].into_iter().flat_map(owners).collect();
+    let mut changed: Vec<Ino> = [Kind::Dentry, Kind::Extent, Kind::Attributes]
+        .into_iter()
+        .flat_map(owners)
+        .collect();
     for row in owners(Kind::Inode).map(InodeKey) {
         if key::get(before, &row)?.map(without_health) != tx.get(&row)?.map(without_health) {
             changed.push(row.0);

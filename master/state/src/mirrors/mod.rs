@@ -22,7 +22,7 @@ pub mod ends;
 mod entries;
 pub(crate) mod guard;
 mod nodes;
-pub(crate) mod roles;
 mod retained;
+pub(crate) mod roles;
 mod rounds;
 mod spans;

@@ -7,22 +7,26 @@ use gabion_protocol::messages::master::{AttributeChange, Attributes};
 use gabion_protocol::path::FsPath;
 
 use crate::commands::reply::Refusal;
-use crate::{history, versions};
 use crate::key::{AttributesKey, Inode, InodeKey, Revision, TotalKey};
 use crate::namespace::{attributes, names};
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};
+use crate::{history, versions};
 
 /// Returns the attributes of `inode`, which was read at the revision `at`.
 pub(super) fn read(rows: &dyn Rows, ino: Ino, inode: &Inode, at: Revision) -> Result<Node, RowsError> {
-    let stored = history::get(rows, &AttributesKey(ino), Some(at))?.unwrap_or_default().without_hidden();
-    let total = inode.is_directory().then(|| history::require(rows, &TotalKey(ino), Some(at)));
+    let stored = history::get(rows, &AttributesKey(ino), Some(at))?
+        .unwrap_or_default()
+        .without_hidden();
+    let total = inode
+        .is_directory()
+        .then(|| history::require(rows, &TotalKey(ino), Some(at)));
     Ok(Node {
         mode: inode.mode & 0o7777,
         modified: inode.modified(),
         accessed: inode.posix.accessed,
-// A draft arrives as a permanent version.
-versions: versions::export(inode, StateTime(u64::MAX)),
+        // A draft arrives as a permanent version.
+        versions: versions::export(inode, StateTime(u64::MAX)),
         entries_modified: total.transpose()?.and_then(|total| total.modified()),
         attributes: Attributes {
             owner: stored.owner,
@@ -41,9 +45,16 @@ pub(super) fn set(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, node: &Node, wall_ms
     }
     let old = tx.get(&AttributesKey(ino))?.unwrap_or_default().without_hidden();
     if !old.is_empty() || node.attributes != Attributes::default() {
-        let mut changes = vec![AttributeChange::Owner { owner: Some(owner), group: Some(group) }];
+        let mut changes = vec![AttributeChange::Owner {
+            owner: Some(owner),
+            group: Some(group),
+        }];
         changes.extend(old.extended.into_keys().map(|name| AttributeChange::Remove { name }));
-        changes.extend(extended.into_iter().map(|(name, value)| AttributeChange::Set { name, value }));
+        changes.extend(
+            extended
+                .into_iter()
+                .map(|(name, value)| AttributeChange::Set { name, value }),
+        );
         attributes::change_of(tx, path, ino, &changes)?;
     }
     let mut inode = tx.require(&InodeKey(ino))?;
@@ -53,6 +64,7 @@ pub(super) fn set(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, node: &Node, wall_ms
     if inode.is_directory() {
         let mut total = tx.require(&TotalKey(ino))?;
         total.set_modified(node.entries_modified);
-        tx.put(&TotalKey(ino), &total); }
-versions::import(tx, ino, node.versions, wall_ms)
+        tx.put(&TotalKey(ino), &total);
+    }
+    versions::import(tx, ino, node.versions, wall_ms)
 }

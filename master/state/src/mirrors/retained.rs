@@ -9,11 +9,11 @@ use gabion_protocol::messages::master::{RetentionMode, VersionState};
 use gabion_protocol::path::FsPath;
 
 use super::bases::Bases;
+use crate::history;
 use crate::key::{Deadline, Inode, InodeKey, Revision, SnapshotKey, TotalKey, Version};
 use crate::rows::RowsError;
 use crate::tx::Tx;
 use crate::versions::{self, Slot};
-use crate::history;
 
 /// The snapshot that a round starts from.
 pub(super) struct Start {
@@ -23,13 +23,23 @@ pub(super) struct Start {
 }
 
 fn retained_until(version: &Version) -> Option<Deadline> {
-    version.retention.filter(|(mode, _)| *mode == RetentionMode::Compliance).map(|(_, until)| until)
+    version
+        .retention
+        .filter(|(mode, _)| *mode == RetentionMode::Compliance)
+        .map(|(_, until)| until)
 }
 
 impl Start {
     pub(super) fn of(state: &MirrorState, Bases { root, wall_ms }: Bases) -> Self {
         let snapshot = state.rolls_back_from().unwrap_or(&state.base);
-        Self { row: SnapshotKey { root, name: snapshot.name.clone() }, revision: Revision(snapshot.revision), wall_ms }
+        Self {
+            row: SnapshotKey {
+                root,
+                name: snapshot.name.clone(),
+            },
+            revision: Revision(snapshot.revision),
+            wall_ms,
+        }
     }
 
     fn lock(&self, tx: &mut Tx<'_>, until: Option<Deadline>) -> Result<(), RowsError> {
@@ -70,7 +80,10 @@ impl Start {
         let mut directory = ino;
         while directory != self.row.root {
             directory = history::require(tx.base(), &InodeKey(directory), at)?.parent.ino;
-            if history::require(tx.base(), &InodeKey(directory), at)?.versioning().is_some() {
+            if history::require(tx.base(), &InodeKey(directory), at)?
+                .versioning()
+                .is_some()
+            {
                 return self.keep_all(tx);
             }
         }
@@ -78,7 +91,12 @@ impl Start {
     }
 
     /// Keeps what would lose its protection if the inode `ino` got the state `new`.
-    pub(super) fn check_state(&self, tx: &mut Tx<'_>, (ino, inode): (Ino, &Inode), new: Option<VersionState>) -> Result<(), RowsError> {
+    pub(super) fn check_state(
+        &self,
+        tx: &mut Tx<'_>,
+        (ino, inode): (Ino, &Inode),
+        new: Option<VersionState>,
+    ) -> Result<(), RowsError> {
         if inode.versioning().is_some_and(|old| old.has_object_lock)
             && !matches!(new, Some(VersionState::Directory(new)) if new.has_object_lock && !new.is_suspended)
         {
@@ -90,7 +108,9 @@ impl Start {
         match new {
             Some(VersionState::File(new))
                 if (new.number, new.is_marker) == (old.number, old.is_marker)
-                    && new.retention.is_some_and(|new| new.mode == RetentionMode::Compliance && new.until_ms >= until.wall_ms) =>
+                    && new
+                        .retention
+                        .is_some_and(|new| new.mode == RetentionMode::Compliance && new.until_ms >= until.wall_ms) =>
             {
                 Ok(())
             }

@@ -14,23 +14,33 @@ use crate::commands::reply::{MirrorRefusal, Outcome, Refusal};
 use crate::key::{Mirror, ReadOnlyTrees, ReadOnlyTreesKey};
 use crate::namespace::names;
 use crate::rows::Rows;
-use crate::versions::Slot;
 use crate::tx::{ApplyError, Tx, at_most};
+use crate::versions::Slot;
 
 /// Carries out a command for one end of a mirror.
-pub(crate) fn run(tx: &mut Tx<'_>, session: SessionId, command: &MirrorCommand, wall_ms: i64) -> Result<Outcome, ApplyError> {
+pub(crate) fn run(
+    tx: &mut Tx<'_>,
+    session: SessionId,
+    command: &MirrorCommand,
+    wall_ms: i64,
+) -> Result<Outcome, ApplyError> {
     use MirrorRole::{Demoted, Source, Target};
     let (end, action) = (command.end, &command.action);
-    let bases = Bases { root: end.root, wall_ms };
+    let bases = Bases {
+        root: end.root,
+        wall_ms,
+    };
     let mut row = match action {
         MirrorAction::Create(new) => create(tx, end, new, bases)?,
         _ => ends::find(tx.rows(), end)?,
     };
     // Old versions are stored at the top of their versioned directory, so a part of one cannot be mirrored.
-if !matches!(action, MirrorAction::Remove | MirrorAction::Promote) && Slot::of(tx.rows(), &names::absolute(tx.rows(), end.root, &FsPath::root())?)?.is_some() {
-return Err(MirrorRefusal::InVersioned.into());
-}
-let (old, mut answer) = (row.state.clone(), None);
+    if !matches!(action, MirrorAction::Remove | MirrorAction::Promote)
+        && Slot::of(tx.rows(), &names::absolute(tx.rows(), end.root, &FsPath::root())?)?.is_some()
+    {
+        return Err(MirrorRefusal::InVersioned.into());
+    }
+    let (old, mut answer) = (row.state.clone(), None);
     match (action, old.role) {
         (MirrorAction::Create(_), _) => {}
         (MirrorAction::Remove, _) => remove(tx, &old, bases)?,
@@ -42,9 +52,11 @@ let (old, mut answer) = (row.state.clone(), None);
         }
         (MirrorAction::Confirm(snapshot), Source | Demoted) => confirm(tx, &mut row.state, snapshot, bases)?,
         (MirrorAction::Withdraw(snapshot), Source | Demoted) => {
-if let Some(unused) = row.state.offered.take_if(|offered| *offered == *snapshot) { bases.release(tx, &unused)?; }
-}
-(MirrorAction::Demote, Source | Demoted) => row.state.role = Demoted,
+            if let Some(unused) = row.state.offered.take_if(|offered| *offered == *snapshot) {
+                bases.release(tx, &unused)?;
+            }
+        }
+        (MirrorAction::Demote, Source | Demoted) => row.state.role = Demoted,
         (MirrorAction::Promote, Target) if old.round.is_some() || old.received.is_none() => {
             return Err(MirrorRefusal::Incomplete.into());
         }
@@ -93,7 +105,10 @@ fn create(tx: &mut Tx<'_>, end: MirrorEnd, new: &NewMirror, bases: Bases) -> Res
     if others.iter().any(|(other, _)| *other == end) {
         return Err(MirrorRefusal::Overlap.into());
     }
-    if others.iter().any(|(other, state)| state.name == new.name && other.id != end.id) {
+    if others
+        .iter()
+        .any(|(other, state)| state.name == new.name && other.id != end.id)
+    {
         return Err(MirrorRefusal::NameTaken.into());
     }
     // An end always has a snapshot, so its directory cannot be removed.
@@ -112,18 +127,28 @@ fn create(tx: &mut Tx<'_>, end: MirrorEnd, new: &NewMirror, bases: Bases) -> Res
         round: None,
         writer: 0,
     };
-    Ok(Mirror { state, reserved: Vec::new(), swept: None })
+    Ok(Mirror {
+        state,
+        reserved: Vec::new(),
+        swept: None,
+    })
 }
 
 fn remove(tx: &mut Tx<'_>, state: &MirrorState, bases: Bases) -> Result<(), ApplyError> {
     // In the middle of a round, only the snapshots hold a consistent state.
-    if state.round.is_some() && state.received.is_some() { return Ok(Start::of(state, bases).keep_all(tx)?);
+    if state.round.is_some() && state.received.is_some() {
+        return Ok(Start::of(state, bases).keep_all(tx)?);
     }
     state.snapshots().try_for_each(|snapshot| bases.release(tx, snapshot))
 }
 
 /// Makes `snapshot` the base if it is on offer. A late confirmation from a superseded process therefore changes nothing.
-fn confirm(tx: &mut Tx<'_>, state: &mut MirrorState, snapshot: &MirrorSnapshot, bases: Bases) -> Result<(), ApplyError> {
+fn confirm(
+    tx: &mut Tx<'_>,
+    state: &mut MirrorState,
+    snapshot: &MirrorSnapshot,
+    bases: Bases,
+) -> Result<(), ApplyError> {
     if let Some(new) = state.offered.take_if(|offered| *offered == *snapshot) {
         bases.release(tx, &std::mem::replace(&mut state.base, new))?;
         state.received = None;

@@ -3,7 +3,9 @@
 use std::ops::Range;
 
 use gabion_protocol::ids::{Ino, SessionId};
-use gabion_protocol::messages::master::mirrors::{Cursor, MIRROR_INODES, MirrorAnswer, Round, RoundAction, RoundKind, Step};
+use gabion_protocol::messages::master::mirrors::{
+    Cursor, MIRROR_INODES, MirrorAnswer, Round, RoundAction, RoundKind, Step,
+};
 
 use super::bases::Bases;
 use super::content;
@@ -20,7 +22,14 @@ const RESERVATIONS_MAX: usize = 16;
 
 pub(super) fn begin(tx: &Tx<'_>, row: &mut Mirror, kind: RoundKind) {
     row.swept = None;
-    row.state.round = Some(Round { kind, began: tx.moment().0, cursor: None, is_applied: false, entries: 0, bytes: 0 });
+    row.state.round = Some(Round {
+        kind,
+        began: tx.moment().0,
+        cursor: None,
+        is_applied: false,
+        entries: 0,
+        bytes: 0,
+    });
 }
 
 /// Carries out an action of the target's writer. Returns the answer, unless that is the state of the end.
@@ -33,7 +42,7 @@ pub(super) fn run(
 ) -> Result<Option<MirrorAnswer>, ApplyError> {
     // Directories must keep the times of the source, and the source's audit trail already says who removed what.
     tx.change_ms = None;
-tx.is_verbatim = true;
+    tx.is_verbatim = true;
     let start = Start::of(&row.state, bases);
     let Some(round) = &mut row.state.round else {
         let RoundAction::Begin(snapshot) = action else {
@@ -58,7 +67,8 @@ tx.is_verbatim = true;
         RoundAction::Apply(steps) if !round.is_applied => {
             let mut done = 0;
             for step in steps {
-                if tx.changes().len() >= ROWS_MAX || !apply(tx, session, &tree, (&mut *round, &mut row.reserved), step)? {
+                if tx.changes().len() >= ROWS_MAX || !apply(tx, session, &tree, (&mut *round, &mut row.reserved), step)?
+                {
                     break;
                 }
                 done += 1;
@@ -87,13 +97,26 @@ fn apply(
     step: &Step,
 ) -> Result<bool, ApplyError> {
     let (ino, mut offset) = match (&round.cursor, &step.entry) {
-        (Some(Cursor { path, offset: Some(offset) }), _) if *path == step.path => (Some(tree.find(tx, path)?), Some(*offset)),
-        (last, Some(entry)) if last.as_ref().is_none_or(|last| last.offset.is_none() && last.path.names().lt(step.path.names())) => {
+        (
+            Some(Cursor {
+                path,
+                offset: Some(offset),
+            }),
+            _,
+        ) if *path == step.path => (Some(tree.find(tx, path)?), Some(*offset)),
+        (last, Some(entry))
+            if last
+                .as_ref()
+                .is_none_or(|last| last.offset.is_none() && last.path.names().lt(step.path.names())) =>
+        {
             if let Some(file) = step.new_file {
                 take_reserved(reserved, file.ino)?;
             }
             round.entries += 1;
-            (tree.change(tx, &step.path, entry, step.new_file)?, step.content.as_ref().map(|_| 0))
+            (
+                tree.change(tx, &step.path, entry, step.new_file)?,
+                step.content.as_ref().map(|_| 0),
+            )
         }
         _ => return Err(Refusal::OutOfOrder.into()),
     };
@@ -101,13 +124,16 @@ fn apply(
     if let Some((changes, end)) = &step.content {
         let file = ino.ok_or(Refusal::OutOfOrder)?;
         tree.start.keep(tx, file)?;
-is_complete = content::write(tx, session, file, (changes, *end), tree.wall_ms)?;
+        is_complete = content::write(tx, session, file, (changes, *end), tree.wall_ms)?;
         if is_complete {
             offset = end.next_offset();
             round.bytes += changes.chunk.as_ref().map_or(0, |chunk| chunk.seal.length);
         }
     }
-    round.cursor = Some(Cursor { path: step.path.clone(), offset });
+    round.cursor = Some(Cursor {
+        path: step.path.clone(),
+        offset,
+    });
     Ok(is_complete)
 }
 

@@ -39,10 +39,15 @@ impl Window {
 
     /// Returns where the byte at `offset` is stored, and the offset at which its extent or hole ends.
     fn at(&self, offset: u64) -> (Option<(ChunkId, u64)>, u64) {
-        let passed = self.extents.partition_point(|(row, extent)| row.offset + extent.length <= offset);
+        let passed = self
+            .extents
+            .partition_point(|(row, extent)| row.offset + extent.length <= offset);
         match self.extents.get(passed) {
             Some((row, _)) if row.offset > offset => (None, row.offset),
-            Some((row, extent)) => (Some((extent.chunk, extent.chunk_offset + offset - row.offset)), row.offset + extent.length),
+            Some((row, extent)) => (
+                Some((extent.chunk, extent.chunk_offset + offset - row.offset)),
+                row.offset + extent.length,
+            ),
             None => (None, u64::MAX),
         }
     }
@@ -57,7 +62,11 @@ pub(super) fn between(old: &Window, new: &Window, mut offset: u64, end: u64) -> 
         match spans.last_mut() {
             _ if was == is => {}
             Some(last) if last.is_hole == is_hole && last.offset + last.length == offset => last.length += length,
-            _ => spans.push(Span { offset, length, is_hole }),
+            _ => spans.push(Span {
+                offset,
+                length,
+                is_hole,
+            }),
         }
         offset += length;
     }

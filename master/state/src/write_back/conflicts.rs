@@ -215,9 +215,9 @@ fn of_changes(covers: &mut Covers<'_>, tx: &Tx<'_>) -> Result<Option<Ino>, RowsE
     // These must not lie below a delegated directory either.
     let mut trees: Vec<Ino> = changed(tx, Kind::Quota).collect();
     trees.extend(pins::added(tx)?);
-if tx.changes().contains_key(&key::Key::row_key(&key::ReadOnlyTreesKey)) {
-trees.extend(guard::read_only_trees(tx.rows())?);
-}
+    if tx.changes().contains_key(&key::Key::row_key(&key::ReadOnlyTreesKey)) {
+        trees.extend(guard::read_only_trees(tx.rows())?);
+    }
     for tree in &trees {
         if let Some(cover) = covers.of(*tree)? {
             return Ok(Some(cover.directory));

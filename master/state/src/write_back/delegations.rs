@@ -9,8 +9,8 @@ use gabion_protocol::path::FsPath;
 
 use crate::commands::reply::Refusal;
 use crate::key::{self, Delegation, DelegationKey, InodeKey, Key as _, LockHolderKey, SessionHolder, SessionHolderKey};
-use crate::namespace::names;
 use crate::mirrors::guard;
+use crate::namespace::names;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most, if_allowed};
 use crate::versions::index;
@@ -106,7 +106,7 @@ pub(super) fn grant(tx: &mut Tx<'_>, directory: Ino, holder: HolderId, process: 
         && !index::contains_versioned(tx.rows(), directory)?
         && Slot::of(tx.rows(), &path)?.is_none()
         && !guard::is_read_only(tx.rows(), directory)?
-&& if_allowed(names::removable(tx.rows(), &path, true))?.is_some();
+        && if_allowed(names::removable(tx.rows(), &path, true))?.is_some();
     if !is_suitable || tx.get(&DelegationKey(directory))?.is_some() {
         return Err(Refusal::NotDelegable.into());
     }

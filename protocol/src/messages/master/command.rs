@@ -368,8 +368,8 @@ pub enum ClientCommand<S: Stage> {
         /// The change.
         change: super::SnapshotChange,
     },
-/// Changes one end of a mirror. Needs [`crate::Feature::Mirrors`]. Answer: `Response::Mirror`.
-Mirror(Box<super::mirrors::MirrorCommand>),
+    /// Changes one end of a mirror. Needs [`crate::Feature::Mirrors`]. Answer: `Response::Mirror`.
+    Mirror(Box<super::mirrors::MirrorCommand>),
 }
 
 /// Moves a command into its next stage: by its fields where they are the same, and by the rules behind them where they

@@ -414,8 +414,8 @@ pub enum Response {
     Versions(super::VersionPage),
     /// The answer to a query about snapshots and schedules.
     AboutSnapshots(super::SnapshotAnswer),
-/// The answer to a request about mirrors.
-Mirror(super::mirrors::MirrorAnswer),
+    /// The answer to a request about mirrors.
+    Mirror(super::mirrors::MirrorAnswer),
 }
 
 /// A master's answer with its optional fields **[format]**.

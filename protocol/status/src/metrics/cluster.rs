@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use gabion_protocol::messages::master::mirrors::MirrorState;
 use gabion_protocol::health::{CHECKS, Finding, Overview};
 use gabion_protocol::limits::REPLICAS_MAX;
+use gabion_protocol::messages::master::mirrors::MirrorState;
 
 use super::scrape::Scrape;
 

@@ -15,7 +15,7 @@ impl Refusal {
             Self::HolderEnded => ErrorCode::HolderEnded,
             Self::Versions(refusal) => refusal.code(),
             Self::Mirror(refusal) => refusal.code(),
-Self::Malformed => ErrorCode::Protocol,
+            Self::Malformed => ErrorCode::Protocol,
             Self::Level { .. } => ErrorCode::WrongVersion,
             Self::SessionExpired | Self::AnsweredBefore => ErrorCode::OutcomeUnknown,
             Self::WindowExceeded { .. }

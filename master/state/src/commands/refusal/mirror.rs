@@ -14,7 +14,9 @@ pub enum MirrorRefusal {
     #[error("this cluster has no such mirror")]
     Unknown,
     /// The name is invalid.
-    #[error("the name of a mirror must have 1 to {MIRROR_NAME_BYTES_MAX} ASCII letters, digits, dots, hyphens or underscores")]
+    #[error(
+        "the name of a mirror must have 1 to {MIRROR_NAME_BYTES_MAX} ASCII letters, digits, dots, hyphens or underscores"
+    )]
     Name,
     /// Another end with this role has the name.
     #[error("this cluster already has a mirror with that name")]
@@ -40,9 +42,9 @@ pub enum MirrorRefusal {
     /// The result of a round differs from its source.
     #[error("the copy differs from its source in size or checksum")]
     Differs,
-/// The directory lies below a versioned one.
-#[error("the directory is inside a versioned directory")]
-InVersioned,
+    /// The directory lies below a versioned one.
+    #[error("the directory is inside a versioned directory")]
+    InVersioned,
 }
 
 impl MirrorRefusal {
@@ -62,7 +64,7 @@ impl MirrorRefusal {
         match self {
             Self::ReadOnly => "write at the source, or make this copy writable with `gabion mirror promote`",
             Self::Name | Self::NameTaken => "choose another name",
-Self::InVersioned => "mirror the whole versioned directory",
+            Self::InVersioned => "mirror the whole versioned directory",
             Self::SnapshotNeeded => "the next round removes it, and so does `gabion mirror remove`",
             Self::NoCommonSnapshot | Self::Differs => {
                 "this happens after the masters were restored from a backup; create a new mirror in an empty directory"

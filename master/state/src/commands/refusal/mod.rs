@@ -525,9 +525,9 @@ pub enum Refusal {
     /// A rule about schedules or locked snapshots forbids the command.
     #[error(transparent)]
     Snapshot(SnapshotRefusal),
-/// A rule of mirrors forbids the request.
-#[error("{0}")]
-Mirror(mirror::MirrorRefusal),
+    /// A rule of mirrors forbids the request.
+    #[error("{0}")]
+    Mirror(mirror::MirrorRefusal),
 }
 
 impl Refusal {

@@ -236,8 +236,8 @@ pub enum Query {
     },
     /// Asks about snapshots and schedules. Masters know it from [`crate::Feature::Schedules`] on. Answer: `Response::AboutSnapshots`.
     AboutSnapshots(super::snapshots::SnapshotQuery),
-/// Reads the ends of mirrors, or their changes. Masters know it from [`crate::Feature::Mirrors`] on. Answer: `Response::Mirror`.
-Mirror(Box<crate::messages::master::mirrors::MirrorQuery>),
+    /// Reads the ends of mirrors, or their changes. Masters know it from [`crate::Feature::Mirrors`] on. Answer: `Response::Mirror`.
+    Mirror(Box<crate::messages::master::mirrors::MirrorQuery>),
 }
 
 /// A chunk granted for writing. The write chain is in the order of `replicas`.

@@ -91,15 +91,15 @@ pub struct Node {
     pub entries_modified: Option<FileTime>,
     /// The owner, the group, and the extended attributes that are not hidden.
     pub attributes: Attributes,
-/// The settings of a versioned directory, or the number and lock of a version.
-pub versions: Option<VersionState>,
+    /// The settings of a versioned directory, or the number and lock of a version.
+    pub versions: Option<VersionState>,
 }
 
 /// The ranges that differ in a part of a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContentChange {
-/// A path of the file in the first snapshot, unless it is new.
-pub former: Option<FsPath>,
+    /// A path of the file in the first snapshot, unless it is new.
+    pub former: Option<FsPath>,
     /// The ranges, in ascending order.
     pub spans: Vec<Span>,
     /// What follows them.

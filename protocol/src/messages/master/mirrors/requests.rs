@@ -43,8 +43,8 @@ pub enum MirrorAction {
     Offer,
     /// Tells a source that the target has this snapshot. If it is the one on offer, it replaces the base.
     Confirm(MirrorSnapshot),
-/// Removes this snapshot of a source if it is on offer.
-Withdraw(MirrorSnapshot),
+    /// Removes this snapshot of a source if it is on offer.
+    Withdraw(MirrorSnapshot),
     /// Makes a source read-only.
     Demote,
     /// Makes the directory a writable source. A target must be between two rounds.

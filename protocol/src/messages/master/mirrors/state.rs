@@ -117,7 +117,9 @@ impl MirrorState {
 
     /// Returns the snapshots of this end that the mirror needs.
     pub fn snapshots(&self) -> impl Iterator<Item = &MirrorSnapshot> {
-        std::iter::once(&self.base).chain(&self.offered).chain(self.rolls_back_from())
+        std::iter::once(&self.base)
+            .chain(&self.offered)
+            .chain(self.rolls_back_from())
     }
 }
 

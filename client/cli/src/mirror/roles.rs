@@ -1,0 +1,137 @@
+//! The commands that create and remove mirrors, and change their direction.
+
+use gabion_client::procedures::mirror::{self, End, Goal, MirrorInfo, MirrorRole, Stage};
+use gabion_client::terminal::{Failure, Output, text};
+use gabion_protocol::process::wall_ms;
+use gabion_protocol::text::rough_span;
+
+use super::peer;
+use crate::args::mirror::{Change, Create, Switch};
+use crate::context::Context;
+
+fn show_plan(steps: impl IntoIterator<Item = String>) -> Result<(), Failure> {
+    let mut output = Output::stdout();
+    for (number, step) in (1..).zip(steps) {
+        output.line(&format!("{number}. {}", text::printable(&step)))?;
+    }
+    output.flush()
+}
+
+pub(super) async fn create(context: &Context, create: Create) -> Result<(), Failure> {
+    let Create {
+        name,
+        source,
+        target,
+        max_lag,
+        peer,
+    } = create;
+    let peer = peer::connect(context, &peer, 0).await?;
+    if peer.operator().status().await?.cluster == context.operator.status().await?.cluster {
+        let help = "give --peer-masters and --peer-key-file of the other cluster; within one cluster, use snapshots";
+        return Err(Failure::usage(
+            "the source and the target are in the same cluster",
+            help,
+        ));
+    }
+    peer.stat(&source).await?;
+    context.client.create_dir_all(&target).await?;
+    mirror::create(&name, (&peer, &source), (&context.client, &target), max_lag.0).await?;
+    context.say(&format!(
+        "created the mirror {name}; start copying with `gabion mirror run {name}`"
+    ));
+    Ok(())
+}
+
+pub(super) async fn promote(context: &Context, change: Change) -> Result<(), Failure> {
+    let mut end = End::find(&context.client, &change.name).await?;
+    let MirrorInfo { path, state, .. } = end.info().clone();
+    let (time, lag) = (text::rfc3339(state.synced_ms()), rough_span(state.lag(wall_ms())));
+    let unfinished = state
+        .round
+        .as_ref()
+        .filter(|round| !round.is_applied && state.received.is_some());
+    let undo = unfinished.map(|round| {
+        format!(
+            "roll back the unfinished round, which has changed {}",
+            text::count(round.entries, "entry")
+        )
+    });
+    show_plan(undo.into_iter().chain([match (state.role, &state.received) {
+        (MirrorRole::Source, _) => format!("do nothing, because {path} is writable already"),
+        (MirrorRole::Demoted, _) => format!("cancel the switch, and make {path} writable again"),
+        (MirrorRole::Target, None) => "fail, because the first round is not complete".to_owned(),
+        (MirrorRole::Target, Some(_)) => {
+            format!("make {path} writable, without the source's changes since {time} ({lag} ago)")
+        }
+    }]))?;
+    if !change.apply {
+        return context.not_applied();
+    }
+    mirror::promote(&mut end, &context.stop).await?;
+    context.say(match state.role {
+        MirrorRole::Target => {
+            "the directory is writable; when the other site returns, run `gabion mirror failback` there"
+        }
+        MirrorRole::Source | MirrorRole::Demoted => "the directory is writable",
+    });
+    Ok(())
+}
+
+pub(super) async fn switch(context: &Context, Switch { change, link }: Switch, goal: Goal) -> Result<(), Failure> {
+    let local = End::find(&context.client, &change.name).await?;
+    let peer = local
+        .peer(&peer::connect(context, &link.peer, link.bwlimit.0).await?)
+        .await?;
+    let (here, there) = (local.info().path.clone(), peer.info().path.clone());
+    let common = text::rfc3339(peer.info().state.synced_ms());
+    let plan = mirror::plan_switch(local, peer, goal)?;
+    if plan.stages().is_empty() {
+        context.say("this cluster is the source already");
+        return Ok(());
+    }
+    show_plan(plan.stages().iter().map(|stage| match stage {
+        Stage::Rejoin => format!("make {here} read-only, save it in a snapshot, and roll it back to {common}"),
+        Stage::CatchUp => "copy the changes from the other cluster".to_owned(),
+        Stage::DemotePeer => format!("make {there} read-only in the other cluster"),
+        Stage::Promote => format!("make {here} writable"),
+        Stage::ReversePeer => "make the other cluster the target".to_owned(),
+    }))?;
+    if !change.apply {
+        return context.not_applied();
+    }
+    let applied = plan.apply(&context.stop).await;
+    let report =
+        applied.inspect_err(|_| context.say("the plan is incomplete; run the same command again to continue"))?;
+    if let Some(name) = report.diverged {
+        context.say(&text::printable(&format!(
+            "the changes that were never mirrored are in the snapshot {here}@{name}"
+        )));
+    }
+    context.say(match goal {
+        Goal::Follow => "this cluster is the target now; make sure that `gabion mirror run` is running here",
+        _ => "this cluster is the source now; make sure that `gabion mirror run` is running at the other site",
+    });
+    Ok(())
+}
+
+pub(super) async fn remove(context: &Context, change: Change) -> Result<(), Failure> {
+    let end = End::find(&context.client, &change.name).await?;
+    let MirrorInfo { path, state, .. } = end.info();
+    let snapshots = match (&state.round, &state.received) {
+        (Some(_), Some(_)) => format!(
+            "keep the snapshot {}, because the directory is in the middle of a round",
+            state.base.name
+        ),
+        _ => "remove the mirror's own snapshots".to_owned(),
+    };
+    show_plan([
+        format!("end the mirror in this cluster, and leave {path} writable"),
+        snapshots,
+    ])?;
+    if !change.apply {
+        return context.not_applied();
+    }
+    end.remove().await?;
+    context.say("removed the mirror from this cluster; remove it at the other site too");
+    Ok(())
+}

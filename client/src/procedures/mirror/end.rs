@@ -1,0 +1,204 @@
+//! The requests to one end of a mirror.
+
+use std::time::Duration;
+
+use gabion_protocol::config::Span;
+use gabion_protocol::messages::master::mirrors::{
+    MirrorAction, MirrorAnswer, MirrorCommand, MirrorEnd, MirrorInfo, MirrorPeer, MirrorQuery, MirrorRole, NewMirror,
+    RoundAction,
+};
+use gabion_protocol::messages::master::{Op, Query, Response};
+
+use crate::error::unpack;
+use crate::{Client, Error, ErrorCode, FsPath};
+
+/// One end of a mirror, with its state as it was last seen.
+#[derive(Debug, Clone)]
+pub struct End {
+    pub(super) client: Client,
+    pub(super) info: Box<MirrorInfo>,
+}
+
+pub(super) async fn ask(client: &Client, query: MirrorQuery) -> Result<MirrorAnswer, Error> {
+    let answer = client.inner.masters.query(Query::Mirror(Box::new(query))).await;
+    Ok(unpack!(answer, Response::Mirror(answer) => answer)?)
+}
+
+async fn send(client: &Client, end: MirrorEnd, action: MirrorAction) -> Result<MirrorAnswer, Error> {
+    let answer = Box::pin(
+        client
+            .inner
+            .masters
+            .command(Op::Mirror(Box::new(MirrorCommand { end, action }))),
+    )
+    .await;
+    Ok(unpack!(answer, Response::Mirror(answer) => answer)?)
+}
+
+pub(super) fn unexpected() -> Error {
+    crate::error::unexpected_from_master().into()
+}
+
+/// Returns the ends in the cluster of `client` whose directories its key may read.
+///
+/// # Errors
+/// Any error of reaching the masters.
+pub async fn list(client: &Client) -> Result<Vec<End>, Error> {
+    let mut all: Vec<End> = Vec::new();
+    loop {
+        let after = all.last().map(|last| last.info.end);
+        match ask(client, MirrorQuery::List { after }).await? {
+            MirrorAnswer::List(page) if page.is_empty() => return Ok(all),
+            MirrorAnswer::List(page) => all.extend(page.into_iter().map(|info| End {
+                client: client.clone(),
+                info: Box::new(info),
+            })),
+            _ => return Err(unexpected()),
+        }
+    }
+}
+
+/// Creates a mirror between two existing directories, and returns the target's end. It copies nothing yet.
+///
+/// # Errors
+/// [`ErrorCode::NotEmpty`] if the target has entries, [`ErrorCode::Exists`] if the name is taken, and [`ErrorCode::WrongRole`] unless
+/// both keys may manage their directories.
+pub async fn create(
+    name: &str,
+    source: (&Client, &FsPath),
+    target: (&Client, &FsPath),
+    max_lag: Duration,
+) -> Result<End, Error> {
+    let (from, to) = (locate(source).await?, locate(target).await?);
+    let new = |role, peer: &MirrorPeer| {
+        MirrorAction::Create(NewMirror {
+            name: name.to_owned(),
+            role,
+            peer: peer.clone(),
+            max_lag_ms: Span(max_lag).millis(),
+        })
+    };
+    // An interrupted attempt may have left the source's end.
+    let is_left =
+        |End { info, .. }: &End| info.state.name == name && info.end.root == from.root && info.state.peer == to;
+    let left = list(source.0).await?.into_iter().find(is_left);
+    let id = left.as_ref().map_or_else(crate::random, |left| left.info.end.id);
+    let (source_end, target_end) = (MirrorEnd { root: from.root, id }, MirrorEnd { root: to.root, id });
+    if left.is_none() {
+        send(source.0, source_end, new(MirrorRole::Source, &to)).await?;
+    }
+    match send(target.0, target_end, new(MirrorRole::Target, &from)).await {
+        Err(error) if left.is_none() && !error.is_outcome_unknown() => {
+            send(source.0, source_end, MirrorAction::Remove).await?;
+            Err(error)
+        }
+        created => End::of(target.0, created?),
+    }
+}
+
+async fn locate((client, path): (&Client, &FsPath)) -> Result<MirrorPeer, Error> {
+    let masters = &client.inner.masters;
+    let answer = masters.query(Query::Resolve { path: path.clone() }).await;
+    let (resolved, entry) = unpack!(answer, Response::Resolved { path, entry } => (path, entry))?;
+    if resolved.is_in_snapshot() {
+        return Err(Error::usage(
+            format!("cannot mirror {path}: it is in a snapshot"),
+            "name the directory itself",
+        ));
+    }
+    Ok(MirrorPeer {
+        cluster: masters.dialer().cluster,
+        root: entry.ino,
+    })
+}
+
+impl End {
+    fn of(client: &Client, answer: MirrorAnswer) -> Result<Self, Error> {
+        match answer {
+            MirrorAnswer::End(info) => Ok(Self {
+                client: client.clone(),
+                info,
+            }),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Returns the end of the mirror `name` in the cluster of `client`.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotFound`] if there is none that the key may see.
+    pub async fn find(client: &Client, name: &str) -> Result<Self, Error> {
+        let found = list(client).await?.into_iter().find(|end| end.info.state.name == name);
+        let message = format!("this cluster has no mirror named {name:?}");
+        found.ok_or_else(|| {
+            Error::refused(
+                ErrorCode::NotFound,
+                message,
+                "list the mirrors with `gabion mirror status`",
+            )
+        })
+    }
+
+    /// Returns the other end, which must be in the cluster of `client`.
+    ///
+    /// # Errors
+    /// [`ErrorCode::WrongCluster`] for a client of another cluster, and [`ErrorCode::NotFound`] if that end was removed.
+    pub async fn peer(&self, client: &Client) -> Result<Self, Error> {
+        let MirrorPeer { cluster, root } = self.info.state.peer;
+        if client.inner.masters.dialer().cluster != cluster {
+            let message = format!(
+                "the other end of the mirror is in cluster {cluster}, but the peer's key is for another cluster"
+            );
+            return Err(Error::refused(
+                ErrorCode::WrongCluster,
+                message,
+                "check --peer-masters and --peer-key-file",
+            ));
+        }
+        let answer = ask(client, MirrorQuery::Show(MirrorEnd { root, ..self.info.end })).await;
+        Self::of(
+            client,
+            answer.map_err(|error| error.context("cannot find the mirror's end at the other site"))?,
+        )
+    }
+
+    /// Returns the state as it was last seen.
+    #[must_use]
+    pub fn info(&self) -> &MirrorInfo {
+        &self.info
+    }
+
+    /// Changes the lag above which this end's cluster reports the mirror.
+    ///
+    /// # Errors
+    /// [`ErrorCode::WrongRole`] unless the key may manage the directory.
+    pub async fn set_max_lag(&mut self, max_lag: Duration) -> Result<(), Error> {
+        self.act(MirrorAction::SetMaxLag(Span(max_lag).millis())).await
+    }
+
+    /// Removes this end. The directory keeps its files, and becomes writable.
+    ///
+    /// # Errors
+    /// As [`Self::set_max_lag`].
+    pub async fn remove(mut self) -> Result<(), Error> {
+        self.act(MirrorAction::Remove).await
+    }
+
+    /// Sends a command that is answered with the new state.
+    pub(super) async fn act(&mut self, action: MirrorAction) -> Result<(), Error> {
+        *self = Self::of(&self.client, send(&self.client, self.info.end, action).await?)?;
+        Ok(())
+    }
+
+    /// Does the same as the attached writer.
+    pub(super) async fn advance(&mut self, action: RoundAction) -> Result<(), Error> {
+        *self = Self::of(&self.client, self.write(action).await?)?;
+        Ok(())
+    }
+
+    /// Sends a command as the attached writer.
+    pub(super) async fn write(&self, action: RoundAction) -> Result<MirrorAnswer, Error> {
+        let writer = self.info.state.writer;
+        send(&self.client, self.info.end, MirrorAction::Round { writer, action }).await
+    }
+}

@@ -1,0 +1,153 @@
+//! Runs the rounds of a target, and promotes it.
+
+use gabion_protocol::messages::master::mirrors::{MirrorAction, MirrorRole, MirrorSnapshot, RoundAction, RoundKind};
+
+use super::end::End;
+use super::pipeline::{self, Changes};
+use crate::procedures::Control;
+use crate::{Error, ErrorCode};
+
+/// What the completed rounds have changed, including their work before an interruption.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Report {
+    /// The number of entries that were created, changed, moved or removed.
+    pub entries: u64,
+    /// The bytes of file data that were received.
+    pub bytes: u64,
+    /// The snapshot in which a former source keeps the changes that never reached the other end.
+    pub diverged: Option<String>,
+}
+
+/// Brings `target` up to the state that `source` has now. It first completes an interrupted round.
+///
+/// # Errors
+/// [`ErrorCode::HolderEnded`] if another process takes the mirror over, [`ErrorCode::Conflict`] if the ends have other roles, and any
+/// error of reading from the source or writing to the target.
+pub async fn update(source: &mut End, target: &mut End, control: &Control) -> Result<Report, Error> {
+    let mut report = Report::default();
+    control
+        .until_cancelled(Box::pin(catch_up(source, target, &mut report)))
+        .await?;
+    Ok(report)
+}
+
+pub(super) async fn catch_up(source: &mut End, target: &mut End, report: &mut Report) -> Result<(), Error> {
+    target.act(MirrorAction::Attach).await?;
+    let mut is_current = false;
+    loop {
+        // Before the first round this confirms nothing, but still shows whether an older snapshot is on offer.
+        let received = target
+            .info
+            .state
+            .received
+            .as_ref()
+            .unwrap_or(&source.info.state.base)
+            .clone();
+        source.act(MirrorAction::Confirm(received)).await?;
+        if is_current {
+            return Ok(());
+        }
+        if target.info.state.round.is_none() {
+            is_current = source.info.state.offered.is_none();
+            source.act(MirrorAction::Offer).await?;
+            let offered = source.info.state.offered.clone().ok_or_else(super::end::unexpected)?;
+            target.advance(RoundAction::Begin(offered)).await?;
+        } else if receiving(target).is_some_and(|snapshot| source.info.state.offered != Some(snapshot)) {
+            target.advance(RoundAction::Undo).await?;
+        }
+        complete(Some(source), target, report).await?;
+    }
+}
+
+/// Returns the snapshot of the source that `target` is receiving.
+fn receiving(target: &End) -> Option<MirrorSnapshot> {
+    match &target.info.state.round.as_ref()?.kind {
+        RoundKind::Receive(snapshot) => Some(snapshot.clone()),
+        RoundKind::Undo(_) | RoundKind::Rejoin(_) => None,
+    }
+}
+
+/// Completes the round that `target` is in, if any. A rollback needs no `source`.
+pub(super) async fn complete(source: Option<&End>, target: &mut End, report: &mut Report) -> Result<(), Error> {
+    let state = &target.info.state;
+    let Some(mut round) = state.round.clone() else {
+        return Ok(());
+    };
+    if !round.is_applied {
+        let changes = match &round.kind {
+            RoundKind::Receive(to) => Changes {
+                end: source.ok_or_else(super::end::unexpected)?,
+                from: state.received.as_ref(),
+                to,
+            },
+            RoundKind::Undo(from) | RoundKind::Rejoin(from) => Changes {
+                end: target,
+                from: Some(from),
+                to: &state.base,
+            },
+        };
+        let (entries, bytes) = Box::pin(pipeline::run(changes, target, round.cursor.clone())).await?;
+        (round.entries, round.bytes) = (round.entries + entries, round.bytes + bytes);
+    }
+    while target.info.state.round.is_some() {
+        target.advance(RoundAction::Finish).await?;
+    }
+    match round.kind {
+        RoundKind::Receive(_) => {
+            (report.entries, report.bytes) = (report.entries + round.entries, report.bytes + round.bytes)
+        }
+        RoundKind::Rejoin(from) if round.entries > 0 => report.diverged = Some(from.name),
+        RoundKind::Rejoin(_) | RoundKind::Undo(_) => {}
+    }
+    Ok(())
+}
+
+/// Abandons the snapshot that `target` is receiving, for example because a file in it cannot be read. The next [`update`] rolls back,
+/// and then takes a new snapshot.
+///
+/// # Errors
+/// As [`update`].
+pub async fn abandon_round(source: &mut End, target: &mut End) -> Result<(), Error> {
+    target.act(MirrorAction::Attach).await?;
+    let Some(snapshot) = receiving(target) else {
+        return Ok(());
+    };
+    target.advance(RoundAction::Undo).await?;
+    source.act(MirrorAction::Withdraw(snapshot)).await
+}
+
+/// Makes `end` writable, with the state of its last complete round. This needs no contact with the other end.
+///
+/// # Errors
+/// [`ErrorCode::Conflict`] if the first round is not complete, and any error of writing to the cluster.
+pub async fn promote(end: &mut End, control: &Control) -> Result<(), Error> {
+    control.until_cancelled(Box::pin(make_writable(end))).await
+}
+
+pub(super) async fn make_writable(end: &mut End) -> Result<(), Error> {
+    if end.info.state.role == MirrorRole::Target {
+        let report = &mut Report::default();
+        end.act(MirrorAction::Attach).await?;
+        if end.info.state.round.as_ref().is_some_and(|round| round.is_applied) {
+            match complete(None, end, report).await {
+                // Such a round is rolled back like an incomplete one.
+                Err(error) if error.code() == ErrorCode::ChecksumMismatch => {}
+                completed => completed?,
+            }
+        }
+        if end.info.state.received.is_none() {
+            let help = "to keep the files that have arrived, make the directory writable with `gabion mirror remove`";
+            return Err(Error::refused(
+                ErrorCode::Conflict,
+                "cannot promote the mirror: its first round is not complete",
+                help,
+            ));
+        }
+        if receiving(end).is_some() {
+            end.advance(RoundAction::Undo).await?;
+        }
+        complete(None, end, report).await?;
+    }
+    end.act(MirrorAction::Promote).await
+}

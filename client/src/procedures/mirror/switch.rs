@@ -1,0 +1,142 @@
+//! Planned switches and failback. The plan follows from the roles of both ends, so a second attempt continues where the first stopped.
+
+use gabion_protocol::messages::master::mirrors::{MirrorAction, MirrorRole, MirrorState};
+
+use super::end::End;
+use super::rounds::{Report, catch_up, complete, make_writable};
+use crate::procedures::Control;
+use crate::{Error, ErrorCode};
+
+/// What this end is to become.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Goal {
+    /// The target becomes the source.
+    Switch,
+    /// A former source becomes the target of its promoted peer.
+    Follow,
+    /// A former source follows its promoted peer, and then becomes the source again.
+    Failback,
+}
+
+/// A stage of a [`SwitchPlan`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stage {
+    /// This end saves its own changes in a snapshot, and becomes the target.
+    Rejoin,
+    /// This end receives the peer's changes.
+    CatchUp,
+    /// The peer becomes read-only.
+    DemotePeer,
+    /// This end becomes writable.
+    Promote,
+    /// The peer becomes the target.
+    ReversePeer,
+}
+
+/// The stages that are left to reach a [`Goal`].
+#[derive(Debug)]
+pub struct SwitchPlan {
+    local: End,
+    peer: End,
+    stages: Vec<Stage>,
+}
+
+/// Plans how `local` reaches `goal`.
+///
+/// # Errors
+/// [`ErrorCode::Conflict`] if the roles of the ends do not allow it.
+pub fn plan_switch(local: End, peer: End, goal: Goal) -> Result<SwitchPlan, Error> {
+    let (own, other) = (&local.info.state, &peer.info.state);
+    let stages = stages(own, other, goal).map_err(|help| {
+        let (own, other) = (own.role.name(), other.role.name());
+        let message = format!(
+            "cannot change the mirror's direction: the role of this end is `{own}`, and that of the other is `{other}`"
+        );
+        Error::refused(ErrorCode::Conflict, message, help)
+    })?;
+    Ok(SwitchPlan { local, peer, stages })
+}
+
+/// Returns whether the base of `end` is a copy of a snapshot that `other` still has.
+fn has_followed(end: &MirrorState, other: &MirrorState) -> bool {
+    other
+        .snapshots()
+        .any(|snapshot| Some(snapshot) == end.received.as_ref())
+}
+
+/// Returns the stages, or else advice.
+fn stages(local: &MirrorState, peer: &MirrorState, goal: Goal) -> Result<Vec<Stage>, &'static str> {
+    use MirrorRole::{Demoted, Source, Target};
+    let mut stages = match (local.role, peer.role) {
+        (Target, Source | Demoted) => vec![Stage::CatchUp],
+        (Source, Target) if goal != Goal::Follow => return Ok(Vec::new()),
+        (Source, Demoted) if goal != Goal::Follow && has_followed(local, peer) => return Ok(vec![Stage::ReversePeer]),
+        (Source | Demoted, Target) => return Err("run `gabion mirror switch` at the other site"),
+        (Target, Target) => return Err("make one end writable with `gabion mirror promote`"),
+        _ if has_followed(local, peer) => {
+            return Err("this end was promoted, so run `gabion mirror failback` at the other site");
+        }
+        _ if !has_followed(peer, local) => {
+            return Err("the ends have no snapshot in common; create a new mirror in an empty directory");
+        }
+        _ if goal == Goal::Switch => return Err("the other end was promoted, so run `gabion mirror failback`"),
+        _ => vec![Stage::Rejoin, Stage::CatchUp],
+    };
+    if goal != Goal::Follow {
+        stages.extend([Stage::DemotePeer, Stage::CatchUp, Stage::Promote, Stage::ReversePeer]);
+    }
+    Ok(stages)
+}
+
+impl SwitchPlan {
+    /// Returns the stages. There are none if the goal is reached.
+    #[must_use]
+    pub fn stages(&self) -> &[Stage] {
+        &self.stages
+    }
+
+    /// Carries the stages out.
+    ///
+    /// # Errors
+    /// As [`super::update`]. Both ends may then be read-only until a new plan is applied, or one of them is promoted.
+    pub async fn apply(mut self, control: &Control) -> Result<Report, Error> {
+        let mut report = Report::default();
+        for stage in std::mem::take(&mut self.stages) {
+            // A running service takes the mirror over once per interval, and yields when it is taken back.
+            while let Err(error) = control.until_cancelled(Box::pin(self.run(stage, &mut report))).await {
+                if error.code() != ErrorCode::HolderEnded {
+                    return Err(error);
+                }
+            }
+        }
+        Ok(report)
+    }
+
+    async fn run(&mut self, stage: Stage, report: &mut Report) -> Result<(), Error> {
+        let Self { local, peer, .. } = self;
+        match stage {
+            Stage::Rejoin => reverse(local, peer, report).await,
+            Stage::CatchUp => catch_up(peer, local, report).await,
+            Stage::DemotePeer => peer.act(MirrorAction::Demote).await,
+            Stage::Promote => make_writable(local).await,
+            Stage::ReversePeer => reverse(peer, local, report).await,
+        }
+    }
+}
+
+/// Makes `end` the target of the `promoted` one, and rolls it back to their common snapshot.
+async fn reverse(end: &mut End, promoted: &End, report: &mut Report) -> Result<(), Error> {
+    if end.info.state.role == MirrorRole::Target {
+        // Another process has taken the rollback over.
+        return Ok(());
+    }
+    let MirrorState { received, base, .. } = &promoted.info.state;
+    let common = received.clone().ok_or_else(super::end::unexpected)?;
+    end.act(MirrorAction::Reverse {
+        common,
+        copy: base.clone(),
+    })
+    .await?;
+    complete(None, end, report).await
+}
