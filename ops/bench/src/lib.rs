@@ -15,6 +15,7 @@
 //! | [`s3`] | the S3 gateway beside the client library |
 //! | [`tls`] | the same work with and without TLS |
 //! | [`grants`] | the same work with a full key and with a confined one |
+//! | [`snapshots`] | what many snapshots cost other commands, and the time of a diff and a restore |
 //! | [`fill`] | many files: memory, disk, restart of the masters |
 //! | [`fleet`] | real masters with up to a thousand simulated chunkservers |
 //! | [`heal`] | repair after the loss of a chunkserver, and what that costs clients |
@@ -56,6 +57,7 @@ mod report;
 mod roofline;
 mod s3;
 mod small;
+mod snapshots;
 mod tls;
 mod wait;
 
@@ -191,6 +193,12 @@ Examples:
   # Measure the cost of grants on a temporary cluster
   gabion-bench --local 3x3 grants")]
     Grants(grants::Grants),
+    /// Measure metadata operations with and without 6,600 snapshots, and then a diff and a restore of a large tree
+    #[command(after_help = "\
+Examples:
+  # Measure on a temporary cluster, with a million files in one directory
+  gabion-bench --local 3x3 snapshots --per-directory 1000000")]
+    Snapshots(snapshots::Snapshots),
     /// Measure three masters with up to 1,000 simulated chunkservers, on a temporary cluster in the current directory
     #[command(after_help = "\
 Examples:
@@ -299,6 +307,7 @@ async fn measure(arguments: &Arguments) -> Result<()> {
         Benchmark::Reclaim(tree) => output.show(reclaim::table, &reclaim::run(&client.await?, tree).await?),
         Benchmark::Tls(work) => output.show(throughput, &tls::run(&client.await?, work).await?),
         Benchmark::Grants(work) => output.show(grants::table, &grants::run(&client.await?, work).await?),
+        Benchmark::Snapshots(work) => output.show(snapshots::table, &snapshots::run(&client.await?, work).await?),
         Benchmark::Fleet(options) => output.show(fleet::table, &Box::pin(fleet::run(options)).await?),
         Benchmark::Usage(usage) => output.show(usage_table, &watch(usage).await?),
     };
