@@ -30,6 +30,7 @@ mod recovery;
 mod roots;
 mod salvage;
 pub(super) mod samples;
+mod schedules;
 mod sessions;
 mod settings;
 mod tls;
@@ -168,6 +169,7 @@ fn golden_messages() {
     all.extend(erasure::erasure());
     all.extend(large_fleets::large_fleets());
     all.extend(write_back::write_back());
+    all.extend(schedules::schedules());
     all.extend(envelope::envelope());
     all.extend(leases::leases());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();

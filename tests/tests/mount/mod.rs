@@ -28,5 +28,6 @@ mod posix;
 mod programs;
 mod removed_files;
 mod restarts;
+mod restic;
 mod sharing;
 mod write_back;

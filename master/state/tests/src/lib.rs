@@ -34,6 +34,7 @@ pub mod access;
 mod cluster;
 #[cfg(test)]
 mod commands;
+mod diffs;
 pub mod erasure;
 #[cfg(test)]
 mod files;
@@ -51,6 +52,8 @@ mod random;
 #[cfg(test)]
 mod recovery;
 pub mod replication;
+#[cfg(test)]
+mod snapshots;
 #[cfg(test)]
 mod write_back;
 

@@ -9,16 +9,16 @@ use gabion_protocol::limits::HOLDER_SILENCE_MS;
 use crate::workload::{is_accepted, pause, unless_outage};
 
 /// A holder that listens to the leader.
-pub(super) struct Mount {
-    pub(super) holder: Holder,
+pub(crate) struct Mount {
+    pub(crate) holder: Holder,
     /// Set when the leader recalls a delegation.
-    pub(super) is_recalled: Cell<bool>,
+    pub(crate) is_recalled: Cell<bool>,
     is_silent: Cell<bool>,
 }
 
 impl Mount {
     /// Runs `work` with a new holder, and then closes that. Returns whether the holder has lasted until the end of the work.
-    pub(super) async fn run(
+    pub(crate) async fn run(
         client: &Client,
         work: impl AsyncFnOnce(&Self) -> Result<(), Error>,
     ) -> Result<bool, Error> {
@@ -36,7 +36,7 @@ impl Mount {
     }
 
     /// Stops listening for a time that may or may not suffice for an eviction. Few faults last as long.
-    pub(super) async fn fall_silent(&self) {
+    pub(crate) async fn fall_silent(&self) {
         tracing::info!(holder = %self.holder.id(), "a holder falls silent");
         self.is_silent.set(true);
         let ms = fastrand::u64(HOLDER_SILENCE_MS / 4..HOLDER_SILENCE_MS * 3 / 2);

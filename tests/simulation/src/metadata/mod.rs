@@ -1,7 +1,7 @@
 //! The workloads for names, locks, leases and delegations, each with its invariants.
 
 mod delegations;
-mod holder;
+pub(crate) mod holder;
 pub(crate) mod leases;
 mod locks;
 pub(crate) mod names;

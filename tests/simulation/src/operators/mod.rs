@@ -3,6 +3,7 @@
 mod grants;
 mod members;
 mod quotas;
+mod schedules;
 mod servers;
 mod snapshots;
 
@@ -18,6 +19,7 @@ pub(crate) async fn start() -> Check {
         Box::pin(lazy(|_| in_background(members::change()))),
         Box::pin(lazy(|_| in_background(servers::replace()))),
         Box::pin(lazy(|_| in_rounds("snapshots", snapshots::round, snapshots::check))),
+        Box::pin(lazy(|_| in_rounds("schedules", schedules::round, schedules::check))),
         Box::pin(lazy(|_| in_rounds("grants", grants::round, grants::check))),
         Box::pin(lazy(|_| in_rounds("quotas", quotas::round, quotas::check))),
     ])

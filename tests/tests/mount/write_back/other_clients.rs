@@ -42,6 +42,7 @@ fn every_kind_of_request_sees_what_was_closed() {
         "gabion cp -r $d /copy; [ $(gabion cat /copy/f) = closed ]",
         "gabion mv $d /moved; [ $(gabion cat /moved/f) = closed ]",
         "gabion snapshot create $d@s; [ $(gabion cat $d/.snapshot/s/f) = closed ]",
+        "gabion snapshot schedule set $d daily:1d; soon 'gabion snapshot ls $d | grep auto'; [ $(cat .$d/.snapshot/*/f | head -c6) = closed ]",
         "gabion rm -r $d; gabion trash restore $d; [ $(gabion cat $d/f) = closed ]",
     ];
     for (number, check) in checks.iter().enumerate() {

@@ -94,6 +94,7 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
         Read: CopyExtents { upload: other.upload, generation, source: file(), offset: 0, version: None },
         Read: CopyTree(TreeCopy::Begin { source: directory(), to: own_free(), parents: true, keep_times: true }),
         Manage: CreateSnapshot { path: directory(), name: "t".to_owned() },
+        Manage: KeepSnapshots { path: directory(), change: gabion_protocol::messages::master::SnapshotChange::Schedule(Vec::new()) },
         Manage: RemoveSnapshot { path: directory(), name: text() },
         AnyWrite: OpenChunkPool { replicas: None, placements: placements() },
         AnyWrite: GrantChunks { upload, generation, placements: placements(), abandoned: Vec::new() },

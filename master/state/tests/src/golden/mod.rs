@@ -32,6 +32,7 @@ mod quotas;
 mod recovery;
 mod roots;
 mod salvage;
+mod schedules;
 mod settings;
 mod unlinked;
 mod upload_targets;
@@ -986,6 +987,7 @@ fn bytes_are_frozen() {
         posix::all,
         erasure::all,
         write_back::all,
+        schedules::all,
         leases::all,
     ] {
         part(&mut golden);
@@ -1014,6 +1016,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
     all.extend(write_back::refusals());
     all.push(Refusal::AttributeExists { path: path("/a") });
     all.push(Refusal::Versions(gabion_state::reply::VersionRefusal::LegalHold));
+    all.push(Refusal::Snapshot(SnapshotRefusal::TooMany));
     assert_eq!(all.len(), super::access::variants::<Refusal>());
     for (number, refusal) in all.into_iter().enumerate() {
         assert_eq!(

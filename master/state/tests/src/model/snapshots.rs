@@ -247,6 +247,7 @@ impl Model {
                 assert_eq!(&told.owner, owner, "{root}{path}");
             }
         }
+        self.machine.check_diffs();
         let page = read::snapshots(&self.machine.rows, None, None, 1000).unwrap();
         let mut listed: Vec<_> = page
             .snapshots

@@ -373,6 +373,7 @@ impl Model {
     /// Compares everything that can be read. A name in a tree that cannot be restored counts as a link until it `is_reclaimed`.
     fn compare(&self, is_reclaimed: bool) {
         self.world.machine.check();
+        self.world.machine.check_diffs();
         let (listing, links) = self.world.list("");
         assert_eq!(listing, self.tree.list(ROOT));
         for (at, node) in &listing {
@@ -467,7 +468,12 @@ fn random_mutations_agree_with_a_naive_file_system() {
             quotas: BTreeMap::new(),
             seen,
         };
-        for _ in 0..STEPS {
+        // Some runs stay at level 3, and some take their snapshots through an upgrade.
+        let upgrade = [0, STEPS / 3, 0, STEPS][seed as usize % 4];
+        for step in 0..STEPS {
+            if step == upgrade {
+                model.world.machine.apply(&Command::SetLevel { level: LEVEL_KNOWN }).0.unwrap();
+            }
             model.step();
             model.compare(false);
         }

@@ -3,11 +3,13 @@
 mod failover;
 mod leases;
 mod mounts;
+mod schedules;
 mod steps;
 
 use crate::run::Scenario;
 use failover::*;
 use leases::*;
+use schedules::*;
 use mounts::*;
 
 pub(crate) const ALL: &[Scenario] = scenarios![
@@ -18,6 +20,8 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     a_leader_whose_disk_hangs_is_replaced,
     a_follower_catches_up_by_snapshot,
     a_command_runs_once_across_a_failover,
+    a_snapshot_expires_on_time_despite_a_failover_and_wrong_clocks,
+    a_snapshot_that_a_mount_holds_up_is_reported,
     a_leader_that_hung_serves_nothing_old,
     a_leader_that_was_suspended_serves_nothing_old,
     a_leader_with_a_longer_lease_serves_nothing_old,

@@ -1,0 +1,186 @@
+//! Schedules and locks.
+
+use std::collections::BTreeMap;
+
+use gabion_protocol::limits::SNAPSHOT_MS_MAX;
+use gabion_protocol::messages::master::{LockEnd, Period, ScheduleRule, SnapshotChange};
+use gabion_state::schedules::{ScheduleStep, due, expired, overdue};
+
+use super::*;
+use crate::random::Random;
+
+const MINUTE: u64 = 60_000;
+const HOUR: u64 = 60 * MINUTE;
+const DAY: u64 = 24 * HOUR;
+pub(super) const HOURLY: ScheduleRule = rule(Period::HOUR, 3 * HOUR);
+
+const fn rule(period: Period, keep_ms: u64) -> ScheduleRule {
+    ScheduleRule { period, keep_ms, locked: false }
+}
+
+fn set(at: &str, rules: &[ScheduleRule]) -> ClientCommand {
+    ClientCommand::KeepSnapshots { path: path(at), change: SnapshotChange::Schedule(rules.to_vec()) }
+}
+
+fn lock(name: &str, end: LockEnd) -> ClientCommand {
+    ClientCommand::KeepSnapshots { path: path("/d"), change: SnapshotChange::Lock { name: name.to_owned(), end } }
+}
+
+impl World {
+    pub(super) fn schedule(&mut self, rules: &[ScheduleRule]) -> Result<Outcome, Refusal> {
+        self.run(set("/d", rules))
+    }
+
+    /// Plays the leader's worker, but logs each step twice.
+    pub(super) fn work(&mut self) {
+        let wall_ms = self.wall_ms;
+        for _ in 0..2 {
+            let takes = due(&self.machine.rows, wall_ms).unwrap().into_iter().map(ScheduleStep::Take);
+            let expiries = expired(&self.machine.rows, wall_ms).unwrap().into_iter().map(ScheduleStep::Expire);
+            for step in takes.chain(expiries).flat_map(|step| [step; 2]) {
+                self.machine.apply(&Command::Schedule { step, wall_ms }).0.unwrap();
+            }
+        }
+    }
+
+    fn pass(&mut self, ms: u64) {
+        self.wall_ms += ms as i64;
+        self.machine.tick(ms);
+    }
+
+    /// Lets the worker run now, and then every 20 minutes for `ms`.
+    fn work_for(&mut self, ms: u64) {
+        self.work();
+        for _ in 0..ms / (20 * MINUTE) {
+            self.pass(20 * MINUTE);
+            self.work();
+        }
+    }
+
+    pub(super) fn names(&self) -> Vec<String> {
+        let page = read::snapshots(&self.machine.rows, Some(&path("/d")), None, 1000).unwrap();
+        page.snapshots.into_iter().map(|info| info.name).collect()
+    }
+
+    /// Returns the names without their common beginning.
+    fn dates(&self) -> String {
+        self.names().join(" ").replace("auto-2024-", "")
+    }
+}
+
+#[test]
+fn rules_follow_the_calendar_and_share_their_snapshots() {
+    let mut world = World::new();
+    world.run(snapshot("/d", "manual")).unwrap();
+    let rules = [HOURLY, rule(Period::DAY, 2 * DAY), rule(Period::WEEK, 14 * DAY), rule(Period::Month, 30 * DAY)];
+    world.schedule(&rules).unwrap();
+    world.work_for(HOUR);
+    world.schedule(&rules).unwrap();
+    world.work();
+    assert_eq!(world.dates(), "02-01-1020 02-01-1100 manual");
+    world.work_for(33 * DAY);
+    assert_eq!(world.dates(), "02-26-0000 03-01-0000 03-04-0000 03-05-0000 03-05-0900 03-05-1000 03-05-1100 manual");
+    world.schedule(&[]).unwrap();
+    world.pass(100 * DAY);
+    world.work();
+    assert_eq!(world.dates(), "03-05-1100 manual");
+    world.machine.check();
+}
+
+#[test]
+fn a_schedule_survives_outages_and_wrong_clocks() {
+    let mut world = World::new();
+    world.schedule(&[HOURLY]).unwrap();
+    world.work();
+    let is_overdue = |world: &World| !overdue(&world.machine.rows, world.wall_ms).unwrap().is_empty();
+    world.pass(44 * MINUTE);
+    assert!(!is_overdue(&world));
+    world.pass(16 * MINUTE);
+    assert!(is_overdue(&world));
+    // To the masters, an outage looks like a jump of the wall clock. Nothing expires, and missed periods are skipped.
+    world.wall_ms += 10 * DAY as i64;
+    world.work();
+    assert!(!is_overdue(&world));
+    assert_eq!(world.dates(), "02-01-1020 02-11-1120");
+    world.wall_ms -= (10 * DAY + 2 * HOUR) as i64;
+    world.work_for(2 * HOUR);
+    assert_eq!(world.dates(), "02-01-1020 02-01-1020.2 02-01-1100 02-11-1120");
+}
+
+#[test]
+fn a_schedule_follows_its_directory() {
+    let mut world = World::new();
+    world.schedule(&[HOURLY]).unwrap();
+    world.run(discard("/d")).unwrap();
+    world.work();
+    assert_eq!(world.count(key::Kind::Snapshot), 0);
+    world.run(restore("/d", Some("/e"))).unwrap();
+    world.work();
+    world.run(forget("/e", "auto-2024-02-01-1020")).unwrap();
+    world.run(remove("/e", false)).unwrap();
+    world.work_for(2 * HOUR);
+    assert_eq!(world.count(key::Kind::Schedule), 0);
+    world.machine.check();
+}
+
+#[test]
+fn invalid_schedules_and_locks_are_refused() {
+    let mut world = World::new();
+    let large = [ScheduleRule { locked: true, ..rule(Period::HOUR, 5999 * HOUR) }];
+    for op in [set("/d", &large), set("/d", &large), snapshot("/d", "s"), lock("s", LockEnd::AfterMs(DAY))] {
+        world.run(op).unwrap();
+    }
+    for (op, refusal) in [
+        (set("/", &large), SnapshotRefusal::NoShare { needed: 6000, free: 4000 }),
+        (set("/", &[HOURLY; 9]), SnapshotRefusal::TooManyRules),
+        (set("/", &[rule(Period::Minutes(0), DAY)]), SnapshotRefusal::Period),
+        (set("/", &[rule(Period::Minutes(4), DAY)]), SnapshotRefusal::Period),
+        (set("/", &[rule(Period::DAY, HOUR)]), SnapshotRefusal::Lifetime),
+        (set("/", &[rule(Period::Month, u64::MAX)]), SnapshotRefusal::Lifetime),
+        (lock("s", LockEnd::AtMs(i64::MIN)), SnapshotRefusal::LockEnd),
+        (lock("s", LockEnd::AfterMs(SNAPSHOT_MS_MAX + 1)), SnapshotRefusal::LockEnd),
+        (lock("s", LockEnd::AfterMs(HOUR)), SnapshotRefusal::Locked { left_ms: DAY }),
+    ] {
+        assert_eq!(world.run(op), Err(Refusal::Snapshot(refusal)));
+    }
+    assert_eq!(world.run_as(Role::Client, set("/d", &[])), Err(Refusal::Snapshot(SnapshotRefusal::OperatorsSchedule)));
+}
+
+#[test]
+fn no_command_and_no_clock_removes_a_locked_snapshot_or_its_data() {
+    for seed in 0..u64::from(scaled(80)) {
+        let (mut world, mut random) = (World::new(), Random(seed));
+        let locking = ScheduleRule { locked: true, ..HOURLY };
+        // The real time until which each snapshot must exist. State time equals real time here.
+        let mut promised = BTreeMap::<String, StateTime>::new();
+        for _ in 0..200 {
+            let (before, now) = (world.names(), world.machine.now());
+            let name = random.pick(before.clone()).unwrap_or_default();
+            let ms = 1 + random.below(2 * HOUR as usize) as u64;
+            match random.below(10) {
+                0 => world.wall_ms += random.pick([-1000, -1, 1, 1000]).unwrap() * ms as i64,
+                1 => drop(world.schedule(&[locking][..random.below(2)]).unwrap()),
+                2 => drop(world.run(snapshot("/d", &ms.to_string()))),
+                3 if world.run(lock(&name, LockEnd::AfterMs(5 * ms))).is_ok() => {
+                    let until = promised.entry(name).or_default();
+                    *until = now.plus(5 * ms).max(*until);
+                }
+                4 | 5 => drop(world.run(forget("/d", &name))),
+                6 => drop(Client::new(&world.machine, ms << 32).put(&mut world.machine, "/d/f", 1)),
+                7 if !before.is_empty() => assert!(world.run(remove("/d", true)).is_err()),
+                _ => world.pass(ms),
+            }
+            let (before, now) = (world.names(), world.machine.now());
+            world.work();
+            let after = world.names();
+            let taken = after.iter().filter(|name| !before.contains(name));
+            promised.extend(taken.map(|name| (name.clone(), now.plus(locking.keep_ms))));
+            promised.retain(|_, until| *until > now);
+            assert!(promised.keys().all(|name| after.contains(name)), "seed {seed}: {promised:?}, {after:?}");
+            // This also checks that each snapshot has all its chunks.
+            world.machine.check();
+        }
+        world.pass(SNAPSHOT_MS_MAX);
+        world.names().iter().for_each(|name| drop(world.run(forget("/d", name)).unwrap()));
+    }
+}
