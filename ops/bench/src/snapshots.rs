@@ -47,8 +47,16 @@ pub(crate) async fn run(client: &Client, arguments: &Snapshots) -> Result<Vec<Fi
         "--count and --files must be at least {CHANGES}, and the other numbers at least 1"
     );
     let clients = rates::connect_many(&Config::discover()?, small::DEFAULT_CLIENTS, small::DEFAULT_SESSIONS).await?;
-    let mut figures = in_directory(client, "snapshots", async |top| slowdown(&clients, top, arguments).await).await?;
-    figures.extend(in_directory(client, "diff", async |top| diff_and_restore(&clients, top, arguments).await).await?);
+    let mut figures = in_directory(client, "snapshots", async |top| {
+        slowdown(&clients, top, arguments).await
+    })
+    .await?;
+    figures.extend(
+        in_directory(client, "diff", async |top| {
+            diff_and_restore(&clients, top, arguments).await
+        })
+        .await?,
+    );
     Ok(figures)
 }
 
@@ -62,19 +70,35 @@ async fn slowdown(clients: &[Client], top: &FsPath, arguments: &Snapshots) -> Re
         turn += 1;
         let (work, count) = (directory(&directory(top, 0), turn), [0, SNAPSHOTS][side]);
         clients[0].create_dir(&work).await?;
-        let snapshots = Vec::from_iter((0..count).map(|number| (directory(top, number % DIRECTORIES), number.to_string())));
+        let snapshots =
+            Vec::from_iter((0..count).map(|number| (directory(top, number % DIRECTORIES), number.to_string())));
         for batch in snapshots.chunks(clients.len()) {
-            try_join_all(batch.iter().zip(clients).map(|((of, name), client)| client.create_snapshot(of, name))).await?;
+            try_join_all(
+                batch
+                    .iter()
+                    .zip(clients)
+                    .map(|((of, name), client)| client.create_snapshot(of, name)),
+            )
+            .await?;
         }
         let steps = meta::steps(&work, clients.to_vec(), arguments.count).await;
         for batch in snapshots.chunks(clients.len()) {
-            try_join_all(batch.iter().zip(clients).map(|((of, name), client)| client.remove_snapshot(of, name))).await?;
+            try_join_all(
+                batch
+                    .iter()
+                    .zip(clients)
+                    .map(|((of, name), client)| client.remove_snapshot(of, name)),
+            )
+            .await?;
         }
         steps
     };
     let [without, with] = report::interleave(arguments.rounds, run).await?;
     let figure = |step: usize| {
-        let ratios = with.iter().zip(&without).map(|(with, without)| with[step].per_second / without[step].per_second);
+        let ratios = with
+            .iter()
+            .zip(&without)
+            .map(|(with, without)| with[step].per_second / without[step].per_second);
         Figure {
             what: format!("{}: relative speed with {SNAPSHOTS} snapshots", with[0][step].what),
             value: report::median(&Vec::from_iter(ratios)),
@@ -85,7 +109,9 @@ async fn slowdown(clients: &[Client], top: &FsPath, arguments: &Snapshots) -> Re
 
 async fn diff_and_restore(clients: &[Client], top: &FsPath, arguments: &Snapshots) -> Result<Vec<Figure>> {
     let (client, control, root) = (&clients[0], Control::new(), top.clone());
-    let Snapshots { files, per_directory, .. } = *arguments;
+    let Snapshots {
+        files, per_directory, ..
+    } = *arguments;
     for number in 0..files.div_ceil(per_directory) {
         client.create_dir(&directory(top, number)).await?;
     }
@@ -107,10 +133,17 @@ async fn diff_and_restore(clients: &[Client], top: &FsPath, arguments: &Snapshot
     };
     diff(client, &snapshot_path(top, "s")?, top, &control, count).await?;
     let compared = Instant::now();
-    let restored = plan_restore(client, top, "s", &RestoreOptions::default()).await?.apply(&control).await?.files;
+    let restored = plan_restore(client, top, "s", &RestoreOptions::default())
+        .await?
+        .apply(&control)
+        .await?
+        .files;
     let times = [("diff", compared - began), ("restore", compared.elapsed())];
     client.remove_snapshot(top, "s").await?;
-    ensure!([found, restored] == [CHANGES; 2], "{found} changes were found, and {restored} files were restored");
+    ensure!(
+        [found, restored] == [CHANGES; 2],
+        "{found} changes were found, and {restored} files were restored"
+    );
     let figures = times.map(|(what, took)| Figure {
         what: format!("{what}: seconds for {CHANGES} of {files} files"),
         value: took.as_secs_f64(),
@@ -120,5 +153,8 @@ async fn diff_and_restore(clients: &[Client], top: &FsPath, arguments: &Snapshot
 
 /// Returns the results as a table.
 pub(crate) fn table(figures: &[Figure]) -> String {
-    Columns::of(figures).words("what", |figure| &figure.what).rounded("result", 3, |figure| figure.value).text()
+    Columns::of(figures)
+        .words("what", |figure| &figure.what)
+        .rounded("result", 3, |figure| figure.value)
+        .text()
 }

@@ -11,11 +11,16 @@ fn the_recipe_restores_everything_and_rereads_only_what_has_changed() {
     needs!("restic");
     let cluster = small_plan().start();
     let (mount, backup_point) = (Mount::start(&cluster, &[]), Mount::prepare(&cluster));
-    let scripts = PAGE.split("```sh\n").skip(1).map(|rest| rest.split_once("```").unwrap().0);
+    let scripts = PAGE
+        .split("```sh\n")
+        .skip(1)
+        .map(|rest| rest.split_once("```").unwrap().0);
     let scripts = scripts.map(|script| script.replace("/mnt/restic", backup_point.path().to_str().unwrap()));
     let [init, backup, restore] = <[String; 3]>::try_from(Vec::from_iter(scripts)).unwrap();
     let run = |script: &str| {
-        mount.run(&format!("cd $L; export RESTIC_REPOSITORY=$L/repository RESTIC_CACHE_DIR=$L/cache RESTIC_PASSWORD=secret\n{script}"))
+        mount.run(&format!(
+            "cd $L; export RESTIC_REPOSITORY=$L/repository RESTIC_CACHE_DIR=$L/cache RESTIC_PASSWORD=secret\n{script}"
+        ))
     };
     let describe = |top: &str| {
         mount.run(&format!(

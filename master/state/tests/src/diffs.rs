@@ -15,7 +15,10 @@ pub(crate) fn reported(rows: &dyn Rows, older: &str, newer: &str) -> BTreeSet<St
         for (old, new) in page.entries {
             let at = format!("{below}/{}", old.as_ref().or(new.as_ref()).unwrap().name);
             assert!(found.insert(at.clone()), "{at} is reported twice");
-            if old.zip(new).is_some_and(|(old, new)| old.is_directory() && new.is_directory()) {
+            if old
+                .zip(new)
+                .is_some_and(|(old, new)| old.is_directory() && new.is_directory())
+            {
                 todo.push((at, None));
             }
         }
@@ -34,7 +37,10 @@ pub(crate) fn walked(rows: &dyn Rows, older: &str, newer: &str) -> BTreeSet<Stri
             if old != new {
                 found.insert(at.clone());
             }
-            if old.zip(new).is_some_and(|(old, new)| old.entry.is_directory() && new.entry.is_directory()) {
+            if old
+                .zip(new)
+                .is_some_and(|(old, new)| old.entry.is_directory() && new.entry.is_directory())
+            {
                 todo.push(at);
             }
         }

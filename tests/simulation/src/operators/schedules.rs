@@ -12,7 +12,11 @@ use crate::workload::{below, is_accepted, pause, put};
 use crate::{run, trace};
 
 /// No run lasts this long, but the wall clocks jump much further.
-const RULE: ScheduleRule = ScheduleRule { period: Period::HOUR, keep_ms: 3_600_000, locked: true };
+const RULE: ScheduleRule = ScheduleRule {
+    period: Period::HOUR,
+    keep_ms: 3_600_000,
+    locked: true,
+};
 const SHORT_LOCK: Duration = Duration::from_secs(5);
 /// State time advances in ticks, so it may lag this far behind when a lock begins.
 const TICK_LAG: Duration = Duration::from_secs(3);
@@ -34,11 +38,16 @@ pub(super) async fn round(client: &Client, directory: FsPath) -> Result<(), Erro
     client.delete(&file).await?;
     client.create_snapshot(&directory, "short").await?;
     let began = kernel::now();
-    client.lock_snapshot(&directory, "short", LockEnd::AfterMs(SHORT_LOCK.as_millis() as u64)).await?;
+    client
+        .lock_snapshot(&directory, "short", LockEnd::AfterMs(SHORT_LOCK.as_millis() as u64))
+        .await?;
     while !run::is_over() {
         verify(client, &directory, &name).await?;
         if is_accepted(client.remove_snapshot(&directory, "short").await, ErrorCode::ReadOnly)? {
-            assert!(kernel::now() + TICK_LAG >= began + SHORT_LOCK, "the lock on {directory}@short ended early");
+            assert!(
+                kernel::now() + TICK_LAG >= began + SHORT_LOCK,
+                "the lock on {directory}@short ended early"
+            );
             trace::count("operators: the lock of a snapshot has ended");
             break;
         }
@@ -62,6 +71,9 @@ async fn verify(client: &Client, directory: &FsPath, name: &str) -> Result<(), E
     let is_removed = is_accepted(client.remove_snapshot(directory, name).await, ErrorCode::ReadOnly)?;
     assert!(!is_removed, "the locked snapshot {directory}@{name} was removed");
     let content = client.read(&below(&snapshot_path(directory, name)?, "f")).await?;
-    assert!(content == directory.as_str().as_bytes(), "{directory}@{name} has the wrong content");
+    assert!(
+        content == directory.as_str().as_bytes(),
+        "{directory}@{name} has the wrong content"
+    );
     Ok(())
 }

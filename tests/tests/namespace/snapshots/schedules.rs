@@ -16,19 +16,32 @@ fn only_operators_lock_snapshots_and_nobody_removes_them() {
         operator(line).ok();
     }
     let rules = client("snapshot schedule list -o json").ok().json();
-    assert_eq!((&rules["rules"][1]["period"], &rules["rules"][1]["locked"]), (&"monthly".into(), &true.into()));
+    assert_eq!(
+        (&rules["rules"][1]["period"], &rules["rules"][1]["locked"]),
+        (&"monthly".into(), &true.into())
+    );
     let taken = until("the schedule takes a snapshot", DEADLINE, || {
-        Some(client("snapshot list /d -o json").ok().json()["snapshots"][0].take()).filter(|first| first["name"] != "manual")
+        Some(client("snapshot list /d -o json").ok().json()["snapshots"][0].take())
+            .filter(|first| first["name"] != "manual")
     });
-    assert!(taken["expires"].is_string() && taken["expires"] == taken["locked_until"], "{taken}");
+    assert!(
+        taken["expires"].is_string() && taken["expires"] == taken["locked_until"],
+        "{taken}"
+    );
     assert!(client("snapshot schedule clear /d").stderr.contains("only an operator"));
     operator("snapshot schedule clear /d").ok();
     let remove = format!("snapshot rm /d@{}", taken["name"].as_str().unwrap());
-    for line in [remove.as_str(), "snapshot rm /d@manual", "snapshot lock /d@manual --for 1d"] {
+    for line in [
+        remove.as_str(),
+        "snapshot rm /d@manual",
+        "snapshot lock /d@manual --for 1d",
+    ] {
         operator(line).fails(4, &["locked for another"]);
     }
 
     client("snapshot create /d@short").ok();
     operator("snapshot lock /d@short --for 1s").ok();
-    until("the lock ends", DEADLINE, || (client("snapshot rm /d@short").code() == 0).then_some(()));
+    until("the lock ends", DEADLINE, || {
+        (client("snapshot rm /d@short").code() == 0).then_some(())
+    });
 }

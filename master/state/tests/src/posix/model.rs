@@ -472,7 +472,12 @@ fn random_mutations_agree_with_a_naive_file_system() {
         let upgrade = [0, STEPS / 3, 0, STEPS][seed as usize % 4];
         for step in 0..STEPS {
             if step == upgrade {
-                model.world.machine.apply(&Command::SetLevel { level: LEVEL_KNOWN }).0.unwrap();
+                model
+                    .world
+                    .machine
+                    .apply(&Command::SetLevel { level: LEVEL_KNOWN })
+                    .0
+                    .unwrap();
             }
             model.step();
             model.compare(false);

@@ -22,16 +22,23 @@ impl Counted<'_> {
 
 impl Rows for Counted<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
-        self.0.get(key).inspect(|value| self.add(value.as_ref().map_or(0, Vec::len)))
+        self.0
+            .get(key)
+            .inspect(|value| self.add(value.as_ref().map_or(0, Vec::len)))
     }
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Row>, RowsError> {
-        self.0.scan(from, to, limit).inspect(|rows| rows.iter().for_each(|(_, value)| self.add(value.len())))
+        self.0
+            .scan(from, to, limit)
+            .inspect(|rows| rows.iter().for_each(|(_, value)| self.add(value.len())))
     }
 }
 
 fn create(at: &str) -> ClientCommand {
-    ClientCommand::CreateFile { path: path(at), options: options() }
+    ClientCommand::CreateFile {
+        path: path(at),
+        options: options(),
+    }
 }
 
 impl World {
@@ -42,14 +49,25 @@ impl World {
     }
 
     fn touch(&self, at: &str) -> ClientCommand {
-        ClientCommand::SetAttributes { path: path(at), mode: None, modified_ms: Some(self.machine.index as i64) }
+        ClientCommand::SetAttributes {
+            path: path(at),
+            mode: None,
+            modified_ms: Some(self.machine.index as i64),
+        }
     }
 
     /// Returns the rows and the bytes that `op` would read.
     fn cost(&self, op: ClientCommand) -> (usize, usize) {
         let counted = Counted(&self.machine.rows, Cell::default());
-        let at = LogAt { index: self.machine.index + 1, term: 1, leader: MasterId(1) };
-        apply(&mut Batch::new(&counted), at, &self.command(Role::Client, op)).unwrap().0.unwrap();
+        let at = LogAt {
+            index: self.machine.index + 1,
+            term: 1,
+            leader: MasterId(1),
+        };
+        apply(&mut Batch::new(&counted), at, &self.command(Role::Client, op))
+            .unwrap()
+            .0
+            .unwrap();
         counted.1.get()
     }
 }
@@ -62,7 +80,13 @@ fn commands_read_the_same_rows_with_one_snapshot_as_at_the_limit() {
     world.run(mkdir("/d/0/empty")).unwrap();
     world.run(snapshot("/d/0", "first")).unwrap();
     let costs = |world: &World| {
-        [create("/d/0/new"), world.touch("/other/0"), rename("/d/0/0", "/other/1", false), remove("/d/0/empty", false)].map(|op| world.cost(op))
+        [
+            create("/d/0/new"),
+            world.touch("/other/0"),
+            rename("/d/0/0", "/other/1", false),
+            remove("/d/0/empty", false),
+        ]
+        .map(|op| world.cost(op))
     };
     let with_one = costs(&world);
     for number in 1..SNAPSHOTS_MAX - SCHEDULED_SNAPSHOTS_MAX {
@@ -73,9 +97,15 @@ fn commands_read_the_same_rows_with_one_snapshot_as_at_the_limit() {
         world.run(snapshot(&directory, &number.to_string())).unwrap();
     }
     for ((rows, bytes), (rows_before, bytes_before)) in costs(&world).into_iter().zip(with_one) {
-        assert!(rows <= rows_before && bytes < bytes_before + 500, "{rows} rows and {bytes} bytes, after {with_one:?}");
+        assert!(
+            rows <= rows_before && bytes < bytes_before + 500,
+            "{rows} rows and {bytes} bytes, after {with_one:?}"
+        );
     }
-    assert_eq!(world.run(snapshot("/d", "more")), Err(Refusal::Snapshot(SnapshotRefusal::TooMany)));
+    assert_eq!(
+        world.run(snapshot("/d", "more")),
+        Err(Refusal::Snapshot(SnapshotRefusal::TooMany))
+    );
     // Manual snapshots cannot crowd out scheduled ones.
     world.schedule(&[super::schedules::HOURLY]).unwrap();
     world.work();
@@ -88,12 +118,28 @@ fn a_diff_reads_only_around_the_changes() {
     world.fill("/d/flat", 3000);
     (0..100).for_each(|number| world.fill(&format!("/d/deep/{}/{}", number / 10, number % 10), 10));
     world.run(snapshot("/d", "s")).unwrap();
-    for op in [world.touch("/d/flat/7"), rename("/d/flat/8", "/d/flat/new", false), world.touch("/d/deep/1/2/3")] {
+    for op in [
+        world.touch("/d/flat/7"),
+        rename("/d/flat/8", "/d/flat/new", false),
+        world.touch("/d/deep/1/2/3"),
+    ] {
         world.run(op).unwrap();
     }
     let counted = Counted(&world.machine.rows, Cell::default());
     let found = Vec::from_iter(reported(&counted, "/d/.snapshot/s", "/d"));
-    assert_eq!(found, ["/deep", "/deep/1", "/deep/1/2", "/deep/1/2/3", "/flat", "/flat/7", "/flat/8", "/flat/new"]);
+    assert_eq!(
+        found,
+        [
+            "/deep",
+            "/deep/1",
+            "/deep/1/2",
+            "/deep/1/2/3",
+            "/flat",
+            "/flat/7",
+            "/flat/8",
+            "/flat/new"
+        ]
+    );
     assert!(counted.1.get().0 < 400, "{:?}", counted.1);
 }
 
@@ -107,11 +153,21 @@ fn a_diff_stays_exact_when_the_journal_wraps_or_overflows() {
         for _ in 0..changes {
             world.wall_ms += 1;
             let [one, other] = [(); 2].map(|()| format!("/d/{}", random.below(2500)));
-            let op = [create(&one), create(&other), world.touch(&one), rename(&one, &other, false), remove(&one, false)];
+            let op = [
+                create(&one),
+                create(&other),
+                world.touch(&one),
+                rename(&one, &other, false),
+                remove(&one, false),
+            ];
             let _ = world.run(random.pick(op).unwrap());
         }
         let (rows, older) = (&world.machine.rows, format!("/d/.snapshot/{round}"));
-        assert_eq!(reported(rows, &older, "/d"), walked(rows, &older, "/d"), "round {round}");
+        assert_eq!(
+            reported(rows, &older, "/d"),
+            walked(rows, &older, "/d"),
+            "round {round}"
+        );
     }
     world.machine.check_diffs();
     assert_eq!(world.count(Kind::Journal), 1024);
@@ -121,7 +177,10 @@ fn a_diff_stays_exact_when_the_journal_wraps_or_overflows() {
         world.machine.tick(TRASH_MS);
         world.machine.settle();
     }
-    assert_eq!([Kind::Journal, Kind::History, Kind::DirectoryPins].map(|kind| world.count(kind)), [0; 3]);
+    assert_eq!(
+        [Kind::Journal, Kind::History, Kind::DirectoryPins].map(|kind| world.count(kind)),
+        [0; 3]
+    );
     world.machine.check();
 }
 
@@ -144,7 +203,10 @@ fn a_removal_logs_only_the_rows_that_it_frees() {
     let first = world.machine.index;
     world.machine.settle();
     // That is one step between two ticks. It deletes three inodes and the total of their directory.
-    assert_eq!((world.machine.index - first, history - world.count(Kind::History)), (3, 4));
+    assert_eq!(
+        (world.machine.index - first, history - world.count(Kind::History)),
+        (3, 4)
+    );
     world.machine.check();
 }
 
@@ -160,7 +222,10 @@ fn wrong_repeated_and_outdated_steps_of_pruning_do_no_harm() {
     assert!(world.machine.prune(), "the second removal still needs its scan");
     let before = world.machine.rows.clone();
     for row in before.0.keys() {
-        let step = PruneStep { keys: vec![row.clone()], finishes: None };
+        let step = PruneStep {
+            keys: vec![row.clone()],
+            finishes: None,
+        };
         world.machine.apply(&Command::Prune(step)).0.unwrap();
     }
     assert_eq!(world.machine.rows, before);

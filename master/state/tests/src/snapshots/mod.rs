@@ -23,7 +23,10 @@ impl World {
     fn new() -> Self {
         let mut machine = Machine::new();
         machine.apply(&Command::SetLevel { level: LEVEL_KNOWN }).0.unwrap();
-        let mut world = Self { machine, wall_ms: 1_706_782_800_000 };
+        let mut world = Self {
+            machine,
+            wall_ms: 1_706_782_800_000,
+        };
         world.run(mkdir("/d")).unwrap();
         world
     }
@@ -31,9 +34,18 @@ impl World {
     /// Returns `op` in a session of its own, because these tests outlast sessions.
     fn command(&self, role: Role, op: ClientCommand) -> Command {
         let plain = Client::new(&self.machine, self.machine.index).command(op);
-        let request = ClientRequest { wall_ms: self.wall_ms, ..plain.client_request().unwrap().clone() };
-        let key = Identity { role, id: "key".to_owned() };
-        Command::ClientAs { sender: Sender { key, user: None }, request }
+        let request = ClientRequest {
+            wall_ms: self.wall_ms,
+            ..plain.client_request().unwrap().clone()
+        };
+        let key = Identity {
+            role,
+            id: "key".to_owned(),
+        };
+        Command::ClientAs {
+            sender: Sender { key, user: None },
+            request,
+        }
     }
 
     fn run_as(&mut self, role: Role, op: ClientCommand) -> Result<Outcome, Refusal> {
@@ -45,14 +57,24 @@ impl World {
     }
 
     fn count(&self, kind: key::Kind) -> usize {
-        self.machine.rows.0.range(vec![kind as u8]..vec![kind as u8 + 1]).count()
+        self.machine
+            .rows
+            .0
+            .range(vec![kind as u8]..vec![kind as u8 + 1])
+            .count()
     }
 }
 
 fn snapshot(at: &str, name: &str) -> ClientCommand {
-    ClientCommand::CreateSnapshot { path: path(at), name: name.to_owned() }
+    ClientCommand::CreateSnapshot {
+        path: path(at),
+        name: name.to_owned(),
+    }
 }
 
 fn forget(at: &str, name: &str) -> ClientCommand {
-    ClientCommand::RemoveSnapshot { path: path(at), name: name.to_owned() }
+    ClientCommand::RemoveSnapshot {
+        path: path(at),
+        name: name.to_owned(),
+    }
 }

@@ -15,15 +15,28 @@ const DAY: u64 = 24 * HOUR;
 pub(super) const HOURLY: ScheduleRule = rule(Period::HOUR, 3 * HOUR);
 
 const fn rule(period: Period, keep_ms: u64) -> ScheduleRule {
-    ScheduleRule { period, keep_ms, locked: false }
+    ScheduleRule {
+        period,
+        keep_ms,
+        locked: false,
+    }
 }
 
 fn set(at: &str, rules: &[ScheduleRule]) -> ClientCommand {
-    ClientCommand::KeepSnapshots { path: path(at), change: SnapshotChange::Schedule(rules.to_vec()) }
+    ClientCommand::KeepSnapshots {
+        path: path(at),
+        change: SnapshotChange::Schedule(rules.to_vec()),
+    }
 }
 
 fn lock(name: &str, end: LockEnd) -> ClientCommand {
-    ClientCommand::KeepSnapshots { path: path("/d"), change: SnapshotChange::Lock { name: name.to_owned(), end } }
+    ClientCommand::KeepSnapshots {
+        path: path("/d"),
+        change: SnapshotChange::Lock {
+            name: name.to_owned(),
+            end,
+        },
+    }
 }
 
 impl World {
@@ -35,8 +48,14 @@ impl World {
     pub(super) fn work(&mut self) {
         let wall_ms = self.wall_ms;
         for _ in 0..2 {
-            let takes = due(&self.machine.rows, wall_ms).unwrap().into_iter().map(ScheduleStep::Take);
-            let expiries = expired(&self.machine.rows, wall_ms).unwrap().into_iter().map(ScheduleStep::Expire);
+            let takes = due(&self.machine.rows, wall_ms)
+                .unwrap()
+                .into_iter()
+                .map(ScheduleStep::Take);
+            let expiries = expired(&self.machine.rows, wall_ms)
+                .unwrap()
+                .into_iter()
+                .map(ScheduleStep::Expire);
             for step in takes.chain(expiries).flat_map(|step| [step; 2]) {
                 self.machine.apply(&Command::Schedule { step, wall_ms }).0.unwrap();
             }
@@ -72,14 +91,22 @@ impl World {
 fn rules_follow_the_calendar_and_share_their_snapshots() {
     let mut world = World::new();
     world.run(snapshot("/d", "manual")).unwrap();
-    let rules = [HOURLY, rule(Period::DAY, 2 * DAY), rule(Period::WEEK, 14 * DAY), rule(Period::Month, 30 * DAY)];
+    let rules = [
+        HOURLY,
+        rule(Period::DAY, 2 * DAY),
+        rule(Period::WEEK, 14 * DAY),
+        rule(Period::Month, 30 * DAY),
+    ];
     world.schedule(&rules).unwrap();
     world.work_for(HOUR);
     world.schedule(&rules).unwrap();
     world.work();
     assert_eq!(world.dates(), "02-01-1020 02-01-1100 manual");
     world.work_for(33 * DAY);
-    assert_eq!(world.dates(), "02-26-0000 03-01-0000 03-04-0000 03-05-0000 03-05-0900 03-05-1000 03-05-1100 manual");
+    assert_eq!(
+        world.dates(),
+        "02-26-0000 03-01-0000 03-04-0000 03-05-0000 03-05-0900 03-05-1000 03-05-1100 manual"
+    );
     world.schedule(&[]).unwrap();
     world.pass(100 * DAY);
     world.work();
@@ -126,24 +153,47 @@ fn a_schedule_follows_its_directory() {
 #[test]
 fn invalid_schedules_and_locks_are_refused() {
     let mut world = World::new();
-    let large = [ScheduleRule { locked: true, ..rule(Period::HOUR, 5999 * HOUR) }];
-    for op in [set("/d", &large), set("/d", &large), snapshot("/d", "s"), lock("s", LockEnd::AfterMs(DAY))] {
+    let large = [ScheduleRule {
+        locked: true,
+        ..rule(Period::HOUR, 5999 * HOUR)
+    }];
+    for op in [
+        set("/d", &large),
+        set("/d", &large),
+        snapshot("/d", "s"),
+        lock("s", LockEnd::AfterMs(DAY)),
+    ] {
         world.run(op).unwrap();
     }
     for (op, refusal) in [
-        (set("/", &large), SnapshotRefusal::NoShare { needed: 6000, free: 4000 }),
+        (
+            set("/", &large),
+            SnapshotRefusal::NoShare {
+                needed: 6000,
+                free: 4000,
+            },
+        ),
         (set("/", &[HOURLY; 9]), SnapshotRefusal::TooManyRules),
         (set("/", &[rule(Period::Minutes(0), DAY)]), SnapshotRefusal::Period),
         (set("/", &[rule(Period::Minutes(4), DAY)]), SnapshotRefusal::Period),
         (set("/", &[rule(Period::DAY, HOUR)]), SnapshotRefusal::Lifetime),
         (set("/", &[rule(Period::Month, u64::MAX)]), SnapshotRefusal::Lifetime),
         (lock("s", LockEnd::AtMs(i64::MIN)), SnapshotRefusal::LockEnd),
-        (lock("s", LockEnd::AfterMs(SNAPSHOT_MS_MAX + 1)), SnapshotRefusal::LockEnd),
-        (lock("s", LockEnd::AfterMs(HOUR)), SnapshotRefusal::Locked { left_ms: DAY }),
+        (
+            lock("s", LockEnd::AfterMs(SNAPSHOT_MS_MAX + 1)),
+            SnapshotRefusal::LockEnd,
+        ),
+        (
+            lock("s", LockEnd::AfterMs(HOUR)),
+            SnapshotRefusal::Locked { left_ms: DAY },
+        ),
     ] {
         assert_eq!(world.run(op), Err(Refusal::Snapshot(refusal)));
     }
-    assert_eq!(world.run_as(Role::Client, set("/d", &[])), Err(Refusal::Snapshot(SnapshotRefusal::OperatorsSchedule)));
+    assert_eq!(
+        world.run_as(Role::Client, set("/d", &[])),
+        Err(Refusal::Snapshot(SnapshotRefusal::OperatorsSchedule))
+    );
 }
 
 #[test]
@@ -176,11 +226,17 @@ fn no_command_and_no_clock_removes_a_locked_snapshot_or_its_data() {
             let taken = after.iter().filter(|name| !before.contains(name));
             promised.extend(taken.map(|name| (name.clone(), now.plus(locking.keep_ms))));
             promised.retain(|_, until| *until > now);
-            assert!(promised.keys().all(|name| after.contains(name)), "seed {seed}: {promised:?}, {after:?}");
+            assert!(
+                promised.keys().all(|name| after.contains(name)),
+                "seed {seed}: {promised:?}, {after:?}"
+            );
             // This also checks that each snapshot has all its chunks.
             world.machine.check();
         }
         world.pass(SNAPSHOT_MS_MAX);
-        world.names().iter().for_each(|name| drop(world.run(forget("/d", name)).unwrap()));
+        world
+            .names()
+            .iter()
+            .for_each(|name| drop(world.run(forget("/d", name)).unwrap()));
     }
 }

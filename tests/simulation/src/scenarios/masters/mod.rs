@@ -9,8 +9,8 @@ mod steps;
 use crate::run::Scenario;
 use failover::*;
 use leases::*;
-use schedules::*;
 use mounts::*;
+use schedules::*;
 
 pub(crate) const ALL: &[Scenario] = scenarios![
     a_crashed_leader_is_not_noticed,

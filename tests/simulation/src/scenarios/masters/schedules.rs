@@ -15,23 +15,37 @@ use crate::{cluster, run};
 const LIFETIME: Duration = Duration::from_secs(300);
 
 async fn set_schedule() {
-    let rule = ScheduleRule { period: Period::Minutes(5), keep_ms: LIFETIME.as_millis() as u64, locked: true };
-    cluster::admin().set_snapshot_schedule(&path("/d"), &[rule]).await.expect("the schedule is valid");
+    let rule = ScheduleRule {
+        period: Period::Minutes(5),
+        keep_ms: LIFETIME.as_millis() as u64,
+        locked: true,
+    };
+    cluster::admin()
+        .set_snapshot_schedule(&path("/d"), &[rule])
+        .await
+        .expect("the schedule is valid");
 }
 
 async fn names() -> Vec<String> {
-    let snapshots = cluster::admin().snapshots(None).await.expect("the snapshots can be listed");
+    let snapshots = cluster::admin()
+        .snapshots(None)
+        .await
+        .expect("the snapshots can be listed");
     snapshots.into_iter().map(|snapshot| snapshot.name).collect()
 }
 
 fn skip_a_day() {
-    cluster::masters().into_iter().for_each(|master| master.shift_wall_clock(86_400_000));
+    cluster::masters()
+        .into_iter()
+        .for_each(|master| master.shift_wall_clock(86_400_000));
 }
 
 pub(super) async fn a_snapshot_expires_on_time_despite_a_failover_and_wrong_clocks() {
     form::<3>(&[]).await;
     mkdir("/d").await;
-    put(&cluster::admin(), &path("/d/f"), b"old").await.expect("a file can be written");
+    put(&cluster::admin(), &path("/d/f"), b"old")
+        .await
+        .expect("a file can be written");
     let began = kernel::now();
     set_schedule().await;
     run::until("a snapshot is taken", DEADLINE, async || !names().await.is_empty()).await;
@@ -40,19 +54,35 @@ pub(super) async fn a_snapshot_expires_on_time_despite_a_failover_and_wrong_cloc
     crash_leader().await;
     heal().await;
     skip_a_day();
-    run::until("the new leader takes one too", DEADLINE, async || names().await.len() > 1).await;
+    run::until("the new leader takes one too", DEADLINE, async || {
+        names().await.len() > 1
+    })
+    .await;
     tokio::time::sleep((began + LIFETIME - Duration::from_secs(2)).saturating_sub(kernel::now())).await;
     assert!(names().await.contains(&first), "the snapshot has expired early");
-    run::until("the first snapshot expires", DEADLINE, async || !names().await.contains(&first)).await;
-    run::until("its chunk is deleted", DEADLINE, async || Rows::read().await.chunks.is_empty()).await;
+    run::until("the first snapshot expires", DEADLINE, async || {
+        !names().await.contains(&first)
+    })
+    .await;
+    run::until("its chunk is deleted", DEADLINE, async || {
+        Rows::read().await.chunks.is_empty()
+    })
+    .await;
     assert_clean().await;
 }
 
 pub(super) async fn a_snapshot_that_a_mount_holds_up_is_reported() {
     form::<3>(&[]).await;
     let is_overdue = async || {
-        let overview = cluster::admin().operator().overview().await.expect("the leader answers");
-        overview.findings.iter().any(|finding| finding.code == "SNAPSHOT_OVERDUE")
+        let overview = cluster::admin()
+            .operator()
+            .overview()
+            .await
+            .expect("the leader answers");
+        overview
+            .findings
+            .iter()
+            .any(|finding| finding.code == "SNAPSHOT_OVERDUE")
     };
     let client = cluster::connect(cluster::client_config(Role::Client, "mount")).await;
     let held = Mount::run(&client, async |mount| {
@@ -62,7 +92,10 @@ pub(super) async fn a_snapshot_that_a_mount_holds_up_is_reported() {
         set_schedule().await;
         skip_a_day();
         run::until("the snapshot is overdue", DEADLINE, &is_overdue).await;
-        run::until("the delegation is recalled", DEADLINE, async || mount.is_recalled.take()).await;
+        run::until("the delegation is recalled", DEADLINE, async || {
+            mount.is_recalled.take()
+        })
+        .await;
         assert!(names().await.is_empty(), "the snapshot has not waited for the mount");
         session.give_back(vec![directory]).await
     });
