@@ -6,7 +6,7 @@
 
 use gabion_protocol::limits::LIST_PAGE_MAX;
 pub use gabion_protocol::messages::master::{
-    DefaultRetention, ListedVersion, Retention, RetentionMode, RetentionPeriod, VERSIONS_DIRECTORY, VersionChange,
+    DefaultRetention, ListedVersion, RETENTION_MAX, split_version_position, Retention, RetentionMode, RetentionPeriod, VERSIONS_DIRECTORY, VersionChange,
     VersionId, VersionInfo, VersionPage, Versioning, version_position,
 };
 use gabion_protocol::messages::master::{EditAction, MetadataRead, Query, Response, VersionAction};

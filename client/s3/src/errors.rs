@@ -34,7 +34,8 @@ pub(crate) fn from_cluster(error: Error) -> S3Error {
         ErrorCode::NotEmpty => S3ErrorCode::BucketNotEmpty,
         ErrorCode::PreconditionFailed => return precondition_failed(),
         ErrorCode::Conflict => S3ErrorCode::OperationAborted,
-        ErrorCode::ReadOnly => S3ErrorCode::AccessDenied,
+        ErrorCode::Versioned => S3ErrorCode::InvalidRequest,
+        ErrorCode::ReadOnly | ErrorCode::Retained => S3ErrorCode::AccessDenied,
         ErrorCode::WrongRole | ErrorCode::WrongKey => {
             message = format!("The cluster has denied the gateway access: {message}");
             S3ErrorCode::AccessDenied

@@ -41,6 +41,12 @@ impl Xml {
         self.markup(name, &content.0)
     }
 
+    /// Adds the elements of `rest`.
+    pub(crate) fn append(mut self, rest: Self) -> Self {
+        self.0 += &rest.0;
+        self
+    }
+
     /// Adds one element `name` for each of the `contents`.
     pub(crate) fn children(self, name: &str, contents: impl IntoIterator<Item = Self>) -> Self {
         contents.into_iter().fold(self, |xml, content| xml.child(name, content))

@@ -114,6 +114,12 @@ impl Element {
         }
     }
 
+    /// Returns the text of the child `name` without the spaces around it, unless that is missing or empty.
+    pub(crate) fn word<'a>(&'a self, name: &'a str) -> S3Result<Option<&'a str>> {
+        let text = self.optional(name)?.map(Self::text).transpose()?;
+        Ok(text.map(str::trim_ascii).filter(|text| !text.is_empty()))
+    }
+
     /// Returns the number, date or flag in the child `name`, if there is one. Fails if that holds anything else.
     pub(crate) fn value<T: FromStr>(&self, name: &str) -> S3Result<Option<T>> {
         let parse = |child: &Self| {

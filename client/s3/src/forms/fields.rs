@@ -12,6 +12,7 @@ use crate::errors;
 use crate::http::encoded_words;
 use crate::http::headers::ENCRYPTION;
 use crate::objects::attributes::{STORED_HEADERS, USER_HEADER_PREFIX};
+use crate::objects::locks;
 use crate::settings;
 
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
@@ -106,7 +107,10 @@ impl Form {
 
 fn is_header(field: &str) -> bool {
     STORED_HEADERS.contains(&field)
-        || matches!(field, "content-md5" | ENCRYPTION | "x-amz-tagging")
+        || matches!(
+            field,
+            "content-md5" | ENCRYPTION | locks::MODE | locks::UNTIL | locks::LEGAL_HOLD | "x-amz-tagging"
+        )
         || field.starts_with(USER_HEADER_PREFIX)
         || field.starts_with("x-amz-checksum-")
 }

@@ -16,6 +16,11 @@ pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> 
     str::from_utf8(headers.get(name)?.as_bytes()).ok()
 }
 
+/// Returns whether the header `name` is `true`, in any letter case.
+pub(crate) fn is_true(headers: &HeaderMap, name: &str) -> bool {
+    header(headers, name).is_some_and(|text| text.eq_ignore_ascii_case("true"))
+}
+
 /// Returns `text` as the value of a header. Fails if it contains control characters.
 pub(crate) fn value(text: impl AsRef<[u8]>) -> S3Result<HeaderValue> {
     HeaderValue::from_bytes(text.as_ref()).map_err(S3Error::internal_error)

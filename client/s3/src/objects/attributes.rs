@@ -254,7 +254,13 @@ pub(crate) fn timestamp(ms_since_1970: i64) -> Timestamp {
 
 /// As [`timestamp`], in the format of XML documents.
 pub(crate) fn xml_time(ms_since_1970: i64) -> String {
-    let time = jiff::civil::date(1970, 1, 1).at(0, 0, 0, 0) + whole_seconds(ms_since_1970);
+    exact_xml_time(ms_since_1970 / 1000 * 1000)
+}
+
+/// As [`xml_time`], with the milliseconds.
+pub(crate) fn exact_xml_time(ms_since_1970: i64) -> String {
+    let time = jiff::civil::date(1970, 1, 1).at(0, 0, 0, 0)
+        + Duration::from_millis(ms_since_1970.clamp(0, TIME_MS_MAX) as u64);
     format!("{time:.3}Z")
 }
 

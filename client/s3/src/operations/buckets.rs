@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::TryStreamExt as _;
-use gabion_client::{AttributeFilter, DirOptions};
+use gabion_client::{AttributeChange, AttributeFilter, DirOptions, KeyQuery};
 use gabion_protocol::process::wall_ms;
 use hyper::header::LOCATION;
 use hyper::{HeaderMap, StatusCode};
@@ -19,7 +19,7 @@ use crate::errors::from_cluster;
 use crate::http::headers::value;
 use crate::http::response;
 use crate::objects::{attributes, payload};
-use crate::operations::{configuration, listing};
+use crate::operations::{configuration, listing, versioning};
 use crate::pipeline::verified::Verified;
 use crate::settings::{CREATED, DEFAULT_OWNERSHIP, Kind, Stored};
 use crate::store::empty_directories::{self, WithQuota};
@@ -43,14 +43,19 @@ pub(crate) async fn create(request: &Arc<Verified>) -> S3Result<HttpResponse> {
     }
     let document = xml_input::simplify(&document)?;
     let settings = configuration::initial_settings(&request.rights(), &request.headers, &document)?;
-    create_directory(&gateway.store.bucket(&request.bucket)?, settings).await?;
+    let versioning = versioning::initial(request)?;
+    create_directory(&gateway.store.bucket(&request.bucket)?, settings, versioning).await?;
     let location = value(format!("/{}", request.bucket))?;
     Ok(response::with_headers(HeaderMap::from_iter([(LOCATION, location)])))
 }
 
-/// Creates `bucket` with the documents `settings`. Fails with `BucketAlreadyOwnedByYou` if it exists.
-async fn create_directory(bucket: &Bucket, settings: Vec<(Kind, String)>) -> S3Result {
-    let has_settings = !settings.is_empty();
+/// Creates `bucket` with the documents `settings` and the changes `versioning`. Fails with `BucketAlreadyOwnedByYou` if it exists.
+async fn create_directory(
+    bucket: &Bucket,
+    settings: Vec<(Kind, String)>,
+    versioning: Vec<AttributeChange>,
+) -> S3Result {
+    let has_settings = !settings.is_empty() || !versioning.is_empty();
     let (root, _) = bucket.path.parent_and_name().expect("a bucket is in a directory");
     let can_record = store::can_record(&bucket.client, &root).await.map_err(from_cluster)?;
     let mut changes = vec![attributes::set(CREATED, wall_ms().to_string())];
@@ -60,6 +65,10 @@ async fn create_directory(bucket: &Bucket, settings: Vec<(Kind, String)>) -> S3R
     for (kind, document) in &settings {
         changes.extend(kind.changes(&bucket.name, Some(document), can_record));
     }
+    if !versioning.is_empty() {
+        versioning::check_level(can_record)?;
+    }
+    changes.extend(versioning);
     let change = store::change(None, changes);
     match bucket
         .names()
@@ -161,6 +170,20 @@ pub(crate) async fn list(request: &Verified) -> S3Result<HttpResponse> {
 pub(crate) async fn delete(request: &Verified) -> S3Result<HttpResponse> {
     let bucket = &request.locate_bucket()?;
     let stored = Stored::read(bucket).await?;
+    if stored.versioning().is_some() {
+        let query = KeyQuery {
+            limit: 1,
+            ..KeyQuery::default()
+        };
+        let page = store::optional(bucket.client.list_versions(&bucket.path, query).await).map_err(from_cluster)?;
+        if page.is_some_and(|page| !page.versions.is_empty()) {
+            return Err(s3_error!(
+                BucketNotEmpty,
+                "The bucket {} is not empty. Delete all its versions and delete markers first.",
+                bucket.name
+            ));
+        }
+    }
     let removed = empty_directories::remove(bucket, &bucket.path, stored.directory(), WithQuota::Remove).await;
     if let Some(why) = removed.map_err(from_cluster)? {
         return Err(s3_error!(
@@ -171,7 +194,7 @@ pub(crate) async fn delete(request: &Verified) -> S3Result<HttpResponse> {
     }
     uploads::remove_orphans(bucket).await?;
     // No gateway may apply the settings to a bucket that is created next under the same name.
-    if stored.bytes() > 0 {
+    if stored.bytes() > 0 || stored.versioning().is_some() {
         configuration::wait_for_gateways().await;
     }
     Ok(response::empty(StatusCode::NO_CONTENT))

@@ -4,6 +4,7 @@ use gabion_client::objects::{self, ETAG, HEADER_PREFIX, TAGS};
 use gabion_client::{AttributeChange, FileReader, Metadata, Precondition};
 use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
+use hyper::header::HeaderName;
 use s3s::dto::CopySource;
 use s3s::{HttpResponse, S3ErrorCode, S3Result, s3_error};
 
@@ -13,7 +14,7 @@ use crate::access::records;
 use crate::access::rights::Rights;
 use crate::documents::xml_output::Xml;
 use crate::errors::{self, from_cluster, precondition_failed};
-use crate::http::headers::header;
+use crate::http::headers::{ENCRYPTION, header};
 use crate::http::response;
 use crate::objects::attributes::{self, CHECKSUM, METADATA_GENERATION, ORIGIN, REDIRECT_HEADER};
 use crate::objects::checksums::{Algorithm, Checksum, Digests};
@@ -21,6 +22,7 @@ use crate::objects::conditions::{self, Decision};
 use crate::objects::part_checksums::PART_CHECKSUMS;
 use crate::objects::part_sizes::PART_SIZES;
 use crate::objects::payload::Payload;
+use crate::objects::versions;
 use crate::operations::read::{self, Need};
 use crate::operations::write;
 use crate::pipeline::verified::Verified;
@@ -42,26 +44,29 @@ impl Source {
         let source = CopySource::parse(header(&request.headers, "x-amz-copy-source").unwrap_or_default());
         let source =
             source.map_err(|_| s3_error!(InvalidArgument, "x-amz-copy-source must have the form BUCKET/KEY."))?;
-        let (bucket, key, names_version) = match &source {
-            CopySource::Bucket {
-                bucket,
-                key,
-                version_id,
-            } if matches!(version_id.as_deref(), None | Some("null")) => (bucket, key, version_id.is_some()),
-            _ => {
-                return Err(s3_error!(
-                    NotImplemented,
-                    "The copy source must have the form BUCKET/KEY, without a version ID."
-                ));
-            }
+        let CopySource::Bucket {
+            bucket,
+            key,
+            version_id,
+        } = &source
+        else {
+            return Err(s3_error!(
+                NotImplemented,
+                "The copy source must have the form BUCKET/KEY."
+            ));
         };
-        let rights = request.rights_in(bucket).await?;
-        if names_version {
-            rights.check(Action::GetObjectVersion, Target::Object(key))?;
-        }
-        let opened = read::find_allowed(&request.gateway.store, &rights, key, Need::Bytes).await;
+        let (version, rights) = (
+            versions::parse_id(version_id.as_deref())?,
+            request.rights_in(bucket).await?,
+        );
+        let opened = read::find_allowed(&request.gateway.store, &rights, key, version, Need::Bytes).await;
         request.confirm_read(&rights).await?;
-        let (object, reader, found) = opened?;
+        let (object, reader, found) = opened.map_err(|error| match error.code() {
+            S3ErrorCode::MethodNotAllowed => {
+                s3_error!(InvalidRequest, "The source of a copy cannot be a delete marker.")
+            }
+            _ => error,
+        })?;
         let (etag, modified) = (attributes::etag(&found), attributes::timestamp(found.entry.modified_ms));
         match conditions::decide(&request.headers, "x-amz-copy-source-", &etag, &modified) {
             Decision::Proceed => Ok(Self {
@@ -73,29 +78,39 @@ impl Source {
             Decision::NotModified | Decision::Failed => Err(precondition_failed()),
         }
     }
+
+    /// Returns the header that names the version which is copied.
+    pub(crate) fn version_headers(&self) -> HeaderMap {
+        let id = versions::headers(&self.found, self.object.bucket.is_versioned).remove(versions::ID_HEADER);
+        HeaderMap::from_iter(id.map(|id| (HeaderName::from_static("x-amz-copy-source-version-id"), id)))
+    }
 }
 
 pub(crate) async fn copy(request: &Verified) -> S3Result<HttpResponse> {
     let target = request.locate_new_object()?;
-    let (made, digests) = match Box::pin(copy_to(&target, request)).await {
+    let ((made, digests), mut headers) = match Box::pin(copy_to(&target, request)).await {
         Ok(copied) => copied,
-        Err(error) => write::made_by(&target, write::origin(&request.headers))
-            .await?
-            .ok_or(error)?,
+        Err(error) => {
+            let earlier = write::made_by(&target, write::origin(&request.headers)).await?;
+            (earlier.ok_or(error)?, HeaderMap::new())
+        }
     };
     let result = Xml::default()
         .etag(&digests.etag)
         .text("LastModified", attributes::xml_time(made.entry.modified_ms))
         .optional("ChecksumType", digests.checksum.as_ref().map(Checksum::kind))
         .checksum(digests.checksum.as_ref());
-    let headers = write::expiration_headers(request, &made);
+    headers.extend(write::stored_headers(request, &made));
     Ok(response::plain_xml(&result.into_root("CopyObjectResult"), headers))
 }
 
-async fn copy_to(target: &Object, request: &Verified) -> S3Result<(Metadata, Digests)> {
+/// Returns the copy, and the headers that describe its source.
+async fn copy_to(target: &Object, request: &Verified) -> S3Result<((Metadata, Digests), HeaderMap)> {
     for _ in 0..ATTEMPTS_MAX {
-        if let Some(copied) = Box::pin(try_copy(target, request)).await? {
-            return Ok(copied);
+        let source = Source::open(request).await?;
+        let headers = source.version_headers();
+        if let Some(copied) = Box::pin(try_copy(source, target, request)).await? {
+            return Ok((copied, headers));
         }
         target.bucket.require().await?;
     }
@@ -103,9 +118,8 @@ async fn copy_to(target: &Object, request: &Verified) -> S3Result<(Metadata, Dig
 }
 
 /// Returns `None` if an object is copied to itself, and another client has changed it meanwhile.
-async fn try_copy(target: &Object, request: &Verified) -> S3Result<Option<(Metadata, Digests)>> {
+async fn try_copy(source: Source, target: &Object, request: &Verified) -> S3Result<Option<(Metadata, Digests)>> {
     let headers = &request.headers;
-    let source = Source::open(request).await?;
     check_copied_tags(&source, target, request)?;
     let mut destination = Destination::prepare(target, headers, None).await?;
     let mut changes = new_attributes(&source.found, headers)?;
@@ -116,19 +130,22 @@ async fn try_copy(target: &Object, request: &Verified) -> S3Result<Option<(Metad
     let algorithm = algorithm.map(Algorithm::parse).transpose()?;
     let needs_checksum = algorithm.is_some() && algorithm != digests.checksum.as_ref().map(|sum| sum.algorithm);
     let whole = Payload::of_object(source.reader, 0..attributes::length(&source.found), algorithm)?;
-    if needs_checksum || target.is_directory() || source.object.is_directory() {
-        // An object that is rewritten from its own bytes must not replace a newer one.
-        let is_guarded = source.object.path == target.path
-            && source.found.entry.is_file()
-            && !target.is_directory()
-            && destination.precondition.is_none();
-        if is_guarded {
-            destination.precondition = Some(Precondition::Version(source.found.version()));
-        }
-        return match Box::pin(destination.write(whole, changes)).await {
-            Err(error) if is_guarded && *error.code() == S3ErrorCode::PreconditionFailed => Ok(None),
-            written => written.map(Some),
-        };
+    let is_itself = source.object.path == target.path && source.object.version.is_none();
+    let has_directory = target.is_directory() || source.object.is_directory();
+    // An object that is rewritten from its own bytes must not replace a newer one.
+    let is_guarded = is_itself && !has_directory && destination.precondition.is_none();
+    if is_guarded {
+        destination.precondition = Some(Precondition::Version(source.found.version()));
+    }
+    let unless_overtaken = |written: S3Result<(Metadata, Digests)>| match written {
+        Err(error) if is_guarded && *error.code() == S3ErrorCode::PreconditionFailed => Ok(None),
+        written => written.map(Some),
+    };
+    if needs_checksum || has_directory {
+        return unless_overtaken(Box::pin(destination.write(whole, changes)).await);
+    }
+    if is_itself {
+        check_changes_something(headers)?;
     }
 
     let has_digests = objects::stored_etag(&source.found).is_some();
@@ -136,7 +153,7 @@ async fn try_copy(target: &Object, request: &Verified) -> S3Result<Option<(Metad
         has_digests && [ETAG, CHECKSUM, PART_SIZES, PART_CHECKSUMS].contains(&name)
     });
     by_reference.extend_from_slice(&changes);
-    let mut copied = if source.object.path == target.path {
+    let mut copied = if is_itself && !target.bucket.is_versioned {
         match Box::pin(copy_to_itself(&destination, &source.found, by_reference, request)).await? {
             Some(copied) => copied,
             None => return Ok(None),
@@ -147,15 +164,23 @@ async fn try_copy(target: &Object, request: &Verified) -> S3Result<Option<(Metad
         let change = store::copy_change(&source.found, by_reference);
         let client = &target.bucket.client;
         match client
-            .copy_version(&source.object.path, &source.found, &staged, change)
+            .copy_version(
+                &source.object.stored_path(&source.found)?,
+                &source.found,
+                &staged,
+                change,
+            )
             .await
         {
             // The source has just been replaced or removed. The reader still has the version that was checked.
             Err(error) if error.is_conflict() || error.is_not_found() => {
-                return Box::pin(destination.write(whole, changes)).await.map(Some);
+                return unless_overtaken(Box::pin(destination.write(whole, changes)).await);
             }
             Err(error) => return Err(from_cluster(error)),
-            Ok(_) => destination.move_in(&staged, records::stamps_among(&changes)).await?,
+            Ok(_) => match destination.move_in(&staged, records::stamps_among(&changes)).await {
+                Ok(moved) => moved,
+                Err(error) => return unless_overtaken(Err(error)),
+            },
         }
     };
     copied.attributes.extended.extend(attributes::tags_among(&changes));
@@ -173,9 +198,28 @@ fn check_copied_tags(source: &Source, target: &Object, request: &Verified) -> S3
     if is_replaced(&request.headers, "x-amz-tagging-directive")? || attributes::tags(&source.found).is_empty() {
         return Ok(());
     }
-    let (from, to) = (Target::Object(&source.object.key), Target::Object(&target.key));
-    source.rights.check(Action::GetObjectTagging, from)?;
-    request.rights().check(Action::PutObjectTagging, to)
+    let Object { key, version, .. } = &source.object;
+    source.rights.check_object(Action::GetObjectTagging, key, *version)?;
+    request
+        .rights()
+        .check(Action::PutObjectTagging, Target::Object(&target.key))
+}
+
+/// Fails if a copy of an object to itself with these `headers` would change nothing.
+fn check_changes_something(headers: &HeaderMap) -> S3Result {
+    let names = [
+        "x-amz-storage-class",
+        "x-amz-checksum-algorithm",
+        ENCRYPTION,
+        REDIRECT_HEADER,
+    ];
+    match is_replaced(headers, "x-amz-metadata-directive")? || names.iter().any(|name| headers.contains_key(*name)) {
+        true => Ok(()),
+        false => Err(s3_error!(
+            InvalidRequest,
+            "You cannot copy an object to itself unless you replace its metadata."
+        )),
+    }
 }
 
 /// Copies the object `found` to itself, which only replaces its attributes with `changes`. Returns `None` if the object has
@@ -186,16 +230,6 @@ async fn copy_to_itself(
     mut changes: Vec<AttributeChange>,
     request: &Verified,
 ) -> S3Result<Option<Metadata>> {
-    let headers = &request.headers;
-    let changes_something = ["x-amz-storage-class", "x-amz-checksum-algorithm", REDIRECT_HEADER]
-        .iter()
-        .any(|name| headers.contains_key(*name));
-    if !is_replaced(headers, "x-amz-metadata-directive")? && !changes_something {
-        return Err(s3_error!(
-            InvalidRequest,
-            "You cannot copy an object to itself unless you replace its metadata."
-        ));
-    }
     let unchanged = Some(Precondition::Version(found.version()));
     let object = destination.object;
     let is_same = |current: &Metadata| {

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
-use gabion_client::{Metadata, Precondition};
+use gabion_client::versions::{Governance, VersionId};
+use gabion_client::{ChangeOptions, Error, ErrorCode, Metadata};
 use hyper::{HeaderMap, StatusCode};
 use s3s::dto::{Delete, ETag, ObjectIdentifier};
 use s3s::{HttpResponse, S3ErrorCode, S3Result, s3_error};
 
-use crate::access::policy::{Action, Target};
+use crate::access::policy::Action;
 use crate::documents::xml_output::Xml;
 use crate::errors::{self, from_cluster};
 use crate::http::response;
 use crate::objects::conditions::Expected;
-use crate::objects::{attributes, payload};
+use crate::objects::{attributes, payload, versions};
 use crate::pipeline::verified::Verified;
-use crate::store::removal::Removal;
 use crate::store::{self, ATTEMPTS_MAX, Bucket, Object};
 
 /// The most keys in one request, as in S3.
@@ -23,68 +23,108 @@ const KEYS_MAX: usize = 1000;
 /// Keys of one request that are deleted at the same time, so that they share entries of the masters' log.
 const IN_FLIGHT: usize = 32;
 
-/// Deletes the object that `request` is for, if its conditions hold.
-pub(crate) async fn delete_object(request: &Verified) -> S3Result<HttpResponse> {
-    let (expected, removal) = (&Expected::of_headers(&request.headers)?, request.gateway.removal);
-    let delete = |bucket| Box::pin(delete(bucket, &request.key, expected, removal));
-    request.optimistically(request.locate_bucket()?, delete).await?;
-    Ok(response::empty(StatusCode::NO_CONTENT))
+/// One key or version to delete.
+struct Deletion<'a> {
+    key: &'a str,
+    version: Option<VersionId>,
+    expected: Expected<'a>,
 }
 
-/// Deletes the object `key`, and the directories that become empty by that. A missing key is an error only if an ETag is
-/// `expected`.
-async fn delete(bucket: Bucket, key: &str, expected: &Expected<'_>, removal: Removal) -> S3Result {
-    let etags = expected.etags;
-    let object = &match bucket.readable(key).await {
-        Err(error) if etags.is_none() && *error.code() == S3ErrorCode::NoSuchKey => return Ok(()),
+/// Deletes the object or version that `request` is for, if its conditions hold.
+pub(crate) async fn delete_object(request: &Verified) -> S3Result<HttpResponse> {
+    let deletion = &Deletion {
+        key: &request.key,
+        version: request.version,
+        expected: Expected::of_headers(&request.headers)?,
+    };
+    let delete = |bucket| Box::pin(delete(request, bucket, deletion));
+    let marker = request.optimistically(request.locate_bucket()?, delete).await?;
+    let mut response = response::empty(StatusCode::NO_CONTENT);
+    if let Some(id) = marker.or(request.version) {
+        *response.headers_mut() = versions::headers_of(id, marker.is_some());
+    }
+    Ok(response)
+}
+
+/// Carries out `deletion`, and removes the directories that become empty by that. Returns the id of the delete marker that was added
+/// or deleted, if any. A missing key or version is an error only if an ETag is expected.
+async fn delete(request: &Verified, bucket: Bucket, deletion: &Deletion<'_>) -> S3Result<Option<VersionId>> {
+    let expected = &deletion.expected;
+    let object = &match bucket.readable(deletion.key, deletion.version).await {
+        Err(error) if expected.etags.is_none() && *error.code() == S3ErrorCode::NoSuchKey => return Ok(None),
         object => object?,
     };
-    let Object { bucket, path, .. } = object;
-    let mut attempts = 0..ATTEMPTS_MAX;
-    loop {
-        attempts.next().ok_or_else(errors::contended)?;
-        // The modification time can change without the content, so it needs the revision too.
-        let found = match object.is_directory() || expected.modified.is_some() {
-            true => Box::pin(object.inspect()).await?,
-            false => object.find().await?,
+    let bucket = &object.bucket;
+    for attempt in 0..ATTEMPTS_MAX {
+        let mut change = bucket.change(None, Vec::new());
+        // The masters find a version themselves, and add a marker even if the key does not exist.
+        let is_blind = attempt == 0 && object.has_versions() && !expected.is_conditional();
+        if !is_blind {
+            let found = match (Box::pin(find(object, expected)).await?, expected.etags) {
+                (Some(found), _) => found,
+                (None, Some(_)) => return Err(Box::pin(object.missing()).await),
+                (None, None) => return bucket.require().await.map(|_| None),
+            };
+            let changes = match object.is_directory() {
+                true => attributes::replacing(&found, Vec::new()),
+                false => Vec::new(),
+            };
+            change = bucket
+                .change(Some(expected.check(&found)?), changes)
+                .if_unchanged(&found);
+        }
+        let error = match Box::pin(apply(request, object, change)).await {
+            Ok(marker) => return remove_empty_parents(object).await.map(|()| marker),
+            Err(error) => error,
         };
-        let found = match (found, etags) {
-            (Some(found), _) => found,
-            (None, Some(_)) => return Err(bucket.lacks(key).await),
-            (None, None) => return bucket.require().await.map(drop),
-        };
-        let precondition = expected.check(&found)?;
-        // A change of tags can replace the file of an object, so a deletion that finds another file must start again.
-        if Box::pin(try_delete(object, &found, precondition, removal)).await? {
-            break;
+        match error.code() {
+            // A change of tags can replace the file of an object, so a deletion that finds another file must start again.
+            ErrorCode::NotFound | ErrorCode::NotDirectory | ErrorCode::PreconditionFailed => {}
+            ErrorCode::Conflict if object.version.is_none() => {}
+            // A key that cannot have versions is usually just absent.
+            ErrorCode::InvalidPath | ErrorCode::ReadOnly if is_blind => {}
+            _ => return Err(from_cluster(error)),
         }
         bucket.require().await?;
     }
-    // A directory that has lost its marker is like one that has lost a file.
-    let removed = if object.is_directory() {
-        &store::child(path, "marker")?
-    } else {
-        path
+    Err(errors::contended())
+}
+
+async fn find(object: &Object, expected: &Expected<'_>) -> S3Result<Option<Metadata>> {
+    match object.version {
+        Some(id) => object.find_version(Some(id)).await,
+        // A directory's marker and a modification time can change without the content, so they need the revision.
+        None if object.is_directory() || expected.modified.is_some() => object.inspect().await,
+        None => object.find().await,
+    }
+}
+
+/// Sends the command that deletes `object`, and returns the id of the delete marker concerned.
+async fn apply(request: &Verified, object: &Object, change: ChangeOptions) -> Result<Option<VersionId>, Error> {
+    let (names, path) = (object.bucket.names(), &object.path);
+    let concerned = match object.version {
+        Some(id) if request.bypasses_governance(&object.key) => {
+            names.delete_version(path, id, Governance::Bypass, change).await?
+        }
+        Some(id) => names.delete_version(path, id, Governance::Respect, change).await?,
+        None if object.has_versions() => names.add_delete_marker(path, change).await?,
+        None if object.is_directory() => names.update(path, change).await?,
+        None => return request.gateway.removal.apply(object, change).await.map(|()| None),
     };
-    if let Err(error) = bucket.remove_empty_parents(removed).await {
+    let version = versions::info(&concerned);
+    Ok(version.is_marker.then(|| version.id()))
+}
+
+async fn remove_empty_parents(object: &Object) -> S3Result {
+    // A directory that has lost its marker is like one that has lost a file.
+    let removed = match object.is_directory() {
+        true => &store::child(&object.path, "marker")?,
+        false => &object.path,
+    };
+    if let Err(error) = object.bucket.remove_empty_parents(removed).await {
         tracing::warn!(%error, "failed to remove the empty parent directories of a deleted object");
     }
     Ok(())
-}
-
-/// Deletes the object `found`. Returns `false` if another client has changed it first.
-async fn try_delete(object: &Object, found: &Metadata, precondition: Precondition, removal: Removal) -> S3Result<bool> {
-    let (names, path) = (object.bucket.names(), &object.path);
-    let change = |changes| object.bucket.change(Some(precondition), changes).if_unchanged(found);
-    let deleted = if object.is_directory() {
-        names
-            .update(path, change(attributes::replacing(found, Vec::new())))
-            .await
-            .map(drop)
-    } else {
-        removal.apply(object, change(Vec::new())).await
-    };
-    Ok(store::unless_outdated(deleted).map_err(from_cluster)?.is_some())
 }
 
 /// Deletes the objects that the document of `request` names, and reports the outcome for each.
@@ -103,8 +143,14 @@ pub(crate) async fn delete_many(request: &Arc<Verified>) -> S3Result<HttpRespons
     let (mut deleted, mut errors) = (Vec::new(), Vec::new());
     while let Some((outcome, ObjectIdentifier { key, version_id, .. })) = outcomes.next().await {
         match outcome {
-            Ok(()) if input.quiet == Some(true) => {}
-            Ok(()) => deleted.push(Xml::default().text("Key", key).optional("VersionId", version_id)),
+            Ok(_) if input.quiet == Some(true) => {}
+            Ok(marker) => deleted.push(
+                Xml::default()
+                    .optional("DeleteMarker", marker.map(|_| true))
+                    .optional("DeleteMarkerVersionId", marker)
+                    .text("Key", key)
+                    .optional("VersionId", version_id),
+            ),
             Err(error) => {
                 let described = Xml::default()
                     .text("Code", error.code().as_str())
@@ -118,23 +164,14 @@ pub(crate) async fn delete_many(request: &Arc<Verified>) -> S3Result<HttpRespons
     Ok(response::xml(&result.into_root("DeleteResult"), HeaderMap::new()))
 }
 
-async fn delete_named(request: &Verified, named: &ObjectIdentifier) -> S3Result {
-    if !matches!(named.version_id.as_deref(), None | Some("" | "null")) {
-        return Err(s3_error!(
-            NotImplemented,
-            "Specifying a version ID in a delete request is not supported."
-        ));
-    }
+async fn delete_named(request: &Verified, named: &ObjectIdentifier) -> S3Result<Option<VersionId>> {
     if named.key.is_empty() {
         return Err(s3_error!(UserKeyMustBeSpecified, "A key cannot be empty."));
     }
     let rights = request.rights();
-    let check = |action| rights.check(action, Target::Object(&named.key));
+    let (key, version) = (named.key.as_str(), versions::parse_id(named.version_id.as_deref())?);
+    let check = |action| rights.check_object(action, key, version);
     check(Action::DeleteObject)?;
-    // These are the further actions that DeleteObject needs for the same request.
-    if named.version_id.as_deref().is_some_and(|id| !id.is_empty()) {
-        check(Action::DeleteObjectVersion)?;
-    }
     let expected = Expected {
         etags: named.e_tag.as_ref().map(ETag::value).filter(|etag| !etag.is_empty()),
         size: named.size,
@@ -143,5 +180,5 @@ async fn delete_named(request: &Verified, named: &ObjectIdentifier) -> S3Result 
     if expected.is_conditional() {
         check(Action::GetObject)?;
     }
-    delete(request.locate_bucket()?, &named.key, &expected, request.gateway.removal).await
+    delete(request, request.locate_bucket()?, &Deletion { key, version, expected }).await
 }

@@ -52,9 +52,7 @@ pub(crate) async fn put(request: &Arc<Verified>) -> S3Result<HttpResponse> {
     // A bucket key concerns only KMS, and SSE-C is refused whether or not it is blocked.
     rule.allow_only(&[DEFAULT, "BucketKeyEnabled", "BlockedEncryptionTypes"])?;
     if let Some(default) = rule.optional(DEFAULT)? {
-        let has_key = default
-            .value::<String>("KMSMasterKeyID")?
-            .is_some_and(|id| !id.is_empty());
+        let has_key = default.word("KMSMasterKeyID")?.is_some();
         match default.required("SSEAlgorithm")?.text()?.trim_ascii() {
             name if has_key || name.starts_with("aws:") => {
                 return Err(s3_error!(NotImplemented, "Encryption with KMS keys is not supported."));

@@ -8,7 +8,8 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use futures_util::TryStreamExt as _;
 use gabion_client::objects::{DIRECTORY_MARKER, ETAG, UPLOAD_KEY, upload_began_ms};
-use gabion_client::{AttributeFilter, KeyQuery, ListedKey};
+use gabion_client::versions::{ListedVersion, VersionId, VersionPage, split_version_position, version_position};
+use gabion_client::{AttributeFilter, KeyQuery, ListedKey, Metadata};
 use hyper::HeaderMap;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use s3s::{HttpResponse, S3Result, s3_error};
@@ -19,13 +20,12 @@ use crate::errors::from_cluster;
 use crate::http::response;
 use crate::objects::attributes::{self, CHECKSUM};
 use crate::objects::checksums::{Checksum, Digests, Scheme};
+use crate::objects::versions;
 use crate::pipeline::verified::Verified;
 use crate::store::{self, Bucket, uploads};
 
 /// The most keys, parts or uploads in one answer, as in S3.
 const PAGE_MAX: i32 = 1000;
-/// The id of the only version of an object in a bucket without versioning.
-const VERSION_ID: &str = "null";
 /// The only storage class.
 pub(crate) const STORAGE_CLASS: &str = "STANDARD";
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
@@ -99,19 +99,26 @@ pub(crate) fn owner() -> Xml {
 }
 
 /// What a listing shows of each object. Each level includes the one before it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd)]
 enum Detail {
     Object,
     Owner,
+    /// Each object as its only version.
     Version,
+    /// All versions and delete markers of a versioned bucket.
+    History,
 }
 
 #[derive(Default)]
 struct Page {
-    objects: Vec<Xml>,
+    objects: Xml,
+    /// The number of objects and prefixes.
+    count: usize,
     prefixes: Vec<Xml>,
     /// The last key or prefix, not encoded, if more follow.
     next: Option<String>,
+    /// The number of the last version.
+    last_number: u64,
 }
 
 pub(crate) async fn list_v1(request: &Verified) -> S3Result<HttpResponse> {
@@ -135,7 +142,7 @@ fn finish_objects(start: Xml, selection: &Selection, page: Page) -> HttpResponse
         .optional("Delimiter", selection.encoded_delimiter())
         .optional("EncodingType", selection.encoding.as_ref())
         .text("IsTruncated", page.next.is_some())
-        .children("Contents", page.objects)
+        .append(page.objects)
         .children("CommonPrefixes", page.prefixes);
     response::xml(&result.into_root("ListBucketResult"), HeaderMap::new())
 }
@@ -167,30 +174,46 @@ pub(crate) async fn list_v2(request: &Verified) -> S3Result<HttpResponse> {
         .optional("StartAfter", start_after.map(|key| selection.encode(&key)))
         .optional("ContinuationToken", continuation_token)
         .optional("NextContinuationToken", next)
-        .text("KeyCount", page.objects.len() + page.prefixes.len());
+        .text("KeyCount", page.count);
     Ok(finish_objects(start, &selection, page))
 }
 
-/// Lists each object as its only version.
 pub(crate) async fn list_versions(request: &Verified) -> S3Result<HttpResponse> {
     let (bucket, selection) = (&request.locate_bucket()?, Selection::of(request, "max-keys")?);
     let key_marker = request.parameter("key-marker")?.unwrap_or_default();
     let version_marker = request.parameter("version-id-marker")?.unwrap_or_default();
-    if !version_marker.is_empty() && (version_marker != VERSION_ID || key_marker.is_empty()) {
+    let version = versions::parse_id(Some(&version_marker))?;
+    if version.is_some() && key_marker.is_empty() {
         return Err(s3_error!(
             InvalidArgument,
-            "The version-id-marker must be {VERSION_ID}, and can only be used with a key-marker."
+            "A version-id-marker can only be used with a key-marker."
         ));
     }
-    let page = page(bucket, &selection, &key_marker, Detail::Version).await?;
+    let page = match bucket.is_versioned {
+        true => {
+            page(
+                bucket,
+                &selection,
+                &position(bucket, &key_marker, version).await?,
+                Detail::History,
+            )
+            .await?
+        }
+        false => page(bucket, &selection, &key_marker, Detail::Version).await?,
+    };
+    // Unlike the id null, a number keeps its place in the listing after its version has been deleted.
+    let last_version = match bucket.is_versioned {
+        true => VersionId::Number(page.last_number),
+        false => VersionId::Null,
+    };
     let ends_with_version = page.next.as_ref().is_some_and(|key| selection.group_of(key).is_none());
     let result = Xml::default()
         .text("IsTruncated", page.next.is_some())
         .text("KeyMarker", selection.encode(&key_marker))
         .text("VersionIdMarker", version_marker)
         .optional("NextKeyMarker", page.next.map(|key| selection.encode(&key)))
-        .optional("NextVersionIdMarker", ends_with_version.then_some(VERSION_ID))
-        .children("Version", page.objects)
+        .optional("NextVersionIdMarker", ends_with_version.then_some(last_version))
+        .append(page.objects)
         .text("Name", &request.bucket)
         .text("Prefix", selection.encode(&selection.prefix))
         .optional("Delimiter", selection.encoded_delimiter())
@@ -200,41 +223,110 @@ pub(crate) async fn list_versions(request: &Verified) -> S3Result<HttpResponse> 
     Ok(response::xml(&result.into_root("ListVersionsResult"), HeaderMap::new()))
 }
 
+/// Returns the position after a `version` of `key`, or after all of them.
+async fn position(bucket: &Bucket, key: &str, version: Option<VersionId>) -> S3Result<String> {
+    let number = match (version, bucket.clone().object(key)) {
+        _ if key.is_empty() => return Ok(String::new()),
+        (Some(VersionId::Number(number)), _) => number,
+        (Some(VersionId::Null), Ok(object)) if object.has_versions() => object
+            .find_version(version)
+            .await?
+            .map_or(0, |found| versions::info(&found).number),
+        _ => 0,
+    };
+    Ok(version_position(key, number))
+}
+
 async fn page(bucket: &Bucket, selection: &Selection, after: &str, detail: Detail) -> S3Result<Page> {
     bucket.require().await?;
     if selection.limit == 0 {
         return Ok(Page::default());
     }
-    let (keys, has_more) = keys(bucket, selection, after).await?;
+    let (keys, has_more) = keys(bucket, selection, after, detail).await?;
     let mut page = Page {
         next: keys.last().filter(|_| has_more).map(|last| last.key.clone()),
+        count: keys.len(),
+        last_number: keys.last().map_or(0, ListedVersion::number),
         ..Page::default()
     };
-    for ListedKey { key, metadata } in keys {
+    for ListedVersion {
+        key,
+        metadata,
+        is_latest,
+    } in keys
+    {
         let key = selection.encode(&key);
         let Some(found) = metadata else {
             page.prefixes.push(Xml::default().text("Prefix", key));
             continue;
         };
-        let Digests { etag, checksum } = attributes::digests(&found);
-        let object = Xml::default()
-            .optional("ChecksumAlgorithm", checksum.as_ref().map(|sum| sum.algorithm.name()))
-            .optional("ChecksumType", checksum.as_ref().map(Checksum::kind))
-            .etag(&etag)
-            .optional("IsLatest", (detail == Detail::Version).then_some(true))
-            .text("Key", key)
-            .text("LastModified", attributes::xml_time(found.entry.modified_ms))
-            .children("Owner", (detail != Detail::Object).then(owner))
-            .text("Size", attributes::length(&found))
-            .text("StorageClass", STORAGE_CLASS)
-            .optional("VersionId", (detail == Detail::Version).then_some(VERSION_ID));
-        page.objects.push(object);
+        let (name, described) = describe(&key, &found, is_latest, detail);
+        page.objects = page.objects.child(name, described);
     }
     Ok(page)
 }
 
+/// Returns the name and the content of the element for `found`.
+fn describe(key: &str, found: &Metadata, is_latest: bool, detail: Detail) -> (&'static str, Xml) {
+    let (version, is_version) = (versions::info(found), detail >= Detail::Version);
+    // Clients name and sort versions by their times, so those keep their milliseconds.
+    let time = match detail {
+        Detail::History => attributes::exact_xml_time(versions::created_ms(found)),
+        Detail::Object | Detail::Owner | Detail::Version => attributes::xml_time(found.entry.modified_ms),
+    };
+    let with_identity = |start: Xml| {
+        start
+            .optional("IsLatest", is_version.then_some(is_latest))
+            .text("Key", key)
+            .text("LastModified", &time)
+            .children("Owner", (detail >= Detail::Owner).then(owner))
+    };
+    if version.is_marker {
+        return (
+            "DeleteMarker",
+            with_identity(Xml::default()).text("VersionId", version.id()),
+        );
+    }
+    let Digests { etag, checksum } = attributes::digests(found);
+    let digests = Xml::default()
+        .optional("ChecksumAlgorithm", checksum.as_ref().map(|sum| sum.algorithm.name()))
+        .optional("ChecksumType", checksum.as_ref().map(Checksum::kind))
+        .etag(&etag);
+    let object = with_identity(digests)
+        .text("Size", attributes::length(found))
+        .text("StorageClass", STORAGE_CLASS)
+        .optional("VersionId", is_version.then(|| version.id()));
+    (if is_version { "Version" } else { "Contents" }, object)
+}
+
+/// Asks the masters for a page. Without [`Detail::History`], it has only the current objects.
+async fn fetch(bucket: &Bucket, query: KeyQuery, detail: Detail) -> S3Result<VersionPage> {
+    let latest = |ListedKey { key, metadata }| ListedVersion {
+        key,
+        metadata,
+        is_latest: true,
+    };
+    let page = if detail == Detail::History {
+        bucket.client.list_versions(&bucket.path, query).await
+    } else {
+        let page = bucket.client.list_keys(&bucket.path, query).await;
+        page.map(|page| VersionPage {
+            versions: page.keys.into_iter().map(latest).collect(),
+            next: page.next,
+        })
+    };
+    store::optional(page)
+        .map_err(from_cluster)?
+        .ok_or_else(|| bucket.missing())
+}
+
 /// Returns the first keys and common prefixes that follow `after`, and whether there are more.
-async fn keys(bucket: &Bucket, selection: &Selection, after: &str) -> S3Result<(Vec<ListedKey>, bool)> {
+async fn keys(
+    bucket: &Bucket,
+    selection: &Selection,
+    after: &str,
+    detail: Detail,
+) -> S3Result<(Vec<ListedVersion>, bool)> {
     let list = |after: String| {
         let query = KeyQuery {
             prefix: selection.prefix.clone(),
@@ -244,30 +336,26 @@ async fn keys(bucket: &Bucket, selection: &Selection, after: &str) -> S3Result<(
             attributes: AttributeFilter::Named(vec![ETAG.to_owned(), CHECKSUM.to_owned()]),
             limit: selection.limit as u32,
         };
-        async move {
-            let page = store::optional(bucket.client.list_keys(&bucket.path, query).await);
-            page.map_err(from_cluster)?.ok_or_else(|| bucket.missing())
-        }
+        fetch(bucket, query, detail)
     };
     if matches!(selection.delimiter.as_deref(), None | Some("/")) {
         let page = list(after.to_owned()).await?;
-        return Ok((page.keys, page.next.is_some()));
+        return Ok((page.versions, page.next.is_some()));
     }
-    let mut keys = Vec::<ListedKey>::new();
+    let mut keys = Vec::<ListedVersion>::new();
     let mut next = Some(after.to_owned());
     while let Some(cursor) = next {
+        let position = split_version_position(&cursor).filter(|_| detail == Detail::History);
+        let key = position.map_or(cursor.as_str(), |(key, _)| key);
         // The rest of a group is skipped, not read.
-        let group_end = selection.group_of(&cursor).map(|group| format!("{group}{}", char::MAX));
+        let group_end = selection.group_of(key).map(|group| format!("{group}{}", char::MAX));
         let page = list(cursor.max(group_end.unwrap_or_default())).await?;
-        for mut listed in page.keys {
+        for mut listed in page.versions {
             if let Some(group) = selection.group_of(&listed.key) {
-                listed = ListedKey {
-                    key: group.to_owned(),
-                    metadata: None,
-                };
-            }
-            if listed.key.as_str() <= keys.last().map_or(after, |last| &last.key) {
-                continue;
+                if group <= keys.last().map_or(after, |last| &last.key) {
+                    continue;
+                }
+                (listed.key, listed.metadata) = (group.to_owned(), None);
             }
             if keys.len() == selection.limit {
                 return Ok((keys, true));

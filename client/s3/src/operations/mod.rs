@@ -8,6 +8,8 @@ pub(crate) mod encryption;
 pub(crate) mod listing;
 pub(crate) mod multipart;
 pub(crate) mod object_attributes;
+pub(crate) mod object_lock;
 pub(crate) mod read;
 pub(crate) mod tags;
+pub(crate) mod versioning;
 pub(crate) mod write;

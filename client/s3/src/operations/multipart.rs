@@ -7,6 +7,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use gabion_client::objects::{TAGS, upload_began_ms};
 use gabion_client::{FileVersion, Metadata};
 use gabion_protocol::checksum::RunningCrc;
+use gabion_protocol::process::wall_ms;
 use hyper::header::{ETAG, HeaderName};
 use hyper::{HeaderMap, StatusCode};
 use s3s::dto::{CompletedMultipartUpload, CompletedPart, ETag, Range};
@@ -20,6 +21,7 @@ use crate::http::headers::{header, value};
 use crate::http::response;
 use crate::objects::attributes::{self, ORIGIN};
 use crate::objects::checksums::{self, Algorithm, Checksum, Digests, Scheme, checksum_field};
+use crate::objects::locks::Lock;
 use crate::objects::payload::{self, Payload};
 use crate::objects::{conditions, part_checksums, part_sizes};
 use crate::operations::copy::Source;
@@ -52,6 +54,7 @@ pub(crate) async fn create(request: &Verified) -> S3Result<HttpResponse> {
     let mut changes = attributes::for_metadata(headers)?;
     changes.extend(attributes::for_tagging_header(headers)?);
     changes.extend(Acl::of_headers(headers)?.attribute());
+    changes.extend(destination::requested_lock(&object, headers)?.upload_attributes());
     let id = Upload::create(&object, scheme, changes).await?;
     let mut headers = request
         .rights()
@@ -117,13 +120,14 @@ pub(crate) async fn copy_part(request: &Verified) -> S3Result<HttpResponse> {
             ));
         }
     };
+    let headers = source.version_headers();
     let (part, digests) = upload.copy_part(number, source, range).await?;
     let result = Xml::default()
         .etag(&digests.etag)
         .text("LastModified", attributes::xml_time(part.entry.modified_ms))
         .checksum(digests.checksum.as_ref())
         .into_root("CopyPartResult");
-    Ok(response::plain_xml(&result, HeaderMap::new()))
+    Ok(response::plain_xml(&result, headers))
 }
 
 pub(crate) async fn list_parts(request: &Verified) -> S3Result<HttpResponse> {
@@ -220,7 +224,7 @@ pub(crate) async fn complete(request: &Arc<Verified>) -> S3Result<HttpResponse> 
         .checksum(digests.checksum.as_ref())
         .optional("ChecksumType", digests.checksum.as_ref().map(Checksum::kind))
         .into_root("CompleteMultipartUploadResult");
-    Ok(response::xml(&result, write::expiration_headers(request, &made)))
+    Ok(response::xml(&result, write::stored_headers(request, &made)))
 }
 
 async fn join(
@@ -235,7 +239,10 @@ async fn join(
     if acl == Acl::PublicRead {
         request.rights().check_acl(acl, Some(&object.key))?;
     }
-    let destination = Destination::prepare(object, headers, None).await?;
+    let mut destination = Destination::prepare(object, headers, None).await?;
+    if destination.lock == Lock::default() {
+        destination.lock = Lock::of_upload(&upload.directory, wall_ms())?;
+    }
     let Parts {
         sources,
         contents,

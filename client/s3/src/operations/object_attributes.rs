@@ -43,7 +43,8 @@ pub(crate) async fn get(request: &Verified) -> S3Result<HttpResponse> {
         .optional("ObjectSize", wants_size.then(|| attributes::length(&found)))
         .into_root("GetObjectAttributesResponse");
     let modified = date_value(&attributes::timestamp(found.entry.modified_ms))?;
-    let headers = HeaderMap::from_iter([(LAST_MODIFIED, modified)]);
+    let mut headers = request.version_headers(&found);
+    headers.insert(LAST_MODIFIED, modified);
     Ok(response::xml(&result, headers))
 }
 

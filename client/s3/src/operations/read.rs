@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use gabion_client::versions::VersionId;
 use gabion_client::{FileReader, Ino, Metadata};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
@@ -12,7 +13,7 @@ use s3s::dto::{self};
 use s3s::{Body, HttpResponse, S3Error, S3Result, s3_error};
 
 use crate::access::acl::{self, Acl, Place};
-use crate::access::policy::{Action, Target};
+use crate::access::policy::Action;
 use crate::access::records;
 use crate::access::rights::Rights;
 use crate::errors::{self, from_cluster};
@@ -20,6 +21,7 @@ use crate::http::headers::{date_value, header, parameters, value};
 use crate::http::response;
 use crate::objects::attributes::{self, REDIRECT_HEADER, STORED_HEADERS};
 use crate::objects::conditions::{self, Decision};
+use crate::objects::locks::{LEGAL_HOLD, Lock};
 use crate::objects::{part_checksums, part_sizes};
 use crate::pipeline::verified::Verified;
 use crate::store::{self, ATTEMPTS_MAX, Object, Store};
@@ -34,7 +36,8 @@ pub(crate) async fn head(request: &Verified) -> S3Result<HttpResponse> {
 
 async fn read(request: &Verified, need: Need) -> S3Result<HttpResponse> {
     let (key, part) = (&request.key, request.number("partNumber")?);
-    let (_, reader, found) = find_allowed(&request.gateway.store, &request.rights(), key, need).await?;
+    let (_, reader, found) =
+        find_allowed(&request.gateway.store, &request.rights(), key, request.version, need).await?;
     let (headers, range) = describe(key, &found, request, part)?;
     let mut response = response::with_headers(headers);
     if response.headers().contains_key(CONTENT_RANGE) {
@@ -58,11 +61,14 @@ pub(crate) async fn find_allowed(
     store: &Store,
     rights: &Rights,
     key: &str,
+    version: Option<VersionId>,
     need: Need,
 ) -> S3Result<(Object, Option<FileReader>, Metadata)> {
-    let needs_acl = rights.check_reading(key)?;
+    let needs_acl = rights.check_reading(key, version)?;
     let find = async {
-        let object = store.bucket(&rights.bucket)?.readable(key).await?;
+        let mut bucket = store.bucket(&rights.bucket)?;
+        bucket.is_versioned = rights.settings.is_versioned();
+        let object = bucket.readable(key, version).await?;
         for _ in 0..ATTEMPTS_MAX {
             let (reader, found) = match need {
                 Need::Metadata => (None, object.require().await?),
@@ -112,6 +118,7 @@ fn describe(key: &str, object: &Metadata, request: &Verified, part: Option<i32>)
     let modified = attributes::timestamp(object.entry.modified_ms);
     let mut headers = attributes::headers(object);
     override_headers(&mut headers, request)?;
+    headers.extend(request.version_headers(object));
     headers.insert(LAST_MODIFIED, date_value(&modified)?);
     headers.insert(ETAG, value(format!("\"{}\"", digests.etag))?);
     match conditions::decide(&request.headers, "", &digests.etag, &modified) {
@@ -153,12 +160,24 @@ fn describe(key: &str, object: &Metadata, request: &Verified, part: Option<i32>)
         headers.insert(name, text);
     }
     let rights = request.rights();
+    let may = |action| rights.check_object(action, key, request.version).is_ok();
     if let tags @ 1.. = attributes::tags(object).len()
-        && rights.check(Action::GetObjectTagging, Target::Object(key)).is_ok()
+        && may(Action::GetObjectTagging)
     {
         headers.insert("x-amz-tagging-count", tags.into());
     }
-    headers.extend(rights.settings.lifecycle.expiration_headers(key, object));
+    for (name, text) in Lock::of(object).fields() {
+        let action = match name {
+            LEGAL_HOLD => Action::GetObjectLegalHold,
+            _ => Action::GetObjectRetention,
+        };
+        if may(action) {
+            headers.insert(name, value(text)?);
+        }
+    }
+    if request.version.is_none() || !rights.settings.is_versioned() {
+        headers.extend(rights.settings.lifecycle.expiration_headers(key, object));
+    }
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
     headers.insert(CONTENT_LENGTH, (selected.end - selected.start).into());
     Ok((headers, selected))

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hyper::{HeaderMap, StatusCode};
+use hyper::StatusCode;
 use s3s::dto::{Tag, Tagging};
 use s3s::{HttpResponse, S3Result};
 
@@ -17,22 +17,23 @@ pub(crate) async fn get(request: &Verified) -> S3Result<HttpResponse> {
     let describe = |tag: Tag| Xml::default().optional("Key", tag.key).optional("Value", tag.value);
     let tags = Xml::default().children("Tag", attributes::tags(&found).into_iter().map(describe));
     let tagging = Xml::default().child("TagSet", tags).into_root("Tagging");
-    Ok(response::xml(&tagging, HeaderMap::new()))
+    Ok(response::xml(&tagging, request.version_headers(&found)))
 }
 
 pub(crate) async fn put(request: &Arc<Verified>) -> S3Result<HttpResponse> {
     let tagging: Tagging = payload::required_document(request).await?;
-    replace(request, &tagging.tag_set).await?;
-    Ok(response::empty(StatusCode::OK))
+    replace(request, &tagging.tag_set).await
 }
 
 pub(crate) async fn delete(request: &Verified) -> S3Result<HttpResponse> {
-    replace(request, &[]).await?;
-    Ok(response::empty(StatusCode::NO_CONTENT))
+    let mut response = replace(request, &[]).await?;
+    *response.status_mut() = StatusCode::NO_CONTENT;
+    Ok(response)
 }
 
 /// Replaces the tags of the request's object. Fails if there is no such object, or the tags are invalid.
-async fn replace(request: &Verified, tags: &[Tag]) -> S3Result {
+async fn replace(request: &Verified, tags: &[Tag]) -> S3Result<HttpResponse> {
     let object = request.locate_object().await?;
-    Box::pin(object_changes::update(&object, vec![attributes::for_tags(tags)?])).await
+    let changed = Box::pin(object_changes::update(&object, vec![attributes::for_tags(tags)?])).await?;
+    Ok(response::with_headers(request.version_headers(&changed)))
 }

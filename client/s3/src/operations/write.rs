@@ -38,7 +38,7 @@ pub(crate) async fn put(request: &Arc<Verified>) -> S3Result<HttpResponse> {
     } else {
         Box::pin(confirm_and_write(request, payload, changes)).await?
     };
-    let mut headers = expiration_headers(request, &made);
+    let mut headers = stored_headers(request, &made);
     headers.insert(ETAG, value(format!("\"{}\"", digests.etag))?);
     if let Some(checksum) = digests.checksum {
         checksum.add_to(&mut headers)?;
@@ -74,10 +74,17 @@ async fn confirm_and_write(
     }
 }
 
-/// Returns the header that says when the object expires that `request` has stored as `made`.
-pub(crate) fn expiration_headers(request: &Verified, made: &Metadata) -> HeaderMap {
-    let settings = &request.rights().settings;
-    settings.lifecycle.expiration_headers(&request.key, made)
+/// Returns the headers with the version and the expiry of the object that `request` has stored as `made`.
+pub(crate) fn stored_headers(request: &Verified, made: &Metadata) -> HeaderMap {
+    let mut headers = request.version_headers(made);
+    headers.extend(
+        request
+            .rights()
+            .settings
+            .lifecycle
+            .expiration_headers(&request.key, made),
+    );
+    headers
 }
 
 fn is_conditional(headers: &HeaderMap) -> bool {

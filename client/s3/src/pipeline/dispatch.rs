@@ -173,6 +173,7 @@ impl Dispatcher {
             action: route.action,
             bucket: path.get_bucket_name().unwrap_or_default().to_owned(),
             key: path.get_object_key().unwrap_or_default().to_owned(),
+            version: route.version(&head.uri)?,
             method: head.method,
             uri: head.uri,
             headers: head.headers,

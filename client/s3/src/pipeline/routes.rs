@@ -5,16 +5,21 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use hyper::Method;
+use gabion_client::versions::VersionId;
 use hyper::http::request::Parts;
+use hyper::{Method, Uri};
 use s3s::path::S3Path;
 use s3s::{HttpResponse, S3Result, s3_error};
 
 use crate::access::policy::Action;
 use crate::http::headers::parameters;
 use crate::http::normalize;
+use crate::objects::versions;
 use crate::operations::configuration::{self as settings, absent, unused};
-use crate::operations::{buckets, copy, delete, encryption, listing, multipart, object_attributes, read, tags, write};
+use crate::operations::{
+    buckets, copy, delete, encryption, listing, multipart, object_attributes, object_lock, read, tags, versioning,
+    write,
+};
 use crate::pipeline::verified::Verified;
 use crate::settings::Kind;
 use crate::signature::version2;
@@ -42,6 +47,29 @@ pub(crate) struct Route {
     /// Whether it is a change that calls [`Verified::confirm_bucket`] itself, if it needs to.
     pub(crate) is_optimistic: bool,
     pub(crate) run: for<'a> fn(&'a Arc<Verified>) -> BoxFuture<'a, S3Result<HttpResponse>>,
+}
+
+impl Route {
+    /// Returns the version that `uri` names. Fails rather than act on another version than the client means.
+    pub(crate) fn version(&self, uri: &Uri) -> S3Result<Option<VersionId>> {
+        let mut named =
+            parameters(uri).filter(|(name, value)| name.eq_ignore_ascii_case("versionId") && !value.is_empty());
+        let takes_version = self.resource == Resource::Object && self.action.and_then(Action::on_version).is_some();
+        match (named.next(), named.next()) {
+            (None, _) => Ok(None),
+            (Some((name, id)), None) if name == "versionId" && takes_version => versions::parse_id(Some(&*id)),
+            (Some((_, id)), None) if id == "null" && !takes_version => Ok(None),
+            _ if takes_version => Err(s3_error!(
+                InvalidArgument,
+                "The parameter must be spelled versionId, and appear only once."
+            )),
+            _ => Err(s3_error!(
+                InvalidArgument,
+                "{} does not accept a version ID.",
+                self.name
+            )),
+        }
+    }
 }
 
 macro_rules! routes {
@@ -73,12 +101,16 @@ const COPY: &str = "x-amz-copy-source";
 static ROUTES: &[Route] = routes! {
     GetObjectAttributes: GET Object ["attributes"], GetObjectAttributes => object_attributes::get;
     GetObjectAcl: GET Object ["acl"], GetObjectAcl => settings::get_object_acl;
+    GetObjectLegalHold: GET Object ["legal-hold"], GetObjectLegalHold => object_lock::get_legal_hold;
+    GetObjectRetention: GET Object ["retention"], GetObjectRetention => object_lock::get_retention;
     GetObjectTagging: GET Object ["tagging"], GetObjectTagging => tags::get;
     ListParts: GET Object ["uploadId"], ListMultipartUploadParts => multipart::list_parts;
     GetObject: GET Object [], GetObject => read::get;
     HeadObject: HEAD Object [], GetObject => read::head;
 
     PutObjectAcl: PUT Object ["acl"], PutObjectAcl => settings::put_object_acl;
+    PutObjectLegalHold: PUT Object ["legal-hold"], PutObjectLegalHold => object_lock::put_legal_hold;
+    PutObjectRetention: PUT Object ["retention"], PutObjectRetention => object_lock::put_retention;
     PutObjectTagging: PUT Object ["tagging"] + document, PutObjectTagging => tags::put;
     UploadPartCopy: PUT Object ["partNumber", "uploadId", COPY], PutObject => multipart::copy_part;
     UploadPart: PUT Object ["partNumber", "uploadId"], PutObject => multipart::upload_part;
@@ -111,10 +143,9 @@ static ROUTES: &[Route] = routes! {
     GetBucketRequestPayment: GET Bucket ["requestPayment"], GetBucketRequestPayment
         => unused("<RequestPaymentConfiguration><Payer>BucketOwner</Payer></RequestPaymentConfiguration>");
     GetBucketTagging: GET Bucket ["tagging"], GetBucketTagging => settings::get(Kind::Tags);
-    GetBucketVersioning: GET Bucket ["versioning"], GetBucketVersioning => unused("<VersioningConfiguration></VersioningConfiguration>");
+    GetBucketVersioning: GET Bucket ["versioning"], GetBucketVersioning => versioning::get;
     GetBucketWebsite: GET Bucket ["website"], GetBucketWebsite => absent("NoSuchWebsiteConfiguration");
-    GetObjectLockConfiguration: GET Bucket ["object-lock"], GetBucketObjectLockConfiguration
-        => absent("ObjectLockConfigurationNotFoundError");
+    GetObjectLockConfiguration: GET Bucket ["object-lock"], GetBucketObjectLockConfiguration => versioning::get_object_lock;
     GetPublicAccessBlock: GET Bucket ["publicAccessBlock"], GetBucketPublicAccessBlock => settings::get(Kind::PublicAccessBlock);
     ListMultipartUploads: GET Bucket ["uploads"], ListBucketMultipartUploads => listing::list_uploads;
     ListObjectVersions: GET Bucket ["versions"], ListBucketVersions => listing::list_versions;
@@ -129,6 +160,8 @@ static ROUTES: &[Route] = routes! {
     PutBucketOwnershipControls: PUT Bucket ["ownershipControls"], PutBucketOwnershipControls => settings::put(Kind::Ownership);
     PutBucketPolicy: PUT Bucket ["policy"], PutBucketPolicy => settings::put(Kind::Policy);
     PutBucketTagging: PUT Bucket ["tagging"], PutBucketTagging => settings::put(Kind::Tags);
+    PutBucketVersioning: PUT Bucket ["versioning"], PutBucketVersioning => versioning::put;
+    PutObjectLockConfiguration: PUT Bucket ["object-lock"], PutBucketObjectLockConfiguration => versioning::put_object_lock;
     PutPublicAccessBlock: PUT Bucket ["publicAccessBlock"], PutBucketPublicAccessBlock => settings::put(Kind::PublicAccessBlock);
     CreateBucket: PUT Bucket [] + document, CreateBucket => buckets::create;
 
@@ -151,7 +184,7 @@ fn is_unsupported(resource: Resource, name: &str, value: &str) -> bool {
         "analytics" | "events" | "intelligent-tiering" | "inventory" | "metadataTable" | "metrics" | "session" => {
             resource == Resource::Bucket
         }
-        "legal-hold" | "retention" | "torrent" => resource == Resource::Object,
+        "torrent" => resource == Resource::Object,
         _ => resource == Resource::Root && (name, value) == ("x-id", "ListDirectoryBuckets"),
     }
 }
@@ -248,8 +281,8 @@ mod tests {
         );
         for (method, target) in [
             (Method::GET, "/data?metrics"),
-            (Method::GET, "/data/k?retention"),
-            (Method::PUT, "/data?versioning"),
+            (Method::GET, "/data/k?torrent"),
+            (Method::PUT, "/data?logging"),
             (Method::PUT, "/data/k?uploadId=1"),
             (Method::DELETE, "/data?website"),
             (Method::POST, "/data/k?restore"),

@@ -7,18 +7,18 @@ use crate::access::acl::Acl;
 use crate::forms;
 use crate::http::address::Domain;
 use crate::http::headers::{ENCRYPTION, ENCRYPTION_ALGORITHM, is_aws_chunked, parameter, parameters};
+use crate::objects::locks;
 use crate::signature::version2;
 use crate::signature::version4::{self, Credential};
 
 /// Headers that ask for a promise which the gateway does not keep. To ignore them would deceive the client.
-const UNSUPPORTED: [(&str, &str); 6] = [
+const UNSUPPORTED: [(&str, &str); 5] = [
     (ENCRYPTION, "This kind of server-side encryption"),
     (
         "x-amz-copy-source-server-side-encryption",
         "Encryption with your own key",
     ),
-    ("x-amz-object-lock-", "Object Lock"),
-    ("x-amz-bucket-object-lock-", "Object Lock"),
+    ("x-amz-object-lock-", "This kind of Object Lock"),
     ("x-amz-grant-", "An ACL with individual grants"),
     ("x-amz-write-offset-bytes", "Appending to an object"),
 ];
@@ -133,7 +133,7 @@ pub(crate) fn check_supported(name: &str, value: &str) -> S3Result {
     let feature = match name {
         "x-amz-acl" => return Acl::parse(value).map(drop),
         ENCRYPTION if value == ENCRYPTION_ALGORITHM => None,
-        "versionid" if !matches!(value, "" | "null") => Some("Versioning"),
+        locks::MODE | locks::UNTIL | locks::LEGAL_HOLD => None,
         _ if value.is_empty() || value.eq_ignore_ascii_case("false") => None,
         _ => UNSUPPORTED
             .iter()

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
+use gabion_client::Metadata;
+use gabion_client::versions::VersionId;
 use hyper::{HeaderMap, Method, Uri};
 use parking_lot::Mutex;
 use s3s::{S3ErrorCode, S3Result, s3_error};
@@ -12,9 +14,10 @@ use crate::access::policy::Action;
 use crate::access::rights::calls::{self, Call};
 use crate::access::rights::{Requester, Rights};
 use crate::errors::{self, from_cluster};
-use crate::http::headers::parameters;
+use crate::http::headers::{is_true, parameters};
 use crate::http::normalize;
 use crate::http::request::{RequestBody, RequestState};
+use crate::objects::versions;
 use crate::settings::SettingsCache;
 use crate::store::removal::Removal;
 use crate::store::{Bucket, Object, Store};
@@ -41,6 +44,8 @@ pub(crate) struct Verified {
     pub(crate) bucket: String,
     /// The key of its object; empty if the request is for a bucket.
     pub(crate) key: String,
+    /// The version of that object that it names.
+    pub(crate) version: Option<VersionId>,
     pub(crate) method: Method,
     pub(crate) uri: Uri,
     /// Its headers, including those that were sent in the query.
@@ -56,8 +61,9 @@ impl Verified {
     /// it, and this fails with `NoSuchBucket` if there was none.
     pub(crate) fn locate_bucket(&self) -> S3Result<Bucket> {
         let mut bucket = self.gateway.store.bucket(&self.bucket)?;
+        let settings = Arc::clone(&self.rights().settings);
+        bucket.is_versioned = settings.is_versioned();
         if !self.method.is_safe() {
-            let settings = Arc::clone(&self.rights().settings);
             settings.directory.ok_or_else(|| bucket.missing())?;
             bucket.allowed_by = Some(settings);
         }
@@ -71,7 +77,7 @@ impl Verified {
 
     /// Returns the place of the object that the request reads or changes. Fails as [`Bucket::readable`].
     pub(crate) async fn locate_object(&self) -> S3Result<Object> {
-        self.locate_bucket()?.readable(&self.key).await
+        self.locate_bucket()?.readable(&self.key, self.version).await
     }
 
     /// Authorises the request again if its settings are those of an earlier bucket of the same name. That takes one query.
@@ -110,6 +116,20 @@ impl Verified {
     pub(crate) fn number(&self, name: &str) -> S3Result<Option<i32>> {
         let parsed = self.parameter(name)?.map(|text| text.parse()).transpose();
         parsed.map_err(|_| s3_error!(InvalidArgument, "The parameter {name} must be a whole number."))
+    }
+
+    /// Returns the headers that name the version of `found`, which is in the request's bucket.
+    pub(crate) fn version_headers(&self, found: &Metadata) -> HeaderMap {
+        versions::headers(found, self.rights().settings.is_versioned())
+    }
+
+    /// Returns whether the request overrides a retention of `key` in governance mode. It must ask for that, and be allowed to.
+    pub(crate) fn bypasses_governance(&self, key: &str) -> bool {
+        is_true(&self.headers, "x-amz-bypass-governance-retention")
+            && self
+                .rights()
+                .check_object(Action::BypassGovernanceRetention, key, None)
+                .is_ok()
     }
 
     /// Returns the body without its `aws-chunked` framing. Later calls return an empty body.
@@ -162,6 +182,7 @@ impl Verified {
             action,
             method: &self.method,
             key: &self.key,
+            version: self.version,
             uri: &self.uri,
             headers: &self.headers,
         };

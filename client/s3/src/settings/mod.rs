@@ -19,7 +19,8 @@ pub(crate) mod lifecycle;
 mod stored;
 
 use gabion_client::Ino;
-use s3s::S3Result;
+use gabion_client::versions::Versioning;
+use s3s::{S3Result, s3_error};
 
 pub(crate) use cache::SettingsCache;
 use stored::Source;
@@ -55,6 +56,7 @@ pub(crate) struct Settings {
     pub(crate) acl: Acl,
     pub(crate) block: PublicAccessBlock,
     pub(crate) ownership: Ownership,
+    pub(crate) versioning: Option<Versioning>,
     /// The settings that are stored, but cannot be used. A later release may have written them.
     pub(crate) unreadable: Vec<Kind>,
     /// The highest number among the access keys that the policy named when it was put, if that was recorded.
@@ -98,6 +100,7 @@ impl Settings {
         let mut settings = Self {
             directory: Some(stored.directory()),
             arrival: stored.arrival,
+            versioning: stored.versioning(),
             can_record: stored.can_record(),
             is_suspended: stored.is_suspended,
             newest_key: stored.newest_key(),
@@ -137,6 +140,20 @@ impl Settings {
     /// Returns the names of the access keys that the policy mentions.
     pub(crate) fn signers(&self) -> Vec<&str> {
         self.policy.as_ref().map(Policy::signers).unwrap_or_default()
+    }
+
+    /// Whether versioning is enabled or suspended.
+    pub(crate) fn is_versioned(&self) -> bool {
+        self.versioning.is_some()
+    }
+
+    /// Fails with `InvalidRequest` unless versions can be locked.
+    pub(crate) fn require_object_lock(&self) -> S3Result {
+        match self.versioning.is_some_and(|versioning| versioning.has_object_lock) {
+            true => Ok(()),
+            // Clients recognise this text, which is S3's.
+            false => Err(s3_error!(InvalidRequest, "Bucket is missing Object Lock Configuration")),
+        }
     }
 
     /// Whether a public ACL of the bucket or of an object has an effect.

@@ -1,5 +1,6 @@
 //! The attributes that hold the settings of a bucket.
 
+use gabion_client::versions::Versioning;
 use gabion_client::{
     AttributeChange, AttributeFilter, ChangeOptions, Client, Error, FsPath, Ino, Metadata, Precondition,
 };
@@ -134,6 +135,7 @@ impl Stored {
                 .into_iter()
                 .chain([NEWEST_KEY, CREATED, DEFAULT_OWNERSHIP]),
         )
+        .and_versions()
     }
 
     /// Returns `None` if `entry` is not a bucket.
@@ -211,6 +213,11 @@ impl Stored {
     /// See [`DEFAULT_OWNERSHIP`].
     pub(crate) fn has_default_ownership(&self) -> bool {
         self.directory.attribute(DEFAULT_OWNERSHIP).is_some() && self.document(Kind::Ownership).is_none()
+    }
+
+    /// Returns `None` if versioning was never enabled. The masters keep this setting themselves.
+    pub(crate) fn versioning(&self) -> Option<Versioning> {
+        self.directory.versioning()
     }
 
     pub(crate) fn bucket(&self) -> &str {

@@ -25,7 +25,14 @@ const SUBRESOURCES: &str = "accelerate acl analytics cors defaultObjectAcl delet
     metrics notification object-lock partNumber policy replication requestPayment restore select select-type \
     storageClass tagging torrent uploadId uploads versionId versioning versions website";
 /// Parameters that select an operation, but are younger than version 2, so that clients do not sign them.
-const UNSIGNED_SUBRESOURCES: [&str; 4] = ["encryption", "ownershipControls", "policyStatus", "publicAccessBlock"];
+const UNSIGNED_SUBRESOURCES: [&str; 6] = [
+    "encryption",
+    "legal-hold",
+    "ownershipControls",
+    "policyStatus",
+    "publicAccessBlock",
+    "retention",
+];
 /// The parameter that selects GetObjectAttributes. Clients do not sign it either.
 const ATTRIBUTES: &str = "attributes";
 

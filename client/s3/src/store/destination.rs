@@ -14,6 +14,7 @@ use gabion_client::{
     AttributeChange, AttributeFilter, ChangeOptions, CreateOptions, Error, ErrorCode, FsPath, Ino, Metadata,
     Precondition,
 };
+use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
@@ -22,6 +23,7 @@ use crate::errors::{self, from_cluster, precondition_failed};
 use crate::http::headers::header;
 use crate::memory::REQUEST_BYTES;
 use crate::objects::checksums::Digests;
+use crate::objects::locks::Lock;
 use crate::objects::payload::Payload;
 use crate::objects::{attributes, conditions};
 use crate::store::empty_directories::{self, WithQuota};
@@ -35,6 +37,8 @@ pub(crate) struct Destination<'a> {
     pub(crate) object: &'a Object,
     /// What the masters check in the step that makes the object appear.
     pub(crate) precondition: Option<Precondition>,
+    /// What protects the object from that step on.
+    pub(crate) lock: Lock,
     parent: FsPath,
     /// Whether `parent` existed when the request began, or shortly before.
     has_parent: bool,
@@ -45,6 +49,7 @@ impl<'a> Destination<'a> {
     /// false already, so that the client need not send its bytes. If the `length` of the payload is known and short, a
     /// missing bucket may be noticed only by the write.
     pub(crate) async fn prepare(object: &'a Object, headers: &HeaderMap, length: Option<u64>) -> S3Result<Self> {
+        let lock = requested_lock(object, headers)?;
         let (parent, _) = object.path.parent_and_name().expect("an object is in a bucket");
         let has_parent = async {
             let known = &object.bucket.known_directories;
@@ -61,6 +66,7 @@ impl<'a> Destination<'a> {
         Ok(Self {
             object,
             precondition,
+            lock,
             parent,
             has_parent,
         })
@@ -104,7 +110,7 @@ impl<'a> Destination<'a> {
     ) -> S3Result<(Metadata, Digests)> {
         let tags = attributes::tags_among(&changes);
         changes.extend(attributes::for_digests(digests, bytes.len() as u64, *crc));
-        let change = self.object.bucket.change(self.precondition, changes);
+        let change = self.change(changes);
         let mut file = self.publish(|| Box::pin(self.create(bytes, change.clone()))).await?;
         file.attributes.extended.extend(tags);
         Ok((file, digests.clone()))
@@ -114,7 +120,7 @@ impl<'a> Destination<'a> {
     /// Call [`Self::clear`] before the file is staged, because a rename would replace a symlink.
     pub(crate) async fn move_in(&self, staged: &FsPath, changes: Vec<AttributeChange>) -> S3Result<Metadata> {
         let bucket = &self.object.bucket;
-        let (names, change) = (bucket.names(), bucket.change(self.precondition, changes));
+        let (names, change) = (bucket.names(), self.change(changes));
         let rename = || async {
             match names
                 .move_over(staged, Ino::ROOT, &self.object.path, change.clone())
@@ -169,6 +175,12 @@ impl<'a> Destination<'a> {
                 errors::KEY_RULE
             ))
         })
+    }
+
+    /// Returns the options of the step that makes the object appear.
+    fn change(&self, mut changes: Vec<AttributeChange>) -> ChangeOptions {
+        changes.extend(self.lock.changes());
+        self.object.bucket.change(self.precondition, changes)
     }
 
     async fn create(&self, bytes: &Bytes, change: ChangeOptions) -> Result<Metadata, Error> {
@@ -277,6 +289,32 @@ impl<'a> Destination<'a> {
             }
         }
         Err(errors::contended())
+    }
+}
+
+/// Returns the lock that `headers` ask for. Fails if they are invalid, or `object` cannot be locked.
+pub(crate) fn requested_lock(object: &Object, headers: &HeaderMap) -> S3Result<Lock> {
+    let lock = Lock::of_headers(headers, wall_ms())?;
+    if lock != Lock::default() {
+        check_lockable(object)?;
+    }
+    Ok(lock)
+}
+
+/// Fails with `InvalidRequest` unless a change can lock `object`.
+pub(crate) fn check_lockable(object: &Object) -> S3Result {
+    object
+        .bucket
+        .allowed_by
+        .clone()
+        .unwrap_or_default()
+        .require_object_lock()?;
+    match object.is_directory() {
+        true => Err(s3_error!(
+            InvalidRequest,
+            "A key that ends with a slash represents a directory and cannot be locked."
+        )),
+        false => Ok(()),
     }
 }
 

@@ -8,11 +8,13 @@ pub(crate) mod object_changes;
 pub(crate) mod removal;
 pub(crate) mod rotation;
 pub(crate) mod uploads;
+mod versions;
 
 use std::sync::Arc;
 
 use futures_util::{Stream, TryStreamExt as _, stream};
 use gabion_client::objects::{self, DIRECTORY_MARKER, ETAG};
+use gabion_client::versions::VersionId;
 use gabion_client::{
     At, AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, Client, DirOptions, Error, ErrorCode,
     FileReader, FsPath, Ino, Metadata, Precondition,
@@ -25,6 +27,7 @@ use s3s::{S3Error, S3Result, s3_error};
 use crate::access::acl;
 use crate::access::records::{self, Stamps};
 use crate::errors::from_cluster;
+use crate::objects::versions::is_archive_path;
 use crate::settings::Settings;
 use crate::store::cached::Cached;
 use crate::store::known_directories::KnownDirectories;
@@ -64,6 +67,8 @@ pub(crate) struct Bucket {
     /// For a request that changes something, the settings that have allowed it. The bucket then counts as missing unless it is the
     /// directory from which they were read.
     pub(crate) allowed_by: Option<Arc<Settings>>,
+    /// Whether its settings say that versioning is enabled or suspended.
+    pub(crate) is_versioned: bool,
 }
 
 /// The place of an object, which need not exist.
@@ -71,6 +76,8 @@ pub(crate) struct Bucket {
 pub(crate) struct Object {
     pub(crate) bucket: Bucket,
     pub(crate) key: String,
+    /// The version that is meant; the current one if `None`.
+    pub(crate) version: Option<VersionId>,
     pub(crate) path: FsPath,
 }
 
@@ -126,6 +133,7 @@ impl Store {
             known_directories: Arc::clone(&self.known_directories),
             stamps: Arc::clone(&self.stamps),
             allowed_by: None,
+            is_versioned: false,
         })
     }
 }
@@ -133,7 +141,11 @@ impl Store {
 impl Bucket {
     /// Returns the place of `key`. Fails with `InvalidArgument` if no file can have that key.
     pub(crate) fn object(self, key: &str) -> S3Result<Object> {
+        if is_archive_path(key) {
+            return Err(s3_error!(InvalidArgument, "This key is reserved for old versions."));
+        }
         Ok(Object {
+            version: None,
             path: objects::path_of(&self.path, key).map_err(from_cluster)?,
             key: key.to_owned(),
             bucket: self,
@@ -142,9 +154,9 @@ impl Bucket {
 
     /// As [`Self::object`], for a request that needs the object to exist. A key that no file can have is simply absent, so
     /// this fails with `NoSuchKey` or `NoSuchBucket` for it.
-    pub(crate) async fn readable(self, key: &str) -> S3Result<Object> {
+    pub(crate) async fn readable(self, key: &str, version: Option<VersionId>) -> S3Result<Object> {
         match self.clone().object(key) {
-            Ok(object) => Ok(object),
+            Ok(object) => object.with_version(version),
             Err(_) => Err(self.lacks(key).await),
         }
     }
@@ -181,9 +193,17 @@ impl Bucket {
         self.client.at(Ino::ROOT).no_symlinks()
     }
 
+    /// Returns the filter for everything that describes an object.
+    fn all_attributes(&self) -> AttributeFilter {
+        match self.is_versioned {
+            true => AttributeFilter::all_with_versions(),
+            false => AttributeFilter::All,
+        }
+    }
+
     /// Returns what is at `path` with all its attributes, or `None`.
     pub(crate) async fn lookup(&self, path: &FsPath) -> S3Result<Option<Metadata>> {
-        optional(self.names().stat(path, AttributeFilter::All).await).map_err(from_cluster)
+        optional(self.names().stat(path, self.all_attributes()).await).map_err(from_cluster)
     }
 
     /// As [`Self::lookup`], and adds the revision, the link count and the record of the ACL. The revision is read first, so a change
@@ -286,11 +306,17 @@ impl Object {
 
     /// Returns the object with all its attributes, or `None` if nothing or something else is at its path.
     pub(crate) async fn find(&self) -> S3Result<Option<Metadata>> {
+        if let Some(id) = self.version {
+            return Box::pin(self.find_content(id)).await;
+        }
         self.only_object(self.bucket.lookup(&self.path).await?).await
     }
 
     /// As [`Self::find`], with the additions of [`Bucket::inspect`].
     pub(crate) async fn inspect(&self) -> S3Result<Option<Metadata>> {
+        if let Some(id) = self.version {
+            return Box::pin(self.inspect_version(id)).await;
+        }
         self.only_object(self.bucket.inspect(&self.path).await?).await
     }
 
@@ -316,11 +342,11 @@ impl Object {
         Ok(posix.is_some_and(|posix| posix.special.is_some()))
     }
 
-    /// Returns the object with all its attributes. Fails with `NoSuchKey` or `NoSuchBucket`.
+    /// Returns the object with all its attributes. Fails as [`Self::missing`] says.
     pub(crate) async fn require(&self) -> S3Result<Metadata> {
         match self.find().await? {
             Some(found) => Ok(found),
-            None => Err(self.bucket.lacks(&self.key).await),
+            None => Err(Box::pin(self.missing()).await),
         }
     }
 
@@ -328,7 +354,7 @@ impl Object {
     pub(crate) async fn require_inspected(&self) -> S3Result<Metadata> {
         match self.inspect().await? {
             Some(found) => Ok(found),
-            None => Err(self.bucket.lacks(&self.key).await),
+            None => Err(Box::pin(self.missing()).await),
         }
     }
 
@@ -337,10 +363,13 @@ impl Object {
         if self.is_directory() {
             return Ok((None, self.require().await?));
         }
-        match optional(self.bucket.names().open(&self.path, AttributeFilter::All).await) {
+        if let Some(id) = self.version {
+            return Box::pin(self.open_version(id)).await;
+        }
+        match optional(self.bucket.names().open(&self.path, self.bucket.all_attributes()).await) {
             Ok(Some((reader, found))) if !self.is_special(&found).await? => Ok((Some(reader), found)),
             Err(error) if error.code() != ErrorCode::IsDirectory => Err(from_cluster(error)),
-            _ => Err(self.bucket.lacks(&self.key).await),
+            _ => Err(Box::pin(self.missing()).await),
         }
     }
 }

@@ -4,12 +4,13 @@
 //! copy, which shares its chunks.
 
 use gabion_client::{AttributeChange, ChangeOptions, Error, Ino, Metadata, Precondition};
-use s3s::S3Result;
+use s3s::{S3Result, s3_error};
 
 use crate::access::acl::{self, Acl, Place};
 use crate::access::records;
 use crate::errors::{self, from_cluster};
 use crate::objects::attributes::{self, METADATA_GENERATION};
+use crate::objects::versions;
 use crate::settings::Stored;
 use crate::store::{self, ATTEMPTS_MAX, Object};
 
@@ -31,7 +32,13 @@ pub(crate) async fn initial_acl(object: &Object, acl: Acl) -> S3Result<Vec<Attri
 }
 
 /// Replaces the ACL of `object`. Fails if there is no such object.
-pub(crate) async fn set_acl(object: &Object, acl: Acl) -> S3Result {
+pub(crate) async fn set_acl(object: &Object, acl: Acl) -> S3Result<Metadata> {
+    if acl == Acl::PublicRead && object.version.is_some() && versions::info(&object.require().await?).is_old {
+        return Err(s3_error!(
+            NotImplemented,
+            "An old version cannot have a public ACL. Use a bucket policy."
+        ));
+    }
     let (place, can_record) = place(object).await?;
     let changes = match acl {
         Acl::Private => acl::withdrawal(can_record),
@@ -41,7 +48,7 @@ pub(crate) async fn set_acl(object: &Object, acl: Acl) -> S3Result {
 }
 
 /// Applies `changes` to `object`, and to no other name of its file. Fails if there is no such object.
-pub(crate) async fn update(object: &Object, changes: Vec<AttributeChange>) -> S3Result {
+pub(crate) async fn update(object: &Object, changes: Vec<AttributeChange>) -> S3Result<Metadata> {
     for _ in 0..ATTEMPTS_MAX {
         let found = object.require_inspected().await?;
         let changed = if has_other_names(&found) {
@@ -51,10 +58,13 @@ pub(crate) async fn update(object: &Object, changes: Vec<AttributeChange>) -> S3
             // The changes depend on nothing that was read. A link that is created meanwhile counts as created after them.
             let same = Some(Precondition::Inode(found.entry.ino));
             let change = object.bucket.change(same, changes.clone());
-            object.bucket.names().update(&object.path, change).await.map(drop)
+            match object.version {
+                Some(id) => object.bucket.names().update_version(&object.path, id, change).await,
+                None => object.bucket.names().update(&object.path, change).await,
+            }
         };
-        if store::unless_outdated(changed).map_err(from_cluster)?.is_some() {
-            return Ok(());
+        if let Some(changed) = store::unless_outdated(changed).map_err(from_cluster)? {
+            return Ok(changed);
         }
         object.bucket.require().await?;
     }
@@ -62,15 +72,18 @@ pub(crate) async fn update(object: &Object, changes: Vec<AttributeChange>) -> S3
 }
 
 /// Replaces the hard link `found` at `place` with a file of its own, and applies `changes` to that file.
-async fn separate(object: &Object, found: &Metadata, place: &Place, changes: &[AttributeChange]) -> Result<(), Error> {
+async fn separate(
+    object: &Object,
+    found: &Metadata,
+    place: &Place,
+    changes: &[AttributeChange],
+) -> Result<Metadata, Error> {
     let mut all = inherited(found);
     if place.acl_of(found, &object.bucket.stamps) == Acl::PublicRead {
         all.extend(place.publish(found.has_revision()));
     }
     all.extend_from_slice(changes);
-    replace_by_copy(object, found, all, found.entry.modified_ms)
-        .await
-        .map(drop)
+    replace_by_copy(object, found, all, found.entry.modified_ms).await
 }
 
 /// Returns whether the inspected object `found` is one of several hard links.

@@ -151,7 +151,7 @@ impl<'a> Upload<'a> {
             self.apply_quota(&mut payload).await?;
             let (digests, crc) = payload.read_into(None).await?;
             let shared = SourceRange {
-                path: source.object.path,
+                path: source.object.stored_path(&source.found)?,
                 version: source.found.version(),
                 offset,
                 length,

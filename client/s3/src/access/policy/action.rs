@@ -12,7 +12,7 @@ pub(crate) enum Scope {
 pub(crate) enum Class {
     Read,
     Write,
-    /// Changes the settings of a bucket, or deletes it. A bucket that is created again has lost its quota.
+    /// Overrides a lock, changes the settings of a bucket, or deletes it. A bucket that is created again has lost its quota.
     Administer,
 }
 
@@ -37,9 +37,12 @@ macro_rules! actions {
 }
 
 actions! {
-    Object Read: GetObject GetObjectAcl GetObjectAttributes GetObjectTagging GetObjectVersion ListMultipartUploadParts;
+    Object Read: GetObject GetObjectAcl GetObjectAttributes GetObjectTagging GetObjectVersion ListMultipartUploadParts
+        GetObjectLegalHold GetObjectRetention GetObjectVersionAcl GetObjectVersionAttributes GetObjectVersionTagging;
     Object Write: AbortMultipartUpload DeleteObject DeleteObjectTagging DeleteObjectVersion PutObject PutObjectAcl
-        PutObjectTagging;
+        PutObjectTagging DeleteObjectVersionTagging PutObjectLegalHold PutObjectRetention PutObjectVersionAcl
+        PutObjectVersionTagging;
+    Object Administer: BypassGovernanceRetention;
     Bucket Read: GetAccelerateConfiguration GetBucketAcl GetBucketCORS GetBucketLocation GetBucketLogging
         GetBucketNotification GetBucketObjectLockConfiguration GetBucketOwnershipControls GetBucketPolicy
         GetBucketPolicyStatus GetBucketPublicAccessBlock GetBucketRequestPayment GetBucketTagging GetBucketVersioning
@@ -47,13 +50,33 @@ actions! {
         ListBucketMultipartUploads ListBucketVersions;
     Bucket Write: CreateBucket;
     Bucket Administer: DeleteBucket DeleteBucketPolicy PutBucketAcl PutBucketCORS PutBucketOwnershipControls
-        PutBucketPolicy PutBucketPublicAccessBlock PutBucketTagging PutEncryptionConfiguration PutLifecycleConfiguration;
+        PutBucketPolicy PutBucketPublicAccessBlock PutBucketTagging PutEncryptionConfiguration PutLifecycleConfiguration
+        PutBucketObjectLockConfiguration PutBucketVersioning;
 }
 
 impl Action {
     /// Returns the name in a policy, such as `s3:GetObject`.
     pub(crate) fn name(self) -> &'static str {
         self.describe().0
+    }
+
+    /// Returns the action that takes the place of this one if the request names a version, or `None` if it cannot name one.
+    pub(crate) fn on_version(self) -> Option<Self> {
+        Some(match self {
+            Self::DeleteObject => Self::DeleteObjectVersion,
+            Self::DeleteObjectTagging => Self::DeleteObjectVersionTagging,
+            Self::GetObject => Self::GetObjectVersion,
+            Self::GetObjectAcl => Self::GetObjectVersionAcl,
+            Self::GetObjectAttributes => Self::GetObjectVersionAttributes,
+            Self::GetObjectTagging => Self::GetObjectVersionTagging,
+            Self::PutObjectAcl => Self::PutObjectVersionAcl,
+            Self::PutObjectTagging => Self::PutObjectVersionTagging,
+            Self::GetObjectLegalHold
+            | Self::GetObjectRetention
+            | Self::PutObjectLegalHold
+            | Self::PutObjectRetention => self,
+            _ => return None,
+        })
     }
 
     pub(crate) fn scope(self) -> Scope {

@@ -1,5 +1,6 @@
 //! The actions that a request needs, besides the main action of its operation.
 
+use gabion_client::versions::VersionId;
 use hyper::{HeaderMap, Method, Uri};
 use s3s::S3Result;
 
@@ -7,6 +8,7 @@ use super::Rights;
 use crate::access::acl::Acl;
 use crate::access::policy::{Action, Scope, Target};
 use crate::http::headers::{header, parameter};
+use crate::objects::locks;
 
 /// What the head of a request asks for.
 #[derive(Debug, Clone, Copy)]
@@ -15,6 +17,7 @@ pub(crate) struct Call<'a> {
     pub(crate) method: &'a Method,
     /// Empty if the request is for a bucket.
     pub(crate) key: &'a str,
+    pub(crate) version: Option<VersionId>,
     pub(crate) uri: &'a Uri,
     pub(crate) headers: &'a HeaderMap,
 }
@@ -28,7 +31,10 @@ pub(crate) fn authorize(rights: &Rights, call: Call<'_>) -> S3Result {
         Action::ListBucket | Action::ListBucketMultipartUploads | Action::ListBucketVersions
     );
     let key = match (action.scope(), call.key) {
-        (Scope::Object, "") => return rights.check_possible(action),
+        (Scope::Object, "") if action == Action::DeleteObject => {
+            let possible = rights.check_possible(action);
+            return possible.or_else(|error| rights.check_possible(Action::DeleteObjectVersion).map_err(|_| error));
+        }
         (Scope::Object, key) => key,
         (Scope::Bucket, _) if is_listing && call.method != Method::HEAD => {
             let [prefix, delimiter] = ["prefix", "delimiter"].map(|name| parameter(call.uri, name));
@@ -40,20 +46,23 @@ pub(crate) fn authorize(rights: &Rights, call: Call<'_>) -> S3Result {
         }
         (Scope::Bucket, _) => return rights.check(action, Target::Bucket),
     };
-    let check = |action| rights.check(action, Target::Object(key));
+    let check = |action| rights.check_object(action, key, call.version);
     let has = |name| header(headers, name).is_some_and(|value| !value.is_empty());
     match action {
-        Action::GetObject => rights.check_reading(key).map(drop)?,
+        Action::GetObject => rights.check_reading(key, call.version).map(drop)?,
         _ => check(action)?,
     }
-    let names_version = parameter(call.uri, "versionId").is_some_and(|id| !id.is_empty());
     match action {
-        Action::GetObject if names_version => check(Action::GetObjectVersion)?,
-        Action::DeleteObject if names_version => check(Action::DeleteObjectVersion)?,
         Action::GetObjectAttributes => check(Action::GetObject)?,
         Action::PutObject => {
-            if has("x-amz-tagging") {
-                check(Action::PutObjectTagging)?;
+            for (name, action) in [
+                ("x-amz-tagging", Action::PutObjectTagging),
+                (locks::MODE, Action::PutObjectRetention),
+                (locks::LEGAL_HOLD, Action::PutObjectLegalHold),
+            ] {
+                if has(name) {
+                    check(action)?;
+                }
             }
             if Acl::of_headers(headers)? == Acl::PublicRead {
                 check(Action::PutObjectAcl)?;

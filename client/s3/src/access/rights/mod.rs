@@ -11,6 +11,7 @@ pub(crate) mod calls;
 
 use std::sync::Arc;
 
+use gabion_client::versions::VersionId;
 use hyper::StatusCode;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
@@ -65,10 +66,34 @@ impl Rights {
         self.enforce(self.verdict(action, target), action)
     }
 
+    /// As [`Self::check`], for the object `key` or one `version` of it. A version has actions of its own. Unlike in S3, a denial of the
+    /// plain action covers it too, because naming the current version would otherwise get around that denial.
+    pub(crate) fn check_object(&self, action: Action, key: &str, version: Option<VersionId>) -> S3Result {
+        let verdict = self.verdict(action, Target::Object(key));
+        // Policies from before versioning could not name the actions on the tags, ACL and attributes of the null version.
+        let is_plain = version == Some(VersionId::Null)
+            && !self.settings.is_versioned()
+            && !matches!(action, Action::GetObject | Action::DeleteObject);
+        match version.and_then(|_| action.on_version()) {
+            Some(own) if verdict != Verdict::DeniedByPolicy && !is_plain => self.check(own, Target::Object(key)),
+            _ => self.enforce(verdict, action),
+        }
+    }
+
+    /// Fails with `AccessDenied` unless the legal hold of `key` may be lifted. That counts as administration, or else every key that
+    /// can delete a version could also remove its protection.
+    pub(crate) fn check_lifting_hold(&self, key: &str) -> S3Result {
+        let action = Action::PutObjectLegalHold;
+        self.enforce(
+            self.combine(action, Class::Administer, self.answer(action, Target::Object(key))),
+            action,
+        )
+    }
+
     /// Fails with `AccessDenied` if `action` cannot be allowed on any object, so that the list of keys need not be read.
     pub(crate) fn check_possible(&self, action: Action) -> S3Result {
         let answer = self.ask(|policy, signer| policy.best_answer(signer, action));
-        self.enforce(self.combine(action, answer), action)
+        self.enforce(self.combine(action, action.class(), answer), action)
     }
 
     /// Fails with `AccessDenied` unless `acl` is public. It belongs to an object whose reading depends on it.
@@ -83,7 +108,9 @@ impl Rights {
     /// which keys it lacks.
     pub(crate) fn conceal_absence(&self, key: &str, error: S3Error) -> S3Error {
         match error.code() {
-            S3ErrorCode::NoSuchKey | S3ErrorCode::NoSuchBucket if !self.may_know_absence(key) => {
+            S3ErrorCode::NoSuchKey | S3ErrorCode::NoSuchVersion | S3ErrorCode::NoSuchBucket
+                if !self.may_know_absence(key) =>
+            {
                 self.denial(Verdict::NotGranted, Action::GetObject)
             }
             _ => error,
@@ -91,7 +118,10 @@ impl Rights {
     }
 
     /// Returns whether reading `key` depends on the object's ACL. Fails with `AccessDenied` if it is denied anyway.
-    pub(crate) fn check_reading(&self, key: &str) -> S3Result<bool> {
+    pub(crate) fn check_reading(&self, key: &str, version: Option<VersionId>) -> S3Result<bool> {
+        if version.is_some() {
+            return self.check_object(Action::GetObject, key, version).map(|()| false);
+        }
         match self.verdict(Action::GetObject, Target::Object(key)) {
             Verdict::IfObjectIsPublic => Ok(true),
             verdict => self.enforce(verdict, Action::GetObject).map(|()| false),
@@ -156,15 +186,18 @@ impl Rights {
     }
 
     fn verdict(&self, action: Action, target: Target<'_>) -> Verdict {
-        let answer = self.ask(|policy, signer| {
+        self.combine(action, action.class(), self.answer(action, target))
+    }
+
+    fn answer(&self, action: Action, target: Target<'_>) -> Answer {
+        self.ask(|policy, signer| {
             policy.answer(&Question {
                 signer,
                 action,
                 target,
                 client: self.requester.client,
             })
-        });
-        self.combine(action, answer)
+        })
     }
 
     /// Returns the policy's answer to `question`. A key that reuses a name is bound by the denials for that name, but does not inherit
@@ -188,10 +221,10 @@ impl Rights {
     }
 
     /// Applies the rules at the top of this module to the `answer` of the policy.
-    fn combine(&self, action: Action, answer: Answer) -> Verdict {
+    fn combine(&self, action: Action, class: Class, answer: Answer) -> Verdict {
         use Action::{DeleteBucketPolicy, GetBucketPolicy, PutBucketPolicy};
         use Action::{ListBucket, ListBucketMultipartUploads, ListBucketVersions};
-        let (key, class, settings) = (self.requester.key.as_ref(), action.class(), &self.settings);
+        let (key, settings) = (self.requester.key.as_ref(), &self.settings);
         let is_unlimited = key.is_some_and(AccessKey::is_unlimited);
         let is_open = self.requester.allows_anonymous && class != Class::Administer;
         let has_acls = is_open && settings.honours_acls();

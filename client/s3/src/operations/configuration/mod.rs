@@ -31,7 +31,7 @@ use crate::store::{self, ATTEMPTS_MAX, Bucket, object_changes};
 pub(crate) const ACL_BYTES_MAX: u64 = 4 << 10;
 
 /// Reads the settings of the request's bucket from the cluster. Fails with `NoSuchBucket` if it does not exist.
-async fn read(request: &Verified) -> S3Result<Stored> {
+pub(crate) async fn read(request: &Verified) -> S3Result<Stored> {
     Stored::read(&request.locate_bucket()?).await
 }
 
@@ -59,15 +59,18 @@ pub(crate) async fn get_object_acl(request: &Verified) -> S3Result<HttpResponse>
     let stored = read(request).await?;
     let found = request.locate_object().await?.require_inspected().await?;
     let acl = Place::new(stored.directory(), &request.key).acl_of(&found, &request.gateway.store.stamps);
-    Ok(answers::acl(&stored, acl))
+    let mut response = answers::acl(&stored, acl);
+    response.headers_mut().extend(request.version_headers(&found));
+    Ok(response)
 }
 
 pub(crate) async fn put_object_acl(request: &Arc<Verified>) -> S3Result<HttpResponse> {
     let bucket = request.locate_bucket()?;
     let acl = requested_acl(request).await?;
     request.rights().check_acl(acl, Some(&request.key))?;
-    Box::pin(object_changes::set_acl(&bucket.readable(&request.key).await?, acl)).await?;
-    Ok(response::empty(StatusCode::OK))
+    let object = bucket.readable(&request.key, request.version).await?;
+    let changed = Box::pin(object_changes::set_acl(&object, acl)).await?;
+    Ok(response::with_headers(request.version_headers(&changed)))
 }
 
 pub(crate) async fn put_acl(request: &Arc<Verified>) -> S3Result<HttpResponse> {

@@ -2,6 +2,7 @@
 
 mod headers;
 mod parse;
+pub(crate) mod versions;
 
 use gabion_client::Metadata;
 
@@ -21,6 +22,18 @@ struct Rule {
     filter: Filter,
     expiration: Option<Expiration>,
     upload_days: Option<u32>,
+    noncurrent: Option<Noncurrent>,
+    /// Whether it removes a delete marker as soon as that is the only version of its key.
+    removes_markers: bool,
+}
+
+/// Lets an old version expire once it meets both conditions.
+#[derive(Debug, Clone, Copy)]
+struct Noncurrent {
+    /// The days since it was superseded.
+    days: Option<u32>,
+    /// The number of old versions that must be newer.
+    newer: u32,
 }
 
 /// Selects the objects that meet all its conditions.
@@ -86,7 +99,11 @@ impl Lifecycle {
 
     /// Returns prefixes that together cover each object that can expire exactly once.
     pub(crate) fn prefixes(&self) -> Vec<&str> {
-        let rules = self.rules.iter().filter(|rule| rule.expiration.is_some());
+        self.prefixes_of(|rule| rule.expiration.is_some())
+    }
+
+    fn prefixes_of(&self, counts: fn(&Rule) -> bool) -> Vec<&str> {
+        let rules = self.rules.iter().filter(|rule| counts(rule));
         let mut prefixes = Vec::from_iter(rules.map(|rule| rule.filter.prefix.as_str()));
         prefixes.sort_unstable();
         prefixes.dedup_by(|later, earlier| later.starts_with(*earlier));
@@ -113,7 +130,7 @@ mod tests {
     use super::*;
     use crate::documents::xml_tree::Element;
 
-    fn parse(rules: &[&str]) -> s3s::S3Result<Lifecycle> {
+    pub(super) fn parse(rules: &[&str]) -> s3s::S3Result<Lifecycle> {
         let rules = rules
             .iter()
             .map(|rule| format!("<Rule><Status>Enabled</Status>{rule}</Rule>"));

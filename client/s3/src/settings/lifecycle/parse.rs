@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use s3s::{S3Result, s3_error};
 
-use super::{DAY_MS, Expiration, Filter, Lifecycle, Rule};
+use super::{DAY_MS, Expiration, Filter, Lifecycle, Noncurrent, Rule};
 use crate::documents::xml_input::malformed;
 use crate::documents::xml_tree::Element;
 
@@ -12,7 +12,7 @@ use crate::documents::xml_tree::Element;
 const ID_CHARS_MAX: usize = 255;
 const CONDITIONS: [&str; 4] = ["Prefix", "Tag", "ObjectSizeGreaterThan", "ObjectSizeLessThan"];
 const ABORTION: &str = "AbortIncompleteMultipartUpload";
-/// Accepted as in an S3 bucket without versioning, where it never has anything to remove.
+const MARKERS: &str = "ExpiredObjectDeleteMarker";
 const NONCURRENT: &str = "NoncurrentVersionExpiration";
 
 impl Lifecycle {
@@ -89,6 +89,8 @@ fn rule(element: &Element) -> S3Result<Rule> {
         id: text(element, "ID")?,
         filter,
         expiration: expires.map(expiration).transpose()?.flatten(),
+        noncurrent: element.optional(NONCURRENT)?.map(noncurrent).transpose()?,
+        removes_markers: expires.map(|expires| expires.value(MARKERS)).transpose()? == Some(Some(true)),
         upload_days: aborts.map(|aborts| days(aborts, "DaysAfterInitiation")).transpose()?,
     })
 }
@@ -130,12 +132,12 @@ fn conditions(parent: &Element) -> S3Result<Filter> {
     }
 }
 
-/// Returns `None` for a rule that only removes delete markers, of which there are none.
+/// Returns `None` for a rule that only removes delete markers.
 fn expiration(element: &Element) -> S3Result<Option<Expiration>> {
-    element.allow_only(&["Days", "Date", "ExpiredObjectDeleteMarker"])?;
+    element.allow_only(&["Days", "Date", MARKERS])?;
     let has_days = element.optional("Days")?.is_some();
     let date = element.value::<jiff::Timestamp>("Date")?;
-    match (has_days, date, element.value::<bool>("ExpiredObjectDeleteMarker")?) {
+    match (has_days, date, element.value::<bool>(MARKERS)?) {
         (true, None, None | Some(false)) => Ok(Some(Expiration::AfterDays(positive(element, "Days")?))),
         (false, Some(date), None | Some(false)) => match date.as_millisecond() {
             ms if ms % DAY_MS == 0 => Ok(Some(Expiration::AtMs(ms))),
@@ -149,6 +151,17 @@ fn expiration(element: &Element) -> S3Result<Option<Expiration>> {
             "an Expiration needs exactly one of Days, Date and ExpiredObjectDeleteMarker",
         )),
     }
+}
+
+/// As in MinIO, a rule can keep a number of versions without naming an age. Some clients send 0 for a number that is not set.
+fn noncurrent(element: &Element) -> S3Result<Noncurrent> {
+    element.allow_only(&["NoncurrentDays", "NewerNoncurrentVersions"])?;
+    let newer = element.value("NewerNoncurrentVersions")?.unwrap_or(0);
+    let days = match element.value::<i32>("NoncurrentDays")? {
+        None | Some(0) if newer > 0 => None,
+        _ => Some(positive(element, "NoncurrentDays")?),
+    };
+    Ok(Noncurrent { days, newer })
 }
 
 /// Returns the number of days in `name`, which must be the only child of `parent`.

@@ -3,11 +3,14 @@
 //! Every gateway does this without knowing of the others. That is safe, because an object is removed only under the
 //! condition that it has not changed since it was found to be expired. A pass holds one page of keys at a time.
 
+mod versions;
+
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use gabion_client::objects::{self, TAGS, UPLOAD_KEY};
 use gabion_client::{AttributeFilter, FsPath, KeyQuery, Metadata, Precondition, on_behalf_of};
 use gabion_protocol::process::wall_ms;
@@ -62,7 +65,7 @@ impl Expiry {
                     bucket = bucket.name,
                     "ignoring lifecycle rules that this release cannot read"
                 );
-            } else if let Err(error) = Box::pin(self.apply(&bucket, &settings.lifecycle)).await {
+            } else if let Err(error) = Box::pin(self.apply(&bucket, &settings)).await {
                 tracing::warn!(
                     bucket = bucket.name,
                     error = error.message(),
@@ -73,11 +76,16 @@ impl Expiry {
         Ok(())
     }
 
-    /// Looks for what has expired by `rules`. A pass can take long, so each removal is checked against the current rules.
-    async fn apply(&self, bucket: &Bucket, rules: &Lifecycle) -> S3Result {
-        let mut removed = 0;
+    /// Looks for what has expired by `settings`. A pass can take long, so each removal is checked against the current rules.
+    async fn apply(&self, bucket: &Bucket, settings: &Settings) -> S3Result {
+        let (rules, mut removed) = (&settings.lifecycle, 0);
         for prefix in rules.prefixes() {
             removed += self.expire_below(bucket, rules, prefix).await?;
+        }
+        if settings.is_versioned() {
+            for prefix in rules.version_prefixes() {
+                removed += self.expire_versions_below(bucket, rules, prefix).await?;
+            }
         }
         if removed > 0 {
             tracing::info!(bucket = bucket.name, objects = removed, "removed expired objects");
@@ -113,25 +121,10 @@ impl Expiry {
                     .metadata
                     .is_some_and(|found| has_expired(rules, &listed.key, &found))
                 {
-                    chosen.push(Box::pin(self.expire(bucket, listed.key)));
+                    chosen.push(self.expire(bucket, listed.key).boxed());
                 }
             }
-            let mut outcomes = stream::iter(chosen).buffer_unordered(IN_FLIGHT);
-            // An object that cannot be removed must not keep those after it for ever.
-            let mut failure = None;
-            while let Some(outcome) = outcomes.next().await {
-                match outcome {
-                    Ok(is_removed) => removed += u64::from(is_removed),
-                    Err(error) => failure = Some(error),
-                }
-            }
-            if let Some(error) = failure {
-                tracing::warn!(
-                    bucket = bucket.name,
-                    error = error.message(),
-                    "failed to remove an expired object"
-                );
-            }
+            removed += remove_all(bucket, chosen).await;
             after = page.next;
             if after.is_none() {
                 return Ok(removed);
@@ -158,7 +151,12 @@ impl Expiry {
         let change = store::change(Some(Precondition::Version(found.version())), Vec::new()).if_unchanged(&found);
         let mut bucket = bucket.clone();
         bucket.allowed_by = Some(settings);
-        let object = Object { bucket, key, path };
+        let object = Object {
+            bucket,
+            key,
+            path,
+            version: None,
+        };
         let removed = self.removal.apply(&object, change).await;
         if store::unless_outdated(removed).map_err(from_cluster)?.is_none() {
             return Ok(false);
@@ -171,6 +169,26 @@ impl Expiry {
         let tidied = object.bucket.remove_empty_parents(&object.path).await;
         tidied.map(|()| true).map_err(from_cluster)
     }
+}
+
+/// Runs the `removals`, and returns how many removed something. One that fails must not keep those after it for ever.
+async fn remove_all(bucket: &Bucket, removals: Vec<BoxFuture<'_, S3Result<bool>>>) -> u64 {
+    let mut outcomes = stream::iter(removals).buffer_unordered(IN_FLIGHT).boxed();
+    let (mut removed, mut failure) = (0, None);
+    while let Some(outcome) = outcomes.next().await {
+        match outcome {
+            Ok(is_removed) => removed += u64::from(is_removed),
+            Err(error) => failure = Some(error),
+        }
+    }
+    if let Some(error) = failure {
+        tracing::warn!(
+            bucket = bucket.name,
+            error = error.message(),
+            "failed to remove an expired object"
+        );
+    }
+    removed
 }
 
 fn has_expired(rules: &Lifecycle, key: &str, object: &Metadata) -> bool {

@@ -1,0 +1,55 @@
+//! The ids and times of versions in requests and responses. The masters create the versions.
+
+use gabion_client::Metadata;
+use gabion_client::versions::{VERSIONS_DIRECTORY, VersionId, VersionInfo, split_version_position};
+use hyper::HeaderMap;
+use hyper::header::HeaderValue;
+use s3s::{S3Result, s3_error};
+
+pub(crate) const ID_HEADER: &str = "x-amz-version-id";
+
+/// Returns the version that `text` names; `None` if it is missing or empty. Fails with `InvalidArgument`.
+pub(crate) fn parse_id(text: Option<&str>) -> S3Result<Option<VersionId>> {
+    let id = text.filter(|text| !text.is_empty()).map(str::parse).transpose();
+    id.map_err(|why| s3_error!(InvalidArgument, "The version ID is not valid: {why}."))
+}
+
+/// Describes `found`. An object that was written without versioning is the current null version.
+pub(crate) fn info(found: &Metadata) -> VersionInfo {
+    found.version_info().unwrap_or_default()
+}
+
+/// Returns when the version `found` was created. Clients choose versions by this time, so it is not the modification time, which
+/// a mount can set freely.
+pub(crate) fn created_ms(found: &Metadata) -> i64 {
+    match info(found) {
+        VersionInfo { number: 0, .. } => found.entry.modified_ms,
+        version => version.created_ms,
+    }
+}
+
+/// Returns the headers that identify `found`. Only a bucket that `is_versioned` reports the id `null`.
+pub(crate) fn headers(found: &Metadata, is_versioned: bool) -> HeaderMap {
+    let version = found.version_info().or_else(|| is_versioned.then(VersionInfo::default));
+    version
+        .map(|version| headers_of(version.id(), version.is_marker))
+        .unwrap_or_default()
+}
+
+pub(crate) fn headers_of(id: VersionId, is_marker: bool) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    headers.insert(
+        ID_HEADER,
+        id.to_string().parse().expect("an id has only letters and digits"),
+    );
+    if is_marker {
+        headers.insert("x-amz-delete-marker", HeaderValue::from_static("true"));
+    }
+    headers
+}
+
+/// Returns whether `key` has the form of a path at which the masters store an old version. To serve it would bypass the policy for
+/// the real key.
+pub(crate) fn is_archive_path(key: &str) -> bool {
+    split_version_position(key).is_some_and(|(path, _)| path.split('/').any(|name| name == VERSIONS_DIRECTORY))
+}

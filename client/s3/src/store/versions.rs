@@ -1,0 +1,128 @@
+//! Finds one version of an object.
+
+use gabion_client::versions::{VERSIONS_DIRECTORY, VersionId, version_position};
+use gabion_client::{AttributeFilter, FileReader, FsPath, Metadata};
+use hyper::header::{ALLOW, HeaderValue, LAST_MODIFIED};
+use s3s::{S3Error, S3Result, s3_error};
+
+use super::{ATTEMPTS_MAX, Object, optional};
+use crate::errors::{self, from_cluster};
+use crate::http::headers::date_value;
+use crate::objects::{attributes, versions};
+
+impl Object {
+    /// Returns the place of `version`. A directory and an object in an unversioned bucket have only the null version, which is
+    /// the current one.
+    pub(super) fn with_version(self, version: Option<VersionId>) -> S3Result<Self> {
+        match version {
+            _ if self.has_versions() => Ok(Self { version, ..self }),
+            None | Some(VersionId::Null) => Ok(self),
+            Some(_) => Err(s3_error!(
+                InvalidArgument,
+                "This key is not versioned, so its only version ID is null."
+            )),
+        }
+    }
+
+    pub(crate) fn has_versions(&self) -> bool {
+        self.bucket.is_versioned && !self.is_directory()
+    }
+
+    /// Returns the version `id` or else the newest one, even if it is a delete marker.
+    pub(crate) async fn find_version(&self, id: Option<VersionId>) -> S3Result<Option<Metadata>> {
+        let found = self
+            .bucket
+            .names()
+            .find_version(&self.path, id, AttributeFilter::all_with_versions())
+            .await;
+        Ok(optional(found).map_err(from_cluster)?.map(|(_, found)| dated(found)))
+    }
+
+    /// Returns the version `id`, unless it is a delete marker.
+    pub(super) async fn find_content(&self, id: VersionId) -> S3Result<Option<Metadata>> {
+        Ok(self
+            .find_version(Some(id))
+            .await?
+            .filter(|found| !versions::info(found).is_marker))
+    }
+
+    /// As [`Self::find_content`]. The current version gets the additions of [`super::Bucket::inspect`].
+    pub(super) async fn inspect_version(&self, id: VersionId) -> S3Result<Option<Metadata>> {
+        for _ in 0..ATTEMPTS_MAX {
+            let wanted = match self.find_content(id).await? {
+                Some(found) if !versions::info(&found).is_old => found.version(),
+                found => return Ok(found),
+            };
+            if let Some(current) = self.bucket.inspect(&self.path).await?
+                && current.version() == wanted
+            {
+                return Ok(Some(current));
+            }
+        }
+        Err(errors::contended())
+    }
+
+    pub(super) async fn open_version(&self, id: VersionId) -> S3Result<(Option<FileReader>, Metadata)> {
+        let opened = self
+            .bucket
+            .names()
+            .open_version(&self.path, id, AttributeFilter::all_with_versions())
+            .await;
+        match optional(opened).map_err(from_cluster)? {
+            Some((reader, found)) if !versions::info(&found).is_marker => Ok((Some(reader), dated(found))),
+            _ => Err(self.missing().await),
+        }
+    }
+
+    /// Returns the path of the file that held the version `found` when it was read.
+    pub(crate) fn stored_path(&self, found: &Metadata) -> S3Result<FsPath> {
+        let Some(version) = found.version_info().filter(|version| version.is_old) else {
+            return Ok(self.path.clone());
+        };
+        let position = version_position(&self.key, version.number);
+        FsPath::parse(&format!("{}/{VERSIONS_DIRECTORY}/{position}", self.bucket.path)).map_err(S3Error::internal_error)
+    }
+
+    /// Returns the error for an object that was not found. It says whether the bucket, the key or the version is missing, and its
+    /// headers name any delete marker.
+    pub(crate) async fn missing(&self) -> S3Error {
+        self.explain_absence().await.unwrap_or_else(|failure| failure)
+    }
+
+    async fn explain_absence(&self) -> S3Result<S3Error> {
+        if !self.has_versions() {
+            return Ok(self.bucket.lacks(&self.key).await);
+        }
+        let marker = self
+            .find_version(self.version)
+            .await?
+            .filter(|found| versions::info(found).is_marker);
+        let mut headers = marker
+            .as_ref()
+            .map(|marker| versions::headers(marker, true))
+            .unwrap_or_default();
+        let mut error = match (self.version, marker) {
+            (None, _) => self.bucket.lacks(&self.key).await,
+            (Some(id), None) => {
+                self.bucket.require().await?;
+                s3_error!(NoSuchVersion, "The key {:?} has no version {id}.", self.key)
+            }
+            (Some(id), Some(marker)) => {
+                headers.insert(ALLOW, HeaderValue::from_static("DELETE"));
+                headers.insert(
+                    LAST_MODIFIED,
+                    date_value(&attributes::timestamp(marker.entry.modified_ms))?,
+                );
+                s3_error!(MethodNotAllowed, "The version {id} is a delete marker.")
+            }
+        };
+        error.set_headers(headers);
+        Ok(error)
+    }
+}
+
+/// Gives `found` the time that it has in a listing of versions.
+fn dated(mut found: Metadata) -> Metadata {
+    found.entry.modified_ms = versions::created_ms(&found);
+    found
+}
