@@ -10,8 +10,10 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use gabion_client::terminal::Columns;
-use gabion_client::{Client, Config, FsPath};
+use gabion_client::versions::{Governance, VersionId};
+use gabion_client::{ChangeOptions, Client, Config, FsPath, Ino, KeyQuery};
 use gabion_protocol::config::Size;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use hyper::Method;
@@ -50,13 +52,16 @@ pub(crate) struct S3 {
     /// AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
     #[arg(long, value_name = "URL")]
     compare: Option<String>,
+    /// Also benchmark a versioned bucket. This adds overwrites and listings of versions, and omits the large object
+    #[arg(long)]
+    versioned: bool,
 }
 
 /// The medians of one step on one way.
 #[derive(Debug, serde::Serialize)]
 pub(crate) struct Row {
     what: String,
-    /// `native`, `gateway`, or the URL of the other server.
+    /// `native`, `gateway`, `versioned`, or the URL of the other server.
     through: String,
     /// Bytes that each operation moves.
     bytes: u64,
@@ -113,11 +118,45 @@ async fn compare(client: &Client, top: &FsPath, arguments: &S3) -> Result<Vec<Ro
     for (through, bucket) in &buckets {
         ways.push(((*through).to_owned(), vec![Target::S3(Arc::clone(bucket)); clients]));
     }
-    let rows = measure(&steps(arguments), &ways, arguments.rounds).await?;
+    let rows = match arguments.versioned {
+        true => measure_with_versions(client, top, arguments, ways).await?,
+        false => measure(&steps(arguments), &ways, arguments.rounds).await?,
+    };
     for (_, bucket) in buckets {
         bucket.call(Method::DELETE, "", Payload::default(), |_| ()).await?;
     }
     Ok(rows)
+}
+
+/// Measures the `ways` and a versioned bucket, and then deletes the versions.
+async fn measure_with_versions(client: &Client, top: &FsPath, arguments: &S3, mut ways: Vec<Way>) -> Result<Vec<Row>> {
+    let (root, name) = (top.join("second")?, "versioned");
+    let (_gateway, bucket) = start_gateway(&root, name).await?;
+    let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+    bucket
+        .call(Method::PUT, "?versioning=", Payload::new(enabled.into(), true), |_| ())
+        .await?;
+    ways.push((
+        name.to_owned(),
+        vec![Target::S3(bucket); usize::from(arguments.clients)],
+    ));
+    let rows = measure(&steps(arguments), &ways, arguments.rounds).await;
+
+    let (directory, names) = (&root.join(name)?, &client.at(Ino::ROOT));
+    loop {
+        let page = client.list_versions(directory, KeyQuery::default()).await?;
+        let deletions = page.versions.iter().map(|version| async move {
+            let (path, id) = (directory.join(&version.key)?, VersionId::Number(version.number()));
+            anyhow::Ok(
+                names
+                    .delete_version(&path, id, Governance::Respect, ChangeOptions::default())
+                    .await?,
+            )
+        });
+        if try_join_all(deletions).await?.is_empty() {
+            return rows;
+        }
+    }
 }
 
 /// Starts the gateway from this program's directory on `root`, and creates the bucket `name`.
@@ -153,6 +192,20 @@ fn steps(arguments: &S3) -> Vec<Step> {
         payload: Payload::new(bytes.clone(), operation == signed),
         count,
     };
+    if arguments.versioned {
+        return vec![
+            step(Some("put 4 KiB"), signed, &small, count),
+            step(Some("overwrite 4 KiB"), signed, &small, count),
+            step(Some("get 4 KiB"), Operation::Get, &small, count),
+            step(
+                Some(&format!("list {keys} versions")),
+                Operation::ListVersions { keys },
+                &none,
+                LISTINGS,
+            ),
+            step(Some("delete"), Operation::Delete, &none, count),
+        ];
+    }
     vec![
         step(Some("put, unsigned payload"), unsigned, &large, 1),
         step(None, Operation::Delete, &none, 1),
@@ -215,7 +268,7 @@ async fn take(step: &Step, targets: &[Target]) -> Result<Rates> {
     let (operation, payload) = (step.operation, step.payload.clone());
     // Of a listing it is the latency that counts: each page needs the one before it.
     let targets = match operation {
-        Operation::List { .. } => &targets[..1],
+        Operation::List { .. } | Operation::ListVersions { .. } => &targets[..1],
         _ => targets,
     };
     let once = move |target: Target, number| {

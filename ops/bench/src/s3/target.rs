@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use gabion_client::{AttributeFilter, Client, FsPath, KeyQuery, objects};
+use gabion_client::{AttributeFilter, Client, CreateOptions, FsPath, KeyQuery, objects};
 use hyper::Method;
 
 use super::endpoint::{Bucket, Payload};
@@ -17,6 +17,10 @@ pub(crate) enum Operation {
     Get,
     /// Lists the first page of all keys, which must have so many.
     List {
+        keys: u64,
+    },
+    /// Lists so many versions.
+    ListVersions {
         keys: u64,
     },
     Delete,
@@ -35,7 +39,7 @@ impl Target {
     pub(crate) async fn run(&self, operation: Operation, key: &str, payload: Payload) -> Result<()> {
         let expected = match operation {
             Operation::Get => payload.bytes.len() as u64,
-            Operation::List { keys } => keys,
+            Operation::List { keys } | Operation::ListVersions { keys } => keys,
             Operation::Put { .. } | Operation::Delete => 0,
         };
         let received = match self {
@@ -60,7 +64,12 @@ async fn natively(
 ) -> Result<usize> {
     let (path, mut received) = (directory.join(key)?, 0);
     match operation {
-        Operation::Put { .. } => crate::files::put(client, &path, &payload.bytes).await?,
+        Operation::Put { .. } => {
+let options = CreateOptions::default().replace(true).length_hint(payload.bytes.len() as u64);
+let mut file = client.create(&path, options).await?;
+file.write(&payload.bytes).await?;
+file.finish().await?;
+}
         Operation::Get => {
             let mut stream = client.open(&path).await?.stream();
             while let Some(bytes) = stream.next().await? {
@@ -74,6 +83,13 @@ async fn natively(
             };
             received = client.list_keys(directory, query).await?.keys.len();
         }
+        Operation::ListVersions { keys } => {
+            let query = KeyQuery {
+                limit: keys as u32,
+                ..KeyQuery::default()
+            };
+            received = client.list_versions(directory, query).await?.versions.len();
+        }
         Operation::Delete => drop(client.delete(&path).await?),
     }
     Ok(received)
@@ -86,13 +102,18 @@ async fn through_s3(bucket: &Bucket, operation: Operation, key: &str, payload: P
     match operation {
         Operation::Put { .. } => bucket.call(Method::PUT, &object, payload, |_| ()).await?,
         Operation::Get => bucket.call(Method::GET, &object, nothing, count).await?,
-        Operation::List { .. } => {
-            let mut xml = Vec::new();
-            let keep = |bytes: &[u8]| xml.extend_from_slice(bytes);
-            bucket.call(Method::GET, "?list-type=2", nothing, keep).await?;
-            received = str::from_utf8(&xml)?.matches("<Key>").count();
+        Operation::List { .. } => received = count_keys(bucket, "?list-type=2").await?,
+        Operation::ListVersions { keys } => {
+            received = count_keys(bucket, &format!("?max-keys={keys}&versions=")).await?
         }
         Operation::Delete => bucket.call(Method::DELETE, &object, nothing, |_| ()).await?,
     }
     Ok(received)
+}
+
+async fn count_keys(bucket: &Bucket, query: &str) -> Result<usize> {
+    let mut xml = Vec::new();
+    let keep = |bytes: &[u8]| xml.extend_from_slice(bytes);
+    bucket.call(Method::GET, query, Payload::default(), keep).await?;
+    Ok(str::from_utf8(&xml)?.matches("<Key>").count())
 }
