@@ -28,7 +28,7 @@ need_s3_applications() {
 # Exact releases, so that a test fails only for a change of Gabion. DuckDB loads only extensions of its own release, and only
 # if they carry its makers' signature.
 s3_conda_packages=(awscli=2.36.47 minio-client=2025.08.13.08.35.41 opentofu=1.11.5 rclone=1.73.3 restic=0.18.1 s5cmd=2.3.0
-  terraform-provider-aws=6.46.0)
+  nginx=1.31.1 terraform-provider-aws=6.46.0)
 s3_python_packages=('boto3[crt]==1.45.8' 'deltalake==1.7.0' 'django==5.2.20' 'django-storages==1.14.6' 'duckdb==1.5.5'
   'duckdb-extension-httpfs==1.5.5' 'polars==2.2.0')
 s3_node_packages=(@aws-sdk/client-s3@3.1194.0 @aws-sdk/lib-storage@3.1193.0 @aws-sdk/s3-request-presigner@3.1184.0)

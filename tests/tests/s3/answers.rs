@@ -90,6 +90,7 @@ fn attributes_are_those_that_were_asked_for() {
     attributes("plain", "Color").fails(400, "InvalidArgument");
 
     let (upload, list) = &upload_with_checksums(&s3, "/data/k", &["aa", "bbb", "c"]);
+    let of_parts = get(&s3, upload).all("ChecksumSHA1");
     let checksum = complete(&s3, upload, &[list]).ok().one("ChecksumSHA1");
     assert_eq!(fields(&attributes("k", "ObjectSize").ok()), "ObjectSize");
     let found = attributes("k", all)
@@ -97,7 +98,16 @@ fn attributes_are_those_that_were_asked_for() {
         .header("x-amz-max-parts", 1)
         .ok();
     assert_eq!(fields(&found), "ETag Checksum ObjectParts StorageClass ObjectSize");
-    assert_eq!(found.one("ChecksumSHA1") + "-3", checksum);
+    assert_eq!(
+        found.all("ChecksumSHA1"),
+        [checksum.strip_suffix("-3").unwrap(), &of_parts[1]]
+    );
+    copy(&s3, "data/k", "/data/copy").ok();
+    let third = s3
+        .request("GET", "/data/copy?partNumber=3")
+        .header("x-amz-checksum-mode", "ENABLED")
+        .ok();
+    assert_eq!(third.header("x-amz-checksum-sha1"), of_parts[2]);
     assert_eq!(
         ["PartsCount", "PartNumber", "Size", "IsTruncated"].map(|name| found.one(name)),
         ["3", "2", "3", "true"]
@@ -182,4 +192,38 @@ fn buckets_are_in_the_region_of_the_gateway() {
     };
     create("eu-west-1").fails(400, "IllegalLocationConstraintException");
     create("us-east-1").ok();
+}
+
+#[test]
+fn a_deletion_can_depend_on_a_size_or_a_time() {
+    let (_cluster, s3) = start(&[]);
+    put(&s3, "/data/k", "four");
+    let (found, past) = (get(&s3, "/data/k"), "Mon, 01 Jan 2001 00:00:00 GMT");
+    let time = found.header("last-modified");
+    let delete = |size, time: &str| {
+        let request = s3.request("DELETE", "/data/k").header("x-amz-if-match-size", size);
+        request.header("x-amz-if-match-last-modified-time", time)
+    };
+    for (size, time) in [(3, time), (4, past)] {
+        delete(size, time).fails(412, "PreconditionFailed");
+        let object = format!("<Key>k</Key><Size>{size}</Size><LastModifiedTime>{time}</LastModifiedTime>");
+        let many = s3
+            .request("POST", "/data?delete")
+            .body(format!("<Delete><Object>{object}</Object></Delete>"));
+        assert_eq!(many.ok().one("Code"), "PreconditionFailed");
+    }
+    delete(4, "yesterday").fails(400, "InvalidArgument");
+    delete(4, time).ok();
+    s3.request("GET", "/data/k").fails(404, "NoSuchKey");
+    delete(3, past).ok();
+
+    let upload = &begin_upload(&s3, "/data/k");
+    let abort = |time: &str| {
+        s3.request("DELETE", upload)
+            .header("x-amz-if-match-initiated-time", time)
+    };
+    abort(past).fails(412, "PreconditionFailed");
+    let began: jiff::Timestamp = get(&s3, "/data?uploads").one("Initiated").parse().unwrap();
+    abort(&began.strftime("%a, %d %b %Y %H:%M:%S GMT").to_string()).ok();
+    abort(past).ok();
 }

@@ -10,29 +10,51 @@ use gabion_tests::{DEADLINE, GIB, MIB, until};
 use super::{admitted, delete_many, get, in_chunks, put, raw, start};
 
 #[test]
-fn what_is_not_supported_is_a_501_and_changes_nothing() {
+fn what_is_unsupported_or_invalid_is_refused_and_changes_nothing() {
     let (_cluster, s3) = start(&[]);
     put(&s3, "/data/k", "kept");
     let write = || s3.request("PUT", "/data/k");
     for request in [
-        s3.request("PUT", "/data?versioning")
-            .body("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"),
+        s3.request("PUT", "/data?versioning").body(
+            "<VersioningConfiguration><Status>Enabled</Status><MfaDelete>Enabled</MfaDelete></VersioningConfiguration>",
+        ),
         s3.request("PUT", "/data?replication"),
-        s3.request("PUT", "/data?object-lock"),
         s3.request("GET", "/data?abac"),
         s3.request("GET", "/data/k?annotation"),
         s3.request("PUT", "/data?website"),
-        s3.request("DELETE", "/data/k?versionId=1"),
         s3.request("DELETE", "/data/k?acl"),
         s3.request("PUT", "/data/k?renameObject"),
         s3.request("PUT", "/data/k?partNumber=1"),
         write().header("x-amz-server-side-encryption", "AES256"),
-        write().header("x-amz-object-lock-mode", "COMPLIANCE"),
+        write().header("x-amz-object-lock-event-hold", "ON"),
+        write().header("x-amz-if-match-size", 4),
         write().header("x-amz-acl", "public-read-write"),
         write().header("x-amz-grant-read", "id=ann"),
         write().header("x-amz-write-offset-bytes", 4),
     ] {
         request.fails(501, "NotImplemented");
+    }
+    for (request, code) in [
+        (s3.request("DELETE", "/data/k?versionId=1"), "InvalidArgument"),
+        (
+            s3.request("DELETE", "/data/k?versionId=0000000000000000"),
+            "InvalidArgument",
+        ),
+        (
+            s3.request("DELETE", "/data/k?versionid=0123456789abcdef"),
+            "InvalidArgument",
+        ),
+        (
+            s3.request("PUT", "/data/k?versionId=0123456789abcdef"),
+            "InvalidArgument",
+        ),
+        (s3.request("PUT", "/data/k?acl"), "MissingSecurityHeader"),
+        (s3.request("PUT", "/data/k?acl").body("<a/>"), "MalformedACLError"),
+        (write().header("x-amz-acl", "secret"), "InvalidArgument"),
+        (write().header("x-amz-checksum-crc32", "AAAA"), "InvalidRequest"),
+        (write().header("x-amz-object-lock-legal-hold", "ON"), "InvalidRequest"),
+    ] {
+        request.fails(400, code);
     }
     assert_eq!(get(&s3, "/data/k").text(), "kept");
 }

@@ -7,6 +7,7 @@ mod answers;
 mod bad_requests;
 mod cors;
 mod documents;
+mod encryption;
 mod faults;
 mod forms;
 mod headers;
@@ -15,14 +16,18 @@ mod keys;
 mod lifecycle;
 mod listing;
 mod multipart;
+mod object_lock;
 mod objects;
 mod policies;
+mod proxies;
 mod public;
 mod races;
 mod restores;
 mod settings;
 mod shortcuts;
 mod signatures;
+mod version_model;
+mod versions;
 
 use gabion_client::{At, AttributeFilter, AttributeUpdate, ChangeOptions, Client, Config, Ino, Settings};
 use gabion_protocol::messages::master::{Edit, EditAction};
@@ -38,6 +43,27 @@ fn start(arguments: &[&str]) -> (Borrowed, Gateway) {
     let s3 = Gateway::start(&cluster, arguments);
     s3.create_bucket("data");
     (cluster, s3)
+}
+
+/// As [`start`], on a cluster that no later test uses. A test needs that if it leaves versions behind.
+fn start_alone(arguments: &[&str]) -> (Cluster, Gateway) {
+    let cluster = Cluster::plan().masters(1).chunkservers(3).start();
+    let s3 = Gateway::start(&cluster, arguments);
+    s3.create_bucket("data");
+    (cluster, s3)
+}
+
+fn set_versioning(s3: &Gateway, status: &str) -> Request {
+    let document = format!("<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>");
+    s3.request("PUT", "/data?versioning").body(document)
+}
+
+/// Sends a request that must succeed, and returns the id of the version that it concerns.
+#[track_caller]
+fn version_of(request: Request) -> String {
+    let id = request.ok().header("x-amz-version-id").to_owned();
+    assert_ne!(id, "", "{}", request.head());
+    id
 }
 
 /// Stores an object and returns its ETag.

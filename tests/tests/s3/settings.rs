@@ -69,6 +69,11 @@ fn settings_are_stored_in_the_cluster_and_end_with_their_bucket() {
     s3.request("DELETE", "/data").ok();
     s3.create_bucket("data");
     other.request("PUT", "/data/k").ok();
+    assert_eq!(
+        get(&other, "/data?ownershipControls").one("ObjectOwnership"),
+        "ObjectWriter"
+    );
+    s3.request("DELETE", "/data?ownershipControls").ok();
     for (name, _, _, code) in settings() {
         other.request("GET", &format!("/data?{name}")).fails(404, code);
     }

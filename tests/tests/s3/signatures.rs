@@ -59,6 +59,8 @@ fn a_header_of_version_2_cannot_be_used_for_another_operation() {
         ("PUT", "/data", "?ownershipControls"),
         ("DELETE", "/data", "?publicAccessBlock"),
         ("GET", "/data", "?policyStatus"),
+        ("PUT", "/data/k", "?retention"),
+        ("PUT", "/data/k", "?legal-hold"),
         ("GET", "/data", "?encryption"),
         ("GET", "/data/k", "?attributes"),
     ] {

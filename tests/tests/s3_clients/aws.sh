@@ -18,4 +18,24 @@ case $1 in
     aws s3 rb --force "s3://$BUCKET"
     [ "$(aws s3 ls | cut -d' ' -f3)" = other ]
     ;;
+  versions)
+    api() { aws s3api "$1" --bucket vault --output text "${@:2}"; }
+    api create-bucket --object-lock-enabled-for-bucket
+    api put-object-lock-configuration --object-lock-configuration \
+      'ObjectLockEnabled=Enabled,Rule={DefaultRetention={Mode=GOVERNANCE,Days=1}}'
+    first=$(api put-object --key k --body source/a0 --query VersionId)
+    aws s3 cp --only-show-errors source/large s3://vault/k
+    marker=$(api delete-object --key k --query VersionId)
+    [ "$(api list-object-versions --page-size 1 --query 'length(Versions)' --output json)" = 2 ]
+    api get-object --key k --version-id "$first" old
+    cmp old source/a0
+    api put-object-retention --key k --version-id "$first" \
+      --retention "Mode=GOVERNANCE,RetainUntilDate=$(date -u -d '+2 days' +%FT%TZ)"
+    (! api delete-object --key k --version-id "$first" 2>&1) | grep AccessDenied
+    api delete-object --key k --version-id "$marker"
+    aws s3 cp s3://vault/k - | cmp - source/large
+    api list-object-versions --query '{Objects: Versions[].{Key: Key, VersionId: VersionId}}' --output json >all
+    api delete-objects --delete file://all --bypass-governance-retention
+    api delete-bucket
+    ;;
 esac

@@ -11,6 +11,8 @@ case $1 in
   upload) mc mirror source "$bucket/tree" ;;
   download) mc mirror "$bucket/tree" copy ;;
   tour)
+    mc ready gabion | grep 'is ready'
+    mc ping --count 1 gabion | grep 'status=ok'
     [ "$(status "$url/tree/a/b")" = 403 ]
     mc anonymous set download "$bucket/tree/a/"
     mc anonymous set upload "$bucket/inbox/"
@@ -40,5 +42,34 @@ case $1 in
     mc tag list "$bucket" | grep web
     mc rb --force "$bucket"
     [ -z "$(mc ls gabion)" ]
+    ;;
+  versions)
+    mc version enable "$bucket"
+    mc version info "$bucket" | grep enabled
+    mc cp source/a0 "$bucket/d/k"
+    mc cp source/large "$bucket/d/k"
+    mc rm "$bucket/d/k"
+    [ "$(mc ls --versions "$bucket/d/k" | grep -Eo 'DEL|PUT' | xargs)" = 'DEL PUT PUT' ]
+    mc undo "$bucket/d/k"
+    mc cat "$bucket/d/k" | cmp - source/large
+    mc undo "$bucket/d/k"
+    mc cat "$bucket/d/k" | cmp - source/a0
+    mc ilm rule add --noncurrent-expire-days 7 --noncurrent-expire-newer 3 --expire-delete-marker "$bucket"
+    mc version suspend "$bucket"
+    mc rb --force "$bucket"
+
+    mc mb --with-lock "$bucket"
+    mc retention set --default governance 1d "$bucket"
+    mc cp source/a0 "$bucket/k"
+    mc retention set governance 2d "$bucket/k"
+    mc retention info "$bucket/k" | grep GOVERNANCE
+    (! mc rm --versions --force "$bucket/k" 2>&1) | grep retained
+    mc legalhold set "$bucket/k"
+    mc legalhold info "$bucket/k" | grep ON
+    (! mc rm --versions --force --bypass "$bucket/k" 2>&1) | grep 'legal hold'
+    mc legalhold clear "$bucket/k"
+    mc retention clear "$bucket/k"
+    mc rm --versions --force "$bucket/k"
+    mc rb "$bucket"
     ;;
 esac

@@ -13,6 +13,8 @@
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
 mod kills;
+mod proxy;
+mod versions;
 mod web;
 
 use std::fs;

@@ -41,7 +41,11 @@ resource "aws_s3_bucket_acl" "site" {
 
 resource "aws_s3_bucket_versioning" "site" {
   bucket = aws_s3_bucket.site.id
-  versioning_configuration { status = "Disabled" }
+  versioning_configuration { status = "Enabled" }
+}
+
+resource "aws_s3_bucket_object_lock_configuration" "site" {
+  bucket = aws_s3_bucket_versioning.site.bucket
 }
 
 data "aws_iam_policy_document" "public" {
@@ -90,11 +94,12 @@ resource "aws_s3_bucket_lifecycle_configuration" "site" {
       }
     }
     expiration { days = 30 }
+    noncurrent_version_expiration { noncurrent_days = 7 }
   }
 }
 
 resource "aws_s3_object" "index" {
-  bucket       = aws_s3_bucket.site.id
+  bucket       = aws_s3_bucket_versioning.site.bucket
   key          = "public/index.txt"
   content      = "Hello"
   content_type = "text/plain"

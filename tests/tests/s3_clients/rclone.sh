@@ -42,4 +42,21 @@ case $1 in
     # The download checks this. The mount itself may still ask for the old keys of files in subdirectories.
     mv mounted/first mounted/tree
     ;;
+  versions)
+    rclone backend versioning "gabion:$BUCKET" Enabled
+    rclone copy source/a "$tree"
+    # Older releases accept only whole seconds.
+    before=$(($(date +%s) + 1))
+    until [ "$(date +%s)" -gt "$before" ]; do sleep 0.1; done
+    rclone copyto source/a0 "$tree/b"
+    rclone copyto source/a0 "$tree/new"
+    rclone deletefile "$tree/deep/c"
+    rclone check --download --s3-list-chunk 1 --s3-version-at "$(date -u -d "@$before" +%FT%TZ)" source/a "$tree"
+    old=$(rclone lsf --s3-versions "$tree" | grep '^b-v')
+    rclone cat --s3-versions "$tree/$old" | cmp - source/a/b
+    rclone backend cleanup-hidden "gabion:$BUCKET"
+    [ "$(rclone lsf --s3-versions --recursive "$tree" | xargs)" = 'b new' ]
+    rclone purge "gabion:$BUCKET"
+    rclone lsd gabion: | diff /dev/null -
+    ;;
 esac

@@ -11,7 +11,7 @@ use super::recent::installed;
 use super::{Data, Session};
 
 /// Runs a script with each of `words`, and leaves the checks to it. `program` is among the recent clients.
-fn run(program: &str, script: &'static str, words: &[&str]) {
+pub(super) fn run(program: &str, script: &'static str, words: &[&str]) {
     let start = |program| Session::start_with(program, script, Data::Files, &["--allow-anonymous"]);
     if let Some(session) = installed(program).and_then(start) {
         for word in words {

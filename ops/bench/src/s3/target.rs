@@ -65,11 +65,13 @@ async fn natively(
     let (path, mut received) = (directory.join(key)?, 0);
     match operation {
         Operation::Put { .. } => {
-let options = CreateOptions::default().replace(true).length_hint(payload.bytes.len() as u64);
-let mut file = client.create(&path, options).await?;
-file.write(&payload.bytes).await?;
-file.finish().await?;
-}
+            let options = CreateOptions::default()
+                .replace(true)
+                .length_hint(payload.bytes.len() as u64);
+            let mut file = client.create(&path, options).await?;
+            file.write(&payload.bytes).await?;
+            file.finish().await?;
+        }
         Operation::Get => {
             let mut stream = client.open(&path).await?.stream();
             while let Some(bytes) = stream.next().await? {

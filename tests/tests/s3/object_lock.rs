@@ -1,0 +1,124 @@
+//! No request destroys a locked version, whichever way it was written.
+
+use gabion_tests::s3::{Gateway, Request};
+use gabion_tests::{MIB, content};
+use jiff::{SignedDuration, Timestamp};
+use serde_json::json;
+
+use super::{complete, copy, get, put_part, set_versioning, start_alone, version_of};
+
+const MODE: &str = "x-amz-object-lock-mode";
+const UNTIL: &str = "x-amz-object-lock-retain-until-date";
+
+fn in_days(days: i64) -> String {
+    format!("{:.3}", Timestamp::now() + SignedDuration::from_hours(24 * days))
+}
+
+fn bypassing(request: Request) -> Request {
+    request.header("x-amz-bypass-governance-retention", true)
+}
+
+fn configure(s3: &Gateway, period: &str) -> Request {
+    s3.request("PUT", "/data?object-lock").body(format!(
+        "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
+         <Mode>GOVERNANCE</Mode>{period}</DefaultRetention></Rule></ObjectLockConfiguration>"
+    ))
+}
+
+fn retain(s3: &Gateway, version: &str, mode: &str, days: i64) -> Request {
+    let until = in_days(days);
+    let document = format!("<Retention><Mode>{mode}</Mode><RetainUntilDate>{until}</RetainUntilDate></Retention>");
+    s3.request("PUT", &format!("{version}&retention")).body(document)
+}
+
+#[test]
+fn a_retention_in_compliance_mode_can_only_be_extended() {
+    let (cluster, s3) = start_alone(&[]);
+    configure(&s3, "<Days>9</Days>").fails(409, "InvalidBucketState");
+    set_versioning(&s3, "Enabled").ok();
+    configure(&s3, "<Days>0</Days>").fails(400, "InvalidArgument");
+    configure(&s3, "<Days>1</Days><Years>1</Years>").fails(400, "MalformedXML");
+    configure(&s3, "<Days>9</Days>").ok();
+    set_versioning(&s3, "Suspended").fails(409, "InvalidBucketState");
+
+    let until = &in_days(2);
+    let locked = |request: Request| request.header(MODE, "COMPLIANCE").header(UNTIL, until);
+    let write = || locked(s3.request("PUT", "/data/k"));
+    for date in [in_days(-1).as_str(), "", "tomorrow"] {
+        write().header(UNTIL, date).fails(400, "InvalidArgument");
+    }
+    locked(s3.request("PUT", "/data/directory/")).fails(400, "InvalidRequest");
+    let upload = &format!(
+        "/data/k?uploadId={}",
+        locked(s3.request("POST", "/data/k?uploads")).ok().one("UploadId")
+    );
+    let form = s3.form("data", "k").condition(json!({ "key": "k" }));
+    let writes = [
+        write(),
+        write().body("short"),
+        write().body(content::bytes(1, MIB)),
+        locked(copy(&s3, "data/k", "/data/k")).header("x-amz-metadata-directive", "REPLACE"),
+        complete(&s3, upload, &[&put_part(&s3, upload, 1, "x")]),
+        form.fixed(MODE, "COMPLIANCE").fixed(UNTIL, until).signed(60).with("x"),
+    ];
+    let versions = writes.map(|request| format!("/data/k?versionId={}", version_of(request)));
+    cluster.operator().args(["rm", "--now", "/s3/data/k"]).run().ok();
+    for version in &versions {
+        let cleared = s3.request("PUT", &format!("{version}&retention")).body("<Retention/>");
+        for request in [
+            s3.request("DELETE", version),
+            cleared,
+            retain(&s3, version, "COMPLIANCE", 1),
+            retain(&s3, version, "GOVERNANCE", 3),
+        ] {
+            bypassing(request).fails(403, "AccessDenied");
+        }
+        let found = get(&s3, version);
+        assert_eq!([found.header(MODE), found.header(UNTIL)], ["COMPLIANCE", until]);
+        retain(&s3, version, "COMPLIANCE", 3).ok();
+        assert!(get(&s3, &format!("{version}&retention")).one("RetainUntilDate") > *until);
+    }
+    copy(&s3, &versions[1], "/data/copy").ok();
+    assert_eq!(
+        get(&s3, "/data/copy").header(MODE),
+        "GOVERNANCE",
+        "a copy gets the default"
+    );
+}
+
+#[test]
+fn the_key_of_a_bucket_can_add_protection_but_not_remove_it() {
+    let (_cluster, s3) = start_alone(&[]);
+    let limited = &s3.add_key(&["backup", "--bucket", "data"]);
+    set_versioning(&s3, "Enabled").ok();
+    configure(&s3, "<Years>1</Years>").ok();
+    assert_eq!(get(&s3, "/data?object-lock").one("Years"), "1");
+    let version = &format!(
+        "/data/k?versionId={}",
+        version_of(s3.request("PUT", "/data/k").key(limited))
+    );
+    let delete = || s3.request("DELETE", version);
+    let hold = |status: &str| {
+        s3.request("PUT", "/data/k?legal-hold")
+            .body(format!("<LegalHold><Status>{status}</Status></LegalHold>"))
+    };
+    for request in [
+        delete(),
+        retain(&s3, version, "GOVERNANCE", 1),
+        configure(&s3, "<Days>1</Days>"),
+        set_versioning(&s3, "Suspended"),
+    ] {
+        bypassing(request).key(limited).fails(403, "AccessDenied");
+    }
+    delete().fails(403, "AccessDenied");
+    retain(&s3, version, "GOVERNANCE", 400).key(limited).ok();
+    bypassing(retain(&s3, version, "GOVERNANCE", 1)).ok();
+
+    hold("ON").key(limited).ok();
+    hold("OFF").key(limited).fails(403, "AccessDenied");
+    assert_eq!(get(&s3, "/data/k?legal-hold").one("Status"), "ON");
+    bypassing(delete()).fails(403, "AccessDenied");
+    hold("OFF").ok();
+    bypassing(delete()).ok();
+    s3.request("DELETE", "/data").ok();
+}

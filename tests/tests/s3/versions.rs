@@ -1,0 +1,191 @@
+//! Versions together with the other features of the gateway.
+
+use gabion_client::versions::version_position;
+use gabion_tests::s3::{Gateway, encode};
+use gabion_tests::{Cluster, DEADLINE, until};
+
+use super::{
+    begin_upload, complete, copy, get, part, put, put_policy, set_versioning, start_alone, statement, version_of,
+};
+
+#[test]
+fn an_old_version_keeps_its_attributes_and_needs_its_own_permission() {
+    let (cluster, s3) = start_alone(&["--allow-anonymous"]);
+    set_versioning(&s3, "Enabled").ok();
+    let first = s3.request("PUT", "/data/d/k").body("old").header("x-amz-meta-a", "1");
+    let id = version_of(first.header("x-amz-acl", "public-read"));
+    let (old, etag) = (
+        &format!("/data/d/k?versionId={id}"),
+        get(&s3, "/data/d/k").header("etag").to_owned(),
+    );
+    let replaced = version_of(copy(&s3, "data/d/k", "/data/d/k").header("x-amz-metadata-directive", "REPLACE"));
+    cluster
+        .gabion()
+        .args(["append", "-", "/s3/data/d/k"])
+        .run_with(b"er")
+        .ok();
+    assert_eq!(get(&s3, "/data?versions").all("VersionId")[1..], [replaced, id.clone()]);
+
+    let tags = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
+    assert_eq!(version_of(s3.request("PUT", &format!("{old}&tagging")).body(tags)), id);
+    assert_eq!(get(&s3, "/data/d/k?tagging").all("Key"), [""; 0]);
+    assert_eq!(
+        copy(&s3, old, "/data/copy").ok().header("x-amz-copy-source-version-id"),
+        id
+    );
+    for path in [old.as_str(), "/data/copy"] {
+        let found = get(&s3, path);
+        assert_eq!(
+            ["etag", "x-amz-meta-a", "x-amz-tagging-count"].map(|name| found.header(name)),
+            [etag.as_str(), "1", "1"]
+        );
+    }
+    let upload = &begin_upload(&s3, "/data/parts");
+    let copied = copy(&s3, old, &format!("{upload}&partNumber=1")).ok().one("ETag");
+    let completion = complete(&s3, upload, &[&part(1, &copied)]);
+    assert_eq!(
+        version_of(completion.clone()),
+        version_of(completion),
+        "a retry adds no version"
+    );
+    assert_eq!(get(&s3, "/data/parts").text(), "old");
+
+    let marker = version_of(s3.request("DELETE", "/data/d/k").header("x-amz-if-match-size", 5));
+    copy(&s3, &format!("data/d/k?versionId={marker}"), "/data/copy").fails(400, "InvalidRequest");
+    s3.request("PUT", "/data/d/k").header("if-none-match", "*").ok();
+    s3.request("GET", "/data/d/k?versionId=null")
+        .fails(404, "NoSuchVersion");
+    s3.request("DELETE", "/data/d/k?versionId=null").ok();
+    s3.request("DELETE", old)
+        .header("x-amz-if-match-size", 5)
+        .fails(412, "PreconditionFailed");
+    let too_long = &format!("/data/{}", "n".repeat(239));
+    s3.request("PUT", too_long).fails(400, "InvalidArgument");
+    s3.request("DELETE", too_long).ok();
+
+    let position = version_position("d/k", u64::from_str_radix(&id, 16).unwrap());
+    s3.request("GET", &encode(&format!("/data/.versions/{position}")))
+        .fails(404, "NoSuchKey");
+    s3.request("PUT", "/data/.versions/x").fails(403, "AccessDenied");
+    for query in [
+        "prefix=.versions/",
+        "prefix=.versions/d/&versions",
+        "prefix=.ver&delimiter=/",
+    ] {
+        let page = get(&s3, &format!("/data?{query}"));
+        assert_eq!((page.all("Key").len(), page.all("Prefix").len()), (0, 1), "{query}");
+    }
+
+    let [current, archivist] = ["current", "archivist"].map(|name| s3.add_key(&[name, "--policy-only"]));
+    let denied = s3.add_key(&["denied", "--bucket", "data"]);
+    put_policy(
+        &s3,
+        &[
+            statement(
+                "Allow",
+                "current",
+                &["GetObject", "GetObjectTagging", "PutObject", "DeleteObject"],
+                "/*",
+            ),
+            statement("Allow", "archivist", &["GetObjectVersion", "DeleteObjectVersion"], "/*"),
+            statement(
+                "Deny",
+                "denied",
+                &["GetObject", "GetObjectTagging", "DeleteObject"],
+                "/*",
+            ),
+        ],
+    )
+    .ok();
+    let object = format!("<Delete><Object><Key>d/k</Key><VersionId>{id}</VersionId></Object></Delete>");
+    let delete = || s3.request("POST", "/data?delete").body(&object);
+    for key in [&current, &denied] {
+        let untagged = copy(&s3, old, "/data/copy").header("x-amz-tagging-directive", "REPLACE");
+        for request in [
+            s3.request("GET", old),
+            s3.request("GET", &format!("{old}&tagging")),
+            s3.request("DELETE", old),
+            untagged,
+        ] {
+            request.key(key).fails(403, "AccessDenied");
+        }
+        assert_eq!(delete().key(key).ok().one("Code"), "AccessDenied");
+    }
+    s3.request("GET", old).anonymous().fails(403, "AccessDenied");
+    assert_eq!(get(&s3, &format!("{old}&acl")).all("Permission"), ["FULL_CONTROL"]);
+    assert_eq!(s3.request("GET", old).key(&archivist).ok().text(), "old");
+    delete().key(&archivist).ok();
+    s3.request("GET", old).fails(404, "NoSuchVersion");
+}
+
+#[test]
+fn lifecycle_rules_remove_only_surplus_versions_that_are_not_locked() {
+    let (cluster, s3) = start_alone(&[]);
+    s3.request("PUT", "/vault")
+        .header("x-amz-bucket-object-lock-enabled", true)
+        .ok();
+    let write = |key: &str, hold| {
+        version_of(
+            s3.request("PUT", &format!("/vault/{key}"))
+                .header("x-amz-object-lock-legal-hold", hold),
+        )
+    };
+    let [held, _, _, newest] = ["ON", "OFF", "OFF", "OFF"].map(|hold| write("count", hold));
+    let marker = version_of(s3.request("DELETE", "/vault/count"));
+    let [older, current] = ["OFF"; 2].map(|hold| write("young", hold));
+    put(&s3, "/vault/expired", "x");
+    for lone in ["/vault/lone", "/vault/z/lone"] {
+        s3.request("DELETE", lone).ok();
+    }
+    let rules = [
+        ("count", "NoncurrentVersionExpiration", "NewerNoncurrentVersions", "1"),
+        ("", "NoncurrentVersionExpiration", "NoncurrentDays", "1"),
+        ("", "Expiration", "ExpiredObjectDeleteMarker", "true"),
+        ("expired", "Expiration", "Date", "2020-01-01T00:00:00Z"),
+    ];
+    let rules = rules.map(|(prefix, action, name, value)| {
+        let action = format!("<{action}><{name}>{value}</{name}></{action}>");
+        format!("<Rule><Status>Enabled</Status><Prefix>{prefix}</Prefix>{action}</Rule>")
+    });
+    let document = format!("<LifecycleConfiguration>{}</LifecycleConfiguration>", rules.concat());
+    s3.request("PUT", "/vault?lifecycle").body(document).ok();
+
+    let expiring = Gateway::start(&cluster, &[]);
+    until("the pass has ended", DEADLINE, || {
+        expiring.process.log().contains("removed expired objects").then_some(())
+    });
+    let ids = |prefix: &str| get(&s3, &format!("/vault?versions&prefix={prefix}")).all("VersionId");
+    assert_eq!(ids("count"), [marker, newest, held]);
+    assert_eq!(ids("young"), [current, older]);
+    assert_eq!([ids("expired").len(), ids("").len()], [2, 7]);
+    assert_eq!(get(&s3, "/vault").all("Key"), ["young"]);
+}
+
+#[test]
+fn each_write_through_two_gateways_leaves_one_version_although_the_leader_is_killed() {
+    let mut cluster = Cluster::plan().masters(3).chunkservers(3).start();
+    let gateways = [(); 2].map(|()| Gateway::start(&cluster, &[]));
+    let s3 = &gateways[0];
+    s3.create_bucket("data");
+    set_versioning(s3, "Enabled").ok();
+    let ids = || get(s3, "/data?versions").all("VersionId");
+    let mut written = std::thread::scope(|scope| {
+        let writers = [0, 1, 2, 3].map(|writer| {
+            let s3 = &gateways[writer % 2];
+            let write = move |number| {
+                let content = format!("{writer}-{number}");
+                (version_of(s3.request("PUT", "/data/k").body(&content)), content)
+            };
+            scope.spawn(move || Vec::from_iter((0..25).map(write)))
+        });
+        until("the writers have begun", DEADLINE, || (!ids().is_empty()).then_some(()));
+        let leader = cluster.wait_leader();
+        cluster.kill(&leader);
+        writers.map(|writer| writer.join().unwrap()).concat()
+    });
+    written.sort();
+    assert_eq!(ids(), Vec::from_iter(written.iter().rev().map(|(id, _)| id.clone())));
+    for (id, content) in written {
+        assert_eq!(get(s3, &format!("/data/k?versionId={id}")).text(), content);
+    }
+}
