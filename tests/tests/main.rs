@@ -10,6 +10,7 @@ mod disasters;
 mod erasure;
 mod faults;
 mod files;
+mod mirrors;
 mod mount;
 mod namespace;
 mod network;

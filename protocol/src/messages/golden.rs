@@ -25,6 +25,7 @@ mod large_fleets;
 mod leases;
 mod locks;
 mod masters;
+mod mirrors;
 mod posix;
 mod recovery;
 mod roots;
@@ -172,6 +173,7 @@ fn golden_messages() {
     all.extend(schedules::schedules());
     all.extend(envelope::envelope());
     all.extend(leases::leases());
+    all.extend(mirrors::mirrors());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

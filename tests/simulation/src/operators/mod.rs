@@ -2,6 +2,7 @@
 
 mod grants;
 mod members;
+mod mirrors;
 mod quotas;
 mod schedules;
 mod servers;
@@ -22,6 +23,7 @@ pub(crate) async fn start() -> Check {
         Box::pin(lazy(|_| in_rounds("schedules", schedules::round, schedules::check))),
         Box::pin(lazy(|_| in_rounds("grants", grants::round, grants::check))),
         Box::pin(lazy(|_| in_rounds("quotas", quotas::round, quotas::check))),
+        Box::pin(lazy(|_| in_rounds("mirrors", mirrors::round, mirrors::check))),
     ])
     .await
 }

@@ -19,7 +19,7 @@ use crate::{cluster, trace};
 const SNAPSHOT: &str = "before";
 
 /// The contents of the files in a directory, by name.
-type Files = BTreeMap<String, Vec<u8>>;
+pub(super) type Files = BTreeMap<String, Vec<u8>>;
 
 /// The directories that were restored, and have not been changed since.
 static RESTORED: Mutex<Vec<(FsPath, Files)>> = Mutex::new(Vec::new());
@@ -63,7 +63,7 @@ pub(super) async fn check(client: &Client) -> Result<(), Error> {
 }
 
 /// Makes a few random changes, both to `directory` and to `files`.
-async fn change(client: &Client, directory: &FsPath, files: &mut Files) -> Result<(), Error> {
+pub(super) async fn change(client: &Client, directory: &FsPath, files: &mut Files) -> Result<(), Error> {
     for _ in 0..4 {
         let name = fastrand::u8(..3).to_string();
         let file = below(directory, &name);
@@ -116,7 +116,7 @@ async fn verify_policy(client: &Client, directory: &FsPath, expected: Option<Sch
     Ok(())
 }
 
-async fn verify(client: &Client, directory: &FsPath, files: &Files) -> Result<(), Error> {
+pub(super) async fn verify(client: &Client, directory: &FsPath, files: &Files) -> Result<(), Error> {
     let names = Vec::from_iter(client.list_all(directory).await?.into_iter().map(|entry| entry.name));
     assert_eq!(
         names,

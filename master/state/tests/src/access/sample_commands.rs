@@ -1,5 +1,8 @@
 //! A sample of every command with the right that it needs. The table test and the model aim them at different targets.
 
+use gabion_protocol::messages::master::mirrors::{
+    MirrorAction, MirrorCommand, MirrorEnd, MirrorPeer, MirrorRole, NewMirror,
+};
 use gabion_protocol::messages::master::{
     AdminStateChange, Change, ChangedRange, CopyFiles, FileChange, FileHandle, FileTime, FileVersion, HolderCommand,
     Mutation, MutationTimes, QueuedMutation, RangeChanges, SealedChunk, SharedChunk, SharedRange, SourceRange,
@@ -60,6 +63,8 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
     let change_file = |what| FileChange { file: ino, lease: None, what };
     let own_ino = read::resolve(&machine.rows, &other.file).map_or(Ino(0), |place| place.ino);
     let share = |(base, path), ino| SharedRange { source: FileHandle { base, path }, expected: (ino, None), source_offset: 0, offset: 5, length: 10 };
+    let mirror_end = MirrorEnd { root: read::resolve(&machine.rows, &directory()).map_or(Ino(0), |place| place.ino), id: 7 };
+    let mirror = NewMirror { name: text(), role: MirrorRole::Source, peer: MirrorPeer { cluster: CLUSTER, root: ino }, max_lag_ms: 1 };
     let now = FileTime::new(9, 1);
     let touch = Mutation {
         edit: Edit { base: target.file_from.0, path: target.file_from.1.clone(), action: EditAction::Update, options: edit_options.clone() },
@@ -95,6 +100,7 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
         Read: CopyTree(TreeCopy::Begin { source: directory(), to: own_free(), parents: true, keep_times: true }),
         Manage: CreateSnapshot { path: directory(), name: "t".to_owned() },
         Manage: KeepSnapshots { path: directory(), change: gabion_protocol::messages::master::SnapshotChange::Schedule(Vec::new()) },
+        Manage: Mirror(Box::new(MirrorCommand { end: mirror_end, action: MirrorAction::Create(mirror) })),
         Manage: RemoveSnapshot { path: directory(), name: text() },
         AnyWrite: OpenChunkPool { replicas: None, placements: placements() },
         AnyWrite: GrantChunks { upload, generation, placements: placements(), abandoned: Vec::new() },

@@ -27,6 +27,7 @@ mod inventory;
 mod leases;
 mod locks;
 mod merges;
+mod mirrors;
 mod posix;
 mod quotas;
 mod recovery;
@@ -989,6 +990,7 @@ fn bytes_are_frozen() {
         write_back::all,
         schedules::all,
         leases::all,
+        mirrors::all,
     ] {
         part(&mut golden);
     }
@@ -1017,6 +1019,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
     all.push(Refusal::AttributeExists { path: path("/a") });
     all.push(Refusal::Versions(gabion_state::reply::VersionRefusal::LegalHold));
     all.push(Refusal::Snapshot(SnapshotRefusal::TooMany));
+    all.push(Refusal::Mirror(reply::MirrorRefusal::ReadOnly));
     assert_eq!(all.len(), super::access::variants::<Refusal>());
     for (number, refusal) in all.into_iter().enumerate() {
         assert_eq!(

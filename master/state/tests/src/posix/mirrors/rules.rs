@@ -1,0 +1,157 @@
+//! The cost of changes, fencing, snapshots, limits and Object Lock.
+
+use gabion_protocol::limits::{BATCH_ROWS_MAX, DEPTH_MAX};
+use gabion_protocol::messages::master::{Retention, RetentionMode, VersionChange};
+
+use super::*;
+
+fn put(world: &mut World, at: &str, bytes: &[u8]) {
+    world.edit_at(at, create_file()).unwrap();
+    world.write_at(at, 0, bytes).unwrap();
+}
+
+fn remove_snapshot(world: &mut World, name: &str) -> Result<Outcome, Refusal> {
+    world.run(ClientCommand::RemoveSnapshot {
+        path: path("/m"),
+        name: name.to_owned(),
+    })
+}
+
+#[test]
+fn renames_and_links_send_no_data_and_an_overwrite_only_its_range() {
+    let (mut source, mut target) = pair();
+    source.run(mkdir("/m/a")).unwrap();
+    (0..600).for_each(|number| put(&mut source, &format!("/m/a/{number}"), b"data"));
+    assert_eq!(target.follow(&mut source), (602, 2400));
+    assert_eq!(target.follow(&mut source), (0, 0));
+    source.run(rename("/m/a", "/m/b", false)).unwrap();
+    source
+        .edit_at(
+            "/m/link",
+            EditAction::HardLink {
+                file: source.inode_at("/m/b/7"),
+            },
+        )
+        .unwrap();
+    assert_eq!(target.follow(&mut source), (4, 0));
+    source.write_at("/m/link", 1, b"o").unwrap();
+    assert_eq!(target.follow(&mut source), (1, 1));
+    source.run(remove("/m/b", true)).unwrap();
+    assert_eq!(target.follow(&mut source), (2, 0));
+    assert_eq!(target.posix("/m/link").links, 1);
+}
+
+#[test]
+fn only_the_last_process_writes_and_none_after_a_promotion() {
+    let (mut source, mut target) = pair();
+    assert_eq!(
+        target.act(MirrorAction::Promote).unwrap_err().code(),
+        ErrorCode::Conflict
+    );
+    target.follow(&mut source);
+    for fence in [MirrorAction::Attach, MirrorAction::Promote] {
+        assert_eq!(target.run(mkdir("/m/new")).unwrap_err().code(), ErrorCode::ReadOnly);
+        let late = MirrorAction::Round {
+            writer: target.mirror().writer,
+            action: RoundAction::Begin(source.mirror().base),
+        };
+        target.fork().act(late.clone()).unwrap();
+        target.act(fence).unwrap();
+        assert_eq!(target.act(late).unwrap_err().code(), ErrorCode::HolderEnded);
+    }
+    target.run(mkdir("/m/new")).unwrap();
+}
+
+#[test]
+fn a_snapshot_during_a_round_shows_the_last_complete_one() {
+    let (mut source, mut target) = pair();
+    put(&mut source, "/m/f", b"old");
+    target.follow(&mut source);
+    source.write_at("/m/f", 0, b"new").unwrap();
+    target.begin(&mut source);
+    target.receive(&source, UNLIMITED, usize::MAX);
+    target
+        .run(ClientCommand::CreateSnapshot {
+            path: path("/m"),
+            name: "s".to_owned(),
+        })
+        .unwrap();
+    for world in [&mut source, &mut target] {
+        for needed in world.mirror().snapshots() {
+            assert_eq!(
+                remove_snapshot(world, &needed.name).unwrap_err().code(),
+                ErrorCode::Conflict
+            );
+        }
+    }
+    target.complete(&source);
+    assert_eq!(target.read(Ino::ROOT, "/m/.snapshot/s/f"), b"old");
+}
+
+#[test]
+fn the_deepest_tree_and_a_file_of_many_extents_can_be_rolled_back() {
+    let (mut source, mut target) = pair();
+    put(&mut source, "/m/f", b"old");
+    target.follow(&mut source);
+    let base = source.dump();
+    let deepest = path(&format!("/m{}", "/d".repeat(DEPTH_MAX - 1)));
+    source
+        .run(ClientCommand::Mkdir {
+            path: deepest,
+            parents: true,
+            mode: 0o755,
+        })
+        .unwrap();
+    for offset in 0..BATCH_ROWS_MAX as u64 + 50 {
+        source.write_at("/m/f", offset, b"x").unwrap();
+    }
+    target.fork().follow(&mut source.fork());
+    target.act(MirrorAction::Promote).unwrap();
+    source.reverse(&target);
+    source.complete(&target);
+    source.assert_shows(&base);
+}
+
+#[test]
+fn versions_and_locks_arrive_and_no_rollback_destroys_a_retained_version() {
+    let (mut source, mut target) = pair();
+    let set = |world: &mut World, at, change: VersionChange| {
+        world.run(ClientCommand::ChangeAttributes {
+            path: path(at),
+            change: change.into(),
+        })
+    };
+    let retain = |until_ms| VersionChange::Retention {
+        retention: Some(Retention {
+            mode: RetentionMode::Compliance,
+            until_ms,
+        }),
+        bypass_governance: true,
+    };
+    set(&mut source, "/m", VersionChange::Enable).unwrap();
+    set(&mut source, "/m", VersionChange::ObjectLock(None)).unwrap();
+    for name in ["/m/deleted", "/m/kept"] {
+        put(&mut source, name, b"data");
+        set(&mut source, name, retain(1 << 30)).unwrap();
+    }
+    target.follow(&mut source);
+    source.run(remove("/m/deleted", false)).unwrap();
+    let base = target.mirror().base.name;
+    assert_eq!(target.follow(&mut source).1, 0);
+    assert_eq!(
+        remove_snapshot(&mut target, &base).unwrap_err().code(),
+        ErrorCode::NotFound
+    );
+
+    put(&mut source, "/m/late", b"late");
+    set(&mut source, "/m/late", retain(1 << 30)).unwrap();
+    target.act(MirrorAction::Promote).unwrap();
+    assert_eq!(
+        set(&mut target, "/m/kept", retain(1 << 20)).unwrap_err().code(),
+        ErrorCode::Retained
+    );
+    let kept = source.reverse(&target);
+    source.complete(&target);
+    remove_snapshot(&mut source, &kept).unwrap_err();
+    assert_eq!(source.read(Ino::ROOT, &format!("/m/.snapshot/{kept}/late")), b"late");
+}

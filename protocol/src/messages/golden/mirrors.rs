@@ -1,0 +1,18 @@
+//! The queries of mirrors. Their commands are frozen with the masters' log.
+
+use super::*;
+
+#[rustfmt::skip]
+pub(super) fn mirrors() -> Vec<String> {
+    use master::mirrors::{ChangePage, ContentChange, ContentEnd, Cursor, MirrorAnswer, MirrorEnd, MirrorQuery, MirrorSnapshot, Span, TreeChange};
+    let (end, path) = (MirrorEnd { root: Ino(4), id: 7 }, || FsPath::parse("/a").unwrap());
+    let to = MirrorSnapshot { name: "s".to_owned(), revision: 300, created_ms: 7, totals: [1, 2, 3] };
+    let (after, session) = (|| Some(Cursor { path: path(), offset: None }), decode(&[1, 2]).unwrap());
+    let queries = [MirrorQuery::List { after: Some(end) }, MirrorQuery::Show(end), MirrorQuery::Changes { end, from: None, to, after: after(), session }];
+    let spans = vec![Span { offset: 2, length: 3, is_hole: true }];
+    let content = Some(ContentChange { former: Some(path()), spans, end: ContentEnd::Continues(7), located: None });
+    let page = ChangePage { changes: vec![TreeChange { path: path(), entry: None, content }], next: after(), servers: Vec::new() };
+    let mut all = lines("query", &queries.map(|query| master::Query::Mirror(Box::new(query))));
+    all.extend(lines("master response", &[MirrorAnswer::List(Vec::new()), MirrorAnswer::Changes(Box::new(page))].map(master::Response::Mirror)));
+    all
+}

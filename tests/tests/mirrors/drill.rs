@@ -1,0 +1,113 @@
+//! The procedures of the manual: set a mirror up, lose the first site, promote the second, fail back, and switch.
+
+use gabion_tests::command::Outcome;
+use gabion_tests::{DEADLINE, MIB, content, until};
+use rustix::process::Signal;
+
+use super::{Site, small};
+use crate::operations::monitoring::http::shows;
+
+/// Runs the `gabion mirror` commands of one section of the manual at `site`, and returns their outcomes.
+fn follow_manual(heading: &str, site: &Site, peer: &Site) -> Vec<Outcome> {
+    let text = std::fs::read_to_string("../docs/operate/mirror.md").unwrap();
+    let section = text
+        .split("\n## ")
+        .find(|section| section.starts_with(heading))
+        .unwrap();
+    let commands = section
+        .lines()
+        .filter_map(|line| line.strip_prefix("       gabion mirror "));
+    let run = |command: &str| {
+        let is_plan = ["promote", "switch", "failback"]
+            .iter()
+            .any(|verb| command == format!("{verb} projects"));
+        let facts = || {
+            is_plan
+                .then(|| site.status())
+                .map(|status| ["role", "state", "snapshot"].map(|field| status[field].clone()))
+        };
+        let (before, outcome) = (facts(), site.mirror(peer, command).run().ok());
+        assert_eq!(facts(), before, "{command} has changed something");
+        outcome
+    };
+    commands.map(run).collect()
+}
+
+#[track_caller]
+fn assert_read_only(site: &Site) {
+    let refused = site.gabion("mkdir /projects/refused").run();
+    assert!(
+        refused.code() != 0 && refused.stderr.contains("read-only mirror"),
+        "{refused}"
+    );
+}
+
+#[test]
+fn a_lost_site_returns_without_losing_a_write_of_either() {
+    let (mut first, second) = (Site::new(small().start()), Site::new(small().start()));
+    first.put("a", b"mirrored");
+    follow_manual("Set up", &second, &first);
+    assert_eq!(second.read("a"), b"mirrored");
+    assert_read_only(&second);
+
+    // The bandwidth limit holds the round at the large file, after it has changed the small one.
+    let large = content::bytes(1, 4 * MIB);
+    first.gabion("append - /projects/a").run_with(b" too late").ok();
+    first.put("large", &large);
+    let mut paused = second.mirror(&first, "run projects --once --bwlimit 1k").start();
+    until("the round has changed a file", DEADLINE, || {
+        (second.status()["round_bytes"] == 9).then_some(())
+    });
+    paused.signal(Signal::STOP);
+    first.cluster.kill_all();
+
+    follow_manual("Take over", &second, &first);
+    paused.signal(Signal::CONT);
+    assert_eq!(
+        (second.cluster.names("/projects"), second.read("a")),
+        (vec!["a".to_owned()], b"mirrored".to_vec())
+    );
+    second.put("b", b"during the outage");
+
+    first.cluster.start_all();
+    first.cluster.wait_ready();
+    second
+        .mirror(&first, "failback projects --apply")
+        .run()
+        .fails(4, &["at the other site"]);
+    let outcomes = follow_manual("Fail back", &first, &second);
+    let named = outcomes
+        .iter()
+        .find_map(|outcome| outcome.stderr.split_once("/projects@")?.1.lines().next());
+    let diverged = |name| first.read(&format!(".snapshot/{}/{name}", named.unwrap()));
+    assert!(diverged("a") == b"mirrored too late" && diverged("large") == large);
+    assert!(first.read("a") == b"mirrored" && first.read("b") == b"during the outage");
+    assert_read_only(&second);
+
+    first.put("c", b"after the failback");
+    follow_manual("Switch", &second, &first);
+    assert_eq!(second.cluster.names("/projects"), ["a", "b", "c"]);
+    assert_read_only(&first);
+    second.put("d", b"four");
+    assert_eq!(first.update(&second), 4);
+
+    for (site, kept) in [(&first, 1), (&second, 0)] {
+        site.gabion("mirror remove projects --apply").run().ok();
+        site.put("e", b"writable");
+        assert_eq!(site.cluster.names("/projects/.snapshot").len(), kept);
+    }
+}
+
+#[test]
+fn both_clusters_report_a_mirror_that_is_behind() {
+    let (source, target) = Site::pair(small().start(), small().start());
+    for (site, role) in [(&source, "source"), (&target, "target")] {
+        site.gabion("mirror set projects --max-lag 1ms").run().ok();
+        shows(&site.cluster, "m1", "/", 200, &["Mirrors", "1 mirror behind: projects"]);
+        let series = format!("gabion_mirror_synced_timestamp_seconds{{mirror=\"projects\",role=\"{role}\"}} ");
+        shows(&site.cluster, "m1", "/metrics", 200, &[&series]);
+        assert_eq!(site.status()["behind"], true);
+        site.gabion("mirror set projects --max-lag 1d").run().ok();
+        site.cluster.await_no_finding("MIRROR_BEHIND");
+    }
+}

@@ -1,0 +1,64 @@
+//! Trees as mounts write them, and rounds that cannot finish.
+
+use gabion_tests::mount::{self, Mount};
+use gabion_tests::{MIB, content};
+
+use super::{Site, small};
+
+/// Prints everything that `rsync -aH` would keep.
+const DESCRIBE: &str =
+    r"cd projects; find . -printf '%p %y %m %U %n %T@ %l\n' -type f -printf '%p %s\n' -exec cksum {} + | sort";
+
+#[test]
+fn backups_made_with_link_dest_stay_linked() {
+    if !mount::is_possible(&["rsync"]) {
+        return;
+    }
+    let (source, target) = Site::pair(small().start(), small().start());
+    let writer = Mount::start(&source.cluster, &["--write-back"]);
+    let compare = |script: &str| {
+        writer.run(&format!("cd projects; {script}"));
+        let received = target.update(&source);
+        let [copy, original] = [&target, &source].map(|site| Mount::start(&site.cluster, &[]).run(DESCRIBE));
+        assert_eq!(copy, original);
+        received
+    };
+    let first = "mkdir -p 0/d; cd 0; head -c 300000 /dev/urandom >d/large; echo one >small; ln small d/link; ln -s d s; mkfifo p
+                 truncate -s 3M sparse; echo end >>sparse";
+    assert_eq!(compare(first), 300_008);
+    assert_eq!(compare("mv 0 1; rsync -aH --link-dest=../1 1/ 0/"), 0);
+    assert_eq!(
+        compare("rm -r 1/d; printf four | dd of=0/d/large bs=4 seek=9 conv=notrunc status=none"),
+        4
+    );
+    let refused = Mount::start(&target.cluster, &["--write-back"]).run("mkdir projects/0/d/new 2>&1 || true");
+    assert!(refused.contains("Read-only file system"), "{refused}");
+}
+
+#[test]
+fn a_round_that_exceeds_a_quota_continues_or_starts_over() {
+    let (source, target) = Site::pair(small().start(), small().start());
+    let limit = |size| {
+        target
+            .cluster
+            .operator()
+            .args(["quota", "set", "/projects", "--bytes", size])
+            .run()
+            .ok()
+    };
+    let run = || target.mirror(&source, "run projects --once");
+    let large = content::bytes(1, 17 * MIB);
+    source.put("large", &large);
+    limit("16500KiB");
+    run().run().fails(9, &["quota"]);
+    limit("18MiB");
+    assert_eq!(target.update(&source), 17 * MIB);
+    assert!(target.read("large") == large);
+
+    source.put("unwanted", &large[..2 * MIB as usize]);
+    run().run().fails(9, &["quota"]);
+    source.gabion("rm /projects/unwanted").run().ok();
+    run().run().fails(9, &["quota"]);
+    run().arg("--start-over").run().ok();
+    assert_eq!(target.cluster.names("/projects"), ["large"]);
+}
