@@ -58,6 +58,9 @@ pub(crate) struct Server {
 impl Server {
     /// Listens at `path`. An existing socket is replaced atomically, so its callers always find a server.
     pub(crate) fn start(path: &Path, service: Arc<impl Service>) -> Result<Self, Status> {
+        path.parent()
+            .map_or(Ok(()), fs::create_dir_all)
+            .map_err(cannot("listen at", path))?;
         // The kubelet ignores sockets whose names begin with a dot.
         let temporary = path.with_file_name(format!(".{:08x}", getrandom::u32().unwrap_or_default()));
         let listener = UnixListener::bind(&temporary).map_err(cannot("listen at", path))?;

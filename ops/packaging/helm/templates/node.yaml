@@ -1,0 +1,73 @@
+{{- if .Values.driver.enabled }}
+{{- $driver := .Values.driver }}
+{{- $kubelet := clean $driver.kubeletDirectory }}
+{{- $plugin := printf "%s/plugins/%s" $kubelet $driver.name }}
+{{- /* /run is in memory, so the volumes' keys reach no disk, and their records end with the mounts at a reboot. */}}
+{{- $state := printf "{name: state, hostPath: {path: /run/gabion-csi/%s, type: DirectoryOrCreate}}" $driver.name }}
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {{- include "gabion.metadata" (list . "node") | nindent 2 }}
+spec:
+  # The new pod takes the mounts over before the old one stops.
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 1, maxUnavailable: 0}}
+  selector: {matchLabels: {{ include "gabion.labels" (list . "node") }}}
+  template:
+    metadata:
+      labels: {{ include "gabion.labels" (list . "node") }}
+    spec:
+      {{- include "gabion.pod" (list . $driver.node) | nindent 6 }}
+      automountServiceAccountToken: false
+      priorityClassName: system-node-critical
+      # The mounts store their buffers first, and may have to wait for the cluster.
+      terminationGracePeriodSeconds: 300
+      containers:
+        - name: node
+          {{- include "gabion.image" . | nindent 10 }}
+          command:
+            - gabion-csi
+            - node
+            - --node=$(NODE)
+            - --driver-name={{ $driver.name }}
+            - --socket={{ $plugin }}/csi.sock
+            - --registry={{ $kubelet }}/plugins_registry
+            - --state=/run/gabion/volumes
+            - --keeper=/run/gabion/keeper.sock
+            - --ready-file=/run/ready
+          env:
+            - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: GABION_MASTERS, value: {{ include "gabion.masters" . | quote }}}
+            - {name: GABION_TLS, value: require}
+          securityContext: {privileged: true, runAsUser: 0, runAsGroup: 0}
+          readinessProbe: {exec: {command: [test, -e, /run/ready]}, timeoutSeconds: 10}
+          resources: {{ toJson $driver.node.resources }}
+          volumeMounts:
+            - {name: kubelet, mountPath: {{ $kubelet }}, mountPropagation: Bidirectional}
+            - {name: state, mountPath: /run/gabion}
+      volumes:
+        - {name: kubelet, hostPath: {path: {{ $kubelet }}, type: Directory}}
+        - {{ $state }}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {{- include "gabion.metadata" (list . "keeper") | nindent 2 }}
+spec:
+  # Volumes fail if a node's keeper and node service stop at the same time.
+  updateStrategy: {type: OnDelete}
+  selector: {matchLabels: {{ include "gabion.labels" (list . "keeper") }}}
+  template:
+    metadata:
+      labels: {{ include "gabion.labels" (list . "keeper") }}
+    spec:
+      {{- include "gabion.pod" (list . $driver.node) | nindent 6 }}
+      automountServiceAccountToken: false
+      priorityClassName: system-node-critical
+      securityContext: {runAsUser: 0, runAsGroup: 0}
+      containers:
+        - name: keeper
+          {{- include "gabion.image" . | nindent 10 }}
+          {{- include "gabion.confined" . | nindent 10 }}
+          command: [gabion-mount, --foreground, --keep=/run/gabion/keeper.sock, --wait={{ $driver.keepFor }}]
+          resources: {requests: {cpu: 5m, memory: 16Mi}}
+          volumeMounts: [{name: state, mountPath: /run/gabion}]
+      volumes: [{{ $state }}]
+{{- end }}
