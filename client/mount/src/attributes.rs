@@ -16,6 +16,8 @@ pub(crate) const SETGID: u32 = 0o2000;
 pub(crate) const STICKY: u32 = 0o1000;
 /// The user and group of names that this machine does not know, as on NFS.
 const NOBODY: u32 = 65534;
+/// Stands for every caller in a mount that allows ID mapping, where the kernel names none. It has no privileges.
+pub(crate) const UNKNOWN_USER: u32 = u32::MAX;
 
 /// The answer to a question about a node.
 #[derive(Debug, Clone)]
@@ -148,9 +150,13 @@ pub(crate) struct Owners {
 }
 
 impl Owners {
-    pub(crate) fn new(uid: Option<u32>, gid: Option<u32>) -> Self {
+    pub(crate) fn new(uid: Option<u32>, gid: Option<u32>, is_numeric: bool) -> Self {
         Self {
-            names: UserNames::here(),
+            names: if is_numeric {
+                UserNames::default()
+            } else {
+                UserNames::here()
+            },
             forced: (uid, gid),
             own: (geteuid().as_raw(), getegid().as_raw()),
         }
@@ -161,6 +167,8 @@ impl Owners {
         let number = |forced: Option<u32>, names: &Names, name: &str, own| match (forced, name) {
             (Some(forced), _) => forced,
             (None, "") => own,
+            // This holds on every machine, even with numeric ids.
+            (None, "root") => 0,
             (None, name) => names.number(name).unwrap_or(NOBODY),
         };
         let Attributes { owner, group, .. } = &metadata.attributes;
@@ -172,6 +180,7 @@ impl Owners {
     /// Returns how the audit trail names the user `uid`. The number is included, because names differ between machines.
     pub(crate) fn describe(&self, uid: u32) -> String {
         match self.names.users.name(uid) {
+            _ if uid == UNKNOWN_USER => "an unknown user".to_owned(),
             name if name == uid.to_string() => format!("uid {uid}"),
             name => format!("{name} (uid {uid})"),
         }

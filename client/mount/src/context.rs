@@ -12,11 +12,14 @@ use gabion_protocol::Feature;
 use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
 use gabion_protocol::locks::LockScope;
 use gabion_protocol::messages::master::{Edit, EditAction, Mutated};
+use gabion_protocol::process::write_time_us;
 use tokio::sync::Semaphore;
 
 use crate::attributes::{Owners, Update};
 use crate::cache::Cache;
 use crate::files_ahead::FilesAhead;
+use crate::journal::Journal;
+use crate::journal::format::Origin;
 use crate::kernel::Kernel;
 use crate::locks::{Author, Clients, Locks};
 use crate::nodes::{Nodes, Place};
@@ -25,6 +28,7 @@ use crate::recent_content::RecentContent;
 use crate::recent_lookups::RecentLookups;
 use crate::space::Space;
 use crate::times::Clock;
+use crate::whiteout;
 use crate::write_back::WriteBack;
 
 /// A change of one place, which is sent as one command.
@@ -36,6 +40,8 @@ pub(crate) struct Change {
     pub(crate) precondition: Option<Precondition>,
     /// Whether a file that loses its last path is kept open.
     pub(crate) keep_open: bool,
+    /// The attributes of the whiteout that a rename leaves at its source, if it leaves one.
+    pub(crate) whiteout: Option<Update>,
 }
 
 impl Change {
@@ -45,6 +51,7 @@ impl Change {
             update: Update::default(),
             precondition: None,
             keep_open: false,
+            whiteout: None,
         }
     }
 
@@ -78,6 +85,7 @@ pub(crate) struct Context {
     pub(crate) recent_lookups: RecentLookups,
     pub(crate) clock: Clock,
     pub(crate) kernel: Kernel,
+    pub(crate) journal: Arc<Journal>,
     pub(crate) locks: Arc<Locks>,
     /// Set with `--write-back`. All queries and changes then pass through it.
     pub(crate) write_back: Option<Arc<WriteBack>>,
@@ -93,8 +101,8 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Connects to the cluster. Fails if that is not possible, or the path to mount is not a directory.
-    pub(crate) async fn connect(options: &MountOptions) -> Result<Self, Failure> {
+    /// Connects to the cluster, for a new mount or the one that has `origin`. Fails if that is not possible, or the path to mount is not a directory.
+    pub(crate) async fn connect(options: &MountOptions, origin: Option<&Origin>) -> Result<Self, Failure> {
         let directory = &options.directory;
         // Half of the memory is for writes, a quarter for reads, and an eighth each for the writing client and the cache.
         let eighth = options.memory_bytes / 8;
@@ -103,18 +111,15 @@ impl Context {
         let mut config = options.config.clone();
         config.memory_bytes_max = eighth;
         let wait = config.wait;
-        let client = Client::connect(config).await?;
-        let (path, entry) = client.resolve(directory).await?;
-        if !entry.is_directory() {
-            return Err(Failure::code(
-                ErrorCode::NotDirectory,
-                format!("cannot mount {directory}: it is a file"),
-                "mount its parent directory instead",
-            ));
+        let mut client = Client::connect_lazily(config).await?;
+        if let Some(origin) = origin {
+            client = client.with_number(origin.client_number);
         }
-        let root = match path.is_in_snapshot() {
-            true => Place::new(Ino::ROOT, path),
-            false => Place::new(entry.ino, FsPath::root()),
+        client.open_session().await?;
+        let root = match origin {
+            // The directory may have been renamed since.
+            Some(origin) => Place::from(origin.root.clone()),
+            None => find_root(&client, directory).await?,
         };
         let is_read_only = options.read_only || root.is_in_snapshot();
         if !is_read_only {
@@ -130,12 +135,20 @@ impl Context {
                 .stat(&root.path, AttributeFilter::for_stat())
                 .await?,
         );
-        let scope = match options.local_locks {
-            true => LockScope::Local,
-            false => client.lock_scope().await?,
+        let scope = match origin {
+            Some(origin) if origin.has_cluster_locks => LockScope::Cluster,
+            None if !options.local_locks => client.lock_scope().await?,
+            Some(_) | None => LockScope::Local,
         };
+        let journal = Arc::new(Journal::default());
         let writer = client.sibling();
-        let locks = Arc::new(Locks::new(scope, client.clone(), writer.clone(), wait));
+        let locks = Arc::new(Locks::new(
+            scope,
+            client.clone(),
+            writer.clone(),
+            wait,
+            Arc::clone(&journal),
+        ));
         let write_back = (options.write_back && !options.is_sync() && !is_read_only)
             .then(|| Arc::new(WriteBack::new(client.clone(), Arc::clone(&locks), wait, share(1))));
         let write_bytes = share(4 - u64::from(write_back.is_some()));
@@ -147,8 +160,9 @@ impl Context {
             is_read_only,
             uses_trash: !options.bypass_trash && client.trash_page(None, 1).await?.keep_ms > 0,
             wait,
-            nodes: Nodes::new(root),
-            owners: Owners::new(options.uid, options.gid),
+            nodes: Nodes::new(root, write_time_us(), Arc::clone(&journal)),
+            journal,
+            owners: Owners::new(options.uid, options.gid, options.numeric_ids),
             cache: Cache::new(options.cache, share(1) - lease_bytes),
             leases: client.leases(),
             lease_bytes,
@@ -257,6 +271,10 @@ impl Context {
                 no_symlinks: false,
             },
         };
+        if let Some((whiteout, times)) = change.whiteout.zip(times) {
+            let rename = whiteout::Rename::new(edit, whiteout.stamp(&self.clock).0, times);
+            return Box::pin(rename.send(author, &self.locks, self.write_back.as_deref())).await;
+        }
         let attempt = |clients: Clients| async move { clients.names.mutate(edit.clone(), times).await };
         let Some(write_back) = &self.write_back else {
             return self.locks.change(&[author], attempt).await;
@@ -287,4 +305,20 @@ impl Context {
         let above = entries.map(|(parent, _)| Some(self.nodes.place(parent).ok()?.base));
         above.chain([Some(directory)]).collect()
     }
+}
+
+/// Returns the place of the `directory` to mount.
+async fn find_root(client: &Client, directory: &FsPath) -> Result<Place, Failure> {
+    let (path, entry) = client.resolve(directory).await?;
+    if !entry.is_directory() {
+        return Err(Failure::code(
+            ErrorCode::NotDirectory,
+            format!("cannot mount {directory}: it is a file"),
+            "mount its parent directory instead",
+        ));
+    }
+    Ok(match path.is_in_snapshot() {
+        true => Place::new(Ino::ROOT, path),
+        false => Place::new(entry.ino, FsPath::root()),
+    })
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::{LazyLock, OnceLock};
 
 use fuser::{INodeNo, Notifier};
+use tokio::sync::RwLock;
 
 use crate::errors::Errno;
 use crate::name_encoding;
@@ -30,11 +31,15 @@ pub(crate) fn lookup_error(errno: Errno, version: (u32, u32)) -> Errno {
 
 /// The way to the kernel, from the moment of mounting on.
 #[derive(Debug, Default)]
-pub(crate) struct Kernel(OnceLock<Notifier>);
+pub(crate) struct Kernel {
+    notifier: OnceLock<Notifier>,
+    /// Shared while a name is being dropped.
+    dropping_names: RwLock<()>,
+}
 
 impl Kernel {
     pub(crate) fn connect(&self, notifier: Notifier) {
-        self.0.get_or_init(|| notifier);
+        self.notifier.get_or_init(|| notifier);
     }
 
     /// Drops the attributes of `node`, and its pages from `offset` on. Blocks until reads and writes of these pages are
@@ -50,12 +55,20 @@ impl Kernel {
 
     /// Drops the name `name` in `directory`, with everything below it that is not in use. Blocks while the directory is locked.
     pub(crate) fn drop_name(&self, directory: Node, name: &str) {
-        self.notify(|kernel| kernel.inval_entry(INodeNo(directory.0), &name_encoding::decode(name)));
+        if let Ok(_dropping) = self.dropping_names.try_read() {
+            self.notify(|kernel| kernel.inval_entry(INodeNo(directory.0), &name_encoding::decode(name)));
+        }
+    }
+
+    /// Waits for the names that are being dropped, and skips all later ones. A request that is left to the successor keeps its
+    /// directory locked, and a thread that waited for that lock would keep this process from ending.
+    pub(crate) async fn stop_dropping_names(&self) {
+        std::mem::forget(self.dropping_names.write().await);
     }
 
     fn notify(&self, send: impl FnOnce(&Notifier) -> io::Result<()>) {
         // It fails if the kernel has forgotten the node or the mount, and then nothing is cached.
-        if let Some(Err(error)) = self.0.get().map(send) {
+        if let Some(Err(error)) = self.notifier.get().map(send) {
             tracing::debug!(%error, "failed to invalidate the kernel's cache");
         }
     }

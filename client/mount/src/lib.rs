@@ -16,7 +16,8 @@
 //! |---|---|
 //! | [`program`] | the command line, signals, and going into the background |
 //! | [`options`], [`serve`], [`mount_table`] | the options; the mount from its start to its end; what is mounted where |
-//! | [`session`], [`kernel`] | the only modules that name `fuser`: requests of the kernel, and notices to it |
+//! | [`session`], [`kernel`], [`device`] | the only modules that name `fuser`: requests of the kernel, notices to it, and resuming its connection |
+//! | [`handover`], [`keeper`], [`journal`] | restarts that programs survive |
 //! | [`waiting`], [`errors`] | how a request ends that the cluster does not serve |
 //! | [`threads`] | the thread behind a request |
 //! | [`filesystem`] | what each request does |
@@ -27,6 +28,7 @@
 //! | [`space`], [`times`] | whether a write may be buffered; the clock, and times that do not move when a write is flushed |
 //! | [`files_ahead`], [`recent_content`], [`weighted_lru`] | saving the wait for small files, within a memory limit |
 //! | [`recent_lookups`] | opening a file that another client has just removed or replaced |
+//! | [`whiteout`] | renames for overlayfs |
 //! | [`name_encoding`] | names that are not UTF-8 |
 //!
 //! Invariants:
@@ -39,10 +41,14 @@
 mod attributes;
 mod cache;
 mod context;
+mod device;
 mod errors;
 mod file;
 mod files_ahead;
 mod filesystem;
+mod handover;
+mod journal;
+mod keeper;
 mod kernel;
 mod locks;
 mod mount_table;
@@ -59,6 +65,7 @@ mod threads;
 mod times;
 mod waiting;
 mod weighted_lru;
+mod whiteout;
 mod write_back;
 
 pub use mount_table::{remount, unmount};

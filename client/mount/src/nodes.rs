@@ -7,7 +7,7 @@
 //! Programs see these numbers as `st_ino`, and JavaScript rounds those from 2^53 on. So the numbers in snapshots are the last ones
 //! below that limit. Inode numbers reach them only in a cluster that is restored in December 2042 or later, and then skip them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,6 +18,8 @@ use lru::LruCache;
 use parking_lot::Mutex;
 
 use crate::errors::{Errno, Result};
+use crate::journal::Journal;
+use crate::journal::format::{Record, SavedNode, SavedPlace};
 
 /// The number of a file, directory or symlink in this mount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -110,10 +112,23 @@ impl Place {
     }
 }
 
+impl From<&Place> for SavedPlace {
+    fn from(place: &Place) -> Self {
+        (place.base, place.path.clone(), place.expected)
+    }
+}
+
+impl From<SavedPlace> for Place {
+    fn from((base, path, expected): SavedPlace) -> Self {
+        Self { base, path, expected }
+    }
+}
+
 /// Translates between nodes and places.
 #[derive(Debug)]
 pub(crate) struct Nodes {
     root: Place,
+    journal: Arc<Journal>,
     snapshots: Mutex<SnapshotNodes>,
 }
 
@@ -158,16 +173,37 @@ struct SnapshotNode {
 }
 
 impl Nodes {
-    pub(crate) fn new(root: Place) -> Self {
+    /// The numbers in snapshots are counted from `issued`. That must differ between mounts, because file handles outlast them.
+    pub(crate) fn new(root: Place, issued: u64, journal: Arc<Journal>) -> Self {
         Self {
             root,
+            journal,
             snapshots: Mutex::new(SnapshotNodes {
                 places: HashMap::new(),
                 nodes: HashMap::new(),
                 forgotten_links: LruCache::new(FORGOTTEN_LINKS_MAX),
-                issued: 0,
+                issued,
             }),
         }
+    }
+
+    /// Takes over the nodes in snapshots that the kernel has from a predecessor.
+    pub(crate) fn resume(&self, saved: BTreeMap<u64, SavedNode>, issued: Option<u64>) {
+        let table = &mut *self.snapshots.lock();
+        table.issued = issued.unwrap_or(table.issued);
+        for (number, node) in saved {
+            let known = SnapshotNode {
+                place: Arc::new(node.place.into()),
+                identity: Arc::new(node.identity.into()),
+                lookups: node.lookups,
+            };
+            table.nodes.insert(Arc::clone(&known.identity), Node(number));
+            table.places.insert(Node(number), known);
+        }
+    }
+
+    pub(crate) fn root(&self) -> &Place {
+        &self.root
     }
 
     /// Returns the place of `node`, or `ESTALE` if it is forgotten.
@@ -205,6 +241,18 @@ impl Nodes {
         let table = &mut *self.snapshots.lock();
         let node = table.node(&identity);
         let lookups = table.places.get(&node).map_or(0, |known| known.lookups) + 1;
+        self.journal.record(|| {
+            let (place, identity) = (SavedPlace::from(&*place), SavedPlace::from(&*identity));
+            Record::LookedUp(
+                node.0,
+                SavedNode {
+                    place,
+                    identity,
+                    lookups,
+                },
+                table.issued,
+            )
+        });
         table.places.insert(
             node,
             SnapshotNode {
@@ -221,6 +269,7 @@ impl Nodes {
         let table = &mut *self.snapshots.lock();
         if let Some(known) = table.places.get_mut(&node) {
             known.lookups = known.lookups.saturating_sub(lookups);
+            self.journal.record(|| Record::Forgot(node.0, known.lookups));
             if known.lookups == 0 {
                 table.nodes.remove(&known.identity);
                 if known.identity != known.place {
@@ -239,7 +288,7 @@ mod tests {
     use super::*;
 
     fn nodes() -> Nodes {
-        Nodes::new(Place::new(Ino::ROOT, FsPath::root()))
+        Nodes::new(Place::new(Ino::ROOT, FsPath::root()), 0, Arc::default())
     }
 
     #[test]

@@ -22,6 +22,8 @@ pub struct MountOptions {
     pub read_only: bool,
     /// Whether other users of this machine may access the mount.
     pub allow_other: bool,
+    /// Whether the kernel allows ID-mapped mounts of this one. It then hides who makes each call. This needs `allow_other`.
+    pub allow_idmap: bool,
     /// How far open files may lag behind changes on other machines. With zero, the mount also takes no leases.
     pub cache: Duration,
     /// The limit for buffers, read-ahead and caches. It must be at least 32 MiB.
@@ -36,6 +38,8 @@ pub struct MountOptions {
     pub uid: Option<u32>,
     /// The group to show for every file.
     pub gid: Option<u32>,
+    /// Whether owners and groups are stored as numbers, without using `/etc/passwd` and `/etc/group`.
+    pub numeric_ids: bool,
     /// Mount flags for the kernel.
     pub flags: Vec<KernelFlag>,
 }
@@ -50,6 +54,7 @@ impl MountOptions {
             mountpoint: mountpoint.into(),
             read_only: false,
             allow_other: false,
+            allow_idmap: false,
             cache: Duration::from_secs(1),
             memory_bytes: 1 << 30,
             bypass_trash: false,
@@ -57,8 +62,27 @@ impl MountOptions {
             write_back: false,
             uid: None,
             gid: None,
+            numeric_ids: false,
             flags: Vec::new(),
         }
+    }
+
+    /// Returns the directory and the options that cannot change while the kernel's connection lasts **[format]**.
+    pub(crate) fn fixed(&self) -> String {
+        let has = |flag| self.flags.contains(&flag);
+        let options = [
+            (self.read_only, "--read-only "),
+            (self.allow_other, "--allow-other "),
+            (self.allow_idmap, "--allow-idmap "),
+            (self.local_locks, "--local-locks "),
+            (has(KernelFlag::Noexec), "--flags=noexec "),
+            (has(KernelFlag::Suid), "--flags=suid "),
+            (has(KernelFlag::Sync), "--flags=sync "),
+        ];
+        let given = options
+            .into_iter()
+            .filter_map(|(is_set, option)| is_set.then_some(option));
+        given.chain([self.directory.as_str()]).collect()
     }
 
     /// Returns whether every write must be durable when it returns.

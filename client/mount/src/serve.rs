@@ -16,9 +16,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::context::Context;
 use crate::filesystem::Filesystem;
+use crate::handover::{Inheritance, Parking, Succession};
+use crate::journal::format::Origin;
 use crate::mount_table::{self, Announcer, Claim, OwnMount};
 use crate::options::{MEMORY_BYTES_MIN, MountOptions};
-use crate::session;
+use crate::session::Session;
 
 /// Mounts a directory of the cluster, in place of a dead mount if there is one. Programs that use the mount wait until you call
 /// [`Mount::serve`].
@@ -28,7 +30,7 @@ use crate::session;
 /// # Errors
 /// If the cluster cannot be reached, the directory does not exist, Gabion is already mounted there, or the kernel refuses.
 pub fn mount(options: MountOptions) -> Result<Mount, Failure> {
-    Connected::new(options)?.mount()
+    Connected::new(options, None)?.mount()
 }
 
 /// A request to end a mount. The mount stores its buffered writes first.
@@ -45,22 +47,52 @@ pub enum Stop {
 pub(crate) struct Connected {
     options: MountOptions,
     filesystem: Arc<Filesystem>,
+    succession: Option<Succession>,
+    inheritance: Option<Inheritance>,
     pub(crate) runtime: Runtime,
 }
 
 impl Connected {
-    pub(crate) fn new(mut options: MountOptions) -> Result<Self, Failure> {
+    /// Connects. If the keeper at the socket `keeper` has a mount at the same place, this then stops the process that serves it.
+    pub(crate) fn new(options: MountOptions, keeper: Option<&Path>) -> Result<Self, Failure> {
+        let Some(socket) = keeper else {
+            return Self::connect(options, None);
+        };
+        let succession = Succession::new(socket, &options)?;
+        let mut heir = None;
+        if let Some(origin) = succession.origin()? {
+            // Whatever can fail or take long comes first, while the predecessor still serves.
+            let mut connected = Self::connect(options.clone(), Some(&origin))?;
+            connected.inheritance = succession.claim(origin)?;
+            heir = connected.inheritance.is_some().then_some(connected);
+        }
+        let mut connected = heir.map_or_else(|| Self::connect(options, None), Ok)?;
+        connected.succession = Some(succession);
+        Ok(connected)
+    }
+
+    pub(crate) fn is_successor(&self) -> bool {
+        self.inheritance.is_some()
+    }
+
+    fn connect(mut options: MountOptions, origin: Option<&Origin>) -> Result<Self, Failure> {
         if options.memory_bytes < MEMORY_BYTES_MIN {
             let help = format!("allow it at least {}", Size(MEMORY_BYTES_MIN));
             return Err(Failure::usage("cannot mount: the memory limit is too low", help));
         }
-        options.mountpoint = mount_table::check(&options.mountpoint)?;
+        options.mountpoint = match origin {
+            Some(_) => mount_table::resolve(&options.mountpoint)
+                .map_err(|error| Failure::local("mount at", options.mountpoint.display(), &error))?,
+            None => mount_table::check(&options.mountpoint)?,
+        };
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(process::byte_threads())
             .enable_all()
             .build()
             .map_err(|error| Failure::local("start", "the async runtime", &error))?;
-        let filesystem = Arc::new(Filesystem::new(Arc::new(runtime.block_on(Context::connect(&options))?)));
+        let filesystem = Arc::new(Filesystem::new(Arc::new(
+            runtime.block_on(Context::connect(&options, origin))?,
+        )));
         options.read_only = filesystem.context.is_read_only;
         runtime.spawn(Arc::clone(&filesystem).sweep());
         runtime.spawn(Arc::clone(&filesystem).refresh_memory_maps());
@@ -74,16 +106,28 @@ impl Connected {
         Ok(Self {
             options,
             filesystem,
+            succession: None,
+            inheritance: None,
             runtime,
         })
     }
 
-    pub(crate) fn mount(self) -> Result<Mount, Failure> {
-        let (options, context) = (&self.options, &self.filesystem.context);
+    /// Resumes the inherited connection, or else mounts.
+    fn start_session(&self) -> Result<(Session, OwnMount), Failure> {
+        let (options, server) = (&self.options, (&self.filesystem, self.runtime.handle()));
+        let cannot = |error| Failure::local("serve", options.mountpoint.display(), &error);
+        if let Some(Inheritance {
+            mount, origin, kept, ..
+        }) = &self.inheritance
+        {
+            let device = || kept.device.try_clone().map_err(cannot);
+            let session = Session::resume(server, options, device()?, origin.negotiated).map_err(cannot)?;
+            return Ok((session, OwnMount::inherit(&options.mountpoint, mount, device()?)));
+        }
         let mut claim = Claim::new(&options.mountpoint)?;
         let device = claim.replace_dead(options)?;
-        let mounted = session::mount(&self.filesystem, options, device, self.runtime.handle());
-        let (session, device) = mounted.map_err(|error| {
+        let mounted = Session::mount(server, options, device, self.succession.is_some());
+        let session = mounted.map_err(|error| {
             let shown = options.mountpoint.display();
             Failure::code(
                 ErrorCode::LocalFile,
@@ -92,14 +136,31 @@ impl Connected {
                  mount point",
             )
         })?;
-        let own = claim.into_mount(device);
+        let own = claim.into_mount(session.device.try_clone().map_err(cannot)?);
         own.widen_read_ahead();
-        let announcer = context.write_back.as_ref().and_then(|_| {
+        Ok((session, own))
+    }
+
+    pub(crate) fn mount(self) -> Result<Mount, Failure> {
+        let (mut session, own) = self.start_session()?;
+        let number = self.inheritance.as_ref().map(|inherited| inherited.mount.clone());
+        let parking = match self.succession.zip(number.or_else(|| own.device_number())) {
+            Some((succession, number)) => succession
+                .complete(
+                    (&self.filesystem, &self.runtime),
+                    (&mut session, number),
+                    self.inheritance,
+                )
+                .map_err(|error| Failure::local("write", "the journal of the mount", &error))?,
+            None => None,
+        };
+        let announcer = self.filesystem.context.write_back.as_ref().and_then(|_| {
             let _entered = self.runtime.enter();
             own.announcer()
         });
         Ok(Mount {
-            session: Box::new(session),
+            session: session.run,
+            parking,
             own,
             announcer,
             path: self.options.mountpoint,
@@ -114,6 +175,8 @@ impl Connected {
 pub struct Mount {
     /// Answers the kernel's requests until the connection ends.
     session: Box<dyn FnOnce() -> io::Result<()> + Send>,
+    /// `None` without a keeper.
+    parking: Option<Parking>,
     own: OwnMount,
     announcer: Option<Announcer>,
     path: PathBuf,
@@ -158,6 +221,7 @@ impl Mount {
     pub fn serve(self, stops: impl Stream<Item = Stop>) -> Result<(), Failure> {
         let Self {
             session,
+            parking,
             own,
             mut announcer,
             path,
@@ -168,19 +232,32 @@ impl Mount {
         let serving = async {
             let mut stops = pin!(stops.chain(stream::pending()));
             let at_end = unmounted.clone().drop_guard();
-            let served = tokio::task::spawn_blocking(move || {
+            let mut served = tokio::task::spawn_blocking(move || {
                 let _at_end = at_end;
                 session()
             });
-            let (served, stop) = tokio::select! {
-                served = served => (served.unwrap_or_else(|error| Err(error.into())), None),
-                stop = stops.next() => (Ok(()), stop),
+            let (result, (stop, handing_over)) = tokio::select! {
+                result = &mut served => (result.unwrap_or_else(|error| Err(error.into())), (None, None)),
+                stop = next_stop(&mut stops, parking.as_ref()) => (Ok(()), stop),
             };
             let stopped_again = async {
                 stops.next().await;
             };
+            if let Some(parking) = handing_over {
+                let parked = parking.park(served, stopped_again).await;
+                if !own.is_connected() {
+                    filesystem.context.locks.finish().await;
+                }
+                return (result, stop, parked);
+            }
             // The mount stays until all is stored, or programs would write into the local directory below it meanwhile.
-            (served, stop, filesystem.finish(stopped_again).await)
+            let stored = filesystem.finish(stopped_again).await;
+            parking.iter().for_each(|parking| parking.link.discard());
+            (
+                result,
+                stop,
+                stored.map_err(|errno| Failure::local("store", "the remaining buffered writes", &errno.into())),
+            )
         };
         let ended = runtime.block_on(async {
             let announcing =
@@ -194,7 +271,7 @@ impl Mount {
                 Some(never) = OptionFuture::from(announcing) => match never {},
                 ended = serving => ended,
             };
-            stored.map_err(|errno| Failure::local("store", "the remaining buffered writes", &errno.into()))?;
+            stored?;
             if let Some(announcer) = announcer {
                 announcer.announce_success();
             }
@@ -208,4 +285,25 @@ impl Mount {
         runtime.shutdown_background();
         ended
     }
+}
+
+/// Waits for the next of `stops`, or for a successor. Also returns `parking` if the mount is ready to be handed over.
+async fn next_stop<'a>(
+    stops: &mut (impl Stream<Item = Stop> + Unpin),
+    parking: Option<&'a Parking>,
+) -> (Option<Stop>, Option<&'a Parking>) {
+    let Some(parking) = parking else {
+        return (stops.next().await, None);
+    };
+    let mut stop = tokio::select! {
+        stop = stops.next() => stop,
+        () = parking.wanted() => return (Some(Stop::Restart), Some(parking)),
+    };
+    while stop == Some(Stop::Restart) {
+        stop = tokio::select! {
+            next = stops.next() => next,
+            is_ready = parking.prepare() => return (stop, is_ready.then_some(parking)),
+        };
+    }
+    (stop, None)
 }

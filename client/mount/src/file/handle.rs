@@ -20,6 +20,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::batch::{Edit, EditOptions};
 use super::open::OpenFile;
 use crate::errors::{Errno, Result, by_inode};
+use crate::journal::format::{ParkedHandle, SavedHandle};
 use crate::locks::Author;
 
 /// How often a read begins again because another client has changed the file under it.
@@ -35,8 +36,7 @@ pub(crate) struct Handle {
     /// Whether it passes the kernel's pages by. Appends must: the kernel does not know where they will land, and would
     /// cut them in two at the end of a page.
     pub(crate) is_direct: bool,
-    /// Whether it was opened with `O_DIRECT`, by which a program asks for the bytes that the cluster has.
-    avoids_caches: bool,
+    flags: OFlag,
     /// The losses of the file before it was opened.
     losses_before: u64,
     state: Mutex<State>,
@@ -80,7 +80,7 @@ impl Handle {
             may_read,
             may_write,
             is_direct,
-            avoids_caches: flags.contains(OFlag::O_DIRECT),
+            flags,
             losses_before: losses,
             state: Mutex::new(State {
                 appends: is_direct,
@@ -140,7 +140,8 @@ impl Handle {
     }
 
     async fn read_stored(&self, range: &Range<u64>) -> Result<Bytes> {
-        if !self.avoids_caches
+        // With `O_DIRECT`, a program asks for the bytes that the cluster has.
+        if !self.flags.contains(OFlag::O_DIRECT)
             && let Some(bytes) = self.file.recent_content(range)
         {
             return Ok(bytes);
@@ -246,6 +247,53 @@ impl Handle {
     pub(crate) fn sweep(&self) {
         self.file.write_back(false);
         self.read_ahead.free_if_idle();
+    }
+}
+
+/// The state across a restart of the mount.
+impl Handle {
+    pub(crate) fn saved(&self) -> SavedHandle {
+        SavedHandle {
+            node: self.file.node.0,
+            flags: self.flags.bits(),
+            user: self.user,
+            file: self.file.known(),
+        }
+    }
+
+    pub(crate) fn park(&self) -> ParkedHandle {
+        let state = self.state.lock();
+        ParkedHandle {
+            losses_before: self.losses_before,
+            appends: state.appends,
+            has_edited: state.has_edited,
+            has_overwritten: state.has_overwritten,
+            is_closed: state.is_closed,
+            refusal: state.refusal.map(|errno| errno as i32),
+            reported: state.reported,
+            reported_by_sync: state.reported_by_sync,
+        }
+    }
+
+    /// Returns a handle of a predecessor. Unless it was `parked`, any write through it may be lost, so a writable one keeps failing.
+    pub(crate) fn resume(file: Arc<OpenFile>, saved: &SavedHandle, parked: Option<ParkedHandle>) -> Self {
+        let mut handle = Self::new(file, OFlag::from_bits_retain(saved.flags), saved.user);
+        let parked = parked.unwrap_or_else(|| ParkedHandle {
+            refusal: handle.may_write.then_some(Errno::EIO as i32),
+            ..ParkedHandle::default()
+        });
+        handle.losses_before = parked.losses_before;
+        handle.set_closed(parked.is_closed);
+        *handle.state.get_mut() = State {
+            appends: parked.appends,
+            has_edited: parked.has_edited,
+            has_overwritten: parked.has_overwritten,
+            is_closed: parked.is_closed,
+            refusal: parked.refusal.map(Errno::from_raw),
+            reported: parked.reported,
+            reported_by_sync: parked.reported_by_sync,
+        };
+        handle
     }
 }
 

@@ -46,7 +46,7 @@ pub(super) struct View {
     /// Whether the file has become shorter than the kernel knows.
     pub(super) has_shrunk: bool,
     /// Whether it has become longer than the kernel knows, whose last page of it ends in zeros.
-    has_grown: bool,
+    pub(super) has_grown: bool,
     /// The length at the time when pages were last dropped, until the kernel asks for attributes.
     untold: Option<u64>,
     /// Batches that the masters may have committed without this mount knowing.

@@ -123,7 +123,8 @@ impl Filesystem {
         let Range { start, end } = range;
         let edit = match (zeroes, keeps_length) {
             (false, false) => Edit::Allocate(Allocation::Extend { length: end }),
-            (false, true) => return Err(Errno::EOPNOTSUPP),
+            // Programs give this hint before they write. It must not store a buffered `O_TRUNC` early.
+            (false, true) => return Ok(()),
             (true, false) => Edit::Zero(start..end),
             (true, true) => Edit::Allocate(Allocation::Punch { start, end }),
         };

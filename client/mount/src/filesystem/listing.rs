@@ -11,6 +11,7 @@ use gabion_protocol::limits::LIST_PAGE_MAX;
 use super::tables::{Filesystem, Listing};
 use crate::attributes::Stat;
 use crate::errors::{Errno, Result, by_inode};
+use crate::journal::format::{Record, SavedListing};
 use crate::nodes::{Node, Place};
 
 /// The position of the first entry after `.` and `..`.
@@ -19,7 +20,16 @@ const FIRST: u64 = 2;
 impl Filesystem {
     /// Opens a directory, and returns the handle.
     pub(crate) fn open_directory(&self) -> u64 {
-        self.listings.add(Listing::default().into())
+        let handle = self.listings.add(Listing::default().into());
+        self.context
+            .journal
+            .record(|| Record::Listed(handle, 0, SavedListing::default()));
+        handle
+    }
+
+    pub(crate) fn release_directory(&self, handle: u64) {
+        self.context.journal.record(|| Record::ReleasedListing(handle));
+        self.listings.remove(handle);
     }
 
     /// Reads a page without the entries that another mount's stalled queue changes, so that users can remove the rest.
@@ -42,9 +52,30 @@ impl Filesystem {
         position: u64,
         mut add: impl FnMut(u64, &str, &Stat) -> bool,
     ) -> Result<()> {
+        let (listing, journal) = (self.listings.get(handle)?, &self.context.journal);
+        let (mut listing, mut saved) = (listing.lock().await, SavedListing::default());
+        let is_journaled = journal.is_attached();
+        let add = |next, name: &str, found: &Stat| {
+            let is_added = add(next, name, found);
+            if is_journaled && is_added && next > FIRST {
+                saved.cursors.insert(next, name.to_owned());
+            }
+            is_added
+        };
+        self.list_from(directory, &mut listing, position, add).await?;
+        saved.is_partial = listing.is_partial;
+        journal.record(|| Record::Listed(handle, position, saved));
+        Ok(())
+    }
+
+    async fn list_from(
+        &self,
+        directory: Node,
+        listing: &mut Listing,
+        position: u64,
+        mut add: impl FnMut(u64, &str, &Stat) -> bool,
+    ) -> Result<()> {
         let place = self.context.nodes.place(directory)?;
-        let listing = self.listings.get(handle)?;
-        let mut listing = listing.lock().await;
         if position < FIRST {
             (listing.page, listing.cursors, listing.is_partial) = Default::default();
             let own = self.stat(directory).await?;
@@ -62,7 +93,7 @@ impl Filesystem {
         let mut position = position.max(FIRST);
         // An answer never spans two pages, because the kernel may ask again for any part of it.
         loop {
-            let (start, page, asked) = self.page_at((directory, &place), &mut listing, position).await?;
+            let (start, page, asked) = self.page_at((directory, &place), listing, position).await?;
             let (is_last, mut is_answered) = (!page.more || page.entries.is_empty(), false);
             for metadata in page.entries.iter().skip((position - start) as usize) {
                 position += 1;

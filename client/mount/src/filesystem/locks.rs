@@ -10,6 +10,7 @@ use nix::libc;
 use super::tables::Filesystem;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::OpenFile;
+use crate::journal::format::Record;
 use crate::locks::{LockCall, wal};
 use crate::threads::{Caller, read_proc};
 
@@ -175,6 +176,7 @@ impl Filesystem {
 
     /// Forgets the handle `number`, and ends the locks that were taken through it.
     pub(crate) async fn release(&self, number: u64) {
+        self.context.journal.record(|| Record::Released(number));
         let Some(file) = self.handles.remove(number).map(|handle| Arc::clone(&handle.file)) else {
             return;
         };

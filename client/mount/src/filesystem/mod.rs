@@ -5,6 +5,7 @@
 //! | [`tables`] | none: what is open |
 //! | [`metadata`] | attributes, extended attributes, free space |
 //! | [`lookup`] | looking up a name |
+//! | [`export`] | looking up a file handle |
 //! | [`names`] | creating and linking |
 //! | [`removal`] | removing |
 //! | [`renaming`] | renaming and exchanging |
@@ -17,12 +18,14 @@
 //! | [`copying`] | copying a range by sharing its chunks |
 //! | [`locks`] | locking, unlocking and closing files |
 //! | [`notices`] | none: what other clients have changed |
+//! | [`resuming`] | none: what is open across a restart |
 //!
 //! The kernel checks permissions. They are not checked again here, so a file that was created without the right to
 //! write can be written through its first handle.
 
 mod content;
 mod copying;
+mod export;
 mod fetching;
 mod listing;
 mod locks;
@@ -33,6 +36,7 @@ mod notices;
 mod opening;
 mod removal;
 mod renaming;
+mod resuming;
 mod retries;
 mod sticky;
 mod tables;

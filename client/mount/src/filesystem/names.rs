@@ -66,7 +66,7 @@ impl Filesystem {
     }
 
     /// Returns the change by which `action` creates something in `directory` for the user and group `owner`.
-    async fn creation(&self, directory: Node, mut action: EditAction, owner: (u32, u32)) -> Result<Change> {
+    pub(super) async fn creation(&self, directory: Node, mut action: EditAction, owner: (u32, u32)) -> Result<Change> {
         let (owners, mut update) = (&self.context.owners, Update::default());
         let mode = match &action {
             EditAction::CreateFile { options, .. } => options.mode,

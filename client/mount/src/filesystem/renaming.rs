@@ -5,6 +5,7 @@ use std::time::Instant;
 use gabion_client::{AttributeChange, Ino, Metadata, Precondition};
 use gabion_protocol::messages::master::{EditAction, Mutated};
 
+use super::names::new_file;
 use super::removal::ATTEMPTS;
 use super::tables::Filesystem;
 use crate::attributes::Stat;
@@ -63,14 +64,20 @@ impl Filesystem {
         self.last_lookups.take(thread);
     }
 
-    /// Gives an entry another directory and name.
+    /// Gives an entry another directory and name. If `whiteout` has a user and a group, a whiteout of theirs takes the old name.
     pub(crate) async fn rename(
         &self,
         from: (Node, &str),
         to: (Node, &str),
         replaces: bool,
+        whiteout: Option<(u32, u32)>,
         caller: Caller,
     ) -> Result<()> {
+        let whiteout = match whiteout {
+            Some(_) if !self.context.has_posix() => return Err(Errno::EINVAL),
+            Some(owner) => Some(self.creation(from.0, new_file(0), owner).await?.update),
+            None => None,
+        };
         let author = self.context.locks.admit(caller.user.unwrap_or_default()).await?;
         let (source, target) = (
             self.child(from.0, from.1)?.writable()?,
@@ -89,6 +96,7 @@ impl Filesystem {
             let sent = Instant::now();
             let attempt = async {
                 let mut change = Change::new(action.clone());
+                change.whiteout.clone_from(&whiteout);
                 if is_sticky {
                     self.check_sticky(caller, from, leaving).await?;
                     self.require_moved(&mut change, leaving);

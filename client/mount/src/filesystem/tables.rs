@@ -15,6 +15,7 @@ use crate::attributes::Stat;
 use crate::context::Context;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Handle, OpenFile, OpenFiles};
+use crate::journal::format::Record;
 use crate::nodes::{Node, Place};
 use crate::threads::ThreadNotes;
 
@@ -102,6 +103,22 @@ impl<T> Numbered<T> {
         self.items.lock().get(&number).cloned().ok_or(Errno::EBADF)
     }
 
+    pub(super) fn all(&self) -> Vec<(u64, Arc<T>)> {
+        self.items
+            .lock()
+            .iter()
+            .map(|(number, item)| (*number, Arc::clone(item)))
+            .collect()
+    }
+
+    /// Takes over the `items` of a predecessor, which has used the numbers up to `last`.
+    pub(super) fn resume(&self, items: Vec<(u64, T)>, last: u64) {
+        self.next.store(last + 1, Ordering::Relaxed);
+        self.items
+            .lock()
+            .extend(items.into_iter().map(|(number, item)| (number, Arc::new(item))));
+    }
+
     pub(crate) fn remove(&self, number: u64) -> Option<Arc<T>> {
         self.items.lock().remove(&number)
     }
@@ -123,6 +140,21 @@ impl Filesystem {
             dropping_names: watch::Sender::default(),
             removals: (0..STRIPES).map(|_| RwLock::new(())).collect(),
         }
+    }
+
+    /// Returns the number by which the kernel is to name `handle`.
+    pub(crate) fn add_handle(&self, handle: Handle) -> u64 {
+        let number = self.handles.add(handle);
+        let saved = || {
+            self.handles
+                .get(number)
+                .expect("the kernel does not know the number yet")
+                .saved()
+        };
+        self.context
+            .journal
+            .record(|| Record::Opened(number, Box::new(saved())));
+        number
     }
 
     /// Returns the lock that is shared to open or link `node`, and exclusive to remove it: a removal must know whether the
@@ -148,8 +180,7 @@ impl Filesystem {
     pub(crate) async fn sweep(self: Arc<Self>) {
         loop {
             tokio::time::sleep(SWEEP).await;
-            let handles: Vec<_> = self.handles.items.lock().values().cloned().collect();
-            handles.iter().for_each(|handle| handle.sweep());
+            self.handles.all().iter().for_each(|(_, handle)| handle.sweep());
             self.context.locks.sweep();
             // Asking makes the client learn of an upgrade before a call depends on it.
             self.context.has_atomic_calls();

@@ -9,6 +9,7 @@ use gabion_protocol::locks::{LockClass, LockRange, LockTarget};
 use super::grants::Growth;
 use super::state::{LockCall, Locks, Registration, Signals, State};
 use crate::errors::{Errno, Result};
+use crate::journal::format::Record;
 
 /// The outcome of an attempt to lock a range without asking the masters.
 #[derive(Debug)]
@@ -96,6 +97,7 @@ impl Locks {
             Some(_) | None => return Ok(Attempt::NotGranted),
         }
         let is_downgrade = !range.is_exclusive && locks.table.strongest(locker.owner, range) == Some(true);
+        self.journal.record(|| Record::Locked(locker.handle, locker.users));
         locks.table.lock(locker, range);
         locks.is_wal_index |= call.is_wal_connection;
         if is_downgrade {
@@ -204,6 +206,7 @@ impl Locks {
             && locks.table.unlock(call.locker.owner, call.range.start, call.range.end)
         {
             self.pass_on(call.target, locks);
+            self.record_unlock(&state, call.target.file, call.locker.handle);
         }
         state.check_handle(call.locker.handle)
     }
@@ -219,6 +222,7 @@ impl Locks {
                 && locks.table.close(handle, owner, now)
             {
                 self.pass_on(target, locks);
+                self.record_unlock(&state, file, handle);
             }
         }
         state.losses.close(handle, now);

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gabion_client::{Error, ErrorCode};
+use gabion_client::{Error, ErrorCode, Holder};
 use gabion_protocol::limits::LOCK_RANGES_MAX;
 use gabion_protocol::locks::{LockRange, LockRanges, LockTarget};
 use gabion_protocol::messages::master::Recall;
@@ -14,8 +14,9 @@ use tokio::sync::{MutexGuard, Notify};
 use tokio::time::{timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::state::{Clients, Locks, RELEASE_TIMEOUT, Registration, Signals, TargetLocks};
+use super::state::{Clients, Locks, RELEASE_TIMEOUT, Registration, Signals, State, TargetLocks};
 use crate::errors::{Errno, Result, by_inode};
+use crate::journal::format::Record;
 
 /// How long a grant is kept after its last lock has ended.
 const IDLE_MAX: Duration = Duration::from_secs(1);
@@ -65,6 +66,14 @@ impl Locks {
             return Ok(registration);
         }
         let holder = self.unfenced.names.open_holder().await.map_err(errno)?;
+        let mut state = self.state.lock();
+        if state.is_ending {
+            return Err(Errno::ENOLCK);
+        }
+        Ok(self.begin_registration(&mut state, holder))
+    }
+
+    pub(super) fn begin_registration(self: &Arc<Self>, state: &mut State, holder: Holder) -> Arc<Registration> {
         let registration = Arc::new(Registration {
             clients: Clients {
                 holder: Some(holder.id()),
@@ -76,14 +85,11 @@ impl Locks {
             ended: CancellationToken::new(),
             recalled: Default::default(),
         });
-        let mut state = self.state.lock();
-        if state.is_ending {
-            return Err(Errno::ENOLCK);
-        }
+        self.journal.record(|| Record::Registered(registration.holder.id()));
         state.registration = Some(Arc::clone(&registration));
         tracing::info!(holder = registration.holder.id().0, "registered as a holder");
-        tokio::spawn(Arc::clone(&self).listen(Arc::clone(&registration)));
-        Ok(registration)
+        tokio::spawn(Arc::clone(self).listen(Arc::clone(&registration)));
+        registration
     }
 
     /// Returns the answer to a request of the holder, or `None` if the holder has ended.
@@ -282,9 +288,13 @@ impl Locks {
             state.end_registration(registration.holder.id());
             registration
         };
-        if !matches!(timeout(CLOSE_TIMEOUT, registration.holder.close()).await, Ok(Ok(()))) {
-            tracing::warn!("cannot release the file locks; other mounts get them after a delay");
-        }
+        close(&registration.holder).await;
+    }
+}
+
+pub(super) async fn close(holder: &Holder) {
+    if !matches!(timeout(CLOSE_TIMEOUT, holder.close()).await, Ok(Ok(()))) {
+        tracing::warn!("cannot release the file locks; other mounts get them after a delay");
     }
 }
 

@@ -6,7 +6,7 @@
 //! A program may unlock before the mount hears of the loss. When the holder ends, the changes that were admitted before each
 //! user's last unlock are therefore barred too, if they have not been stored yet.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Instant;
 
 use super::table::Locker;
@@ -53,6 +53,22 @@ struct LostHandle {
 }
 
 impl Losses {
+    /// Returns the handles that have lost a lock, with their users. A successor needs no more, because it inherits no changes.
+    pub(super) fn park(&self) -> BTreeMap<u64, BTreeSet<u32>> {
+        self.handles
+            .iter()
+            .map(|(handle, lost)| (*handle, lost.users.iter().copied().collect()))
+            .collect()
+    }
+
+    pub(super) fn resume(lost: BTreeMap<u64, BTreeSet<u32>>) -> Self {
+        let mut losses = Self::default();
+        for (handle, users) in lost {
+            losses.handles.entry(handle).or_default().users.extend(users);
+        }
+        losses
+    }
+
     /// Records that `locker` is giving up a lock.
     pub(super) fn unlock(&mut self, locker: Locker) {
         self.count += 1;

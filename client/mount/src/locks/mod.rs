@@ -10,6 +10,7 @@
 //! | [`fence`] | lets a change through only while its author has lost no lock |
 //! | [`grants`] | registers with the masters, and enlarges and returns grants |
 //! | [`calls`] | what each lock call of a program does |
+//! | [`resuming`] | the locks across a restart of the mount |
 //! | [`wal`] | pure: the lock that keeps a SQLite database in WAL mode on one machine |
 //!
 //! Invariants:
@@ -21,6 +22,7 @@ mod calls;
 mod fence;
 mod grants;
 mod losses;
+mod resuming;
 mod state;
 mod table;
 pub(crate) mod wal;

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::losses::Losses;
 use super::table::{Locker, Table};
 use super::wal::CONNECTION_LOCK;
+use crate::journal::Journal;
 
 /// How long a handle is given to be released after one of its descriptors was closed. The kernel sends the release in the
 /// background, so a program's next call may overtake it.
@@ -32,6 +33,7 @@ pub(crate) struct Locks {
     pub(super) registering: tokio::sync::Mutex<()>,
     /// Announces that a handle which had lost a lock was released.
     pub(super) forgiven: Notify,
+    pub(crate) journal: Arc<Journal>,
 }
 
 /// The clients through which the mount changes the cluster.
@@ -165,7 +167,7 @@ impl TargetLocks {
 
 impl Locks {
     /// Returns the locks of a mount that changes names through `names`, and the content of files through `writer`.
-    pub(crate) fn new(scope: LockScope, names: Client, writer: Client, wait: Duration) -> Self {
+    pub(crate) fn new(scope: LockScope, names: Client, writer: Client, wait: Duration, journal: Arc<Journal>) -> Self {
         Self {
             scope,
             unfenced: Clients {
@@ -177,6 +179,7 @@ impl Locks {
             state: Mutex::default(),
             registering: tokio::sync::Mutex::default(),
             forgiven: Notify::new(),
+            journal,
         }
     }
 

@@ -4,6 +4,8 @@ use std::time::Instant;
 
 use gabion_protocol::locks::{LOCK_END, LockRange, LockRanges};
 
+use crate::journal::format::ParkedLock;
+
 /// Who takes a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Locker {
@@ -33,6 +35,32 @@ struct Held {
 pub(super) struct Table(Vec<Held>);
 
 impl Table {
+    pub(super) fn park(&self) -> Vec<ParkedLock> {
+        let parked = self.0.iter().map(|held| ParkedLock {
+            owner: held.locker.owner,
+            handle: held.locker.handle,
+            pid: held.locker.pid,
+            users: held.locker.users,
+            ranges: held.ranges.clone(),
+            is_closed: held.closed.is_some(),
+        });
+        parked.collect()
+    }
+
+    pub(super) fn resume(parked: Vec<ParkedLock>, now: Instant) -> Self {
+        let held = parked.into_iter().map(|lock| Held {
+            locker: Locker {
+                owner: lock.owner,
+                handle: lock.handle,
+                pid: lock.pid,
+                users: lock.users,
+            },
+            ranges: lock.ranges,
+            closed: lock.is_closed.then_some(now),
+        });
+        Self(held.collect())
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -23,8 +23,8 @@ use gabion_client::terminal::Failure;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statvfs::{FsFlags, statvfs};
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
+use crate::device;
 use crate::options::{KernelFlag, MountOptions};
 use entries::Entry;
 pub(crate) use outcome::Announcer;
@@ -43,6 +43,11 @@ pub(crate) fn check(mountpoint: &Path) -> Result<PathBuf, Failure> {
         true => Ok(path),
         false => Err(cannot(Errno::ENOTDIR.into())),
     }
+}
+
+/// Returns the device number of the mount at `mountpoint`, if that is one of Gabion. It sends no request to the mount.
+pub(crate) fn device_number(mountpoint: &Path) -> Option<String> {
+    Some(gabion_on_top(&resolve(mountpoint).ok()?)?.device)
 }
 
 /// The exclusive right to mount at a path.
@@ -117,6 +122,22 @@ pub(crate) struct OwnMount {
 }
 
 impl OwnMount {
+    /// Returns the mount at `path` that has the device number `number`, which this process takes over.
+    pub(crate) fn inherit(path: &Path, number: &str, device: OwnedFd) -> Self {
+        let mut stack = entries::at(path).into_iter().skip_while(|entry| entry.device != number);
+        Self {
+            path: path.to_owned(),
+            entry: stack.next(),
+            device,
+            covered: stack.next().filter(Entry::is_gabion),
+            hides_files: false,
+        }
+    }
+
+    pub(crate) fn device_number(&self) -> Option<String> {
+        Some(self.entry.as_ref()?.device.clone())
+    }
+
     /// Lets the kernel read 1 MiB at a time from the mount, instead of 128 KiB. Only root may do that.
     pub(crate) fn widen_read_ahead(&self) {
         let Some(entry) = &self.entry else { return };
@@ -131,7 +152,7 @@ impl OwnMount {
     }
 
     /// Unmounts it, unless it has been unmounted or covered: the kernel would then unmount whatever has taken its place.
-    pub(crate) fn unmount(self) -> Result<(), Failure> {
+    pub(crate) fn unmount(&self) -> Result<(), Failure> {
         let _lock = lock(&self.path);
         // The kernel reuses the numbers of a mount once its connection has ended, so the connection is checked last.
         if self.entry.is_some() && gabion_on_top(&self.path) == self.entry && self.is_connected() {
@@ -143,10 +164,8 @@ impl OwnMount {
         Ok(())
     }
 
-    fn is_connected(&self) -> bool {
-        // The device reports an error if and only if its connection has ended.
-        let mut device = [PollFd::new(&self.device, PollFlags::empty())];
-        rustix::io::retry_on_intr(|| poll(&mut device, Some(&Timespec::default()))) == Ok(0)
+    pub(crate) fn is_connected(&self) -> bool {
+        device::is_connected(&self.device)
     }
 }
 
@@ -286,7 +305,7 @@ fn gabion_on_top(path: &Path) -> Option<Entry> {
 }
 
 /// Returns `path` without symlinks. A mount there is not touched, because it may not answer.
-fn resolve(path: &Path) -> io::Result<PathBuf> {
+pub(crate) fn resolve(path: &Path) -> io::Result<PathBuf> {
     let path = std::path::absolute(path)?;
     if let (Some(parent), Some(name)) = (path.parent(), path.file_name()) {
         let resolved = parent.canonicalize()?.join(name);

@@ -22,7 +22,7 @@ const VALUE_BYTES_MAX: usize = 255;
 
 /// Mounts beneath the topmost mount at `path`, or on top of it before Linux 6.5. Returns the FUSE device, or `None` if
 /// this process may not mount by itself or the kernel is older than Linux 5.2. The options have the same effect as in
-/// `session::mount`.
+/// `Session::mount`.
 pub(super) fn mount(path: &Path, options: &MountOptions) -> io::Result<Option<OwnedFd>> {
     let context = match fsopen("fuse", FsOpenFlags::FSOPEN_CLOEXEC) {
         Err(Errno::PERM | Errno::NOSYS) => return Ok(None),

@@ -34,7 +34,7 @@ Examples:
   gabion mount --allow-other --log /var/log/gabion-mount.log /mnt/gabion")]
 pub(crate) struct Arguments {
     /// Directory on the cluster [default: /], followed by the local mount point
-    #[arg(value_name = "PATH", required = true, num_args = 1..=2)]
+    #[arg(value_name = "PATH", required_unless_present = "keep", num_args = 1..=2)]
     paths: Vec<PathBuf>,
     /// Mount read-only
     #[arg(long)]
@@ -42,6 +42,9 @@ pub(crate) struct Arguments {
     /// Let other users of this machine access the mount, subject to file permissions
     #[arg(long)]
     allow_other: bool,
+    /// Allow ID-mapped mounts of this one, for containers in user namespaces; implies --allow-other
+    #[arg(long)]
+    allow_idmap: bool,
     /// How long changes from other machines can take to appear in open files; 0s turns off all metadata caching
     #[arg(long, value_name = "TIME", default_value = "1s")]
     cache: Span,
@@ -63,6 +66,15 @@ pub(crate) struct Arguments {
     /// Show all files as owned by this group ID
     #[arg(long, value_name = "N")]
     gid: Option<u32>,
+    /// Store owners and groups as numbers instead of names
+    #[arg(long)]
+    numeric_ids: bool,
+    /// Use the keeper at this socket, so that open files survive a restart; takes over a mount that is already there
+    #[arg(long, value_name = "SOCKET")]
+    pub(crate) keeper: Option<PathBuf>,
+    /// Run a keeper at this socket instead of mounting; --wait limits how long it holds a mount that has no process
+    #[arg(long, value_name = "SOCKET", conflicts_with_all = ["paths", "keeper", "unmount", "remount"])]
+    pub(crate) keep: Option<PathBuf>,
     /// Mount flags for the kernel, as described in mount(8)
     #[arg(long, value_name = "FLAG,…", value_delimiter = ',')]
     pub(crate) flags: Vec<KernelFlag>,
@@ -127,7 +139,8 @@ impl Arguments {
             directory,
             mountpoint: self.mountpoint().to_owned(),
             read_only: self.read_only,
-            allow_other: self.allow_other,
+            allow_other: self.allow_other || self.allow_idmap,
+            allow_idmap: self.allow_idmap,
             cache: self.cache.0,
             memory_bytes: self.memory,
             bypass_trash: self.now,
@@ -135,13 +148,14 @@ impl Arguments {
             write_back: self.write_back,
             uid: self.uid,
             gid: self.gid,
+            numeric_ids: self.numeric_ids,
             flags: self.flags.clone(),
         })
     }
 
-    /// Returns how long unmounting waits for the queue of `--write-back`.
-    pub(crate) fn wait_for_queue(&self) -> Duration {
-        // `Config` would also ask for the masters and a key, which unmounting does not need.
+    /// Returns how long unmounting waits for the queue of `--write-back`, or a keeper for a successor.
+    pub(crate) fn local_wait(&self) -> Duration {
+        // `Config` would also ask for the masters and a key, which neither needs.
         let from_variable = || std::env::var("GABION_WAIT").ok()?.parse().ok();
         self.wait.or_else(from_variable).map_or(WAIT, |wait| wait.0)
     }

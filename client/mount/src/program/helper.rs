@@ -88,10 +88,11 @@ pub(crate) fn translate(words: &[OsString]) -> Result<Option<Vec<OsString>>, Fai
         let word = match (flag.as_str(), value) {
             ("ro", "") => "--read-only".to_owned(),
             ("read-only" | "allow-other" | "now" | "local-locks" | "write-back" | "remount", "") => format!("--{flag}"),
+            ("allow-idmap" | "numeric-ids", "") => format!("--{flag}"),
             ("noexec" | "suid" | "sync", "") => format!("--flags={flag}"),
             // Commas separate options here.
             ("masters", _) => format!("--masters={}", value.replace('+', ",")),
-            ("key-file" | "wait" | "tls" | "cache" | "memory" | "uid" | "gid" | "log", _) => {
+            ("key-file" | "wait" | "tls" | "cache" | "memory" | "uid" | "gid" | "log" | "keeper", _) => {
                 format!("--{flag}={value}")
             }
             _ if is_remount && KERNEL_OPTIONS.contains(&name) => continue,

@@ -7,16 +7,19 @@ mod helper;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser as _};
-use futures_util::{Stream, stream};
+use futures_util::{Stream, StreamExt as _, stream};
+use gabion_client::ErrorCode;
 use gabion_client::terminal::{Failure, text};
 use gabion_protocol::output::note;
 use gabion_protocol::{process, service};
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::keeper::Keeper;
 use crate::mount_table::{check, remount, unmount};
 use crate::serve::{Connected, Stop};
 use args::Arguments;
@@ -45,11 +48,16 @@ pub fn command() -> clap::Command {
 fn run(words: &[OsString]) -> Result<u8, Failure> {
     let arguments = Arguments::parse_from(words);
     if arguments.unmount {
-        unmount(arguments.mountpoint(), arguments.lazy, arguments.wait_for_queue()).map(|()| 0)
+        unmount(arguments.mountpoint(), arguments.lazy, arguments.local_wait()).map(|()| 0)
     } else if arguments.remount {
         remount(arguments.mountpoint(), arguments.read_only, &arguments.flags).map(|()| 0)
     } else if arguments.foreground || background::is_child() {
-        serve(&arguments).map(|()| 0)
+        process::abort_on_panic();
+        process::raise_file_limit();
+        match &arguments.keep {
+            Some(socket) => keep(socket, &arguments).map(|()| 0),
+            None => serve(&arguments).map(|()| 0),
+        }
     } else {
         background::start(&words[1..])
     }
@@ -57,38 +65,82 @@ fn run(words: &[OsString]) -> Result<u8, Failure> {
 
 /// Mounts, and returns when the mount has ended.
 fn serve(arguments: &Arguments) -> Result<(), Failure> {
-    process::abort_on_panic();
-    process::raise_file_limit();
-    // A wrong mount point is reported even if no cluster is configured.
-    check(arguments.mountpoint())?;
+    // A wrong mount point is reported even if no cluster is configured. A mount that waits for its successor would not answer.
+    if arguments.keeper.is_none() {
+        check(arguments.mountpoint())?;
+    }
     let options = arguments.options()?;
-    let log = arguments.log.as_ref().map(|path| {
-        let opened = File::options().append(true).create(true).open(path);
-        opened.map_err(|error| Failure::local("open", path.display(), &error))
-    });
-    let (log, directory) = (log.transpose()?, options.directory.clone());
+    let (log, directory) = (open_log(arguments)?, options.directory.clone());
     // A signal kills the process while it waits for the cluster. Once it mounts, that would leave a dead mount behind.
-    let connected = Connected::new(options)?;
+    let connected = Connected::new(options, arguments.keeper.as_deref())?;
     let stops = signals(&connected.runtime).map_err(|error| Failure::local("listen for", "signals", &error))?;
+    let verb = if connected.is_successor() { "resumed" } else { "mounted" };
+    let runtime = connected.runtime.handle().clone();
     let mount = connected.mount()?;
     if !arguments.quiet {
         let (directory, shown) = (text::printable(directory.as_str()), mount.path().display());
         let how = if mount.is_read_only() { ", read-only" } else { "" };
-        note(format_args!("mounted {directory} at {shown}{how}"));
+        note(format_args!("{verb} {directory} at {shown}{how}"));
         if mount.hides_files() {
             note(format_args!(
                 "warning: the local directory {shown} is not empty; its files are hidden until you unmount"
             ));
         }
     }
-    background::detach(log).map_err(|error| Failure::local("leave", "the terminal", &error))?;
-    process::init_logging();
-    service::notify_ready();
+    announce_start(log, &runtime)?;
     mount.serve(stops)
 }
 
-/// Catches `SIGTERM` and `SIGINT` from now on, and returns them as requests to stop.
-fn signals(runtime: &Runtime) -> io::Result<impl Stream<Item = Stop> + use<>> {
+/// Runs a keeper until a signal ends it.
+fn keep(socket: &Path, arguments: &Arguments) -> Result<(), Failure> {
+    let (log, shown) = (open_log(arguments)?, socket.display());
+    let cannot = |error: io::Error| match error.kind() {
+        io::ErrorKind::AddrInUse => Failure::code(
+            ErrorCode::Exists,
+            format!("cannot run a keeper at {shown}: another keeper or a file is there"),
+            "one keeper is enough for all mounts of a user; pass its socket to them with --keeper",
+        ),
+        _ => Failure::local("run a keeper at", &shown, &error),
+    };
+    let runtime = Builder::new_current_thread().enable_all().build().map_err(cannot)?;
+    let mut stops = signals(&runtime).map_err(cannot)?;
+    let keeper = Keeper::listen(socket, arguments.local_wait()).map_err(cannot)?;
+    if !arguments.quiet {
+        note(format_args!("keeping mounts at {shown}"));
+    }
+    announce_start(log, runtime.handle())?;
+    let running = runtime.spawn_blocking(move || keeper.run());
+    let ended = runtime.block_on(async {
+        tokio::select! {
+            Ok(Err(error)) = running => Err(cannot(error)),
+            // A signal that is meant to restart all mounts must not end their keeper.
+            _ = stops.by_ref().any(|stop| std::future::ready(stop == Stop::Unmount)) => Ok(()),
+        }
+    });
+    runtime.shutdown_background();
+    ended
+}
+
+fn open_log(arguments: &Arguments) -> Result<Option<File>, Failure> {
+    let log = arguments.log.as_ref().map(|path| {
+        let opened = File::options().append(true).create(true).open(path);
+        opened.map_err(|error| Failure::local("open", path.display(), &error))
+    });
+    log.transpose()
+}
+
+/// Begins to log, and tells the parent or the service manager that this process is ready.
+fn announce_start(log: Option<File>, runtime: &Handle) -> Result<(), Failure> {
+    background::detach(log).map_err(|error| Failure::local("leave", "the terminal", &error))?;
+    process::init_logging();
+    // A task feeds the watchdog.
+    let _entered = runtime.enter();
+    service::notify_ready();
+    Ok(())
+}
+
+/// Catches `SIGTERM`, `SIGINT` and `SIGUSR1` from now on, and returns them as requests to stop.
+fn signals(runtime: &Runtime) -> io::Result<impl Stream<Item = Stop> + Unpin + use<>> {
     let _entered = runtime.enter();
     let on = |kind, stop| {
         let mut signal = signal(kind)?;
@@ -97,8 +149,9 @@ fn signals(runtime: &Runtime) -> io::Result<impl Stream<Item = Stop> + use<>> {
         }))
     };
     let on_interrupt = std::env::var_os(RESTART_ON_SIGINT).map_or(Stop::Unmount, |_| Stop::Restart);
-    Ok(stream::select(
+    Ok(stream::select_all([
         on(SignalKind::terminate(), Stop::Unmount)?,
         on(SignalKind::interrupt(), on_interrupt)?,
-    ))
+        on(SignalKind::user_defined1(), Stop::Restart)?,
+    ]))
 }

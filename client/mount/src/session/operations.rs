@@ -1,9 +1,7 @@
 //! One handler for each operation of FUSE.
 
 use std::ffi::{OsStr, OsString};
-use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use bytes::Bytes;
 use fuser::asynchronous::{
@@ -11,17 +9,17 @@ use fuser::asynchronous::{
     OpenResponse, ReadResponse, RequestContext as Request, Result, SetAttr, StatfsResponse, WriteData,
 };
 use fuser::{
-    CopyFileRangeFlags, Errno, FallocateFlags, FileHandle, FileType, FopenFlags, INodeNo, InitFlags, IoctlFlags,
-    KernelConfig, LockOwner, LockType, Mode, OpenFlags, Owner, RenameFlags, TimeOrNow, Whence, WriteFlags, XattrFlags,
+    CopyFileRangeFlags, Errno, FallocateFlags, FileHandle, FileType, FopenFlags, INodeNo, IoctlFlags, LockOwner,
+    LockType, Mode, OpenFlags, Owner, RenameFlags, TimeOrNow, Whence, WriteFlags, XattrFlags,
 };
 use futures_util::FutureExt as _;
 use gabion_protocol::limits::{NAME_BYTES_MAX, PACKET_BYTES};
-use gabion_protocol::locks::{LOCK_END, LockClass, LockScope};
+use gabion_protocol::locks::{LOCK_END, LockClass};
 use gabion_protocol::messages::master::{DeviceNumber, EditAction, SpecialFile};
 use nix::fcntl::OFlag;
 use nix::sys::stat::{major, minor};
 
-use super::{BLOCK_BYTES, Requests, caller, errno, killable, lock_response, open_flags, stored, text, user};
+use super::requests::{BLOCK_BYTES, Requests, caller, errno, killable, lock_response, open_flags, stored, text, user};
 use crate::attributes::{Stat, Update};
 use crate::file::{Edit, EditOptions};
 use crate::filesystem::{Creation, RangeCopy, new_file};
@@ -29,47 +27,15 @@ use crate::nodes::Node;
 use crate::write_back::WriteBack;
 use crate::{errors, kernel, name_encoding};
 
-/// The most bytes of a write request. `fuser` divides this by the page size to get the most pages of a request, and each buffer of a
-/// `writev` takes a page. So this allows 256 buffers even with pages of 64 KiB. By default, the kernel allows no more than 256 pages.
-const WRITE_BYTES_MAX: u32 = 16 << 20;
-
 impl AsyncFilesystem for Requests {
-    async fn init(&self, config: &mut KernelConfig) -> io::Result<()> {
-        // Not the write-back cache, with which the kernel believes its own length of a file. Listings always bring
-        // attributes, which come with the names anyway.
-        // Without automatic invalidation the kernel would read without checking the length, and show zeros behind the end
-        // of a file that another client has shortened.
-        let mut needed =
-            InitFlags::FUSE_DO_READDIRPLUS | InitFlags::FUSE_ATOMIC_O_TRUNC | InitFlags::FUSE_AUTO_INVAL_DATA;
-        // Without these, the kernel keeps the locks for this machine.
-        let has_locks = self.fs.context.locks.scope == LockScope::Cluster;
-        needed.set(InitFlags::FUSE_POSIX_LOCKS | InitFlags::FUSE_FLOCK_LOCKS, has_locks);
-        let welcome = InitFlags::FUSE_PARALLEL_DIROPS
-            | InitFlags::FUSE_CACHE_SYMLINKS
-            | InitFlags::FUSE_HANDLE_KILLPRIV_V2
-            | InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP;
-        let added = config.add_capabilities(needed | welcome & config.capabilities());
-        added.map_err(|missing| {
-            io::Error::other(format!("the kernel does not support the FUSE capabilities {missing:?}"))
-        })?;
-        config.set_max_write(WRITE_BYTES_MAX).expect("16 MiB are allowed");
-        config.set_max_background(64).expect("any number but 0 is allowed");
-        config
-            .set_time_granularity(Duration::from_nanos(1))
-            .expect("a power of ten is allowed");
-        // If this process hangs, the kernel aborts the mount. Kernels before 6.14 refuse that, and need `umount -f`.
-        // The kernel makes no exception for a wait for a lock, which may rightly take for ever.
-        if !has_locks {
-            let seconds = self.fs.context.wait.as_secs().saturating_mul(10).max(1200);
-            let _ = config.set_request_timeout(Duration::from_secs(seconds));
-        }
-        Ok(())
-    }
-
     async fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {
-        let name = stored(name)?;
-        let looking = self.fs.look_up(Node(parent.0), &name, caller(request));
-        match self.serve(request, looking).await {
+        let (parent, name) = (Node(parent.0), stored(name)?);
+        let looking = match &*name {
+            "." => self.serve(request, self.fs.look_up_node(parent)),
+            ".." => self.serve(request, self.fs.look_up_parent(parent)),
+            name => self.serve(request, self.fs.look_up(parent, name, caller(request))),
+        };
+        match looking.await {
             Ok(found) => Ok(self.entry(&found)),
             // This failure lasts until the mount ends, and the nested mounts end with it.
             Err(error) if self.fs.context.write_back_says(WriteBack::has_failed) => Err(error),
@@ -250,7 +216,7 @@ impl AsyncFilesystem for Requests {
         new_parent: INodeNo,
         new_name: &OsStr,
         flags: RenameFlags,
-        _: Option<Owner>,
+        whiteout: Option<Owner>,
     ) -> Result<()> {
         let (name, new_name) = (stored(name)?, stored(new_name)?);
         let (from, to) = ((Node(parent.0), &*name), (Node(new_parent.0), &*new_name));
@@ -260,10 +226,14 @@ impl AsyncFilesystem for Requests {
                 .serve_for_user(request, self.fs.exchange(from, to, caller(request)))
                 .await;
         }
-        if !RenameFlags::RENAME_NOREPLACE.contains(flags) {
+        let mut known = RenameFlags::RENAME_NOREPLACE;
+        known.set(RenameFlags::RENAME_WHITEOUT, whiteout.is_some());
+        if !known.contains(flags) {
             return Err(Errno::EINVAL);
         }
-        self.serve_for_user(request, self.fs.rename(from, to, flags.is_empty(), caller(request)))
+        let replaces = !flags.contains(RenameFlags::RENAME_NOREPLACE);
+        let whiteout = whiteout.map(|owner| (owner.uid, owner.gid));
+        self.serve_for_user(request, self.fs.rename(from, to, replaces, whiteout, caller(request)))
             .await
     }
 
@@ -366,7 +336,8 @@ impl AsyncFilesystem for Requests {
             // This is how `F_OFD_GETLK` asks for the caller's own locks.
             LockType::Unlock => locks.own_lock(&call).map(|range| (range, 0)),
             LockType::Read | LockType::Write => {
-                killable(request, self.fs.test_lock(&handle.file, &call).boxed()).await?
+                let testing = killable(request, self.fs.test_lock(&handle.file, &call).boxed());
+                self.lock_calls.run(testing).await?
             }
         };
         Ok(found.map(|(range, pid)| lock_response(range, pid)))
@@ -385,7 +356,9 @@ impl AsyncFilesystem for Requests {
         non_blocking: bool,
     ) -> Result<()> {
         let call = self.lock_call(request, (handle, owner.0, pid), (start, end), kind)?;
-        self.set_lock(request, call, kind, !non_blocking).await
+        self.lock_calls
+            .run(self.set_lock(request, call, kind, !non_blocking))
+            .await
     }
 
     async fn flock(
@@ -401,7 +374,9 @@ impl AsyncFilesystem for Requests {
         // The lock belongs to the handle, whose number is never reused.
         let mut call = self.lock_call(request, (handle, handle.0, pid), (0, LOCK_END), kind)?;
         call.target.class = LockClass::Flock;
-        self.set_lock(request, call, kind, !non_blocking).await
+        self.lock_calls
+            .run(self.set_lock(request, call, kind, !non_blocking))
+            .await
     }
 
     async fn fsync(&self, request: &Request, _: INodeNo, handle: FileHandle, _: bool) -> Result<()> {
@@ -495,7 +470,7 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn releasedir(&self, _: INodeNo, handle: FileHandle, _: OpenFlags) -> Result<()> {
-        self.fs.listings.remove(handle.0);
+        self.fs.release_directory(handle.0);
         Ok(())
     }
 

@@ -11,6 +11,7 @@ use super::prediction::{Demand, Obstacle, SmallWrite, plain};
 use super::queue::{CHANGES_MAX, Item};
 use super::state::{Room, State, WriteBack};
 use super::tree::{Concerned, Tree, entries_of, removed_by};
+use crate::journal::format::Record;
 use crate::locks::Author;
 
 /// The most questions that one change asks in order to be queued.
@@ -184,6 +185,9 @@ impl WriteBack {
             unlinked: replaced_file.filter(|file| !state.tree.inodes.contains_key(file)),
             number: state.queue.last() + 1,
         };
+        if state.queue.is_empty() {
+            self.locks.journal.record(|| Record::Queued(true));
+        }
         if state.queue.push(item) {
             self.work.notify_one();
         }

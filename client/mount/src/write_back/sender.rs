@@ -10,6 +10,7 @@ use gabion_protocol::limits::{BACKLOG_INODES_MAX, HOLDER_DELEGATIONS_MAX};
 use tokio::time::{sleep, sleep_until};
 
 use super::state::{State, WriteBack};
+use crate::journal::format::Record;
 use crate::locks::Registration;
 
 /// How long a delegation is kept after its last change.
@@ -114,7 +115,7 @@ impl State {
         self.tree.forget_all();
         self.in_use.clear();
         self.returning.clear();
-        (self.registration, self.numbers) = (None, 0..0);
+        (self.registration, self.numbers, self.is_sending) = (None, 0..0, false);
     }
 
     /// Ends all queueing because the queue waits for space. Returns the inodes that the queue changes, and the directories whose
@@ -154,7 +155,12 @@ impl Sender<'_> {
     async fn run(mut self) {
         let write_back = self.write_back;
         loop {
-            let step = self.next_step(&mut write_back.state.lock(), Instant::now());
+            let step = {
+                let state = &mut *write_back.state.lock();
+                let step = self.next_step(state, Instant::now());
+                state.is_sending = !matches!(step, Step::Wait(_));
+                step
+            };
             let done = match step {
                 Step::Store(batch, user) => self.store(&batch, user).await,
                 Step::Return(directories) => self.give_back(directories).await,
@@ -167,6 +173,7 @@ impl Sender<'_> {
                     }
                 }
             };
+            write_back.state.lock().is_sending = false;
             write_back.progress.notify_waiters();
             let done = match done {
                 Err(error) if write_back.state.lock().lacks_space() => self.report_stall().await.and(Err(error)),
@@ -253,6 +260,10 @@ impl Sender<'_> {
             _ if state.has_failed => {}
             Ok(()) => {
                 state.queue.pop(batch.len());
+                self.write_back
+                    .locks
+                    .journal
+                    .record(|| Record::Queued(!state.queue.is_empty()));
                 (self.limit, self.refusals) = (self.limit.saturating_mul(2), 0);
             }
             Err(error) if error.code() == ErrorCode::NoSpace => {

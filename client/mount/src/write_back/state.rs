@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use super::policy::Policy;
 use super::queue::{BYTES_MAX, Queue};
 use super::tree::Tree;
+use crate::journal::format::Record;
 use crate::locks::{Locks, Registration};
 
 /// The write-back of a mount.
@@ -56,6 +57,8 @@ pub(super) struct State {
     pub(super) granted: Option<Instant>,
     /// Whether the mount is about to end, and must ask for no further directory.
     is_ending: bool,
+    /// Whether the sender is in the middle of a step.
+    pub(super) is_sending: bool,
     /// How often the sender has been refused for lack of space since it last stored something.
     pub(super) space_refusals: u64,
     /// Whether changes have been lost.
@@ -180,6 +183,15 @@ impl WriteBack {
             }
         }
         self.state.lock().check()
+    }
+
+    /// Does what [`Self::finish`] does, and waits until the masters have all delegations back. The holder lives on in a successor,
+    /// which knows nothing of them.
+    pub(crate) async fn park(&self, give_up: impl Future<Output = ()>) -> Result<(), Error> {
+        self.finish(give_up).await?;
+        self.locks.journal.record(|| Record::Queued(false));
+        self.until(|state| state.returning.is_empty() && !state.is_sending)
+            .await
     }
 
     /// Does what [`Self::sync`] does, however long it takes. Returns whether the changes are stored.

@@ -8,6 +8,7 @@
 //! Every future here may be dropped: what must be finished runs as a task.
 
 mod reading;
+mod resuming;
 mod writing;
 
 use std::collections::{HashMap, VecDeque};
@@ -26,6 +27,7 @@ use super::view::View;
 use crate::attributes::{Stat, Update};
 use crate::context::Context;
 use crate::errors::{Errno, Result, by_inode};
+use crate::journal::format::Record;
 use crate::kernel;
 use crate::locks::Author;
 use crate::nodes::{Node, Place};
@@ -160,6 +162,9 @@ impl OpenFiles {
 
 impl Drop for OpenFile {
     fn drop(&mut self) {
+        if self.kept.get_mut().is_some() {
+            self.context.journal.record(|| Record::Kept(self.node.0, false));
+        }
         if let (Some(Kept::Queued), Some(write_back)) = (self.kept.get_mut(), &self.context.write_back) {
             write_back.close_removed(self.place.base);
         }
@@ -361,6 +366,7 @@ impl OpenFile {
         if matches!(*kept, Some(Kept::ByMasters(_))) {
             return;
         }
+        self.context.journal.record(|| Record::Kept(self.node.0, true));
         let write_back = self.context.write_back.clone();
         let Some(write_back) = write_back.filter(|write_back| write_back.is_pending(ino)) else {
             *kept = self.writer.as_ref().map(|writer| Kept::ByMasters(writer.keep_open()));
@@ -379,6 +385,7 @@ impl OpenFile {
 
     /// Records that the file has got a name, and needs no keeping.
     pub(crate) fn stop_keeping(&self) {
+        self.context.journal.record(|| Record::Kept(self.node.0, false));
         if let Some(Kept::ByMasters(kept)) = self.kept.lock().take() {
             kept.cancel();
         }

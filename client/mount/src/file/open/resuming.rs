@@ -1,0 +1,78 @@
+//! The state of an open file across a restart of the mount.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use gabion_client::{ChangeOptions, FsPath, Metadata};
+use gabion_protocol::messages::master::{Edit, EditAction};
+
+use super::{OpenFile, OpenFiles};
+use crate::context::Context;
+use crate::errors::{Errno, Result};
+use crate::file::view::View;
+use crate::journal::format::ParkedFile;
+use crate::nodes::Node;
+
+impl OpenFiles {
+    /// Returns a file that a predecessor has `opened`. The first request for it asks the masters how it looks now.
+    pub(crate) fn resume(
+        self: &Arc<Self>,
+        context: &Arc<Context>,
+        node: Node,
+        opened: &Metadata,
+        parked: Option<ParkedFile>,
+    ) -> Result<Arc<OpenFile>> {
+        let file = self.open(context, node, opened, Instant::now())?;
+        let mut state = file.state.lock();
+        if let Some(parked) = parked {
+            state.view = View::new(parked.known, Instant::now(), parked.pages);
+            (state.view.has_shrunk, state.view.has_grown) = (parked.has_shrunk, parked.has_grown);
+            (state.losses, state.lost_truncation) = (parked.losses, parked.lost_truncation);
+            (state.loss, state.is_written) = (Errno::from_raw(parked.loss), parked.is_written);
+        }
+        state.view.asked = None;
+        drop(state);
+        Ok(file)
+    }
+}
+
+impl OpenFile {
+    /// Returns what the masters have last said about the file.
+    pub(in crate::file) fn known(&self) -> Metadata {
+        self.state.lock().view.known.clone()
+    }
+
+    /// Does what [`Self::settle`] does, and makes all later attempts to drop pages wait for ever.
+    pub(crate) async fn stop_dropping_pages(&self) {
+        std::mem::forget(self.dropping.lock().await);
+    }
+
+    /// Returns the state of a file that has no edits left to store.
+    pub(crate) fn park(&self) -> ParkedFile {
+        let state = self.state.lock();
+        ParkedFile {
+            known: state.view.known.clone(),
+            pages: state.view.pages(),
+            has_shrunk: state.view.has_shrunk,
+            has_grown: state.view.has_grown,
+            is_written: state.is_written,
+            losses: state.losses,
+            lost_truncation: state.lost_truncation,
+            loss: state.loss as i32,
+        }
+    }
+
+    /// Does what [`Self::keep`] does, and renews the file immediately. Frequent restarts would otherwise postpone that for ever.
+    pub(crate) fn resume_keeping(self: &Arc<Self>) {
+        self.keep();
+        let renewal = Edit {
+            base: self.place.base,
+            path: FsPath::root(),
+            action: EditAction::KeepOpen,
+            options: ChangeOptions::default(),
+        };
+        let file = Arc::clone(self);
+        // The regular renewals report a failure that persists.
+        tokio::spawn(async move { file.context.client.mutate(renewal, None).await });
+    }
+}

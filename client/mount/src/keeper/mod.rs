@@ -1,0 +1,19 @@
+//! The keeper, a process that holds the FUSE devices and the journals of mounts while they restart.
+//!
+//! It never reads a request or a journal, and it has no key. It therefore rarely needs an upgrade itself.
+//!
+//! | module | task |
+//! |---|---|
+//! | [`channel`] | the messages, and the socket that carries them with their descriptors |
+//! | [`server`] | the keeper itself |
+//! | [`link`] | a mount's registration with its keeper |
+//!
+//! Invariant: at most one process serves a connection. The next one gets it only after the previous one has ended.
+
+mod channel;
+mod link;
+mod server;
+
+pub(crate) use channel::{Channel, Kept};
+pub(crate) use link::{Link, Standing};
+pub(crate) use server::Keeper;

@@ -1,0 +1,255 @@
+//! The translation between the kernel's types and those of [`Filesystem`].
+
+use std::borrow::Cow;
+use std::ffi::OsStr;
+use std::sync::Arc;
+
+use fuser::asynchronous::{EntryResponse, LockResponse, OpenResponse, RequestContext as Request, Result};
+use fuser::{Errno, FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, LockType, OpenFlags, Owner};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use gabion_client::{EntryKind, on_behalf_of};
+use gabion_protocol::limits::SMALL_CHUNK_BYTES;
+use gabion_protocol::locks::{LockClass, LockRange, LockScope, LockTarget};
+use gabion_protocol::messages::master::{DeviceNumber, EditAction, SpecialFile};
+use nix::fcntl::OFlag;
+use nix::sys::stat::makedev;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::task_tracker::{TaskTracker, TaskTrackerToken};
+
+use crate::attributes::{Stat, UNKNOWN_USER};
+use crate::file::Handle;
+use crate::filesystem::Filesystem;
+use crate::locks::{LockCall, Locker, wal};
+use crate::nodes::Node;
+use crate::threads::Caller;
+use crate::times::to_system_time;
+use crate::{errors, name_encoding, waiting};
+
+/// The unit in which free space is shown, and the size of a directory.
+pub(super) const BLOCK_BYTES: u64 = 4096;
+/// Inode numbers are never used twice, so they need no generation.
+const GENERATION: Generation = Generation(0);
+
+#[derive(Clone)]
+pub(super) struct Requests {
+    pub(super) fs: Arc<Filesystem>,
+    /// Whether every write is to be durable when it returns.
+    pub(super) is_sync: bool,
+    pub(super) lock_calls: LockCalls,
+    /// `fuser` keeps this value until it has sent the answers to all requests that use it.
+    pub(super) _alive: TaskTrackerToken,
+}
+
+/// The calls about locks. They may wait for ever, but repeating one does no harm, so a restart leaves them to the successor.
+#[derive(Clone, Default)]
+pub(super) struct LockCalls {
+    pub(super) running: TaskTracker,
+    pub(super) abandoned: CancellationToken,
+}
+
+impl LockCalls {
+    pub(super) async fn run<T>(&self, call: impl Future<Output = T>) -> T {
+        tokio::select! {
+            biased;
+            () = self.abandoned.cancelled() => {}
+            answer = self.running.track_future(call) => return answer,
+        }
+        std::future::pending().await
+    }
+}
+
+pub(super) fn errno(errno: errors::Errno) -> Errno {
+    Errno::from_i32(errno as i32)
+}
+
+/// Returns a file's name, or a symlink's target, as the cluster stores it.
+pub(super) fn stored(name: &OsStr) -> Result<Cow<'_, str>> {
+    name_encoding::encode(name).map_err(errno)
+}
+
+/// Returns the name of an extended attribute, or `EILSEQ` if it is not UTF-8.
+pub(super) fn text(name: &OsStr) -> Result<&str> {
+    name.to_str().ok_or(Errno::EILSEQ)
+}
+
+/// Returns the type and the device number of a special file.
+fn special_type(kind: SpecialFile) -> (FileType, u32) {
+    let number = |device: DeviceNumber| makedev(device.major.into(), device.minor.into()) as u32;
+    match kind {
+        SpecialFile::Fifo => (FileType::NamedPipe, 0),
+        SpecialFile::Socket => (FileType::Socket, 0),
+        SpecialFile::CharacterDevice(device) => (FileType::CharDevice, number(device)),
+        SpecialFile::BlockDevice(device) => (FileType::BlockDevice, number(device)),
+    }
+}
+
+pub(super) fn open_flags(flags: OpenFlags) -> OFlag {
+    OFlag::from_bits_retain(flags.0)
+}
+
+/// Returns the user on whose behalf `request` is sent.
+pub(super) fn user(request: &Request) -> u32 {
+    request.uid().unwrap_or(UNKNOWN_USER)
+}
+
+pub(super) fn caller(request: &Request) -> Caller {
+    Caller {
+        thread: request.pid(),
+        user: Some(user(request)),
+    }
+}
+
+pub(super) fn lock_response(range: LockRange, pid: u32) -> LockResponse {
+    let kind = if range.is_exclusive {
+        LockType::Write
+    } else {
+        LockType::Read
+    };
+    LockResponse::new(range.start, range.end, kind, pid)
+}
+
+/// Does `work` unless the program is killed. Work that only waits for flushes needs no time limit, because each flush has its own.
+pub(super) async fn killable<T>(request: &Request, work: BoxFuture<'_, errors::Result<T>>) -> Result<T> {
+    let interrupted = request.interruptible(std::future::pending::<()>());
+    waiting::killable(request.pid(), interrupted, work).await.map_err(errno)
+}
+
+impl Requests {
+    /// Does `work` unless the program is killed, or it takes too long.
+    pub(super) fn serve<'a, T: Send + 'static>(
+        &self,
+        request: &'a Request,
+        work: impl Future<Output = errors::Result<T>> + Send + 'a,
+    ) -> BoxFuture<'a, Result<T>> {
+        killable(request, waiting::limited(self.fs.context.wait, work.boxed()).boxed()).boxed()
+    }
+
+    /// Does what [`Self::serve`] does, and names the program's user in the audit trail.
+    pub(super) fn serve_for_user<'a>(
+        &self,
+        request: &'a Request,
+        work: impl Future<Output = errors::Result<()>> + Send + 'a,
+    ) -> BoxFuture<'a, Result<()>> {
+        self.serve(
+            request,
+            on_behalf_of(&self.fs.context.owners.describe(user(request)), work),
+        )
+    }
+
+    pub(super) fn handle(&self, handle: FileHandle) -> Result<Arc<Handle>> {
+        self.fs.handles.get(handle.0).map_err(errno)
+    }
+
+    /// Returns the call that a request about an `fcntl` lock stands for.
+    pub(super) fn lock_call(
+        &self,
+        request: &Request,
+        (number, owner, pid): (FileHandle, u64, u32),
+        (start, end): (u64, u64),
+        kind: LockType,
+    ) -> Result<LockCall> {
+        let handle = self.handle(number)?;
+        let (file, is_local) = (&handle.file, handle.file.is_in_snapshot());
+        let range = LockRange {
+            start,
+            end,
+            is_exclusive: kind == LockType::Write,
+        };
+        Ok(LockCall {
+            target: LockTarget {
+                file: file.node.ino(),
+                class: LockClass::Fcntl,
+            },
+            is_local,
+            locker: Locker {
+                owner,
+                handle: number.0,
+                pid,
+                users: [user(request), handle.user],
+            },
+            range,
+            is_wal_connection: !is_local && wal::is_connection_lock(range, || file.location().1),
+        })
+    }
+
+    pub(super) async fn set_lock(&self, request: &Request, call: LockCall, kind: LockType, waits: bool) -> Result<()> {
+        let handle = self.handle(FileHandle(call.locker.handle))?;
+        if kind == LockType::Unlock {
+            return killable(request, self.fs.unlock(&handle.file, &call).boxed()).await;
+        }
+        let locking = self.fs.lock(&handle.file, &call, waits, caller(request)).boxed();
+        match waits {
+            // Programs end such a wait with a signal, for example from a timer.
+            true => {
+                let interrupted = request.interruptible(std::future::pending::<()>());
+                waiting::interruptible(interrupted, locking).await.map_err(errno)
+            }
+            false => killable(request, locking).await,
+        }
+    }
+
+    pub(super) fn attributes(&self, stat: &Stat) -> FileAttr {
+        let entry = &stat.metadata.entry;
+        let (kind, size, stored) = match &entry.kind {
+            EntryKind::File => (FileType::RegularFile, entry.length, stat.allocated_bytes()),
+            EntryKind::Directory => (FileType::Directory, BLOCK_BYTES, 0),
+            EntryKind::Link { target } => (FileType::Symlink, name_encoding::decode(target).len() as u64, 0),
+        };
+        let (kind, rdev) = stat.special.map_or((kind, 0), special_type);
+        let (uid, gid) = self.fs.context.owners.of(&stat.metadata);
+        let times = self
+            .fs
+            .context
+            .cache
+            .times(stat.node, stat.metadata.generation, stat.times);
+        let mtime = to_system_time(times.modified);
+        FileAttr {
+            ino: INodeNo(stat.node.0),
+            size,
+            blocks: stored.div_ceil(512),
+            atime: stat.accessed.map_or(mtime, to_system_time),
+            mtime,
+            ctime: to_system_time(times.changed),
+            crtime: mtime,
+            kind,
+            perm: (entry.mode & 0o7777) as u16,
+            // 1 also stands for more subdirectories than can be counted, as on ext4.
+            nlink: stat.links.try_into().unwrap_or(1),
+            uid,
+            gid,
+            rdev,
+            blksize: SMALL_CHUNK_BYTES as u32,
+            flags: 0,
+        }
+    }
+
+    pub(super) fn entry(&self, found: &Stat) -> EntryResponse {
+        EntryResponse::new(found.lifetime, found.name_lifetime, self.attributes(found), GENERATION)
+    }
+
+    pub(super) fn opened(&self, handle: Handle) -> OpenResponse {
+        // Pages that were stale have been dropped.
+        let mut flags = FopenFlags::FOPEN_KEEP_CACHE;
+        flags.set(FopenFlags::FOPEN_DIRECT_IO, handle.is_direct);
+        // Closing any descriptor ends the `fcntl` locks of its process.
+        let needs_flush = handle.may_write || self.fs.context.locks.scope == LockScope::Cluster;
+        flags.set(FopenFlags::FOPEN_NOFLUSH, !needs_flush);
+        OpenResponse::new(FileHandle(self.fs.add_handle(handle)), flags)
+    }
+
+    pub(super) async fn make(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        new: EditAction,
+        by: Owner,
+    ) -> Result<EntryResponse> {
+        let name = stored(name)?;
+        let making = self
+            .fs
+            .make(Node(parent.0), &name, new, (by.uid, by.gid), user(request));
+        Ok(self.entry(&self.serve(request, making).await?.0))
+    }
+}
