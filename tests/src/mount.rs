@@ -3,6 +3,7 @@
 //! The process of the tests never opens a file in a mount: each child that any test starts would inherit it, flush it, and wait
 //! out the fault of another test. Shell scripts and a Python interpreter do that.
 
+use std::ffi::OsStr;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{ChildStdout, Command};
@@ -42,6 +43,24 @@ pub fn is_possible(tools: &[&str]) -> bool {
     let why = why.or_else(|| device.err().map(|error| format!("needs /dev/fuse: {error}")));
     why.inspect(|why| skip::skip(std::thread::current().name().unwrap_or("mount"), why))
         .is_none()
+}
+
+/// Returns whether the kernel has at least this major and minor version. If not, it says that the test is skipped.
+#[must_use]
+pub fn has_kernel((major, minor): (u32, u32)) -> bool {
+    let system = rustix::system::uname();
+    let release = system.release().to_string_lossy();
+    let has_it = release
+        .split(['.', '-'])
+        .map(|part| part.parse::<u32>().unwrap_or(0))
+        .ge([major, minor]);
+    if !has_it {
+        skip::skip(
+            std::thread::current().name().unwrap_or("mount"),
+            &format!("needs Linux {major}.{minor}"),
+        );
+    }
+    has_it
 }
 
 /// A directory to mount at. When it is dropped, or its test takes too long, the mount is aborted, which frees every program
@@ -100,16 +119,27 @@ impl Mount {
     #[must_use]
     pub fn start_with(cluster: &Cluster, gabion: Tool, arguments: &[&str]) -> Self {
         let mut mount = Self::prepare(cluster);
-        let tool = gabion
-            .args(["mount", "--foreground", "--log"])
-            .arg(mount.top.path().join("log"));
-        let mut process = tool.args(arguments).arg(mount.path()).start();
+        let mut process = mount.command(gabion, arguments).start();
         until("it is mounted", DEADLINE, || {
             (mount.is_mounted() || !process.is_running()).then_some(())
         });
         assert!(process.is_running(), "{}", process.wait());
         mount.process = Some(process);
         mount
+    }
+
+    /// Returns the command by which `gabion` mounts here with `arguments`, and stays in the foreground.
+    #[must_use]
+    pub fn command(&self, gabion: Tool, arguments: &[impl AsRef<OsStr>]) -> Tool {
+        let tool = gabion
+            .args(["mount", "--foreground", "--log"])
+            .arg(self.top.path().join("log"));
+        tool.args(arguments).arg(self.path())
+    }
+
+    /// Makes `process` the process of the mount, and returns the previous one.
+    pub fn replace_process(&mut self, process: Running) -> Option<Running> {
+        self.process.replace(process)
     }
 
     /// Returns where it is mounted.

@@ -13,11 +13,13 @@ macro_rules! needs {
 }
 
 mod calls;
+mod containers;
 mod costs;
 mod differential;
 mod exercisers;
 mod faults;
 mod full_cluster;
+mod handover;
 mod leases;
 mod locks;
 mod memory;

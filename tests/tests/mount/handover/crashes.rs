@@ -1,0 +1,136 @@
+//! After `kill -9`, readers carry on, synced data is intact, and every descriptor that may have lost something says so.
+
+use gabion_tests::{Cluster, DEADLINE, scaled, until};
+use rustix::process::Signal;
+
+use super::{Kept, begin_waiting_for_lock};
+use crate::mount::write_back::{program_in_delegation, small_plan};
+
+#[test]
+fn readers_carry_on_and_writers_fail() {
+    needs_resend!();
+    let cluster = Cluster::borrowed();
+    let mut kept = Kept::start(&cluster, &[]);
+    kept.mount
+        .run("mkdir d; echo old > d/f; gabion snapshot create /d@s; echo removed > removed");
+    let mut reader =
+        kept.program("f, old, removed = [open(name, O_RDONLY) for name in ['d/f', 'd/.snapshot/s/f', 'removed']]");
+    let mut writer = kept.program(
+        "unlink('removed'); chdir('d'); f = open('f', O_RDWR); log = open('log', O_CREAT | O_WRONLY | O_APPEND)",
+    );
+    writer.run("write(f, b'synced'); fsync(f); write(f, b' and buffered'); write(log, b'buffered')");
+    assert_eq!(reader.run("pread(f, 99, 0)"), "b'synced and buffered'");
+    kept.crash_and_restart();
+    // A planned restart must not make the handles look healthy.
+    for _ in 0..2 {
+        for call in [
+            "write(f, b'x')",
+            "fsync(f)",
+            "close(dup(f))",
+            "write(log, b'x')",
+            "fsync(log)",
+        ] {
+            writer.fails(call, "EIO");
+        }
+        until("the reader sees what the cluster has", DEADLINE, || {
+            let stored = kept.mount.run("gabion cat /d/f");
+            assert!(stored.starts_with("synced"));
+            (reader.run("pread(f, 99, 0).decode()") == stored).then_some(())
+        });
+        kept.restart();
+    }
+    assert_eq!(
+        reader.run("read(old, 9), read(removed, 9)"),
+        r"(b'old\n', b'removed\n')"
+    );
+    writer.run("Path('f').write_text('reopened')");
+    assert_eq!(kept.mount.run("gabion cat /d/f"), "reopened");
+}
+
+#[test]
+fn a_busy_reader_sees_no_error() {
+    needs_resend!();
+    let cluster = Cluster::borrowed();
+    let mut kept = Kept::start(&cluster, &[]);
+    let mut reader = kept
+        .program("data = random.randbytes(200_000); Path('f').write_bytes(data); f = open('f', O_RDONLY | O_DIRECT)");
+    reader.begin("while 'stop' not in listdir(): assert pread(f, 300_000, 0) == data == Path('f').read_bytes()");
+    (0..scaled(5, 100)).for_each(|_| kept.crash_and_restart());
+    kept.mount.run("touch stop");
+    reader.finish().unwrap();
+}
+
+#[test]
+fn a_lost_lock_fences_its_user_and_passes_to_the_next_program() {
+    needs_resend!();
+    let cluster = Cluster::borrowed();
+    let mut kept = Kept::start(&cluster, &[]);
+    let mut earlier = kept.program("f = open('f', O_CREAT); flock(f, LOCK_EX); flock(f, LOCK_UN)");
+    let mut holder = kept.program("f = open('f', O_RDONLY); flock(f, LOCK_EX)");
+    begin_waiting_for_lock(&mut earlier);
+    kept.crash_and_restart();
+    earlier.finish().unwrap();
+    holder.fails("mkdir('guarded')", "EIO");
+    holder.fails("close(f)", "EIO");
+    kept.mount.run("soon 'mkdir guarded'");
+}
+
+#[test]
+fn a_change_that_may_have_been_applied_is_not_repeated() {
+    needs_resend!();
+    let mut cluster = small_plan().start();
+    let mut kept = Kept::start(&cluster, &["--cache=1h"]);
+    let mut program = kept.program("f = open('f', O_CREAT); fstat(f)");
+    let descriptors = std::fs::read_dir(format!("/proc/{}/fd", kept.keeper.id())).unwrap();
+    let mut paths = descriptors.map(|entry| entry.unwrap().path());
+    let journal = paths
+        .find(|path| {
+            path.read_link()
+                .is_ok_and(|to| to.to_string_lossy().contains("journal"))
+        })
+        .unwrap();
+    let length = || journal.metadata().unwrap().len();
+    let before = length();
+    cluster.pause("m1");
+    program.begin("utime(f, (1, 1))");
+    until("the mount has begun the change", DEADLINE, || {
+        (length() > before).then_some(())
+    });
+    kept.mount.end(Signal::KILL);
+    cluster.resume("m1");
+    kept.restart();
+    assert_eq!(program.finish().unwrap_err(), "EIO");
+
+    // A change that no process has seen is safe.
+    kept.mount.end(Signal::KILL);
+    program.begin("utime(f, (2, 2))");
+    kept.restart();
+    program.finish().unwrap();
+}
+
+#[test]
+fn a_lost_queue_ends_the_mount_but_an_empty_one_does_not() {
+    needs_resend!();
+    let mut cluster = small_plan().start();
+    let mut kept = Kept::start(&cluster, &["--write-back"]);
+    let mut program = program_in_delegation(&cluster, &kept.mount, "a");
+    kept.crash_and_restart();
+    program.run("Path('f').write_text('x')");
+
+    let mut program = program_in_delegation(&cluster, &kept.mount, "b");
+    cluster.pause("c1");
+    program.run("Path('f').write_text('closed, but only queued')");
+    kept.mount.end(Signal::KILL);
+    cluster.resume("c1");
+    kept.mount.replace_process(kept.successor().start());
+    until("a new mount has replaced it", DEADLINE, || {
+        (kept.mount.shell("stat -f .").run().code() == 0).then_some(())
+    });
+    program.fails("stat('f')", "ENOTCONN");
+    assert!(
+        kept.mount
+            .end(Signal::TERM)
+            .to_string()
+            .contains("its write-back queue was lost")
+    );
+}
