@@ -96,6 +96,12 @@ pub fn confirmed_blame(mut paths: Vec<BadPath>, now: Duration) -> Vec<Verdict> {
             .iter()
             .any(|peer| lasting.contains(&(of.host.clone(), peer.clone())))
     });
+    // Heavy loss also breaks a connection now and then, which is not the fault of its other end.
+    let lossy = verdicts
+        .iter()
+        .filter(|of| of.fault == Fault::Lossy && of.peers.len() > 1);
+    let lossy = BTreeSet::from_iter(lossy.map(|of| of.host.clone()));
+    verdicts.retain(|of| !matches!(&of.peers[..], [peer] if lossy.contains(peer) || lossy.contains(&of.host)));
     verdicts
 }
 

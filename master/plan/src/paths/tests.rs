@@ -276,3 +276,17 @@ fn a_leader_that_reaches_no_chunkserver_is_the_culprit_and_none_is_avoided() {
     assert_eq!(blamed(&paths), [(LEADER, 3)]);
     assert!(Detours::around(&paths).is_empty());
 }
+
+#[test]
+fn a_lossy_server_explains_one_broken_link_of_its_own() {
+    let observed = Duration::from_secs(5);
+    let paths = [(1, 3, Broken), (2, 3, Lossy), (4, 3, Lossy), (5, 6, Broken)];
+    let paths = paths.map(|(from, to, fault)| BadPath {
+        observed,
+        ..bad(server(from), to, fault)
+    });
+    let shown = confirmed_blame(paths.to_vec(), observed)
+        .into_iter()
+        .map(|of| (of.host, of.fault));
+    assert_eq!(Vec::from_iter(shown), [(server(5), Broken), (server(3), Lossy)]);
+}
