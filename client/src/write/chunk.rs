@@ -198,6 +198,9 @@ impl Attempts {
                 self.inner.masters.report_failure(report).await;
             }
             let mut error = self.tried.add_to(failure.error);
+            if is_cut_off {
+                "the chunkservers are not responding to this client".clone_into(&mut error.message);
+            }
             if is_gone && !failure.is_final && error.help.is_none() {
                 error = error.help(
                     "run `gabion admin status` to find stopped chunkservers; if they are alive, check the firewalls \
