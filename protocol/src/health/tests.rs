@@ -211,6 +211,7 @@ fn each_fault_has_its_finding_and_no_other() {
         overdue_schedules: 1,
         late_mirrors: vec![("a".to_owned(), "b".to_owned())],
         failing_workers: vec![("repair".to_owned(), "x".repeat(9999))],
+        unencrypted: vec![("c1".to_owned(), "a".to_owned())],
         chunks_in_one_rack: 1,
         uncounted_losses: vec!["a".to_owned()],
         configured_masters: 3,
