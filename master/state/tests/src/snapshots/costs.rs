@@ -107,7 +107,7 @@ fn commands_read_the_same_rows_with_one_snapshot_as_at_the_limit() {
         Err(Refusal::Snapshot(SnapshotRefusal::TooMany))
     );
     // Manual snapshots cannot crowd out scheduled ones.
-    world.schedule(&[super::schedules::HOURLY]).unwrap();
+    world.schedule(&[schedules::HOURLY]).unwrap();
     world.work();
     assert_eq!(world.names().len(), 1);
 }
