@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use gabion_protocol::Ino;
 use gabion_protocol::messages::master::{
-    LeaseChange, LeaseEvent, Leased, Metadata, MetadataPage, MetadataQuery, MetadataRead, Notices,
+    LeaseChange, LeaseEvent, Leased, Metadata, MetadataPage, MetadataQuery, MetadataRead, Notices, VERSIONS_DIRECTORY,
 };
 use gabion_protocol::messages::{decode, encode};
 
@@ -103,6 +103,8 @@ impl Directories {
         let known = self.directories.get(&directory)?;
         match known.entries.get(name) {
             Some(slot) => self.resolve(slot),
+            // Listings can leave this name out.
+            None if name == VERSIONS_DIRECTORY => None,
             None => known.listed.covers(name).then_some(None),
         }
     }
@@ -171,7 +173,12 @@ impl Directories {
                 self.add(found, Listed::Nothing);
             }
         }
-        let Some(directory) = directory else { return };
+        let Some(directory) = directory
+            .as_ref()
+            .filter(|_| query.path.name() != Some(VERSIONS_DIRECTORY))
+        else {
+            return;
+        };
         let is_listed = |name: &str| {
             self.directories
                 .get(&query.base)

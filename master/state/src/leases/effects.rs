@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::ids::{Incarnation, Ino};
 use gabion_protocol::keys::Identity;
+use gabion_protocol::messages::master::VERSIONS_DIRECTORY;
 
 use crate::key::{
     self, AccessPolicyKey, AttributesKey, Body, Delegation, DelegationKey, DentryKey, Inode, InodeKey, Key,
@@ -23,7 +24,7 @@ pub struct Effects {
     pub directories: BTreeMap<Ino, BTreeSet<String>>,
     /// The directories that are new.
     pub created: BTreeSet<Ino>,
-    /// The directories that were moved, removed or delegated, which affects everything below them.
+    /// The directories at and below which all leases end, usually because they were moved, removed or delegated.
     pub trees: BTreeSet<Ino>,
     /// The keys whose rights may have changed.
     pub rights: Option<RightsChange>,
@@ -66,6 +67,8 @@ impl Effects {
             .and_then(|(key, _)| ReplyKey::decode(key));
         effects.rights = rights_change(batch)?;
         for DentryKey { parent, name } in changed::<DentryKey>(batch) {
+            // A mount cannot tell whether listings show this name, so it must list the directory again.
+            effects.trees.extend((name == VERSIONS_DIRECTORY).then_some(parent));
             effects.directories.entry(parent).or_default().insert(name);
         }
         for key in changed::<DelegationKey>(batch) {
@@ -98,7 +101,11 @@ impl Effects {
         if inode.is_directory() {
             match (&old, &new) {
                 (None, _) => self.created.insert(ino),
-                (Some(old), Some(new)) if old.parent == new.parent => false,
+                (Some(old), Some(new))
+                    if old.parent == new.parent && old.hides(VERSIONS_DIRECTORY) == new.hides(VERSIONS_DIRECTORY) =>
+                {
+                    false
+                }
                 (Some(_), _) => self.trees.insert(ino),
             };
         }
