@@ -47,7 +47,7 @@ impl Master {
                 read_view(view, stat).await
             }
             MetadataRead::Version { id } => {
-                let find = reading("find", query, move |view, query| {
+                let find = reading("find", query, grantor, move |view, query| {
                     let path = read::absolute(view, query.base, &query.path)?;
                     let (path, found) = read::versions::find(view, &path, id, &query.filter)?;
                     Ok(Response::Version {
