@@ -17,6 +17,7 @@ mod files;
 mod freshness;
 pub mod mirrors;
 mod mounts;
+mod query;
 mod request;
 mod response;
 mod security;
@@ -63,7 +64,7 @@ pub use files::key_listing::{KeyPage, KeyQuery, ListedKey, ListedVersion, Versio
 pub use files::links::LinkChange;
 pub use files::metadata::{AttributeFilter, Metadata, MetadataPage, MetadataQuery, MetadataRead};
 pub use files::namespace::{
-    ChunkGrant, CopyFiles, Entry, EntryKind, Extent, FileVersion, Located, Page, Query, Seal, UploadOptions,
+    ChunkGrant, CopyFiles, Entry, EntryKind, Extent, FileVersion, Located, Page, Seal, UploadOptions,
 };
 pub use files::options::{FileHandle, QueryOptions};
 pub use files::posix::{
@@ -93,6 +94,7 @@ pub use mounts::locks::{
 };
 pub use mounts::notices::Notices;
 pub use mounts::write_back::{Delegated, QueuedMutation, WriteBack};
+pub use query::Query;
 pub use request::{Request, UserCommand};
 pub use response::{Reply, Response};
 pub use security::audit::{AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord};

@@ -1,0 +1,163 @@
+//! Queries: the requests that read the masters' state.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{ChunkId, Ino, ServerId};
+use crate::messages::master::{TrashAfter, TrashRef};
+use crate::path::FsPath;
+
+/// A read of the masters' state.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Query {
+    /// Reads one file, directory or symlink. Answer: `Response::Entry`.
+    Stat {
+        /// Its path.
+        path: FsPath,
+    },
+    /// Reads a page of a directory, in the order of names. Answer: `Response::Page`.
+    List {
+        /// The path of the directory.
+        path: FsPath,
+        /// The name after which the page begins; from the first if `None`.
+        after: Option<String>,
+        /// The most entries to return; [`crate::limits::LIST_PAGE_MAX`] at most.
+        limit: u32,
+    },
+    /// Reads the extents of a file and the replicas that hold them. Answer: `Response::LocatedFile`.
+    Locate {
+        /// The path of the file.
+        path: FsPath,
+        /// The inode that the path must still lead to, so that the pages of an answer fit together; any if `None`.
+        ino: Option<Ino>,
+        /// Offset in the file of the first byte of interest.
+        offset: u64,
+        /// The most extents to return; [`crate::limits::GRANT_CHUNKS_MAX`] × 4 at most.
+        limit: u32,
+        /// The client's session, for which the tokens to read are signed.
+        session: crate::ids::SessionId,
+    },
+    /// Reads the row of a chunk. Answer: `Response::Chunk`.
+    Chunk {
+        /// The chunk.
+        chunk: ChunkId,
+    },
+    /// Reads the state of the cluster. Answer: `Response::Status`.
+    Status,
+    /// Reads the state hash of the asked master at a log index, if it has it yet. Answer: `Response::StateHash`.
+    StateHash {
+        /// The log index that `Admin::MarkHash` was answered with.
+        index: u64,
+    },
+    /// Reads a page of the trash, the entries that expire first in front. Answer: `Response::Trash`.
+    Trash {
+        /// The entry after which the page begins; from the first if `None`.
+        after: Option<TrashAfter>,
+        /// The most entries to return; [`crate::limits::LIST_PAGE_MAX`] at most.
+        limit: u32,
+    },
+    /// Reads one entry of the trash. Answer: `Response::TrashEntry`.
+    Trashed {
+        /// The entry.
+        what: TrashRef,
+    },
+    /// Reads a page of the unhealthy chunks, in the order of ids. Answer: `Response::ChunkPage`.
+    Troubled {
+        /// The problem that the chunks have.
+        trouble: super::ChunkProblem,
+        /// The chunk after which the page begins; from the first if `None`.
+        after: Option<ChunkId>,
+    },
+    /// Reads how many replicas repair is making. Answer: `Response::Repairs`.
+    Repairs,
+    /// Reads owner, group and extended attributes. Answer: `Response::Attributes`.
+    Attributes {
+        /// The path of the file or directory.
+        path: FsPath,
+    },
+    /// Reads the chunkservers and their admin states. Answer: `Response::Servers`.
+    Servers,
+    /// Reads what a chunkserver holds and whether the cluster can do without it: a scan of its replicas. Answer:
+    /// `Response::ServerPlan`.
+    ServerPlan {
+        /// The chunkserver.
+        server: ServerId,
+    },
+    /// Reads how full the chunkservers are, and what balance would move between them: a scan of the replicas on full
+    /// ones. Answer: `Response::BalancePlan`.
+    BalancePlan,
+    /// Reads a page of the snapshots of one directory or of all. Answer: `Response::Snapshots`.
+    Snapshots {
+        /// The path of the directory; all directories if `None`.
+        path: Option<FsPath>,
+        /// The snapshot after which the page begins; from the first if `None`.
+        after: Option<super::SnapshotAfter>,
+        /// The most snapshots to return; [`crate::limits::LIST_PAGE_MAX`] at most.
+        limit: u32,
+    },
+    /// Reads the quotas of a directory and of those above it. Answer: `Response::Quota`.
+    Quota {
+        /// The path of the directory.
+        path: FsPath,
+    },
+    /// Follows every symlink of a path, also one at its end, and returns what is there. Answer: `Response::Resolved`.
+    Resolve {
+        /// The path to follow.
+        path: FsPath,
+    },
+    /// Reads the state of compaction. Answer: `Response::Merges`.
+    Merges,
+    /// As [`Self::Resolve`], for a path whose last name need not exist; the directory above it must. Answer:
+    /// `Response::Place`.
+    Place {
+        /// The path to follow.
+        path: FsPath,
+    },
+    /// Reads how much space on chunkservers will be free without any request. Answer: `Response::Reclaimable`.
+    Reclaimable,
+    /// Reads entries together with their versions and attributes. Answer: see each [`super::MetadataRead`].
+    Metadata(super::MetadataQuery),
+    /// Lists the files below a directory in the order of their keys. Answer: `Response::Keys`.
+    Keys {
+        /// The directory at which keys begin.
+        path: FsPath,
+        /// Which keys are listed.
+        keys: super::KeyQuery,
+    },
+    /// Reads what the key that asks may do. Masters know it from [`crate::Feature::Access`] on. Answer: `Response::Rights`.
+    Rights,
+    /// Checks that the key that asks has a right on a path, so that a mount can refuse to open a file whose writes would be
+    /// denied. Symlinks are followed. Masters know it from [`crate::Feature::Access`] on. Answer: `Response::Done`, or the
+    /// denial.
+    CheckRight {
+        /// The path.
+        path: FsPath,
+        /// The right.
+        right: crate::access::Right,
+    },
+    /// Reads the stripe of an encoded chunk, with tokens for its shards. A chunkserver may ask only about a stripe in which it
+    /// takes part. Masters know it from [`crate::Feature::Erasure`] on. Answer: `Response::Stripe`.
+    Stripe {
+        /// The encoded chunk, or one of its shards.
+        chunk: ChunkId,
+    },
+    /// Reads how much space erasure coding saves. Masters know it from [`crate::Feature::Erasure`] on. Answer:
+    /// `Response::ErasureSavings`.
+    ErasureSavings,
+    /// As [`Self::ServerPlan`], but the leader examines only some thousands of replicas, and estimates the rest. Masters know
+    /// it from [`crate::Feature::LargeFleets`] on. Answer: `Response::ServerEstimate`.
+    ServerEstimate {
+        /// The chunkserver.
+        server: ServerId,
+    },
+    /// Lists the versions below a directory. Masters know it from [`crate::Feature::Versions`] on. Answer: `Response::Versions`.
+    Versions {
+        /// The directory at which keys begin.
+        path: FsPath,
+        /// Which keys are listed.
+        keys: super::KeyQuery,
+    },
+    /// Asks about snapshots and schedules. Masters know it from [`crate::Feature::Schedules`] on. Answer: `Response::AboutSnapshots`.
+    AboutSnapshots(super::SnapshotQuery),
+    /// Reads the ends of mirrors, or their changes. Masters know it from [`crate::Feature::Mirrors`] on. Answer: `Response::Mirror`.
+    Mirror(Box<super::mirrors::MirrorQuery>),
+}
