@@ -46,12 +46,16 @@ impl Filesystem {
         drops_privileges: bool,
     ) -> Result<Handle> {
         let is_repeated = self.end_attempt(caller.thread);
-        let handle = self.handle(node, flags, caller.user.unwrap_or_default()).await?;
-        if would_lose_writes(&handle) && !is_repeated {
+        let handle = self.handle(node, flags, caller.user.unwrap_or_default()).await;
+        // A file that was replaced in a versioned directory is an old version now, which is read-only.
+        let may_be_replaced = handle
+            .as_ref()
+            .map_or_else(|errno| *errno == Errno::EROFS, would_lose_writes);
+        if may_be_replaced && !is_repeated {
             self.repeated_opens.keep(caller.thread, ());
             return Err(Errno::ESTALE);
         }
-        self.prepare(handle, flags, drops_privileges).await
+        self.prepare(handle?, flags, drops_privileges).await
     }
 
     /// Forgets the earlier attempt of `thread` to open a path, and returns whether there was one.

@@ -167,9 +167,10 @@ fn target(tx: &Tx<'_>, session: SessionId, edit: &Edit) -> Result<Target, ApplyE
     if way.path.is_in_snapshot() {
         return Err(Refusal::InSnapshot { path: way.path }.into());
     }
-    // A writer whose file has become an old version is told that the file is gone.
-    if !matches!(edit.action, EditAction::Write(_) | EditAction::Allocate(_)) {
-        slot::refuse_archive(tx.rows(), &way.path)?;
+    match slot::refuse_archive(tx.rows(), &way.path) {
+        // A client that names an old version by its inode has not yet noticed that the file was replaced.
+        Err(ApplyError::Refused(_)) if edit.path.is_root() => return Err(Refusal::FileGone { file: edit.base }.into()),
+        checked => checked?,
     }
     let found = match (&edit.action, way.end) {
         (EditAction::Version(action), _) => actions::subject(tx, &way.path, *action)?,

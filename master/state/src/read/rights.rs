@@ -9,6 +9,8 @@ pub use crate::access::changes::effects;
 use crate::access::inodes;
 use crate::access::paths::Need;
 pub use crate::access::requests::{check_query, check_ticket};
+use crate::commands::reply::VersionRefusal;
+use crate::key::{self, InodeKey};
 use crate::namespace::names;
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::rows::Rows;
@@ -19,7 +21,13 @@ use crate::rows::Rows;
 /// The denial; [`crate::Refusal::FileGone`] if the key cannot see `base`; or [`ReadError::Rows`].
 pub fn check_right(rows: &dyn Rows, base: Ino, path: &FsPath, right: Right) -> Result<(), ReadError> {
     if rows.rights().is_none() || path.is_root() {
-        return inodes::require(rows, base, right);
+        inodes::require(rows, base, right)?;
+        // A mount asks this before it opens a file for writing.
+        let version = key::get(rows, &InodeKey(base))?.and_then(|inode| inode.version());
+        return match version {
+            Some(version) if version.is_old && right == Right::Write => Err(VersionRefusal::ReadOnly.into()),
+            _ => Ok(()),
+        };
     }
     let path = names::absolute(rows, base, path)?;
     symlinks::walk_as_of(rows, &path, FinalSymlink::Follow, Need::Entry(right), None)?;
