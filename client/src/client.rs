@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-#[cfg(doc)]
 use gabion_protocol::ErrorCode;
 use gabion_protocol::hello::{BOOT_OF_RECOVERY_TOOL, Target};
 use gabion_protocol::ids::{Incarnation, MasterId, ServerId};
@@ -15,6 +14,7 @@ use gabion_protocol::{FsPath, WireError};
 
 use crate::error::{Context as _, unpack};
 use crate::inner::Inner;
+use crate::namespace::file_by_file::Disposal;
 use crate::read::{FileReader, keep_readable};
 use crate::write::{CreateOptions, FileWriter, ResumedUpload};
 use crate::{ClientBuilder, Config, DirOptions, Error};
@@ -290,11 +290,18 @@ impl Client {
     /// Deletes what is at `path` for good, a directory with all it holds, and returns what was deleted.
     /// [`Client::move_all_to_trash`] is the removal that can be undone.
     ///
+    /// A tree with [versioned](crate::versions) files is removed file by file, and their versions stay.
+    ///
     /// # Errors
     /// [`ErrorCode::NotEmpty`] if the directory or one below it has snapshots or is being copied; otherwise as
     /// [`Self::delete`].
     pub async fn delete_all(&self, path: &FsPath) -> Result<Removed, Error> {
-        self.delete_at(path, true).await
+        match self.delete_at(path, true).await {
+            Err(error) if error.code() == ErrorCode::Versioned => {
+                self.remove_file_by_file(path, Disposal::Delete).await
+            }
+            removed => removed,
+        }
     }
 
     pub(crate) async fn delete_at(&self, path: &FsPath, recursive: bool) -> Result<Removed, Error> {

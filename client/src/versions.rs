@@ -12,9 +12,9 @@ pub use gabion_protocol::messages::master::{
 use gabion_protocol::messages::master::{EditAction, MetadataRead, Query, Response, VersionAction};
 
 use crate::error::{Context as _, unpack};
+use crate::namespace::file_by_file::setting;
 use crate::{
-    At, AttributeChange, AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, KeyQuery,
-    Metadata,
+    At, AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, KeyQuery, Metadata,
 };
 
 /// How often a call looks for a version that other clients keep moving.
@@ -152,14 +152,10 @@ impl Client {
             let message = format!("cannot restore {path}: version {id} is a delete marker");
             return Err(Error::new(ErrorCode::InvalidArgument, message));
         }
-        let attributes = found.attributes.clone();
-        let owner = AttributeChange::Owner {
-            owner: Some(attributes.owner),
-            group: Some(attributes.group),
-        };
-        let stored_attributes = attributes.extended.into_iter().filter(|(name, _)| !name.contains('\0'));
-        let changes = stored_attributes.map(|(name, value)| AttributeChange::Set { name, value });
-        options.attributes.changes.splice(..0, changes.chain([owner]));
+        options
+            .attributes
+            .changes
+            .splice(..0, setting(found.attributes.clone()));
         self.copy_version(&stored, &found, to, options).await
     }
 }

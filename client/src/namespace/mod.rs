@@ -5,6 +5,7 @@ mod at;
 mod attributes;
 mod capacity;
 mod copy;
+pub(crate) mod file_by_file;
 mod key_listing;
 mod quota;
 mod snapshots;

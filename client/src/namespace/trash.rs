@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use gabion_protocol::ErrorCode;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, LIST_PAGE_MAX};
 use gabion_protocol::messages::master::{
     Entry, Op, Query, Response, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef,
 };
 use gabion_protocol::{FsPath, Ino};
 
+use super::file_by_file::Disposal;
 use crate::error::{Context as _, unpack};
 use crate::{Client, Error, Removed};
 
@@ -16,7 +18,7 @@ use crate::{Client, Error, Removed};
 pub struct Trashed {
     /// What is no longer at its path.
     pub removed: Removed,
-    /// Its id in the trash. `None` if the cluster keeps no trash: then it is gone for good.
+    /// Its id in the trash. `None` if the cluster keeps no trash: then it is gone for good. Versioned files have no id either.
     pub id: Option<Ino>,
     /// For how long it can be restored.
     pub keep: Duration,
@@ -35,10 +37,19 @@ impl Client {
     /// Moves what is at `path` to the trash in one step, a directory with all it holds. [`Client::restore`] brings it
     /// back. If the cluster keeps no trash, everything is deleted for good.
     ///
+    /// A tree with [versioned](crate::versions) files is removed file by file. Those become old versions instead.
+    ///
     /// # Errors
     /// As [`Client::delete_all`].
     pub async fn move_all_to_trash(&self, path: &FsPath) -> Result<Trashed, Error> {
-        self.trash_at(path, true).await
+        match self.trash_at(path, true).await {
+            Err(error) if error.code() == ErrorCode::Versioned => Ok(Trashed {
+                removed: self.remove_file_by_file(path, Disposal::Trash).await?,
+                id: None,
+                keep: Duration::ZERO,
+            }),
+            trashed => trashed,
+        }
     }
 
     pub(crate) async fn trash_at(&self, path: &FsPath, recursive: bool) -> Result<Trashed, Error> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{Entry, Op, Response, TreeCopy, TreeProgress};
-use gabion_protocol::{FsPath, WireError};
+use gabion_protocol::{ErrorCode, FsPath, WireError};
 
 use crate::error::{Context as _, unpack};
 use crate::inner::Inner;
@@ -29,10 +29,17 @@ impl Client {
     /// Copies the directory `source` with all it holds to `to`, as it is at this moment, and returns the new
     /// directory's entry. Files share the chunks of the originals, and later changes to one do not show in the other.
     ///
+    /// A copy into a [versioned](crate::versions) directory is made file by file, so it is not atomic.
+    ///
     /// # Errors
     /// As [`Self::begin_tree_copy`] and [`TreeCopier::step`]. Nothing appears then.
     pub async fn copy_tree(&self, source: &FsPath, to: &FsPath, options: CopyOptions) -> Result<Entry, Error> {
-        let mut copier = self.begin_tree_copy(source, to, options).await?;
+        let mut copier = match self.begin_tree_copy(source, to, options).await {
+            Err(error) if error.code() == ErrorCode::Versioned => {
+                return Box::pin(self.copy_file_by_file(source, to, options)).await;
+            }
+            begun => begun?,
+        };
         loop {
             match copier.step().await {
                 Ok(Some(entry)) => return Ok(entry),

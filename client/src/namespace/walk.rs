@@ -5,8 +5,8 @@
 
 use std::collections::VecDeque;
 
-use gabion_protocol::messages::master::Entry;
-use gabion_protocol::{ErrorCode, FsPath};
+use gabion_protocol::messages::master::{AttributeFilter, Entry, VERSIONS_DIRECTORY};
+use gabion_protocol::{ErrorCode, FsPath, Ino};
 
 use crate::{Client, Error};
 
@@ -20,6 +20,7 @@ pub struct Walk {
     open: Vec<Directory>,
     /// Levels below the root that are returned.
     deepest: usize,
+    has_old_versions: bool,
 }
 
 /// A directory that the walk has entered.
@@ -48,7 +49,16 @@ impl Walk {
             client,
             open: root.into_iter().collect(),
             deepest,
+            has_old_versions: false,
         }
+    }
+
+    /// Makes the walk include the old versions in versioned directories, after their other entries. This costs one more query for
+    /// each directory.
+    #[must_use]
+    pub fn with_old_versions(mut self) -> Self {
+        self.has_old_versions = true;
+        self
     }
 
     /// Returns the next file, directory or symlink with its path, or `None` at the end. The walk can continue after an
@@ -71,7 +81,14 @@ impl Walk {
                 continue;
             }
             let (path, after) = (directory.path.clone(), directory.after.clone());
-            match self.client.list(&path, after.as_deref(), PAGE).await {
+            let listing = async {
+                let mut page = self.client.list(&path, after.as_deref(), PAGE).await?;
+                if self.has_old_versions && !page.more {
+                    page.entries.extend(Box::pin(archive(&self.client, &path)).await?);
+                }
+                Ok(page)
+            };
+            match listing.await {
                 Ok(page) => directory.take(page.entries, page.more),
                 Err(error) => {
                     self.open.pop();
@@ -80,6 +97,22 @@ impl Walk {
             }
         }
     }
+}
+
+/// Returns the entry that holds the old versions of `directory`, if there is one.
+async fn archive(client: &Client, directory: &FsPath) -> Result<Option<Entry>, Error> {
+    let Ok(path) = directory.join(VERSIONS_DIRECTORY) else {
+        return Ok(None);
+    };
+    let entry = match client.stat(&path).await {
+        Err(error) if error.is_not_found() || error.is_permission_denied() => return Ok(None),
+        found => found?,
+    };
+    let above = client
+        .at(Ino::ROOT)
+        .stat(directory, AttributeFilter::None.and_versions())
+        .await?;
+    Ok(above.versioning().map(|_| entry))
 }
 
 impl Directory {

@@ -210,7 +210,9 @@ pub async fn run(client: &Client, arguments: &Arguments, format: Format, quiet: 
 async fn check(client: &Client, arguments: &Arguments, entry: Entry, progress: &Progress) -> Found {
     let (root, verifier) = (&arguments.path, &Verifier::new(client));
     let first = entry.is_file().then(|| Ok((root.clone(), entry.clone())));
-    let walk = entry.is_directory().then(|| Walk::new(client.clone(), root.clone()));
+    let walk = entry
+        .is_directory()
+        .then(|| Walk::new(client.clone(), root.clone()).with_old_versions());
     let below = Box::pin(futures_util::stream::unfold(walk, |walk| async move {
         let mut walk = walk?;
         walk.next().await.map(|next| (next, Some(walk)))
