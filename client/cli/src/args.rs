@@ -36,6 +36,7 @@ mod transfer;
 mod trash;
 pub(crate) mod upgrade;
 mod usage;
+pub(crate) mod versions;
 
 use std::path::{Path, PathBuf};
 
@@ -170,6 +171,9 @@ pub(crate) enum Verb {
     /// Keep a copy of another cluster's directory, and switch between the two
     #[command(subcommand)]
     Mirror(mirror::Mirror),
+    /// Keep, list, restore and lock the old versions of files
+    #[command(subcommand)]
+    Versions(versions::Versions),
     /// Set, show and clear directory quotas
     #[command(subcommand)]
     Quota(Quota),

@@ -40,7 +40,7 @@ use args::{Arguments, Quota, Snapshot, Trash, Verb};
 use context::Context;
 use data::{change, content, head, tail};
 pub use help::command;
-use namespace::{attributes, copy, find, links, list, names, quota, snapshot, trash, usage, xattr};
+use namespace::{attributes, copy, find, links, list, names, quota, snapshot, trash, usage, versions, xattr};
 use transfer::{check, download, sync, upload};
 
 /// How long a stopped command may take to clean up.
@@ -147,6 +147,7 @@ async fn run(arguments: Arguments, stop: Control) -> Result<(), Failure> {
         Verb::Quota(Quota::Get(get)) => Box::pin(quota::get(&context, get)),
         Verb::Quota(Quota::Clear(clear)) => Box::pin(quota::clear(&context, clear)),
         Verb::Mirror(command) => mirror::run(&context, command),
+        Verb::Versions(command) => Box::pin(versions::run(&context, command)),
         Verb::Ec(command) => Box::pin(erasure::run(&context, command)),
         Verb::Chmod(change) => Box::pin(attributes::change_mode(&context, change)),
         Verb::Chown(change) => Box::pin(attributes::change_owner(&context, change)),

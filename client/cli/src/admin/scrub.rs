@@ -68,7 +68,7 @@ async fn read_again(context: &Context, path: &FsPath) -> Result<(), Failure> {
     let (_, entry) = context.client.resolve(path).await?;
     context.check_stopped()?;
     if entry.is_directory() {
-        let mut walk = Walk::new(context.client.clone(), path.clone());
+        let mut walk = Walk::new(context.client.clone(), path.clone()).with_old_versions();
         while let Some((file, entry)) = walk.next().await.transpose()? {
             context.check_stopped()?;
             if entry.is_file() {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use gabion_client::procedures::parts::RemoteRoot;
 use gabion_client::terminal::{Failure, Progress, Tally, text};
-use gabion_client::{CopyOptions, EntryKind, LinkOptions};
+use gabion_client::{CopyOptions, EntryKind, LinkOptions, Walk};
 use gabion_protocol::{ErrorCode, FsPath};
 
 use crate::args::{Concat, Copy};
@@ -90,6 +90,9 @@ async fn copy_one(context: &Context, copy: &Copy, source: &FsPath, to: FsPath) -
 
 async fn copy_tree(context: &Context, source: &FsPath, to: &FsPath, options: CopyOptions) -> Result<TreeSize, Failure> {
     let begun = context.client.begin_tree_copy(source, to, options).await;
+    if begun.as_ref().is_err_and(|error| error.code() == ErrorCode::Versioned) {
+        return Box::pin(copy_versioned_tree(context, source, to, options)).await;
+    }
     let mut copier = begun.map_err(|error| {
         let help = "a copy cannot replace an existing directory; choose another name, or remove the directory first";
         Failure::from(error).advise(ErrorCode::Exists, help)
@@ -122,6 +125,30 @@ async fn copy_tree(context: &Context, source: &FsPath, to: &FsPath, options: Cop
         directories: all.directories + 1,
         bytes: all.bytes,
     })
+}
+
+/// Copies a tree into a versioned directory, which the library does file by file.
+async fn copy_versioned_tree(
+    context: &Context,
+    source: &FsPath,
+    to: &FsPath,
+    options: CopyOptions,
+) -> Result<TreeSize, Failure> {
+    let copying = Box::pin(async { Ok(context.client.copy_tree(source, to, options).await?) });
+    let copy = context.until_stopped(copying).await?;
+    let mut size = TreeSize {
+        files: 0,
+        directories: 1,
+        bytes: copy.length,
+    };
+    let mut walk = Walk::new(context.client.clone(), to.clone());
+    while let Some(next) = walk.next().await {
+        match next?.1.is_directory() {
+            true => size.directories += 1,
+            false => size.files += 1,
+        }
+    }
+    Ok(size)
 }
 
 /// Converts an error into a failure with advice about the options of the command.

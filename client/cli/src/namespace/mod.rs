@@ -13,4 +13,5 @@ pub(crate) mod snapshot;
 pub(crate) mod trash;
 mod tree_size;
 pub(crate) mod usage;
+pub(crate) mod versions;
 pub(crate) mod xattr;

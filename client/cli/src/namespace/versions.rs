@@ -1,0 +1,393 @@
+//! `gabion versions`: lists, restores, locks and deletes the versions of files.
+
+use futures_util::future::join_all;
+use gabion_client::terminal::{Columns, Failure, Format, Output, Tally, or_dash, print, text};
+use gabion_client::versions::{
+    DefaultRetention, Governance, Retention, RetentionMode, RetentionPeriod, VersionChange, VersionId, VersionInfo,
+    Versioning,
+};
+use gabion_client::{AttributeFilter, ChangeOptions, ErrorCode, FsPath, Ino, KeyQuery, Precondition};
+use serde::Serialize;
+
+use crate::args::versions::{Chosen, Enable, List, Remove, Restore, Status, Versions};
+use crate::context::{Context, is_absent};
+use crate::each::finish;
+use crate::print::{Named, print_text};
+
+pub(crate) async fn run(context: &Context, command: Versions) -> Result<(), Failure> {
+    match command {
+        Versions::Enable(arguments) => enable(context, arguments).await,
+        Versions::Suspend(arguments) => {
+            require_versioned(context, &arguments.path).await?;
+            update(context, &arguments.path, VersionChange::Suspend.into()).await
+        }
+        Versions::Status(arguments) => status(context, arguments).await,
+        Versions::List(arguments) => list(context, arguments).await,
+        Versions::Restore(arguments) => Box::pin(restore(context, arguments)).await,
+        Versions::Rm(arguments) => Box::pin(remove(context, arguments)).await,
+        Versions::Retain(arguments) => {
+            let retention = arguments.mode.zip(arguments.until).filter(|_| !arguments.clear);
+            let change = VersionChange::Retention {
+                retention: retention.map(|(mode, until_ms)| Retention { mode, until_ms }),
+                bypass_governance: arguments.bypass_governance,
+            };
+            lock(context, arguments.chosen, change).await
+        }
+        Versions::Hold(arguments) => lock(context, arguments.chosen, VersionChange::LegalHold(!arguments.lift)).await,
+    }
+}
+
+async fn enable(context: &Context, enable: Enable) -> Result<(), Failure> {
+    let mut options = ChangeOptions::from(VersionChange::Enable);
+    if enable.object_lock {
+        let default = enable.mode.zip(enable.days.map(RetentionPeriod::Days));
+        let default = default.map(|(mode, period)| DefaultRetention { mode, period });
+        options
+            .attributes
+            .changes
+            .push(VersionChange::ObjectLock(default).into());
+    }
+    update(context, &enable.path, options).await
+}
+
+async fn update(context: &Context, path: &FsPath, options: ChangeOptions) -> Result<(), Failure> {
+    let (path, _) = context.client.resolve(path).await?;
+    context.client.at(Ino::ROOT).update(&path, options).await?;
+    Ok(())
+}
+
+async fn lock(context: &Context, Chosen { path, version }: Chosen, change: VersionChange) -> Result<(), Failure> {
+    let Some(id) = version else {
+        return update(context, &path, change.into()).await;
+    };
+    context
+        .client
+        .at(Ino::ROOT)
+        .update_version(&path, id, change.into())
+        .await?;
+    Ok(())
+}
+
+/// Returns the versioned directory at or above `path`, which need not exist.
+async fn versioned_directory(context: &Context, path: &FsPath) -> Result<Option<(FsPath, Versioning)>, Failure> {
+    let (names, mut next) = (context.client.at(Ino::ROOT), Some(path.clone()));
+    while let Some(mut path) = next {
+        match context.client.resolve(&path).await {
+            Err(error) if is_absent(&error) => {}
+            resolved => {
+                path = resolved?.0;
+                if let Some(settings) = names
+                    .stat(&path, AttributeFilter::None.and_versions())
+                    .await?
+                    .versioning()
+                {
+                    return Ok(Some((path, settings)));
+                }
+            }
+        }
+        next = path.parent_and_name().map(|(above, _)| above);
+    }
+    Ok(None)
+}
+
+/// Fails unless `path` is versioned. The masters would treat any other file as a null version, and delete it on request.
+async fn require_versioned(context: &Context, path: &FsPath) -> Result<(), Failure> {
+    let message = format!("{path} is not in a versioned directory that this key can read");
+    let failure = || {
+        Failure::code(
+            ErrorCode::InvalidArgument,
+            message,
+            "enable versioning with `gabion versions enable`",
+        )
+    };
+    versioned_directory(context, path).await?.map(drop).ok_or_else(failure)
+}
+
+/// The settings for a path, as JSON.
+#[derive(Serialize)]
+struct StatusRecord {
+    directory: Option<String>,
+    /// `off`, `enabled` or `suspended`.
+    versioning: &'static str,
+    object_lock: bool,
+    default_mode: Option<RetentionMode>,
+    default_days: Option<u64>,
+}
+
+async fn status(context: &Context, status: Status) -> Result<(), Failure> {
+    let (path, _) = context.client.resolve(&status.path).await?;
+    let (directory, settings) = versioned_directory(context, &path).await?.unzip();
+    let default = settings.and_then(|settings| settings.default_retention);
+    let record = StatusRecord {
+        directory: directory.map(String::from),
+        versioning: settings.map_or(
+            "off",
+            |settings| if settings.is_suspended { "suspended" } else { "enabled" },
+        ),
+        object_lock: settings.is_some_and(|settings| settings.has_object_lock),
+        default_mode: default.map(|default| default.mode),
+        default_days: default.map(|default| default.period.days()),
+    };
+    let shown = format!(
+        "directory          {}\nversioning         {}\nobject lock        {}\ndefault retention  {}\n",
+        or_dash(record.directory.as_deref().map(text::printable)),
+        record.versioning,
+        if record.object_lock { "enabled" } else { "off" },
+        or_dash(default.map(|default| format!(
+            "{} in {} mode",
+            text::count(default.period.days(), "day"),
+            default.mode
+        ))),
+    );
+    print_text(status.printing.output, &record, &shown)
+}
+
+/// A version that a listing has found.
+struct Found {
+    path: FsPath,
+    version: VersionInfo,
+    bytes: u64,
+    is_latest: bool,
+}
+
+/// Lists the versions of the file at a path, and then those below that path. It may have been a file and a directory in turn.
+struct Listing<'a> {
+    context: &'a Context,
+    /// The queries that are left, the next one last. One with a prefix is for that key alone.
+    queries: Vec<(FsPath, KeyQuery)>,
+}
+
+impl<'a> Listing<'a> {
+    async fn of(context: &'a Context, path: &FsPath) -> Result<Self, Failure> {
+        require_versioned(context, path).await?;
+        let mut queries = vec![(path.clone(), KeyQuery::default())];
+        match context
+            .client
+            .at(Ino::ROOT)
+            .find_version(path, None, AttributeFilter::None)
+            .await
+        {
+            Ok(_) => queries.extend(path.parent_and_name().map(|(above, name)| {
+                (
+                    above,
+                    KeyQuery {
+                        prefix: name.to_owned(),
+                        is_recursive: false,
+                        ..KeyQuery::default()
+                    },
+                )
+            })),
+            Err(error) if is_absent(&error) => drop(
+                context
+                    .client
+                    .list_versions(
+                        path,
+                        KeyQuery {
+                            limit: 1,
+                            ..KeyQuery::default()
+                        },
+                    )
+                    .await?,
+            ),
+            Err(error) => return Err(error.into()),
+        }
+        Ok(Self { context, queries })
+    }
+
+    async fn next_page(&mut self) -> Result<Option<Vec<Found>>, Failure> {
+        self.context.check_stopped()?;
+        let Some((directory, query)) = self.queries.pop() else {
+            return Ok(None);
+        };
+        let page = match self.context.client.list_versions(&directory, query.clone()).await {
+            Err(error) if is_absent(&error) => return Ok(Some(Vec::new())),
+            page => page?,
+        };
+        let mut found = Vec::new();
+        for listed in page.versions {
+            let Some(file) = listed
+                .metadata
+                .filter(|_| query.prefix.is_empty() || listed.key == query.prefix)
+            else {
+                return Ok(Some(found));
+            };
+            let original = VersionInfo {
+                created_ms: file.entry.modified_ms,
+                ..VersionInfo::default()
+            };
+            found.push(Found {
+                path: gabion_client::objects::path_of(&directory, &listed.key)?,
+                version: file.version_info().unwrap_or(original),
+                bytes: file.entry.length,
+                is_latest: listed.is_latest,
+            });
+        }
+        if let after @ Some(_) = page.next {
+            self.queries.push((directory, KeyQuery { after, ..query }));
+        }
+        Ok(Some(found))
+    }
+}
+
+/// A version, as JSON.
+#[derive(Serialize)]
+struct Record {
+    path: String,
+    version: String,
+    /// `current`, `draft`, `old` or `marker`.
+    state: &'static str,
+    latest: bool,
+    created: String,
+    bytes: u64,
+    retention_mode: Option<RetentionMode>,
+    retain_until: Option<String>,
+    legal_hold: bool,
+    #[serde(skip)]
+    info: VersionInfo,
+}
+
+impl From<Found> for Record {
+    fn from(
+        Found {
+            path,
+            version,
+            bytes,
+            is_latest,
+        }: Found,
+    ) -> Self {
+        Self {
+            path: path.into(),
+            version: version.id().to_string(),
+            state: match version {
+                VersionInfo { is_marker: true, .. } => "marker",
+                VersionInfo { is_old: true, .. } => "old",
+                VersionInfo { is_draft: true, .. } => "draft",
+                _ => "current",
+            },
+            latest: is_latest,
+            created: text::rfc3339(version.created_ms),
+            bytes,
+            retention_mode: version.retention.map(|retention| retention.mode),
+            retain_until: version.retention.map(|retention| text::rfc3339(retention.until_ms)),
+            legal_hold: version.has_legal_hold,
+            info: version,
+        }
+    }
+}
+
+async fn list(context: &Context, list: List) -> Result<(), Failure> {
+    let (mut listing, mut records) = (Listing::of(context, &list.path).await?, Vec::new());
+    while let Some(page) = listing.next_page().await? {
+        records.extend(page.into_iter().map(Record::from));
+        if list.printing.output == Format::Jsonl {
+            let mut output = Output::stdout();
+            records
+                .drain(..)
+                .try_for_each(|record| output.object(Format::Jsonl, &record))?;
+            output.flush()?;
+        }
+    }
+    print(list.printing.output, &Named("versions", &records), &records, || {
+        Columns::of(&records)
+            .words("version", |record| &record.version)
+            .words("state", |record| record.state)
+            .words("created", |record| text::table_time(record.info.created_ms))
+            .sizes("size", list.printing.bytes, |record| record.bytes)
+            .words("lock", |record| describe_lock(&record.info))
+            .names("path", |record| &record.path)
+            .table()
+    })
+}
+
+fn describe_lock(version: &VersionInfo) -> String {
+    let retention = version
+        .retention
+        .map(|retention| format!("{} until {}", retention.mode, text::table_time(retention.until_ms)));
+    let hold = version.has_legal_hold.then(|| "legal hold".to_owned());
+    or_dash(
+        retention
+            .into_iter()
+            .chain(hold)
+            .reduce(|retention, hold| format!("{retention}, {hold}")),
+    )
+}
+
+async fn restore(context: &Context, Restore { path, version, to }: Restore) -> Result<(), Failure> {
+    let id = match version {
+        Some(id) => id,
+        None => previous_version(context, &path).await?,
+    };
+    let options = ChangeOptions {
+        precondition: to.is_some().then_some(Precondition::Absent),
+        ..ChangeOptions::default()
+    };
+    let to = to.as_ref().unwrap_or(&path);
+    let restored = context.client.restore_version(&path, id, to, options).await;
+    let restored = restored.map_err(|error| {
+        Failure::from(error).advise(ErrorCode::PreconditionFailed, "choose a path that does not exist")
+    })?;
+    context.say(&format!(
+        "restored version {id} to {} ({})",
+        text::printable(to.as_str()),
+        text::size(restored.entry.length)
+    ));
+    Ok(())
+}
+
+async fn previous_version(context: &Context, path: &FsPath) -> Result<VersionId, Failure> {
+    let mut listing = Listing::of(context, path).await?;
+    listing.queries.retain(|(directory, _)| directory != path);
+    while let Some(page) = listing.next_page().await? {
+        if let Some(found) = page
+            .iter()
+            .find(|found| found.version.is_old && !found.version.is_marker)
+        {
+            return Ok(found.version.id());
+        }
+    }
+    let message = format!("cannot restore {path}: no file at this path has an old version");
+    Err(Failure::code(
+        ErrorCode::NotFound,
+        message,
+        "list the versions with `gabion versions list`",
+    ))
+}
+
+async fn remove(context: &Context, remove: Remove) -> Result<(), Failure> {
+    let names = context.client.at(Ino::ROOT);
+    let governance = if remove.bypass_governance {
+        Governance::Bypass
+    } else {
+        Governance::Respect
+    };
+    if let Some(id) = remove.version {
+        require_versioned(context, &remove.path).await?;
+        names
+            .delete_version(&remove.path, id, governance, ChangeOptions::default())
+            .await?;
+        return Ok(());
+    }
+    let mut tally = Tally::default();
+    // The newest versions go in a second pass, and only if the first has left nothing. Otherwise an old one would become current.
+    for is_latest in [false, true] {
+        let mut listing = Listing::of(context, &remove.path).await?;
+        while let Some(mut page) = listing.next_page().await? {
+            page.retain(|found| found.is_latest == is_latest && (remove.all || remove.old && found.version.is_old));
+            let deletions = page.iter().map(|found| {
+                let id = VersionId::Number(found.version.number);
+                Box::pin(names.delete_version(&found.path, id, governance, ChangeOptions::default()))
+            });
+            for (found, result) in page.iter().zip(join_all(deletions).await) {
+                match result {
+                    Ok(_) => tally.succeeded(),
+                    Err(error) => tally.failed(format!("{} {}", found.path, found.version.id()), error.into()),
+                }
+            }
+        }
+        if !tally.is_clean() {
+            break;
+        }
+    }
+    context.say(&format!("deleted {}", text::count(tally.done, "version")));
+    finish(tally, "version", "deleted")
+}
