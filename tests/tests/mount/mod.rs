@@ -32,4 +32,5 @@ mod removed_files;
 mod restarts;
 mod restic;
 mod sharing;
+mod versions;
 mod write_back;

@@ -55,6 +55,8 @@ pub mod replication;
 #[cfg(test)]
 mod snapshots;
 #[cfg(test)]
+mod versions;
+#[cfg(test)]
 mod write_back;
 
 /// The size of a test that has `full` of something with `GABION_TEST_LONG=1`, as `ops/test --long` sets it: else an

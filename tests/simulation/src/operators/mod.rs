@@ -7,6 +7,7 @@ mod quotas;
 mod schedules;
 mod servers;
 mod snapshots;
+mod versions;
 
 use futures_util::future::lazy;
 use gabion_client::{Client, Error, FsPath, Role};
@@ -24,6 +25,7 @@ pub(crate) async fn start() -> Check {
         Box::pin(lazy(|_| in_rounds("grants", grants::round, grants::check))),
         Box::pin(lazy(|_| in_rounds("quotas", quotas::round, quotas::check))),
         Box::pin(lazy(|_| in_rounds("mirrors", mirrors::round, mirrors::check))),
+        Box::pin(lazy(|_| in_rounds("versions", versions::round, versions::check))),
     ])
     .await
 }

@@ -168,7 +168,7 @@ impl Machine {
     }
 
     #[track_caller]
-    fn change_keys(&mut self, change: KeyChange) {
+    pub(crate) fn change_keys(&mut self, change: KeyChange) {
         self.change_keys_as(identity("root"), change).unwrap();
     }
 

@@ -127,7 +127,7 @@ fn some_time() -> FileTime {
     FileTime::new(1000, 1)
 }
 
-fn mutation(base: Ino, at: &str, action: EditAction) -> Mutation {
+pub(crate) fn mutation(base: Ino, at: &str, action: EditAction) -> Mutation {
     let (path, options) = (path(at), ChangeOptions::default());
     Mutation {
         edit: Edit {
@@ -176,7 +176,7 @@ fn truncate(length: u64) -> EditAction {
     })
 }
 
-fn share(source: Ino, source_offset: u64, offset: u64, length: u64) -> EditAction {
+pub(crate) fn share(source: Ino, source_offset: u64, offset: u64, length: u64) -> EditAction {
     EditAction::Share(SharedRange {
         source: FileHandle {
             base: source,

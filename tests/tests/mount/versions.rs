@@ -1,0 +1,98 @@
+//! A mount and the command line keep versions and obey locks, as a gateway does.
+
+use gabion_tests::Cluster;
+use gabion_tests::mount::Mount;
+
+/// `id PATH N` prints the id of the Nth newest version. `history PATH` prints each version's content, or `-` for a delete marker.
+const FUNCTIONS: &str = r#"
+    id() { gabion versions list "$1" | awk -v n="$2" 'NR == n + 1 { print $1 }'; }
+    history() {
+        gabion versions list "$1" | tail -n +2 | while read -r id state _; do
+            if [[ $state == marker ]]; then echo -; continue; fi
+            gabion versions restore "$1" "$id" --to /copy && gabion cat /copy && gabion rm --now /copy
+        done | xargs
+    }"#;
+
+#[test]
+fn programs_in_a_mount_leave_versions() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    for (directory, options) in [("plain", &[][..]), ("queued", &["--write-back"])] {
+        let script = r#"
+            mkdir -p $D/v; cd $D/v; V=/$D/v
+            echo 0 > f
+            gabion versions enable $V
+            echo 1 > f; echo 2 > f; echo 3 >> f; sed -i s/2/4/ f; rm f
+            [[ $(history $V) == "- 4 3 2 3 1 0" && -z $(ls -A) ]]
+            fails 'not empty' rmdir "$M$V"
+
+            old=(.versions/*)
+            [[ $(cat "${old[-1]}") == 0 ]]
+            fails Read-only rm -f "${old[-1]}"
+            fails Read-only truncate -s 0 "${old[-1]}"
+            fails Read-only mv .versions other
+
+            exec 3> open; echo kept >&3; sync open; rm open; echo more >&3; exec 3>&-
+            [[ $(history $V/open) == "- kept" ]]
+
+            mkdir d; echo x > d/x; mv d e
+            [[ $(history $V/d) == "- x" && $(history $V/e) == x ]]
+            fails cross-device ln e/x link
+            gabion versions rm --all $V; cd ..; rm -r v"#;
+        Mount::start(&cluster, options).run(&format!("{FUNCTIONS}\nD={directory}{script}"));
+    }
+}
+
+#[test]
+fn a_writer_whose_file_was_replaced_cannot_change_the_old_version() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &[]);
+    mount.run("mkdir v; gabion versions enable /v; echo old > v/f");
+    let mut program = mount.program();
+    program.run("f = open('v/f', O_RDWR); g = open('v/f', O_WRONLY | O_APPEND)");
+    mount.run("echo new | gabion upload --force - /v/f");
+    program.run("assert pread(f, 3, 0) == b'old'");
+    program.fails("write(f, b'lost'); fsync(f)", "ESTALE");
+    program.fails("write(g, b'lost'); fsync(g)", "ESTALE");
+    mount.run(&format!(
+        "{FUNCTIONS}\n[[ $(history /v) == 'new old' ]]; gabion versions rm --all /v"
+    ));
+}
+
+#[test]
+fn the_command_line_restores_versions_and_destroys_no_locked_one() {
+    needs!();
+    let cluster = Cluster::plan().start();
+    let script = r#"
+        mkdir -p v tree/d; echo 1 > tree/d/f; ln -s d/f tree/link; gabion xattr set /tree/d/f user.a b
+        fails 'not in a versioned' gabion versions rm --all /tree
+        gabion versions enable /v --object-lock --mode compliance --days 1
+        [[ $(gabion versions status /v) == *'1 day in compliance mode' ]]
+        fails CONFLICT gabion versions suspend /v
+        gabion cp -r /tree /v/t
+        F=/v/t/d/f
+        gabion snapshot create /v@s
+        echo 2 > v/t/link; gabion versions restore $F
+        [[ $(history $F) == "1 2 1" && $(gabion xattr get $F user.a) == b ]]
+
+        echo 3 | gabion upload --force - $F; echo 4 | gabion upload --parents - /v/new/g
+        gabion snapshot restore --delete /v@s; gabion snapshot rm /v@s
+        [[ $(ls v) == t && $(history /v) == "- 4 1 - 3 1 2 1" ]]
+        echo 5 > $L/only; gabion sync --delete $L gabion:/v
+        fails 'old versions' gabion rm -r --now /v
+        [[ $(history /v) == "- 4 - 5 - 1 - 3 1 2 1" ]]
+        fails 'compliance mode' gabion versions rm --all --bypass-governance /v
+        fails RETAINED gabion versions retain $F $(id $F 2) --clear --bypass-governance
+        [[ $(history /v) == "- 4 - 5 - 1 3 1 2 1" ]]
+
+        gabion versions enable /v --object-lock; echo 6 > v/h
+        gabion versions retain /v/h --mode governance --until $(date -d '+9 days' +%F); gabion versions hold /v/h
+        echo 7 >> v/h; held=$(id /v/h 2)
+        fails 'legal hold' gabion versions rm /v/h $held --bypass-governance
+        gabion versions hold --lift /v/h $held
+        fails 'governance mode' gabion versions rm /v/h $held
+        gabion versions rm --old /v/h --bypass-governance
+        [[ $(history /v/h) == "6 7" ]]"#;
+    Mount::start(&cluster, &[]).run(&format!("{FUNCTIONS}{script}"));
+}
