@@ -16,7 +16,10 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     ("Organise", &["mkdir", "mv", "cp", "ln", "concat", "rm"]),
     ("Modify files", &["touch", "truncate", "chmod", "chown", "xattr"]),
-    ("Protect and recover", &["snapshot", "versions", "mirror", "trash", "setrep"]),
+    (
+        "Protect and recover",
+        &["snapshot", "versions", "mirror", "trash", "setrep"],
+    ),
     ("Verify", &["check", "checksum", "chunks"]),
     (
         "Manage the cluster and its space",
