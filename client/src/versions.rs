@@ -125,7 +125,10 @@ impl Client {
             query.limit = query.limit.saturating_sub(page.versions.len() as u32);
             versions.extend(page.versions);
             if page.next.is_none() || query.limit == 0 {
-                let next = page.next.and(versions.last()).map(ListedVersion::position);
+                let next = versions
+                    .last()
+                    .filter(|_| page.next.is_some())
+                    .map(ListedVersion::position);
                 return Ok(VersionPage { versions, next });
             }
             query.after = page.next;

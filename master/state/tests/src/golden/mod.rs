@@ -1017,7 +1017,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
     all.push(Refusal::NotEncodable { chunk: CHUNK });
     all.extend(write_back::refusals());
     all.push(Refusal::AttributeExists { path: path("/a") });
-    all.push(Refusal::Versions(gabion_state::reply::VersionRefusal::LegalHold));
+    all.push(Refusal::Versions(reply::VersionRefusal::LegalHold));
     all.push(Refusal::Snapshot(SnapshotRefusal::TooMany));
     all.push(Refusal::Mirror(reply::MirrorRefusal::ReadOnly));
     assert_eq!(all.len(), super::access::variants::<Refusal>());

@@ -1,0 +1,35 @@
+//! Versions and Object Lock.
+
+use super::*;
+
+#[rustfmt::skip]
+pub(super) fn versions() -> Vec<String> {
+    use master::{
+        AttributeChange, DefaultRetention, EditAction, KeyQuery, ListedVersion, MetadataRead, Query, Response, Retention, RetentionMode,
+        RetentionPeriod, VersionAction, VersionChange, VersionId, VersionInfo, VersionPage, VersionState, Versioning,
+    };
+    let retention = Some(Retention { mode: RetentionMode::Compliance, until_ms: 300 });
+    let default = |period| Some(DefaultRetention { mode: RetentionMode::Governance, period });
+    let changes = [
+        VersionChange::Enable, VersionChange::Suspend, VersionChange::ObjectLock(default(RetentionPeriod::Days(3))),
+        VersionChange::Retention { retention, bypass_governance: true }, VersionChange::LegalHold(true),
+    ];
+    let actions = [
+        VersionAction::Update(VersionId::Null), VersionAction::Delete { id: VersionId::Number(9), bypass_governance: true }, VersionAction::AddMarker,
+    ];
+    let states = [
+        VersionState::Directory(Versioning { is_suspended: false, has_object_lock: true, default_retention: default(RetentionPeriod::Years(2)) }),
+        VersionState::File(VersionInfo { number: 9, null_number: 8, created_ms: 3, is_old: true, retention, ..VersionInfo::default() }),
+    ];
+    let listed = ListedVersion { key: "a/".to_owned(), metadata: None, is_latest: true };
+    let page = VersionPage { versions: vec![listed], next: Some(master::version_position("a", 9)) };
+    [
+        lines("attribute change", &changes.map(AttributeChange::Versions)),
+        lines("edit action", &actions.map(EditAction::Version)),
+        lines("version state", &states),
+        lines("metadata read", &[MetadataRead::Version { id: Some(VersionId::Null) }]),
+        lines("query", &[Query::Versions { path: path(), keys: KeyQuery::default() }]),
+        lines("master response", &[Response::Versions(page)]),
+        lines("error code", &[ErrorCode::Retained, ErrorCode::Versioned]),
+    ].concat()
+}
