@@ -36,6 +36,7 @@ mod sessions;
 mod settings;
 mod tls;
 mod upgrades;
+mod versions;
 mod write_back;
 
 use balance::{balance, balance_ops};
@@ -174,6 +175,7 @@ fn golden_messages() {
     all.extend(envelope::envelope());
     all.extend(leases::leases());
     all.extend(mirrors::mirrors());
+    all.extend(versions::versions());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

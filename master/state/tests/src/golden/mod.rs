@@ -37,6 +37,7 @@ mod schedules;
 mod settings;
 mod unlinked;
 mod upload_targets;
+mod versions;
 mod write_back;
 
 const CHUNK: ChunkId = ChunkId {
@@ -991,6 +992,7 @@ fn bytes_are_frozen() {
         schedules::all,
         leases::all,
         mirrors::all,
+        versions::all,
     ] {
         part(&mut golden);
     }
