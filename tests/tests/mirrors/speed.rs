@@ -26,7 +26,7 @@ fn distant_source() -> Site {
     for (number, name) in (0..).zip([cluster.masters(), cluster.chunkservers()].concat()) {
         let listen = cluster.spare_address(number);
         cluster.advertise(&name, &listen);
-        far_away(cluster.runtime(), &listen, &cluster.node(&name).address, ONE_WAY);
+        let _ = far_away(cluster.runtime(), &listen, &cluster.node(&name).address, ONE_WAY);
     }
     cluster.start_all();
     cluster.wait_ready();
@@ -54,7 +54,7 @@ fn distant_rsync(site: &Site, tree: &Path) -> (Running, String) {
         .arg(config)
         .start();
     until("rsync listens", DEADLINE, || TcpStream::connect(&near).ok());
-    far_away(site.cluster.runtime(), &far, &near, ONE_WAY);
+    let _ = far_away(site.cluster.runtime(), &far, &near, ONE_WAY);
     (daemon, format!("rsync://{far}/tree/"))
 }
 
@@ -70,7 +70,7 @@ fn round(what: &str, source: &Site, target: &Site, other: Option<Duration>) -> u
         (!running.is_running()).then_some(())
     });
     let outcome = running.wait().ok();
-    println!(
+    eprintln!(
         "{what}: mirror {:.2?} with {} MiB of memory, other tool {other:.2?}",
         outcome.took,
         peak_kib / KIB

@@ -50,7 +50,7 @@ pub(super) async fn run(context: &Context, run: Run) -> Result<(), Failure> {
             Err(_) => run.every.0.min(RETRY),
         };
         if let Some(report) = result.err().and_then(|failure| failure.report()) {
-            note(&format!("{}\ntrying again in {}", report.trim_end(), text::span(pause)));
+            note(format!("{}\ntrying again in {}", report.trim_end(), text::span(pause)));
         }
         context.sleep(pause).await?;
     }
