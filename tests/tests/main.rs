@@ -6,6 +6,7 @@
 //! limits, working directory): the next one would inherit it.
 
 mod common;
+mod csi;
 mod disasters;
 mod erasure;
 mod faults;

@@ -153,7 +153,10 @@ impl Kubernetes {
         for certificate in CertificateDer::pem_slice_iter(self.credential("ca.crt")?.as_bytes()) {
             roots.add(certificate?)?;
         }
-        #[allow(deprecated, reason = "the only other provider would add a large C library to the build")]
+        #[allow(
+            deprecated,
+            reason = "the only other provider would add a large C library to the build"
+        )]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = rustls::ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?

@@ -234,3 +234,34 @@ fn versions_are_compared_as_numbers() {
     assert!(release("0.2.9") < release("0.2.10"));
     assert_eq!(Release::of(&Program::from_level(3)), None);
 }
+
+#[test]
+fn a_server_may_restart_only_if_no_other_one_is_needed_in_its_place() {
+    let allowed = |down: &[&str], degraded_chunks| {
+        let server = |name: &str| Server {
+            name: name.to_owned(),
+            host: String::new(),
+            release: Some(NEW),
+            state: if down.contains(&name) {
+                State::Down
+            } else {
+                State::Ready
+            },
+        };
+        let cluster = Cluster {
+            level: NEW.level,
+            leader: server("m1"),
+            followers: vec![server("m2")],
+            chunkservers: vec![server("c1"), server("c2")],
+            degraded_chunks,
+        };
+        let names = ["m1", "m2", "c1", "c2"].into_iter();
+        Vec::from_iter(names.filter(|name| cluster.obstacle_for(name).is_none())).join(" ")
+    };
+    assert_eq!(allowed(&[], Some(0)), "m1 m2 c1 c2");
+    assert_eq!(allowed(&[], Some(1)), "m1 m2");
+    assert_eq!(allowed(&[], None), "m1 m2");
+    assert_eq!(allowed(&["m2"], Some(0)), "m2");
+    assert_eq!(allowed(&["c2"], Some(1)), "m1 m2 c2");
+    assert_eq!(allowed(&["c1", "c2"], Some(0)), "m1 m2");
+}

@@ -1,0 +1,60 @@
+//! The keys that the masters issue, and those that the chart's job creates.
+
+use gabion_client::{ErrorCode, KeyFile, TlsMode};
+use gabion_tests::Cluster;
+use gabion_tests::binaries::binary;
+use gabion_tests::command::Tool;
+
+use super::api::Api;
+use super::driver::client;
+
+#[test]
+fn only_an_operator_gets_a_key_and_only_a_confined_one_over_tls() {
+    for mode in [TlsMode::Off, TlsMode::Require] {
+        let cluster = Cluster::plan().masters(1).chunkservers(0).tls(mode).start();
+        let run = |line: &str| cluster.operator().args(line.split(' ')).run().ok();
+        let issue = |key: &str, name: &str| {
+            let operator = client(&cluster, key).operator();
+            let issued = cluster.runtime().block_on(operator.issue_key(name));
+            issued.map(|key| key.to_text()).map_err(|error| error.code())
+        };
+        run("mkdir /a");
+        run("admin key grant ann /a --write --apply");
+        if mode == TlsMode::Require {
+            let expected = KeyFile::load(&cluster.issue("client", "ann", "ann.key")).unwrap();
+            assert_eq!(issue("operator.key", "ann"), Ok(expected.to_text()));
+            assert_eq!(issue("client.key", "ann"), Err(ErrorCode::WrongRole));
+            for name in ["bob", "ann@2", ""] {
+                assert_eq!(issue("operator.key", name), Err(ErrorCode::InvalidArgument));
+            }
+            run("admin key revoke ann --role client --apply");
+        }
+        assert_eq!(issue("operator.key", "ann"), Err(ErrorCode::InvalidArgument));
+        let is_recorded = cluster
+            .events()
+            .iter()
+            .any(|event| event.to_string().contains("issued the key"));
+        assert_eq!(is_recorded, mode == TlsMode::Require);
+    }
+}
+
+#[test]
+fn the_root_key_is_generated_once() {
+    let api = Api::start();
+    let run = |count: &str| {
+        Tool::new(&binary("gabion-csi"))
+            .args(["keys", "g", "--chunkservers", count])
+            .args(&api.options)
+            .run()
+    };
+    run("3").ok();
+    let mut expected = api.secrets.lock().all.clone();
+    run("4").ok();
+    let added = api.secrets.lock().all["g-chunkserver"]["c4"].clone();
+    expected.get_mut("g-chunkserver").unwrap()["c4"] = added;
+    assert_eq!(api.secrets.lock().all, expected);
+
+    api.secrets.lock().all.remove("g-root");
+    run("4").fails(1, &["restore it"]);
+    assert_eq!(api.key("g-root"), None);
+}

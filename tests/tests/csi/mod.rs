@@ -1,0 +1,9 @@
+//! The CSI driver through its socket, and what it needs from the servers. `tests/kubernetes` tests it in a real Kubernetes.
+
+mod api;
+mod crashes;
+mod driver;
+mod keys;
+mod mounts;
+mod probe;
+mod volumes;
