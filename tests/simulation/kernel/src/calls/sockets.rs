@@ -58,6 +58,7 @@ pub(super) unsafe fn gather<'a>(vectors: *const iovec, count: usize) -> Vec<&'a 
 }
 
 pub(super) fn send_slices(fd: c_int, slices: &[&[u8]]) -> isize {
+    tracing::trace!(target: "sockets", fd, bytes = %slices.concat().escape_ascii(), "sending");
     call(|network, scheduler| Ok(network.send(scheduler, fd, slices)? as isize))
 }
 
