@@ -4,12 +4,17 @@ use gabion_tests::Cluster;
 use gabion_tests::mount::Mount;
 
 /// `id PATH N` prints the id of the Nth newest version. `history PATH` prints each version's content, or `-` for a delete marker.
+/// `$V` is the versioned directory.
 const FUNCTIONS: &str = r#"
+    V=/v
     id() { gabion versions list "$1" | awk -v n="$2" 'NR == n + 1 { print $1 }'; }
     history() {
-        gabion versions list "$1" | tail -n +2 | while read -r id state _; do
-            if [[ $state == marker ]]; then echo -; continue; fi
-            gabion versions restore "$1" "$id" --to /copy && gabion cat /copy && gabion rm --now /copy
+        gabion versions list "$1" | awk 'NR > 1 { print $1, $2, $NF }' | while read -r id state path; do
+            case $state in
+                marker) echo - ;;
+                old) cat "$M$V/.versions${path#$V}$(printf '\1%016x' $((~0x${id/null/0})))" ;;
+                *) cat "$M$path" ;;
+            esac
         done | xargs
     }"#;
 
@@ -89,6 +94,8 @@ fn the_command_line_restores_versions_and_destroys_no_locked_one() {
         gabion versions enable /v --object-lock; echo 6 > v/h
         gabion versions retain /v/h --mode governance --until $(date -d '+9 days' +%F); gabion versions hold /v/h
         echo 7 >> v/h; held=$(id /v/h 2)
+        gabion versions restore /v/h $held --to /copy; [[ $(cat copy) == 6 ]]
+        fails 'does not exist' gabion versions restore /v/h $held --to /copy
         fails 'legal hold' gabion versions rm /v/h $held --bypass-governance
         gabion versions hold --lift /v/h $held
         fails 'governance mode' gabion versions rm /v/h $held
