@@ -7,7 +7,7 @@ mod quotas;
 mod schedules;
 mod servers;
 mod snapshots;
-mod versions;
+pub(crate) mod versions;
 
 use futures_util::future::lazy;
 use gabion_client::{Client, Error, FsPath, Role};

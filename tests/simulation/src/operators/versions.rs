@@ -23,7 +23,7 @@ static UPLOADS: Mutex<Vec<(FsPath, Vec<u8>)>> = Mutex::new(Vec::new());
 /// The path, the id and the content of each version that has been read.
 static SEEN: Mutex<Vec<(FsPath, VersionId, Vec<u8>)>> = Mutex::new(Vec::new());
 
-pub(super) async fn round(client: &Client, directory: FsPath) -> Result<(), Error> {
+pub(crate) async fn round(client: &Client, directory: FsPath) -> Result<(), Error> {
     let mut settings = ChangeOptions::from(VersionChange::Enable);
     settings.attributes.changes.push(VersionChange::ObjectLock(None).into());
     client.at(Ino::ROOT).update(&directory, settings).await?;
@@ -38,7 +38,7 @@ pub(super) async fn round(client: &Client, directory: FsPath) -> Result<(), Erro
     Box::pin(outlast_retention(client, &below(&directory, "locked"))).await
 }
 
-pub(super) async fn check(client: &Client) -> Result<(), Error> {
+pub(crate) async fn check(client: &Client) -> Result<(), Error> {
     let directories: BTreeSet<_> = UPLOADS.lock().iter().map(|(directory, _)| directory.clone()).collect();
     for directory in directories {
         verify(client, &directory).await?;

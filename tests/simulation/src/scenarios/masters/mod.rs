@@ -5,12 +5,14 @@ mod leases;
 mod mounts;
 mod schedules;
 mod steps;
+mod versions;
 
 use crate::run::Scenario;
 use failover::*;
 use leases::*;
 use mounts::*;
 use schedules::*;
+use versions::*;
 
 pub(crate) const ALL: &[Scenario] = scenarios![
     a_crashed_leader_is_not_noticed,
@@ -28,4 +30,5 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     a_silent_mount_delays_only_its_directories_and_only_once,
     a_new_leader_honours_the_leases_of_a_silent_mount,
     healthy_mounts_delay_neither_a_writer_nor_a_failover,
+    versions_survive_a_failover_and_a_jump_of_all_clocks,
 ];
