@@ -170,7 +170,17 @@ fn a_diff_stays_exact_when_the_journal_wraps_or_overflows() {
         );
     }
     world.machine.check_diffs();
-    assert_eq!(world.count(Kind::Journal), 1024);
+    let prefix = key::JournalKey::prefix(read::stat(&world.machine.rows, &path("/d")).unwrap().ino);
+    let journal = |world: &World| {
+        world
+            .machine
+            .rows
+            .0
+            .keys()
+            .filter(|row| row.starts_with(&prefix))
+            .count()
+    };
+    assert_eq!(journal(&world), 1024);
     (0..7).for_each(|round| drop(world.run(forget("/d", &round.to_string())).unwrap()));
     world.run(remove("/d", true)).unwrap();
     for _ in 0..6 {
@@ -178,7 +188,11 @@ fn a_diff_stays_exact_when_the_journal_wraps_or_overflows() {
         world.machine.settle();
     }
     assert_eq!(
-        [Kind::Journal, Kind::History, Kind::DirectoryPins].map(|kind| world.count(kind)),
+        [
+            journal(&world),
+            world.count(Kind::History),
+            world.count(Kind::DirectoryPins)
+        ],
         [0; 3]
     );
     world.machine.check();

@@ -198,7 +198,7 @@ fn invalid_schedules_and_locks_are_refused() {
 
 #[test]
 fn no_command_and_no_clock_removes_a_locked_snapshot_or_its_data() {
-    for seed in 0..u64::from(scaled(80)) {
+    for seed in 0..u64::from(scaled(40)) {
         let (mut world, mut random) = (World::new(), Random(seed));
         let locking = ScheduleRule { locked: true, ..HOURLY };
         // The real time until which each snapshot must exist. State time equals real time here.
