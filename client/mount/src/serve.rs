@@ -97,6 +97,9 @@ impl Connected {
         runtime.spawn(Arc::clone(&filesystem).sweep());
         runtime.spawn(Arc::clone(&filesystem).refresh_memory_maps());
         runtime.spawn(Arc::clone(&filesystem).follow_notices(options.cache));
+        if filesystem.context.cache.is_enabled() {
+            runtime.block_on(filesystem.context.leases.prepare());
+        }
         runtime.spawn(Arc::clone(&filesystem).keep_leases());
         if let Some(write_back) = filesystem.context.write_back.clone() {
             // The leader sends no notices about what the mount has learnt from a delegation.
