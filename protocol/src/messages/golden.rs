@@ -21,6 +21,7 @@ mod erasure;
 mod files;
 mod healing;
 mod health;
+mod kubernetes;
 mod large_fleets;
 mod leases;
 mod locks;

@@ -35,6 +35,7 @@ impl Api {
         std::fs::write(account.path().join("ca.crt"), certified.cert.pem()).expect("a file");
         std::fs::write(account.path().join("token"), "token\n").expect("a file");
         let key = PrivateKeyDer::Pkcs8(certified.signing_key.serialize_der().into());
+        #[allow(deprecated, reason = "the tests have only one provider")]
         let config = rustls::ServerConfig::builder().with_no_client_auth();
         let config = Arc::new(
             config
