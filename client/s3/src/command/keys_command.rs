@@ -8,10 +8,11 @@ use gabion_client::terminal::{Column, Failure, Format, Output, Table};
 use gabion_protocol::output::note;
 use serde_json::{Value, json};
 
-use crate::access::keys::{AccessKey, CACHE_TIME, KeyStore};
+use crate::access::keys::{AccessKey, KeyStore};
 use crate::command::args::{Common, Keys, KeysVerb, Print};
 use crate::command::secrets;
 use crate::store;
+use crate::store::cached::CACHE_TIME;
 
 /// Carries out `command` and prints its result.
 pub(crate) async fn run(common: &Common, command: Keys) -> Result<(), Failure> {

@@ -1,12 +1,13 @@
 //! A value that a gateway has read from the cluster, and that all its requests share.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use gabion_client::Error;
 use parking_lot::Mutex;
 
-use crate::access::keys::CACHE_TIME;
+/// How long a gateway relies on the keys and the settings of buckets that it has read.
+pub(crate) const CACHE_TIME: Duration = Duration::from_secs(1);
 
 /// The last reading of a value. It counts for [`CACHE_TIME`] from before the masters were asked.
 #[derive(Default)]

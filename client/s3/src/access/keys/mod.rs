@@ -3,8 +3,6 @@
 
 mod store;
 
-use std::time::Duration;
-
 use gabion_client::Error;
 use serde::{Deserialize, Serialize};
 
@@ -12,8 +10,6 @@ pub(crate) use store::KeyStore;
 
 /// The name of the key that the first start of a gateway makes, unless another is chosen.
 pub(crate) const FIRST_KEY: &str = "gabion";
-/// How long a gateway relies on the keys and the settings of buckets that it has read.
-pub(crate) const CACHE_TIME: Duration = Duration::from_secs(1);
 
 /// A secret, and what its holder may do.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -142,7 +142,8 @@ impl KeyStore {
         self.all().await?.remove(name).ok_or_else(|| self.missing(name))
     }
 
-    /// Returns the key `name`, if there is one. A new key is found at once, but a removed one lasts for [`super::CACHE_TIME`].
+    /// Returns the key `name`, if there is one. A new key is found at once, but a removed one lasts for
+    /// [`crate::store::cached::CACHE_TIME`].
     pub(crate) async fn find_cached(&self, name: &str) -> Result<Option<AccessKey>, Error> {
         let keys = self.cache.get(|keys| keys.contains_key(name), || self.all()).await?;
         Ok(keys.get(name).cloned())

@@ -13,7 +13,6 @@ use s3s::{HttpResponse, S3ErrorCode, S3Result, s3_error};
 pub(crate) use creation::initial_settings;
 
 use crate::access::acl::{Acl, PUBLIC_READ, Place, PublicAccessBlock};
-use crate::access::keys::CACHE_TIME;
 use crate::access::policy::Target;
 use crate::access::rights::Rights;
 use crate::documents::json_input;
@@ -25,6 +24,7 @@ use crate::objects::payload::Payload;
 use crate::pipeline::verified::Verified;
 use crate::settings::lifecycle::Lifecycle;
 use crate::settings::{Kind, Settings, Stored};
+use crate::store::cached::CACHE_TIME;
 use crate::store::{self, ATTEMPTS_MAX, Bucket, object_changes};
 
 /// The longest `AccessControlPolicy` in a request.
