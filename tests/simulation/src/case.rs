@@ -3,7 +3,6 @@
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fmt;
 use std::panic::PanicHookInfo;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use gabion_protocol::{output, process};
@@ -50,7 +49,6 @@ impl fmt::Display for Case {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Order {
     pub(crate) case: Case,
-    pub(crate) root: PathBuf,
     pub(crate) slot: usize,
 }
 
@@ -67,9 +65,9 @@ impl Order {
         });
         std::panic::set_hook(Box::new(fail));
         fastrand::seed(self.case.seed);
-        trace::begin(&self.root);
+        trace::begin();
         let runtime = cluster::runtime();
-        cluster::prepare(&self.root, runtime.handle().clone());
+        cluster::prepare(runtime.handle().clone());
         let main = match &self.case.scenario {
             Some(name) => (scenarios::all()
                 .find(|scenario| scenario.name == name)
@@ -89,7 +87,7 @@ impl Order {
         let mut counts = trace::counts();
         counts.insert(SECONDS.to_owned(), kernel::now().as_secs());
         let counts = serde_json::to_vec(&counts).expect("counts can be encoded");
-        kernel::outside(|| std::fs::write(self.root.join(COUNTS_FILE), counts)).expect("the counts can be written");
+        kernel::outside(|| std::fs::write(COUNTS_FILE, counts)).expect("the counts can be written");
         kernel::halt(0)
     }
 }

@@ -6,6 +6,8 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::watch;
 
+/// The directory with the files of all hosts. Its real name is random, and must not appear in messages or rows.
+pub(crate) const ROOT: &str = "/proc/self/cwd/";
 /// How often [`until`] tests its condition.
 const POLL: Duration = Duration::from_millis(100);
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
-use std::path::Path;
 
 use gabion_protocol::output;
 use gabion_simulated_kernel::{self as kernel, Host};
@@ -11,6 +10,8 @@ use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
+
+use crate::run::ROOT;
 
 pub(crate) type Counts = BTreeMap<String, u64>;
 
@@ -36,24 +37,19 @@ pub(crate) fn counts() -> Counts {
     COUNTS.lock().clone()
 }
 
-/// Begins the trace. Paths are shown without `root`, whose name differs in each run.
-pub(crate) fn begin(root: &Path) {
+/// Begins the trace. Paths are shown without [`ROOT`].
+pub(crate) fn begin() {
     let requested = std::env::var("RUST_LOG").ok().filter(|targets| !targets.is_empty());
     let targets = requested.map_or_else(Targets::new, |targets| {
         targets.parse().expect("RUST_LOG lists TARGET=LEVEL")
     });
-    let recorder = Recorder {
-        root: format!("{}/", root.display()),
-    };
     let subscriber = tracing_subscriber::registry()
-        .with(recorder)
+        .with(Recorder)
         .with(targets.with_target("gabion", Level::DEBUG));
     tracing::subscriber::set_global_default(subscriber).expect("the trace begins once");
 }
 
-struct Recorder {
-    root: String,
-}
+struct Recorder;
 
 impl<S: Subscriber> Layer<S> for Recorder {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
@@ -74,8 +70,8 @@ impl<S: Subscriber> Layer<S> for Recorder {
             now.as_secs(),
             now.subsec_micros()
         );
-        if line.contains(&self.root) {
-            line = line.replace(&self.root, "");
+        if line.contains(ROOT) {
+            line = line.replace(ROOT, "");
         }
         kernel::outside(|| output::data(&line)).expect("the trace can be written");
     }

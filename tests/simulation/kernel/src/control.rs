@@ -182,7 +182,7 @@ pub struct Summary {
     pub threads: usize,
     /// How often a thread has run.
     pub turns: u64,
-    /// A hash of which thread ran at which time.
+    /// A hash of which thread ran at which time, and of all bytes that were sent.
     pub digest: u64,
 }
 

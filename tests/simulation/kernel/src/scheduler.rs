@@ -87,7 +87,7 @@ pub(crate) struct Scheduler {
     pub(crate) threads: Vec<Thread>,
     pub(crate) current: ThreadId,
     pub(crate) turns: u64,
-    /// Covers the thread and the time of every turn.
+    /// Covers the thread and the time of every turn, and all bytes that were sent.
     pub(crate) digest: DefaultHasher,
     ready: Vec<ThreadId>,
     deadlines: BTreeSet<(Duration, ThreadId)>,

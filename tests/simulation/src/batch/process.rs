@@ -35,7 +35,7 @@ impl Outcome {
     }
 }
 
-/// Returns where the hosts keep their files. Both names have the same length, because paths travel in messages.
+/// Returns where the hosts keep their files.
 fn scratch() -> &'static str {
     let has_room = rustix::fs::statvfs("/dev/shm").is_ok_and(|space| space.f_bavail * space.f_frsize >= FREE_BYTES_MIN);
     if has_room { "/dev/shm" } else { "/var/tmp" }
@@ -46,12 +46,12 @@ pub(super) async fn run(case: &Case, slot: usize) -> anyhow::Result<Outcome> {
         tempfile::TempDir::with_prefix_in("gabion-", scratch()).context("cannot create a directory for the hosts")?;
     let order = Order {
         case: case.clone(),
-        root: root.path().canonicalize()?,
         slot,
     };
     let trace = root.path().join("trace");
     // This path stays valid if the program is built again during a long batch.
     let child = Command::new("/proc/self/exe")
+        .current_dir(&root)
         .env_clear()
         .envs(
             INHERITED

@@ -1,10 +1,13 @@
 //! The configuration of each host, which passes through the same checks as an operator's.
 
+use std::path::Path;
+
 use gabion_protocol::config::Override;
 use gabion_protocol::keys::{Identity, Role};
 use gabion_simulated_kernel::Host;
 
-use super::nodes::{self, dir, disks, host, masters, number, root_key, shape, site};
+use super::nodes::{self, dir, disks, host, masters, number, root_key, shape};
+use crate::run::ROOT;
 
 /// Returns where clients reach a master or a chunkserver.
 pub(crate) fn address(server: Host) -> String {
@@ -45,7 +48,7 @@ pub(super) fn master_config(master: Host) -> gabion_master::config::Config {
     let basic = vec![
         format!("id={}", number(master)),
         format!("dir={:?}", dir(master)),
-        format!("key_file={:?}", site().root.join("root.key")),
+        format!("key_file={:?}", Path::new(ROOT).join("root.key")),
         // Otherwise a run would depend on the disks of the real machine.
         "assume_encrypted=true".to_owned(),
         format!("raft_listen={:?}", raft_address(master)),
@@ -67,7 +70,7 @@ pub(super) fn chunkserver_config(server: Host) -> gabion_chunkserver::config::Co
     let mut basic = vec![
         format!("name={server}"),
         format!("dirs={:?}", disks(server)),
-        format!("key_file={:?}", site().root.join(format!("{server}.key"))),
+        format!("key_file={:?}", Path::new(ROOT).join(format!("{server}.key"))),
         // Otherwise a run would depend on the disks of the real machine.
         "assume_encrypted=true".to_owned(),
         format!("listen={:?}", address(server)),

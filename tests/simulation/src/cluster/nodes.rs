@@ -14,6 +14,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use super::shape::Shape;
+use crate::run::ROOT;
 
 static SITE: OnceLock<Site> = OnceLock::new();
 pub(super) static SHAPE: OnceLock<Shape> = OnceLock::new();
@@ -21,7 +22,6 @@ pub(super) static SHAPE: OnceLock<Shape> = OnceLock::new();
 static NODES: Mutex<BTreeMap<Host, Node>> = Mutex::new(BTreeMap::new());
 
 pub(super) struct Site {
-    pub(super) root: PathBuf,
     key: RootKey,
     /// The runtime of the one host that is never faulty.
     pub(super) director: Handle,
@@ -52,15 +52,14 @@ pub(super) struct Process {
     pub(super) store: Option<Store>,
 }
 
-/// Sets the directory for the files of all hosts, and creates the root key in it.
-pub(crate) fn prepare(root: &Path, director: Handle) {
+/// Records the runtime of the director, and creates the root key.
+pub(crate) fn prepare(director: Handle) {
     let site = SITE.get_or_init(|| Site {
-        root: root.to_owned(),
         key: RootKey::random(),
         director,
     });
     site.key
-        .create(&root.join("root.key"))
+        .create(&Path::new(ROOT).join("root.key"))
         .expect("the root key can be written");
 }
 
@@ -129,9 +128,7 @@ pub(super) fn root_key() -> RootKey {
 
 /// Returns the server's directory, which changes whenever its process ends.
 pub(crate) fn dir(server: Host) -> PathBuf {
-    site()
-        .root
-        .join(format!("{server}/{:03}", with(server, |node| node.generation)))
+    Path::new(ROOT).join(format!("{server}/{:03}", with(server, |node| node.generation)))
 }
 
 pub(crate) fn disks(chunkserver: Host) -> Vec<PathBuf> {

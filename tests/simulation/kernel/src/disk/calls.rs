@@ -128,6 +128,17 @@ override_libc! {
         rename::real(from, to)
     }
 
+    /// Resolves nothing, because the real location of the files differs in each run.
+    fn realpath(path: *const c_char, buffer: *mut c_char) -> *mut c_char {
+        if libc::access(path, libc::F_OK) != 0 {
+            std::ptr::null_mut()
+        } else if buffer.is_null() {
+            libc::strdup(path)
+        } else {
+            libc::strcpy(buffer, path)
+        }
+    }
+
     fn statvfs(path: *const c_char, result: *mut libc::statvfs) -> c_int {
         let (total, free) = space_at(as_path(path));
         let status = statvfs::real(path, result);

@@ -7,6 +7,7 @@ mod socket;
 
 use std::collections::BTreeMap;
 use std::ffi::c_int;
+use std::hash::Hash as _;
 use std::net::SocketAddrV4;
 use std::sync::Arc;
 use std::time::Duration;
@@ -157,6 +158,7 @@ impl Network {
     }
 
     fn push(&mut self, scheduler: &mut Scheduler, fd: c_int, bytes: Vec<u8>) {
+        crc32fast::hash(&bytes).hash(&mut scheduler.digest);
         let output = &mut self.socket(fd).output;
         if output.in_flight.is_empty() {
             output.waiting_since = scheduler.now;
