@@ -60,8 +60,10 @@ impl Tree {
     }
 
     fn find_as_of(&self, tx: &Tx<'_>, path: &FsPath, at: Option<Revision>) -> Result<Ino, ApplyError> {
+        // The old values of what this command has changed reach the history only at its end.
+        let rows = if at.is_some() { tx.base() } else { tx.rows() };
         path.names().try_fold(self.root, |directory, name| {
-            let dentry = history::get(tx.rows(), &DentryKey::new(directory, name), at)?;
+            let dentry = history::get(rows, &DentryKey::new(directory, name), at)?;
             Ok(dentry.ok_or_else(|| Refusal::NotFound { path: path.clone() })?.ino)
         })
     }

@@ -126,7 +126,7 @@ impl World {
                 ),
                 (inode.modified(), inode.posix.accessed, entries_modified),
                 (attributes.owner, attributes.group, attributes.extended),
-                versions::export(&inode, StateTime(u64::MAX)),
+                gabion_state::versions::export(&inode, StateTime(u64::MAX)),
                 bytes,
             );
             (at, format!("{facts:?}"))
