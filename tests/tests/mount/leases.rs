@@ -35,7 +35,12 @@ fn every_kind_of_change_is_visible_when_it_returns() {
         cd top/a/b; stat f; gabion rm -r /top/a; fails 'No such' stat f; cd $M
         check true
         check gabion trash restore /top/a
-        check gabion snapshot restore /top@s --delete"#;
+        check gabion snapshot restore /top@s --delete
+        check mkdir top/v
+        check gabion versions enable /top/v
+        check touch top/v/f
+        check rm top/v/f
+        check stat top/v/.versions"#;
     mount.shell(script).env("OTHER", uncached.path()).run().ok();
 }
 
