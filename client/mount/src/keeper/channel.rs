@@ -10,8 +10,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use gabion_protocol::messages::{decode, encode};
+use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use rustix::io::retry_on_intr;
-use rustix::net::sockopt::{Timeout, set_socket_timeout, socket_peercred};
+use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{
     AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, ReturnFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, SocketAddrUnix, SocketFlags, SocketType, connect, recvmsg, sendmsg, socket_with,
@@ -73,7 +74,8 @@ pub(super) fn socket() -> io::Result<OwnedFd> {
 impl Channel {
     /// Refuses another user's process, because the device gives control over everything that programs read and write.
     pub(super) fn new(socket: OwnedFd) -> io::Result<Self> {
-        match socket_peercred(&socket)?.uid == rustix::process::geteuid() {
+        // The call in rustix fails for a peer in another PID namespace, whose process id is 0.
+        match getsockopt(&socket, PeerCredentials)?.uid() == rustix::process::geteuid().as_raw() {
             true => Ok(Self(socket)),
             false => Err(io::Error::other("the keeper and the mount run as different users")),
         }

@@ -12,7 +12,7 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 use std::time::Duration;
 
-use rustix::net::sockopt::socket_peercred;
+use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use tokio::io::AsyncReadExt as _;
 use tokio_util::sync::CancellationToken;
 
@@ -106,7 +106,7 @@ impl Outcome {
     /// Connects to the process of a mount, if it announces its outcome. Any user could have taken the name.
     pub(super) fn of(entry: &Entry) -> Option<Self> {
         let stream = UnixStream::connect_addr(&address(entry).ok()?).ok()?;
-        (Some(socket_peercred(&stream).ok()?.uid.as_raw()) == entry.owner).then_some(Self(stream))
+        (Some(getsockopt(&stream, PeerCredentials).ok()?.uid()) == entry.owner).then_some(Self(stream))
     }
 
     /// Waits until the process has stored everything. Fails with [`io::ErrorKind::WouldBlock`] if it is still trying after `limit`.
