@@ -1,7 +1,7 @@
 # Six servers share two nodes and one disk.
 image: localhost/gabion:1
 imagePullPolicy: Never
-master: {storageClass: local, onePerNode: false, resources: {requests: {cpu: 10m}}, settings: {raft: {heartbeat: 300ms}}}
+master: {storageClass: local, onePerNode: false, resources: {requests: {cpu: 10m}}, settings: {raft: {heartbeat: 300ms}, health: {free_percent: 0}}}
 chunkserver: {storageClass: local, onePerNode: false, resources: {requests: {cpu: 10m}}}
 gateway: {replicas: 1}
 backup: {storageClass: local}

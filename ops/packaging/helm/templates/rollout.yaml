@@ -22,11 +22,18 @@ spec:
         - name: rollout
           command: [gabion-csi, rollout, {{ .Release.Name | quote }}, --namespace={{ .Release.Namespace }}]
           {{- include "gabion.client" . | nindent 10 }}
-        {{- if .Values.gateway.enabled }}
-        # Without a grant, the gateway's key could read every volume.
-        - name: confine-gateway
-          command: [sh, -c, "export GABION_WAIT=1h && gabion mkdir -p /s3 && gabion admin key grant gateway /s3 --write --apply"]
+        # Otherwise any client key without a grant, such as the gateway's, could read every volume.
+        - name: confine-keys
+          command:
+            - sh
+            - -ec
+            - |
+              export GABION_WAIT=1h
+              {{- if .Values.gateway.enabled }}
+              gabion mkdir -p /s3
+              gabion admin key grant gateway /s3 --write --apply
+              {{- end }}
+              gabion admin key default none --apply
           {{- include "gabion.client" . | nindent 10 }}
-        {{- end }}
       volumes: [{{ include "gabion.keyVolume" (print .Release.Name "-admin") }}]
 {{- end }}
