@@ -284,8 +284,13 @@ impl Mount {
                 Some(Stop::Unmount) | None => own.unmount(),
             }
         });
-        // The session lasts as long as any program has a file open.
-        runtime.shutdown_background();
+        match parking {
+            // The process exits next. Dropping its tasks would release the removed files that the successor needs, and log a failure for
+            // each request that is left to it.
+            Some(parking) => std::mem::forget((parking, runtime)),
+            // The session lasts as long as any program has a file open.
+            None => runtime.shutdown_background(),
+        }
         ended
     }
 }

@@ -70,8 +70,6 @@ impl Parking {
         stored.map_err(|errno| Failure::local("store", "the remaining buffered writes", &errno.into()))?;
         let disconnected = self.descriptor.disconnect(ended).await;
         disconnected.map_err(|error| Failure::local("stop reading", "/dev/fuse", &error))?;
-        // Dropping the handles would release the removed files that are still open.
-        std::mem::forget(Arc::clone(filesystem));
         if !self.has_keeper().await {
             let message = "cannot hand the mount over: the keeper has ended";
             let help = "all writes are stored; mount again, and restart the programs that use the mount";
