@@ -19,7 +19,9 @@ const FUNCTIONS: &str = r#"
 "#;
 
 fn run(mount: &Mount, script: &str) {
-    mount.run(&format!("{FUNCTIONS}\n{script}"));
+    // The shell begins in `$M`, and can enter a dead mount only while the kernel still has its attributes.
+    let script = format!("M={:?}\n{FUNCTIONS}\n{script}", mount.path());
+    mount.shell(&script).env("M", "/").run().ok();
 }
 
 fn assert_nothing_is_local(mount: &Mount) {

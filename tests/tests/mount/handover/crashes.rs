@@ -55,7 +55,11 @@ fn a_busy_reader_sees_no_error() {
     let mut reader = kept
         .program("data = random.randbytes(200_000); Path('f').write_bytes(data); f = open('f', O_RDONLY | O_DIRECT)");
     reader.begin("while 'stop' not in listdir(): assert pread(f, 300_000, 0) == data == Path('f').read_bytes()");
-    (0..scaled(5, 100)).for_each(|_| kept.crash_and_restart());
+    for _ in 0..scaled(5, 100) {
+        // The kernel can fail a request if it is the first for the buffer of a thread that is being killed.
+        kept.mount.run("for _ in {1..50}; do : < f; done");
+        kept.crash_and_restart();
+    }
     kept.mount.run("touch stop");
     reader.finish().unwrap();
 }
