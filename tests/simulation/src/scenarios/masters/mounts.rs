@@ -7,10 +7,11 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::steps::{all_hosts, cut, heal, mkdir};
-use crate::cluster;
 use crate::metadata::leases::walk;
+use crate::run::{self, Phase};
 use crate::scenarios::data::steps::{await_leader, form};
 use crate::workload::path;
+use crate::{cluster, metadata};
 
 /// Longer than a command takes, and much shorter than a lease.
 const PROMPT: Duration = Duration::from_millis(300);
@@ -124,4 +125,22 @@ pub(super) async fn healthy_mounts_delay_neither_a_writer_nor_a_failover() {
         heal().await;
         sleep(DELAY_MAX).await;
     }
+}
+
+pub(super) async fn leases_hide_no_change_while_mounts_hang_and_leaders_crash() {
+    form::<3>(&[]).await;
+    let check = metadata::leases::start().await;
+    for name in ["leases0", "leases1"] {
+        sleep(DELAY_MAX).await;
+        let host = cluster::host(name);
+        host.hang();
+        sleep(DELAY_MAX).await;
+        host.resume();
+        sleep(PROMPT).await;
+        cluster::crash(await_leader().await);
+        heal().await;
+    }
+    sleep(DELAY_MAX).await;
+    run::enter(Phase::Checks);
+    check.await;
 }
