@@ -32,7 +32,8 @@ fn nginx() {
     let temporary = ["client_body", "proxy", "fastcgi", "scgi", "uwsgi"]
         .map(|kind| format!("{kind}_temp_path temp;"))
         .concat();
-    let main = "daemon off; master_process off; pid nginx.pid; error_log stderr; events {}";
+    // nginx looks up its default group, which Debian lacks, although a single process never changes its user.
+    let main = "user root; daemon off; master_process off; pid nginx.pid; error_log stderr; events {}";
     let config = format!("{main} http {{ access_log off; {temporary} {server} }}");
     fs::write(session.home.join("nginx.conf"), config).unwrap();
     let mut command = process::command(&nginx, None);
