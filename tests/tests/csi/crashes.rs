@@ -63,11 +63,15 @@ fn every_call_can_be_repeated_after_a_crash_at_any_step() {
     cluster.start_all();
     cluster.wait_ready();
     let (client, mut driver) = (client(&cluster, "operator.key"), Driver::controller(&cluster, &api));
+    // An abandoned copy keeps its source from being removed until its lease ends, so this source stays.
+    for call in [create("source", 10), snapshot("source", "kept"), delete("source")] {
+        driver.ok(&call);
+    }
     let life = [
         (create("a", 10), vec![("a", 10)]),
         (expand("a", 20), vec![("a", 20)]),
         (snapshot("a", "s"), vec![("a", 20)]),
-        (copy("b", 30, "a@s"), vec![("a", 20), ("b", 30)]),
+        (copy("b", 30, "source@kept"), vec![("a", 20), ("b", 30)]),
         (delete("a"), vec![("b", 30)]),
         (delete("a@s"), vec![("b", 30)]),
         (delete("b"), vec![]),
@@ -83,7 +87,7 @@ fn every_call_can_be_repeated_after_a_crash_at_any_step() {
             driver.ask::<()>(call);
             cluster.runtime().block_on(assert_usable(&client, &api, volumes));
         }
-        assert_eq!(cluster.names("/kubernetes"), [""; 0], "after {steps} steps");
+        assert_eq!(cluster.names("/kubernetes"), ["source"], "after {steps} steps");
         assert!(steps > 1 || interrupted == life.len(), "the valve holds nothing back");
         if interrupted == 0 {
             return;

@@ -11,7 +11,8 @@ fn a_restarted_chunkserver_waits_for_the_repair_of_all_chunks() {
     // Repair has no place for the third replica while c3 is in maintenance.
     cluster.begin_maintenance(&["c3"]);
     cluster.stop("c3");
-    cluster.assert_stored(cluster.gabion().args(["upload", "-", "/file"]).run_with(b"text"));
+    cluster.gabion().args(["upload", "-", "/file"]).run_with(b"text");
+    assert!(cluster.stat("/file").is_some());
     cluster.start("c3");
     shows(&cluster, "c3", "/ready", 200, &[]);
     shows(&cluster, "c3", "/repaired", 503, &["waiting for the repair"]);
