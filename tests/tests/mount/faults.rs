@@ -200,12 +200,15 @@ fn every_wait_ends() {
     writing.run("f = open('g', O_CREAT | O_WRONLY)");
     appending.run("f = open('log', O_CREAT | O_WRONLY | O_APPEND)");
     reading.run("f = open('f', O_RDONLY)");
+    // A lease outlasts the masters for a moment, so only a directory that no mount has read makes calls wait.
+    cluster.gabion().args(["mkdir", "/unread"]).run().ok();
+    listing.run("chdir('unread')");
     let nodes = [cluster.masters(), cluster.chunkservers()].concat();
     nodes.iter().for_each(|name| cluster.pause(name));
 
     // The kernel asks for this attribute before a write, so it must need no master.
     doomed.fails("getxattr(f, 'security.capability')", "ENODATA");
-    doomed.begin("stat('missing')");
+    doomed.begin("stat('unread/missing')");
     writing.begin("write(f, bytes(300_000)); close(f)");
     appending.begin("write(f, b'lost'); fsync(f)");
     reading.begin("read(f, 1)");
