@@ -50,13 +50,13 @@ fn a_lost_site_returns_without_losing_a_write_of_either() {
     assert_eq!(second.read("a"), b"mirrored");
     assert_read_only(&second);
 
-    // The bandwidth limit holds the round at the large file, after it has changed the small one.
+    // The bandwidth limit holds the round at the large file, after it has truncated the small one.
     let large = content::bytes(1, 4 * MIB);
-    first.gabion("append - /projects/a").run_with(b" too late").ok();
+    first.gabion("truncate 6 /projects/a").run().ok();
     first.put("large", &large);
     let mut paused = second.mirror(&first, "run projects --once --bwlimit 1k").start();
     until("the round has changed a file", DEADLINE, || {
-        (second.status()["round_bytes"] == 9).then_some(())
+        second.cluster.stat("/projects/a").filter(|file| file.length == 6)
     });
     paused.signal(Signal::STOP);
     first.cluster.kill_all();
@@ -80,7 +80,7 @@ fn a_lost_site_returns_without_losing_a_write_of_either() {
         .iter()
         .find_map(|outcome| outcome.stderr.split_once("/projects@")?.1.lines().next());
     let diverged = |name| first.read(&format!(".snapshot/{}/{name}", named.unwrap()));
-    assert!(diverged("a") == b"mirrored too late" && diverged("large") == large);
+    assert!(diverged("a") == b"mirror" && diverged("large") == large);
     assert!(first.read("a") == b"mirrored" && first.read("b") == b"during the outage");
     assert_read_only(&second);
 
@@ -99,7 +99,7 @@ fn a_lost_site_returns_without_losing_a_write_of_either() {
 }
 
 #[test]
-fn both_clusters_report_a_mirror_that_is_behind() {
+fn both_clusters_report_the_lag_and_the_service_keeps_copying() {
     let (source, target) = Site::pair(small().start(), small().start());
     for (site, role) in [(&source, "source"), (&target, "target")] {
         site.gabion("mirror set projects --max-lag 1ms").run().ok();
@@ -110,4 +110,17 @@ fn both_clusters_report_a_mirror_that_is_behind() {
         site.gabion("mirror set projects --max-lag 1d").run().ok();
         site.cluster.await_no_finding("MIRROR_BEHIND");
     }
+    let mut service = target.mirror(&source, "run projects --every 200ms").start();
+    for name in ["one", "two"] {
+        source.put(name, b"data");
+        until("the service copies the file", DEADLINE, || {
+            target.cluster.stat(&format!("/projects/{name}"))
+        });
+    }
+    service.signal(Signal::TERM);
+    assert_eq!(
+        service.wait().code(),
+        130,
+        "the systemd unit counts this code as success"
+    );
 }
