@@ -7,7 +7,7 @@ use gabion_protocol::limits::LIST_PAGE_MAX;
 
 use super::read::{get, require, scan_some};
 use super::{pins, tracking};
-use crate::key::{self, Dentry, DentryKey, InodeKey, Key, Revision, TotalKey, Versioned};
+use crate::key::{self, AttributesKey, Dentry, DentryKey, InodeKey, Key, Revision, TotalKey, Versioned};
 use crate::rows::{Rows, RowsError};
 
 /// About the most entries of each directory that are read for one page, including those that its revision does not see.
@@ -41,11 +41,14 @@ pub(crate) fn page(
         Some(page) => page,
         None => from_entries(rows, older, newer, after)?,
     };
+    let attributes = |ino: Ino, at: Option<Revision>| get(rows, &AttributesKey(ino), at);
     for (name, old, new) in std::mem::take(&mut page.names) {
         let differs = match (old, new) {
             (Some(old), Some(new)) if old.ino == new.ino => {
                 old.directory && (!is_tracked || has_changed(rows, &TotalKey(old.ino), revisions)?)
                     || has_changed(rows, &InodeKey(old.ino), revisions)?
+                    // At feature level 1, attributes changed without their inode.
+                    || !is_tracked && attributes(old.ino, older.1)? != attributes(old.ino, newer.1)?
             }
             _ => old.or(new).is_some(),
         };
