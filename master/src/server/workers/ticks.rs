@@ -52,8 +52,9 @@ impl Worker for Ticker {
         let advance = now
             .saturating_sub(self.last)
             .min(master.config.timing.tick.0 * TICKS_MAX);
-        // A tick that fails may still be applied, and the same time must not pass twice.
-        self.last = now;
+        // A tick that fails may still be applied, and the same time must not pass twice. The next tick gets the fraction of a
+        // millisecond, which would otherwise prolong a lock by hours in each year.
+        self.last = now.saturating_sub(Duration::from_nanos((advance.subsec_nanos() % 1_000_000).into()));
         // Uploads that look abandoned in outdated metadata may have been committed, so they must not expire.
         if master.overruled().is_some() {
             return Ok(());

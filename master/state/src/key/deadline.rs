@@ -25,6 +25,18 @@ pub struct Now {
 }
 
 impl Deadline {
+    /// How far state time can be behind when a command is logged. Two ticks may be outstanding, and each can make up for three
+    /// periods, which last a second by default **[format]**.
+    pub const LAG_MS: u64 = 6000;
+
+    /// Returns the deadline for a lock that must last until the date `wall_ms`, even if state time catches up after it has begun.
+    #[must_use]
+    pub fn of_lock(now: Now, wall_ms: i64) -> Self {
+        let margin_ms = if wall_ms > now.wall_ms { Self::LAG_MS } else { 0 };
+        let state = Self::at(now, wall_ms).state.plus(margin_ms);
+        Self { wall_ms, state }
+    }
+
     /// Returns the deadline that lies `ms` milliseconds in the future.
     #[must_use]
     pub fn after(now: Now, ms: u64) -> Self {

@@ -58,6 +58,13 @@ pub(super) fn check_period(ms: u64) -> Result<(), VersionRefusal> {
     }
 }
 
+/// Returns the retention that a new version of `slot` gets.
+pub(super) fn by_default(tx: &Tx<'_>, slot: &Slot) -> Option<(RetentionMode, Deadline)> {
+    let (now, default) = (tx.client_clocks(), slot.settings.default_retention?);
+    let date = now.wall_ms.saturating_add_unsigned(default.period.ms());
+    Some((default.mode, Deadline::of_lock(now, date)))
+}
+
 /// Replaces the retention of `file`.
 pub(super) fn set(
     tx: &mut Tx<'_>,
@@ -67,9 +74,9 @@ pub(super) fn set(
 ) -> Result<(), ApplyError> {
     let (slot, mut version) = lockable(tx, file)?;
     let now = tx.client_clocks();
-    let new = retention.map(|new| (new.mode, Deadline::at(now, new.until_ms)));
+    let new = retention.map(|new| (new.mode, Deadline::of_lock(now, new.until_ms)));
     if let Some((_, until)) = new {
-        check_period(until.remaining_ms(now))?;
+        check_period(Deadline::at(now, until.wall_ms).remaining_ms(now))?;
     }
     let before = key::get(tx.base(), &InodeKey(file))?.and_then(|inode| inode.version());
     let is_new = before.is_none_or(|before| before.number != version.number);

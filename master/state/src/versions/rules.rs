@@ -5,9 +5,9 @@ use gabion_protocol::messages::master::{DRAFT_MS, Versioning};
 use gabion_protocol::path::FsPath;
 
 use super::slot::Slot;
-use super::{archive, index};
+use super::{archive, index, retention};
 use crate::commands::reply::{Refusal, VersionRefusal};
-use crate::key::{self, Body, Content, Deadline, Inode, InodeKey, Parent, Version};
+use crate::key::{self, Body, Content, Inode, InodeKey, Parent, Version};
 use crate::namespace::totals::Weight;
 use crate::namespace::unlinked;
 use crate::rows::RowsError;
@@ -206,10 +206,8 @@ fn next(tx: &mut Tx<'_>, slot: &Slot, after: u64) -> Result<Version, ApplyError>
 
 /// As [`next`], with the default retention.
 fn next_file(tx: &mut Tx<'_>, slot: &Slot, after: u64) -> Result<Version, ApplyError> {
-    let (now, default) = (tx.client_clocks(), slot.settings.default_retention);
-    let retention = default.map(|default| (default.mode, Deadline::after(now, default.period.ms())));
     let version = Version {
-        retention,
+        retention: retention::by_default(tx, slot),
         ..next(tx, slot, after)?
     };
     index::note_retention(tx, slot.root, &version)?;

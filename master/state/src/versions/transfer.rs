@@ -35,6 +35,11 @@ pub fn import(tx: &mut Tx<'_>, ino: Ino, state: Option<VersionState>, wall_ms: i
             inode.versions = Some(VersionRole::Directory(settings))
         }
         Some(VersionState::File(info)) if inode.version().is_some() => {
+            // An unchanged retention keeps its state time, because the wall clock may have jumped since.
+            let retention = match inode.version().filter(|old| old.info(now.state).retention == info.retention) {
+                Some(old) => old.retention,
+                None => info.retention.map(|new| (new.mode, Deadline::of_lock(now, new.until_ms))),
+            };
             let version = Version {
                 number: info.number,
                 null_number: info.null_number,
@@ -42,9 +47,7 @@ pub fn import(tx: &mut Tx<'_>, ino: Ino, state: Option<VersionState>, wall_ms: i
                 is_marker: info.is_marker,
                 is_old: info.is_old,
                 draft_until: None,
-                retention: info
-                    .retention
-                    .map(|retention| (retention.mode, Deadline::at(now, retention.until_ms))),
+                retention,
                 has_legal_hold: info.has_legal_hold,
             };
             if let Some(slot) = Slot::of_names(tx.rows(), inode.names())? {

@@ -15,8 +15,6 @@ use crate::workload::{below, is_accepted, next_number, one_in, pause, put};
 use crate::{cluster, trace};
 
 const KEYS: [&str; 2] = ["a", "a b"];
-/// State time advances in ticks, so it can be this far behind when a retention begins.
-const STATE_LAG_MAX: Duration = Duration::from_secs(3);
 
 /// The directory and the content of each acknowledged upload.
 static UPLOADS: Mutex<Vec<(FsPath, Vec<u8>)>> = Mutex::new(Vec::new());
@@ -144,7 +142,7 @@ async fn outlast_retention(client: &Client, file: &FsPath) -> Result<(), Error> 
         locked => locked?,
     };
     let period = Duration::from_millis(until_ms.abs_diff(locked.changed_ms));
-    for _ in 0..16 {
+    for _ in 0..26 {
         pause(1500).await;
         let deleted = names
             .delete_version(file, version.id(), Governance::Bypass, ChangeOptions::default())
@@ -152,7 +150,7 @@ async fn outlast_retention(client: &Client, file: &FsPath) -> Result<(), Error> 
         if is_accepted(deleted, ErrorCode::Retained)? {
             let elapsed = gabion_simulated_kernel::now() - began;
             assert!(
-                elapsed + STATE_LAG_MAX >= period,
+                elapsed >= period,
                 "{file} was retained for {elapsed:?} instead of {period:?}"
             );
             trace::count("operators: a retention has expired");

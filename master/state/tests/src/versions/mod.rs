@@ -23,6 +23,7 @@ mod model;
 mod rules;
 
 const DAY_MS: u64 = 86_400_000;
+const LAG_MS: u64 = key::Deadline::LAG_MS;
 const UNLIMITED: Budget = Budget {
     names: usize::MAX,
     bytes: usize::MAX,

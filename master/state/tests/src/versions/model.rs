@@ -95,7 +95,7 @@ impl Model {
     fn is_retained(&self, version: &Version, bypass: bool) -> bool {
         version.retention.is_some_and(|(mode, date, state)| {
             let is_bypassed = bypass && self.may_manage() && mode == RetentionMode::Governance;
-            (self.world.wall_ms < date || self.now() < state) && !is_bypassed
+            (self.world.wall_ms < date || self.now() < state + LAG_MS) && !is_bypassed
         })
     }
 

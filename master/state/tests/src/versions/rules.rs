@@ -143,8 +143,10 @@ fn a_directory_can_be_removed_once_its_last_version_has_expired() {
     assert_eq!(world.run(remove("/v", false)), Err(ErrorCode::NotEmpty));
     let ids = world.ids();
     world.wall_ms += 1000;
-    assert_eq!(world.delete("/v/f", ids[1].1, true), Err(ErrorCode::Retained));
-    world.wait(1000);
+    for ms in [LAG_MS, 999, 1] {
+        assert_eq!(world.delete("/v/f", ids[1].1, true), Err(ErrorCode::Retained));
+        world.wait(ms);
+    }
     for (at, id) in ids {
         world.delete(&at, id, false).unwrap();
     }
