@@ -83,7 +83,7 @@ pub(crate) struct Status {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The newest version of each file comes first. A delete marker records that the file was removed. A
-draft was written in place within the last minute, and the next such write will not keep it.
+draft was written in place within the last minute, and the next such write may not keep it.
 
 Examples:
   # List the versions of one file, even if it has been removed

@@ -22,11 +22,11 @@ pub(crate) struct Lock {
 }
 
 impl Lock {
-    /// Returns the lock of `found`. The retention of a draft protects nothing yet.
+    /// Returns the lock of `found`.
     pub(crate) fn of(found: &Metadata) -> Self {
         let version = versions::info(found);
         Self {
-            retention: version.retention.filter(|_| !version.is_draft),
+            retention: version.retention,
             has_legal_hold: version.has_legal_hold,
         }
     }

@@ -14,7 +14,7 @@
 use gabion_protocol::Feature;
 use gabion_protocol::checksum::{self, RunningCrc};
 use gabion_protocol::ids::{Ino, SessionId};
-use gabion_protocol::limits::{BATCH_ROWS_MAX, FILE_BYTES_MAX};
+use gabion_protocol::limits::{BATCH_ROWS_MAX, COPY_EXTENTS_MAX, FILE_BYTES_MAX};
 use gabion_protocol::messages::master::{Change, FileChange, FileTime, Seal, SharedChunk, SpliceAt};
 
 use super::uploads::{self, Owner};
@@ -28,7 +28,7 @@ use crate::recovery::restored;
 use crate::replication::{chunks, replicas};
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
-use crate::versions::rules::{self, Rewrite};
+use crate::versions::rules;
 
 /// Changes a file, after checking the write lease where the change needs that.
 pub(crate) fn run(
@@ -74,12 +74,6 @@ pub(crate) fn run(
     }
 }
 
-/// Begins a change of a file's bytes, and returns its content. [`update`] ends the change.
-pub(crate) fn begin(tx: &mut Tx<'_>, file: Ino, rewrite: Rewrite) -> Result<Content, ApplyError> {
-    rules::before_write(tx, file, rewrite)?;
-    names::reachable(tx, file)
-}
-
 /// Puts sealed chunks into a file, at its end or at an offset.
 fn splice(
     tx: &mut Tx<'_>,
@@ -91,7 +85,7 @@ fn splice(
 ) -> Result<Outcome, ApplyError> {
     at_most(seals.len(), BATCH_ROWS_MAX)?;
     let (inode, mut upload) = owner.claim_chunks(tx)?;
-    let content = begin(tx, file, Rewrite::Part)?;
+    let content = names::reachable(tx, file)?;
     let (granted, asked) = (upload.content.replicas, content.replicas);
     if granted != asked {
         return Err(Refusal::PoolReplicas { granted, asked }.into());
@@ -102,6 +96,7 @@ fn splice(
         SpliceAt::Offset(offset) => offset,
     };
     let end = uploads::end_in_file(start, new.len())?;
+    rules::before_write(tx, file, &[(start, end.min(content.length))])?;
     let cleared = clear(tx, file, start, end.min(content.length))?;
     let mut degraded = 0;
     for seal in seals {
@@ -134,7 +129,7 @@ fn append_shared(
     wall_ms: i64,
 ) -> Result<Outcome, ApplyError> {
     let (seal, chunk) = (&shared.seal, shared.seal.chunk);
-    let content = begin(tx, file, Rewrite::Part)?;
+    let content = names::reachable(tx, file)?;
     uploads::in_order(std::slice::from_ref(seal), content.chunk_bytes)?;
     let (from, length) = (record.chunk_offset, record.length);
     if length == 0 || from.checked_add(length).is_none_or(|end| end > seal.length) {
@@ -142,6 +137,7 @@ fn append_shared(
     }
     let start = content.length;
     uploads::end_in_file(start, length)?;
+    rules::before_write(tx, file, &[])?;
     let held = tx.get(&ChunkKey(chunk))?.ok_or(Refusal::ChunkNotOpen { chunk })?;
     if (held.phase, held.owner) != (Phase::Sealed, file) {
         inodes::require_own_pool(tx, shared.stock, chunk)?;
@@ -237,12 +233,15 @@ fn truncate(tx: &mut Tx<'_>, file: Ino, asked: u64, wall_ms: i64) -> Result<Outc
     if asked > FILE_BYTES_MAX {
         return Err(Refusal::FileTooLong.into());
     }
-    let content = begin(tx, file, if asked == 0 { Rewrite::Whole } else { Rewrite::Part })?;
-    let length = match asked < content.length {
+    let content = names::reachable(tx, file)?;
+    // A file that one command can copy is also cut in one, because each further step would leave another version.
+    let is_copied = rules::before_write(tx, file, &[(asked, u64::MAX)])?;
+    let limit = if is_copied { COPY_EXTENTS_MAX } else { BATCH_ROWS_MAX };
+    let length = match asked < content.length && !is_copied {
         true => shortened(tx.rows(), file, asked, content.length)?,
         false => asked,
     };
-    let cleared = clear(tx, file, length, content.length)?;
+    let cleared = clear_at_most(tx, file, length, content.length, limit)?;
     let length = update(tx, file, wall_ms, (0, cleared.bytes), |content| {
         content.crc = if length == 0 {
             Some(0)
@@ -286,6 +285,11 @@ pub(crate) struct Cleared {
 
 /// Removes all extents, and parts of extents, between the offsets `from` and `to`.
 pub(crate) fn clear(tx: &mut Tx<'_>, file: Ino, from: u64, to: u64) -> Result<Cleared, ApplyError> {
+    clear_at_most(tx, file, from, to, BATCH_ROWS_MAX)
+}
+
+/// As [`clear`]. Refuses a range in which more than `limit` extents begin.
+fn clear_at_most(tx: &mut Tx<'_>, file: Ino, from: u64, to: u64, limit: usize) -> Result<Cleared, ApplyError> {
     let mut cleared = Cleared::default();
     if from >= to {
         return Ok(cleared);
@@ -304,9 +308,9 @@ pub(crate) fn clear(tx: &mut Tx<'_>, file: Ino, from: u64, to: u64) -> Result<Cl
             return Ok(cleared);
         }
     }
-    let inside = key::scan::<ExtentKey>(tx.rows(), &at(from).encode(), &at(to).encode(), BATCH_ROWS_MAX + 1)?;
-    if inside.len() > BATCH_ROWS_MAX {
-        let limit = BATCH_ROWS_MAX as u64;
+    let inside = key::scan::<ExtentKey>(tx.rows(), &at(from).encode(), &at(to).encode(), limit + 1)?;
+    if inside.len() > limit {
+        let limit = limit as u64;
         return Err(Refusal::TooManyPieces { limit }.into());
     }
     for (key, extent) in inside {

@@ -13,9 +13,10 @@ use super::uploads::{self, Owner};
 use super::{changes, write_leases};
 use crate::commands::reply::Refusal;
 use crate::key::{Content, Extent, ExtentKey};
+use crate::namespace::names;
 use crate::replication::chunks;
 use crate::tx::{ApplyError, Tx, at_most};
-use crate::versions::rules::Rewrite;
+use crate::versions::rules;
 
 /// Changes ranges and the length of `file`.
 pub(crate) fn write(
@@ -26,24 +27,17 @@ pub(crate) fn write(
     wall_ms: i64,
 ) -> Result<(), ApplyError> {
     write_leases::check(tx, file, write.lease)?;
-    let written = write
-        .ranges
-        .iter()
-        .map(|range| range.length)
-        .fold(0, u64::saturating_add);
-    let rewrite = if write.length == Some(written) {
-        Rewrite::Whole
-    } else {
-        Rewrite::Part
-    };
-    let old = changes::begin(tx, file, rewrite)?;
+    let old = names::reachable(tx, file)?;
     let length = length_after(write, old.length)?;
+    let written = write.ranges.iter().map(|range| (range.offset, range.offset + range.length));
+    let replaced: Vec<_> = written.chain([(length, old.length)]).collect();
+    let written_bytes: u64 = write.ranges.iter().map(|range| range.length).sum();
+    match write.length == Some(written_bytes) {
+        true => rules::before_write(tx, file, &[rules::WHOLE_FILE])?,
+        false => rules::before_write(tx, file, &replaced)?,
+    };
     let (mut removed, mut added, mut cleared_bytes) = (0, 0, 0);
-    let replaced = write
-        .ranges
-        .iter()
-        .map(|range| (range.offset, range.offset + range.length));
-    for (from, to) in replaced.chain([(length, old.length)]) {
+    for (from, to) in replaced {
         let cleared = changes::clear(tx, file, from, to.min(old.length))?;
         removed += cleared.removed;
         added += cleared.added;

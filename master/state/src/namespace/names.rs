@@ -32,7 +32,7 @@ pub(crate) fn link(tx: &mut Tx<'_>, parent: Ino, name: &str, ino: Ino, mut inode
 /// As [`entries::detach`]. A versioned directory keeps a copy of the file.
 pub(crate) fn unlink(tx: &mut Tx<'_>, path: &FsPath, ino: Ino) -> Result<(Inode, Weight), ApplyError> {
     let (mut inode, weight) = entries::detach(tx, path, ino)?;
-    rules::depart(tx, path, ino, &mut inode, Departure::Moved)?;
+    rules::depart(tx, path, ino, &mut inode, Departure::Moved(None))?;
     Ok((inode, weight))
 }
 
@@ -119,7 +119,8 @@ pub(crate) fn rename(tx: &mut Tx<'_>, from: &FsPath, to: &FsPath, replace: bool)
         }
         make_way(tx, source, target, to, replace)?;
     }
-    let (inode, weight) = unlink(tx, from, source.ino)?;
+    let (mut inode, weight) = entries::detach(tx, from, source.ino)?;
+    rules::depart(tx, from, source.ino, &mut inode, Departure::Moved(Some(to)))?;
     if !weight.fits(to) {
         return Err(Refusal::PathsTooLong.into());
     }

@@ -8,6 +8,7 @@
 //! | `index`, `slot` | finding the versioned directory above a path, and the versions at that path |
 //! | `archive` | adding files to the archive, and taking them out |
 //! | `rules` | what happens when a file gets a name, loses one, or is written to |
+//! | `drafts` | when a file that is still being written needs no old version |
 //! | `actions` | deleting a version, and adding a delete marker |
 //! | `settings`, `retention` | the settings of a directory; the lock of a version |
 //! | `transfer` | the state that clients see and mirrors copy |
@@ -17,6 +18,7 @@
 
 pub(crate) mod actions;
 mod archive;
+mod drafts;
 pub(crate) mod index;
 pub(crate) mod retention;
 pub(crate) mod rules;

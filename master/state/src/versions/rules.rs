@@ -5,7 +5,7 @@ use gabion_protocol::messages::master::{DRAFT_MS, Versioning};
 use gabion_protocol::path::FsPath;
 
 use super::slot::Slot;
-use super::{archive, index, retention};
+use super::{archive, drafts, index, retention};
 use crate::commands::reply::{Refusal, VersionRefusal};
 use crate::key::{self, Body, Content, Inode, InodeKey, Parent, Version};
 use crate::namespace::totals::Weight;
@@ -70,9 +70,9 @@ fn is_tree(tx: &Tx<'_>, ino: Ino, inode: &Inode) -> Result<bool, RowsError> {
 
 /// Why an inode has lost a name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Departure {
-    /// The inode gets another name, or goes to the trash.
-    Moved,
+pub(crate) enum Departure<'a> {
+    /// The inode gets another name, or goes to the trash. A plain rename gives the new path.
+    Moved(Option<&'a FsPath>),
     /// Another inode gets the name.
     Replaced,
     Removed,
@@ -84,13 +84,13 @@ pub(crate) fn depart(
     path: &FsPath,
     ino: Ino,
     inode: &mut Inode,
-    why: Departure,
+    why: Departure<'_>,
 ) -> Result<bool, ApplyError> {
     // A directory may have taken the last versioned one out of the root's count.
     if tx.is_verbatim || !(inode.is_directory() || apply(tx)?) {
         return Ok(false);
     }
-    let (slot, is_moved) = (Slot::of(tx.rows(), path)?, why == Departure::Moved);
+    let (slot, is_moved) = (Slot::of(tx.rows(), path)?, matches!(why, Departure::Moved(_)));
     if is_tree(tx, ino, inode)? && (slot.is_some() || !is_moved && index::contains_versioned(tx.rows(), ino)?) {
         return Err(VersionRefusal::WholeTree.into());
     }
@@ -99,7 +99,7 @@ pub(crate) fn depart(
     };
     let predates_versioning = inode.versions.take().is_none();
     // Programs publish a temporary file by renaming it. A rename is also the remedy for a name that cannot be versioned.
-    if is_moved && (version.is_draft(tx.now()) || predates_versioning && slot.archive_path(0).is_err()) {
+    if let Departure::Moved(to) = why && (drafts::may_move(tx, &slot, &version, to) || predates_versioning && slot.archive_path(0).is_err()) {
         cover(tx, &slot)?;
         return Ok(false);
     }
@@ -136,22 +136,19 @@ pub(crate) fn govern_removal(tx: &Tx<'_>, path: &FsPath, ino: Ino) -> Result<boo
     })
 }
 
-/// How much of a file a write replaces.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Rewrite {
-    Part,
-    /// The write empties the file first, as `O_TRUNC` does.
-    Whole,
-}
+/// The range that a write replaces if it empties the file first, as `O_TRUNC` does.
+pub(crate) const WHOLE_FILE: (u64, u64) = (0, u64::MAX);
 
-/// Keeps the version that `file` holds, and makes the file a draft. Call this before any of its extents changes.
-pub(crate) fn before_write(tx: &mut Tx<'_>, file: Ino, rewrite: Rewrite) -> Result<(), ApplyError> {
+/// Keeps the version that `file` holds, and makes the file a draft. Returns whether the archive has got a copy.
+///
+/// Call this before any extent changes. `replaced` has the start and the end of each range that the write overwrites or cuts off.
+pub(crate) fn before_write(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)]) -> Result<bool, ApplyError> {
     if !apply(tx)? {
-        return Ok(());
+        return Ok(false);
     }
     let mut inode = tx.require(&InodeKey(file))?;
     let (Some(slot), Some(version)) = (Slot::of_names(tx.rows(), inode.names())?, inode.version()) else {
-        return Ok(());
+        return Ok(false);
     };
     if slot.is_in_archive() {
         return Err(Refusal::FileGone { file }.into());
@@ -160,8 +157,9 @@ pub(crate) fn before_write(tx: &mut Tx<'_>, file: Ino, rewrite: Rewrite) -> Resu
         return Err(VersionRefusal::HardLink.into());
     }
     let has_content = inode.file().is_some_and(|content| content.length > 0);
-    let ends_draft = rewrite == Rewrite::Whole && has_content && archive::can_copy(&inode);
-    if (ends_draft || !version.is_draft(tx.now())) && is_kept(slot.settings, &version) {
+    let ends_draft = replaced.contains(&WHOLE_FILE) && has_content && archive::can_copy(&inode);
+    let needs_copy = is_kept(slot.settings, &version) && (ends_draft || !drafts::may_overwrite(tx, &slot, (file, &version), replaced)?);
+    if needs_copy {
         archive::insert_copy(tx, &slot, file, &inode, version)?;
     }
     let draft_until = Some(tx.now().plus(DRAFT_MS));
@@ -170,7 +168,7 @@ pub(crate) fn before_write(tx: &mut Tx<'_>, file: Ino, rewrite: Rewrite) -> Resu
         ..next_file(tx, &slot, version.number)?
     });
     tx.put_changed(file, &mut inode);
-    Ok(())
+    Ok(needs_copy)
 }
 
 /// Returns a version that is newer than those in the archive, and than the number `after`. While versioning is suspended, it is the

@@ -83,6 +83,12 @@ impl Slot {
         self.path.as_str().get(self.root_bytes + 1..).unwrap_or_default()
     }
 
+    /// Returns whether `other` is in the same versioned directory.
+    pub(super) fn shares_root_with(&self, other: &FsPath) -> bool {
+        let rest = other.as_str().strip_prefix(&self.path.as_str()[..self.root_bytes]);
+        rest.is_some_and(|rest| rest.starts_with('/'))
+    }
+
     /// Returns whether the path is the archive, or leads into it.
     pub(crate) fn is_in_archive(&self) -> bool {
         self.key().split('/').next() == Some(VERSIONS_DIRECTORY)

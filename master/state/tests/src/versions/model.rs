@@ -18,7 +18,7 @@ struct Version {
     /// The masters choose the number. It is recorded when the version is first listed.
     number: Option<u64>,
     is_null: bool,
-    /// `None` for a delete marker.
+    /// `None` for a delete marker. The value of each byte identifies the step that wrote it.
     bytes: Option<Vec<u8>>,
     draft_until: u64,
     /// The mode, the date and the state time.
@@ -50,13 +50,13 @@ struct Model {
 impl Model {
     fn new(seed: u64) -> Self {
         let (mut world, mut keys) = (World::new(), BTreeMap::from(KEYS.map(|key| (key, Vec::new()))));
-        for key in ["a", "d/e"] {
-            world.put(&format!("/v/{key}"), b"original").unwrap();
+        for (key, byte) in [("a", 254), ("d/e", 255)] {
+            world.put(&format!("/v/{key}"), &[byte; 8]).unwrap();
             keys.insert(
                 key,
                 vec![Version {
                     is_null: true,
-                    bytes: Some(b"original".to_vec()),
+                    bytes: Some(vec![byte; 8]),
                     ..Version::default()
                 }],
             );
@@ -115,16 +115,19 @@ impl Model {
         });
     }
 
-    /// Forgets the current version if it is a draft, and returns whether it was.
-    fn drop_draft(&mut self, key: &str) -> bool {
-        let now = self.now();
-        self.versions(key).pop_if(|version| now < version.draft_until).is_some()
+    /// Forgets the current version if it is a draft whose retention allows that, and returns whether it has.
+    fn drop_draft(&mut self, key: &str, bytes_survive: bool) -> bool {
+        let (now, next_mode) = (self.now(), self.settings.default_retention.map(|default| default.mode));
+        let is_dropped = |version: &mut Version| {
+            now < version.draft_until && version.retention.is_none_or(|(mode, ..)| bytes_survive && next_mode == Some(mode))
+        };
+        self.versions(key).pop_if(is_dropped).is_some()
     }
 
-    fn step(&mut self, allows_lock: bool) {
+    fn step(&mut self, step: u8, allows_lock: bool) {
         self.world.use_key(["root", "manager", "writer"][self.random.below(3)]);
         let key = KEYS[self.random.below(KEYS.len())];
-        let (at, new) = (&format!("/v/{key}"), self.world.machine.index.to_string().into_bytes());
+        let (at, new) = (&format!("/v/{key}"), vec![step; 1 + self.random.below(6)]);
         match self.random.below(20) {
             0..=2 => {
                 if expect(self.world.put(at, &new), !self.is_blocked(key)) {
@@ -193,7 +196,9 @@ impl Model {
         };
         result.unwrap();
         if !is_rewrite || old.is_empty() {
-            self.drop_draft(key);
+            let previous = self.keys[key].iter().nth_back(1).and_then(|version| version.bytes.clone()).unwrap_or_default();
+            let survives = |offset: usize| [bytes.get(offset), previous.get(offset)].contains(&old.get(offset));
+            self.drop_draft(key, (0..old.len()).all(survives));
         }
         self.add(key, Some(bytes), self.now() + DRAFT_MS);
     }
@@ -233,7 +238,7 @@ impl Model {
             self.world.run(rename(at, &to, true)),
             other.is_none_or(|other| !self.is_blocked(other)),
         ) {
-            if !self.drop_draft(key) || self.current(key).is_some() {
+            if !self.drop_draft(key, other.is_some()) || self.current(key).is_some() {
                 self.add(key, None, 0);
             }
             if let Some(other) = other {
@@ -443,7 +448,7 @@ fn random_commands_leave_the_versions_that_the_model_predicts() {
             if step == 70 {
                 model.take_snapshot();
             }
-            model.step(seed % 2 == 0);
+            model.step(step, seed % 2 == 0);
             if step % 10 == 9 {
                 model.world.machine.check();
             }

@@ -32,6 +32,15 @@ impl World {
             .collect()
     }
 
+    /// Creates `/one` with a single byte, and a file with as many extents as one command can copy.
+    fn compose_largest_copy(&mut self, at: &str) {
+        self.put("/one", b"x").unwrap();
+        for (to, source, count) in [("/many", "/one", 100), (at, "/many", COPY_EXTENTS_MAX / 100)] {
+            let sources = vec![path(source); count];
+            self.act(to, EditAction::Compose { sources }).unwrap();
+        }
+    }
+
     /// Checks the rows, and returns the content of each version. That of a delete marker is empty.
     fn contents(&self) -> Vec<String> {
         self.machine.check();
@@ -166,6 +175,37 @@ fn a_directory_can_be_removed_once_its_last_version_has_expired() {
 }
 
 #[test]
+fn a_default_retention_protects_what_was_written_to_a_draft() {
+    let mut world = with_compliance();
+    world.put("/v/f", b"abc").unwrap();
+    world.put("/source", b"123").unwrap();
+    let source = world.ino("/source");
+    for offset in 0..3 {
+        world.act("/v/f", posix::share(source, offset, offset, 1)).unwrap();
+    }
+    assert_eq!(world.contents(), ["123", "abc"]);
+    world.write("/v/f", b"x", None).unwrap();
+    assert_eq!(world.contents(), ["x23", "123", "abc"]);
+
+    let shorter = retain(Some((RetentionMode::Compliance, world.wall_ms + 1)), true);
+    let append = posix::share(source, 0, 3, 1);
+    assert_eq!(world.edit("/v/f", append, shorter.into()), Err(ErrorCode::Retained));
+    world.run(rename("/v/f", "/v2", false)).unwrap();
+    assert_eq!(world.contents(), ["", "x23", "123", "abc"]);
+}
+
+#[test]
+fn emptying_a_file_with_many_extents_leaves_one_version() {
+    let mut world = versioned();
+    world.compose_largest_copy("/v/f");
+    let (file, what) = (world.ino("/v/f"), Change::Truncate { length: 0 });
+    let truncate = ClientCommand::ChangeFile(FileChange { file, lease: None, what });
+    assert_eq!(world.run(truncate), Ok(Outcome::Truncated { length: 0 }));
+    assert_eq!(world.ids().len(), 2);
+    world.machine.check();
+}
+
+#[test]
 fn versioned_directories_do_not_nest() {
     let mut world = versioned();
     for at in ["/v/d", "/p", "/p/w", "/taken", "/taken/.versions"] {
@@ -271,17 +311,7 @@ fn a_name_that_cannot_be_versioned_can_be_renamed_but_not_lost() {
 #[test]
 fn a_file_that_is_too_large_to_copy_can_still_be_replaced() {
     let mut world = versioned();
-    world.put("/one", b"x").unwrap();
-    for (to, source, count) in [("/many", "/one", 100), ("/large", "/many", COPY_EXTENTS_MAX / 100)] {
-        world
-            .act(
-                to,
-                EditAction::Compose {
-                    sources: vec![path(source); count],
-                },
-            )
-            .unwrap();
-    }
+    world.compose_largest_copy("/large");
     world
         .act("/large", posix::share(world.ino("/one"), 0, COPY_EXTENTS_MAX as u64, 1))
         .unwrap();
