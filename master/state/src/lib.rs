@@ -38,7 +38,8 @@
 //!   except what is being pruned;
 //! * every inode has a name, except for the root, uploads, unfinished copies and unlinked inodes; a directory has only one;
 //!   totals equal a walk, in which a file counts once for each of its names;
-//! * a directory with a quota grows only up to it, counting what writes in progress have reserved.
+//! * a directory with a quota grows only up to it, counting what writes in progress have reserved; only the removal of
+//!   a versioned file may add entries beyond it.
 
 pub mod access;
 pub mod check;
@@ -279,6 +280,7 @@ fn begun(tx: &Tx<'_>, again: &Bootstrap) -> Result<Outcome, ApplyError> {
 fn client(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyError> {
     tx.session = Some(request.request.session);
     tx.change_ms = (tx.world.level > LEVEL_FIRST).then_some(request.wall_ms);
+    tx.is_removal = conflicts::only_removes(&request.op);
     locks::holders::check_fence(tx, request)?;
     snapshots::check_written(&request.op)?;
     access::requests::check_command(tx.rows(), &request.op)?;

@@ -98,6 +98,8 @@ pub struct Tx<'b> {
     pub(super) claimant: Option<u32>,
     /// Whether the command copies a tree together with its old versions, so that the rules of versioning do not apply.
     pub(super) is_verbatim: bool,
+    /// Whether the command only removes entries. Its delete markers may then exceed a quota.
+    pub(super) is_removal: bool,
     batch: Batch<'b>,
 }
 
@@ -113,6 +115,7 @@ impl<'b> Tx<'b> {
             session: None,
             claimant: None,
             is_verbatim: false,
+            is_removal: false,
             batch: Batch::new(base),
         }
     }

@@ -84,7 +84,7 @@ pub(crate) fn forget(tx: &mut Tx<'_>, directory: Ino) -> Result<(), RowsError> {
 /// Refuses a command that makes a directory hold more than its quota. If several quotas are exceeded, the refusal names
 /// the one with the least space left.
 pub(crate) fn check(tx: &Tx<'_>) -> Result<(), ApplyError> {
-    if in_use(tx.rows())?.quotas == 0 {
+    if tx.is_removal || in_use(tx.rows())?.quotas == 0 {
         return Ok(());
     }
     let mut worst: Option<(u64, Refusal)> = None;

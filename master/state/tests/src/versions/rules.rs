@@ -294,6 +294,23 @@ fn a_write_that_a_quota_refuses_changes_no_version() {
 }
 
 #[test]
+fn a_full_quota_stops_no_removal() {
+    let mut world = versioned();
+    let marker = || EditAction::Version(VersionAction::AddMarker);
+    let removals = [("/v/a", EditAction::Remove), ("/v/b", EditAction::MoveToTrash), ("/v/c", marker())];
+    for (at, _) in &removals {
+        world.put(at, b"x").unwrap();
+    }
+    let change = QuotaChange::Set(QuotaLimits { bytes: Some(3), entries: Some(3) });
+    world.run(ClientCommand::SetQuota { path: path("/v"), change }).unwrap();
+    for (at, action) in removals {
+        world.act(at, action).unwrap();
+        assert_eq!(world.act(at, marker()), Err(ErrorCode::QuotaExceeded));
+    }
+    assert_eq!(world.contents(), ["", "x", "", "x", "", "x"]);
+}
+
+#[test]
 fn a_name_that_cannot_be_versioned_can_be_renamed_but_not_lost() {
     let (mut world, long) = (World::new(), format!("/v/{}", "n".repeat(239)));
     world.put(&long, b"x").unwrap();
