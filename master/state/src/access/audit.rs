@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use gabion_protocol::limits::{AUDIT_BYTES_MAX, AUDIT_KEEP_MS};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord};
+use gabion_protocol::messages::master::{AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord, VERSIONS_DIRECTORY, split_version_position};
 use gabion_protocol::path::FsPath;
 
 use crate::key::{self, AuditCounter, AuditCounterKey, AuditKey, AuditTrail, AuditTrailKey, Key as _, StoredAudit};
@@ -170,6 +170,9 @@ pub fn page(rows: &dyn Rows, query: &AuditQuery, wall_ms: i64, bytes_max: usize)
 
 /// Returns whether `entry` is about `path`, about something below it, or about a directory above it.
 fn concerns(entry: &AuditEntry, path: &FsPath) -> bool {
-    let mut affected = std::iter::once(&entry.path).chain(&entry.to);
+    // The deletion of a version is also about the file that it was a version of.
+    let file = split_version_position(entry.path.as_str())
+        .and_then(|(stored, _)| FsPath::parse(&stored.replacen(&format!("/{VERSIONS_DIRECTORY}/"), "/", 1)).ok());
+    let mut affected = std::iter::once(&entry.path).chain(&entry.to).chain(&file);
     affected.any(|affected| path.holds(affected) || affected.holds(path))
 }

@@ -90,7 +90,9 @@ pub(super) fn destroy(tx: &mut Tx<'_>, slot: &Slot, found: &Found) -> Result<(),
     let path = slot.path_of(&found.version)?;
     let (mut inode, weight) = take(tx, slot, &path, found)?;
     inode.versions = None;
-    audit::record(tx, AuditAction::Remove, (&path, None), weight)?;
+    // The path in the archive identifies the version, and tells this record from that of a removal which keeps it.
+    let archived = slot.archive_path(found.version.number);
+    audit::record(tx, AuditAction::Remove, (archived.as_ref().unwrap_or(&path), None), weight)?;
     Ok(entries::release(tx, found.ino, inode, &path)?)
 }
 

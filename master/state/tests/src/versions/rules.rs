@@ -2,7 +2,7 @@
 
 use gabion_protocol::limits::COPY_EXTENTS_MAX;
 use gabion_protocol::messages::master::{
-    Change, DefaultRetention, FileChange, LinkChange, QuotaChange, QuotaLimits, RetentionPeriod, TreeCopy,
+    AuditQuery, Change, DefaultRetention, FileChange, LinkChange, QuotaChange, QuotaLimits, RetentionPeriod, TreeCopy,
     version_position,
 };
 
@@ -308,6 +308,21 @@ fn a_full_quota_stops_no_removal() {
         assert_eq!(world.act(at, marker()), Err(ErrorCode::QuotaExceeded));
     }
     assert_eq!(world.contents(), ["", "x", "", "x", "", "x"]);
+}
+
+#[test]
+fn the_audit_trail_of_a_file_shows_its_deleted_versions() {
+    let mut world = versioned();
+    for bytes in [b"1", b"2"] {
+        world.put("/v/d/f", bytes).unwrap();
+    }
+    for (at, id) in world.ids().into_iter().rev() {
+        world.delete(&at, id, false).unwrap();
+    }
+    let query = AuditQuery { path: Some(path("/v/d/f")), ..AuditQuery::default() };
+    let page = gabion_state::access::audit::page(&world.machine.rows, &query, world.wall_ms, usize::MAX).unwrap();
+    let are_versions = page.records.iter().map(|record| path("/v/.versions").holds(&record.entry.path));
+    assert_eq!(Vec::from_iter(are_versions), [false, true, true]);
 }
 
 #[test]
