@@ -43,6 +43,8 @@ fn programs_in_a_mount_leave_versions() {
             mkdir d; echo x > d/x; mv d e
             [[ $(history $V/d) == "- x" && $(history $V/e) == x ]]
             fails cross-device ln e/x link
+            echo 1 > s; gabion versions suspend $V; echo 2 > s; echo 3 > s
+            [[ $(history $V/s) == "3 1" && $(id $V/s 1) == null ]]
             gabion versions rm --all $V; cd ..; rm -r v"#;
         Mount::start(&cluster, options).run(&format!("{FUNCTIONS}\nD={directory}{script}"));
     }
@@ -82,7 +84,7 @@ fn the_command_line_restores_versions_and_destroys_no_locked_one() {
         [[ $(history $F) == "1 2 1" && $(gabion xattr get $F user.a) == b ]]
 
         echo 3 | gabion upload --force - $F; echo 4 | gabion upload --parents - /v/new/g
-        gabion snapshot restore --delete /v@s; gabion snapshot rm /v@s
+        said=$(gabion snapshot restore --delete /v@s 2>&1); [[ $said != *trash* ]]; gabion snapshot rm /v@s
         [[ $(ls v) == t && $(history /v) == "- 4 1 - 3 1 2 1" ]]
         echo 5 > $L/only; gabion sync --delete $L gabion:/v
         fails 'old versions' gabion rm -r --now /v
@@ -103,6 +105,8 @@ fn the_command_line_restores_versions_and_destroys_no_locked_one() {
         gabion versions hold --lift /v/h $held
         fails 'governance mode' gabion versions rm /v/h $held
         gabion versions rm --old /v/h --bypass-governance
-        [[ $(history /v/h) == "6 7" ]]"#;
+        [[ $(history /v/h) == "6 7" ]]
+        fails 'compliance mode' gabion versions rm --all /v
+        [[ $(gabion versions list /v -o jsonl) != */v/h* && $(history /v/only) == "- 5" ]]"#;
     Mount::start(&cluster, &[]).run(&format!("{FUNCTIONS}{script}"));
 }

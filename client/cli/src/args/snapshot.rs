@@ -91,6 +91,8 @@ interrupted, run it again. The current version of each modified file is moved to
 Entries that were added after the snapshot are kept. They are moved to the trash only if they are in
 the way of a restored entry, or if you use --delete.
 
+In a versioned directory, files become old versions instead of going to the trash.
+
 Examples:
   # Show what would be restored
   gabion snapshot restore /photos@monday --dry-run

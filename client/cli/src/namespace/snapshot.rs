@@ -168,9 +168,13 @@ pub(crate) async fn restore(context: &Context, restore: SnapshotRestore) -> Resu
         return output.flush();
     }
     let report = plan.apply(&control).await?;
+    let target = restore.to.as_ref().unwrap_or(&of.directory);
+    let fate = match Box::pin(super::versions::versioned_directory(context, target)).await {
+        Ok(Some(_)) => "replaced or removed (see `gabion versions list`)",
+        Ok(None) | Err(_) => "moved to the trash",
+    };
     context.say(&format!(
-        "restored {} from {of}: {} and {} recovered, {} moved to the trash",
-        restore.to.as_ref().unwrap_or(&of.directory),
+        "restored {target} from {of}: {} and {} recovered, {} {fate}",
         text::count(report.files, "file"),
         text::count(report.directories, "directory"),
         text::count(report.trashed, "entry"),

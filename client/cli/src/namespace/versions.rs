@@ -1,5 +1,7 @@
 //! `gabion versions`: lists, restores, locks and deletes the versions of files.
 
+use std::collections::BTreeSet;
+
 use futures_util::future::join_all;
 use gabion_client::terminal::{Columns, Failure, Format, Output, Tally, or_dash, print, text};
 use gabion_client::versions::{
@@ -69,7 +71,7 @@ async fn lock(context: &Context, Chosen { path, version }: Chosen, change: Versi
 }
 
 /// Returns the versioned directory at or above `path`, which need not exist.
-async fn versioned_directory(context: &Context, path: &FsPath) -> Result<Option<(FsPath, Versioning)>, Failure> {
+pub(super) async fn versioned_directory(context: &Context, path: &FsPath) -> Result<Option<(FsPath, Versioning)>, Failure> {
     let (names, mut next) = (context.client.at(Ino::ROOT), Some(path.clone()));
     while let Some(mut path) = next {
         match context.client.resolve(&path).await {
@@ -367,24 +369,34 @@ async fn remove(context: &Context, remove: Remove) -> Result<(), Failure> {
             .await?;
         return Ok(());
     }
-    let mut tally = Tally::default();
-    // The newest versions go in a second pass, and only if the first has left nothing. Otherwise an old one would become current.
-    for is_latest in [false, true] {
-        let mut listing = Listing::of(context, &remove.path).await?;
-        while let Some(mut page) = listing.next_page().await? {
-            page.retain(|found| found.is_latest == is_latest && (remove.all || remove.old && found.version.is_old));
-            let deletions = page.iter().map(|found| {
+    let (mut listing, mut tally) = (Listing::of(context, &remove.path).await?, Tally::default());
+    // A file's newest version goes last, and only if no other is left. Otherwise an old one would become current.
+    let (mut waiting, mut failed) = (None::<Found>, BTreeSet::<String>::new());
+    loop {
+        let page = listing.next_page().await?;
+        let is_end = page.is_none();
+        let (mut newest, older): (Vec<Found>, Vec<Found>) =
+            waiting.take().into_iter().chain(page.unwrap_or_default()).partition(|found| found.is_latest);
+        // The next page may have more versions of the last file.
+        waiting = newest.pop_if(|_| !is_end);
+        for mut batch in [older, newest] {
+            batch.retain(|found| remove.all || found.version.is_old);
+            batch.retain(|found| !(found.is_latest && failed.contains(found.path.as_str())));
+            let deletions = batch.iter().map(|found| {
                 let id = VersionId::Number(found.version.number);
                 Box::pin(names.delete_version(&found.path, id, governance, ChangeOptions::default()))
             });
-            for (found, result) in page.iter().zip(join_all(deletions).await) {
+            for (found, result) in batch.iter().zip(join_all(deletions).await) {
                 match result {
                     Ok(_) => tally.succeeded(),
-                    Err(error) => tally.failed(format!("{} {}", found.path, found.version.id()), error.into()),
+                    Err(error) => {
+                        failed.insert(found.path.as_str().to_owned());
+                        tally.failed(format!("{} {}", found.path, found.version.id()), error.into());
+                    }
                 }
             }
         }
-        if !tally.is_clean() {
+        if is_end || tally.is_hopeless() {
             break;
         }
     }
