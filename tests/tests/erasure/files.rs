@@ -108,6 +108,22 @@ fn snapshots_copies_edits_and_the_trash_keep_their_bytes() {
 }
 
 #[test]
+fn an_old_version_is_encoded_and_can_be_restored() {
+    let mut cluster = plan(5).start();
+    let files = [upload(&cluster, "/cold/file", THREE_SHARDS)];
+    for line in ["versions enable /cold", "rm /cold/file"] {
+        run(&cluster, line).ok();
+    }
+    set_policy(&cluster, "/cold", "3+2");
+    await_encoded(&cluster, &[("/cold".to_owned(), files[0].1.clone())]);
+    await_stored(&cluster, 5);
+    assert_sound(&cluster);
+    run(&cluster, "versions restore /cold/file").ok();
+    let lost = servers(&cluster, "/cold/file")[..2].to_vec();
+    assert_survives(&mut cluster, &lost, &files);
+}
+
+#[test]
 fn more_replicas_decode_a_file_and_removal_leaves_nothing() {
     let cluster = plan(5).short_tokens().start();
     let files = [

@@ -5,8 +5,8 @@ use super::*;
 #[rustfmt::skip]
 pub(super) fn versions() -> Vec<String> {
     use master::{
-        AttributeChange, DefaultRetention, EditAction, KeyQuery, ListedVersion, MetadataRead, Query, Response, Retention, RetentionMode,
-        RetentionPeriod, VersionAction, VersionChange, VersionId, VersionInfo, VersionPage, VersionState, Versioning,
+        AttributeChange, Attributes, DefaultRetention, EditAction, KeyQuery, ListedVersion, Metadata, MetadataRead, Query, Response,
+        Retention, RetentionMode, RetentionPeriod, VersionAction, VersionChange, VersionId, VersionInfo, VersionPage, VersionState, Versioning,
     };
     let retention = Some(Retention { mode: RetentionMode::Compliance, until_ms: 300 });
     let default = |period| Some(DefaultRetention { mode: RetentionMode::Governance, period });
@@ -23,13 +23,14 @@ pub(super) fn versions() -> Vec<String> {
     ];
     let listed = ListedVersion { key: "a/".to_owned(), metadata: None, is_latest: true };
     let page = VersionPage { versions: vec![listed], next: Some(master::version_position("a", 9)) };
+    let metadata = Box::new(Metadata { entry: entry(), generation: 2, changed_ms: 3, parent: None, attributes: Attributes::default() });
     [
         lines("attribute change", &changes.map(AttributeChange::Versions)),
         lines("edit action", &actions.map(EditAction::Version)),
         lines("version state", &states),
         lines("metadata read", &[MetadataRead::Version { id: Some(VersionId::Null) }]),
         lines("query", &[Query::Versions { path: path(), keys: KeyQuery::default() }]),
-        lines("master response", &[Response::Versions(page)]),
+        lines("master response", &[Response::Versions(page), Response::Version { path: path(), metadata }]),
         lines("error code", &[ErrorCode::Retained, ErrorCode::Versioned]),
     ].concat()
 }
