@@ -174,7 +174,14 @@ fn when_all_chunkservers_are_full_removing_helps() {
     cluster.assert_all_run();
     assert!(cluster.gabion().args(["cat", "/before"]).run().ok().stdout == bytes);
     // Versions take no further space, so they can still be created, restored and deleted.
-    for line in ["mkdir /v", "versions enable /v", "cp /before /v/f", "rm /v/f", "versions restore /v/f", "versions rm --all /v"] {
+    for line in [
+        "mkdir /v",
+        "versions enable /v",
+        "cp /before /v/f",
+        "rm /v/f",
+        "versions restore /v/f",
+        "versions rm --all /v",
+    ] {
         cluster.gabion().args(line.split(' ')).run().ok();
     }
     cluster.gabion().args(["rm", "--now", "/before"]).run().ok();

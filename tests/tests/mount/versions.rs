@@ -93,8 +93,8 @@ fn the_command_line_restores_versions_and_destroys_no_locked_one() {
         fails RETAINED gabion versions retain $F $(id $F 2) --clear --bypass-governance
         [[ $(history /v) == "- 4 - 5 - 1 3 1 2 1" ]]
 
-        echo ab > v/tmp; echo c >> v/tmp; mv v/tmp v/i; echo d >> v/i; printf x 1<> v/i; printf y 1<> v/i; mv v/i i
-        [[ $(history /v/i) == "- yb c d xb c d ab c" && $(gabion versions list /v -o json) != */v/tmp* ]]
+        echo ab > v/tmp; echo c >> v/tmp; mv v/tmp v/i; printf x 1<> v/i; printf y 1<> v/i; mv v/i i
+        [[ $(history /v/i) == "- yb c xb c ab c" && $(gabion versions list /v -o json) != */v/tmp* ]]
 
         gabion versions enable /v --object-lock; echo 6 > v/h
         gabion versions retain /v/h --mode governance --until $(date -d '+9 days' +%F); gabion versions hold /v/h

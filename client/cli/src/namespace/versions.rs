@@ -71,7 +71,10 @@ async fn lock(context: &Context, Chosen { path, version }: Chosen, change: Versi
 }
 
 /// Returns the versioned directory at or above `path`, which need not exist.
-pub(super) async fn versioned_directory(context: &Context, path: &FsPath) -> Result<Option<(FsPath, Versioning)>, Failure> {
+pub(super) async fn versioned_directory(
+    context: &Context,
+    path: &FsPath,
+) -> Result<Option<(FsPath, Versioning)>, Failure> {
     let (names, mut next) = (context.client.at(Ino::ROOT), Some(path.clone()));
     while let Some(mut path) = next {
         match context.client.resolve(&path).await {
@@ -375,12 +378,15 @@ async fn remove(context: &Context, remove: Remove) -> Result<(), Failure> {
     loop {
         let page = listing.next_page().await?;
         let is_end = page.is_none();
-        let (mut newest, older): (Vec<Found>, Vec<Found>) =
-            waiting.take().into_iter().chain(page.unwrap_or_default()).partition(|found| found.is_latest);
+        let (mut newest, older): (Vec<Found>, Vec<Found>) = waiting
+            .take()
+            .into_iter()
+            .chain(page.unwrap_or_default())
+            .partition(|found| found.is_latest);
         // The next page may have more versions of the last file.
         waiting = newest.pop_if(|_| !is_end);
         for mut batch in [older, newest] {
-            batch.retain(|found| remove.all || found.version.is_old);
+            batch.retain(|found| remove.all || remove.old && found.version.is_old);
             batch.retain(|found| !(found.is_latest && failed.contains(found.path.as_str())));
             let deletions = batch.iter().map(|found| {
                 let id = VersionId::Number(found.version.number);

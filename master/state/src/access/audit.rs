@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 
 use gabion_protocol::limits::{AUDIT_BYTES_MAX, AUDIT_KEEP_MS};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord, VERSIONS_DIRECTORY, split_version_position};
+use gabion_protocol::messages::master::{
+    AuditAction, AuditEntry, AuditGap, AuditPage, AuditQuery, AuditRecord, VERSIONS_DIRECTORY, split_version_position,
+};
 use gabion_protocol::path::FsPath;
 
 use crate::key::{self, AuditCounter, AuditCounterKey, AuditKey, AuditTrail, AuditTrailKey, Key as _, StoredAudit};

@@ -29,7 +29,10 @@ pub(crate) fn write(
     write_leases::check(tx, file, write.lease)?;
     let old = names::reachable(tx, file)?;
     let length = length_after(write, old.length)?;
-    let written = write.ranges.iter().map(|range| (range.offset, range.offset + range.length));
+    let written = write
+        .ranges
+        .iter()
+        .map(|range| (range.offset, range.offset + range.length));
     let replaced: Vec<_> = written.chain([(length, old.length)]).collect();
     let written_bytes: u64 = write.ranges.iter().map(|range| range.length).sum();
     match write.length == Some(written_bytes) {

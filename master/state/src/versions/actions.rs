@@ -47,9 +47,9 @@ pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, action: VersionAction) -> Resu
             let slot = slot.ok_or(VersionRefusal::NotVersioned)?;
             match slot::current(tx.rows(), path)? {
                 Some(current) => {
-tx.is_removal = true;
-names::discard(tx, current.ino, path, AuditAction::Remove)?;
-}
+                    tx.is_removal = true;
+                    names::discard(tx, current.ino, path, AuditAction::Remove)?;
+                }
                 None => rules::add_marker(tx, &slot)?,
             }
             describe(tx, &require(tx, path, None)?)

@@ -92,7 +92,12 @@ pub(super) fn destroy(tx: &mut Tx<'_>, slot: &Slot, found: &Found) -> Result<(),
     inode.versions = None;
     // The path in the archive identifies the version, and tells this record from that of a removal which keeps it.
     let archived = slot.archive_path(found.version.number);
-    audit::record(tx, AuditAction::Remove, (archived.as_ref().unwrap_or(&path), None), weight)?;
+    audit::record(
+        tx,
+        AuditAction::Remove,
+        (archived.as_ref().unwrap_or(&path), None),
+        weight,
+    )?;
     Ok(entries::release(tx, found.ino, inode, &path)?)
 }
 

@@ -55,7 +55,8 @@ pub(super) fn may_overwrite(
 /// Returns the chunks that hold a range of `file`, or `None` if it has too many extents to examine.
 fn chunks_in(rows: &dyn Rows, file: Ino, (from, to): (u64, u64)) -> Result<Option<BTreeSet<ChunkId>>, RowsError> {
     let at = |offset| ExtentKey::at(file, offset).encode();
-    let first = lookup::extent_before(rows, file, None, from)?.filter(|(row, extent)| row.offset + extent.length > from);
+    let first =
+        lookup::extent_before(rows, file, None, from)?.filter(|(row, extent)| row.offset + extent.length > from);
     let inside = key::scan::<ExtentKey>(rows, &at(from), &at(to), COPY_EXTENTS_MAX + 1)?;
     let chunks = first.iter().chain(&inside).map(|(_, extent)| extent.chunk);
     Ok((inside.len() <= COPY_EXTENTS_MAX).then(|| chunks.collect()))

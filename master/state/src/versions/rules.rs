@@ -99,7 +99,9 @@ pub(crate) fn depart(
     };
     let predates_versioning = inode.versions.take().is_none();
     // Programs publish a temporary file by renaming it. A rename is also the remedy for a name that cannot be versioned.
-    if let Departure::Moved(to) = why && (drafts::may_move(tx, &slot, &version, to) || predates_versioning && slot.archive_path(0).is_err()) {
+    if let Departure::Moved(to) = why
+        && (drafts::may_move(tx, &slot, &version, to) || predates_versioning && slot.archive_path(0).is_err())
+    {
         cover(tx, &slot)?;
         return Ok(false);
     }
@@ -158,7 +160,8 @@ pub(crate) fn before_write(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)]) 
     }
     let has_content = inode.file().is_some_and(|content| content.length > 0);
     let ends_draft = replaced.contains(&WHOLE_FILE) && has_content && archive::can_copy(&inode);
-    let needs_copy = is_kept(slot.settings, &version) && (ends_draft || !drafts::may_overwrite(tx, &slot, (file, &version), replaced)?);
+    let needs_copy = is_kept(slot.settings, &version)
+        && (ends_draft || !drafts::may_overwrite(tx, &slot, (file, &version), replaced)?);
     if needs_copy {
         archive::insert_copy(tx, &slot, file, &inode, version)?;
     }

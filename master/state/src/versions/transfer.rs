@@ -36,9 +36,14 @@ pub fn import(tx: &mut Tx<'_>, ino: Ino, state: Option<VersionState>, wall_ms: i
         }
         Some(VersionState::File(info)) if inode.version().is_some() => {
             // An unchanged retention keeps its state time, because the wall clock may have jumped since.
-            let retention = match inode.version().filter(|old| old.info(now.state).retention == info.retention) {
+            let retention = match inode
+                .version()
+                .filter(|old| old.info(now.state).retention == info.retention)
+            {
                 Some(old) => old.retention,
-                None => info.retention.map(|new| (new.mode, Deadline::of_lock(now, new.until_ms))),
+                None => info
+                    .retention
+                    .map(|new| (new.mode, Deadline::of_lock(now, new.until_ms))),
             };
             let version = Version {
                 number: info.number,

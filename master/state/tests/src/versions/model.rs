@@ -119,7 +119,10 @@ impl Model {
     fn drop_draft(&mut self, key: &str, bytes_survive: bool) -> bool {
         let (now, next_mode) = (self.now(), self.settings.default_retention.map(|default| default.mode));
         let is_dropped = |version: &mut Version| {
-            now < version.draft_until && version.retention.is_none_or(|(mode, ..)| bytes_survive && next_mode == Some(mode))
+            now < version.draft_until
+                && version
+                    .retention
+                    .is_none_or(|(mode, ..)| bytes_survive && next_mode == Some(mode))
         };
         self.versions(key).pop_if(is_dropped).is_some()
     }
@@ -196,7 +199,11 @@ impl Model {
         };
         result.unwrap();
         if !is_rewrite || old.is_empty() {
-            let previous = self.keys[key].iter().nth_back(1).and_then(|version| version.bytes.clone()).unwrap_or_default();
+            let previous = self.keys[key]
+                .iter()
+                .nth_back(1)
+                .and_then(|version| version.bytes.clone())
+                .unwrap_or_default();
             let survives = |offset: usize| [bytes.get(offset), previous.get(offset)].contains(&old.get(offset));
             self.drop_draft(key, (0..old.len()).all(survives));
         }

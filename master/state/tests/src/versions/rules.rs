@@ -199,7 +199,11 @@ fn emptying_a_file_with_many_extents_leaves_one_version() {
     let mut world = versioned();
     world.compose_largest_copy("/v/f");
     let (file, what) = (world.ino("/v/f"), Change::Truncate { length: 0 });
-    let truncate = ClientCommand::ChangeFile(FileChange { file, lease: None, what });
+    let truncate = ClientCommand::ChangeFile(FileChange {
+        file,
+        lease: None,
+        what,
+    });
     assert_eq!(world.run(truncate), Ok(Outcome::Truncated { length: 0 }));
     assert_eq!(world.ids().len(), 2);
     world.machine.check();
@@ -297,12 +301,24 @@ fn a_write_that_a_quota_refuses_changes_no_version() {
 fn a_full_quota_stops_no_removal() {
     let mut world = versioned();
     let marker = || EditAction::Version(VersionAction::AddMarker);
-    let removals = [("/v/a", EditAction::Remove), ("/v/b", EditAction::MoveToTrash), ("/v/c", marker())];
+    let removals = [
+        ("/v/a", EditAction::Remove),
+        ("/v/b", EditAction::MoveToTrash),
+        ("/v/c", marker()),
+    ];
     for (at, _) in &removals {
         world.put(at, b"x").unwrap();
     }
-    let change = QuotaChange::Set(QuotaLimits { bytes: Some(3), entries: Some(3) });
-    world.run(ClientCommand::SetQuota { path: path("/v"), change }).unwrap();
+    let change = QuotaChange::Set(QuotaLimits {
+        bytes: Some(3),
+        entries: Some(3),
+    });
+    world
+        .run(ClientCommand::SetQuota {
+            path: path("/v"),
+            change,
+        })
+        .unwrap();
     for (at, action) in removals {
         world.act(at, action).unwrap();
         assert_eq!(world.act(at, marker()), Err(ErrorCode::QuotaExceeded));
@@ -319,9 +335,15 @@ fn the_audit_trail_of_a_file_shows_its_deleted_versions() {
     for (at, id) in world.ids().into_iter().rev() {
         world.delete(&at, id, false).unwrap();
     }
-    let query = AuditQuery { path: Some(path("/v/d/f")), ..AuditQuery::default() };
+    let query = AuditQuery {
+        path: Some(path("/v/d/f")),
+        ..AuditQuery::default()
+    };
     let page = gabion_state::access::audit::page(&world.machine.rows, &query, world.wall_ms, usize::MAX).unwrap();
-    let are_versions = page.records.iter().map(|record| path("/v/.versions").holds(&record.entry.path));
+    let are_versions = page
+        .records
+        .iter()
+        .map(|record| path("/v/.versions").holds(&record.entry.path));
     assert_eq!(Vec::from_iter(are_versions), [false, true, true]);
 }
 
