@@ -58,7 +58,9 @@ fn a_retention_in_compliance_mode_can_only_be_extended() {
         write().body("short"),
         write().body(content::bytes(1, MIB)),
         locked(copy(&s3, "data/k", "/data/k")).header("x-amz-metadata-directive", "REPLACE"),
-        complete(&s3, upload, &[&put_part(&s3, upload, 1, "x")]),
+        complete(&s3, upload, &[&put_part(&s3, upload, 1, "x")])
+            .header(MODE, "GOVERNANCE")
+            .header(UNTIL, in_days(1)),
         form.fixed(MODE, "COMPLIANCE").fixed(UNTIL, until).signed(60).with("x"),
     ];
     let versions = writes.map(|request| format!("/data/k?versionId={}", version_of(request)));

@@ -9,7 +9,10 @@ use gabion_tests::cluster::Borrowed;
 use gabion_tests::s3::{Gateway, Request};
 use gabion_tests::{DEADLINE, KIB, MIB, content, scaled, until};
 
-use super::{Attributes, admitted, begin_upload, complete, copy, get, put, put_part, put_policy, start, statement};
+use super::{
+    Attributes, admitted, begin_upload, complete, copy, get, put, put_part, put_policy, set_versioning, start,
+    start_alone, statement,
+};
 
 fn start_two(arguments: &[&str]) -> (Borrowed, Gateway, Gateway) {
     let (cluster, first) = start(arguments);
@@ -333,4 +336,20 @@ fn a_write_removes_no_empty_directory_of_a_bucket_that_has_not_allowed_it() {
     let status = write.header("expect", "100-continue").begin().response_head().status;
     assert!([100, 403].contains(&status), "{status}");
     assert_eq!(cluster.names("/s3/data/d/k"), ["empty"]);
+}
+
+#[test]
+fn an_upload_that_is_completed_twice_leaves_one_version() {
+    let (_cluster, s3) = start_alone(&[]);
+    set_versioning(&s3, "Enabled").ok();
+    let completion = || {
+        let upload = &begin_upload(&s3, "/data/k");
+        complete(&s3, upload, &[&put_part(&s3, upload, 1, "x")])
+    };
+    for round in 1..=10 {
+        let repeated = completion();
+        assert_eq!(race([repeated.clone(), repeated]), [200; 2]);
+        assert_eq!(race([completion(), completion()]), [200; 2]);
+        assert_eq!(get(&s3, "/data?versions").all("VersionId").len(), 3 * round);
+    }
 }

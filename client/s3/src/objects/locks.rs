@@ -62,6 +62,14 @@ impl Lock {
         })
     }
 
+    /// Adds the protections of `other` that this lock lacks.
+    pub(crate) fn or(self, other: Self) -> Self {
+        Self {
+            retention: self.retention.or(other.retention),
+            has_legal_hold: self.has_legal_hold || other.has_legal_hold,
+        }
+    }
+
     /// Returns the names and values of the headers for this lock.
     pub(crate) fn fields(self) -> Vec<(&'static str, String)> {
         let mut fields = Vec::from_iter(self.has_legal_hold.then(|| (LEGAL_HOLD, "ON".to_owned())));

@@ -240,9 +240,7 @@ async fn join(
         request.rights().check_acl(acl, Some(&object.key))?;
     }
     let mut destination = Destination::prepare(object, headers, None).await?;
-    if destination.lock == Lock::default() {
-        destination.lock = Lock::of_upload(&upload.directory, wall_ms())?;
-    }
+    destination.lock = Lock::of_upload(&upload.directory, wall_ms())?.or(destination.lock);
     let Parts {
         sources,
         contents,
@@ -302,7 +300,7 @@ async fn join(
     changes.push(attributes::set(ORIGIN, upload.directory.entry.name.as_str()));
     changes.extend(layout);
     let tags = attributes::tags_among(&changes);
-    let mut made = upload.publish(&sources, &destination, changes).await?;
+    let mut made = upload.publish(&sources, destination, changes).await?;
     made.attributes.extended.extend(tags);
     Ok((made, digests))
 }

@@ -14,7 +14,7 @@ use futures_util::{Stream, TryStreamExt as _, future};
 use gabion_client::objects::{self, UPLOAD_KEY, new_upload_id, salvaged_part_path, upload_began_ms};
 use gabion_client::{
     AttributeChange, AttributeFilter, ChangeOptions, CreateOptions, DirOptions, Error, ErrorCode, FileVersion, FsPath,
-    Ino, Metadata, SourceRange,
+    Ino, Metadata, Precondition, SourceRange,
 };
 use gabion_protocol::messages::master::EditAction;
 use gabion_protocol::process::wall_ms;
@@ -27,7 +27,7 @@ use crate::objects::part_sizes::{PARTS_MAX, check_part_number};
 use crate::objects::payload::Payload;
 use crate::operations::copy::Source;
 use crate::store::destination::Destination;
-use crate::store::{self, Bucket, Object, STAGED_PREFIX, Store};
+use crate::store::{self, ATTEMPTS_MAX, Bucket, Object, STAGED_PREFIX, Store};
 
 /// The number of replicas of all parts. Files are joined only if they agree in it, and the default may change.
 const REPLICAS: &str = "s3.upload.replicas";
@@ -199,8 +199,40 @@ impl<'a> Upload<'a> {
     }
 
     /// Joins `parts`, each given by number and version, into the object `to` with the attributes `changes`. Fails if a
-    /// part has another version by now.
+    /// part has another version by now, or another request has created the current version from this upload.
     pub(crate) async fn publish(
+        &self,
+        parts: &[(i32, FileVersion)],
+        mut to: Destination<'_>,
+        changes: Vec<AttributeChange>,
+    ) -> S3Result<Metadata> {
+        // A repeated request must not add a second version, which might be locked for years.
+        let is_guarded = to.object.has_versions() && to.precondition.is_none();
+        for _ in 0..ATTEMPTS_MAX {
+            if is_guarded {
+                to.precondition = Some(self.guard().await?);
+            }
+            match Box::pin(self.try_publish(parts, &to, changes.clone())).await {
+                Err(error) if is_guarded && *error.code() == S3ErrorCode::PreconditionFailed => {}
+                published => return published,
+            }
+        }
+        Err(errors::contended())
+    }
+
+    /// Returns the precondition that the key keeps its current file. Fails with `NoSuchUpload` if this upload has created that file.
+    async fn guard(&self) -> S3Result<Precondition> {
+        let id = self.directory.entry.name.as_str();
+        match self.bucket.lookup(self.object).await? {
+            Some(found) if attributes::text(&found, attributes::ORIGIN) == Some(id) => {
+                Err(no_such_upload(self.bucket).await)
+            }
+            Some(found) if found.entry.is_file() => Ok(Precondition::Inode(found.entry.ino)),
+            Some(_) | None => Ok(Precondition::Absent),
+        }
+    }
+
+    async fn try_publish(
         &self,
         parts: &[(i32, FileVersion)],
         to: &Destination<'_>,
