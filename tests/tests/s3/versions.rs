@@ -189,3 +189,12 @@ fn each_write_through_two_gateways_leaves_one_version_although_the_leader_is_kil
         assert_eq!(get(s3, &format!("/data/k?versionId={id}")).text(), content);
     }
 }
+
+#[test]
+fn a_bucket_reports_no_ids_for_a_versioned_subdirectory() {
+    let (cluster, s3) = start_alone(&[]);
+    put(&s3, "/data/d/k", "old");
+    cluster.operator().args(["versions", "enable", "/s3/data/d"]).run().ok();
+    assert_eq!(s3.request("PUT", "/data/d/k").ok().header("x-amz-version-id"), "");
+    assert_eq!(get(&s3, "/data?versions").all("VersionId"), ["null"]);
+}

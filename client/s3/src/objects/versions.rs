@@ -28,9 +28,10 @@ pub(crate) fn created_ms(found: &Metadata) -> i64 {
     }
 }
 
-/// Returns the headers that identify `found`. Only a bucket that `is_versioned` reports the id `null`.
+/// Returns the headers that identify `found`. Unless its bucket `is_versioned`, there are none, even in a versioned subdirectory.
+/// Clients such as rclone would send the id back, and that request would fail.
 pub(crate) fn headers(found: &Metadata, is_versioned: bool) -> HeaderMap {
-    let version = found.version_info().or_else(|| is_versioned.then(VersionInfo::default));
+    let version = is_versioned.then(|| info(found));
     version
         .map(|version| headers_of(version.id(), version.is_marker))
         .unwrap_or_default()
