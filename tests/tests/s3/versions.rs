@@ -198,3 +198,32 @@ fn a_bucket_reports_no_ids_for_a_versioned_subdirectory() {
     assert_eq!(s3.request("PUT", "/data/d/k").ok().header("x-amz-version-id"), "");
     assert_eq!(get(&s3, "/data?versions").all("VersionId"), ["null"]);
 }
+
+#[test]
+fn only_an_object_that_stays_keeps_an_old_version_from_its_key() {
+    let (cluster, s3) = start_alone(&[]);
+    set_versioning(&s3, "Enabled").ok();
+    let undo = |marker: &str| s3.request("DELETE", &format!("/data/a?versionId={marker}"));
+    put(&s3, "/data/a", "old");
+    let marker = version_of(s3.request("DELETE", "/data/a"));
+    cluster.gabion().args(["mkdir", "-p", "/s3/data/a/empty"]).run().ok();
+    undo(&marker).ok();
+    assert_eq!(get(&s3, "/data/a").text(), "old");
+
+    let marker = version_of(s3.request("DELETE", "/data/a"));
+    let below = version_of(s3.request("PUT", "/data/a/b"));
+    undo(&marker).fails(409, "OperationAborted");
+    // The missing versions fill the window of concurrent deletions, so the marker is tried first.
+    let object = |key: &str, id: &str| format!("<Object><Key>{key}</Key><VersionId>{id}</VersionId></Object>");
+    let objects = [
+        object("a", &marker),
+        object("missing", "null").repeat(40),
+        object("a/b", &below),
+    ]
+    .concat();
+    let request = s3
+        .request("POST", "/data?delete")
+        .body(format!("<Delete>{objects}</Delete>"));
+    assert_eq!(request.ok().all("Message"), [""; 0]);
+    assert_eq!(get(&s3, "/data").all("Key"), ["a"]);
+}

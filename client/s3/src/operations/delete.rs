@@ -16,6 +16,7 @@ use crate::http::response;
 use crate::objects::conditions::Expected;
 use crate::objects::{attributes, payload, versions};
 use crate::pipeline::verified::Verified;
+use crate::store::empty_directories::{self, WithQuota};
 use crate::store::{self, ATTEMPTS_MAX, Bucket, Object};
 
 /// The most keys in one request, as in S3.
@@ -81,6 +82,8 @@ async fn delete(request: &Verified, bucket: Bucket, deletion: &Deletion<'_>) -> 
             // A change of tags can replace the file of an object, so a deletion that finds another file must start again.
             ErrorCode::NotFound | ErrorCode::NotDirectory | ErrorCode::PreconditionFailed => {}
             ErrorCode::Conflict if object.version.is_none() => {}
+            // An old version must become current, and empty directories may have taken its place.
+            ErrorCode::Conflict if attempt == 0 => Box::pin(clear(object)).await?,
             // A key that cannot have versions is usually just absent.
             ErrorCode::InvalidPath | ErrorCode::ReadOnly if is_blind => {}
             _ => return Err(from_cluster(error)),
@@ -115,6 +118,15 @@ async fn apply(request: &Verified, object: &Object, change: ChangeOptions) -> Re
     Ok(version.is_marker.then(|| version.id()))
 }
 
+/// Removes the directory at the path of `object`, if it holds no object.
+async fn clear(Object { bucket, path, .. }: &Object) -> S3Result {
+    if let Some(directory) = bucket.directory(path).await? {
+        let removed = empty_directories::remove(bucket, path, directory, WithQuota::Keep).await;
+        removed.map_err(from_cluster)?;
+    }
+    Ok(())
+}
+
 async fn remove_empty_parents(object: &Object) -> S3Result {
     // A directory that has lost its marker is like one that has lost a file.
     let removed = match object.is_directory() {
@@ -137,11 +149,19 @@ pub(crate) async fn delete_many(request: &Arc<Verified>) -> S3Result<HttpRespons
         ));
     }
     request.locate_bucket()?.require().await?;
-    let mut outcomes = stream::iter(input.objects)
+    let mut outcomes: Vec<_> = stream::iter(input.objects)
         .map(|named| async move { (delete_named(request, &named).await, named) })
-        .buffered(IN_FLIGHT);
+        .buffered(IN_FLIGHT)
+        .collect()
+        .await;
+    // A delete marker stays while the version below it collides with another key. The same request may have deleted either since.
+    for (outcome, named) in &mut outcomes {
+        if matches!(outcome, Err(error) if *error.code() == S3ErrorCode::OperationAborted) {
+            *outcome = Box::pin(delete_named(request, named)).await;
+        }
+    }
     let (mut deleted, mut errors) = (Vec::new(), Vec::new());
-    while let Some((outcome, ObjectIdentifier { key, version_id, .. })) = outcomes.next().await {
+    for (outcome, ObjectIdentifier { key, version_id, .. }) in outcomes {
         match outcome {
             Ok(_) if input.quiet == Some(true) => {}
             Ok(marker) => deleted.push(
