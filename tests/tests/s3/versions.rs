@@ -148,7 +148,11 @@ fn lifecycle_rules_remove_only_surplus_versions_that_are_not_locked() {
         format!("<Rule><Status>Enabled</Status><Prefix>{prefix}</Prefix>{action}</Rule>")
     });
     let document = format!("<LifecycleConfiguration>{}</LifecycleConfiguration>", rules.concat());
-    s3.request("PUT", "/vault?lifecycle").body(document).ok();
+    let configure = || s3.request("PUT", "/vault?lifecycle");
+    configure()
+        .body(document.replace("Days>1", "Days>0"))
+        .fails(400, "InvalidArgument");
+    configure().body(document).ok();
 
     let expiring = Gateway::start(&cluster, &[]);
     until("the pass has ended", DEADLINE, || {

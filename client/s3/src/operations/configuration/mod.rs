@@ -156,7 +156,10 @@ pub(crate) fn check(kind: Kind, body: &[u8], bucket: &str) -> S3Result<(String, 
 fn complete(kind: Kind, mut document: Element) -> S3Result<String> {
     match kind {
         Kind::PublicAccessBlock => return PublicAccessBlock::parse(&document).map(PublicAccessBlock::to_xml),
-        Kind::Lifecycle => Lifecycle::name_rules(&mut document)?,
+        Kind::Lifecycle => {
+            Lifecycle::check_new(&document)?;
+            Lifecycle::name_rules(&mut document)?;
+        }
         Kind::Acl | Kind::Cors | Kind::Ownership | Kind::Policy | Kind::Tags => {}
     }
     Ok(document.to_xml())

@@ -40,6 +40,15 @@ impl Lifecycle {
         Ok(Self { rules })
     }
 
+    /// Fails if a new `configuration` has an invalid action for old versions. [`Self::parse`] ignores such an action, because release
+    /// 0.2.0 stored it unchecked, and the other actions must keep working.
+    pub(crate) fn check_new(configuration: &Element) -> S3Result {
+        for rule in configuration.children() {
+            rule.optional(NONCURRENT)?.map(noncurrent).transpose()?;
+        }
+        Ok(())
+    }
+
     /// Gives an unused ID to each rule of `configuration` that has none, as S3 does. Responses name a rule by its ID.
     pub(crate) fn name_rules(configuration: &mut Element) -> S3Result {
         let ids = configuration.children().iter().map(|rule| text(rule, "ID"));
@@ -89,7 +98,7 @@ fn rule(element: &Element) -> S3Result<Rule> {
         id: text(element, "ID")?,
         filter,
         expiration: expires.map(expiration).transpose()?.flatten(),
-        noncurrent: element.optional(NONCURRENT)?.map(noncurrent).transpose()?,
+        noncurrent: element.optional(NONCURRENT)?.and_then(|action| noncurrent(action).ok()),
         removes_markers: expires.map(|expires| expires.value(MARKERS)).transpose()? == Some(Some(true)),
         upload_days: aborts.map(|aborts| days(aborts, "DaysAfterInitiation")).transpose()?,
     })

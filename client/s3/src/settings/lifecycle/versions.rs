@@ -121,6 +121,11 @@ mod tests {
         assert_eq!(first_day("a", old(1)), Some(13));
         assert_eq!([first_day("a", old(0)), first_day("b", old(1))], [None; 2]);
         assert_eq!(first_day("a", Standing::LoneMarker), Some(6));
-        assert!(parse(&["<Filter/><NoncurrentVersionExpiration/>"]).is_err());
+    }
+
+    #[test]
+    fn an_invalid_action_that_was_stored_removes_nothing() {
+        let rules = parse(&["<Filter/><NoncurrentVersionExpiration/>"]).unwrap();
+        assert!(rules.version_prefixes().is_empty());
     }
 }
