@@ -102,3 +102,35 @@ fn one_plain_disk_is_reported_and_prevents_every_claim() {
     configure("AES256").fails(501, "NotImplemented");
     assert_eq!(get(&s3, "/data/k").header(HEADER), "");
 }
+
+#[test]
+fn a_server_that_is_down_is_trusted_only_if_it_was_checked() {
+    let mut cluster = Cluster::plan().masters(1).chunkservers(3).prepare();
+    for name in ["m1", "c1", "c2", "c3"] {
+        declare_encrypted(&cluster, name);
+    }
+    cluster.start_all();
+    cluster.wait_ready();
+    let forget_c3 = |cluster: &mut Cluster| {
+        cluster.kill("c3");
+        cluster.kill("m1");
+        cluster.start("m1");
+    };
+    let expect = |cluster: &Cluster| {
+        cluster
+            .operator()
+            .args("admin config set cluster.encrypted_disks expected".split(' '))
+    };
+    forget_c3(&mut cluster);
+    until("the change is refused", DEADLINE, || {
+        let outcome = expect(&cluster).args(["--apply", "--wait", "2s"]).run();
+        assert_ne!(outcome.code(), 0);
+        outcome.to_string().contains("c3 has not reported").then_some(())
+    });
+    cluster.start("c3");
+    expect(&cluster).arg("--apply").run().ok();
+    forget_c3(&mut cluster);
+    let s3 = Gateway::start(&cluster, &[]);
+    s3.create_bucket("data");
+    s3.request("PUT", "/data/k").header(HEADER, "AES256").ok();
+}

@@ -75,6 +75,39 @@ impl Master {
         if !self.expects_encryption() {
             return Ok(Subjects::new());
         }
+        let all = self.weakest_disks().await?;
+        let is_open = log.open.contains_key(checks::DISK_NOT_ENCRYPTED.code);
+        let describe = |(name, encryption)| {
+            let why = match encryption {
+                Some(DiskEncryption::No) => "a disk is not encrypted",
+                Some(DiskEncryption::Unknown) => "it cannot tell whether a disk is encrypted",
+                None if is_open => "it has not reported its disks to this master",
+                None | Some(DiskEncryption::Declared | DiskEncryption::Yes) => return None,
+            };
+            Some((name, why.to_owned()))
+        };
+        Ok(all.into_iter().filter_map(describe).collect())
+    }
+
+    /// Checks that the setting `key` can get `value`. [`Self::unencrypted_servers`] trusts a server that is down, so every server must
+    /// have reported its disks before encryption is expected.
+    ///
+    /// # Errors
+    /// `Busy` while a report is missing, so that the client waits for it.
+    pub(super) async fn check_encryption_change(&self, key: &str, value: Option<&str>) -> Result<(), WireError> {
+        if (key, value) != ("cluster.encrypted_disks", Some("expected")) {
+            return Ok(());
+        }
+        let all = self.weakest_disks().await?;
+        let Some((name, _)) = all.iter().find(|(_, weakest)| weakest.is_none()) else {
+            return Ok(());
+        };
+        let message = format!("cannot change {key}: {name} has not reported its disks; start, upgrade or remove it");
+        Err(WireError::new(ErrorCode::Busy, message))
+    }
+
+    /// Returns the name of each server, and the weakest encryption among its disks if it has reported them.
+    async fn weakest_disks(&self) -> Result<Vec<(String, Option<DiskEncryption>)>, WireError> {
         let mut all = vec![(format!("m{}", self.id), Some(self.disk_encryption))];
         for (id, settings) in self.raft.peer_settings() {
             let reported = settings.map(|mut settings| settings.remove(PROFILE_KEY).unwrap_or_default());
@@ -89,16 +122,6 @@ impl Master {
             };
             all.push((server.name, weakest));
         }
-        let is_open = log.open.contains_key(checks::DISK_NOT_ENCRYPTED.code);
-        let describe = |(name, encryption)| {
-            let why = match encryption {
-                Some(DiskEncryption::No) => "a disk is not encrypted",
-                Some(DiskEncryption::Unknown) => "it cannot tell whether a disk is encrypted",
-                None if is_open => "it has not reported its disks to this master",
-                None | Some(DiskEncryption::Declared | DiskEncryption::Yes) => return None,
-            };
-            Some((name, why.to_owned()))
-        };
-        Ok(all.into_iter().filter_map(describe).collect())
+        Ok(all)
     }
 }

@@ -123,6 +123,8 @@ impl Master {
         let cannot = format!("cannot change {}", change.new.key);
         if update.is_some() {
             self.require_level(LEVEL, &cannot).await?;
+            self.check_encryption_change(&change.new.key, change.new.value.as_deref())
+                .await?;
         }
         if let Some(update) = update.filter(|_| apply) {
             let event = note_event("OPERATOR_CHANGE", &describe(&change, value.is_none()), Some(operator));
