@@ -53,6 +53,7 @@ case $1 in
     rclone deletefile "$tree/deep/c"
     rclone check --download --s3-list-chunk 1 --s3-version-at "$(date -u -d "@$before" +%FT%TZ)" source/a "$tree"
     old=$(rclone lsf --s3-versions "$tree" | grep '^b-v')
+    # Before release 1.63, rclone cannot find an old version by its path.
     rclone cat --s3-versions --include "$old" "$tree" | cmp - source/a/b
     rclone backend cleanup-hidden "gabion:$BUCKET"
     [ "$(rclone lsf --s3-versions --recursive "$tree" | xargs)" = 'b new' ]
