@@ -49,8 +49,14 @@ impl Contention {
         })
     }
 
-    /// Forgets the directories that have not changed after `since`.
-    pub(super) fn sweep(&mut self, since: Duration) {
-        self.0.retain(|_, changes| changes.last.1 > since);
+    /// Forgets the directories that have not changed after `since`. A change lasts for as long as it `is_unsettled`. Otherwise
+    /// the wait for an ignored recall would count as a quiet period.
+    pub(super) fn sweep(&mut self, is_unsettled: impl Fn(Ino) -> bool, since: Duration, now: Duration) {
+        self.0.retain(|directory, changes| {
+            if is_unsettled(*directory) {
+                changes.last.1 = now;
+            }
+            changes.last.1 > since
+        });
     }
 }

@@ -21,7 +21,7 @@ const LEASES_MAX: usize = 1_000_000;
 const SHARE_MAX: usize = 65_536;
 /// With this many unacknowledged events, a mount gets no new leases, and its own changes recall its leases too.
 const BACKLOG_MAX: usize = 1024;
-/// How long a subscription outlasts its leases. A mount that returns in this time keeps the leases that were not recalled.
+/// How long a subscription outlasts its leases if none is recalled. A mount that returns in this time keeps them.
 const LINGER: Duration = Duration::from_secs(10);
 /// The number of groups of directories for which the last change is recorded. A collision can only refuse a lease.
 const STRIPES: usize = 4096;
@@ -152,14 +152,17 @@ impl Table {
     pub(super) fn sweep(&mut self, quiet: Duration, now: Duration) -> Vec<(Incarnation, Revision)> {
         let mut unsettled = std::mem::take(&mut self.unsettled);
         unsettled.sweep(|id, wait| self.is_pending(id, wait, now));
+        let is_unsettled = |directory: Ino| unsettled.contains(&Subject::Listing(directory));
+        self.contention.sweep(is_unsettled, now.saturating_sub(quiet), now);
         self.unsettled = unsettled;
-        self.contention.sweep(now.saturating_sub(quiet));
         for id in Vec::from_iter(self.subscriptions.keys().copied()) {
             self.trim(id, now);
         }
         let mut ended = Vec::new();
         for subscription in self.subscriptions.values_mut() {
-            subscription.is_ending |= now >= subscription.until + LINGER;
+            // A mount that has made others wait must not delay the next leader too.
+            let was_outwaited = now >= subscription.until && subscription.has_urgent_events();
+            subscription.is_ending |= was_outwaited || now >= subscription.until + LINGER;
             ended.extend(
                 subscription
                     .is_ending

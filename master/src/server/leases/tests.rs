@@ -127,6 +127,23 @@ fn a_directory_is_not_leased_while_others_keep_changing_it() {
 }
 
 #[test]
+fn mounts_that_ignore_recalls_are_dropped_and_cannot_keep_a_writer_waiting() {
+    let last = u128::from(RECALLS_MAX);
+    let mut leader = Leader::with(last + 1);
+    for mount in 0..last {
+        assert!(leader.table.subscription(process(mount)).unwrap().renew(leader.now));
+        assert!(leader.grant(mount, &PATH));
+        leader.apply(&change());
+        for step in 1..=5 {
+            leader.now += LEASE / 5;
+            let ended = leader.table.sweep(QUIET, leader.now);
+            assert_eq!(ended.contains(&(process(mount), Revision(1))), step == 5);
+        }
+    }
+    assert!(!leader.grant(last, &PATH) && leader.grant(last, &PATH[..2]));
+}
+
+#[test]
 fn a_mount_that_acknowledges_nothing_gets_neither_unlimited_leases_nor_renewals() {
     let mut leader = Leader::with(1000);
     let granted = (2..10_000)

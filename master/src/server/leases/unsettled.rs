@@ -72,6 +72,10 @@ impl Unsettled {
         self.0.is_empty()
     }
 
+    pub(super) fn contains(&self, subject: &Subject) -> bool {
+        self.0.contains_key(subject)
+    }
+
     /// Makes `subjects` depend on `waits`, which must include their earlier waits.
     pub(super) fn set(&mut self, subjects: Vec<Subject>, waits: Waits) {
         if !waits.0.is_empty() {
