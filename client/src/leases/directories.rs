@@ -13,7 +13,7 @@ use gabion_protocol::messages::{decode, encode};
 const DIRECTORY_BYTES: usize = 1024;
 /// The same for an entry without its name and metadata.
 const ENTRY_BYTES: usize = 192;
-/// After the first page of a directory, this many lookups go to the masters for each further page.
+/// One of this many unanswered lookups in a directory reads its next page.
 const MISSES_PER_PAGE: u32 = 8;
 /// Lookups read no further page of a directory of which this many entries are known.
 const ENTRIES_AHEAD_MAX: usize = 20_000;
@@ -133,9 +133,12 @@ impl Directories {
             return None;
         }
         known.misses = (known.misses + 1) % MISSES_PER_PAGE;
+        // In a nearly full cache, the misses come before the page. Otherwise random lookups in a large tree would each read one.
+        let has_room = self.bytes <= self.bytes_max / 4 * 3;
+        let is_due = known.misses == u32::from(has_room);
         match &known.listed {
-            Listed::Nothing if known.misses == 1 => Some(None),
-            Listed::UpTo(last) if known.misses == 1 => Some(Some(last.clone())),
+            Listed::Nothing if is_due => Some(None),
+            Listed::UpTo(last) if is_due => Some(Some(last.clone())),
             Listed::Nothing | Listed::UpTo(_) | Listed::All => None,
         }
     }
@@ -295,6 +298,49 @@ impl Directories {
                 inodes: Vec::new(),
                 is_incomplete: true,
             };
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gabion_protocol::messages::master::{Attributes, Entry, EntryKind};
+
+    use super::*;
+
+    fn directory(ino: Ino) -> Metadata {
+        let entry = Entry {
+            name: "d".to_owned(),
+            ino,
+            kind: EntryKind::Directory,
+            length: 0,
+            crc: 0,
+            replicas: 0,
+            chunk_bytes: 0,
+            children: 0,
+            mode: 0o755,
+            modified_ms: 0,
+            degraded: false,
+        };
+        Metadata {
+            entry,
+            generation: 0,
+            changed_ms: 0,
+            parent: None,
+            attributes: Attributes::default(),
+        }
+    }
+
+    #[test]
+    fn a_full_cache_reads_a_page_only_after_several_misses() {
+        let mut known = Directories {
+            bytes_max: 2 * DIRECTORY_BYTES,
+            ..Directories::default()
+        };
+        for (ino, expected) in [(Ino(2), 1), (Ino(3), MISSES_PER_PAGE)] {
+            known.add(&directory(ino), Listed::Nothing);
+            let misses = (1..100).find(|_| known.page_after_miss(ino, "name").is_some());
+            assert_eq!(misses, Some(expected));
         }
     }
 }

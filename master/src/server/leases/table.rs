@@ -216,11 +216,16 @@ impl Table {
         true
     }
 
+    /// Returns how many leases each mount may hold.
+    pub(super) fn share(&self) -> usize {
+        SHARE_MAX.min(LEASES_MAX / self.subscriptions.len().max(1))
+    }
+
     /// Recalls the leases that exceed the share of `id`.
     fn trim(&mut self, id: SubscriptionId, now: Duration) {
         let (held, share) = (
             &self.subscriptions[&id].held,
-            SHARE_MAX.min(LEASES_MAX / self.subscriptions.len()),
+            self.share(),
         );
         for directory in Vec::from_iter(held.values().copied().take(held.len().saturating_sub(share))) {
             self.recall(directory, id, &mut Waits::default(), now);
