@@ -48,14 +48,12 @@ impl Client {
 
 #[allow(clippy::missing_errors_doc, reason = "the type's documentation covers all calls")]
 impl Leases {
-    /// Tries briefly to subscribe, so that even the first lookups get leases. Otherwise [`Self::keep`] subscribes later.
+    /// Subscribes, so that even the first lookups get leases. If that fails, [`Self::keep`] subscribes later.
     pub async fn prepare(&self) {
         // The first answer names the subscription, and the second one confirms it.
-        let subscribing = async {
-            self.renew().await?;
-            self.renew().await
-        };
-        let _ = timeout(Duration::from_millis(LEASE_MS), subscribing).await;
+        if self.renew().await.is_ok() {
+            let _ = self.renew().await;
+        }
     }
 
     /// Renews the leases and acknowledges recalls until [`Self::leave`] is called. The cache takes about `bytes_max` at most. Call
