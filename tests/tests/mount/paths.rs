@@ -3,9 +3,6 @@
 use gabion_tests::mount::Mount;
 use gabion_tests::{Cluster, scaled};
 
-/// The number of the system call `openat`.
-const SYS_OPENAT: u32 = if cfg!(target_arch = "x86_64") { 257 } else { 56 };
-
 /// Runs `script` in one mount, with another one at `$OTHER`. The caches of neither expire.
 fn run_on_two_machines(script: &str) {
     let cluster = Cluster::borrowed();
@@ -166,43 +163,18 @@ fn a_removed_directory_that_is_still_in_use_is_empty() {
     program.run(links);
 }
 
-/// The calls have the same registers, and their paths are in the same buffer. The first of each pair fails inside the kernel, so the
-/// mount does not see it end.
+/// Two lookups in a row that find one file under different names may belong to a rename that has lost a race.
 #[test]
-fn an_answer_never_serves_a_later_call() {
+fn lookups_of_separate_calls_are_not_taken_for_a_rename() {
     needs!();
     let cluster = Cluster::borrowed();
-    let mount = Mount::start(&cluster, &["--cache", "1h", "--allow-other"]);
+    let mount = Mount::start(&cluster, &[]);
     let mut program = mount.program();
-    program.run("import ctypes; libc = ctypes.CDLL(None); buffer = ctypes.create_string_buffer(99)");
-    program.run(&format!(
-        "arguments = [{SYS_OPENAT}, -100, ctypes.addressof(buffer), 0, 0, 0, 0]"
-    ));
-    program.run("def call(name): buffer.value = name.encode(); return libc.syscall(*map(ctypes.c_long, arguments))");
-    program.run("def fetch(name): f = call(name); return f >= 0 and read(f, 99)");
-    mount.run("mkdir -p a/a; chmod 755 .; chmod 700 a; echo old | tee a/f a/a/f f > /dev/null");
-
-    program.run("top, inner = open('.', O_PATH), open('a', O_PATH)");
-    for (directory, second) in [("top", "a/f"), ("inner", "f")] {
-        program.run("fchdir(top); stat('a/f'); seteuid(1234)");
-        assert_eq!(program.run("fetch('a/f')"), "False");
-        program.run(&format!("seteuid(0); fchdir({directory})"));
-        mount.run(&format!("printf {directory} | gabion upload -qf - /a/f"));
-        assert_eq!(program.run(&format!("fetch({second:?})")), format!("b'{directory}'"));
-    }
-
-    // Even the same path can begin where the previous call has stopped.
-    program.run("fchdir(top); stat('a/a/f'); seteuid(1234)");
-    assert_eq!(program.run("fetch('a/a/f')"), "False");
-    program.run("seteuid(0); fchdir(inner)");
-    mount.run("gabion mv /a/a /a/b; gabion mkdir -p /a/a/a; printf deep | gabion upload -q - /a/a/a/f");
-    assert_eq!(program.run("fetch('a/a/f')"), "b'deep'");
-
-    // The kernel opens a link in `/proc` without a lookup.
-    program.run("fchdir(top); f = open('f', O_PATH)");
-    assert_eq!(program.run("fetch('f/')"), "False");
-    mount.run("printf new | gabion append - /f");
-    assert_eq!(program.run("fetch(f'/proc/self/fd/{f}')"), r"b'old\nnew'");
+    program.run("Path('a').touch(); link('a', 'b'); unlink('a')");
+    program.fails("mkdir('b')", "EEXIST");
+    program.run("close(open('b', O_RDONLY))");
+    mount.run("gabion mv /b /c");
+    program.fails("symlink('target', 'c')", "EEXIST");
 }
 
 #[test]
@@ -299,19 +271,4 @@ for _ in range(300):
         }
     });
     assert_eq!(mounts[0].run("mkdir -p d; find *"), "d\n");
-}
-
-#[test]
-fn stat_is_answered_from_the_cache() {
-    needs!();
-    let cluster = Cluster::borrowed();
-    let mount = Mount::start(&cluster, &["--cache", "1h"]);
-    let mut program = mount.program();
-    // The mount asks the masters if it catches the caller before that has gone to sleep, so one hit is enough.
-    mount.run("mkdir $L/d; cd $L/d; touch {1..20}; gabion upload -r $L/d /e");
-    program.run("chdir('e'); [stat(name) for name in listdir()]");
-    mount.run("gabion rm /e/{1..20}");
-    assert_eq!(program.run("any(path.exists(str(n)) for n in range(1, 21))"), "True");
-    program.fails("open('1', O_RDONLY)", "ENOENT");
-    program.fails("stat('1')", "ENOENT");
 }

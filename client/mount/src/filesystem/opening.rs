@@ -60,6 +60,7 @@ impl Filesystem {
 
     /// Forgets the earlier attempt of `thread` to open a path, and returns whether there was one.
     fn end_attempt(&self, thread: u32) -> bool {
+        self.end_lookups(thread);
         self.rivals.take(thread);
         self.retries.take(thread);
         self.repeated_opens.take(thread).is_some()

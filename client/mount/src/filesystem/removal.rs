@@ -19,6 +19,7 @@ pub(super) const ATTEMPTS: usize = 64;
 impl Filesystem {
     /// Removes a file or symlink, or with `is_directory` an empty directory.
     pub(crate) async fn remove(&self, directory: Node, name: &str, is_directory: bool, caller: Caller) -> Result<()> {
+        self.end_lookups(caller.thread);
         let author = self.context.locks.admit(caller.user.unwrap_or_default()).await?;
         let place = self.child(directory, name)?.writable()?;
         let cached = self.context.cache.take_name(directory, name);

@@ -59,8 +59,8 @@ impl Filesystem {
         Ok(())
     }
 
-    /// Records that `thread` has finished the lookups of a rename.
-    pub(crate) fn end_rename_lookups(&self, thread: u32) {
+    /// Records that `thread` has finished the lookups of a call, so that its next lookup cannot be the second one of a rename.
+    pub(crate) fn end_lookups(&self, thread: u32) {
         self.last_lookups.take(thread);
     }
 

@@ -220,7 +220,7 @@ impl AsyncFilesystem for Requests {
     ) -> Result<()> {
         let (name, new_name) = (stored(name)?, stored(new_name)?);
         let (from, to) = ((Node(parent.0), &*name), (Node(new_parent.0), &*new_name));
-        self.fs.end_rename_lookups(request.pid());
+        self.fs.end_lookups(request.pid());
         if flags == RenameFlags::RENAME_EXCHANGE {
             return self
                 .serve_for_user(request, self.fs.exchange(from, to, caller(request)))
