@@ -177,7 +177,12 @@ impl Grantor {
         // A page must not displace the leases on its own path, or every lookup would read that page again.
         let most = self.term.table.lock().share() / 4;
         let mut subdirectories = Vec::new();
-        for found in page.entries.iter().filter(|found| found.entry.is_directory()).take(most) {
+        for found in page
+            .entries
+            .iter()
+            .filter(|found| found.entry.is_directory())
+            .take(most)
+        {
             subdirectories.extend(grant(found.entry.ino)?.then_some(found.entry.ino));
         }
         let directory = is_leased.then(|| leases::stat(view, query.base)).transpose()?;

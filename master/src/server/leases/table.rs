@@ -223,10 +223,7 @@ impl Table {
 
     /// Recalls the leases that exceed the share of `id`.
     fn trim(&mut self, id: SubscriptionId, now: Duration) {
-        let (held, share) = (
-            &self.subscriptions[&id].held,
-            self.share(),
-        );
+        let (held, share) = (&self.subscriptions[&id].held, self.share());
         for directory in Vec::from_iter(held.values().copied().take(held.len().saturating_sub(share))) {
             self.recall(directory, id, &mut Waits::default(), now);
         }
