@@ -1,20 +1,12 @@
 //! Random changes while the mirror process and both leaders are killed. Each snapshot of the target must be a state of the source.
 
-use std::collections::BTreeMap;
-
 use gabion_client::{Client, CreateOptions, Error};
 use gabion_tests::cluster::{fs_path, seed};
-use gabion_tests::ledger::Found;
-use gabion_tests::load::{connect, put, survey};
+use gabion_tests::load::{connect, put};
 use gabion_tests::{Cluster, DEADLINE, KIB, MIB, content, scaled, until};
 
 use super::{Site, small};
 use crate::common::{Gate, kill_unless_ended};
-
-fn files(site: &Site, top: &str) -> BTreeMap<String, Found> {
-    let all = survey(&site.cluster, top).into_iter();
-    all.map(|(path, found)| (path[top.len()..].to_owned(), found)).collect()
-}
 
 async fn change(client: &Client, random: &mut fastrand::Rng) -> Result<(), Error> {
     let [directory, other] = [(); 2].map(|()| format!("/projects/d{}", random.u8(..4)));
@@ -49,7 +41,7 @@ fn every_snapshot_of_the_target_is_a_state_of_the_source() {
     let (target, gate) = Gate::start(small().masters(3), Cluster::chunkservers);
     let (mut source, mut target) = Site::pair(small().masters(3).start(), target);
     let client = source.cluster.runtime().block_on(connect(&source.cluster.access()));
-    let (mut random, mut complete) = (fastrand::Rng::with_seed(seed()), files(&source, "/projects"));
+    let (mut random, mut complete) = (fastrand::Rng::with_seed(seed()), source.files("/projects"));
     for round in 0..scaled(3, 60) {
         for _ in 0..30 {
             if let Err(error) = source.cluster.runtime().block_on(change(&client, &mut random)) {
@@ -81,9 +73,9 @@ fn every_snapshot_of_the_target_is_a_state_of_the_source() {
         source.cluster.wait_ready();
         target.cluster.wait_ready();
         target.update(&source);
-        assert_eq!(files(&target, &format!("/projects/.snapshot/{round}")), complete);
-        complete = files(&source, "/projects");
-        assert_eq!(files(&target, target.status()["snapshot"].as_str().unwrap()), complete);
+        assert_eq!(target.files(&format!("/projects/.snapshot/{round}")), complete);
+        complete = source.files("/projects");
+        assert_eq!(target.files(target.status()["snapshot"].as_str().unwrap()), complete);
         assert_eq!(source.cluster.names("/projects/.snapshot").len(), 1);
     }
     target.cluster.assert_masters_agree();

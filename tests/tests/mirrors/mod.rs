@@ -2,14 +2,18 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
+mod adoption;
 mod drill;
 mod kills;
 mod speed;
 mod trees;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use gabion_tests::command::Tool;
+use gabion_tests::command::{Outcome, Tool};
+use gabion_tests::ledger::Found;
+use gabion_tests::load::survey;
 use gabion_tests::{Cluster, Plan};
 use serde_json::Value;
 
@@ -50,6 +54,17 @@ impl Site {
             .gabion()
             .env("GABION_KEY_FILE", &self.key)
             .args(arguments.split(' '))
+    }
+
+    #[track_caller]
+    fn operate(&self, arguments: &str) -> Outcome {
+        self.cluster.operator().args(arguments.split(' ')).run().ok()
+    }
+
+    /// Returns the files below `top`, by their paths from there.
+    fn files(&self, top: &str) -> BTreeMap<String, Found> {
+        let all = survey(&self.cluster, top).into_iter();
+        all.map(|(path, found)| (path[top.len()..].to_owned(), found)).collect()
     }
 
     fn mirror(&self, peer: &Self, arguments: &str) -> Tool {

@@ -28,9 +28,19 @@ fn backups_made_with_link_dest_stay_linked() {
     assert_eq!(compare(first), 300_008);
     assert_eq!(compare("mv 0 1; rsync -aH --link-dest=../1 1/ 0/"), 0);
     assert_eq!(
-        compare("rm -r 1/d; printf four | dd of=0/d/large bs=4 seek=9 conv=notrunc status=none"),
+        compare("rm -r 1/d; printf four | dd of=0/sparse bs=4 seek=9 conv=notrunc status=none"),
         4
     );
+
+    for site in [&source, &target] {
+        site.gabion("mirror remove projects --apply").run().ok();
+    }
+    target
+        .mirror(&source, "create projects /projects /projects --adopt")
+        .run()
+        .ok();
+    // One name becomes a file of its own, which differs in nothing else.
+    assert_eq!(compare("rm ?/sparse; cp -p 1/small copy; mv copy 1/small"), 4);
     let refused = Mount::start(&target.cluster, &["--write-back"]).run("mkdir projects/0/d/new 2>&1 || true");
     assert!(refused.contains("Read-only file system"), "{refused}");
 }
@@ -38,14 +48,7 @@ fn backups_made_with_link_dest_stay_linked() {
 #[test]
 fn a_round_that_exceeds_a_quota_continues_or_starts_over() {
     let (source, target) = Site::pair(small().start(), small().start());
-    let limit = |size| {
-        target
-            .cluster
-            .operator()
-            .args(["quota", "set", "/projects", "--bytes", size])
-            .run()
-            .ok()
-    };
+    let limit = |size: &str| target.operate(&format!("quota set /projects --bytes {size}"));
     let run = || target.mirror(&source, "run projects --once");
     let large = content::bytes(1, 17 * MIB);
     source.put("large", &large);

@@ -40,7 +40,7 @@ Examples:
     Failback(Failback),
     /// End a mirror in this cluster, and keep the files
     #[command(after_help = "\
-Run this at both sites. A removed mirror cannot be continued.
+Run this at both sites. To mirror the same directories again later, use `gabion mirror create --adopt`.
 
 Examples:
   # Stop mirroring, and release the mirror's snapshots
@@ -91,9 +91,12 @@ pub(crate) struct Create {
     /// Directory in the other cluster
     #[arg(value_parser = remote_path)]
     pub(crate) source: FsPath,
-    /// Directory in this cluster, which must be empty or missing
+    /// Directory in this cluster, which must be empty or missing unless --adopt is given
     #[arg(value_parser = remote_path)]
     pub(crate) target: FsPath,
+    /// Accept a target that has files: save them in a snapshot, keep those that equal the source's, and delete the others
+    #[arg(long)]
+    pub(crate) adopt: bool,
     /// Report the mirror in both clusters' health when the copy is older than this
     #[arg(long, value_name = "DURATION", default_value = "1h")]
     pub(crate) max_lag: Span,

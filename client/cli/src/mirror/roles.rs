@@ -17,11 +17,22 @@ fn show_plan(steps: impl IntoIterator<Item = String>) -> Result<(), Failure> {
     output.flush()
 }
 
+async fn show_diverged(context: &Context, end: &End) -> Result<(), Failure> {
+    for name in end.diverged_snapshots().await? {
+        let path = &end.info().path;
+        context.say(&text::printable(&format!(
+            "the changes that were never mirrored are in the snapshot {path}@{name}"
+        )));
+    }
+    Ok(())
+}
+
 pub(super) async fn create(context: &Context, create: Create) -> Result<(), Failure> {
     let Create {
         name,
         source,
         target,
+        adopt,
         max_lag,
         peer,
     } = create;
@@ -35,7 +46,12 @@ pub(super) async fn create(context: &Context, create: Create) -> Result<(), Fail
     }
     peer.stat(&source).await?;
     context.client.create_dir_all(&target).await?;
-    mirror::create(&name, (&peer, &source), (&context.client, &target), max_lag.0).await?;
+    let (source, target) = ((&peer, &source), (&context.client, &target));
+    let end = match adopt {
+        true => mirror::adopt(&name, source, target, max_lag.0).await?,
+        false => mirror::create(&name, source, target, max_lag.0).await?,
+    };
+    show_diverged(context, &end).await?;
     context.say(&format!(
         "created the mirror {name}; start copying with `gabion mirror run {name}`"
     ));

@@ -69,6 +69,30 @@ pub async fn create(
     target: (&Client, &FsPath),
     max_lag: Duration,
 ) -> Result<End, Error> {
+    register(name, source, target, max_lag, false).await
+}
+
+/// Does what [`create`] does, but accepts a target that has entries, and saves them in a snapshot. The first round keeps the files
+/// that equal the source's, and replaces or deletes all others.
+///
+/// # Errors
+/// As [`create`].
+pub async fn adopt(
+    name: &str,
+    source: (&Client, &FsPath),
+    target: (&Client, &FsPath),
+    max_lag: Duration,
+) -> Result<End, Error> {
+    register(name, source, target, max_lag, true).await
+}
+
+async fn register(
+    name: &str,
+    source: (&Client, &FsPath),
+    target: (&Client, &FsPath),
+    max_lag: Duration,
+    adopts: bool,
+) -> Result<End, Error> {
     let (from, to) = (locate(source).await?, locate(target).await?);
     let new = |role, peer: &MirrorPeer| {
         MirrorAction::Create(NewMirror {
@@ -76,11 +100,16 @@ pub async fn create(
             role,
             peer: peer.clone(),
             max_lag_ms: Span(max_lag).millis(),
+            adopts,
         })
     };
     // An interrupted attempt may have left the source's end.
-    let is_left =
-        |End { info, .. }: &End| info.state.name == name && info.end.root == from.root && info.state.peer == to;
+    let is_left = |End { info, .. }: &End| {
+        info.state.role == MirrorRole::Source
+            && info.state.name == name
+            && info.end.root == from.root
+            && info.state.peer == to
+    };
     let left = list(source.0).await?.into_iter().find(is_left);
     let id = left.as_ref().map_or_else(crate::random, |left| left.info.end.id);
     let (source_end, target_end) = (MirrorEnd { root: from.root, id }, MirrorEnd { root: to.root, id });
@@ -166,6 +195,19 @@ impl End {
     #[must_use]
     pub fn info(&self) -> &MirrorInfo {
         &self.info
+    }
+
+    /// Returns the names of the snapshots that keep changes of this end which were never mirrored.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters.
+    pub async fn diverged_snapshots(&self) -> Result<Vec<String>, Error> {
+        let all = self.client.snapshots(Some(&self.info.path)).await?;
+        let prefix = format!("diverged-{}-", self.info.state.name);
+        let own = all
+            .into_iter()
+            .filter(|found| found.root == self.info.end.root && found.name.starts_with(&prefix));
+        Ok(own.map(|found| found.name).collect())
     }
 
     /// Changes the lag above which this end's cluster reports the mirror.

@@ -4,13 +4,15 @@
 //! store all progress, so you can repeat each of these after an interruption.
 
 mod end;
+mod existing;
+mod pages;
 mod pieces;
 mod pipeline;
 mod rounds;
 mod switch;
 mod window;
 
-pub use end::{End, create, list};
+pub use end::{End, adopt, create, list};
 pub use gabion_protocol::messages::master::mirrors::{MirrorInfo, MirrorRole, MirrorSnapshot, MirrorState};
 pub use rounds::{Report, abandon_round, promote, update};
 pub use switch::{Goal, Stage, SwitchPlan, plan_switch};

@@ -16,15 +16,16 @@ use gabion_protocol::hint::{FileName, Origin, Position, WrittenRange};
 use gabion_protocol::limits::{MESSAGE_BYTES_MAX, SMALL_CHUNK_BYTES, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::mirrors::{
-    ContentEnd, Cursor, MirrorAnswer, MirrorQuery, MirrorSnapshot, NewFile, Placement, RoundAction, Span, Step,
-    TreeChange,
+    ContentEnd, Cursor, MirrorAnswer, MirrorSnapshot, NewFile, Placement, RoundAction, Span, Step, TreeChange,
 };
 use gabion_protocol::messages::master::{ChangedRange, FileHandle, Located, Query, RangeChanges, Response};
 use gabion_protocol::process::write_time_us;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::end::{End, ask, unexpected};
+use super::end::{End, unexpected};
+use super::existing::Existing;
+use super::pages::{Changes, Pages};
 use super::pieces::{self, Piece};
 use super::window::{READ_BYTES, Reading, Window};
 use crate::error::unpack;
@@ -42,14 +43,6 @@ const STEPS_MAX: usize = 1536;
 const BATCH_STEPS_MAX: usize = 200;
 /// The most large chunks that are sent to the target at a time. Each takes write memory on its chunkservers.
 const UPLOADS_MAX: usize = 16;
-
-/// Two snapshots of one end.
-#[derive(Clone, Copy)]
-pub(super) struct Changes<'a> {
-    pub(super) end: &'a End,
-    pub(super) from: Option<&'a MirrorSnapshot>,
-    pub(super) to: &'a MirrorSnapshot,
-}
 
 /// A step that can be applied.
 struct Ready {
@@ -78,9 +71,11 @@ pub(super) async fn run(changes: Changes<'_>, target: &End, after: Option<Cursor
         file: None,
         steps,
     };
+    let existing = Existing::new(changes, target, after.clone());
+    let changes = Some(changes);
     let all = try_join3(
-        fetch_pages(changes, after, page_sender).boxed(),
-        starter.run(pages).boxed(),
+        fetch_pages(Pages { changes, after }, page_sender).boxed(),
+        starter.run(pages, existing).boxed(),
         apply(target, pending).boxed(),
     );
     Ok(all.await?.2)
@@ -100,31 +95,11 @@ fn in_snapshot(snapshot: &MirrorSnapshot, path: &FsPath) -> Result<FsPath, Error
     )
 }
 
-async fn fetch_pages(
-    changes: Changes<'_>,
-    mut after: Option<Cursor>,
-    pages: mpsc::Sender<Vec<TreeChange>>,
-) -> Result<(), Error> {
-    let End { client, info } = changes.end;
-    loop {
-        let session = client.inner.masters.session().await?.id();
-        let query = MirrorQuery::Changes {
-            end: info.end,
-            from: changes.from.cloned(),
-            to: changes.to.clone(),
-            after,
-            session,
-        };
-        let MirrorAnswer::Changes(page) = ask(client, query).await? else {
-            return Err(unexpected());
-        };
-        let page = *page;
-        client.inner.servers.learn(page.servers);
-        after = page.next;
-        if pages.send(page.changes).await.is_err() || after.is_none() {
-            return Ok(());
-        }
+async fn fetch_pages(mut pages: Pages<'_>, sender: mpsc::Sender<Vec<TreeChange>>) -> Result<(), Error> {
+    while let Some(page) = pages.fetch().await? {
+        sender.send(page).await.map_err(Error::defect)?;
     }
+    Ok(())
 }
 
 /// Turns changes into steps, and starts their transfers.
@@ -142,11 +117,23 @@ struct Starter<'a> {
 }
 
 impl Starter<'_> {
-    async fn run(mut self, mut pages: mpsc::Receiver<Vec<TreeChange>>) -> Result<(), Error> {
+    async fn run(
+        mut self,
+        mut pages: mpsc::Receiver<Vec<TreeChange>>,
+        mut existing: Existing<'_>,
+    ) -> Result<(), Error> {
         while let Some(page) = pages.recv().await {
             for change in page {
-                self.start(change).await?;
+                while let Some(removal) = existing.removal_before(Some(&change.path)).await? {
+                    self.start(removal).await?;
+                }
+                if let Some(change) = existing.reduce(change) {
+                    self.start(change).await?;
+                }
             }
+        }
+        while let Some(removal) = existing.removal_before(None).await? {
+            self.start(removal).await?;
         }
         Ok(())
     }

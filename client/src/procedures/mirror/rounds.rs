@@ -3,7 +3,8 @@
 use gabion_protocol::messages::master::mirrors::{MirrorAction, MirrorRole, MirrorSnapshot, RoundAction, RoundKind};
 
 use super::end::End;
-use super::pipeline::{self, Changes};
+use super::pages::Changes;
+use super::pipeline;
 use crate::procedures::Control;
 use crate::{Error, ErrorCode};
 

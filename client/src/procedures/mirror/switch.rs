@@ -78,7 +78,7 @@ fn stages(local: &MirrorState, peer: &MirrorState, goal: Goal) -> Result<Vec<Sta
             return Err("this end was promoted, so run `gabion mirror failback` at the other site");
         }
         _ if !has_followed(peer, local) => {
-            return Err("the ends have no snapshot in common; create a new mirror in an empty directory");
+            return Err("the ends have no snapshot in common; remove both, and create the mirror again with --adopt");
         }
         _ if goal == Goal::Switch => return Err("the other end was promoted, so run `gabion mirror failback`"),
         _ => vec![Stage::Rejoin, Stage::CatchUp],

@@ -102,7 +102,12 @@ impl Tree {
         let above = above
             .names()
             .try_fold(self.path.clone(), |path, name| join(&path, name))?;
-        let (parent, whole) = (names::find_directory(tx.rows(), &above)?, join(&above, name)?);
+        let parent = match names::find_directory(tx.rows(), &above) {
+            // An adoption also removes the entries of a directory that it has displaced.
+            Err(ApplyError::Refused(_)) if *placement == Placement::Removed => return Ok(None),
+            found => found?,
+        };
+        let whole = join(&above, name)?;
         if let Some(displaced) = tx.get(&DentryKey::new(parent, name))? {
             self.park(tx, &whole, displaced.ino)?;
         }

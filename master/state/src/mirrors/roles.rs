@@ -113,8 +113,11 @@ fn create(tx: &mut Tx<'_>, end: MirrorEnd, new: &NewMirror, bases: Bases) -> Res
     }
     // An end always has a snapshot, so its directory cannot be removed.
     let base = bases.take_consistent(tx, &new.name)?;
-    if new.role == MirrorRole::Target && base.totals != [0; 3] {
-        return Err(Refusal::NotEmpty { path }.into());
+    if new.role == MirrorRole::Target && !base.is_empty() {
+        if !new.adopts {
+            return Err(Refusal::NotEmpty { path }.into());
+        }
+        bases.take(tx, "diverged", &new.name)?;
     }
     let state = MirrorState {
         name: new.name.clone(),
@@ -136,7 +139,7 @@ fn create(tx: &mut Tx<'_>, end: MirrorEnd, new: &NewMirror, bases: Bases) -> Res
 
 fn remove(tx: &mut Tx<'_>, state: &MirrorState, bases: Bases) -> Result<(), ApplyError> {
     // In the middle of a round, only the snapshots hold a consistent state.
-    if state.round.is_some() && state.received.is_some() {
+    if state.can_roll_back() {
         return Ok(Start::of(state, bases).keep_all(tx)?);
     }
     state.snapshots().try_for_each(|snapshot| bases.release(tx, snapshot))

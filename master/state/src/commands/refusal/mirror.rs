@@ -67,7 +67,7 @@ impl MirrorRefusal {
             Self::InVersioned => "mirror the whole versioned directory",
             Self::SnapshotNeeded => "the next round removes it, and so does `gabion mirror remove`",
             Self::NoCommonSnapshot | Self::Differs => {
-                "this happens after the masters were restored from a backup; create a new mirror in an empty directory"
+                "if masters were restored from a backup, remove the mirror at both sites, and create it again with --adopt"
             }
             Self::Unknown | Self::Overlap | Self::Role(_) | Self::Superseded | Self::Incomplete => {
                 "run `gabion mirror status` at both sites"

@@ -64,7 +64,7 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
     let own_ino = read::resolve(&machine.rows, &other.file).map_or(Ino(0), |place| place.ino);
     let share = |(base, path), ino| SharedRange { source: FileHandle { base, path }, expected: (ino, None), source_offset: 0, offset: 5, length: 10 };
     let mirror_end = MirrorEnd { root: read::resolve(&machine.rows, &directory()).map_or(Ino(0), |place| place.ino), id: 7 };
-    let mirror = NewMirror { name: text(), role: MirrorRole::Source, peer: MirrorPeer { cluster: CLUSTER, root: ino }, max_lag_ms: 1 };
+    let mirror = NewMirror { name: text(), role: MirrorRole::Source, peer: MirrorPeer { cluster: CLUSTER, root: ino }, max_lag_ms: 1, adopts: false };
     let now = FileTime::new(9, 1);
     let touch = Mutation {
         edit: Edit { base: target.file_from.0, path: target.file_from.1.clone(), action: EditAction::Update, options: edit_options.clone() },

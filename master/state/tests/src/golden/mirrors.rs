@@ -35,7 +35,7 @@ pub(super) fn all(golden: &mut Golden) {
     }
     let rounds = [RoundAction::Begin(snapshot()), RoundAction::Undo, RoundAction::Reserve, RoundAction::Apply(steps), RoundAction::Finish];
     let actions = [
-        Action::Create(m::NewMirror { name: "m".to_owned(), role: m::MirrorRole::Target, peer: peer(), max_lag_ms: 7 }),
+        Action::Create(m::NewMirror { name: "m".to_owned(), role: m::MirrorRole::Target, peer: peer(), max_lag_ms: 7, adopts: true }),
         Action::Remove, Action::SetMaxLag(7), Action::Offer, Action::Confirm(snapshot()), Action::Withdraw(snapshot()), Action::Demote,
         Action::Promote, Action::Reverse { common: snapshot(), copy: m::MirrorSnapshot { revision: 1, ..snapshot() } }, Action::Attach,
     ];

@@ -22,12 +22,14 @@ pub struct MirrorCommand {
 pub struct NewMirror {
     /// The name: ASCII letters, digits, dots, hyphens and underscores.
     pub name: String,
-    /// The role. The directory of a target must be empty.
+    /// The role.
     pub role: MirrorRole,
     /// The other end.
     pub peer: MirrorPeer,
     /// The lag above which health reports the mirror, in milliseconds.
     pub max_lag_ms: u64,
+    /// Whether the directory of a target may have entries. They are saved in a snapshot.
+    pub adopts: bool,
 }
 
 /// What a [`MirrorCommand`] does. Append only.

@@ -62,6 +62,14 @@ pub struct MirrorSnapshot {
     pub totals: [u64; 3],
 }
 
+impl MirrorSnapshot {
+    /// Returns whether it shows an empty directory.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.totals == [0; 3]
+    }
+}
+
 /// One end of a mirror.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MirrorState {
@@ -104,6 +112,12 @@ impl MirrorState {
     #[must_use]
     pub fn is_behind(&self, wall_ms: i64) -> bool {
         self.lag(wall_ms) > Duration::from_millis(self.max_lag_ms)
+    }
+
+    /// Returns whether a round is in progress that has begun with an earlier round's state, or with adopted files.
+    #[must_use]
+    pub fn can_roll_back(&self) -> bool {
+        self.round.is_some() && (self.received.is_some() || !self.base.is_empty())
     }
 
     /// Returns the snapshot that a rollback in progress has started from.

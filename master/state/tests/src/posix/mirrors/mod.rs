@@ -39,6 +39,7 @@ fn pair() -> (World, World) {
                 role,
                 peer,
                 max_lag_ms: 1,
+                adopts: false,
             }))
             .unwrap();
         world

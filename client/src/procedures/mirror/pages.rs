@@ -1,0 +1,47 @@
+//! Reads the changes between two snapshots, page by page.
+
+use gabion_protocol::messages::master::mirrors::{Cursor, MirrorAnswer, MirrorQuery, MirrorSnapshot, TreeChange};
+
+use super::end::{End, ask, unexpected};
+use crate::Error;
+
+/// Two snapshots of one end.
+#[derive(Clone, Copy)]
+pub(super) struct Changes<'a> {
+    pub(super) end: &'a End,
+    pub(super) from: Option<&'a MirrorSnapshot>,
+    pub(super) to: &'a MirrorSnapshot,
+}
+
+pub(super) struct Pages<'a> {
+    /// `None` if no page is left.
+    pub(super) changes: Option<Changes<'a>>,
+    pub(super) after: Option<Cursor>,
+}
+
+impl Pages<'_> {
+    /// Returns the next page, which may be empty although more follow.
+    pub(super) async fn fetch(&mut self) -> Result<Option<Vec<TreeChange>>, Error> {
+        let Some(Changes { end, from, to }) = self.changes else {
+            return Ok(None);
+        };
+        let session = end.client.inner.masters.session().await?.id();
+        let query = MirrorQuery::Changes {
+            end: end.info.end,
+            from: from.cloned(),
+            to: to.clone(),
+            after: self.after.clone(),
+            session,
+        };
+        let MirrorAnswer::Changes(page) = ask(&end.client, query).await? else {
+            return Err(unexpected());
+        };
+        let page = *page;
+        end.client.inner.servers.learn(page.servers);
+        self.after = page.next;
+        if self.after.is_none() {
+            self.changes = None;
+        }
+        Ok(Some(page.changes))
+    }
+}
