@@ -99,6 +99,35 @@ fn a_lost_site_returns_without_losing_a_write_of_either() {
 }
 
 #[test]
+fn a_round_that_cannot_finish_prevents_neither_promotion_nor_removal() {
+    let (first, second) = Site::pair(small().start(), small().start());
+    let get_stuck = |source: &Site, target: &Site| {
+        target.gabion("snapshot create /projects/d@kept").run().ok();
+        source.gabion("rm -r /projects/d").run().ok();
+        target
+            .mirror(source, "run projects --once")
+            .run()
+            .fails(4, &["snapshot"]);
+    };
+    first.put("d/file", b"data");
+    second.update(&first);
+    get_stuck(&first, &second);
+    second.gabion("mirror promote projects --apply").run().ok();
+    second.gabion("snapshot rm /projects/d@kept").run().ok();
+
+    // The second attempt stands for one that continues an interrupted failback.
+    for _ in 0..2 {
+        let followed = first.mirror(&second, "failback projects --follow --apply").run().ok();
+        assert!(followed.stderr.contains("/projects@diverged-"), "{followed}");
+    }
+    assert_read_only(&first);
+    get_stuck(&second, &first);
+    first.gabion("mirror remove projects --apply").run().ok();
+    assert_eq!(first.cluster.names("/projects"), ["d"]);
+    assert_eq!(first.read("d/file"), b"data");
+}
+
+#[test]
 fn both_clusters_report_the_lag_and_the_service_keeps_copying() {
     let (source, target) = Site::pair(small().start(), small().start());
     for (site, role) in [(&source, "source"), (&target, "target")] {

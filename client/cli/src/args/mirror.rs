@@ -45,7 +45,7 @@ Run this at both sites. To mirror the same directories again later, use `gabion 
 Examples:
   # Stop mirroring, and release the mirror's snapshots
   gabion mirror remove projects --apply")]
-    Remove(Change),
+    Remove(Remove),
 }
 
 /// How to reach the other cluster.
@@ -164,6 +164,15 @@ pub(crate) struct Change {
     /// Make the change; without this option, only show the plan
     #[arg(long)]
     pub(crate) apply: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Remove {
+    #[command(flatten)]
+    pub(crate) change: Change,
+    /// Leave the changes and temporary entries of an unfinished round in place
+    #[arg(long)]
+    pub(crate) no_rollback: bool,
 }
 
 #[derive(Debug, Args)]

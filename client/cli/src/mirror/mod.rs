@@ -28,6 +28,6 @@ pub(crate) fn run(context: &Context, command: Mirror) -> LocalBoxFuture<'_, Resu
             back.switch,
             if back.follow { Goal::Follow } else { Goal::Failback },
         )),
-        Mirror::Remove(change) => Box::pin(roles::remove(context, change)),
+        Mirror::Remove(remove) => Box::pin(roles::remove(context, remove)),
     }
 }

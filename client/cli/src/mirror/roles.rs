@@ -6,7 +6,7 @@ use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::rough_span;
 
 use super::peer;
-use crate::args::mirror::{Change, Create, Switch};
+use crate::args::mirror::{Change, Create, Remove, Switch};
 use crate::context::Context;
 
 fn show_plan(steps: impl IntoIterator<Item = String>) -> Result<(), Failure> {
@@ -100,10 +100,10 @@ pub(super) async fn switch(context: &Context, Switch { change, link }: Switch, g
         .await?;
     let (here, there) = (local.info().path.clone(), peer.info().path.clone());
     let common = text::rfc3339(peer.info().state.synced_ms());
-    let plan = mirror::plan_switch(local, peer, goal)?;
+    let plan = mirror::plan_switch(local.clone(), peer, goal)?;
     if plan.stages().is_empty() {
         context.say("this cluster is the source already");
-        return Ok(());
+        return show_diverged(context, &local).await;
     }
     show_plan(plan.stages().iter().map(|stage| match stage {
         Stage::Rejoin => format!("make {here} read-only, save it in a snapshot, and roll it back to {common}"),
@@ -116,13 +116,8 @@ pub(super) async fn switch(context: &Context, Switch { change, link }: Switch, g
         return context.not_applied();
     }
     let applied = plan.apply(&context.stop).await;
-    let report =
-        applied.inspect_err(|_| context.say("the plan is incomplete; run the same command again to continue"))?;
-    if let Some(name) = report.diverged {
-        context.say(&text::printable(&format!(
-            "the changes that were never mirrored are in the snapshot {here}@{name}"
-        )));
-    }
+    applied.inspect_err(|_| context.say("the plan is incomplete; run the same command again to continue"))?;
+    show_diverged(context, &local).await?;
     context.say(match goal {
         Goal::Follow => "this cluster is the target now; make sure that `gabion mirror run` is running here",
         _ => "this cluster is the source now; make sure that `gabion mirror run` is running at the other site",
@@ -130,22 +125,29 @@ pub(super) async fn switch(context: &Context, Switch { change, link }: Switch, g
     Ok(())
 }
 
-pub(super) async fn remove(context: &Context, change: Change) -> Result<(), Failure> {
-    let end = End::find(&context.client, &change.name).await?;
+pub(super) async fn remove(context: &Context, Remove { change, no_rollback }: Remove) -> Result<(), Failure> {
+    let mut end = End::find(&context.client, &change.name).await?;
     let MirrorInfo { path, state, .. } = end.info();
-    let snapshots = match (&state.round, &state.received) {
-        (Some(_), Some(_)) => format!(
-            "keep the snapshot {}, because the directory is in the middle of a round",
-            state.base.name
-        ),
-        _ => "remove the mirror's own snapshots".to_owned(),
-    };
-    show_plan([
-        format!("end the mirror in this cluster, and leave {path} writable"),
-        snapshots,
-    ])?;
+    let rolls_back = state.can_roll_back() && !no_rollback;
+    let round = state
+        .round
+        .as_ref()
+        .map(|_| match (state.can_roll_back(), no_rollback) {
+            (true, false) => "roll back the unfinished round".to_owned(),
+            (true, true) => format!("leave the round unfinished, and keep the snapshot {}", state.base.name),
+            (false, _) => "keep the files that have arrived, of which the last may be incomplete".to_owned(),
+        });
+    show_plan(
+        round
+            .into_iter()
+            .chain([format!("end the mirror in this cluster, and leave {path} writable")]),
+    )?;
     if !change.apply {
         return context.not_applied();
+    }
+    if rolls_back {
+        let undone = mirror::roll_back(&mut end, &context.stop).await;
+        undone.inspect_err(|_| context.say("the rollback is incomplete; try again, or add --no-rollback"))?;
     }
     end.remove().await?;
     context.say("removed the mirror from this cluster; remove it at the other site too");

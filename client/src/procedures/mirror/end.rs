@@ -218,7 +218,8 @@ impl End {
         self.act(MirrorAction::SetMaxLag(Span(max_lag).millis())).await
     }
 
-    /// Removes this end. The directory keeps its files, and becomes writable.
+    /// Removes this end. The directory keeps its files, and becomes writable. An unfinished round leaves a mixture of old and new
+    /// files, unless you call [`super::roll_back`] first.
     ///
     /// # Errors
     /// As [`Self::set_max_lag`].

@@ -16,8 +16,6 @@ pub struct Report {
     pub entries: u64,
     /// The bytes of file data that were received.
     pub bytes: u64,
-    /// The snapshot in which a former source keeps the changes that never reached the other end.
-    pub diverged: Option<String>,
 }
 
 /// Brings `target` up to the state that `source` has now. It first completes an interrupted round.
@@ -94,12 +92,9 @@ pub(super) async fn complete(source: Option<&End>, target: &mut End, report: &mu
     while target.info.state.round.is_some() {
         target.advance(RoundAction::Finish).await?;
     }
-    match round.kind {
-        RoundKind::Receive(_) => {
-            (report.entries, report.bytes) = (report.entries + round.entries, report.bytes + round.bytes)
-        }
-        RoundKind::Rejoin(from) if round.entries > 0 => report.diverged = Some(from.name),
-        RoundKind::Rejoin(_) | RoundKind::Undo(_) => {}
+    if matches!(round.kind, RoundKind::Receive(_)) {
+        report.entries += round.entries;
+        report.bytes += round.bytes;
     }
     Ok(())
 }
@@ -118,6 +113,22 @@ pub async fn abandon_round(source: &mut End, target: &mut End) -> Result<(), Err
     source.act(MirrorAction::Withdraw(snapshot)).await
 }
 
+/// Rolls an unfinished round of `target` back. This needs no contact with the source.
+///
+/// # Errors
+/// [`ErrorCode::Conflict`] if the end is not a target, and any error of writing to the cluster.
+pub async fn roll_back(target: &mut End, control: &Control) -> Result<(), Error> {
+    target.act(MirrorAction::Attach).await?;
+    control.until_cancelled(Box::pin(undo(target))).await
+}
+
+async fn undo(target: &mut End) -> Result<(), Error> {
+    if receiving(target).is_some() {
+        target.advance(RoundAction::Undo).await?;
+    }
+    complete(None, target, &mut Report::default()).await
+}
+
 /// Makes `end` writable, with the state of its last complete round. This needs no contact with the other end.
 ///
 /// # Errors
@@ -128,12 +139,11 @@ pub async fn promote(end: &mut End, control: &Control) -> Result<(), Error> {
 
 pub(super) async fn make_writable(end: &mut End) -> Result<(), Error> {
     if end.info.state.role == MirrorRole::Target {
-        let report = &mut Report::default();
         end.act(MirrorAction::Attach).await?;
         if end.info.state.round.as_ref().is_some_and(|round| round.is_applied) {
-            match complete(None, end, report).await {
-                // Such a round is rolled back like an incomplete one.
-                Err(error) if error.code() == ErrorCode::ChecksumMismatch => {}
+            match complete(None, end, &mut Report::default()).await {
+                // The totals differ, or a deleted directory has snapshots. Such a round is rolled back like an incomplete one.
+                Err(error) if matches!(error.code(), ErrorCode::ChecksumMismatch | ErrorCode::NotEmpty) => {}
                 completed => completed?,
             }
         }
@@ -145,10 +155,7 @@ pub(super) async fn make_writable(end: &mut End) -> Result<(), Error> {
                 help,
             ));
         }
-        if receiving(end).is_some() {
-            end.advance(RoundAction::Undo).await?;
-        }
-        complete(None, end, report).await?;
+        undo(end).await?;
     }
     end.act(MirrorAction::Promote).await
 }

@@ -269,6 +269,7 @@ impl Walk<'_> {
         if let Some(known) = self.directories.get(&(at, directory)) {
             return Ok(known.clone());
         }
+        self.spend(1);
         let path = match history::get(self.rows, &InodeKey(directory), Some(at))? {
             _ if directory == self.root => Some(FsPath::root()),
             Some(inode) if inode.has_name() && directory != Ino::ROOT && climbed <= DEPTH_MAX => {

@@ -7,7 +7,7 @@ use gabion_protocol::messages::master::{ChangedRange, RangeChanges};
 
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::files::ranges;
-use crate::key::{self, ExtentKey, InodeKey, Key as _};
+use crate::key::{self, ExtentKey, InodeKey, Key as _, WriteLeaseKey};
 use crate::tx::{ApplyError, Tx, at_most};
 
 /// Applies `changes` to `file`, and keeps its modification time. If they would replace more extents than one command may, this only
@@ -25,6 +25,10 @@ pub(super) fn write(
         true => first_clearing(tx, file, changes, content.length)?,
         false => None,
     };
+    // No client can write here, so its lease must not hold the mirror up.
+    if tx.get(&WriteLeaseKey(file))?.is_some() {
+        tx.delete(&WriteLeaseKey(file));
+    }
     ranges::write(tx, session, file, clearing.as_ref().unwrap_or(changes), wall_ms)?;
     let mut inode = tx.require(&InodeKey(file))?;
     inode.set_modified(before.modified());

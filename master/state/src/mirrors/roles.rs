@@ -35,8 +35,10 @@ pub(crate) fn run(
         _ => ends::find(tx.rows(), end)?,
     };
     // Old versions are stored at the top of their versioned directory, so a part of one cannot be mirrored.
-    if !matches!(action, MirrorAction::Remove | MirrorAction::Promote)
-        && Slot::of(tx.rows(), &names::absolute(tx.rows(), end.root, &FsPath::root())?)?.is_some()
+    if !matches!(
+        action,
+        MirrorAction::Remove | MirrorAction::Attach | MirrorAction::Promote
+    ) && Slot::of(tx.rows(), &names::absolute(tx.rows(), end.root, &FsPath::root())?)?.is_some()
     {
         return Err(MirrorRefusal::InVersioned.into());
     }

@@ -52,17 +52,28 @@ pub(super) async fn round(client: &Client, directory: FsPath) -> Result<(), Erro
     put(client, &below(&first, "late"), b"late").await?;
     later.insert("late".to_owned(), b"late".to_vec());
 
-    let plan = mirror::plan_switch(target.peer(client).await?, target.clone(), Goal::Failback)?;
-    let diverged = plan
-        .apply(&control)
-        .await?
-        .diverged
-        .expect("the first directory has a change of its own");
+    tokio::select! {
+        biased;
+        done = fail_back(client, &source, &target) => done?,
+        () = pause(500) => trace::count("operators: a failback was interrupted"),
+    }
+    // A late request may also change a role, so that the plan no longer fits.
+    while !is_accepted(fail_back(client, &source, &target).await, ErrorCode::Conflict)? {
+        pause(1000).await;
+    }
+    let diverged = source.diverged_snapshots().await?.pop();
+    let diverged = diverged.expect("the first directory has a change of its own");
     verify(client, &first, &files).await?;
     verify(client, &snapshot_path(&first, &diverged)?, &later).await?;
     trace::count("operators: a mirror has failed back");
     source.remove().await?;
     target.remove().await
+}
+
+async fn fail_back(client: &Client, former: &End, promoted: &End) -> Result<(), Error> {
+    let (local, peer) = (promoted.peer(client).await?, former.peer(client).await?);
+    let plan = mirror::plan_switch(local, peer, Goal::Failback)?;
+    plan.apply(&Control::new()).await.map(drop)
 }
 
 pub(super) async fn check(client: &Client) -> Result<(), Error> {
@@ -74,7 +85,11 @@ pub(super) async fn check(client: &Client) -> Result<(), Error> {
             .into_iter()
             .find(is_target)
             .expect("the mirror exists");
-        mirror::update(&mut target.peer(client).await?, &mut target, &Control::new()).await?;
+        let (mut source, control) = (target.peer(client).await?, Control::new());
+        while !is_accepted(
+            mirror::update(&mut source, &mut target, &control).await,
+            ErrorCode::HolderEnded,
+        )? {}
         verify(client, &directory, &files).await?;
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! The cost of changes, fencing, snapshots, limits and Object Lock.
 
 use gabion_protocol::limits::{BATCH_ROWS_MAX, DEPTH_MAX};
-use gabion_protocol::messages::master::{Retention, RetentionMode, VersionChange};
+use gabion_protocol::messages::master::{Change, FileChange, Retention, RetentionMode, VersionChange};
 
 use super::*;
 
@@ -60,6 +60,23 @@ fn only_the_last_process_writes_and_none_after_a_promotion() {
         assert_eq!(target.act(late).unwrap_err().code(), ErrorCode::HolderEnded);
     }
     target.run(mkdir("/m/new")).unwrap();
+}
+
+#[test]
+fn a_write_lease_at_the_target_does_not_stop_a_round() {
+    let (mut source, mut target) = pair();
+    put(&mut source, "/m/f", b"old");
+    target.follow(&mut source);
+    let what = Change::TakeLease {
+        ms: 60_000,
+        holder: "writer".to_owned(),
+    };
+    let (file, lease) = (target.inode_at("/m/f"), None);
+    target
+        .run(ClientCommand::ChangeFile(FileChange { file, lease, what }))
+        .unwrap();
+    source.write_at("/m/f", 0, b"new").unwrap();
+    target.follow(&mut source);
 }
 
 #[test]
