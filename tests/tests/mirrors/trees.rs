@@ -1,7 +1,8 @@
-//! Trees as mounts write them, and rounds that cannot finish.
+//! Trees as mounts write them, unusual files, chains, and rounds that cannot finish.
 
+use gabion_protocol::limits::DEPTH_MAX;
 use gabion_tests::mount::{self, Mount};
-use gabion_tests::{MIB, content};
+use gabion_tests::{DEADLINE, MIB, content, until};
 
 use super::{Site, small};
 
@@ -64,4 +65,29 @@ fn a_round_that_exceeds_a_quota_continues_or_starts_over() {
     run().run().fails(9, &["quota"]);
     run().arg("--start-over").run().ok();
     assert_eq!(target.cluster.names("/projects"), ["large"]);
+}
+
+#[test]
+fn encoded_files_and_the_deepest_paths_pass_along_a_chain() {
+    let (first, second) = Site::pair(small().chunkservers(5).start(), small().start());
+    let encoded = content::bytes(1, 3 * MIB);
+    first.put("cold/file", &encoded);
+    first.operate("ec set /projects/cold --scheme 2+2 --after 0s");
+    until("the file is encoded", DEADLINE, || {
+        (first.operate("ec status /projects/cold -o json").json()["bytes"]["encoded"] == 3 * MIB).then_some(())
+    });
+    // This file has more extents than a page of changes includes.
+    let (deep, large) = ("/d".repeat(DEPTH_MAX - 1), content::bytes(2, 17 * MIB));
+    let upload = first.gabion(&format!("upload --parents --chunk-size 1MiB - /projects{deep}"));
+    first.cluster.assert_stored(upload.run_with(&large));
+    assert_eq!(second.update(&first), 20 * MIB);
+    first.gabion(&format!("truncate 5 /projects{deep}")).run().ok();
+    assert_eq!(second.update(&first), 0);
+
+    first.operate("mkdir /third");
+    first.operate("admin key grant mirror /third --manage --apply");
+    first.mirror(&second, "create chained /projects /third").run().ok();
+    first.mirror(&second, "run chained --once").run().ok();
+    assert!(first.operate("cat /third/cold/file").stdout == encoded);
+    assert_eq!(first.operate(&format!("cat /third{deep}")).stdout, large[..5]);
 }

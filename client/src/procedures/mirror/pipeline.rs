@@ -229,7 +229,12 @@ impl Starter<'_> {
         let start = info.state.rolls_back_from().unwrap_or(&info.state.base);
         let path = match (is_first, former, self.file) {
             (true, None, _) => return self.new_file().await,
-            (true, Some(former), _) => in_snapshot(start, &former).unwrap_or(former),
+            (true, Some(former), _) => match in_snapshot(start, &former) {
+                Ok(old) if below(&info.path, old.as_str()).is_ok() => old,
+                // A path at the limits does not fit below `.snapshot`. If the file has moved too, the defaults must do.
+                _ if former == *path => former,
+                _ => return self.new_file().await,
+            },
             (false, _, Some(file)) => return Ok(file),
             // The round was interrupted in this file.
             (false, _, None) => path.clone(),
@@ -264,9 +269,9 @@ impl Starter<'_> {
 
     fn reader(&self, path: &FsPath, located: Located) -> Result<FileReader, Error> {
         let End { client, info } = self.changes.end;
-        // A path at the limits does not fit below `.snapshot`. The extents at hand may still suffice.
-        let path = in_snapshot(self.changes.to, path).or_else(|_| in_snapshot(self.changes.to, &FsPath::root()))?;
         let shown = below(&info.path, path.as_str()).unwrap_or_else(|_| path.clone());
+        // A path at the limits does not fit below `.snapshot`, so the masters find the file by its inode.
+        let path = in_snapshot(self.changes.to, &FsPath::root())?;
         Ok(FileReader::new(
             &client.inner,
             &shown,

@@ -48,8 +48,8 @@ impl Master {
                 None => format!("cannot read {path}"),
                 Some(_) => CANNOT_ASK.to_owned(),
             };
-            let opened = read::open(view, part.base, &path);
-            let read::Opened { place, name, handle } = opened.map_err(|error| refused(&cannot, error))?;
+            let opened = read::open(view, part.base, &path).map_err(|error| refused(&cannot, error))?;
+            let read::Opened { place, name, handle } = opened.descend_to(view, part.ino)?;
             if part.ino.is_some_and(|expected| expected != place.ino) {
                 let error = WireError::new(
                     ErrorCode::Conflict,

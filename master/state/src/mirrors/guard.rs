@@ -6,7 +6,7 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::mirrors::MIRRORS_MAX;
 
 use crate::commands::reply::{MirrorRefusal, Refusal};
-use crate::history::inode_of;
+use crate::history::{self, inode_of};
 use crate::key::{
     self, Body, Inode, InodeKey, Key as _, Kind, Mirror, MirrorKey, ReadOnlyTreesKey, Revision, SnapshotKey,
 };
@@ -25,14 +25,24 @@ pub(crate) fn read_only_trees(rows: &dyn Rows) -> Result<BTreeSet<Ino>, RowsErro
 }
 
 /// Returns whether one of `inodes` is one of the directories `trees`, or has a name below one.
-pub(super) fn any_within(rows: &dyn Rows, mut inodes: Vec<Ino>, trees: &BTreeSet<Ino>) -> Result<bool, RowsError> {
+pub(super) fn any_within(rows: &dyn Rows, inodes: Vec<Ino>, trees: &BTreeSet<Ino>) -> Result<bool, RowsError> {
+    any_within_as_of(rows, inodes, trees, None)
+}
+
+/// Does the same as of the revision `at`, at which `trees` must have a snapshot.
+pub(crate) fn any_within_as_of(
+    rows: &dyn Rows,
+    mut inodes: Vec<Ino>,
+    trees: &BTreeSet<Ino>,
+    at: Option<Revision>,
+) -> Result<bool, RowsError> {
     let mut seen = BTreeSet::new();
     while let Some(ino) = inodes.pop() {
         if trees.contains(&ino) {
             return Ok(true);
         }
         if seen.insert(ino)
-            && let Some(inode) = key::get(rows, &InodeKey(ino))?
+            && let Some(inode) = history::get(rows, &InodeKey(ino), at)?
         {
             inodes.extend(inode.names().map(|name| name.ino));
         }

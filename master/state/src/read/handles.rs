@@ -11,6 +11,7 @@ use crate::access::inodes;
 use crate::commands::reply::Refusal;
 use crate::key::{self, TrashKey};
 use crate::lookup;
+use crate::mirrors::guard;
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::unlinked::Top;
 use crate::namespace::{names, unlinked};
@@ -25,6 +26,24 @@ pub struct Opened {
     pub name: String,
     /// The handle with which the client asks for the file again.
     pub handle: FileHandle,
+}
+
+impl Opened {
+    /// Continues to the inode `ino`, if this is the top of a snapshot that contains it. Otherwise nothing changes.
+    ///
+    /// # Errors
+    /// [`RowsError`] if the store fails or a row is damaged.
+    pub fn descend_to(mut self, rows: &dyn Rows, ino: Option<Ino>) -> Result<Self, RowsError> {
+        let (top, at) = (self.place.ino, self.place.at);
+        if let Some(ino) = ino
+            && at.is_some()
+            && top == self.handle.base
+            && guard::any_within_as_of(rows, vec![ino], &[top].into(), at)?
+        {
+            self.place = Place::read(rows, ino, at)?;
+        }
+        Ok(self)
+    }
 }
 
 /// Returns the path from the root that `path`, relative to the inode `base`, stands for. Requests with the returned

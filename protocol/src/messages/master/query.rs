@@ -28,6 +28,7 @@ pub enum Query {
         /// The path of the file.
         path: FsPath,
         /// The inode that the path must still lead to, so that the pages of an answer fit together; any if `None`.
+        /// Masters that know mirrors also find it below the path of a snapshot, where its own path may exceed the limits.
         ino: Option<Ino>,
         /// Offset in the file of the first byte of interest.
         offset: u64,

@@ -106,6 +106,27 @@ fn a_snapshot_during_a_round_shows_the_last_complete_one() {
 }
 
 #[test]
+fn a_snapshot_leads_only_to_the_inodes_that_it_contains() {
+    let (mut source, _) = pair();
+    for at in ["/m/leaves", "/out/enters", "/out/stays"] {
+        put(&mut source, at, b"data");
+    }
+    source.act(MirrorAction::Offer).unwrap();
+    source.run(rename("/m/leaves", "/out/left", false)).unwrap();
+    source.run(rename("/out/enters", "/m/entered", false)).unwrap();
+    let top = path(&format!("/m/.snapshot/{}", source.mirror().offered.unwrap().name));
+    let is_found = |at: &str| {
+        let (rows, ino) = (&source.machine.rows, source.inode_at(at));
+        let opened = read::open(rows, None, &top).unwrap();
+        opened.descend_to(rows, Some(ino)).unwrap().place.ino == ino
+    };
+    assert_eq!(
+        ["/out/left", "/m/entered", "/out/stays"].map(is_found),
+        [true, false, false]
+    );
+}
+
+#[test]
 fn the_deepest_tree_and_a_file_of_many_extents_can_be_rolled_back() {
     let (mut source, mut target) = pair();
     put(&mut source, "/m/f", b"old");
