@@ -41,7 +41,7 @@ fn backups_made_with_link_dest_stay_linked() {
         .run()
         .ok();
     // One name becomes a file of its own, which differs in nothing else.
-    assert_eq!(compare("rm ?/sparse; cp -p 1/small copy; mv copy 1/small"), 4);
+    assert_eq!(compare("rm ?/sparse 0/d/large; cp -p 1/small copy; mv copy 1/small"), 4);
     let refused = Mount::start(&target.cluster, &["--write-back"]).run("mkdir projects/0/d/new 2>&1 || true");
     assert!(refused.contains("Read-only file system"), "{refused}");
 }

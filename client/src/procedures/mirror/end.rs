@@ -69,7 +69,14 @@ pub async fn create(
     target: (&Client, &FsPath),
     max_lag: Duration,
 ) -> Result<End, Error> {
-    register(name, source, target, max_lag, false).await
+    match register(name, source, target, max_lag, false).await {
+        Err(error) if error.code() == ErrorCode::NotEmpty => Err(Error::refused(
+            ErrorCode::NotEmpty,
+            format!("cannot create the mirror: {} is not empty", target.1),
+            "choose an empty directory, or add --adopt if this one holds an earlier copy",
+        )),
+        created => created,
+    }
 }
 
 /// Does what [`create`] does, but accepts a target that has entries, and saves them in a snapshot. The first round keeps the files

@@ -269,9 +269,10 @@ impl Starter<'_> {
 
     fn reader(&self, path: &FsPath, located: Located) -> Result<FileReader, Error> {
         let End { client, info } = self.changes.end;
-        let shown = below(&info.path, path.as_str()).unwrap_or_else(|_| path.clone());
+        let whole = in_snapshot(self.changes.to, path).and_then(|path| below(&info.path, path.as_str()));
         // A path at the limits does not fit below `.snapshot`, so the masters find the file by its inode.
         let path = in_snapshot(self.changes.to, &FsPath::root())?;
+        let shown = whole.or_else(|_| below(&info.path, path.as_str()))?;
         Ok(FileReader::new(
             &client.inner,
             &shown,

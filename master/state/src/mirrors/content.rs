@@ -26,9 +26,7 @@ pub(super) fn write(
         false => None,
     };
     // No client can write here, so its lease must not hold the mirror up.
-    if tx.get(&WriteLeaseKey(file))?.is_some() {
-        tx.delete(&WriteLeaseKey(file));
-    }
+    tx.remove(&WriteLeaseKey(file))?;
     ranges::write(tx, session, file, clearing.as_ref().unwrap_or(changes), wall_ms)?;
     let mut inode = tx.require(&InodeKey(file))?;
     inode.set_modified(before.modified());
