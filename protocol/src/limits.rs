@@ -74,11 +74,11 @@ pub const LINKED_TOTALS_MAX: usize = 10_000;
 /// Extents that one command may copy by reference: a few rows each, so that the entry takes the masters some ten
 /// milliseconds. A copy of more extents is made in steps.
 pub const COPY_EXTENTS_MAX: usize = 4000;
-/// Snapshots in the whole cluster, including copies in progress. The leader regularly reads them all to find the expired ones.
-pub const SNAPSHOTS_MAX: usize = 20_000;
+/// Manual snapshots in the whole cluster, including copies in progress. The leader regularly reads all snapshots.
+pub const SNAPSHOTS_MAX: usize = 10_000;
 /// The same below [`crate::Feature::Schedules`], where every command decodes a list of all snapshots.
 pub const LISTED_SNAPSHOTS_MAX: usize = 1000;
-/// Snapshots that all schedules together may ask to keep. Other snapshots cannot use this part of [`SNAPSHOTS_MAX`].
+/// Snapshots that all schedules together may ask to keep. Former rules can leave about as many behind.
 pub const SCHEDULED_SNAPSHOTS_MAX: usize = 10_000;
 /// Rules in one schedule.
 pub const SCHEDULE_RULES_MAX: usize = 8;

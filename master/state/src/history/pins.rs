@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::{LISTED_SNAPSHOTS_MAX, SCHEDULED_SNAPSHOTS_MAX, SNAPSHOTS_MAX};
+use gabion_protocol::limits::{LISTED_SNAPSHOTS_MAX, SNAPSHOTS_MAX};
 
 use super::prune;
 use super::scope::{SnapshotScope, inode_of};
@@ -19,7 +19,7 @@ use crate::key::{
 use crate::rows::{Rows, RowsError, changes_of_kind};
 use crate::tx::{ApplyError, Tx};
 
-/// What has created a pin. This decides which limit applies to it.
+/// What has created a pin. A schedule is limited when it is set, so that nobody can crowd out its snapshots later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     Request,
@@ -114,8 +114,7 @@ pub(crate) fn add(tx: &mut Tx<'_>, root: Ino, at: Option<Revision>, origin: Orig
         }
         SnapshotRefs::Indexed(summary) => {
             *origin.count(summary) += 1;
-            let (requested, scheduled) = (summary.requested as usize, summary.scheduled as usize);
-            if requested > SNAPSHOTS_MAX - SCHEDULED_SNAPSHOTS_MAX || requested + scheduled > SNAPSHOTS_MAX {
+            if summary.requested as usize > SNAPSHOTS_MAX {
                 return Err(Refusal::Snapshot(SnapshotRefusal::TooMany).into());
             }
             if let Some(at) = at {

@@ -11,7 +11,7 @@ pub mod versions;
 
 use gabion_protocol::access::Reach;
 use gabion_protocol::ids::{Ino, RequestId, ServerId};
-use gabion_protocol::limits::{GRANT_CHUNKS_MAX, LIST_PAGE_MAX, SNAPSHOT_DIRECTORY, SNAPSHOTS_MAX};
+use gabion_protocol::limits::{GRANT_CHUNKS_MAX, LIST_PAGE_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::master::{
     Attributes, Entry, Page, QuotaReport, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals,
 };
@@ -97,7 +97,7 @@ pub fn stat(rows: &dyn Rows, path: &FsPath) -> Result<Entry, ReadError> {
 fn snapshot_list(rows: &dyn Rows, root: Ino) -> Result<Entry, RowsError> {
     let inode = key::require(rows, &InodeKey(root))?;
     let mut entry = entry(rows, SNAPSHOT_DIRECTORY, root, &inode)?;
-    entry.children = key::scan_prefix::<SnapshotKey>(rows, &SnapshotKey::prefix(root), SNAPSHOTS_MAX)?.len() as u64;
+    entry.children = key::scan_prefix::<SnapshotKey>(rows, &SnapshotKey::prefix(root), usize::MAX)?.len() as u64;
     entry.length = 0;
     Ok(entry)
 }

@@ -7,6 +7,7 @@ use gabion_protocol::path::FsPath;
 
 use crate::commands::refusal::{Refusal, SnapshotRefusal};
 use crate::commands::reply::Outcome;
+use crate::history::pins;
 use crate::key::{self, Deadline, Key as _, Schedule, ScheduleKey};
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::{names, snapshots};
@@ -36,6 +37,12 @@ pub(crate) fn set(tx: &mut Tx<'_>, path: &FsPath, rules: &[ScheduleRule], wall_m
     let needed: u64 = rules.iter().map(share).sum();
     if needed > free {
         return Err(Refusal::Snapshot(SnapshotRefusal::NoShare { needed, free }).into());
+    }
+    // Snapshots outlive their rules. Without this check, a key could pile them up by changing its schedule again and again.
+    let existing = pins::summary(tx.rows())?.map_or(0, |summary| summary.scheduled as usize);
+    let has_new_rule = rules.iter().any(|rule| old.iter().all(|(old, _)| old != rule));
+    if has_new_rule && existing >= SCHEDULED_SNAPSHOTS_MAX {
+        return Err(Refusal::Snapshot(SnapshotRefusal::NoShare { needed, free: 0 }).into());
     }
     // A new rule is due at once. An unchanged one is not, so a script can set the same schedule repeatedly.
     let now = Deadline::after(tx.clocks(wall_ms), 0);

@@ -3,19 +3,15 @@
 use std::time::Duration;
 
 use gabion_protocol::error::ErrorCode;
-use gabion_protocol::limits::{SCHEDULE_MINUTES_MIN, SCHEDULE_RULES_MAX, SCHEDULED_SNAPSHOTS_MAX, SNAPSHOTS_MAX};
+use gabion_protocol::limits::{SCHEDULE_MINUTES_MIN, SCHEDULE_RULES_MAX, SNAPSHOTS_MAX};
 use gabion_protocol::text::rough_span;
 use serde::{Deserialize, Serialize};
-
-const REQUESTED_MAX: usize = SNAPSHOTS_MAX - SCHEDULED_SNAPSHOTS_MAX;
 
 /// Why a snapshot or a schedule cannot be changed. Append only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum SnapshotRefusal {
     /// The cluster has too many snapshots.
-    #[error(
-        "the cluster has reached the limit of {REQUESTED_MAX} manual snapshots, or of {SNAPSHOTS_MAX} snapshots in total"
-    )]
+    #[error("the cluster has reached the limit of {SNAPSHOTS_MAX} manual snapshots")]
     TooMany,
     /// The snapshot is locked.
     #[error("it is locked for another {}", span(.left_ms))]
@@ -68,7 +64,7 @@ impl SnapshotRefusal {
                 "list the snapshots with `gabion snapshot list`, and remove some with `gabion snapshot rm`"
             }
             Self::Locked { .. } => "no key can lift or shorten a lock; `gabion snapshot list` shows when it ends",
-            Self::NoShare { .. } => "keep fewer snapshots, or give one schedule to a common parent directory",
+            Self::NoShare { .. } => "keep fewer snapshots, remove those of former schedules, or give one schedule to a common parent directory",
             Self::OperatorsSchedule | Self::TooManyRules | Self::LockEnd | Self::Period | Self::Lifetime => {
                 return None;
             }

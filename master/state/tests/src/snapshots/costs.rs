@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use gabion_protocol::limits::{SCHEDULED_SNAPSHOTS_MAX, SNAPSHOTS_MAX};
+use gabion_protocol::limits::SNAPSHOTS_MAX;
 use gabion_state::key::Kind;
 use gabion_state::prune::{PruneStep, Scan};
 use gabion_state::rows::Row;
@@ -89,7 +89,7 @@ fn commands_read_the_same_rows_with_one_snapshot_as_at_the_limit() {
         .map(|op| world.cost(op))
     };
     let with_one = costs(&world);
-    for number in 1..SNAPSHOTS_MAX - SCHEDULED_SNAPSHOTS_MAX {
+    for number in 1..SNAPSHOTS_MAX {
         let directory = format!("/d/{}", number % 100);
         if number < 100 {
             world.run(mkdir(&directory)).unwrap();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use gabion_protocol::limits::SNAPSHOT_MS_MAX;
+use gabion_protocol::limits::{SCHEDULED_SNAPSHOTS_MAX, SNAPSHOT_MS_MAX};
 use gabion_protocol::messages::master::{LockEnd, Period, ScheduleRule, SnapshotChange};
 use gabion_state::schedules::{ScheduleStep, due, expired, overdue};
 
@@ -148,6 +148,28 @@ fn a_schedule_follows_its_directory() {
     world.work_for(2 * HOUR);
     assert_eq!(world.count(key::Kind::Schedule), 0);
     world.machine.check();
+}
+
+#[test]
+fn changing_schedules_again_and_again_does_not_stop_another_schedule() {
+    let mut world = World::new();
+    world.schedule(&[HOURLY]).unwrap();
+    for number in 0..SCHEDULED_SNAPSHOTS_MAX as u64 {
+        let at = format!("/{}", number / 500);
+        if number.is_multiple_of(500) {
+            world.run(mkdir(&at)).unwrap();
+        }
+        world.run_as(Role::Client, set(&at, &[rule(Period::DAY, DAY + number)])).unwrap();
+        let step = ScheduleStep::Take(read::stat(&world.machine.rows, &path(&at)).unwrap().ino);
+        let wall_ms = world.wall_ms + (number * MINUTE) as i64;
+        world.machine.apply(&Command::Schedule { step, wall_ms }).0.unwrap();
+    }
+    let refusal = Refusal::Snapshot(SnapshotRefusal::NoShare { needed: 4, free: 0 });
+    assert_eq!(world.run_as(Role::Client, set("/0", &[HOURLY])), Err(refusal));
+    world.schedule(&[HOURLY]).unwrap();
+    world.run(snapshot("/d", "manual")).unwrap();
+    world.work();
+    assert_eq!(world.dates(), "02-01-1020 manual");
 }
 
 #[test]
