@@ -1,6 +1,6 @@
 //! Events: a bounded history of the cluster for operators, with the findings that stand and their mutes.
 //!
-//! The leader words each event, so texts can change without a new feature level. An event is logged together with the
+//! The leader words most events, so texts can change without a new feature level. An event is logged together with the
 //! change that it reports, and is dropped if that changes nothing: a leader may repeat a command whose outcome is in
 //! doubt. Old events are deleted when new ones come, so they cost an idle cluster nothing.
 //!
@@ -9,6 +9,7 @@
 use gabion_protocol::Feature;
 use gabion_protocol::health::{Event, EventPage, EventsFrom, Severity};
 use gabion_protocol::ids::{StateTime, Timeline};
+use gabion_protocol::keys::Role;
 use gabion_protocol::limits::{EVENT_KEEP_MS, EVENTS_MAX, EVENTS_PAGE, FINDING_DETAILS_MAX, HEALTH_TEXT_BYTES_MAX};
 use gabion_protocol::text::cut;
 use serde::{Deserialize, Serialize};
@@ -89,6 +90,19 @@ pub(crate) fn record(tx: &mut Tx<'_>, event: &Event, change: &HealthChange) -> R
     expire(tx, &mut log)?;
     tx.put(&HealthLogKey, &log);
     Ok(Outcome::Done)
+}
+
+/// Records an event if an operator has sent the current command. Each master stores `text` **[format]**. Other keys leave no event,
+/// because they could push out the older ones.
+pub(crate) fn record_for_operator(tx: &mut Tx<'_>, text: &str, wall_ms: i64) -> Result<Outcome, ApplyError> {
+    let Some(sender) = tx.sender.filter(|sender| sender.key.role == Role::Operator) else {
+        return Ok(Outcome::Done);
+    };
+    let event = Event {
+        operator: Some(cut(sender.key.name_and_root().0, HEALTH_TEXT_BYTES_MAX).to_owned()),
+        ..note("OPERATOR_CHANGE", text, wall_ms)
+    };
+    record(tx, &event, &HealthChange::Nothing)
 }
 
 /// Makes `change` to `log`, and returns whether its event is news.

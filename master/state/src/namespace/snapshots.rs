@@ -23,6 +23,7 @@ use super::symlinks::{self, FinalSymlink, PathEnd, ResolvedPath};
 use super::totals::Weight;
 use crate::access::audit;
 use crate::access::paths::{self, Need};
+use crate::cluster::events;
 use crate::commands::client_command::rules;
 use crate::commands::command::ClientCommand;
 use crate::commands::refusal::SnapshotRefusal;
@@ -263,7 +264,7 @@ pub(crate) fn lock(
     }
     snapshot.deadlines.lock = Some(old.extended_to(new));
     tx.put(&row, &snapshot);
-    Ok(Outcome::Done)
+    events::record_for_operator(tx, "locked a snapshot", wall_ms)
 }
 
 /// Returns the path of a live directory.

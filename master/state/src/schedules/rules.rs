@@ -5,6 +5,7 @@ use gabion_protocol::limits::{SCHEDULE_MINUTES_MIN, SCHEDULE_RULES_MAX, SCHEDULE
 use gabion_protocol::messages::master::{Period, ScheduleRule, scheduled_name};
 use gabion_protocol::path::FsPath;
 
+use crate::cluster::events;
 use crate::commands::refusal::{Refusal, SnapshotRefusal};
 use crate::commands::reply::Outcome;
 use crate::history::pins;
@@ -22,9 +23,12 @@ pub(crate) fn set(tx: &mut Tx<'_>, path: &FsPath, rules: &[ScheduleRule], wall_m
     if !is_operator && old.iter().any(|(rule, _)| rule.locked) {
         return Err(Refusal::Snapshot(SnapshotRefusal::OperatorsSchedule).into());
     }
+    if old.iter().map(|(rule, _)| rule).eq(rules) {
+        return Ok(Outcome::Done);
+    }
     if rules.is_empty() {
         tx.remove(&row)?;
-        return Ok(Outcome::Done);
+        return events::record_for_operator(tx, "cleared the snapshot schedule of a directory", wall_ms);
     }
     check(rules).map_err(Refusal::Snapshot)?;
     snapshots::place(&path, &scheduled_name(wall_ms)).map_err(|_| Refusal::PathsTooLong)?;
@@ -44,12 +48,12 @@ pub(crate) fn set(tx: &mut Tx<'_>, path: &FsPath, rules: &[ScheduleRule], wall_m
     if has_new_rule && existing >= SCHEDULED_SNAPSHOTS_MAX {
         return Err(Refusal::Snapshot(SnapshotRefusal::NoShare { needed, free: 0 }).into());
     }
-    // A new rule is due at once. An unchanged one is not, so a script can set the same schedule repeatedly.
+    // A new rule is due at once. An unchanged one keeps its next date.
     let now = Deadline::after(tx.clocks(wall_ms), 0);
     let with_next = |rule: &ScheduleRule| old.iter().copied().find(|(old, _)| old == rule).unwrap_or((*rule, now));
     let rules = rules.iter().map(with_next).collect();
     tx.put(&row, &Schedule { rules });
-    Ok(Outcome::Done)
+    events::record_for_operator(tx, "set the snapshot schedule of a directory", wall_ms)
 }
 
 fn check(rules: &[ScheduleRule]) -> Result<(), SnapshotRefusal> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use gabion_protocol::health::EventsFrom;
 use gabion_protocol::limits::{SCHEDULED_SNAPSHOTS_MAX, SNAPSHOT_MS_MAX};
 use gabion_protocol::messages::master::{LockEnd, Period, ScheduleRule, SnapshotChange};
 use gabion_state::schedules::{ScheduleStep, due, expired, overdue};
@@ -170,6 +171,23 @@ fn changing_schedules_again_and_again_does_not_stop_another_schedule() {
     world.run(snapshot("/d", "manual")).unwrap();
     world.work();
     assert_eq!(world.dates(), "02-01-1020 manual");
+}
+
+#[test]
+fn each_change_by_an_operator_leaves_one_event() {
+    let mut world = World::new();
+    world.run_as(Role::Client, set("/", &[HOURLY])).unwrap();
+    for count in [1, 1, 0, 0] {
+        world.schedule(&[HOURLY][..count]).unwrap();
+    }
+    world.run(snapshot("/d", "s")).unwrap();
+    world.run(lock("s", LockEnd::AfterMs(DAY))).unwrap();
+    let page = gabion_state::events::page(&world.machine.rows, EventsFrom::After(0), 0).unwrap();
+    assert!(page.events.iter().all(|event| event.operator.as_deref() == Some("key")));
+    assert_eq!(
+        Vec::from_iter(page.events.into_iter().map(|event| event.text)),
+        ["set the snapshot schedule of a directory", "cleared the snapshot schedule of a directory", "locked a snapshot"]
+    );
 }
 
 #[test]
