@@ -262,7 +262,7 @@ pub(crate) fn lock(
         let left_ms = old.remaining_ms(now);
         return Err(Refusal::Snapshot(SnapshotRefusal::Locked { left_ms }).into());
     }
-    snapshot.deadlines.lock = Some(old.extended_to(new));
+    snapshot.deadlines.lock = Some(old.extended_to(Deadline::of_lock(now, new.wall_ms)));
     tx.put(&row, &snapshot);
     events::record_for_operator(tx, "locked a snapshot", wall_ms)
 }

@@ -69,7 +69,8 @@ pub(super) fn take(tx: &mut Tx<'_>, root: Ino, wall_ms: i64) -> Result<(), Apply
         return Ok(());
     }
     tx.put(&ScheduleKey(root), &schedule);
-    let [expiry, lock] = [keep_ms, lock_ms].map(|ms| ms.map(|ms| Deadline::after(now, ms)));
+    let expiry = keep_ms.map(|ms| Deadline::after(now, ms));
+    let lock = lock_ms.map(|ms| Deadline::of_lock(now, wall_ms.saturating_add_unsigned(ms)));
     let row = free_name(tx, root, &scheduled_name(wall_ms))?;
     snapshots::insert(tx, &row, wall_ms, SnapshotDeadlines { expiry, lock })?;
     // The snapshot must include what a mount has queued.

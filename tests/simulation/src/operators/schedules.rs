@@ -17,9 +17,7 @@ const RULE: ScheduleRule = ScheduleRule {
     keep_ms: 3_600_000,
     locked: true,
 };
-const SHORT_LOCK: Duration = Duration::from_secs(5);
-/// State time advances in ticks, so it may lag this far behind when a lock begins.
-const TICK_LAG: Duration = Duration::from_secs(3);
+const SHORT_LOCK: Duration = Duration::from_secs(2);
 
 /// The directories that have a locked snapshot, with its name.
 static LOCKED: Mutex<Vec<(FsPath, String)>> = Mutex::new(Vec::new());
@@ -45,7 +43,7 @@ pub(super) async fn round(client: &Client, directory: FsPath) -> Result<(), Erro
         verify(client, &directory, &name).await?;
         if is_accepted(client.remove_snapshot(&directory, "short").await, ErrorCode::ReadOnly)? {
             assert!(
-                kernel::now() + TICK_LAG >= began + SHORT_LOCK,
+                kernel::now() >= began + SHORT_LOCK,
                 "the lock on {directory}@short ended early"
             );
             trace::count("operators: the lock of a snapshot has ended");

@@ -9,6 +9,8 @@ fn only_operators_lock_snapshots_and_nobody_removes_them() {
     let operator = |line: &str| cluster.operator().args(line.split(' ')).run();
     client("mkdir /d").ok();
     client("snapshot create /d@manual").ok();
+    client("snapshot create /d@short").ok();
+    operator("snapshot lock /d@short --for 1s").ok();
     let schedule = "snapshot schedule set /d hourly:1d monthly:1y:locked";
     for line in [schedule, "snapshot lock /d@manual --for 2w"] {
         let refused = client(line);
@@ -38,9 +40,6 @@ fn only_operators_lock_snapshots_and_nobody_removes_them() {
     ] {
         operator(line).fails(4, &["locked for another"]);
     }
-
-    client("snapshot create /d@short").ok();
-    operator("snapshot lock /d@short --for 1s").ok();
     until("the lock ends", DEADLINE, || {
         (client("snapshot rm /d@short").code() == 0).then_some(())
     });

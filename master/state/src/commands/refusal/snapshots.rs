@@ -64,7 +64,9 @@ impl SnapshotRefusal {
                 "list the snapshots with `gabion snapshot list`, and remove some with `gabion snapshot rm`"
             }
             Self::Locked { .. } => "no key can lift or shorten a lock; `gabion snapshot list` shows when it ends",
-            Self::NoShare { .. } => "keep fewer snapshots, remove those of former schedules, or give one schedule to a common parent directory",
+            Self::NoShare { .. } => {
+                "keep fewer snapshots, remove those of former schedules, or give one schedule to a common parent directory"
+            }
             Self::OperatorsSchedule | Self::TooManyRules | Self::LockEnd | Self::Period | Self::Lifetime => {
                 return None;
             }

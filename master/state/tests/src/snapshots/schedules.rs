@@ -40,6 +40,10 @@ fn lock(name: &str, end: LockEnd) -> ClientCommand {
     }
 }
 
+fn is_locked(result: &Result<Outcome, Refusal>) -> bool {
+    matches!(result, Err(Refusal::Snapshot(SnapshotRefusal::Locked { .. })))
+}
+
 impl World {
     pub(super) fn schedule(&mut self, rules: &[ScheduleRule]) -> Result<Outcome, Refusal> {
         self.run(set("/d", rules))
@@ -160,7 +164,9 @@ fn changing_schedules_again_and_again_does_not_stop_another_schedule() {
         if number.is_multiple_of(500) {
             world.run(mkdir(&at)).unwrap();
         }
-        world.run_as(Role::Client, set(&at, &[rule(Period::DAY, DAY + number)])).unwrap();
+        world
+            .run_as(Role::Client, set(&at, &[rule(Period::DAY, DAY + number)]))
+            .unwrap();
         let step = ScheduleStep::Take(read::stat(&world.machine.rows, &path(&at)).unwrap().ino);
         let wall_ms = world.wall_ms + (number * MINUTE) as i64;
         world.machine.apply(&Command::Schedule { step, wall_ms }).0.unwrap();
@@ -186,7 +192,11 @@ fn each_change_by_an_operator_leaves_one_event() {
     assert!(page.events.iter().all(|event| event.operator.as_deref() == Some("key")));
     assert_eq!(
         Vec::from_iter(page.events.into_iter().map(|event| event.text)),
-        ["set the snapshot schedule of a directory", "cleared the snapshot schedule of a directory", "locked a snapshot"]
+        [
+            "set the snapshot schedule of a directory",
+            "cleared the snapshot schedule of a directory",
+            "locked a snapshot"
+        ]
     );
 }
 
@@ -223,17 +233,35 @@ fn invalid_schedules_and_locks_are_refused() {
             lock("s", LockEnd::AfterMs(SNAPSHOT_MS_MAX + 1)),
             SnapshotRefusal::LockEnd,
         ),
-        (
-            lock("s", LockEnd::AfterMs(HOUR)),
-            SnapshotRefusal::Locked { left_ms: DAY },
-        ),
     ] {
         assert_eq!(world.run(op), Err(Refusal::Snapshot(refusal)));
     }
+    assert!(is_locked(&world.run(lock("s", LockEnd::AfterMs(HOUR)))));
     assert_eq!(
         world.run_as(Role::Client, set("/d", &[])),
         Err(Refusal::Snapshot(SnapshotRefusal::OperatorsSchedule))
     );
+}
+
+#[test]
+fn ticks_that_catch_up_do_not_shorten_a_lock() {
+    let mut world = World::new();
+    world.schedule(&[ScheduleRule { locked: true, ..HOURLY }]).unwrap();
+    world.work();
+    world.run(snapshot("/d", "s")).unwrap();
+    world.run(lock("s", LockEnd::AfterMs(HOURLY.keep_ms))).unwrap();
+    // This time had passed before the locks began.
+    world.machine.tick(6000);
+    world.wall_ms += DAY as i64;
+    world.pass(HOURLY.keep_ms - 1);
+    let removals = ["auto-2024-02-01-1020", "s"].map(|name| forget("/d", name));
+    for removal in removals.clone() {
+        assert!(is_locked(&world.run(removal)));
+    }
+    world.pass(MINUTE);
+    for removal in removals {
+        world.run(removal).unwrap();
+    }
 }
 
 #[test]
