@@ -6,7 +6,7 @@ use gabion_protocol::access::Right;
 use gabion_protocol::limits::RESERVED_INODES;
 use gabion_protocol::messages::master::{
     AttributeFilter, ChangeOptions, Edit, EditAction, FileTime, HOLDER_SEQUENCE_FIRST, HolderCommand, KeyQuery,
-    MetadataQuery, MetadataRead, Mutation, MutationTimes, Query, QueuedMutation, QuotaChange, QuotaLimits, TreeCopy,
+    MetadataQuery, MetadataRead, Mutation, MutationTimes, Query, QueuedMutation, QuotaChange, QuotaLimits, SnapshotQuery, TreeCopy,
     WriteBack,
 };
 use proptest::prelude::*;
@@ -293,6 +293,9 @@ fn answer(rows: &dyn Rows, query: &Query) -> Option<Vec<String>> {
             let page = read::metadata::list_stored(rows, query, None, usize::MAX).ok()?;
             page.entries.into_iter().map(describe).collect()
         }
+        Query::AboutSnapshots(SnapshotQuery::Diff { older, newer, .. }) => {
+            Vec::from_iter(crate::diffs::reported(rows, older.as_str(), newer.as_str()))
+        }
         other => unreachable!("{other:?}"),
     })
 }
@@ -406,6 +409,21 @@ fn work_beside_a_delegation_goes_on_and_the_holder_recalls_only_what_changes_its
         assert!(matches!(mount.run(&mut machine, op), Err(Refusal::Delegated { .. })));
     }
     machine.check();
+}
+
+/// The masters have seen no change since the snapshot, so the diff reads nothing below the directory that it compares.
+#[test]
+fn a_diff_with_the_live_tree_waits_for_a_delegation_that_it_would_skip() {
+    let mut machine = machine();
+    Peer::new(&machine, "root").run(&mut machine, snapshot("/")).unwrap();
+    let (mut mount, _) = Peer::joining(&mut machine, "ann", None);
+    mount.delegate(&mut machine, 1, TOP).unwrap();
+    let waits = ["/up", TOP, "/up/top/d", "/out"].map(|at| {
+        let (older, newer, after) = (path(&format!("/.snapshot/s{at}")), path(at), None);
+        let query = Query::AboutSnapshots(SnapshotQuery::Diff { older, newer, after });
+        conflicts::reads_files(&query) && answer_at_once(&machine, &query, OTHER_PROCESS).is_none()
+    });
+    assert_eq!(waits, [true, true, true, false]);
 }
 
 #[test]
