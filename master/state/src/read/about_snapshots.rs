@@ -17,7 +17,7 @@ use crate::tx::ApplyError as ReadError;
 use crate::{history, lookup};
 
 /// State time lags behind, and a lock has a margin for that. A date is shown unchanged unless an outage has delayed it by more than this.
-const LAG_MS: u64 = 120_000;
+const LAG_MS: u64 = 60_000;
 
 /// Returns at most `limit` snapshots after `after`, of the directory `of` or of all directories that the key may read.
 ///

@@ -6,8 +6,8 @@ use gabion_protocol::access::Right;
 use gabion_protocol::limits::RESERVED_INODES;
 use gabion_protocol::messages::master::{
     AttributeFilter, ChangeOptions, Edit, EditAction, FileTime, HOLDER_SEQUENCE_FIRST, HolderCommand, KeyQuery,
-    MetadataQuery, MetadataRead, Mutation, MutationTimes, Query, QueuedMutation, QuotaChange, QuotaLimits, SnapshotQuery, TreeCopy,
-    WriteBack,
+    MetadataQuery, MetadataRead, Mutation, MutationTimes, Query, QueuedMutation, QuotaChange, QuotaLimits,
+    SnapshotQuery, TreeCopy, WriteBack,
 };
 use proptest::prelude::*;
 use proptest::sample::select;
