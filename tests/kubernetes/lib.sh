@@ -11,7 +11,7 @@ await() {
   local end=$((SECONDS + 600)) output
   until output=$("$@" 2>&1); do
     [ "$SECONDS" -lt "$end" ] || fail "timed out waiting for: $*" "$output"
-    sleep 1
+    sleep 2
   done
 }
 
