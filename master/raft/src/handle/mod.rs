@@ -251,12 +251,12 @@ impl RaftHandle {
             let Ok(view) = timeout(left, self.0.machine.view()).await else {
                 return Err(ProposeError::RetrySoon("this master's disk is slow".to_owned()));
             };
-            // A process that was paused between proof and answer must not answer as the leader that it was.
-            let limit = if age.is_zero() { timeout_max } else { Timings::TRUSTED };
             // Checked after the view was taken: another master may have been elected while this machine was suspended and its
             // clock stood still.
             let awake = self.0.sleep.new_sleep().is_none();
-            if awake && started.elapsed() < limit {
+            // The lease may have ended by now, because the proof only has to cover the start of the call. Repeating every read that
+            // outlasts the lease would keep a slow leader from ever answering.
+            if awake && started.elapsed() < timeout_max {
                 return Ok(view);
             }
             tracing::debug!("discarded a read, because its proof of leadership had become too old");

@@ -11,7 +11,7 @@ use crate::mount::write_back::{evict, program_in_delegation, small_plan};
 #[test]
 fn programs_under_load_see_no_error() {
     needs_resend!();
-    let cluster = small_plan().start();
+    let cluster = Cluster::borrowed();
     for (directory, options) in [("plain", &[][..]), ("queued", &["--write-back"])] {
         let mut kept = Kept::start(&cluster, options);
         let shell = kept

@@ -392,6 +392,32 @@ async fn whoever_has_an_answer_finds_what_it_speaks_of() {
     cluster.stop().await;
 }
 
+/// Otherwise an overloaded leader would discard every read, and the repetitions would keep it overloaded.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_that_outlasts_the_trusted_lease_does_not_start_again() {
+    let (cluster, held) = held_cluster().await;
+    let (master, deadline) = (cluster.leader().await, Instant::now() + HANG_TIMEOUT);
+    // On a busy machine, an attempt can exceed the timeout of a read.
+    loop {
+        drop(master.stale_view().await);
+        let writing = held.lock().await;
+        cluster.propose("a=1").await;
+        let mut view = pin!(master.linearizable_view());
+        let early = view.as_mut().now_or_never();
+        tokio::time::sleep(Timings::TRUSTED).await;
+        drop(writing);
+        drop(master.stale_view().await);
+        // A read that started again would wait for these rows.
+        let _writing = held.lock().await;
+        cluster.propose("a=2").await;
+        if early.is_none() && view.await.is_ok() {
+            break;
+        }
+        assert!(Instant::now() < deadline, "no slow read was answered");
+    }
+    cluster.stop().await;
+}
+
 /// Starts one master that writes no rows while the returned lock is held.
 async fn held_cluster() -> (Cluster, Arc<tokio::sync::Mutex<()>>) {
     let (mut cluster, held) = (Cluster::new(1), Arc::default());
