@@ -23,6 +23,8 @@ pub(crate) const RESENT: u64 = 1 << 63;
 
 const FUSE_INIT: u32 = 26;
 const FUSE_NOTIFY_RESEND: u32 = 7;
+/// The kernel refuses a read into a buffer that is too small for the largest write, of 16 MiB, and its headers.
+const REQUEST_BYTES_MAX: usize = 17 << 20;
 /// The pause before the threads that are still reading get another signal.
 const SIGNAL_PAUSE: Duration = Duration::from_millis(10);
 
@@ -38,6 +40,26 @@ pub(crate) fn resend(device: impl AsFd) -> io::Result<()> {
     // A `fuse_out_header`: the length, the kind of notice, and no request id.
     let notice = [16, FUSE_NOTIFY_RESEND, 0, 0].map(u32::to_ne_bytes);
     Ok(rustix::io::write(device, notice.as_flattened()).map(drop)?)
+}
+
+/// Fails every request with `ENOTCONN`, until the peer of `socket` has closed it. No process may serve the connection again.
+pub(crate) fn fail_requests(device: impl AsFd, socket: impl AsFd) -> io::Result<()> {
+    rustix::io::ioctl_fionbio(&device, true)?;
+    let mut request = vec![0_u8; REQUEST_BYTES_MAX];
+    let header = [16, -libc::ENOTCONN].map(i32::to_ne_bytes);
+    loop {
+        let mut sources = [PollFd::new(&device, PollFlags::IN), PollFd::new(&socket, PollFlags::empty())];
+        rustix::io::retry_on_intr(|| poll(&mut sources, None))?;
+        if !sources[1].revents().is_empty() {
+            return Ok(());
+        }
+        match rustix::io::read(&device, request.as_mut_slice()) {
+            // The answer repeats the id of the request. The kernel refuses it if that request needs none.
+            Ok(_) => _ = rustix::io::write(&device, &[header.as_flattened(), &request[8..16]].concat()),
+            Err(rustix::io::Errno::AGAIN) => {}
+            Err(errno) => return Err(errno.into()),
+        }
+    }
 }
 
 /// Returns a session on a connection that has been initialised before. `fuser` insists on an `INIT` request, so it gets one from a

@@ -1,6 +1,6 @@
 //! The keeper, a process that holds the FUSE devices and the journals of mounts while they restart.
 //!
-//! It never reads a request or a journal, and it has no key. It therefore rarely needs an upgrade itself.
+//! It understands neither requests nor journals, and it has no key. It therefore rarely needs an upgrade itself.
 //!
 //! | module | task |
 //! |---|---|

@@ -37,6 +37,8 @@ struct Mount {
     /// What the server was last told about whether a successor waits.
     told: Option<bool>,
     successors: VecDeque<Process>,
+    /// The former servers that were killed, but cannot end until some requests are answered. They still have the device open.
+    lingering: Vec<u64>,
     last_served: Instant,
 }
 
@@ -112,7 +114,7 @@ impl Keeper {
     }
 
     fn answer(&mut self, peer: u64) -> io::Result<()> {
-        let channel = &self.peers[&peer];
+        let channel = self.peers.get(&peer).ok_or(io::ErrorKind::NotConnected)?;
         let (request, mut descriptors) = channel.receive()?;
         let process = descriptors.pop().map(|directory| Process { peer, directory });
         let process = process.ok_or(io::ErrorKind::InvalidData);
@@ -131,6 +133,7 @@ impl Keeper {
                         server: Some(process?),
                         told: None,
                         successors: self.mounts.remove(&name).map(|old| old.successors).unwrap_or_default(),
+                        lingering: Vec::new(),
                         last_served: Instant::now(),
                     };
                     self.mounts.insert(name, mount);
@@ -153,6 +156,11 @@ impl Keeper {
                 .iter()
                 .filter_map(|successor| self.peers.get(&successor.peer));
             waiting.for_each(|channel| tell_found(channel, None));
+            for channel in mount.lingering.iter().filter_map(|peer| self.peers.remove(peer)) {
+                if let Err(error) = let_end(&mount.kept.device, channel) {
+                    tracing::warn!(mount = name, %error, "cannot end a killed mount; run `umount -f`");
+                }
+            }
             false
         });
     }
@@ -164,7 +172,9 @@ impl Mount {
         self.successors.retain(|successor| peers.contains_key(&successor.peer));
         let has_ended =
             |server: &mut Process| !peers.contains_key(&server.peer) || device::is_killed(&server.directory);
-        if self.server.take_if(has_ended).is_some() {
+        self.lingering.retain(|peer| peers.contains_key(peer));
+        if let Some(server) = self.server.take_if(has_ended) {
+            self.lingering.push(server.peer);
             tracing::info!(mount = name, "the process of a mount has ended");
             self.last_served = Instant::now();
             // This does not wait for a successor, because a program can be killed only while its request is in the queue.
@@ -182,6 +192,13 @@ impl Mount {
             self.server = Some(successor);
         }
     }
+}
+
+/// Fails the requests that the lingering process at `channel` waits for. It then ends, and the connection ends with it.
+fn let_end(device: &OwnedFd, channel: Channel) -> io::Result<()> {
+    let device = device.try_clone()?;
+    std::thread::Builder::new().spawn(move || device::fail_requests(device, channel))?;
+    Ok(())
 }
 
 fn tell_found(channel: &Channel, mount: Option<&Mount>) {

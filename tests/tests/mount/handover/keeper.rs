@@ -1,10 +1,11 @@
 //! The keeper can restart too, it lets only one suitable process serve a mount, and it leaves no program waiting for ever.
 
 use gabion_tests::Cluster;
-use gabion_tests::mount::Mount;
+use gabion_tests::mount::{Mount, has_kernel};
 use rustix::process::Signal;
 
 use super::{Kept, start_keeper};
+use crate::mount::write_back::small_plan;
 
 #[test]
 fn a_mount_registers_with_a_new_keeper() {
@@ -82,6 +83,27 @@ fn programs_stop_waiting_if_no_successor_comes() {
         soon 'grep -q "keeping a mount" keeper'; kill -KILL $pid; wait $pid || true
         soon 'fails "not connected" stat -f $M'"#,
     );
+}
+
+/// The mount drops pages before it seeks, and a read from a paused chunkserver keeps those pages locked.
+#[test]
+fn programs_stop_waiting_even_if_the_killed_process_lingers() {
+    needs_resend!();
+    if !has_kernel((6, 16)) {
+        return;
+    }
+    let mut cluster = small_plan().start();
+    cluster.gabion().args(["upload", "-", "/f"]).run_with(b"content").ok();
+    cluster.pause("c1");
+    Mount::prepare(&cluster).run(
+        r#"cd $L; trap 'kill $(jobs -p)' EXIT
+        gabion mount -f --keep socket --wait 1s &> keeper & gabion mount -f --keeper socket $M &> log & pid=$!
+        soon 'grep -q "keeping a mount" keeper'
+        python3 -Ic "from os import *; f = open('$M/f', O_RDWR); posix_fadvise(f, 0, 7, POSIX_FADV_WILLNEED); lseek(f, 0, SEEK_DATA)" &
+        soon 'grep -qs folio_wait /proc/$pid/task/*/wchan'; kill -KILL $pid
+        soon '[ ! -e /proc/$pid ]'; soon 'fails "not connected" stat -f $M'"#,
+    );
+    cluster.resume("c1");
 }
 
 #[test]
