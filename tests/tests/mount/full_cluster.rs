@@ -123,7 +123,7 @@ fn write_back_fills_the_cluster_without_a_loss_and_every_client_can_remove() {
 
 /// Queues the file `d/queued`, and then the empty `d/unwanted`, in a mount that last saw ample space, although `fill` has used all
 /// of it up. The program runs `prepare` first.
-fn queue_into_full_cluster(cluster: &Cluster, mount: &Mount, prepare: &str, fill: impl FnOnce()) -> Program {
+pub(super) fn queue_into_full_cluster(cluster: &Cluster, mount: &Mount, prepare: &str, fill: impl FnOnce()) -> Program {
     queue_behind_content(
         cluster,
         mount,
@@ -153,7 +153,7 @@ fn queue_behind_content(cluster: &Cluster, mount: &Mount, prepare: &str, fill: i
     program
 }
 
-fn assert_stored_if_closed(cluster: &Cluster, program: &mut Program) {
+pub(super) fn assert_stored_if_closed(cluster: &Cluster, program: &mut Program) {
     if program.run("is_closed") == "1" {
         let stored = cluster.gabion().args(["cat", "/d/queued"]).run().ok();
         assert!(stored.text() == "queued".repeat(20000));
@@ -176,7 +176,7 @@ fn a_queue_is_stored_although_the_masters_place_no_more_chunks() {
 }
 
 /// Returns a cluster on a small disk. Removing the file `/large` frees enough space for a queue.
-fn with_large_file() -> Option<(SmallDisk, Cluster)> {
+pub(super) fn with_large_file() -> Option<(SmallDisk, Cluster)> {
     let tables = "[cluster]\nchunk_size = \"4MiB\"\n[timing]\ntoken = \"5s\"";
     let (disk, cluster) = on_small_disk(320 * MIB, "8MiB", tables)?;
     let upload = cluster.gabion().args(["upload", "-", "/large"]);

@@ -2,9 +2,11 @@
 
 use std::collections::HashMap;
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt as _;
 use gabion_client::{Client, Error, ErrorCode, Ino};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -188,10 +190,17 @@ impl WriteBack {
     /// Does what [`Self::finish`] does, and waits until the masters have all delegations back. The holder lives on in a successor,
     /// which knows nothing of them.
     pub(crate) async fn park(&self, give_up: impl Future<Output = ()>) -> Result<(), Error> {
-        self.finish(give_up).await?;
+        let mut give_up = pin!(give_up.fuse());
+        self.finish(give_up.as_mut()).await?;
         self.locks.journal.record(|| Record::Queued(false));
-        self.until(|state| state.returning.is_empty() && !state.is_sending)
-            .await
+        // An error would make the successor assume a crash, so this outlasts an outage too.
+        loop {
+            let returned = self.until(|state| state.returning.is_empty() && !state.is_sending).await;
+            if returned.is_ok() || self.has_failed() || give_up.as_mut().now_or_never().is_some() {
+                return returned;
+            }
+            tracing::warn!("the restart waits until the masters have the delegations back");
+        }
     }
 
     /// Does what [`Self::sync`] does, however long it takes. Returns whether the changes are stored.

@@ -3,9 +3,11 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 
 use gabion_tests::mount::Mount;
-use gabion_tests::{Cluster, scaled};
+use gabion_tests::{Cluster, DEADLINE, scaled, until};
+use rustix::process::Signal;
 
 use super::{Kept, begin_waiting_for_lock};
+use crate::mount::full_cluster::{assert_stored_if_closed, queue_into_full_cluster, with_large_file};
 use crate::mount::write_back::{evict, program_in_delegation, small_plan};
 
 #[test]
@@ -148,4 +150,43 @@ fn the_queue_is_stored_and_the_successor_queues_again() {
         program.run("write(f, b'z'); close(f)");
     }
     assert!(!kept.mount.log().contains("no longer a holder"));
+}
+
+#[test]
+fn a_restart_outlasts_an_outage() {
+    needs_resend!();
+    let mut cluster = small_plan().start();
+    let mut kept = Kept::start(&cluster, &["--write-back", "--wait=20s"]);
+    let mut program = program_in_delegation(&cluster, &kept.mount, "d");
+    program.run("f = open('f', O_CREAT | O_WRONLY); write(f, b'a'); fsync(f)");
+    cluster.pause("m1");
+    kept.mount.signal(Signal::USR1);
+    // On a slow machine, the mount may have returned its delegation before the outage.
+    until("the mount has waited longer than a call does", DEADLINE, || {
+        let log = kept.mount.log();
+        (log.contains("the restart waits") || log.contains("left the mount")).then_some(())
+    });
+    cluster.resume("m1");
+    kept.mount.wait().ok();
+    kept.restart();
+    program.run("write(f, b'b'); close(f)");
+    assert_eq!(kept.mount.run("gabion cat /d/f"), "ab");
+}
+
+#[test]
+fn in_a_full_cluster_the_old_process_serves_until_its_queue_fits() {
+    needs_resend!();
+    let Some((disk, cluster)) = with_large_file() else {
+        return;
+    };
+    let mut kept = Kept::start(&cluster, &["--write-back", "--now"]);
+    let mut program = queue_into_full_cluster(&cluster, &kept.mount, "pass", || disk.fill());
+    let predecessor = kept.mount.replace_process(kept.successor().start());
+    if program.run("is_closed") == "1" {
+        until("the restart waits", DEADLINE, || kept.mount.log().find("the restart waits"));
+    }
+    program.run("unlink('../large')");
+    predecessor.unwrap().wait().ok();
+    assert_stored_if_closed(&cluster, &mut program);
+    assert_eq!(program.run("Path('old').read_text()"), "old");
 }
