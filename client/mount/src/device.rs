@@ -48,7 +48,10 @@ pub(crate) fn fail_requests(device: impl AsFd, socket: impl AsFd) -> io::Result<
     let mut request = vec![0_u8; REQUEST_BYTES_MAX];
     let header = [16, -libc::ENOTCONN].map(i32::to_ne_bytes);
     loop {
-        let mut sources = [PollFd::new(&device, PollFlags::IN), PollFd::new(&socket, PollFlags::empty())];
+        let mut sources = [
+            PollFd::new(&device, PollFlags::IN),
+            PollFd::new(&socket, PollFlags::empty()),
+        ];
         rustix::io::retry_on_intr(|| poll(&mut sources, None))?;
         if !sources[1].revents().is_empty() {
             return Ok(());

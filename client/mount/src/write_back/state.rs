@@ -195,7 +195,9 @@ impl WriteBack {
         self.locks.journal.record(|| Record::Queued(false));
         // An error would make the successor assume a crash, so this outlasts an outage too.
         loop {
-            let returned = self.until(|state| state.returning.is_empty() && !state.is_sending).await;
+            let returned = self
+                .until(|state| state.returning.is_empty() && !state.is_sending)
+                .await;
             if returned.is_ok() || self.has_failed() || give_up.as_mut().now_or_never().is_some() {
                 return returned;
             }

@@ -183,7 +183,9 @@ fn in_a_full_cluster_the_old_process_serves_until_its_queue_fits() {
     let mut program = queue_into_full_cluster(&cluster, &kept.mount, "pass", || disk.fill());
     let predecessor = kept.mount.replace_process(kept.successor().start());
     if program.run("is_closed") == "1" {
-        until("the restart waits", DEADLINE, || kept.mount.log().find("the restart waits"));
+        until("the restart waits", DEADLINE, || {
+            kept.mount.log().find("the restart waits")
+        });
     }
     program.run("unlink('../large')");
     predecessor.unwrap().wait().ok();
