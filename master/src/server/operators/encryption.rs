@@ -102,8 +102,8 @@ impl Master {
         let Some((name, _)) = all.iter().find(|(_, weakest)| weakest.is_none()) else {
             return Ok(());
         };
-        let message = format!("cannot change {key}: {name} has not reported its disks; start, upgrade or remove it");
-        Err(WireError::new(ErrorCode::Busy, message))
+        let message = format!("cannot change {key}: {name} has not reported its disks");
+        Err(WireError::new(ErrorCode::Busy, message).help("start, upgrade or remove that server"))
     }
 
     /// Returns the name of each server, and the weakest encryption among its disks if it has reported them.
