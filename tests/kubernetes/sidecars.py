@@ -58,7 +58,9 @@ def decode(data):
 def call(method, request):
     (socket,) = glob.glob("node*/lib/kubelet/pods/*/volumes/*/socket/csi.sock")
     data = encode(request)
-    command = "curl -sS --http2-prior-knowledge --unix-socket csi.sock -H content-type:application/grpc --data-binary @-"
+    command = (
+        "curl -sS --http2-prior-knowledge --unix-socket csi.sock -H content-type:application/grpc --data-binary @-"
+    )
     reply = subprocess.check_output(
         [*command.split(), f"http://localhost/csi.v1.Controller/{method}"],
         input=len(data).to_bytes(5, "big") + data,
