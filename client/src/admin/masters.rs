@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use gabion_protocol::ids::MasterId;
-use gabion_protocol::messages::master::{Admin, Query, Response, Status};
+use gabion_protocol::messages::master::{Admin, MasterInfo, Query, Response, Status};
 
 use crate::error::{Context as _, unpack};
-use crate::{Error, Operator};
+use crate::{Error, ErrorCode, Operator};
 
 /// Longest wait for a follower to show that it runs, before the next one is considered as the successor.
 const SUCCESSOR_MAX: Duration = Duration::from_secs(2);
@@ -37,13 +37,21 @@ impl Operator {
         client_address: impl Into<String>,
         replaces: Option<MasterId>,
     ) -> Result<(), Error> {
+        let raft_address: String = raft_address.into();
         let request = Admin::AddMaster {
             id,
-            raft_address: raft_address.into(),
+            raft_address: raft_address.clone(),
             client_address: client_address.into(),
             replaces,
         };
-        self.request(request, &format!("cannot add master {id}")).await
+        let is_done = |members: &[MasterInfo]| {
+            members
+                .iter()
+                .any(|new| new.id == id && new.voter && new.raft_address == raft_address)
+                && members.iter().all(|member| Some(member.id) != replaces)
+        };
+        self.change_members(request, &format!("cannot add master {id}"), is_done)
+            .await
     }
 
     /// Removes the master `id` for good: its id is never used again.
@@ -54,7 +62,28 @@ impl Operator {
     /// ([`Error`]).
     pub async fn remove_master(&self, id: MasterId) -> Result<(), Error> {
         let request = Admin::RemoveMaster { id };
-        self.request(request, &format!("cannot remove master {id}")).await
+        let is_done = |members: &[MasterInfo]| members.iter().all(|member| member.id != id);
+        self.change_members(request, &format!("cannot remove master {id}"), is_done)
+            .await
+    }
+
+    /// Sends a change of members. If its reply is lost, a new leader refuses the retry, so the members themselves decide.
+    async fn change_members(
+        &self,
+        request: Admin,
+        what: &str,
+        is_done: impl Fn(&[MasterInfo]) -> bool,
+    ) -> Result<(), Error> {
+        let before = self.status().await?;
+        let result = self.request(request, what).await;
+        let is_refused = result
+            .as_ref()
+            .is_err_and(|error| matches!(error.code(), ErrorCode::Exists | ErrorCode::NotFound));
+        if !is_refused || is_done(&before.masters) {
+            return result;
+        }
+        let after = self.status().await?;
+        if is_done(&after.masters) { Ok(()) } else { result }
     }
 
     /// Makes the master `to` the leader, or the most advanced follower if that is `None`.

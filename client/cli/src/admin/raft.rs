@@ -88,7 +88,12 @@ fn raft_table(record: &RaftRecord) -> Table {
 
 pub(crate) async fn add(context: &Context, add: RaftAdd) -> Result<(), Failure> {
     let status = context.operator.status().await?;
-    if status.masters.iter().any(|master| master.id.0 == add.id) {
+    // An interrupted attempt leaves a learner, and must be repeatable.
+    if status
+        .masters
+        .iter()
+        .any(|master| master.id.0 == add.id && master.voter)
+    {
         return Err(Failure::code(
             ErrorCode::Exists,
             format!("cannot add m{}: it is already a member", add.id),

@@ -99,6 +99,7 @@ impl RaftHandle {
         level: u32,
         deadline: Duration,
     ) -> Result<(), MembershipError> {
+        self.await_change().await;
         self.add_learner(id, node, level, deadline).await?;
         self.change(ChangeMembers::AddVoterIds([id].into()), deadline).await
     }
@@ -115,6 +116,7 @@ impl RaftHandle {
         level: u32,
         deadline: Duration,
     ) -> Result<(), MembershipError> {
+        self.await_change().await;
         if !self.voters().contains(&lost) {
             return Err(MembershipError::NotMember(lost));
         }
@@ -217,6 +219,12 @@ impl RaftHandle {
                 Err(ProposeError::OutcomeUnknown("the membership change was not committed in time".to_owned()).into())
             }
         }
+    }
+
+    /// Waits until no change is between its two steps, in which both the old and the new members count as voters.
+    async fn await_change(&self) {
+        Box::pin(self.finish_change()).await;
+        drop(self.0.changing.lock().await);
     }
 
     /// Completes a change of members whose leader committed only the first of its two steps. Called on the leader at
