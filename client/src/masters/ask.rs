@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use gabion_protocol::messages::master::{Call, CallRules, Response};
+use gabion_protocol::messages::master::{Admin, Call, CallRules, Response};
 use gabion_protocol::net::is_broken_path;
 use gabion_protocol::{Action, ErrorCode, WireError};
 
@@ -14,6 +14,7 @@ use super::endpoint::Endpoint;
 use super::in_doubt::InDoubt;
 use super::one_cluster::is_change;
 use super::{Masters, SILENT, can_retry_elsewhere};
+use crate::error::unpack;
 use crate::policy::route::{Route, repeat_after};
 
 const WAIT_LONGER: &str = "check the cluster with `gabion admin status`, or allow more time with `--wait 60s`";
@@ -27,11 +28,45 @@ impl Masters {
         wait: Duration,
         doubts: InDoubt,
     ) -> BoxFuture<'_, Result<Response, WireError>> {
-        Box::pin(self.in_one_cluster(is_change(&call), self.ask_until_answered(call, wait, doubts)))
+        Box::pin(self.in_one_cluster(is_change(&call), self.ask_until_answered(call, None, wait, doubts)))
     }
 
-    async fn ask_until_answered(&self, call: Call, wait: Duration, doubts: InDoubt) -> Result<Response, WireError> {
-        let mut asking = PendingRequest::new(self, call, wait, doubts);
+    /// Sends an operator's request. If it succeeds, no copy of it can run later.
+    pub(crate) fn admin(&self, admin: Admin) -> BoxFuture<'_, Result<Response, WireError>> {
+        match admin.needs_nonce() {
+            true => Box::pin(self.in_one_cluster(true, self.ask_with_nonce(Call::Admin(admin)))),
+            false => self.ask_within(Call::Admin(admin), self.wait, InDoubt::default()),
+        }
+    }
+
+    async fn ask_with_nonce(&self, call: Call) -> Result<Response, WireError> {
+        let ask = |call, nonce| self.ask_until_answered(call, nonce, self.wait, InDoubt::default());
+        let started = Instant::now();
+        loop {
+            let nonce = match ask(Call::Admin(Admin::Nonce), None).await {
+                // The master runs an older release.
+                Err(error) if error.code == ErrorCode::Protocol => None,
+                answer => Some(unpack!(answer, Response::Nonce(nonce) => nonce)?),
+            };
+            match ask(call.clone(), nonce).await {
+                Err(error) if error.code == ErrorCode::Fenced => {}
+                answer => return answer,
+            }
+            if started.elapsed() >= self.wait {
+                let message = "the leader changed before it had answered";
+                return Err(WireError::new(ErrorCode::Timeout, message).help(WAIT_LONGER));
+            }
+        }
+    }
+
+    async fn ask_until_answered(
+        &self,
+        call: Call,
+        nonce: Option<u64>,
+        wait: Duration,
+        doubts: InDoubt,
+    ) -> Result<Response, WireError> {
+        let mut asking = PendingRequest::new(self, call, nonce, wait, doubts);
         let mut attempts = FuturesUnordered::new();
         loop {
             if let Some(position) = asking.next() {
@@ -81,6 +116,7 @@ fn is_connection_refusal(code: ErrorCode) -> bool {
 struct PendingRequest<'a> {
     masters: &'a Masters,
     call: Arc<Call>,
+    nonce: Option<u64>,
     rules: CallRules,
     started: Instant,
     wait: Duration,
@@ -118,7 +154,7 @@ struct Attempt {
 }
 
 impl<'a> PendingRequest<'a> {
-    fn new(masters: &'a Masters, call: Call, wait: Duration, doubts: InDoubt) -> Self {
+    fn new(masters: &'a Masters, call: Call, nonce: Option<u64>, wait: Duration, doubts: InDoubt) -> Self {
         let (count, route) = {
             let fleet = masters.fleet.lock();
             (fleet.endpoints.len(), fleet.route())
@@ -127,6 +163,7 @@ impl<'a> PendingRequest<'a> {
             masters,
             rules: call.rules(),
             call: Arc::new(call),
+            nonce,
             started: Instant::now(),
             wait,
             doubts,
@@ -173,10 +210,10 @@ impl<'a> PendingRequest<'a> {
         };
         let endpoint = Arc::clone(&self.masters.fleet.lock().endpoints[position]);
         let call = Arc::clone(&self.call);
-        let (masters, doubts) = (self.masters, self.doubts.clone());
+        let (masters, nonce, doubts) = (self.masters, self.nonce, self.doubts.clone());
         // Longer than the timeout of the request, so that only one of the two ends it.
         let left = self.left() + SILENT;
-        async move { (attempt, masters.send(&endpoint, &call, &doubts, left).await) }
+        async move { (attempt, masters.send(&endpoint, &call, nonce, &doubts, left).await) }
     }
 
     /// Returns the master that was asked last among those whose answer is outstanding, and when it was asked.

@@ -28,7 +28,7 @@ use futures_util::stream::FuturesUnordered;
 use gabion_protocol::ids::{HolderId, Ino, MasterId};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{
-    Admin, AppendCommand, Call, CommandCall, CommandFields, Freshness, Op, Query, QueryFields, RequestFields, Response,
+    AppendCommand, Call, CommandCall, CommandFields, Freshness, Op, Query, QueryFields, RequestFields, Response,
     SessionCommand, SignedAppend, WriteBack,
 };
 use gabion_protocol::net::{Dialer, PathStats};
@@ -425,11 +425,6 @@ impl Masters {
         .await
     }
 
-    /// Sends a request for operators.
-    pub(crate) async fn admin(&self, admin: Admin) -> Result<Response, WireError> {
-        self.ask(Call::Admin(admin)).await
-    }
-
     /// Sends a read to one master, whether it leads or not. Its answer may be stale.
     pub(crate) async fn query_one(&self, master: MasterId, query: Query) -> Result<Response, WireError> {
         self.ask_one(master, Call::query(query, Freshness::Stale)).await
@@ -499,7 +494,7 @@ impl Masters {
     }
 
     async fn send_once(&self, endpoint: &Endpoint, call: &Call, wait: Duration) -> Result<Response, WireError> {
-        let answer = tokio::time::timeout(wait, self.send(endpoint, call, &InDoubt::default(), wait)).await;
+        let answer = tokio::time::timeout(wait, self.send(endpoint, call, None, &InDoubt::default(), wait)).await;
         answer.unwrap_or_else(|_| {
             let message = format!("no response from {} within {} s", endpoint.label(), wait.as_secs());
             Err(WireError::new(ErrorCode::Timeout, message))
@@ -511,12 +506,14 @@ impl Masters {
         &self,
         endpoint: &Endpoint,
         call: &Call,
+        nonce: Option<u64>,
         doubts: &InDoubt,
         deadline: Duration,
     ) -> Result<Response, WireError> {
         let wants_members = self.check.wants_members(call);
         let fields = RequestFields::default()
             .wants_members(wants_members)
+            .nonce(nonce)
             .lease_cursor(self.leases.cursor());
         let reply = endpoint.ask(&self.dialer, call, fields, doubts, deadline).await?;
         if wants_members {

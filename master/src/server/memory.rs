@@ -13,6 +13,7 @@ use super::keys::memory::KeyMemory;
 use super::leases::memory::Leases;
 use super::levels::memory::Levels;
 use super::locks::memory::Holders;
+use super::operators::nonces::Nonces;
 use super::operators::server_scans::ServerScans;
 use super::paths::memory::PathMemory;
 use super::recovery::exports::Exports;
@@ -39,6 +40,7 @@ pub(crate) struct Memory {
     pub(crate) levels: Levels,
     pub(crate) holders: Mutex<Holders>,
     pub(crate) server_scans: ServerScans,
+    pub(crate) nonces: Nonces,
     pub(crate) exports: Exports,
     pub(crate) obeyed_terms: ObeyedTerms,
     pub(crate) counters: Counters,

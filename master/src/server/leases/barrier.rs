@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use super::memory::Term;
 use super::unsettled::Subject;
+use crate::server::operators::nonces::has_no_outcome;
 use crate::server::shared::{Master, read_many};
 use gabion_raft::store::state_db::View;
 use gabion_state::key::ReplyKey;
@@ -80,13 +81,7 @@ impl Master {
         (process, own): (Incarnation, Option<SubscriptionId>),
         mut reply: Reply,
     ) -> Reply {
-        let has_no_outcome = reply.answer.as_ref().is_err_and(|error| {
-            use ErrorCode::{Busy, NoLeader, NoQuorum, NotLeader, Timeout, Unreachable};
-            matches!(
-                error.code,
-                NotLeader | NoLeader | NoQuorum | Busy | Timeout | Unreachable
-            )
-        });
+        let has_no_outcome = reply.answer.as_ref().is_err_and(has_no_outcome);
         let Some(subjects) = dependencies.0.filter(|_| !has_no_outcome).map(Mutex::into_inner) else {
             return reply;
         };

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::{Admin, Response};
@@ -42,6 +43,7 @@ impl Master {
             Admin::Roots(request) => self.root_request(operator, request).await,
             Admin::Holders(request) => self.holder_request(operator, request).await,
             Admin::Erasure(request) => self.erasure_request(request).await.map(Response::Erasure),
+            Admin::Nonce => Ok(Response::Nonce(self.memory.nonces.issue(self.term()))),
             Admin::MarkHash => self.mark_hash().await,
             Admin::AddMaster {
                 id,
@@ -100,6 +102,21 @@ impl Master {
                 Ok(Response::Done)
             }
         }
+    }
+
+    /// Answers with `request`, unless a copy with the same `nonce` has run.
+    pub(in crate::server) async fn run_once(
+        &self,
+        nonce: u64,
+        request: BoxFuture<'_, Result<Response, WireError>>,
+    ) -> Result<Response, WireError> {
+        // A follower redirects, because it knows nothing of the leader's nonces.
+        drop(self.view().await?);
+        self.memory.nonces.run_once(nonce, self.term(), request).await
+    }
+
+    fn term(&self) -> u64 {
+        self.raft.metrics().term
     }
 
     /// Logs a command that makes every master compute the hash of its state, and returns its log index.

@@ -156,6 +156,7 @@ fn describe(admin: &Admin, servers: &ServerRows) -> Option<String> {
         Admin::RepairChunk { .. }
         | Admin::Erasure(_)
         | Admin::MarkHash
+        | Admin::Nonce
         | Admin::Snapshot
         | Admin::TransferLeader { .. }
         | Admin::FinishUpgrade { .. }

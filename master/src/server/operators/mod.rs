@@ -3,6 +3,7 @@
 //! | module | subject |
 //! |---|---|
 //! | `admin` | dispatches the requests of operators |
+//! | `nonces` | runs a change once, however many copies of its request arrive |
 //! | `audit`, `events` | logs an event for each change that an operator makes; logs and reads events |
 //! | `conditions` | changes the admin state of a chunkserver, after checking the effect on its chunks |
 //! | `settings` | the settings in effect, warnings about the configuration, and changes by operators |
@@ -20,6 +21,7 @@ pub(super) mod conditions;
 pub(super) mod encryption;
 pub(super) mod events;
 pub(super) mod http;
+pub(super) mod nonces;
 pub(super) mod overview;
 pub(super) mod programs;
 pub(super) mod server_scans;

@@ -171,7 +171,13 @@ async fn handle(
     if let Some(cursor) = fields.lease_cursor {
         master.memory.leases.acknowledge(process, cursor);
     }
-    let reply = Reply::from(answer_in_time(master, peer, call, &dependencies, permit).await);
+    let reply = Reply::from(match fields.nonce {
+        Some(nonce) if matches!(&call, Call::Admin(admin) if admin.needs_nonce()) => {
+            let request = answer_in_time(master, peer, call, &dependencies, permit).boxed();
+            Box::pin(master.run_once(nonce, request)).await
+        }
+        _ => answer_in_time(master, peer, call, &dependencies, permit).await,
+    });
     let subscription = fields.lease_cursor.map(|cursor| cursor.subscription);
     let mut reply = master.settle(dependencies, (process, subscription), reply).await;
     if fields.wants_members {

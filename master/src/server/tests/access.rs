@@ -155,6 +155,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
     all.extend(calls.into_iter().map(|(needs, call)| (needs, Request::Envelope(Envelope { call, fields: fields() }))));
     let admins = samples! { Admin:
         OtherRole: MarkHash,
+        OtherRole: Nonce,
         OtherRole: AddMaster { id: MasterId(9), raft_address: String::new(), client_address: String::new(), replaces: None },
         OtherRole: RemoveMaster { id: MasterId(9) },
         OtherRole: TransferLeader { to: None },

@@ -49,3 +49,13 @@ pub(super) fn envelope() -> Vec<String> {
     let changes = [master::AttributeChange::RequireRevision(revision)];
     [lines("master request", &requests), lines("master response", &responses), lines("attribute change", &changes)].concat()
 }
+
+#[test]
+fn nonces() {
+    assert_eq!(encode(&master::Admin::Nonce), [33]);
+    assert_eq!(encode(&master::Response::Nonce(9)), [96, 9]);
+    assert_eq!(
+        encode(&master::RequestFields::default().nonce(Some(9))),
+        [1, 7, 2, 1, 9]
+    );
+}

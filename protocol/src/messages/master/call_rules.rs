@@ -140,6 +140,7 @@ fn admin_rules(admin: &Admin) -> CallRules {
         Is::Overview => repeatable.any_master(),
         Is::Events { freshness, .. } => repeatable.with_freshness(*freshness),
         Is::Programs => repeatable.since(Feature::Programs).any_master(),
+        Is::Nonce => repeatable.since(Feature::Envelope),
         Is::DiskPage { .. } => repeatable.since(Feature::LargeFleets),
         Is::LookUpChunks { .. } | Is::LookUpInode { .. } => repeatable.since(Feature::Salvage),
         Is::Settings { .. } => repeatable.since(Feature::Settings),

@@ -23,6 +23,9 @@ tagged_fields! {
         1 => wants_members: bool,
         /// Acknowledges events about the sender's leases, and asks for the later ones in the reply.
         5 => lease_cursor: Option<LeaseCursor>,
+        /// An answer to [`Admin::Nonce`]. Of all requests with this nonce, only one runs. Once the leader has changed, they fail
+        /// with [`crate::ErrorCode::Fenced`].
+        7 => nonce: Option<u64>,
     }
 }
 

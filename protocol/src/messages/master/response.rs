@@ -416,6 +416,8 @@ pub enum Response {
     AboutSnapshots(super::SnapshotAnswer),
     /// The answer to a request about mirrors.
     Mirror(super::mirrors::MirrorAnswer),
+    /// The nonce for one change by an operator.
+    Nonce(u64),
 }
 
 /// A master's answer with its optional fields **[format]**.

@@ -85,8 +85,12 @@ async fn read(master: Host, mut newest: watch::Receiver<FsPath>) {
 
 /// Connects to one master. Unlike a client, the connection stays with that master when another one leads.
 pub(crate) async fn dial(master: Host) -> Result<Connection, WireError> {
+    dial_as(Role::Client, master).await
+}
+
+pub(crate) async fn dial_as(role: Role, master: Host) -> Result<Connection, WireError> {
     let identity = Identity {
-        role: Role::Client,
+        role,
         id: "witness".to_owned(),
     };
     let key = cluster::client_config(identity.role, &identity.id).key;

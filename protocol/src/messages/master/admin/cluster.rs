@@ -167,9 +167,26 @@ pub enum Admin {
         /// The chunkserver after which the page begins; `None` for the first page.
         after: Option<ServerId>,
     },
+    /// Asks for the nonce that one change then carries. Masters know it from [`crate::Feature::Envelope`] on. Answer:
+    /// `Response::Nonce`.
+    Nonce,
 }
 
 impl Admin {
+    /// Returns whether a delayed copy of the request could do harm, so that it should carry a [nonce](Self::Nonce).
+    #[must_use]
+    pub fn needs_nonce(&self) -> bool {
+        match self {
+            Self::MarkHash
+            | Self::Snapshot
+            | Self::StartScrub { .. }
+            | Self::RepairChunk { .. }
+            | Self::FinishUpgrade { .. }
+            | Self::Keys(crate::messages::master::KeyRequest::Issue { .. }) => false,
+            _ => !self.is_read_only(),
+        }
+    }
+
     /// Returns whether the request changes nothing, neither on masters nor on chunkservers.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
@@ -203,6 +220,7 @@ impl Admin {
             | Self::InspectChunk { .. }
             | Self::LookUpChunks { .. }
             | Self::LookUpInode { .. }
+            | Self::Nonce
             | Self::Overview
             | Self::Programs
             | Self::Events { .. }

@@ -54,6 +54,7 @@ pub fn request_for(level: u32, call: &Call, fields: RequestFields) -> Option<imp
     let RequestFields {
         wants_members: _,
         lease_cursor: _,
+        nonce: _,
     } = fields;
     Some(Outgoing::Released(Box::new(downgrade(call.clone(), level)?)))
 }

@@ -3,6 +3,7 @@
 mod failover;
 mod leases;
 mod mounts;
+mod operators;
 mod schedules;
 mod steps;
 mod versions;
@@ -11,6 +12,7 @@ use crate::run::Scenario;
 use failover::*;
 use leases::*;
 use mounts::*;
+use operators::*;
 use schedules::*;
 use versions::*;
 
@@ -22,6 +24,9 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     a_leader_whose_disk_hangs_is_replaced,
     a_follower_catches_up_by_snapshot,
     a_command_runs_once_across_a_failover,
+    a_repeated_grant_does_not_undo_its_withdrawal,
+    a_grant_from_an_earlier_term_is_refused,
+    a_change_of_members_succeeds_although_its_leader_crashes,
     a_snapshot_expires_on_time_despite_a_failover_and_wrong_clocks,
     a_snapshot_that_a_mount_holds_up_is_reported,
     a_leader_that_hung_serves_nothing_old,
