@@ -18,6 +18,8 @@ pub(super) enum Fault {
     Hang,
     /// Another program takes all or nearly all free space.
     Full,
+    /// No file can grow, although the disk reports free space.
+    OverQuota,
     ReadErrors,
     WriteErrors,
     /// Bits flip in the files of large chunks.
@@ -28,6 +30,7 @@ pub(super) const ALL: &[Fault] = &[
     Fault::Slow,
     Fault::Hang,
     Fault::Full,
+    Fault::OverQuota,
     Fault::ReadErrors,
     Fault::WriteErrors,
     Fault::FlippedBits,
@@ -49,6 +52,7 @@ impl Fault {
         let may_be_damaged = is_chunkserver && damaged_server().is_none_or(|damaged| damaged == host);
         match self {
             Self::Slow | Self::Hang | Self::Full => is_master || is_chunkserver,
+            Self::OverQuota => is_chunkserver,
             Self::WriteErrors => is_master || may_be_damaged,
             Self::ReadErrors | Self::FlippedBits => may_be_damaged,
         }
@@ -60,6 +64,7 @@ impl Fault {
             Self::Slow => faults.delay = Duration::from_millis(fastrand::u64(10..400)),
             Self::Hang => faults.hangs_until = kernel::now() + duration + OPERATION_MAX,
             Self::Full => faults.free_bytes = Some(if fastrand::bool() { 0 } else { fastrand::u64(..8 << 20) }),
+            Self::OverQuota => faults.is_over_quota = true,
             Self::ReadErrors => faults.read_error_percent = fastrand::u8(5..=100),
             Self::WriteErrors => faults.write_error_percent = fastrand::u8(2..=50),
             Self::FlippedBits => return flip_some_bits(host),
@@ -73,7 +78,7 @@ impl Fault {
             }
         }
         // A server may notice the fault only after it has ended.
-        if has_errors || matches!(self, Self::Full) {
+        if has_errors || matches!(self, Self::Full | Self::OverQuota) {
             cluster::tolerate_exits(host, true);
         }
         disk::set_faults(&dirs[fastrand::usize(..dirs.len())], faults);

@@ -28,6 +28,8 @@ pub struct Faults {
     pub write_error_percent: u8,
     /// Another program fills the disk once, and leaves only this much space.
     pub free_bytes: Option<u64>,
+    /// No file can grow, although the disk reports free space.
+    pub is_over_quota: bool,
 }
 
 /// Makes the empty directory `dir` a disk of `capacity` bytes.

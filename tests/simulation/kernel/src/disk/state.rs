@@ -87,7 +87,7 @@ impl Disk {
     /// Returns whether the file `inode` can grow to `length` bytes.
     pub(super) fn has_space_for(&self, inode: u64, length: u64) -> bool {
         let allocated = self.files.get(&inode).map_or(0, File::allocated_bytes);
-        length <= allocated || length - allocated <= self.free_bytes()
+        length <= allocated || (!self.faults.is_over_quota && length - allocated <= self.free_bytes())
     }
 }
 

@@ -28,6 +28,7 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     nothing_that_waits_for_a_hung_disk_counts_as_stored,
     an_impatient_writer_leaves_out_the_server_whose_disk_hangs,
     discarded_chunk_pools_do_not_grow,
+    an_index_recovers_from_a_lack_of_space,
     restarts_delete_nothing,
     a_late_drop_spares_a_newer_replica,
     log_cleaning_keeps_live_chunks_through_a_power_cut,

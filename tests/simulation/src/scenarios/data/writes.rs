@@ -7,9 +7,9 @@ use tokio::time::sleep;
 
 use super::steps::*;
 use crate::cluster::{self, Shape};
-use crate::data;
 use crate::faults::network::set_links;
 use crate::run::{self, Phase};
+use crate::{data, trace};
 
 async fn run_workloads_during(faults: impl Future<Output = ()>) {
     cluster::form(Shape::default()).await;
@@ -80,4 +80,36 @@ pub(super) async fn nothing_that_waits_for_a_hung_disk_counts_as_stored() {
         start_all().await;
     })
     .await;
+}
+
+/// The disk reports free space, so the server accepts small chunks until its log cannot grow.
+pub(super) async fn an_index_recovers_from_a_lack_of_space() {
+    cluster::form(Shape {
+        disk_mib: 32,
+        ..Shape::default()
+    })
+    .await;
+    let (dir, mut files) = (cluster::dir(cluster::host("c1")), Vec::new());
+    for (is_over_quota, message) in [
+        (true, "no space left for the index"),
+        (false, "disk has free space again"),
+    ] {
+        disk::set_faults(
+            &dir,
+            disk::Faults {
+                is_over_quota,
+                ..disk::Faults::default()
+            },
+        );
+        run::until(&format!("c1 logs {message:?}"), DEADLINE, async || {
+            let length = if is_over_quota { 60_000 } else { 5_000 };
+            files.push(File::upload(&format!("/{}", files.len()), length).await);
+            trace::counted(message) > 0
+        })
+        .await;
+    }
+    for file in files {
+        file.assert_intact().await;
+    }
+    assert_clean().await;
 }
