@@ -100,7 +100,7 @@ fn programs_stop_waiting_even_if_the_killed_process_lingers() {
         gabion mount -f --keep socket --wait 1s &> keeper & gabion mount -f --keeper socket $M &> log & pid=$!
         soon 'grep -q "keeping a mount" keeper'
         python3 -Ic "from os import *; f = open('$M/f', O_RDWR); posix_fadvise(f, 0, 7, POSIX_FADV_WILLNEED); lseek(f, 0, SEEK_DATA)" &
-        soon 'grep -qs folio_wait /proc/$pid/task/*/wchan'; kill -KILL $pid
+        soon 'grep -qs folio_ /proc/$pid/task/*/wchan'; kill -KILL $pid
         soon '[ ! -e /proc/$pid ]'; soon 'fails "not connected" stat -f $M'"#,
     );
     cluster.resume("c1");
