@@ -4,7 +4,7 @@ mod grants;
 mod members;
 mod mirrors;
 mod quotas;
-mod schedules;
+pub(crate) mod schedules;
 mod servers;
 mod snapshots;
 pub(crate) mod versions;

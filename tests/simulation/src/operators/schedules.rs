@@ -22,7 +22,7 @@ const SHORT_LOCK: Duration = Duration::from_secs(2);
 /// The directories that have a locked snapshot, with its name.
 static LOCKED: Mutex<Vec<(FsPath, String)>> = Mutex::new(Vec::new());
 
-pub(super) async fn round(client: &Client, directory: FsPath) -> Result<(), Error> {
+pub(crate) async fn round(client: &Client, directory: FsPath) -> Result<(), Error> {
     let file = below(&directory, "f");
     put(client, &file, directory.as_str().as_bytes()).await?;
     client.set_snapshot_schedule(&directory, &[RULE]).await?;
@@ -54,7 +54,7 @@ pub(super) async fn round(client: &Client, directory: FsPath) -> Result<(), Erro
     Ok(())
 }
 
-pub(super) async fn check(client: &Client) -> Result<(), Error> {
+pub(crate) async fn check(client: &Client) -> Result<(), Error> {
     for schedule in client.snapshot_schedules(None).await? {
         client.set_snapshot_schedule(&schedule.directory, &[]).await?;
     }

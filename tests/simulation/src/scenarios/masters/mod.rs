@@ -28,6 +28,7 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     a_grant_from_an_earlier_term_is_refused,
     a_change_of_members_succeeds_although_its_leader_crashes,
     a_snapshot_expires_on_time_despite_a_failover_and_wrong_clocks,
+    a_snapshot_stays_locked_when_all_clocks_jump,
     a_snapshot_that_a_mount_holds_up_is_reported,
     a_leader_that_hung_serves_nothing_old,
     a_leader_that_was_suspended_serves_nothing_old,

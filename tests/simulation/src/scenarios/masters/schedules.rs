@@ -8,6 +8,7 @@ use gabion_simulated_kernel as kernel;
 use super::steps::{heal, mkdir};
 use crate::data::replicas::Rows;
 use crate::metadata::holder::Mount;
+use crate::operators::schedules;
 use crate::scenarios::data::steps::{DEADLINE, assert_clean, crash_leader, form};
 use crate::workload::{path, put};
 use crate::{cluster, run};
@@ -41,7 +42,8 @@ fn skip_a_day() {
 }
 
 pub(super) async fn a_snapshot_expires_on_time_despite_a_failover_and_wrong_clocks() {
-    form::<3>(&[]).await;
+    // Fewer heartbeats make the long wait cheaper to simulate.
+    form::<3>(&["raft.heartbeat=400ms"]).await;
     mkdir("/d").await;
     put(&cluster::admin(), &path("/d/f"), b"old")
         .await
@@ -58,7 +60,7 @@ pub(super) async fn a_snapshot_expires_on_time_despite_a_failover_and_wrong_cloc
         names().await.len() > 1
     })
     .await;
-    tokio::time::sleep((began + LIFETIME - Duration::from_secs(2)).saturating_sub(kernel::now())).await;
+    tokio::time::sleep((began + LIFETIME).saturating_sub(kernel::now())).await;
     assert!(names().await.contains(&first), "the snapshot has expired early");
     run::until("the first snapshot expires", DEADLINE, async || {
         !names().await.contains(&first)
@@ -69,6 +71,29 @@ pub(super) async fn a_snapshot_expires_on_time_despite_a_failover_and_wrong_cloc
     })
     .await;
     assert_clean().await;
+}
+
+pub(super) async fn a_snapshot_stays_locked_when_all_clocks_jump() {
+    form::<3>(&[]).await;
+    mkdir("/d").await;
+    let client = cluster::admin();
+    let is_locked = async || {
+        let all = client
+            .snapshot_details(None)
+            .await
+            .expect("the snapshots can be listed");
+        all.iter()
+            .any(|one| one.expires_ms.is_none() && one.locked_until_ms.is_some())
+    };
+    let jump = async {
+        run::until("a manual snapshot is locked", DEADLINE, is_locked).await;
+        skip_a_day();
+    };
+    let (round, ()) = tokio::join!(Box::pin(schedules::round(&client, path("/d"))), Box::pin(jump));
+    round.expect("no operation fails");
+    schedules::check(&client)
+        .await
+        .expect("the locked snapshot can be read");
 }
 
 pub(super) async fn a_snapshot_that_a_mount_holds_up_is_reported() {
