@@ -17,7 +17,7 @@ use crate::workload::{below, is_accepted, next_number, pause, put};
 /// The targets whose update has begun but not ended, with the files that they must get.
 static INTERRUPTED: Mutex<Vec<(FsPath, Files)>> = Mutex::new(Vec::new());
 
-pub(super) async fn round(client: &Client, directory: FsPath) -> Result<(), Error> {
+pub(crate) async fn round(client: &Client, directory: FsPath) -> Result<(), Error> {
     let (first, second, control) = (below(&directory, "first"), below(&directory, "second"), Control::new());
     client.create_dir_all(&first).await?;
     client.create_dir_all(&second).await?;

@@ -2,7 +2,7 @@
 
 mod grants;
 mod members;
-mod mirrors;
+pub(crate) mod mirrors;
 mod quotas;
 pub(crate) mod schedules;
 mod servers;

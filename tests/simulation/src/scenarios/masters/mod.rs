@@ -2,6 +2,7 @@
 
 mod failover;
 mod leases;
+mod mirrors;
 mod mounts;
 mod operators;
 mod schedules;
@@ -11,6 +12,7 @@ mod versions;
 use crate::run::Scenario;
 use failover::*;
 use leases::*;
+use mirrors::*;
 use mounts::*;
 use operators::*;
 use schedules::*;
@@ -38,4 +40,5 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     leases_hide_no_change_while_mounts_hang_and_leaders_crash,
     healthy_mounts_delay_neither_a_writer_nor_a_failover,
     versions_survive_a_failover_and_a_jump_of_all_clocks,
+    a_mirror_fails_back_despite_interruptions_and_a_failover,
 ];
