@@ -77,7 +77,7 @@ pub struct VersionInfo {
     pub is_marker: bool,
     /// Whether the version is stored in [`VERSIONS_DIRECTORY`]. Every delete marker is.
     pub is_old: bool,
-    /// Whether the file is still being written in place. The next write then supersedes this version without keeping it.
+    /// Whether the file is still being written in place. The next write may then supersede this version without keeping it.
     pub is_draft: bool,
     /// The version's retention, which may have expired.
     pub retention: Option<Retention>,
