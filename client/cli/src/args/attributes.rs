@@ -167,6 +167,7 @@ pub(crate) struct Touch {
 
 /// Milliseconds since 1970 of a time in RFC 3339, or of a date or time without a zone: that is UTC, as all commands show it.
 pub(super) fn time(text: &str) -> Result<i64, String> {
+    let text = text.trim();
     let without_zone = || {
         let time: jiff::civil::DateTime = text.parse().ok()?;
         let zoned = time.to_zoned(jiff::tz::TimeZone::UTC).ok()?;
@@ -189,6 +190,7 @@ mod tests {
             "2024-10-04T02:00:00+02:00",
             "2024-10-04 00:00",
             "2024-10-04",
+            " 2024-10-04\r\n",
         ] {
             assert_eq!(time(text), Ok(day), "{text}");
         }
