@@ -267,7 +267,7 @@ fn deleting_leaves_no_directories_but_the_bucket_and_marked_ones() {
     let deleted = delete_many(&s3, &["a/b/c/1", "a/b/2", "kept/x/3", "top", "missing", ""]).ok();
     assert_eq!(
         (deleted.all("Deleted").len(), deleted.one("Code").as_str()),
-        (5, "InvalidArgument")
+        (5, "UserKeyMustBeSpecified")
     );
     assert_eq!(cluster.names("/s3/data"), ["kept"]);
     s3.request("DELETE", "/data").fails(409, "BucketNotEmpty");
