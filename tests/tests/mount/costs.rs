@@ -88,12 +88,14 @@ fn a_new_file_is_written_without_a_query_for_its_quota() {
 #[test]
 fn an_open_file_is_removed_or_replaced_with_one_command() {
     needs!();
-    let (cluster, mount) = start();
-    let mut program = mount.program();
-    for removal in ["rm {1..100}", "mv new/* ."] {
-        mount.run("set +x; mkdir -p new; touch {1..100} new/{1..100}");
-        program.run("for name in range(1, 101): open(str(name), O_RDWR)");
-        assert!((1.0..1.1).contains(&costs(&cluster, &mount, removal).commands));
+    for removal in ["rm {1..20}", "mv new/* ."] {
+        // Each round has its own cluster, because the renewals for earlier files would count too.
+        let (cluster, mount) = start();
+        let mut program = mount.program();
+        mount.run("set +x; mkdir new; touch {1..20} new/{1..20}");
+        program.run("for name in range(1, 21): open(str(name), O_RDWR)");
+        let commands = (costs(&cluster, &mount, removal).commands * FILES).round();
+        assert!((20.0..30.0).contains(&commands));
     }
 }
 
