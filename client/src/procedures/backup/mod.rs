@@ -77,7 +77,7 @@ async fn create_blocking(
     let mut failure = Error::defect("the cluster has no masters");
     for master in masters_in_order(&status, writer.last_master()) {
         match control
-            .until_cancelled(back_up(operator, &writer, master, status.applied))
+            .until_cancelled(Box::pin(back_up(operator, &writer, master, status.applied)))
             .await
         {
             Ok(mut backup) => {
