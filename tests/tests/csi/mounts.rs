@@ -44,6 +44,7 @@ fn stop(mut driver: Driver<'_>) {
     assert!(driver.process.wait(DEADLINE).success(), "{}", driver.process.log());
 }
 
+/// Kills the mount processes of `driver`, and waits until it can see that they have ended.
 fn kill_mounts(driver: &Driver<'_>) {
     let parent = format!("\nPPid:\t{}\n", driver.process.id());
     let entries = std::fs::read_dir("/proc").expect("/proc exists").flatten();
@@ -51,10 +52,15 @@ fn kill_mounts(driver: &Driver<'_>) {
         |id: &i32| std::fs::read_to_string(format!("/proc/{id}/status")).is_ok_and(|status| status.contains(&parent));
     let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
     let children = Vec::from_iter(ids.filter(is_child).filter_map(Pid::from_raw));
-    let killed = children
-        .into_iter()
-        .filter(|pid| send_signal(*pid, Signal::KILL).is_ok());
+    let killed = children.iter().filter(|pid| send_signal(**pid, Signal::KILL).is_ok());
     assert_ne!(killed.count(), 0);
+    for pid in children {
+        let file = format!("/proc/{}/stat", pid.as_raw_nonzero());
+        until("the mount has ended", DEADLINE, || {
+            let is_running = std::fs::read_to_string(&file).is_ok_and(|stat| !stat.contains(") Z "));
+            (!is_running).then_some(())
+        });
+    }
 }
 
 fn text(mount: &Mount) -> String {
@@ -119,6 +125,8 @@ fn an_open_file_survives_an_update_a_rollback_and_a_restart() {
     stop(node(&cluster));
     program.run("write(f, b'c')");
     drop(keeping);
+    // Otherwise the next keeper would seem to listen before it has started.
+    std::fs::remove_file(cluster.path().join("keeper")).unwrap();
     let _keeping = keeper(&cluster);
     stop(second);
     program.begin("write(f, b'd')");

@@ -20,7 +20,7 @@ fn a_volume_is_limited_private_and_recoverable() {
     let late: ControllerExpandVolumeResponse = driver.ask(&expand("a", 1200));
     assert_eq!(late.capacity_bytes, 2000);
     driver.ok(&create("a", 1000));
-    upload().ok();
+    cluster.assert_stored(upload());
 
     with_key(&cluster, &b).args(["cat", file]).run().fails(6, &[]);
     with_key(&cluster, &a)
@@ -52,7 +52,7 @@ fn copies_share_chunks_and_a_snapshot_outlives_its_volume() {
     driver.ok(&create_with("a", 5000, |request| {
         request.parameters = parameters.into()
     }));
-    let upload = |path: &str| cluster.gabion().args(["upload", "-", path]).run_with(&[7; 1500]).ok();
+    let upload = |path: &str| cluster.assert_stored(cluster.gabion().args(["upload", "-", path]).run_with(&[7; 1500]));
     let chunks = |volume: &str| cluster.chunks_of([&format!("/kubernetes/{volume}/data/first")]);
     upload("/kubernetes/a/data/first");
     driver.ok(&snapshot("a", "s"));
