@@ -13,7 +13,7 @@ external:
   keySecret: ""
 
 master:
-  # This applies when the cluster is created.
+  # This cannot be changed later.
   replicas: 3
   # An empty name selects the default class. Use local disks, because Gabion replicates the data itself.
   storageClass: ""
@@ -30,6 +30,8 @@ master:
 
 chunkserver:
   replicas: 3
+  # To lower `replicas`, list the servers that you have drained and removed, as in `[c4]`.
+  removed: []
   storageClass: ""
   size: 100Gi
   settings: {}
