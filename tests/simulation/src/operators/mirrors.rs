@@ -40,7 +40,7 @@ pub(crate) async fn round(client: &Client, directory: FsPath) -> Result<(), Erro
     change(client, &first, &mut later).await?;
     tokio::select! {
         biased;
-        updated = mirror::update(&mut source, &mut target, &control) => drop(updated?),
+        updated = mirror::update(&mut source, &mut target, &control) => updated.map(drop)?,
         () = pause(100) => trace::count("operators: a round of a mirror was interrupted"),
     }
     // A request of the interrupted update may still arrive, and take the mirror over.
