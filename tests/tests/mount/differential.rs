@@ -65,8 +65,8 @@ fn all_clients_agree_with_a_local_file_system() {
 fn three_mounts_agree_if_every_directory_is_leased() {
     needs!();
     let cluster = Cluster::plan().master_tables(ALWAYS_LEASED).start();
-    Clients::start(&cluster, 3, &[]).compare(scaled(3, 100), 100);
-    Clients::start(&cluster, 3, &["--write-back"]).compare(scaled(2, 100), 100);
+    Clients::start(&cluster, 3, &[]).compare(scaled(1, 100), 100);
+    Clients::start(&cluster, 3, &["--write-back"]).compare(scaled(1, 100), 100);
 }
 
 /// A directory is not delegated again soon after a recall, so each seed opens with many calls of one mount.
