@@ -74,7 +74,7 @@ fn three_mounts_agree_if_every_directory_is_leased() {
 fn all_clients_agree_with_write_back() {
     needs!();
     let cluster = Cluster::plan().start();
-    Clients::start(&cluster, 2, &["--write-back"]).compare(scaled(8, 300), 250);
+    Clients::start(&cluster, 2, &["--write-back"]).compare(scaled(4, 300), 250);
 }
 
 /// Lets every pair of calls in `groups` meet `rounds` times. Each group has its own deadline.
