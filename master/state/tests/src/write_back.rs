@@ -294,7 +294,7 @@ fn answer(rows: &dyn Rows, query: &Query) -> Option<Vec<String>> {
             page.entries.into_iter().map(describe).collect()
         }
         Query::AboutSnapshots(SnapshotQuery::Diff { older, newer, .. }) => {
-            Vec::from_iter(crate::diffs::reported(rows, older.as_str(), newer.as_str()))
+            Vec::from_iter(diffs::reported(rows, older.as_str(), newer.as_str()))
         }
         other => unreachable!("{other:?}"),
     })

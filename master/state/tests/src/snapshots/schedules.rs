@@ -188,7 +188,7 @@ fn each_change_by_an_operator_leaves_one_event() {
     }
     world.run(snapshot("/d", "s")).unwrap();
     world.run(lock("s", LockEnd::AfterMs(DAY))).unwrap();
-    let page = gabion_state::events::page(&world.machine.rows, EventsFrom::After(0), 0).unwrap();
+    let page = events::page(&world.machine.rows, EventsFrom::After(0), 0).unwrap();
     assert!(page.events.iter().all(|event| event.operator.as_deref() == Some("key")));
     assert_eq!(
         Vec::from_iter(page.events.into_iter().map(|event| event.text)),
