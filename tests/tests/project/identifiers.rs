@@ -15,6 +15,10 @@ const FOREIGN: &[&str] = &[
     // Settings of FUSE and of Kubernetes.
     "user_allow_other",
     "publishNotReadyAddresses",
+    // The prefix of the kubelet's volume metrics.
+    "kubelet_volume_stats",
+    // An option of NFS exports.
+    "no_subtree_check",
 ];
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
