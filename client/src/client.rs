@@ -14,7 +14,6 @@ use gabion_protocol::{FsPath, WireError};
 
 use crate::error::{Context as _, unpack};
 use crate::inner::Inner;
-use crate::namespace::file_by_file::Disposal;
 use crate::read::{FileReader, keep_readable};
 use crate::write::{CreateOptions, FileWriter, ResumedUpload};
 use crate::{ClientBuilder, Config, DirOptions, Error};
@@ -41,6 +40,13 @@ impl Removed {
     pub(crate) fn of(answer: Result<Response, WireError>) -> Result<Self, WireError> {
         unpack!(answer, Response::Removed { files, directories, bytes } => Self { files, directories, bytes })
     }
+}
+
+/// Where the removal of a tree puts the entries that are not versioned.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Disposal {
+    Trash,
+    Delete,
 }
 
 impl Client {

@@ -3,6 +3,7 @@
 use futures_util::future::{BoxFuture, FutureExt as _, try_join_all};
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
 
+use crate::client::Disposal;
 use crate::{
     AttributeChange, Attributes, ChangeOptions, Client, CopyOptions, DirOptions, Entry, EntryKind, Error, LinkOptions,
     Removed,
@@ -10,13 +11,6 @@ use crate::{
 
 /// The number of files that are processed concurrently.
 const AT_ONCE: u32 = 64;
-
-/// Where the entries go that are not versioned.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Disposal {
-    Trash,
-    Delete,
-}
 
 impl Client {
     /// Removes the entries of `directory`, and then the directory itself.

@@ -9,7 +9,7 @@ use gabion_protocol::messages::master::{
 };
 use gabion_protocol::{FsPath, Ino};
 
-use super::file_by_file::Disposal;
+use crate::client::Disposal;
 use crate::error::{Context as _, unpack};
 use crate::{Client, Error, Removed};
 
