@@ -4,6 +4,7 @@ use gabion_protocol::access::Right;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::*;
 use gabion_protocol::keys::Role;
+use gabion_protocol::messages::master::mirrors::*;
 use gabion_protocol::messages::master::*;
 
 use super::fake::*;
@@ -63,7 +64,7 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Request)> {
         Read: Quota { path: directory() },
         Read: Snapshots { path: Some(directory()), after: None, limit: 9 },
         Read: Snapshots { path: None, after: None, limit: 9 },
-        Read: Mirror(Box::new(gabion_protocol::messages::master::mirrors::MirrorQuery::List { after: None })),
+        Read: Mirror(Box::new(MirrorQuery::List { after: None })),
         Read: AboutSnapshots(SnapshotQuery::Details { path: Some(directory()), after: None }),
         Read: AboutSnapshots(SnapshotQuery::Details { path: None, after: None }),
         Read: AboutSnapshots(SnapshotQuery::Schedules { path: Some(directory()), after: None }),
@@ -200,6 +201,10 @@ fn code(answer: Result<Response, WireError>) -> Option<ErrorCode> {
         Ok(Response::Records(mut records)) => records.remove(0).err().map(|error| error.code),
         Ok(Response::Trash(page)) if page.entries.is_empty() => Some(ErrorCode::NotFound),
         Ok(Response::Snapshots(page)) if page.snapshots.is_empty() => Some(ErrorCode::NotFound),
+        Ok(Response::AboutSnapshots(SnapshotAnswer::Details { snapshots, .. })) if snapshots.is_empty() => {
+            Some(ErrorCode::NotFound)
+        }
+        Ok(Response::Mirror(MirrorAnswer::List(ends))) if ends.is_empty() => Some(ErrorCode::NotFound),
         answer => answer.err().map(|error| error.code),
     }
 }
@@ -237,10 +242,14 @@ async fn targets(operator: &mut Client) -> Vec<Target> {
     }
     let options = ChangeOptions { keep_open: true, ..ChangeOptions::default() };
     let target = "../t/a/d".to_owned();
+    let end = MirrorEnd { root: stat(operator, "/t/a/d").await.ino, id: 1 };
+    let peer = MirrorPeer { cluster: ClusterId([1; 16]), root: Ino::ROOT };
+    let mirror = NewMirror { name: "m".to_owned(), role: MirrorRole::Source, peer, max_lag_ms: 3_600_000, adopts: false };
     for op in [
         Op::MoveToTrash { path: path("/t/a/d/gone"), recursive: false },
         Op::Edit(Box::new(Edit { base: Ino::ROOT, path: path("/t/a/d/open"), action: EditAction::Remove, options })),
         Op::CreateSnapshot { path: path("/t/a/d"), name: "s".to_owned() },
+        Op::Mirror(Box::new(MirrorCommand { end, action: MirrorAction::Create(mirror) })),
         Op::Link(LinkChange::Make { path: path("/home/link"), target, replace: false, parents: false, modified_ms: None }),
     ] {
         operator.run(op).await.unwrap();
