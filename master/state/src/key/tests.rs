@@ -12,7 +12,7 @@ fn kinds_have_distinct_numbers_above_the_adaptors() {
     for kind in Kind::ALL.iter().copied() {
         assert_eq!(Kind::of(&[kind as u8]), Some(kind));
     }
-    assert_eq!((Kind::of(&[0]), Kind::of(&[62]), Kind::of(&[])), (None, None, None));
+    assert_eq!((Kind::of(&[0]), Kind::of(&[255]), Kind::of(&[])), (None, None, None));
 }
 
 #[test]
