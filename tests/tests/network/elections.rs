@@ -21,7 +21,9 @@ impl Elections {
         }
     }
 
-    /// Asserts that at most `allowed` leaders were elected, and one more for each stall. Terms without a winner do not count.
+    /// Asserts that at most `allowed` leaders were elected. Terms without a winner do not count.
+    ///
+    /// Each stall excuses two more: the successor may have the test's fault and give way, or the test may undo the change.
     #[track_caller]
     pub(super) fn assert_at_most(&self, allowed: usize, cluster: &Cluster) {
         let logs = logs(cluster);
@@ -31,7 +33,7 @@ impl Elections {
         let leaders = terms.iter().filter(|term| **term > self.term).count();
         let stalls = stalls(&logs) - self.stalls;
         assert!(
-            leaders <= allowed + stalls,
+            leaders <= allowed + 2 * stalls,
             "{leaders} new leaders after {stalls} stalls"
         );
     }
