@@ -174,13 +174,11 @@ fn no_damaged_replica_is_dropped_while_it_has_the_last_copy_of_a_block() {
         .ok();
     // Nothing else reads the replicas meanwhile, so only repair can find the damage on c2 and c3.
     until("the damage is reported", DEADLINE, || {
-        let health = cluster.operator().args(["admin", "health", "-o", "json"]).run();
-        health.json()["findings"]
-            .as_array()?
-            .iter()
-            .any(|finding| finding["code"] == "REPLICAS_DAMAGED")
-            .then_some(())
+        // Health shows the damage only until it is repaired, which a poll could miss.
+        let log = cluster.node("m1").process().log();
+        log.contains("found a damaged replica").then_some(())
     });
+    cluster.fresh_status();
     cluster.await_no_finding("REPLICAS_DAMAGED");
     await_intact(&cluster);
     assert_right(&cluster, &files);
