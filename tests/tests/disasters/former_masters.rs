@@ -1,9 +1,9 @@
 //! Masters that come back after a restore, and masters that were put back from old copies.
 
 use gabion_tests::cluster::Access;
-use gabion_tests::command::Outcome;
+use gabion_tests::command::{Outcome, Tool};
 use gabion_tests::files::assert_right;
-use gabion_tests::{Cluster, DEADLINE, MIB};
+use gabion_tests::{Cluster, DEADLINE, MIB, until};
 
 use super::procedure::Procedure;
 use super::{back_up, copy, kill_masters, plan, restore, upload};
@@ -16,13 +16,25 @@ fn access_to(cluster: &Cluster, masters: &[&str]) -> Access {
     }
 }
 
-/// Asserts that a change failed for `reason` when its `--wait` had passed.
+/// Runs the command `line`, which must never succeed, until it names `reason` when its `--wait` has passed.
+///
+/// A client reports only a recent refusal, so it has no reason to name if the leader stalls just then.
+#[track_caller]
+fn refused(gabion: impl Fn() -> Tool, line: &str, reason: &str) -> Outcome {
+    until("the client names the reason", DEADLINE, || {
+        let outcome = gabion().args(["--wait", "2s"]).args(line.split(' ')).run();
+        assert!([1, 5].contains(&outcome.code()), "{outcome}");
+        outcome.unlike(outcome.code(), &[reason]).is_none().then_some(outcome)
+    })
+}
+
+/// Asserts that the client gave up on a change.
 ///
 /// The client asks again and again. If the time ends while it awaits an answer, it cannot know the outcome, and says so.
 #[track_caller]
-fn assert_gave_up(change: Outcome, reason: &str) {
-    if change.unlike(1, &["OUTCOME_UNKNOWN", reason]).is_some() {
-        change.fails(5, &[reason, "follow the advice for MASTERS_BEHIND"]);
+fn assert_gave_up(change: Outcome) {
+    if change.unlike(1, &["OUTCOME_UNKNOWN"]).is_some() {
+        change.fails(5, &["follow the advice for MASTERS_BEHIND"]);
     }
 }
 
@@ -100,9 +112,9 @@ fn former_masters_that_never_meet_the_restored_one_accept_nothing() {
         "{found}"
     );
     let old = access_to(&cluster, &["m2", "m3"]);
-    let hurried = |command: [&str; 2]| old.tool(&gabion).args(["--wait", "2s"]).args(command).run();
-    assert_gave_up(hurried(["mkdir", "/split"]), "a restore has replaced");
-    hurried(["ls", "/"]).fails(5, &["a restore has replaced"]);
+    let hurried = |line: &str| refused(|| old.tool(&gabion), line, "a restore has replaced");
+    assert_gave_up(hurried("mkdir /split"));
+    hurried("ls /").fails(5, &[]);
     // A client that lists both groups finds the right one, and the chunkservers keep serving it.
     let both = access_to(&cluster, &["m2", "m3", &restored]);
     both.tool(&gabion)
@@ -143,8 +155,7 @@ fn masters_from_old_copies_say_so_and_can_be_restored() {
     cluster.start_all();
     let found = cluster.await_finding("MASTERS_BEHIND", 7);
     assert!(found["summary"].as_str().unwrap().contains("old copies"), "{found}");
-    let change = cluster.gabion().args(["--wait", "2s", "mkdir", "/lost"]).run();
-    assert_gave_up(change, "old copies");
+    assert_gave_up(refused(|| cluster.gabion(), "mkdir /lost", "old copies"));
     back_up(&cluster)
         .args(["--keep", "1"])
         .run()

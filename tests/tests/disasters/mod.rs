@@ -18,16 +18,16 @@ use std::path::{Path, PathBuf};
 use gabion_tests::command::Tool;
 use gabion_tests::{Cluster, Plan, content};
 
-/// Uploads that were open at a backup can be salvaged only after their lease.
-const SHORTER_LEASE: &str = "[timing]\nupload_lease = \"15s\"";
+use crate::common::SHORT_LEASES;
 
-/// Returns the plan of a cluster that compares its inventories soon, and deletes garbage soon if it may.
+/// Returns the plan of a cluster that compares its inventories soon, and deletes garbage soon if it may. Its leases are short,
+/// because an upload that was open at a backup can be salvaged only after its lease has ended.
 fn plan() -> Plan {
     let periods = "[inventory]\nkeep_unknown = \"1s\"\nquiet = \"1s\"\n";
     Cluster::plan()
         .short_tokens()
         .master_tables(periods)
-        .master_tables(SHORTER_LEASE)
+        .master_tables(SHORT_LEASES)
 }
 
 /// Uploads a file of `len` bytes in chunks of 1 MiB, and returns its path and content.

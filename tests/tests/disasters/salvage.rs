@@ -18,6 +18,7 @@ use serde_json::Value;
 
 use super::procedure::Procedure;
 use super::{back_up, backups, copy, kill_masters, upload};
+use crate::common::SHORT_LEASES;
 
 /// The record of each salvaged file, by its path.
 type Listed = BTreeMap<String, Value>;
@@ -73,7 +74,7 @@ fn contents(cluster: &Cluster) -> Vec<Found> {
 
 #[test]
 fn every_kind_of_write_since_the_backup_comes_back() {
-    let mut cluster = Cluster::plan().masters(1).master_tables(super::SHORTER_LEASE).start();
+    let mut cluster = Cluster::plan().masters(1).master_tables(SHORT_LEASES).start();
     let known = [upload(&cluster, "/edited", 3000), upload(&cluster, "/untouched", 10)];
     let large = content::bytes(1, 3 * MIB + 5);
     let client = cluster.runtime().block_on(connect(&cluster.access()));
@@ -91,8 +92,7 @@ fn every_kind_of_write_since_the_backup_comes_back() {
     back_up(&cluster).run().ok();
     assert!(listed(salvage(&cluster)).is_empty(), "nothing is lost yet");
 
-    let before = cluster.chunk_files();
-    let unfinished = cluster.runtime().block_on(async {
+    cluster.runtime().block_on(async {
         late.write(&large[3 * MIB as usize..]).await.unwrap();
         late.finish().await.unwrap();
         for text in ["first", "second"] {
@@ -105,8 +105,9 @@ fn every_kind_of_write_since_the_backup_comes_back() {
         edited.append(large[..2 * MIB as usize + 1].to_vec()).await.unwrap();
         edited.append("tail").await.unwrap();
         edited.write_at(2998, "across").await.unwrap();
-        begin("/unfinished").await
     });
+    let before = cluster.chunk_files();
+    let unfinished = cluster.runtime().block_on(begin("/unfinished"));
     until("the unfinished upload has chunks", DEADLINE, || {
         (cluster.chunk_files() > before).then_some(())
     });
@@ -218,7 +219,8 @@ fn hints_survive_repair_and_compaction_and_a_silent_chunkserver_is_reported() {
     restore(&mut cluster, false);
     cluster.kill("c1");
 
-    let hurried = || salvage(&cluster).args(["--wait", "2s", "--apply"]);
+    // The command waits this long for c1, but the same limit applies to each request that must succeed.
+    let hurried = || salvage(&cluster).args(["--wait", "10s", "--apply"]);
     hurried().run().fails(5, &["c1", "--force"]);
     assert!(cluster.stat("/salvaged").is_none());
     let forced = hurried().arg("--force").run().ok();

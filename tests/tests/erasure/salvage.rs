@@ -105,10 +105,10 @@ fn a_stripe_that_has_lost_shards_too_is_salvaged_and_decoded() {
     restore(&mut cluster);
 
     run(&cluster, "admin restore finish --apply --force --wait 5s").fails(4, &["erasure-coded after the backup"]);
-    run(&cluster, "admin salvage --to /salvaged --apply --force --wait 5s").ok();
+    run(&cluster, "admin salvage --to /salvaged --apply --force --wait 10s").ok();
     let files = [known, ("/salvaged/by-path/cold/new".to_owned(), new.1)];
     assert_right(&cluster, &files);
-    run(&cluster, "admin restore finish --apply --force --wait 5s").ok();
+    run(&cluster, "admin restore finish --apply --force --wait 10s").ok();
     for (path, _) in &files {
         until("the file has replicas again", DEADLINE, || {
             matches!(&stored(&cluster, path)[..], [whole] if whole.servers.len() == 3).then_some(())
