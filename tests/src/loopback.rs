@@ -6,7 +6,7 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// A loopback address that nothing else on this machine uses, until a process has asked for 1,000 more. Clusters that tests
+/// A loopback address that nothing else on this machine uses, until a process has asked for 2,000 more. Clusters that tests
 /// borrow live as long as the process, so a whole run must need fewer.
 pub(crate) fn own_loopback() -> String {
     static COUNT: AtomicU32 = AtomicU32::new(0);
@@ -15,7 +15,7 @@ pub(crate) fn own_loopback() -> String {
     format!(
         "127.{}.{}.{}",
         64 + process % 128,
-        (process / 128) % 64 * 4 + (count / 250) % 4,
+        (process / 128) % 32 * 8 + (count / 250) % 8,
         1 + count % 250
     )
 }

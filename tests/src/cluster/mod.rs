@@ -75,7 +75,7 @@ impl Plan {
         self
     }
 
-    /// On the IPv6 loopback address.
+    /// On the IPv6 loopback address. A process can run only one such cluster at a time.
     #[must_use]
     pub fn ipv6(mut self) -> Self {
         self.ipv6 = true;
@@ -355,13 +355,13 @@ impl Cluster {
         }
     }
 
-    /// The port itself on an address of our own; any free one on the address that all share.
+    /// Returns `port` itself on an address of our own. IPv6 has only one loopback address, so each process gets a block of ports
+    /// there. The blocks lie below the ports that the kernel gives to connections.
     fn free_port(&self, port: u16) -> u16 {
         if !self.plan.ipv6 {
             return port;
         }
-        let listener = std::net::TcpListener::bind("[::1]:0").expect("a port is free");
-        listener.local_addr().expect("a listener has an address").port()
+        port + 3000 + (std::process::id() % 36) as u16 * 600
     }
 
     fn add_node(&mut self, name: String, address: String, raft_address: Option<String>, namespace: Option<String>) {
