@@ -92,6 +92,8 @@ impl Site {
             .args(["-euc", &line])
             .env("PATH", format!("{}/bin:{}:{path}", home.display(), programs.display()))
             .env("HOME", home)
+            // An upload must not leave out a chunkserver that is only busy.
+            .env("GABION_STALL_TIMEOUT", "20s")
             .without("XDG_CONFIG_HOME")
             .directory(home)
             .run()

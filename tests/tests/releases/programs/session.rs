@@ -216,6 +216,8 @@ impl Checkout {
             true => ("2s", "15s"),
             false => ("30s", "10m"),
         };
+        // Nor must a client leave out a busy chunkserver, except in the benchmark that pauses one.
+        let stall_timeout = if command.contains(" failover ") { "" } else { "20s" };
         Tool::new(Path::new("/bin/bash"))
             .args(["-c", command])
             .directory(self.directory.path())
@@ -223,6 +225,8 @@ impl Checkout {
             .env("GABION_BIN", programs())
             .env("GABION_MASTER_TIMING__SUSPECT", suspect)
             .env("GABION_MASTER_TIMING__LOST", lost)
+            .env("GABION_MASTER_RAFT__HEARTBEAT", "500ms")
+            .env("GABION_STALL_TIMEOUT", stall_timeout)
             .env("HOME", self.directory.path())
             .without("XDG_CONFIG_HOME")
             // Nor must a nearly full disk make the cluster look unhealthy.
