@@ -45,7 +45,7 @@ pub fn bytes(seed: u64, len: u64) -> Vec<u8> {
 /// Runs `gabion` with the words of `line`, and `input` on stdin.
 #[track_caller]
 fn gabion(cluster: &Cluster, line: &str, input: &[u8]) {
-    cluster.operator().args(line.split(' ')).run_with(input).ok();
+    cluster.assert_stored(cluster.operator().args(line.split(' ')).run_with(input));
 }
 
 #[track_caller]
@@ -223,13 +223,15 @@ pub fn resume(cluster: &Cluster) {
 /// If that takes too long, or nothing was merged.
 #[track_caller]
 pub fn settle(cluster: &Cluster) {
+    // A new leader does not count the compactions of the previous one.
+    let is_compacted = || cluster.stat("/changed/log").is_some_and(|log| log.children < PIECES);
     until("little pieces lie together", DEADLINE, || {
         match cluster.query(&Query::Merges) {
             Ok(Response::Merges {
                 done,
                 under_way,
                 waiting,
-            }) => (done > 0 && under_way + waiting == 0).then_some(()),
+            }) => (under_way + waiting == 0 && (done > 0 || is_compacted())).then_some(()),
             other => panic!("{other:?}"),
         }
     });

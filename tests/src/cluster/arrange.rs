@@ -94,7 +94,9 @@ impl Cluster {
     /// If the upload failed, or the missing replicas are not created within [`DEADLINE`].
     #[track_caller]
     pub fn assert_stored(&self, upload: Outcome) {
-        if upload.unlike(8, &["fewer replicas than requested"]).is_none() {
+        // Earlier releases word the message differently.
+        let says = |words: &str| upload.unlike(8, &[words]).is_none();
+        if says("fewer replicas") || says("fewer copies") {
             self.await_whole(scaled(DEADLINE, 10 * DEADLINE));
         } else {
             upload.ok();

@@ -32,7 +32,7 @@ fn follow_the_manual(release: Release) {
     // A stopped chunkserver must be noticed, which the harness's timeouts prevent.
     let plan = Cluster::plan().programs(&old_programs);
     let mut cluster = plan.master_tables("[timing]\nsuspect = \"3s\"").start();
-    let _ = tool(&cluster, "gabion upload - /before").run_with(b"before").ok();
+    cluster.assert_stored(tool(&cluster, "gabion upload - /before").run_with(b"before"));
     cluster.use_programs(None);
     let [next, finish, check] = &commands("operate/upgrade.md", "Upgrade the servers")[..] else {
         panic!("the procedure has other commands");
