@@ -87,7 +87,10 @@ fn a_report_has_the_trouble_and_no_secrets() {
     let report = until("the survivor knows that there is no leader", DEADLINE, || {
         let tool = survivor.tool(&cluster.program("gabion"));
         let report = tool.args(["admin", "report", "--wait", "3s"]).run();
-        report.json()["health"]["leader"].is_null().then_some(report)
+        // A part that has timed out is missing, and then names no leader either.
+        let parts = report.json();
+        let has_answered = ["health", "events", "status_of_m3"].iter().all(|part| !parts[*part].is_null());
+        (has_answered && parts["health"]["leader"].is_null()).then_some(report)
     });
     assert_private(&cluster, &report);
     let report = report.fails(8, &["status_of_m1", "raft"]).json();
