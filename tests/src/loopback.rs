@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// A loopback address that nothing else on this machine uses, until a process has asked for 2,000 more. Clusters that tests
-/// borrow live as long as the process, so a whole run must need fewer.
+/// borrow may live as long as the process, so a whole run must need fewer.
 pub(crate) fn own_loopback() -> String {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     let process = std::process::id();

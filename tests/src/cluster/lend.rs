@@ -7,6 +7,7 @@ use std::io::Write as _;
 use std::ops::Deref;
 use std::process::{ChildStdin, Command, Stdio};
 use std::sync::{LazyLock, mpsc};
+use std::time::{Duration, Instant};
 
 use gabion_client::Error;
 use gabion_protocol::FsPath;
@@ -15,8 +16,11 @@ use parking_lot::Mutex;
 use super::Cluster;
 use crate::load::connect;
 
-/// Those that nobody uses just now.
-static IDLE: Mutex<Vec<Cluster>> = Mutex::new(Vec::new());
+/// The clusters that no test uses, each with the time of its return, oldest first.
+static IDLE: Mutex<Vec<(Instant, Cluster)>> = Mutex::new(Vec::new());
+
+/// An idle cluster takes about 5% of a core, so after this time it has cost more than a new one would.
+const IDLE_MAX: Duration = Duration::from_secs(20);
 
 /// Removes the directories that it is told when this process has ended: nothing is dropped then that is kept for the next test.
 static CLEANER: LazyLock<Mutex<ChildStdin>> = LazyLock::new(|| {
@@ -44,7 +48,7 @@ impl Cluster {
     #[must_use]
     pub fn borrowed() -> Borrowed {
         let idle = IDLE.lock().pop();
-        Borrowed(Some(idle.unwrap_or_else(start)))
+        Borrowed(Some(idle.map_or_else(start, |(_, cluster)| cluster)))
     }
 
     /// Removes all files, snapshots and what lies in the trash; and what the test had on this machine.
@@ -66,6 +70,16 @@ impl Cluster {
             Ok(())
         })
     }
+}
+
+/// Stops the clusters that have been idle for longer than [`IDLE_MAX`].
+pub(super) fn stop_unused() {
+    let mut idle = IDLE.lock();
+    let count = idle.partition_point(|(since, _)| since.elapsed() > IDLE_MAX);
+    let unused: Vec<_> = idle.drain(..count).collect();
+    // Other tests need not wait for the servers to end.
+    drop(idle);
+    drop(unused);
 }
 
 /// Starts one from a thread that lives as long as this process: servers end with the thread that started them.
@@ -95,6 +109,8 @@ impl Drop for Borrowed {
     fn drop(&mut self) {
         // One that a test failed with, or that cannot be emptied, ends here.
         let cluster = self.0.take().filter(|_| !std::thread::panicking());
-        IDLE.lock().extend(cluster.filter(|cluster| cluster.empty().is_ok()));
+        if let Some(cluster) = cluster.filter(|cluster| cluster.empty().is_ok()) {
+            IDLE.lock().push((Instant::now(), cluster));
+        }
     }
 }

@@ -124,6 +124,7 @@ impl Plan {
     /// If anything fails.
     #[must_use]
     pub fn prepare(self) -> Cluster {
+        lend::stop_unused();
         Cluster::prepare(self)
     }
 
