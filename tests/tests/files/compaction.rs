@@ -7,7 +7,7 @@ use gabion_client::{ChangeOptions, Client, CreateOptions, RangeWrite};
 use gabion_protocol::messages::master::{Query, Response};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::{connect, get};
-use gabion_tests::{DEADLINE, content, until};
+use gabion_tests::{DEADLINE, content, scaled, until};
 
 /// Merged chunks leave the disks when their tokens have expired. With shorter tokens, an appender on a busy machine spends its
 /// time replacing pooled chunks that expired before it could use them.
@@ -158,7 +158,7 @@ fn a_file_of_little_pieces_becomes_one_of_few() {
 /// A file that somebody appends to without a pause does not grow in pieces for ever, and loses none.
 #[test]
 fn an_appender_need_not_pause() {
-    let cluster = &mut Cluster::plan().master_tables(TOKENS).start();
+    let cluster = &mut Cluster::plan().masters(scaled(1, 3)).master_tables(TOKENS).start();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     create(cluster, &client, LOG);
     let mut expected = Vec::new();

@@ -55,7 +55,7 @@ fn read_on(cluster: &Cluster, stream: &mut FileStream, into: &mut Vec<u8>, more:
 
 #[test]
 fn a_reader_goes_on_while_its_file_is_renamed_and_removed() {
-    let cluster = Cluster::plan().master_tables(SHORT_TOKENS).start();
+    let cluster = Cluster::plan().masters(1).master_tables(SHORT_TOKENS).start();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     let (whole, other) = (content::bytes(1, LENGTH), content::bytes(2, LENGTH));
     store(&cluster, &client, PATH, &whole);
@@ -87,7 +87,7 @@ fn a_reader_goes_on_while_its_file_is_renamed_and_removed() {
 /// The live file is the same inode, and has other bytes by then.
 #[test]
 fn a_reader_of_a_snapshot_stays_in_it() {
-    let cluster = Cluster::plan().master_tables(SHORT_TOKENS).start();
+    let cluster = Cluster::plan().masters(1).master_tables(SHORT_TOKENS).start();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     let whole = content::bytes(1, LENGTH);
     store(&cluster, &client, PATH, &whole);
@@ -112,7 +112,7 @@ fn a_reader_of_a_snapshot_stays_in_it() {
 /// `gabion cat` into a pipe that nobody reads for a while, as into a pager.
 #[test]
 fn a_command_goes_on_with_its_file() {
-    let cluster = Cluster::plan().master_tables(SHORT_TOKENS).start();
+    let cluster = Cluster::plan().masters(1).master_tables(SHORT_TOKENS).start();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     let whole = content::bytes(1, LENGTH);
     store(&cluster, &client, PATH, &whole);
@@ -134,7 +134,7 @@ fn append(cluster: &Cluster, file: &File, bytes: &[u8]) -> Result<u64, gabion_cl
 /// Each large part needs chunks, which are granted for a path.
 #[test]
 fn a_writer_goes_on_where_its_file_is() {
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::plan().masters(1).start();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     store(&cluster, &client, "/a/b/log", b"begun ");
     let open = || {

@@ -124,7 +124,7 @@ fn tokens_expire() {
 /// A ticket opens one server to one bearer; without one nobody comes in, whatever key they hold.
 #[test]
 fn tickets_open_one_server_to_one_bearer() {
-    let mut cluster = Cluster::plan().start();
+    let mut cluster = Cluster::plan().masters(1).start();
     let upload = cluster.gabion().args(["upload", "-", "/a"]);
     cluster.assert_stored(upload.run_with(&content::bytes(1, MIB)));
     let (access, _) = first_copy(&cluster.locate("/a"));

@@ -87,7 +87,7 @@ fn bytes_arrive_where_a_link_leads() {
 
 #[test]
 fn pipes_and_devices_take_the_bytes_as_they_come() {
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::plan().masters(1).start();
     let bytes = store(&cluster, 1, 3 * MIB + 5, "/f");
     let dir = directory(&cluster, "here");
     let (pipe, link) = (dir.join("pipe"), dir.join("link"));
@@ -140,7 +140,7 @@ fn standard_output_is_shared_with_other_programs() {
 /// A plain download is killed in the middle: nothing is under the name, and nothing beside it.
 #[test]
 fn a_killed_download_leaves_nothing() {
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::plan().masters(1).start();
     store(&cluster, 2, 64 * MIB, "/big");
     let dir = directory(&cluster, "here");
     for round in 1..=scaled(3, 20) {
@@ -157,7 +157,7 @@ fn a_killed_download_leaves_nothing() {
 /// Downloads onto an existing file are killed at any moment: it is the old one or the new one, and no partial file is left.
 #[test]
 fn a_kill_while_replacing_leaves_the_old_or_the_new_file() {
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::plan().masters(1).start();
     let new = store(&cluster, 3, 48 * MIB + 1, "/big");
     let old = content::bytes(4, 5 * MIB);
     let dir = directory(&cluster, "here");
@@ -203,7 +203,7 @@ fn a_power_cut_after_replacing_leaves_the_old_or_the_new_file() {
         Ok(disk) => disk,
         Err(why) => return skip(NAME, &why),
     };
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::plan().masters(1).start();
     let new = store(&cluster, 5, 70 * MIB + 1, "/big");
     let old = content::bytes(6, 3 * MIB);
     let target = disk.path().join("big");

@@ -23,6 +23,7 @@ fn chunk_files(cluster: &Cluster) -> usize {
 #[test]
 fn an_interrupted_upload_leaves_nothing() {
     let cluster = Cluster::plan()
+        .masters(1)
         .master_tables(SHORT_TOKENS)
         .master_tables(LONG_LEASES)
         .start();
@@ -58,7 +59,7 @@ fn an_interrupted_upload_leaves_nothing() {
 /// An interrupted download ends with 130 and leaves no file under the name, and no temporary one either.
 #[test]
 fn an_interrupted_download_leaves_nothing() {
-    let mut cluster = Cluster::plan().start();
+    let mut cluster = Cluster::plan().masters(1).start();
     let local = cluster.scratch("big");
     content::file(&local, 1, 32 * MIB);
     let upload = cluster
@@ -94,7 +95,7 @@ fn an_interrupted_download_leaves_nothing() {
 /// not a crash.
 #[test]
 fn a_closed_pipe_ends_a_download() {
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::plan().masters(1).start();
     let upload = cluster.gabion().args(["upload", "-", "/f"]);
     cluster.assert_stored(upload.run_with(&content::bytes(1, 20 * MIB)));
     let mut cat = cluster.gabion().args(["cat", "/f"]).start_piped();

@@ -87,7 +87,7 @@ fn download(cluster: &Cluster, from: &str, to: &Path) -> Tool {
 /// Uploads are killed and go on: what the masters had recorded before a kill is not sent again after it.
 #[test]
 fn an_upload_goes_on_where_it_was_killed() {
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::plan().masters(1).start();
     let local = cluster.scratch("big");
     let length = 48 * MIB + 77;
     content::file(&local, 1, length);
@@ -115,7 +115,7 @@ fn an_upload_goes_on_where_it_was_killed() {
 /// One upload is killed again and again: all runs together send the file once, and one chunk for each stream and kill.
 #[test]
 fn an_upload_that_is_killed_often_sends_little_again() {
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::plan().masters(1).start();
     let local = cluster.scratch("big");
     let length = scaled(64, 96) * MIB;
     content::file(&local, 2, length);
@@ -151,7 +151,7 @@ fn sent(cluster: &Cluster) -> u64 {
 /// Downloads are killed and go on: the partial file is found again, and no more than a chunk of it fetched twice.
 #[test]
 fn a_download_goes_on_where_it_was_killed() {
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::plan().masters(1).start();
     let local = cluster.scratch("big");
     let length = scaled(48, 96) * MIB + 1;
     content::file(&local, 3, length);
@@ -188,7 +188,7 @@ fn a_download_goes_on_where_it_was_killed() {
 #[test]
 fn a_tree_goes_on_where_it_was_killed() {
     const JOBS: u64 = 2;
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::plan().masters(1).start();
     let local = cluster.scratch("tree");
     std::fs::create_dir_all(local.join("small")).unwrap();
     let large = 12 * 5 * CHUNK;
@@ -246,7 +246,7 @@ fn a_tree_goes_on_where_it_was_killed() {
 /// A source that changed meanwhile is transferred from its beginning, and the user is told.
 #[test]
 fn a_source_that_changed_is_not_mixed_with_what_was_there() {
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::plan().masters(1).start();
     let local = cluster.scratch("big");
     content::file(&local, 4, 40 * MIB);
     kill_midway(upload(&cluster, &local, "/f"), || sent(&cluster) >= 6 * CHUNK);
