@@ -274,7 +274,7 @@ fn every_record_is_there_once_while_servers_fail() {
     let mut cluster = plan.short_timeouts(Detect::Stalls).start();
     let load = Load::start(&cluster, Lengths::Mixed);
     load.progress();
-    for _ in 0..scaled(2, 3) {
+    for _ in 0..scaled(1, 3) {
         let leader = cluster.wait_leader();
         cluster.kill(&leader);
         load.progress();
@@ -326,7 +326,7 @@ fn every_record_is_there_once_while_connections_break() {
     let (cluster, proxies, wires) = with_proxies();
     let load = Load::start(&cluster, Lengths::Mixed);
     load.progress();
-    for round in 1..=scaled(5, 50) as usize {
+    for round in 1..=scaled(2, 50) as usize {
         proxies.lose_next(CARRIED, Loss::Cut);
         until("an answer of a master is lost", DEADLINE, || {
             (proxies.lost().len() == round).then_some(())
@@ -398,7 +398,7 @@ fn a_power_cut_takes_no_acknowledged_record() {
     let mut cluster = plan.start();
     let load = Load::start(&cluster, Lengths::Equal);
     load.progress();
-    for _ in 0..scaled(2, 6) {
+    for _ in 0..scaled(1, 6) {
         // What processes had written without a sync is in the kernel's memory still, and goes with the power.
         cluster.kill_all();
         disks.values().for_each(SmallDisk::cut_power);

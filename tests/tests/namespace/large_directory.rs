@@ -21,7 +21,7 @@ fn command_deadline() -> Duration {
 }
 
 fn count() -> usize {
-    scaled(6_000, 1_000_000)
+    scaled(3_000, 1_000_000)
 }
 
 fn name(number: usize) -> String {

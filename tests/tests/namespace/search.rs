@@ -297,14 +297,14 @@ fn a_changing_directory_shows_what_stays_exactly_once() {
             assert!(counts.values().all(|count| *count == 1), "a name was listed twice");
         };
         let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            for round in 0..scaled(6, 12) {
+            for round in 0..scaled(4, 12) {
                 await_change();
                 list(round % 2 == 1);
             }
             let leader = cluster.wait_leader();
             cluster.kill(&leader);
             // The first listing finds no leader and waits for the next one.
-            for round in 0..scaled(4, 8) {
+            for round in 0..scaled(2, 8) {
                 list(round % 2 == 1);
                 await_change();
             }

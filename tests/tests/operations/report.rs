@@ -89,7 +89,9 @@ fn a_report_has_the_trouble_and_no_secrets() {
         let report = tool.args(["admin", "report", "--wait", "3s"]).run();
         // A part that has timed out is missing, and then names no leader either.
         let parts = report.json();
-        let has_answered = ["health", "events", "status_of_m3"].iter().all(|part| !parts[*part].is_null());
+        let has_answered = ["health", "events", "status_of_m3"]
+            .iter()
+            .all(|part| !parts[*part].is_null());
         (has_answered && parts["health"]["leader"].is_null()).then_some(report)
     });
     assert_private(&cluster, &report);

@@ -143,7 +143,7 @@ fn a_killed_download_leaves_nothing() {
     let cluster = Cluster::plan().masters(1).start();
     store(&cluster, 2, 64 * MIB, "/big");
     let dir = directory(&cluster, "here");
-    for round in 1..=scaled(3, 20) {
+    for round in 1..=scaled(2, 20) {
         let mut running = download(&cluster, &[SLOWLY], "/big", &dir.join("big")).start();
         until("some bytes have come", DEADLINE, || {
             (running.written_in(&dir) >= round * MIB).then_some(())
@@ -174,7 +174,7 @@ fn a_kill_while_replacing_leaves_the_old_or_the_new_file() {
     // These kills are spread over the duration of a download, to hit its last steps too. Any of them may come too late.
     let replace = || download(&cluster, &["-f"], "/big", &target);
     let whole = replace().run().ok().took;
-    let rounds = scaled(10_u32, 100);
+    let rounds = scaled(5_u32, 100);
     for round in 1..=rounds {
         write(&target, &old).unwrap();
         let running = replace().start();
@@ -208,7 +208,7 @@ fn a_power_cut_after_replacing_leaves_the_old_or_the_new_file() {
     let old = content::bytes(6, 3 * MIB);
     let target = disk.path().join("big");
     let sync = || std::fs::File::open(disk.path()).unwrap().sync_all().unwrap();
-    for round in 0..scaled(6, 30) {
+    for round in 0..scaled(4, 30) {
         let options = [&["-f"][..], &["-f", "--resume"]][round / 2 % 2];
         write(&target, &old).unwrap();
         std::fs::File::open(&target).unwrap().sync_all().unwrap();

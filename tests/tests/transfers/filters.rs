@@ -71,7 +71,7 @@ fn patterns_select_what_rsync_selects() {
     let names = [
         "a", "a", "b", "ab", "*", "*", "**", "***", "?", "a*", "**b", "*.o", "[ab]", "[!a]*",
     ];
-    for _ in 0..scaled(60, 2000) {
+    for _ in 0..scaled(30, 2000) {
         let lines = (0..random.usize(1..=3)).map(|_| {
             let path: Vec<_> = (0..random.usize(1..=3))
                 .map(|_| random.choice(names).unwrap())

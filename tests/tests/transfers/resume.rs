@@ -92,7 +92,7 @@ fn an_upload_goes_on_where_it_was_killed() {
     let length = 48 * MIB + 77;
     content::file(&local, 1, length);
     let whole = upload(&cluster, &local, "/whole").run().ok().took;
-    for round in 0..=scaled(4, 50) {
+    for round in 0..=scaled(2, 50) {
         let to = format!("/big{round}");
         let before = sent(&cluster);
         kill_in_round(round, upload(&cluster, &local, &to), whole, || {
@@ -161,7 +161,7 @@ fn a_download_goes_on_where_it_was_killed() {
     std::fs::create_dir(&dir).unwrap();
     let whole = download(&cluster, "/big", &dir.join("whole")).run().ok().took;
     let expected = std::fs::read(&local).unwrap();
-    for round in 0..=scaled(6, 50) {
+    for round in 0..=scaled(3, 50) {
         let target = dir.join(format!("big{round}"));
         kill_in_round(round, download(&cluster, "/big", &target), whole, || {
             partial_length(&dir) > 2 * CHUNK
@@ -204,7 +204,7 @@ fn a_tree_goes_on_where_it_was_killed() {
         tool.arg(local.join(".")).arg(to)
     };
     let whole = up("/whole").run().ok().took;
-    for round in 0..=scaled(2, 20) {
+    for round in 0..=scaled(1, 20) {
         let (to, before) = (format!("/t{round}"), sent(&cluster));
         kill_in_round(round, up(&to), whole, || {
             sent(&cluster) > before + JOBS * STREAMS * CHUNK
@@ -222,7 +222,7 @@ fn a_tree_goes_on_where_it_was_killed() {
     let first = cluster.scratch("down");
     std::fs::create_dir(&first).unwrap();
     let whole = down(&first).run().ok().took;
-    for round in 0..=scaled(2, 20) {
+    for round in 0..=scaled(1, 20) {
         let dir = cluster.scratch(&format!("down{round}"));
         std::fs::create_dir(&dir).unwrap();
         kill_in_round(round, down(&dir), whole, || partial_length(&dir) > CHUNK);

@@ -15,14 +15,14 @@ use clients::{Work, alone};
 
 /// Operations that are answered between two faults, and during each.
 fn progress() -> u64 {
-    scaled(800, 4000)
+    scaled(400, 4000)
 }
 
 /// Without others and faults, a client is told what the model says: what the other tests measure by.
 #[test]
 fn one_client_alone_is_told_what_the_model_says() {
     let cluster = Cluster::plan().masters(1).start();
-    let count = scaled(1500, 10_000);
+    let count = scaled(750, 10_000);
     cluster.runtime().block_on(alone(cluster.access(), count));
 }
 

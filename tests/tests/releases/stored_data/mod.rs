@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use gabion_tests::catalogue::{self, assert_same};
 use gabion_tests::released::{self, Release};
 use gabion_tests::sample::{self, level2, level3};
-use gabion_tests::{Cluster, DEADLINE, MIB, mount, until};
+use gabion_tests::{Cluster, DEADLINE, MIB, long, mount, until};
 use serde_json::Value;
 
 /// When the operator finishes the upgrade.
@@ -25,13 +25,17 @@ enum Finish {
 #[test]
 fn the_data_of_e3b02ca_is_there_and_work_goes_on() {
     open(released::E3B02CA, Finish::AfterWork);
-    open(released::E3B02CA, Finish::BeforeWork);
+    if long() {
+        open(released::E3B02CA, Finish::BeforeWork);
+    }
 }
 
 #[test]
 fn the_data_of_fba1805_is_there_and_work_goes_on() {
     open(released::FBA1805, Finish::AfterWork);
-    open(released::FBA1805, Finish::BeforeWork);
+    if long() {
+        open(released::FBA1805, Finish::BeforeWork);
+    }
 }
 
 #[test]
