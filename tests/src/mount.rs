@@ -16,6 +16,7 @@ use tempfile::TempDir;
 use crate::binaries::binary;
 use crate::cluster::{Access, Cluster};
 use crate::command::{Outcome, Running, Tool};
+use crate::wait::try_until;
 use crate::{DEADLINE, scaled, seconds, skip, until};
 
 /// The time limit of a script at full size, or in the background.
@@ -260,6 +261,10 @@ impl Drop for Mount {
         if let Some((alive, watchdog)) = self.watchdog.take() {
             drop(alive);
             let _ = watchdog.join();
+        }
+        // If the process is killed before it has returned its leases and delegations, the next client waits for them to expire.
+        if let Some(process) = &mut self.process {
+            let _ = try_until(seconds(1), || (!process.is_running()).then_some(()));
         }
         if std::thread::panicking() {
             eprintln!("--- mount\n{}", self.log());
