@@ -222,6 +222,7 @@ fn every_wait_ends() {
     });
 
     nodes.iter().for_each(|name| cluster.resume(name));
+    cluster.wait_ready();
     mount.run("soon 'cp f g && cmp f g'");
     appending.run("write(f, b'continues'); fsync(f)");
     appending.fails("close(f)", "EIO");

@@ -245,6 +245,9 @@ fn rm_on_another_mount_frees_the_space_that_a_queue_in_its_tree_waits_for() {
         await_queue(&mut program, "open('.', O_RDONLY)");
         assert_stored_if_closed(&cluster, &mut program);
         assert_eq!(cluster.names("/d"), ["queued", "unwanted"]);
+    } else {
+        // The queue may have stalled just after `close`. The first attempt then only frees the space for it.
+        other.run("soon 'rm -rf d'");
     }
     other.run("rm -rf d; [ ! -e d ]");
 }

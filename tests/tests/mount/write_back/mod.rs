@@ -4,9 +4,11 @@ mod crashes;
 mod ending;
 mod other_clients;
 
+use std::time::Instant;
+
 use gabion_tests::cluster::Plan;
 use gabion_tests::mount::{Mount, Program};
-use gabion_tests::{Cluster, DEADLINE, until};
+use gabion_tests::{Cluster, DEADLINE, seconds, until};
 
 use crate::operations::monitoring::http::metrics;
 
@@ -33,8 +35,11 @@ pub(super) fn program_in_delegation(cluster: &Cluster, mount: &Mount, directory:
     program.run(&format!("mkdir('{directory}'); chdir('{directory}')"));
     until("forty changes share a few commands", DEADLINE, || {
         let before = commands();
-        program.run("[(mkdir('probe'), rmdir('probe')) for _ in range(20)]; fsync(open('.', O_RDONLY))");
-        (commands() - before < 20.0).then_some(())
+        program.run("[(mkdir('probe'), rmdir('probe')) for _ in range(20)]");
+        // The mount returns a delegation five seconds after its last change, and a slow fsync can use up that time.
+        let last_change = Instant::now();
+        program.run("fsync(open('.', O_RDONLY))");
+        (commands() - before < 20.0 && last_change.elapsed() < seconds(2)).then_some(())
     });
     program
 }
