@@ -7,7 +7,7 @@ use std::time::Duration;
 use gabion_tests::s3::{Exchange, Gateway};
 use gabion_tests::{DEADLINE, GIB, MIB, until};
 
-use super::{admitted, delete_many, get, in_chunks, put, raw, start};
+use super::{SHORT_WAIT, admitted, delete_many, get, in_chunks, put, raw, start};
 
 #[test]
 fn what_is_unsupported_or_invalid_is_refused_and_changes_nothing() {
@@ -134,7 +134,7 @@ fn clients_that_stall_are_disconnected() {
 #[test]
 fn a_gateway_at_its_limit_asks_to_slow_down_and_recovers() {
     let (cluster, _patient) = start(&[]);
-    let s3 = Gateway::start(&cluster, &["--memory", "64MiB", "--wait", "10s"]);
+    let s3 = Gateway::start(&cluster, &["--memory", "64MiB", "--wait", SHORT_WAIT]);
     let running = Vec::from_iter((0..16).map(|_| admitted(s3.request("PUT", "/data/k").announce(1))));
     s3.request("GET", "/data").fails(503, "SlowDown");
     drop(running);

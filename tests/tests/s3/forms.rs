@@ -4,7 +4,7 @@ use gabion_tests::s3::{Gateway, Key};
 use gabion_tests::{GIB, KIB, MIB, content};
 use serde_json::json;
 
-use super::{admitted, get, put, put_policy, start, statement};
+use super::{SHORT_WAIT, admitted, get, put, put_policy, start, statement};
 
 #[test]
 fn a_form_stores_its_file_with_its_fields() {
@@ -157,7 +157,7 @@ fn the_bucket_policy_applies_to_forms() {
 #[test]
 fn a_form_counts_against_the_memory_before_its_fields_are_read() {
     let (cluster, _patient) = start(&[]);
-    let s3 = Gateway::start(&cluster, &["--memory", "64MiB", "--wait", "5s"]);
+    let s3 = Gateway::start(&cluster, &["--memory", "64MiB", "--wait", SHORT_WAIT]);
     let form = s3.form("data", "k").condition(json!({ "key": "k" })).signed(600);
     let file = content::bytes(1, 64 * KIB);
     let body = form.body(&file);

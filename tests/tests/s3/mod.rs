@@ -37,6 +37,9 @@ use gabion_tests::cluster::fs_path;
 use gabion_tests::s3::{Exchange, Gateway, Request, Response};
 use serde_json::{Value, json};
 
+/// A `--wait` that a test can wait out. It also limits the requests that must succeed, so it has to outlast an election.
+const SHORT_WAIT: &str = "10s";
+
 /// Returns a cluster, and a gateway with the bucket `data`.
 fn start(arguments: &[&str]) -> (Borrowed, Gateway) {
     let cluster = Cluster::borrowed();

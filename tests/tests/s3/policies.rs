@@ -6,7 +6,8 @@ use gabion_tests::{Cluster, DEADLINE, until};
 use serde_json::json;
 
 use super::{
-    Attributes, admitted, begin_upload, complete, copy, delete_many, get, put, put_part, put_policy, start, statement,
+    Attributes, SHORT_WAIT, admitted, begin_upload, complete, copy, delete_many, get, put, put_part, put_policy, start,
+    statement,
 };
 
 #[test]
@@ -226,7 +227,7 @@ fn a_gateway_without_masters_answers_nothing_from_old_settings() {
         .chunkservers(1)
         .master_tables("[cluster]\nreplicas = 1")
         .start();
-    let s3 = Gateway::start(&cluster, &["--wait", "3s"]);
+    let s3 = Gateway::start(&cluster, &["--wait", SHORT_WAIT]);
     s3.create_bucket("data");
     let rules = "<CORSConfiguration><CORSRule><AllowedOrigin>*</AllowedOrigin><AllowedMethod>GET</AllowedMethod>\
                  </CORSRule></CORSConfiguration>";

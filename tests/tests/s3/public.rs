@@ -4,7 +4,9 @@ use gabion_tests::released::FBA1805;
 use gabion_tests::s3::{Gateway, Request};
 use gabion_tests::{Cluster, KIB, content};
 
-use super::{admitted, begin_upload, complete, copy, delete_many, get, put, put_part, put_policy, start, statement};
+use super::{
+    SHORT_WAIT, admitted, begin_upload, complete, copy, delete_many, get, put, put_part, put_policy, start, statement,
+};
 
 const OPEN: [&str; 1] = ["--allow-anonymous"];
 
@@ -130,7 +132,7 @@ fn an_acl_belongs_to_one_version_of_one_object() {
 
 #[test]
 fn anonymous_requests_leave_memory_for_signed_ones() {
-    let (_cluster, s3) = start(&["--allow-anonymous", "--memory", "64MiB", "--wait", "5s"]);
+    let (_cluster, s3) = start(&["--allow-anonymous", "--memory", "64MiB", "--wait", SHORT_WAIT]);
     put_policy(&s3, &[statement("Allow", "*", &["PutObject"], "/*")]).ok();
     let write = || s3.request("PUT", "/data/k").anonymous();
     let _stalled = Vec::from_iter((0..8).map(|_| admitted(write().announce(1))));
