@@ -1,11 +1,12 @@
 //! Lifecycle rules remove what has expired, and nothing else.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use gabion_client::AttributeUpdate;
 use gabion_protocol::process::wall_ms;
 use gabion_tests::s3::Gateway;
-use gabion_tests::{DEADLINE, MIB, content, until};
+use gabion_tests::{DEADLINE, MIB, content, scaled, until, until_more};
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -143,40 +144,48 @@ fn every_write_says_when_its_object_expires() {
     }
 }
 
-/// Two gateways are paused again and again in the middle of their passes, while the next objects are replaced.
-#[test]
-fn an_object_that_is_replaced_after_it_was_chosen_stays() {
-    let (cluster, s3) = start(&[]);
-    let attributes = Attributes::new(&cluster);
+fn put_old_objects(s3: &Gateway, attributes: &Attributes<'_>, numbers: Range<u64>) {
     std::thread::scope(|scope| {
-        for first in 0..8 {
-            let (s3, attributes) = (&s3, &attributes);
+        for thread in 0..8 {
+            let numbers = numbers.clone().skip(thread).step_by(8);
             scope.spawn(move || {
-                for key in (first..400).step_by(8).map(|number| format!("{number:03}")) {
+                for key in numbers.map(|number| format!("{number:06}")) {
                     put(s3, &format!("/data/{key}"), "");
                     make_old(attributes, &key, 4);
                 }
             });
         }
     });
+}
+
+/// Two gateways are paused again and again in the middle of their passes, while the next objects are replaced.
+#[test]
+fn an_object_that_is_replaced_after_it_was_chosen_stays() {
+    const BATCH: u64 = 200;
+    let (cluster, s3) = start(&[]);
+    let attributes = Attributes::new(&cluster);
     put_rules(&s3, &[("Enabled", "", "<Expiration><Days>1</Days></Expiration>")]);
-    let gateways = [(); 2].map(|()| {
-        let gateway = Gateway::start(&cluster, &[]);
-        gateway.process.signal(Signal::STOP);
-        gateway
-    });
+    let gateways = [(); 2].map(|()| Gateway::start(&cluster, &["--lifecycle-interval", "1s"]));
     let signal = |signal| gateways.iter().for_each(|gateway| gateway.process.signal(signal));
-    let mut replaced = BTreeSet::new();
+    let (mut replaced, mut created) = (BTreeSet::new(), 0);
     let still_old = |replaced: &BTreeSet<String>| {
         let keys = get(&s3, "/data").all("Key");
         Vec::from_iter(keys.into_iter().filter(|key| !replaced.contains(key)))
     };
-    for _ in 0..8 {
-        let next = Vec::from_iter(still_old(&replaced).into_iter().take(12));
-        if next.is_empty() {
-            break;
+    signal(Signal::STOP);
+    until_more("objects are replaced during a pass", scaled(36, 200), DEADLINE, || {
+        // A pass may remove all objects before it is paused.
+        if still_old(&replaced).is_empty() {
+            put_old_objects(&s3, &attributes, created..created + BATCH);
+            created += BATCH;
         }
-        for key in next {
+        let count = still_old(&replaced).len();
+        signal(Signal::CONT);
+        until("the passes go on", DEADLINE, || {
+            (still_old(&replaced).len() < count.max(1)).then_some(())
+        });
+        signal(Signal::STOP);
+        for key in still_old(&replaced).into_iter().take(12) {
             let path = &format!("/data/{key}");
             let request = match replaced.len() % 2 {
                 0 => s3.request("PUT", path),
@@ -187,17 +196,11 @@ fn an_object_that_is_replaced_after_it_was_chosen_stays() {
                 replaced.insert(key);
             }
         }
-        let count = still_old(&replaced).len();
-        signal(Signal::CONT);
-        until("the passes go on", DEADLINE, || {
-            (still_old(&replaced).len() < count.max(1)).then_some(())
-        });
-        signal(Signal::STOP);
-    }
+        replaced.len() as u64
+    });
     signal(Signal::CONT);
     until("all old objects are gone", DEADLINE, || {
         still_old(&replaced).is_empty().then_some(())
     });
-    assert!(!replaced.is_empty(), "the passes ended before the first pause");
     assert_eq!(get(&s3, "/data").all("Key"), Vec::from_iter(replaced));
 }
