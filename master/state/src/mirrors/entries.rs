@@ -14,10 +14,11 @@ use super::{guard, nodes};
 use crate::commands::reply::Refusal;
 use crate::files::uploads;
 use crate::history;
-use crate::key::{self, Body, DentryKey, Inode, InodeKey, Key as _, Revision, Total, TotalKey};
+use crate::key::{self, AttributesKey, Body, DentryKey, Inode, InodeKey, Key as _, Revision, Total, TotalKey};
 use crate::namespace::totals::Weight;
 use crate::namespace::{names, symlinks};
 use crate::tx::{ApplyError, Tx};
+use crate::versions::object_metadata::ObjectMetadata;
 
 /// The most entries that one command deletes **[format]**.
 const SWEPT_MAX: usize = 400;
@@ -83,7 +84,11 @@ impl Tree {
         if let Some((ino, node)) = ino.zip(change.node.as_deref()) {
             let inode = tx.require(&InodeKey(ino))?;
             self.start.check_state(tx, (ino, &inode), node.versions)?;
+            let metadata = ObjectMetadata::of(&tx.get(&AttributesKey(ino))?.unwrap_or_default());
             nodes::set(tx, path, ino, node, self.wall_ms)?;
+            if metadata.is_replaced_by(&tx.get(&AttributesKey(ino))?.unwrap_or_default()) {
+                self.start.keep(tx, ino)?;
+            }
         }
         Ok(ino)
     }

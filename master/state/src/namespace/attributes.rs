@@ -14,6 +14,7 @@ use crate::access::paths::Need;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{Attributes, AttributesKey, InodeKey};
 use crate::tx::{ApplyError, Tx};
+use crate::versions::object_metadata::{self, ObjectMetadata};
 use crate::versions::settings;
 
 const SETGID: u32 = 0o2000;
@@ -50,18 +51,24 @@ pub(crate) fn change_of(
     }
     let row = AttributesKey(ino);
     let mut attributes = tx.get(&row)?.unwrap_or_default();
+    let metadata = ObjectMetadata::of(&attributes);
     let level = tx.world.level;
     for change in changes {
         apply(&mut attributes, path, change, level)?;
-        if let AttributeChange::Versions(change) = change {
-            settings::change(tx, path, ino, *change)?;
-        }
         if let AttributeChange::Set { name, .. } = change
             && name.starts_with(STAMP_PREFIX)
         {
             attributes
                 .extended
                 .insert(name.clone(), tx.moment().0.to_be_bytes().into());
+        }
+    }
+    if metadata.is_replaced_by(&attributes) {
+        object_metadata::before_replacement(tx, ino)?;
+    }
+    for change in changes {
+        if let AttributeChange::Versions(change) = change {
+            settings::change(tx, path, ino, *change)?;
         }
     }
     if changes.contains(&AttributeChange::InheritGroup) {

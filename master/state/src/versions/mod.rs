@@ -9,6 +9,7 @@
 //! | `archive` | adding files to the archive, and taking them out |
 //! | `rules` | what happens when a file gets a name, loses one, or is written to |
 //! | `drafts` | when a file that is still being written needs no old version |
+//! | `object_metadata` | the attributes whose change counts as a write |
 //! | `actions` | deleting a version, and adding a delete marker |
 //! | `settings`, `retention` | the settings of a directory; the lock of a version |
 //! | `transfer` | the state that clients see and mirrors copy |
@@ -20,6 +21,7 @@ pub(crate) mod actions;
 mod archive;
 mod drafts;
 pub(crate) mod index;
+pub(crate) mod object_metadata;
 pub(crate) mod retention;
 pub(crate) mod rules;
 pub(crate) mod settings;

@@ -19,7 +19,7 @@ const REVISION_BITS: u32 = 20;
 const NUMBER_MS_MAX: i64 = 1 << 43;
 
 /// Returns whether the command may concern any version.
-fn apply(tx: &Tx<'_>) -> Result<bool, RowsError> {
+pub(super) fn apply(tx: &Tx<'_>) -> Result<bool, RowsError> {
     Ok(!tx.is_verbatim && index::contains_versioned(tx.rows(), Ino::ROOT)?)
 }
 

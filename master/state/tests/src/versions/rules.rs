@@ -2,8 +2,8 @@
 
 use gabion_protocol::limits::COPY_EXTENTS_MAX;
 use gabion_protocol::messages::master::{
-    AuditQuery, Change, DefaultRetention, FileChange, LinkChange, QuotaChange, QuotaLimits, RetentionPeriod, TreeCopy,
-    version_position,
+    AttributeChange, AuditQuery, Change, DefaultRetention, FileChange, LinkChange, QuotaChange, QuotaLimits,
+    RetentionPeriod, TreeCopy, version_position,
 };
 
 use super::*;
@@ -192,6 +192,43 @@ fn a_default_retention_protects_what_was_written_to_a_draft() {
     assert_eq!(world.edit("/v/f", append, shorter.into()), Err(ErrorCode::Retained));
     world.run(rename("/v/f", "/v2", false)).unwrap();
     assert_eq!(world.contents(), ["", "x23", "123", "abc"]);
+}
+
+#[test]
+fn a_version_keeps_its_s3_metadata() {
+    const NAME: &str = "s3.meta.key";
+    let set = |name: &str, value: u8| {
+        let mut options = ChangeOptions::default();
+        let (name, value) = (name.to_owned(), vec![value]);
+        options.attributes.changes.push(AttributeChange::Set { name, value });
+        options
+    };
+    let mut world = with_compliance();
+    world.put("/staged", b"x").unwrap();
+    world.edit("/staged", EditAction::Update, set(NAME, 0)).unwrap();
+    let publish = EditAction::Rename {
+        from_base: Ino::ROOT,
+        from: path("/staged"),
+        replace: true,
+    };
+    world.edit("/v/f", publish, set(NAME, 1)).unwrap();
+    world.put("/v/g", b"y").unwrap();
+    for (at, name) in [("/v/f", NAME), ("/v/f", "s3.tags"), ("/v/g", NAME)] {
+        world.edit(at, EditAction::Update, set(name, 1)).unwrap();
+    }
+    assert_eq!(world.contents(), ["x", "y"]);
+
+    let locked = world.ids()[0].1;
+    world.edit("/v/f", EditAction::Update, set(NAME, 2)).unwrap();
+    assert_eq!(world.contents(), ["x", "x", "y"]);
+    let update = || EditAction::Version(VersionAction::Update(locked));
+    assert_eq!(world.edit("/v/f", update(), set(NAME, 3)), Err(ErrorCode::ReadOnly));
+    world.edit("/v/f", update(), set("s3.tags", 3)).unwrap();
+    assert_eq!(world.delete("/v/f", locked, true), Err(ErrorCode::Retained));
+    for (id, value) in [(Some(locked), 1_u8), (None, 2)] {
+        let (_, found) = read::versions::find(&world.machine.rows, &path("/v/f"), id, &AttributeFilter::All).unwrap();
+        assert_eq!(found.attribute(NAME).unwrap(), [value]);
+    }
 }
 
 #[test]
