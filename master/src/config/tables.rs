@@ -92,6 +92,7 @@ settings! {
         /// How long a directory must stay unchanged before mounts can lease it again, after three recalls in quick succession.
         lease_quiet: Span = ms(2000) => change(Online),
         /// How often the leader advances the cluster's replicated clock, by which sessions and leases expire.
+        /// From feature level 4 on, the leader does so at least once a second.
         tick: Span = SECOND => within(ms(100), ms(10_000)).change(RestartAll),
         /// How long the master waits for requests in progress to finish when it shuts down.
         stop: Span = ms(5_000),

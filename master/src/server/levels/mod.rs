@@ -12,6 +12,7 @@ pub(in crate::server) mod memory;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use gabion_protocol::Feature;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::hello::cluster_level_for_chunkserver;
 use gabion_protocol::ids::MasterId;
@@ -28,8 +29,19 @@ const ASK: Duration = Duration::from_secs(1);
 /// How long a new cluster keeps clients waiting for a silent master. Once it is used, only an operator raises its level; but a
 /// majority must be able to serve.
 const FIRST_RISE_WAIT: Duration = Duration::from_secs(5);
+/// The longest period of ticks that [`gabion_state::key::Deadline::LAG_MS`] allows for.
+const TICK_PERIOD_MAX: Duration = Duration::from_secs(1);
 
 impl Master {
+    /// Returns `timing.tick`, but at most [`TICK_PERIOD_MAX`] if the cluster may have locked snapshots or versions.
+    pub(in crate::server) async fn tick_period(&self) -> Duration {
+        let (period, level) = (self.config.timing.tick.0, Feature::Schedules.level());
+        if period > TICK_PERIOD_MAX && self.has_seen_level(level).await.unwrap_or(true) {
+            return TICK_PERIOD_MAX;
+        }
+        period
+    }
+
     /// Checks that the cluster's feature level allows `command`: below it, some master might not know the command.
     ///
     /// # Errors

@@ -281,6 +281,22 @@ fn nothing_above_the_level_is_logged_and_the_same_command_runs_when_it_has_risen
 }
 
 #[test]
+fn a_long_tick_is_shortened_at_the_level_that_has_locks() {
+    block_on(async {
+        let mut cluster = low(1);
+        cluster.configs[0].timing.tick = gabion_protocol::config::Span::from_millis(2000);
+        let masters = cluster.start().await;
+        cluster.client().await.run(mkdir("/a")).await.unwrap();
+        let (master, mut operator) = (&masters[0].master, cluster.peer(Role::Operator, "root"));
+        assert_eq!(master.tick_period().await, Duration::from_secs(2));
+        assert_eq!(finish(&mut operator, LEVEL_KNOWN).await.unwrap(), Response::Done);
+        assert_eq!(master.cluster_level().await.unwrap(), LEVEL_KNOWN);
+        assert_eq!(master.tick_period().await, Duration::from_secs(1));
+        stop(masters).await;
+    });
+}
+
+#[test]
 fn an_older_master_is_not_added_to_a_cluster_that_has_risen() {
     block_on(async {
         let cluster = low(1);

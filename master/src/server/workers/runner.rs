@@ -51,7 +51,10 @@ impl Runner<'_> {
     async fn next_round(&mut self, last: &Round) -> Round {
         let is_woken = match self.pace {
             Pace::Every(period) => self.next_period(period).await,
-            Pace::EveryTick => self.next_period(self.master.config.timing.tick.0).await,
+            Pace::EveryTick => {
+                let period = self.master.tick_period().await;
+                self.next_period(period).await
+            }
             Pace::Scanning { rest, interval } => loop {
                 let (rest, interval, began) = (rest.max(last.rest), interval.min(last.interval), monotonic());
                 sleep(rest).await;
@@ -68,6 +71,7 @@ impl Runner<'_> {
 
     /// Waits for the next `period`, and returns whether the worker was woken before it.
     async fn next_period(&mut self, period: Duration) -> bool {
+        self.timer.take_if(|timer| timer.period() != period);
         is_woken_before(self.wake, self.timer.get_or_insert_with(|| every(period)).tick()).await
     }
 

@@ -48,10 +48,9 @@ impl Worker for Ticker {
             self.has_begun = true;
         }
         master.raft.finish_change().await;
+        let period = master.tick_period().await;
         let now = monotonic();
-        let advance = now
-            .saturating_sub(self.last)
-            .min(master.config.timing.tick.0 * TICKS_MAX);
+        let advance = now.saturating_sub(self.last).min(period * TICKS_MAX);
         // A tick that fails may still be applied, and the same time must not pass twice. The next tick gets the fraction of a
         // millisecond, which would otherwise prolong a lock by hours in each year.
         self.last = now.saturating_sub(Duration::from_nanos((advance.subsec_nanos() % 1_000_000).into()));
@@ -59,7 +58,7 @@ impl Worker for Ticker {
         if master.overruled().is_some() {
             return Ok(());
         }
-        tick(master, self.term, advance).await
+        tick(master, self.term, advance, period).await
     }
 }
 
@@ -96,7 +95,7 @@ async fn begin(master: &Master, term: u64) -> Result<(), WireError> {
 /// Advances state time by `advance`, and does what is due then. If more is due than one tick does, further ticks follow until
 /// the next period begins, each after a rest as long as the last one took. So reclaiming a large tree takes at most half of
 /// what the masters can do, and leaves the other half to clients.
-async fn tick(master: &Master, term: u64, advance: Duration) -> Result<(), WireError> {
+async fn tick(master: &Master, term: u64, advance: Duration, period: Duration) -> Result<(), WireError> {
     // A master whose machine was suspended gives no orders until a majority has confirmed it, and perhaps no client's request
     // causes that.
     let proven = master.raft.prove_after_sleep().await;
@@ -112,7 +111,7 @@ async fn tick(master: &Master, term: u64, advance: Duration) -> Result<(), WireE
         advance_ms = 0;
         let now = monotonic();
         let rest = now.saturating_sub(last);
-        if now.saturating_sub(began) + rest >= master.config.timing.tick.0 {
+        if now.saturating_sub(began) + rest >= period {
             return Ok(());
         }
         tokio::time::sleep(rest).await;

@@ -39,7 +39,7 @@ pub(in crate::server) trait Worker: Send + 'static {
 pub(in crate::server) enum Pace {
     /// Immediately, and then once in each period.
     Every(Duration),
-    /// Like [`Self::Every`], with the setting `timing.tick` as the period.
+    /// Like [`Self::Every`], with [`Master::tick_period`] as the period.
     EveryTick,
     /// For work whose cost grows with the cluster: the worker first rests for `rest`, and then waits up to `interval` to be
     /// woken. Each [`Round`] can adjust both. No round begins just after a pause of this process, when all chunkservers look

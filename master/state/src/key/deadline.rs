@@ -26,7 +26,7 @@ pub struct Now {
 
 impl Deadline {
     /// How far state time can be behind when a command is logged. Two ticks may be outstanding, and each can make up for three
-    /// periods, which last a second by default **[format]**.
+    /// periods, which last at most a second **[format]**.
     pub const LAG_MS: u64 = 6000;
 
     /// Returns the deadline for a lock that must last until the date `wall_ms`, even if state time catches up after it has begun.
