@@ -104,14 +104,14 @@ fn create(tx: &mut Tx<'_>, end: MirrorEnd, new: &NewMirror, bases: Bases) -> Res
     names::find_directory(tx.rows(), &path)?;
     let others = ends::all(tx.rows())?;
     at_most(others.len() + 1, MIRRORS_MAX)?;
-    if others.iter().any(|(other, _)| *other == end) {
-        return Err(MirrorRefusal::Overlap.into());
-    }
     if others
         .iter()
-        .any(|(other, state)| state.name == new.name && other.id != end.id)
+        .any(|(other, state)| state.name == new.name && (other.id != end.id || state.role == new.role))
     {
         return Err(MirrorRefusal::NameTaken.into());
+    }
+    if others.iter().any(|(other, _)| *other == end) {
+        return Err(MirrorRefusal::Overlap.into());
     }
     // An end always has a snapshot, so its directory cannot be removed.
     let base = bases.take_consistent(tx, &new.name)?;
