@@ -179,13 +179,13 @@ impl Requests {
             return killable(request, self.fs.unlock(&handle.file, &call).boxed()).await;
         }
         let locking = self.fs.lock(&handle.file, &call, waits, caller(request)).boxed();
-        match waits {
-            // Programs end such a wait with a signal, for example from a timer.
-            true => {
-                let interrupted = request.interruptible(std::future::pending::<()>());
-                waiting::interruptible(interrupted, locking).await.map_err(errno)
-            }
-            false => killable(request, locking).await,
+        // Programs end a wait with a signal, for example from a timer. Any signal may end an attempt too, as on NFS, because the
+        // kernel restarts lock calls. That is only needed outside the mount's PID namespace, where the signal cannot be seen.
+        if waits || request.pid() == 0 {
+            let interrupted = request.interruptible(std::future::pending::<()>());
+            waiting::interruptible(interrupted, locking).await.map_err(errno)
+        } else {
+            killable(request, locking).await
         }
     }
 
