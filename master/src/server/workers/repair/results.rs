@@ -33,7 +33,11 @@ pub(in crate::server) async fn log(
             OrderResult::ReplicationFailed { chunk, replica, why } if repairs.end_in_place(server, chunk, replica) => {
                 tracing::warn!(%server, %chunk, why, "a chunkserver failed to repair a damaged replica in place");
             }
-            OrderResult::Dropped { chunk, replica } => removed.push((chunk, replica)),
+            OrderResult::Dropped { chunk, replica } => {
+                // An order to repair this replica in place will get no result, and must not hold up further repairs.
+                repairs.end_in_place(server, chunk, replica);
+                removed.push((chunk, replica));
+            }
             OrderResult::Intact { chunk, replica } => {
                 if repairs.rereads.found_intact(chunk) {
                     repairs.wake();
