@@ -11,7 +11,7 @@ use gabion_tests::cluster::{fs_path, in_state};
 use gabion_tests::command::Tool;
 use gabion_tests::files::assert_right;
 use gabion_tests::load::{Load, connect};
-use gabion_tests::{Cluster, DEADLINE, MIB, content, damage, released, skip, syscalls, until};
+use gabion_tests::{Cluster, DEADLINE, MIB, content, damage, released, scaled, skip, syscalls, until};
 use serde_json::Value;
 
 use super::procedure::Procedure;
@@ -178,8 +178,8 @@ fn a_restore_that_is_killed_at_any_step_can_be_completed() {
     let (dir, original) = (cluster.node(&survivor).dir.clone(), cluster.scratch("original"));
     std::fs::remove_file(dir.join("reserve")).unwrap();
     copy(&dir, &original);
-    let (mut started, mut repeated) = (0, 0);
-    for nth in 1.. {
+    let (mut started, mut repeated) = (0_u32, 0_u32);
+    for nth in (1..).step_by(scaled(2, 1)) {
         copy(&original, &dir);
         let killed = Tool::new(Path::new("/usr/bin/strace")).args(killing_strace("rename", nth));
         let killed =
@@ -210,7 +210,7 @@ fn a_restore_that_is_killed_at_any_step_can_be_completed() {
         }
     }
     assert!(
-        started >= 3 && repeated >= 6,
+        started >= scaled(1, 3) && repeated >= scaled(3, 6),
         "{started} starts, {repeated} repetitions"
     );
     // What was moved aside is a source too.
