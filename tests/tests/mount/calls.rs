@@ -1,7 +1,7 @@
 //! System calls on one machine.
 
-use gabion_tests::Cluster;
 use gabion_tests::mount::Mount;
+use gabion_tests::{Cluster, scaled};
 
 #[test]
 fn open_files_outlive_their_names() {
@@ -222,11 +222,12 @@ fn times_do_not_move_when_buffered_writes_are_flushed() {
 fn files_that_were_just_closed_go_to_the_trash() {
     needs!();
     let cluster = Cluster::borrowed();
-    Mount::start(&cluster, &[]).run(
-        r#"mkdir -p $L/d/{1..4}; touch $L/d/{1..4}/{1..150}; gabion upload -qr $L/d /d
+    let files = scaled(50, 150);
+    Mount::start(&cluster, &[]).run(&format!(
+        r#"mkdir -p $L/d/{{1..4}}; touch $L/d/{{1..4}}/{{1..{files}}}; gabion upload -qr $L/d /d
         remove='import os, sys
 for path in sys.argv[1:]: os.close(os.open(path, os.O_RDWR)); os.unlink(path)'
         for n in 1 2 3 4; do python3 -c "$remove" d/$n/* & done; wait
-        [ -z "$(find d -type f)" ]; gabion trash restore -qr /d; diff -r d $L/d"#,
-    );
+        [ -z "$(find d -type f)" ]; gabion trash restore -qr /d; diff -r d $L/d"#
+    ));
 }

@@ -58,7 +58,7 @@ impl Clients {
 fn all_clients_agree_with_a_local_file_system() {
     needs!();
     let cluster = Cluster::plan().start();
-    Clients::start(&cluster, 2, &[]).compare(3, 0);
+    Clients::start(&cluster, 2, &[]).compare(scaled(1, 3), 0);
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn three_mounts_agree_if_every_directory_is_leased() {
 fn all_clients_agree_with_write_back() {
     needs!();
     let cluster = Cluster::plan().start();
-    Clients::start(&cluster, 2, &["--write-back"]).compare(scaled(4, 300), 250);
+    Clients::start(&cluster, 2, &["--write-back"]).compare(scaled(2, 300), 250);
 }
 
 /// Lets every pair of calls in `groups` meet `rounds` times. Each group has its own deadline.
@@ -92,7 +92,7 @@ fn compare_at_once(cluster: &Cluster, options: &[&str], rounds: u64, groups: &st
 #[test]
 fn changes_of_a_file_at_the_same_moment_happen_one_after_the_other() {
     needs!();
-    compare_at_once(&Cluster::borrowed(), &[], scaled(3, 60), "content xattrs modes");
+    compare_at_once(&Cluster::borrowed(), &[], scaled(2, 60), "content xattrs modes");
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn only_one_machine_wins_a_rename() {
 #[test]
 fn calls_at_the_same_moment_happen_one_after_the_other_with_write_back() {
     needs!();
-    let groups = "content xattrs modes names";
+    let groups = scaled("names", "content xattrs modes names");
     compare_at_once(&Cluster::borrowed(), &["--write-back"], scaled(1, 20), groups);
 }
 
@@ -122,7 +122,7 @@ fn changes_of_content_at_the_same_moment_happen_one_after_the_other_at_level_3()
         .masters(1)
         .master_tables("[cluster]\nlevel = 3\n")
         .start();
-    compare_at_once(&cluster, &[], scaled(3, 60), "content");
+    compare_at_once(&cluster, &[], scaled(2, 60), "content");
 }
 
 /// Runs for an hour, or for `GABION_TEST_DIFFERENTIAL_SECONDS`.

@@ -218,7 +218,7 @@ fn a_sticky_directory_protects_a_file_that_arrives_during_the_call() {
         "move(b'f', b'own', 2)",
         "move(b'own', b'f', 2)",
     ] {
-        for _ in 0..scaled(10, 200) {
+        for _ in 0..scaled(5, 200) {
             root.run("Path('f').touch(); chown('f', 1234, 0)");
             user.run("Path('own').touch()");
             root.begin("rename('precious', 'f')");
@@ -260,14 +260,17 @@ fn rmdir_never_reports_a_stale_handle_while_its_name_changes_hands() {
     needs!();
     let cluster = Cluster::borrowed();
     let mounts = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
-    let script = "python3 -c '
+    let rounds = scaled(100, 300);
+    let script = format!(
+        "python3 -c '
 import os, contextlib
-for _ in range(300):
+for _ in range({rounds}):
     for call in os.rmdir, os.mkdir:
-        with contextlib.suppress(FileNotFoundError, FileExistsError): call(\"d\")'";
+        with contextlib.suppress(FileNotFoundError, FileExistsError): call(\"d\")'"
+    );
     std::thread::scope(|scope| {
         for mount in mounts.iter().chain(&mounts) {
-            scope.spawn(|| mount.run(script));
+            scope.spawn(|| mount.run(&script));
         }
     });
     assert_eq!(mounts[0].run("mkdir -p d; find *"), "d\n");

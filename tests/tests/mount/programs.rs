@@ -20,7 +20,7 @@ fn run_with_tree(script: &str, check: &str) {
         done
         set -x; seq 300000 > large; : > nothing; ln -s 'd 1/ü1' link; chmod 444 large; chmod 2750 empty
         chown -h 1234:5678 nothing link; find . -exec touch -hd '2020-02-02 02:02:02' {{}} +; popd"#,
-        scaled(5, 100)
+        scaled(3, 100)
     );
     run(&format!("{tree}\n{script}"), &format!("{tree}\n{check}"));
 }

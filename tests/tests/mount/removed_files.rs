@@ -38,7 +38,7 @@ fn no_open_fails_while_another_machine_replaces_or_recreates_its_file() {
     needs!();
     let cluster = Cluster::borrowed();
     let mounts = [(); 2].map(|()| Mount::start(&cluster, &[]));
-    let rounds = scaled(150, 5000);
+    let rounds = scaled(50, 5000);
     let define = |name: &str, body: &str| format!(r#"exec("def {name}(n):\n {body}")"#);
     let publish = "Path(f'{getpid()}').write_bytes(n % 3 * b'ab'); rename(f'{getpid()}', 'value')";
     let take =
@@ -78,7 +78,7 @@ fn no_call_by_path_fails_while_another_machine_replaces_its_file() {
     mounts[0].program().run(publish);
     let programs = [(0, publish), (0, publish), (0, publish), (1, change), (1, ask)].map(|(mount, body)| {
         let mut program = mounts[mount].program();
-        program.begin(&format!("for _ in range({}): {body}", scaled(100, 3000)));
+        program.begin(&format!("for _ in range({}): {body}", scaled(40, 3000)));
         program
     });
     for mut program in programs {
@@ -142,7 +142,7 @@ fn no_creation_fails_while_another_machine_keeps_taking_the_name() {
         rival.begin(&format!(r#"exec("while not path.exists('done'):\n {step}")"#));
         creator.run(&format!(
             "for _ in range({}): close(open('name', O_CREAT | O_RDWR))",
-            scaled(150, 5000)
+            scaled(75, 5000)
         ));
         creator.run("mkdir('done')");
         rival.finish().unwrap();

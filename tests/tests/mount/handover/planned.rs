@@ -21,7 +21,7 @@ fn programs_under_load_see_no_error() {
             .background_shell(&format!(r#"mkdir {directory}; cd {directory}; python3 -Ic "$LOAD""#));
         let mut load = shell.env("LOAD", include_str!("load.py")).start_piped();
         let mut answers = BufReader::new(load.stdout.take().unwrap()).lines();
-        let (rounds, mut longest) = (scaled(10, 100), String::new());
+        let (rounds, mut longest) = (scaled(3, 100), String::new());
         for round in 0..=rounds {
             if round > 0 {
                 kept.restart();

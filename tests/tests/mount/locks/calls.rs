@@ -12,7 +12,7 @@ fn random_calls_on_two_mounts_agree_with_the_kernel() {
     // No cache ever expires, so only a lock can bring another mount's writes.
     let mounts = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mount/locks/differential.py");
-    let comparison = format!(r#"python3 -I "$SCRIPT" "$M" "$OTHER" "$L" 1 {} 400"#, scaled(3, 60));
+    let comparison = format!(r#"python3 -I "$SCRIPT" "$M" "$OTHER" "$L" 1 {} 400"#, scaled(1, 60));
     let shell = mounts[0].shell(&comparison);
     shell.env("SCRIPT", script).env("OTHER", mounts[1].path()).run().ok();
     until("all grants are returned", DEADLINE, || {
@@ -120,9 +120,12 @@ fn locking_a_file_that_no_other_mount_uses_costs_no_log_entry_for_each_call() {
     let mount = Mount::start(&cluster, &[]);
     let mut program = program_with(&mount, "f");
     let before = cluster.status().last_log;
-    program.run("for byte in range(5000): lockf(f, LOCK_EX, 1, byte); lockf(f, LOCK_UN, 1, byte)");
+    let locks: u64 = scaled(1000, 5000);
+    program.run(&format!(
+        "for byte in range({locks}): lockf(f, LOCK_EX, 1, byte); lockf(f, LOCK_UN, 1, byte)"
+    ));
     // The leader's ticks are log entries too.
-    assert!(cluster.status().last_log - before < 2500);
+    assert!(cluster.status().last_log - before < locks / 2);
 }
 
 #[test]

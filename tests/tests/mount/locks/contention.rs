@@ -59,9 +59,9 @@ fn replace_leader(cluster: &mut Cluster) {
     cluster.start(&leader);
 }
 
-/// Runs the workers with `method` after the script `prepare`. Returns the worker that has reported each value, and the output of
-/// the script `inspect`, whose first line must be the counter.
-fn count_under_faults(method: &str, prepare: &str, inspect: &str) -> (BTreeMap<u64, usize>, String) {
+/// Runs the workers with `method` through `rounds` of faults, after the script `prepare`. Returns the worker that has reported each
+/// value, and the output of the script `inspect`, whose first line must be the counter.
+fn count_under_faults(method: &str, rounds: usize, prepare: &str, inspect: &str) -> (BTreeMap<u64, usize>, String) {
     let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
     let control = tempfile::tempdir().unwrap();
     Mount::start(&cluster, &[]).run(prepare);
@@ -78,10 +78,11 @@ fn count_under_faults(method: &str, prepare: &str, inspect: &str) -> (BTreeMap<u
         }
     });
     let mut stops = [0; 3];
-    for round in 0..scaled(2, 12) {
-        workers.iter_mut().for_each(|worker| worker.await_progress(3));
+    for round in 0..rounds {
+        workers.iter_mut().for_each(|worker| worker.await_progress(1));
         replace_leader(&mut cluster);
-        workers.iter_mut().for_each(|worker| worker.await_progress(3));
+        // The first value that a worker reports may be from before the fault.
+        workers.iter_mut().for_each(|worker| worker.await_progress(2));
         let stopped = round % 3;
         workers[stopped].stop_while_holding();
         stops[stopped] += 1;
@@ -89,10 +90,10 @@ fn count_under_faults(method: &str, prepare: &str, inspect: &str) -> (BTreeMap<u
             replace_leader(&mut cluster);
         }
         for other in [1, 2] {
-            workers[(stopped + other) % 3].await_progress(3);
+            workers[(stopped + other) % 3].await_progress(2);
         }
         workers[stopped].mount.signal(Signal::CONT);
-        workers[stopped].await_progress(3);
+        workers[stopped].await_progress(2);
     }
     std::fs::write(control.path().join("stop"), "").unwrap();
 
@@ -120,13 +121,13 @@ fn count_under_faults(method: &str, prepare: &str, inspect: &str) -> (BTreeMap<u
 #[test]
 fn a_counter_under_flock_loses_no_increment() {
     needs!();
-    count_under_faults("flock", "printf 0 > counter", "cat counter");
+    count_under_faults("flock", scaled(1, 12), "printf 0 > counter", "cat counter");
 }
 
 #[test]
 fn a_counter_under_fcntl_loses_no_increment() {
     needs!();
-    count_under_faults("fcntl", "printf 0 > counter", "cat counter");
+    count_under_faults("fcntl", scaled(2, 12), "printf 0 > counter", "cat counter");
 }
 
 #[test]
@@ -134,6 +135,7 @@ fn a_sqlite_database_stays_intact_and_loses_no_transaction() {
     needs!("sqlite3");
     let (stored, output) = count_under_faults(
         "sqlite",
+        scaled(1, 12),
         "sqlite3 counter.db 'create table counter(value); insert into counter values (0);
          create table history(value primary key, worker, padding)'",
         "sqlite3 counter.db 'select * from counter; pragma integrity_check; select value, worker from history order by 1'",

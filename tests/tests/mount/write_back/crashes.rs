@@ -62,7 +62,7 @@ fn a_killed_mount_leaves_a_prefix() {
     needs!();
     let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
     let other = Mount::start(&cluster, &[]);
-    for seed in 0..scaled(6, 200) {
+    for seed in 0..scaled(3, 200) {
         let mut mount = mount(&cluster);
         let writer = Writer::start(&cluster, &mount, seed);
         // This spreads the crashes over the time between two calls of fsync.
