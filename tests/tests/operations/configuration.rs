@@ -202,7 +202,7 @@ fn keys_of_servers() {
         &["missing.key"],
     );
     let open = cluster.issue("chunkserver", "c1", "open.key");
-    std::fs::set_permissions(&open, std::os::unix::fs::PermissionsExt::from_mode(0o640)).unwrap();
+    std::fs::set_permissions(&open, std::os::unix::fs::PermissionsExt::from_mode(0o644)).unwrap();
     refuses(
         &run(&cluster, "c1", &["--set", &key("open.key")]),
         &[2, 6],
