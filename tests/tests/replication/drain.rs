@@ -7,7 +7,8 @@ use gabion_protocol::messages::master::ReplicaState;
 use gabion_tests::cluster::{Cluster, in_state};
 use gabion_tests::files::Files;
 use gabion_tests::load::Load;
-use gabion_tests::{DEADLINE, Detect, MIB, content, scaled, seconds, until};
+use gabion_tests::skip::skip;
+use gabion_tests::{DEADLINE, Detect, MIB, content, long, scaled, seconds, until};
 use serde_json::Value;
 
 fn server<'a>(cluster: &Cluster, args: impl IntoIterator<Item = &'a str>) -> gabion_tests::command::Tool {
@@ -34,11 +35,14 @@ fn condition(cluster: &Cluster, name: &str) -> Option<String> {
 /// believes a replica under way, would break it.
 #[test]
 fn a_server_is_drained_under_load_though_the_leader_dies() {
+    if !long() {
+        return skip("a drain under load", "part of ops/test --long");
+    }
     let plan = Cluster::plan()
         .chunkservers(5)
         .master_tables("[timing]\ntoken = \"5s\"");
     let mut cluster = plan.start();
-    let upload = || Files::upload_in(&cluster, "4MiB", (scaled(3, 80), 7 * MIB), scaled(30, 2000));
+    let upload = || Files::upload_in(&cluster, "4MiB", (80, 7 * MIB), 2000);
     let files = cluster.placing_on(&["c1", "c2", "c3"], upload);
     let chunks = files.chunks(&cluster);
     let drained = cluster.number_of("c2");
@@ -59,7 +63,7 @@ fn a_server_is_drained_under_load_though_the_leader_dies() {
     );
 
     cluster.stop("c5");
-    let load = Load::start(&cluster, scaled(2, 3));
+    let load = Load::start(&cluster, 3);
     load.await_progress(10, DEADLINE);
     server(&cluster, ["drain", "c2", "--apply"]).run().ok();
     let refused = server(&cluster, ["remove", "c2", "--apply"]).run();
@@ -75,7 +79,7 @@ fn a_server_is_drained_under_load_though_the_leader_dies() {
     assert!(left["needed"].as_u64() > Some(0), "{left}");
     assert_eq!(left["condition"], "draining", "it is in the log");
     cluster.start("c5");
-    until("nothing is left there", scaled(DEADLINE, seconds(900)), || {
+    until("nothing is left there", seconds(900), || {
         let held = held(&cluster, "c2")?;
         (held["copies"] == 0 && held["unsettled"] == 0).then_some(())
     });

@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use gabion_tests::binaries::binary;
 use gabion_tests::command::Tool;
+use gabion_tests::long;
+use gabion_tests::skip::skip;
 
 /// Returns the numbers of servers and of chunks. Unoptimised programs could not keep up with the full size.
 fn size() -> (u32, u32) {
     match cfg!(debug_assertions) {
         true => (20, 5_000),
-        false => (100, gabion_tests::scaled(20_000, 100_000)),
+        false => (100, 100_000),
     }
 }
 
@@ -49,6 +51,9 @@ fn simulated_chunkservers_send_as_many_requests_as_real_ones() {
 
 #[test]
 fn a_hundred_chunkservers_survive_every_scenario() {
+    if !long() {
+        return skip("a hundred chunkservers", "part of ops/test --long");
+    }
     let dir = tempfile::tempdir().unwrap();
     let (servers, chunks) = size();
     let shape = format!(

@@ -43,7 +43,7 @@ fn tells_of(cluster: &Cluster, bytes: u64) {
     });
 }
 
-/// A file is replaced until its versions would fill the disks several times over; each upload succeeds, if with a replica that is
+/// A file is replaced until its versions would more than fill the disks; each upload succeeds, if with a replica that is
 /// made up for later, and the last version is what can be read.
 #[test]
 fn a_file_replaced_again_and_again_needs_no_more_room_than_two() {
@@ -53,7 +53,7 @@ fn a_file_replaced_again_and_again_needs_no_more_room_than_two() {
     };
     let mut cluster = plan.start();
     let mut last = Vec::new();
-    for seed in 0..scaled(24, 50) {
+    for seed in 0..scaled(16, 50) {
         last = upload(&cluster, "/f", seed, 12 * MIB);
         if seed == 1 {
             tells_of(&cluster, 36 * MIB);
