@@ -21,7 +21,7 @@ fn start_two(arguments: &[&str]) -> (Borrowed, Gateway, Gateway) {
 }
 
 fn rounds() -> std::ops::Range<u64> {
-    0..scaled(30, 1000)
+    0..scaled(15, 1000)
 }
 
 /// Sends all `requests` at the same moment, and returns the statuses of their responses.

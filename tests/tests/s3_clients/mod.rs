@@ -8,7 +8,8 @@
 //! | `download` | brings it back as the directory `copy`, which is compared here |
 //! | `tour` | does what else the client's users do, after an upload, and checks the results itself |
 //!
-//! The releases that the system has are always tested, recent ones with the full sizes; `ops/lib/s3-clients.sh` installs both.
+//! The releases that the system has are always tested, except the AWS command line, which is slow to start. It runs with the full
+//! sizes, as do the recent releases. `ops/lib/s3-clients.sh` installs all of them.
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
@@ -66,7 +67,7 @@ impl Session {
 
     /// As [`Self::start`], with `arguments` for the gateway.
     fn start_with(program: impl Into<PathBuf>, script: &'static str, data: Data, arguments: &[&str]) -> Option<Self> {
-        Self::start_on(Cluster::plan(), program, script, data, arguments)
+        Self::start_on(Cluster::plan().masters(1), program, script, data, arguments)
     }
 
     /// As [`Self::start_with`], on a cluster with the settings of `plan`.
@@ -206,6 +207,9 @@ fn drive(program: impl Into<PathBuf>, script: &'static str, data: Data) {
 
 #[test]
 fn aws() {
+    if !long() {
+        return skip("s3_clients, aws.sh", "part of ops/test --long");
+    }
     drive("/usr/bin/aws", "aws.sh", Data::Files);
 }
 

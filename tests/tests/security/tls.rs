@@ -10,7 +10,7 @@ use gabion_tests::command::Tool;
 use gabion_tests::load::Load;
 use gabion_tests::released::{E3B02CA, FBA1805, finish_upgrade};
 use gabion_tests::skip::{missing, skip};
-use gabion_tests::{Cluster, DEADLINE, MIB, content, long, until};
+use gabion_tests::{Cluster, DEADLINE, MIB, content, long, scaled, until};
 use rustix::process::Signal;
 
 fn tls(cluster: &Cluster, words: &[&str]) -> Tool {
@@ -71,7 +71,7 @@ fn the_mode_changes_under_load_and_no_operation_fails() {
     let mut cluster = Cluster::plan().chunkservers(4).tls(Off).start();
     let load = Load::start(&cluster, 4);
     let moves = [Prefer, Require, Off, Require, Prefer, Off, Prefer];
-    for (round, mode) in moves.into_iter().enumerate() {
+    for (round, mode) in moves.into_iter().take(scaled(3, moves.len())).enumerate() {
         load.await_progress(20, DEADLINE);
         // A server misses the change, or is killed while it spreads.
         let victim = match round % 3 {

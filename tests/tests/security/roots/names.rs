@@ -1,14 +1,14 @@
 //! Names keep their rights and their numbers when the root key is replaced with `keys next`, `keys issue` and `root retire`.
 
 use gabion_tests::command::Tool;
-use gabion_tests::{Cluster, MIB, content};
+use gabion_tests::{Cluster, MIB, content, scaled};
 
 use super::{assert_content, master_tool, prepare_retirement, try_to_retire, upload};
 use crate::security::{DENIED, User, operate, start, trail};
 
 #[test]
 fn the_root_key_is_replaced_twice_and_names_keep_their_rights() {
-    let mut cluster = start(Cluster::plan());
+    let mut cluster = start(Cluster::plan().masters(scaled(1, 3)));
     let bytes = content::bytes(1, 2 * MIB);
     upload(&cluster, "/file", &bytes);
     operate(&cluster, "mkdir /a");

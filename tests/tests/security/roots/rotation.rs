@@ -4,7 +4,7 @@ use gabion_client::CreateOptions;
 use gabion_tests::cluster::fs_path;
 use gabion_tests::load::{Load, connect, put};
 use gabion_tests::released::{E3B02CA, FBA1805};
-use gabion_tests::{Cluster, DEADLINE, Detect, MIB, content, until};
+use gabion_tests::{Cluster, DEADLINE, Detect, MIB, content, long, until};
 
 use super::{
     CONFLICT, NEW, OLD, assert_content, configure, create_next_root, give_new_key, give_roots, prepare_retirement,
@@ -23,15 +23,23 @@ fn no_operation_fails_although_the_leader_is_killed_at_every_step() {
         cluster.start(&leader);
         cluster.wait_ready();
     };
+    // By default, each step is disturbed at only one of its servers.
+    let disturb_at = |server: &str, cluster: &mut Cluster, load: &Load| {
+        if long() || ["m2", "c2"].contains(&server) {
+            disturb(cluster, load);
+        } else {
+            load.await_progress(10, DEADLINE);
+        }
+    };
     let with_old_key = Load::start(&cluster, 3);
     create_next_root(&cluster);
     for master in cluster.masters() {
         give_roots(&mut cluster, &master, &[NEW, OLD]);
-        disturb(&mut cluster, &with_old_key);
+        disturb_at(&master, &mut cluster, &with_old_key);
     }
     for chunkserver in cluster.chunkservers() {
         give_new_key(&mut cluster, &chunkserver);
-        disturb(&mut cluster, &with_old_key);
+        disturb_at(&chunkserver, &mut cluster, &with_old_key);
     }
     with_old_key.stop().assert_unnoticed(&cluster);
     operate(&cluster, "mv /load /before");
@@ -49,7 +57,7 @@ fn no_operation_fails_although_the_leader_is_killed_at_every_step() {
         (try_to_retire(&cluster).code() == 0).then_some(())
     });
     for master in cluster.masters() {
-        disturb(&mut cluster, &with_new_key);
+        disturb_at(&master, &mut cluster, &with_new_key);
         give_roots(&mut cluster, &master, &[NEW]);
     }
     with_new_key.stop().assert_unnoticed(&cluster);
