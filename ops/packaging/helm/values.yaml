@@ -71,6 +71,7 @@ driver:
   kubeletDirectory: /var/lib/kubelet
   # How long pods wait for the node service to return before their volumes fail.
   keepFor: 1h
+  # Before you change `reclaimPolicy` or `parameters`, delete the StorageClass.
   storageClass:
     reclaimPolicy: Delete
     # uid, gid and mode of a new volume's directory. Put the mode in quotes.
