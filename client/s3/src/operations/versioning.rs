@@ -129,10 +129,16 @@ pub(crate) fn check_level(can_record: bool) -> S3Result {
 async fn configure(request: &Verified, change: VersionChange) -> S3Result<HttpResponse> {
     let (bucket, stored) = (request.locate_bucket()?, configuration::read(request).await?);
     check_level(stored.can_record())?;
+    let suspends = matches!(change, VersionChange::Suspend);
     let change = store::change(Some(Precondition::Inode(stored.directory())), vec![change.into()]);
     let updated = bucket.names().update(&bucket.path, change).await;
     updated.map_err(|error| match error.code() {
         ErrorCode::NotFound | ErrorCode::PreconditionFailed => errors::contended(),
+        // Terraform's AWS provider looks for Amazon's exact words, and cannot destroy the bucket without them.
+        ErrorCode::Conflict if suspends && stored.versioning().is_some_and(|it| it.has_object_lock) => s3_error!(
+            InvalidBucketState,
+            "An Object Lock configuration is present on this bucket, so the versioning state cannot be changed."
+        ),
         ErrorCode::Conflict => {
             let mut error = from_cluster(error);
             error.set_code(S3ErrorCode::InvalidBucketState);
