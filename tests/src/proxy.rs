@@ -52,7 +52,7 @@ struct Journal {
     lost: Vec<Asked>,
 }
 
-/// A command, or several that were brought in one message.
+/// A command, or several appends that a chunkserver has brought in one message.
 #[derive(Debug, Clone)]
 struct Asked {
     kind: String,
@@ -62,24 +62,25 @@ struct Asked {
 }
 
 impl Asked {
-    fn of(request: Request) -> Option<Self> {
+    /// Returns one item for each answer that `request` gets. A client batches commands that happen to be due together.
+    fn of(request: Request) -> Vec<Self> {
+        let of_command = |CommandCall { command, .. }: &CommandCall| Self {
+            kind: kind_of(&command.op),
+            text: format!("{:?}", command.op),
+            requests: vec![command.request],
+        };
         match compat::upgrade_request(request).0.call {
-            Call::Command(CommandCall { command, .. }) => Some(Self {
-                kind: kind_of(&command.op),
-                text: format!("{:?}", command.op),
-                requests: vec![command.request],
-            }),
-            Call::Chunkserver(ChunkserverCall::Append(carried)) => Some(Self {
+            Call::Chunkserver(ChunkserverCall::Append(carried)) => vec![Self {
                 kind: CARRIED.to_owned(),
                 text: format!("{carried:?}"),
                 requests: carried.records.iter().map(|order| order.unverified().request).collect(),
-            }),
-            Call::Admin(admin @ Admin::TransferLeader { .. }) => Some(Self {
+            }],
+            Call::Admin(admin @ Admin::TransferLeader { .. }) => vec![Self {
                 kind: "TransferLeader".to_owned(),
                 text: format!("{admin:?}"),
                 requests: Vec::new(),
-            }),
-            _ => None,
+            }],
+            call => call.commands().iter().map(of_command).collect(),
         }
     }
 }
@@ -210,19 +211,18 @@ async fn forward(
     }
 }
 
-type Commands = Mutex<BTreeMap<u64, Asked>>;
+type Commands = Mutex<BTreeMap<u64, Vec<Asked>>>;
 
 fn note_command(frame: &Frame, commands: &Commands, journal: &Mutex<Journal>) {
     if frame.kind != Kind::MasterRequest {
         return;
     }
-    if let Some(asked) = decode(&frame.message).ok().and_then(Asked::of) {
-        let mut journal = journal.lock();
-        for request in &asked.requests {
-            *journal.sent.entry(*request).or_default() += 1;
-        }
-        commands.lock().insert(frame.stream, asked);
+    let asked = decode(&frame.message).map(Asked::of).unwrap_or_default();
+    let mut journal = journal.lock();
+    for request in asked.iter().flat_map(|asked| &asked.requests) {
+        *journal.sent.entry(*request).or_default() += 1;
     }
+    commands.lock().insert(frame.stream, asked);
 }
 
 /// How this answer is to be lost, if it is one.
@@ -231,12 +231,14 @@ fn loss_of(frame: &Frame, commands: &Commands, journal: &Mutex<Journal>) -> Opti
         return None;
     }
     let asked = commands.lock().remove(&frame.stream)?;
-    compat::upgrade_answer(decode(&frame.message).ok()?).answer.ok()?;
+    let succeeded = match compat::upgrade_answer(decode(&frame.message).ok()?).answer.ok()? {
+        Response::Answers(answers) if asked.len() > 1 => answers.iter().map(Result::is_ok).collect(),
+        _ => vec![true],
+    };
     let mut journal = journal.lock();
     let (kind, loss) = journal.plan.clone()?;
-    if asked.kind != kind {
-        return None;
-    }
+    let mut outcomes = asked.into_iter().zip(succeeded);
+    let (asked, _) = outcomes.find(|(asked, has_succeeded)| *has_succeeded && asked.kind == kind)?;
     journal.plan = None;
     journal.lost.push(asked);
     Some(loss)

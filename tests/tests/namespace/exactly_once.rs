@@ -136,6 +136,22 @@ fn a_command_whose_answer_is_lost_on_an_open_connection_runs_once() {
     lose_each(Loss::Silence, scaled(&["/first"][..], &["/first", "/second"]));
 }
 
+/// Commands that are due together travel in one request, so they lose their answers together.
+#[test]
+fn a_batch_whose_answer_is_lost_runs_once() {
+    let (cluster, proxies) = with_proxies(Cluster::plan().masters(1));
+    // On one thread, both commands are queued before either is sent.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.unwrap().block_on(async {
+        let client = connect(&cluster.access()).await;
+        let [old, new, other] = ["/old", "/new", "/other"].map(fs_path);
+        client.create_dir(&old).await.unwrap();
+        proxies.lose_next("Rename", Loss::Cut);
+        tokio::try_join!(client.create_dir(&other), client.move_to(&old, &new)).expect("each command runs once");
+    });
+    assert_fired(&proxies, 1);
+}
+
 /// A file that is dropped without being closed gives its write lease back, so that other writers need not wait for it to expire.
 #[test]
 fn a_dropped_file_gives_its_lease_back() {
