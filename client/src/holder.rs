@@ -129,10 +129,11 @@ impl Client {
     }
 
     /// Returns a client with connections, sessions and memory of its own, which the masters take for the same process as this one.
+    /// The two share their leases on directories. Otherwise each change by one would wait for the other to acknowledge it.
     #[doc(hidden)]
     #[must_use]
     pub fn sibling(&self) -> Self {
-        Self::start(self.inner.config.clone(), self.inner.masters.dialer().clone())
+        Self::run(self.inner.sibling())
     }
 
     /// Returns a client that can change nothing once `holder` has ended. A command that then fails with

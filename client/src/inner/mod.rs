@@ -65,6 +65,15 @@ impl Inner {
         Self::with(config, masters, memory)
     }
 
+    /// Creates the state of another client of the same process, with its own connections and memory limit.
+    pub(crate) fn sibling(&self) -> Self {
+        Self::with(
+            self.config.clone(),
+            self.masters.with_own_connections(self.config.wait),
+            Memory::new(self.config.memory_bytes_max),
+        )
+    }
+
     /// Creates the state of another client whose sessions join `holder`. It shares the memory limit with this one.
     pub(crate) fn fenced_by(&self, holder: HolderId) -> Self {
         Self::with(

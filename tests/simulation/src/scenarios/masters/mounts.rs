@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gabion_client::{ChangeOptions, DirOptions, Ino, Leases, Role};
+use gabion_client::{ChangeOptions, Client, DirOptions, Ino, Leases, Role};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -19,9 +19,12 @@ const DELAY_MAX: Duration = Duration::from_secs(3);
 
 /// Returns a mount that has listed `directories`, and the task that renews its leases.
 async fn mount(directories: &[&str]) -> (Leases, JoinHandle<()>) {
-    let leases = cluster::connect(cluster::client_config(Role::Client, "mount"))
-        .await
-        .leases();
+    let client = cluster::connect(cluster::client_config(Role::Client, "mount")).await;
+    lease(&client, directories).await
+}
+
+async fn lease(client: &Client, directories: &[&str]) -> (Leases, JoinHandle<()>) {
+    let leases = client.leases();
     let renewing = leases.clone();
     let task = tokio::spawn(async move { renewing.keep(1 << 20).await });
     sleep(Duration::from_secs(1)).await;
@@ -87,6 +90,22 @@ pub(super) async fn a_silent_mount_delays_only_its_directories_and_only_once() {
         "the first writer waited for {delay:?}"
     );
     assert!(timed_mkdir("/b/new").await < PROMPT, "the second writer had to wait");
+}
+
+/// A mount writes data through a sibling of its client. Without renewals, a wait for an acknowledgement would last a whole lease.
+pub(super) async fn a_mount_never_waits_for_its_own_leases() {
+    form::<3>(&[]).await;
+    mkdir("/a").await;
+    let client = cluster::connect(cluster::client_config(Role::Client, "mount")).await;
+    let (leases, renewals) = lease(&client, &["a"]).await;
+    renewals.abort();
+    for (writer, name) in [(client.clone(), "a/own"), (client.sibling(), "a/sibling")] {
+        let began = Instant::now();
+        let created = writer.create_dir(&path(&format!("/{name}"))).await;
+        created.expect("the masters answer");
+        assert!(began.elapsed() < PROMPT, "{name} had to wait");
+        assert!(sees(&leases, name).await, "a lease hides {name}");
+    }
 }
 
 pub(super) async fn a_new_leader_honours_the_leases_of_a_silent_mount() {
