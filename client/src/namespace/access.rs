@@ -33,6 +33,8 @@ impl Client {
     /// [`Client::at`], so the path `/` checks the inode itself.
     ///
     /// The masters check every request anyway. Use this call to report a denial early, for example before you buffer writes.
+    /// If the inode itself is an old version or belongs to a mirror's target, a check for `write` fails with
+    /// [`ErrorCode::ReadOnly`].
     ///
     /// # Errors
     /// [`ErrorCode::WrongRole`] if the key lacks the right, [`ErrorCode::NotFound`] if the inode has been removed or lies

@@ -42,8 +42,11 @@ fn backups_made_with_link_dest_stay_linked() {
         .ok();
     // One name becomes a file of its own, which differs in nothing else.
     assert_eq!(compare("rm ?/sparse 0/d/large; cp -p 1/small copy; mv copy 1/small"), 4);
-    let refused = Mount::start(&target.cluster, &["--write-back"]).run("mkdir projects/0/d/new 2>&1 || true");
-    assert!(refused.contains("Read-only file system"), "{refused}");
+    let copy = Mount::start(&target.cluster, &["--write-back"]);
+    for change in ["mkdir projects/0/d/new", "echo x >>projects/1/small"] {
+        let refused = copy.run(&format!("! ({change}) 2>&1"));
+        assert!(refused.contains("Read-only file system"), "{change}: {refused}");
+    }
 }
 
 #[test]

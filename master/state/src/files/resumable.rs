@@ -37,7 +37,7 @@ pub(crate) fn open(
     room: SizeHint,
 ) -> Result<Outcome, ApplyError> {
     let content = uploads::empty(tx.world.cluster.settings, options)?;
-    targets::check_target(tx, path, options)?;
+    targets::check_target(tx, path, options, room)?;
     let rows = key::scan_prefix::<ResumableKey>(tx.rows(), &ResumableKey::prefix(path.clone()), OWNERS_MAX)?;
     let of_owner = rows.iter().find(|(_, row)| row.owner == terms.owner);
     if let Some((row, former)) = of_owner {

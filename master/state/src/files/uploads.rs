@@ -155,7 +155,7 @@ pub(crate) fn open(
     room: SizeHint,
 ) -> Result<Outcome, ApplyError> {
     let content = empty(tx.world.cluster.settings, options)?;
-    check_target(tx, path, options)?;
+    check_target(tx, path, options, room)?;
     let ino = tx.next_ino()?;
     let mut upload = begin(tx, session, path, options, content);
     let chunks = open_chunks(tx, ino, &mut upload, placements)?;

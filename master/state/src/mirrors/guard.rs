@@ -56,6 +56,14 @@ pub(crate) fn is_read_only(rows: &dyn Rows, ino: Ino) -> Result<bool, RowsError>
     Ok(!trees.is_empty() && any_within(rows, vec![ino], &trees)?)
 }
 
+/// Refuses to begin a write to or below the inode `ino` that [`check`] would refuse at its end.
+pub(crate) fn require_writable(rows: &dyn Rows, ino: Ino) -> Result<(), ApplyError> {
+    match is_read_only(rows, ino)? {
+        true => Err(MirrorRefusal::ReadOnly.into()),
+        false => Ok(()),
+    }
+}
+
 fn ends_at(rows: &dyn Rows, root: Ino) -> Result<impl Iterator<Item = Mirror>, RowsError> {
     let ends = key::scan_prefix::<MirrorKey>(rows, &MirrorKey::prefix(root), MIRRORS_MAX)?;
     Ok(ends.into_iter().map(|(_, row)| row))

@@ -63,6 +63,16 @@ pub(crate) struct ResolvedPath {
     pub(crate) free_in: Option<Ino>,
 }
 
+impl ResolvedPath {
+    /// Returns the inode at the path, or else the last directory on the way there.
+    pub(crate) fn nearest(&self) -> Ino {
+        match &self.end {
+            PathEnd::Entry { dentry, .. } => dentry.ino,
+            PathEnd::Snapshots { .. } | PathEnd::Missing(_) | PathEnd::Blocked(_) => self.directory,
+        }
+    }
+}
+
 /// What is at the end of a path.
 #[derive(Debug)]
 pub(crate) enum PathEnd {

@@ -1,7 +1,7 @@
 //! Where files and symlinks appear: the rules for the path that a new one gets.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::{AuditAction, UploadOptions};
+use gabion_protocol::messages::master::{AuditAction, SizeHint, UploadOptions};
 use gabion_protocol::path::FsPath;
 
 use super::names;
@@ -11,6 +11,7 @@ use crate::access::paths::Need;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{Body, Content, Dentry, DentryKey, Inode};
 use crate::lookup;
+use crate::mirrors::guard;
 use crate::tx::{ApplyError, Tx};
 
 /// Where a file or symlink is to appear, and what may be changed for that.
@@ -101,14 +102,23 @@ pub(crate) fn publish(
 }
 
 /// Refuses an upload if a file could not appear at its path as the tree is.
-pub(crate) fn check_target(tx: &Tx<'_>, path: &FsPath, options: &UploadOptions) -> Result<(), ApplyError> {
+pub(crate) fn check_target(
+    tx: &Tx<'_>,
+    path: &FsPath,
+    options: &UploadOptions,
+    room: SizeHint,
+) -> Result<(), ApplyError> {
     if inodes::is_stand_in(tx.rows(), path)? {
         return Ok(());
     }
     let place = Place::of(path, options.parents, options.replace);
-    let path = symlinks::resolve_writable(tx.rows(), path, place.last, Need::Name)?;
-    match occupant(tx, &path, options.parents)? {
-        Some(older) => Ok(check_replaceable(older, &path, options.replace)?),
+    let way = symlinks::walk_writable(tx.rows(), path, place.last, Need::Name)?;
+    // A mirror gets the chunks for its own target from such an upload.
+    if !matches!(room, SizeHint::Overwritten) {
+        guard::require_writable(tx.rows(), way.nearest())?;
+    }
+    match occupant(tx, &way.path, options.parents)? {
+        Some(older) => Ok(check_replaceable(older, &way.path, options.replace)?),
         None => Ok(()),
     }
 }

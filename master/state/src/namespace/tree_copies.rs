@@ -28,6 +28,7 @@ use crate::key::{
     self, Attributes, AttributesKey, Body, Content, Dentry, DentryKey, Extent, ExtentKey, Frame, HistoryKey, Inode,
     InodeKey, Key, Parent, PartFile, Revision, SnapshotRef, Total, TotalKey, TreeCopy, TreeCopyKey,
 };
+use crate::mirrors::guard;
 use crate::replication::chunks;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx};
@@ -76,10 +77,10 @@ fn begin(
     options: &UploadOptions,
     (keep_times, wall_ms): (bool, i64),
 ) -> Result<Outcome, ApplyError> {
-    let (source, to) = (
-        &symlinks::walk(tx.rows(), source, FinalSymlink::Follow)?.path,
-        &symlinks::resolve_writable(tx.rows(), to, FinalSymlink::Keep, Need::Name)?,
-    );
+    let source = &symlinks::walk(tx.rows(), source, FinalSymlink::Follow)?.path;
+    let way = symlinks::walk_writable(tx.rows(), to, FinalSymlink::Keep, Need::Name)?;
+    guard::require_writable(tx.rows(), way.nearest())?;
+    let to = &way.path;
     let original = match snapshots::resolve(tx.rows(), source, FinalSymlink::Follow)? {
         ResolvedEntry::Entry(place) if place.inode.is_directory() => place,
         _ => return Err(Refusal::NotDirectory { path: source.clone() }.into()),

@@ -1,7 +1,8 @@
 //! The cost of changes, fencing, snapshots, limits and Object Lock.
 
+use gabion_protocol::access::Right;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, DEPTH_MAX};
-use gabion_protocol::messages::master::{Change, FileChange, Retention, RetentionMode, VersionChange};
+use gabion_protocol::messages::master::{Change, FileChange, Retention, RetentionMode, TreeCopy, VersionChange};
 
 use super::*;
 
@@ -60,6 +61,43 @@ fn only_the_last_process_writes_and_none_after_a_promotion() {
         assert_eq!(target.act(late).unwrap_err().code(), ErrorCode::HolderEnded);
     }
     target.run(mkdir("/m/new")).unwrap();
+}
+
+#[test]
+fn a_write_to_a_target_is_refused_when_it_begins() {
+    let (mut source, mut target) = pair();
+    put(&mut source, "/m/f", b"old");
+    target.follow(&mut source);
+    let beginnings = [
+        open("/m/f", 1),
+        open("/m/new/deep/f", 1),
+        ClientCommand::ResumeUpload {
+            path: path("/m/g"),
+            options: options(),
+            owner: crate::access::identity("ann"),
+            keep_ms: 1,
+        },
+        ClientCommand::CopyTree(TreeCopy::Begin {
+            source: path("/out"),
+            to: path("/m/copy"),
+            parents: false,
+            keep_times: false,
+        }),
+    ];
+    let check_right = |world: &World, right| {
+        read::rights::check_right(&world.machine.rows, world.inode_at("/m/f"), &FsPath::root(), right)
+    };
+    for op in beginnings.clone() {
+        assert_eq!(target.run(op).unwrap_err().code(), ErrorCode::ReadOnly);
+    }
+    check_right(&target, Right::Write).unwrap_err();
+    check_right(&target, Right::Read).unwrap();
+
+    target.act(MirrorAction::Promote).unwrap();
+    for op in beginnings {
+        target.run(op).unwrap();
+    }
+    check_right(&target, Right::Write).unwrap();
 }
 
 #[test]
