@@ -2,7 +2,9 @@
 
 use gabion_protocol::access::Right;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, DEPTH_MAX};
-use gabion_protocol::messages::master::{Change, FileChange, Retention, RetentionMode, TreeCopy, VersionChange};
+use gabion_protocol::messages::master::{
+    AttributeChange, Change, FileChange, Retention, RetentionMode, TreeCopy, VersionChange,
+};
 
 use super::*;
 
@@ -230,4 +232,66 @@ fn versions_and_locks_arrive_and_no_rollback_destroys_a_retained_version() {
     source.complete(&target);
     remove_snapshot(&mut source, &kept).unwrap_err();
     assert_eq!(source.read(Ino::ROOT, &format!("/m/.snapshot/{kept}/late")), b"late");
+}
+
+#[test]
+fn a_round_that_replaces_the_s3_metadata_of_a_retained_version_locks_its_base() {
+    let (mut source, mut target) = pair();
+    let set = |world: &mut World, at: &str, change: AttributeChange| {
+        world
+            .run(ClientCommand::ChangeAttributes { path: path(at), change })
+            .unwrap();
+    };
+    let attribute = |name: &str, value: u8| AttributeChange::Set {
+        name: name.to_owned(),
+        value: vec![value],
+    };
+    let retain = VersionChange::Retention {
+        retention: Some(Retention {
+            mode: RetentionMode::Compliance,
+            until_ms: 1 << 30,
+        }),
+        bypass_governance: false,
+    };
+    set(&mut source, "/m", VersionChange::Enable.into());
+    set(&mut source, "/m", VersionChange::ObjectLock(None).into());
+    put(&mut source, "/m/f", b"data");
+    set(&mut source, "/m/f", retain.into());
+    target.follow(&mut source);
+
+    // The first metadata of a file replaces nothing, and tags are not part of a version.
+    for (name, value) in [("s3.meta.key", 1), ("s3.tags", 1)] {
+        let base = target.mirror().base.name;
+        set(&mut source, "/m/f", attribute(name, value));
+        target.follow(&mut source);
+        assert_eq!(
+            remove_snapshot(&mut target, &base).unwrap_err().code(),
+            ErrorCode::NotFound
+        );
+    }
+
+    // A source that obeys its lock keeps the old version, and the target gets both.
+    let (mut obedient, mut copy) = (source.fork(), target.fork());
+    set(&mut obedient, "/m/f", attribute("s3.meta.key", 2));
+    copy.follow(&mut obedient);
+
+    // No command can break the lock, so the test edits the row that the new tags have just written.
+    set(&mut source, "/m/f", attribute("s3.tags", 2));
+    let row = AttributesKey(source.inode_at("/m/f"));
+    let mut attributes = key::require(&source.machine.rows, &row).unwrap();
+    attributes.extended.insert("s3.meta.key".to_owned(), vec![2]);
+    source
+        .machine
+        .rows
+        .0
+        .insert(row.encode(), key::Value::encode(&attributes));
+    let base = target.mirror().base.name;
+    target.follow(&mut source);
+    assert_eq!(
+        remove_snapshot(&mut target, &base).unwrap_err().code(),
+        ErrorCode::ReadOnly
+    );
+    let kept = path(&format!("/m/.snapshot/{base}/f"));
+    let found = read::metadata::stat(&target.machine.rows, Ino::ROOT, &kept, &AttributeFilter::All).unwrap();
+    assert_eq!(found.attribute("s3.meta.key").unwrap(), [1_u8]);
 }
