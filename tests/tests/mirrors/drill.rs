@@ -96,6 +96,23 @@ fn a_lost_site_returns_without_losing_a_write_of_either() {
         site.put("e", b"writable");
         assert_eq!(site.cluster.names("/projects/.snapshot").len(), kept);
     }
+    let events = second.operate("admin events --since 1d -o json").json()["events"].take();
+    let texts = events
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter_map(|event| event["text"].as_str());
+    assert_eq!(
+        Vec::from_iter(texts.filter_map(|text| text.strip_prefix("the key mirror "))),
+        [
+            "created the mirror projects with the role target",
+            "changed the role of the mirror projects from target to source",
+            "changed the role of the mirror projects from source to demoted",
+            "changed the role of the mirror projects from demoted to target",
+            "changed the role of the mirror projects from target to source",
+            "removed the mirror projects, which had the role source",
+        ]
+    );
 }
 
 #[test]

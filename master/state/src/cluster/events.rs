@@ -6,6 +6,8 @@
 //!
 //! The numbers of events are consecutive, except that a restore makes them jump to the range of its timeline.
 
+use std::cmp::Ordering;
+
 use gabion_protocol::Feature;
 use gabion_protocol::health::{Event, EventPage, EventsFrom, Severity};
 use gabion_protocol::ids::{StateTime, Timeline};
@@ -15,9 +17,11 @@ use gabion_protocol::text::cut;
 use serde::{Deserialize, Serialize};
 
 use crate::commands::reply::Outcome;
-use crate::key::{self, EventKey, HealthLog, HealthLogKey, Key as _, Mute, OpenFinding, StoredEvent};
+use crate::key::{
+    self, EventCount, EventCountKey, EventKey, HealthLog, HealthLogKey, Key as _, Mute, OpenFinding, StoredEvent,
+};
 use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx, at_most};
+use crate::tx::{ApplyError, Tx, at_most, if_allowed};
 
 /// The feature level from which on events are kept.
 pub const LEVEL: u32 = Feature::Events.level();
@@ -27,6 +31,9 @@ const CODES_MAX: usize = 64;
 const USAGE_DAYS: usize = 7;
 /// Most old events that one command deletes.
 const EXPIRED_MAX: u64 = 1000;
+/// Most events that a client key causes in a day **[format]**. At this rate, its events expire before they fill the log.
+const CLIENT_EVENTS_MAX: u32 = 100;
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// Returns an event of the severity note that no operator has caused, with `text` cut to the limit. The log numbers it.
 #[must_use]
@@ -92,17 +99,37 @@ pub(crate) fn record(tx: &mut Tx<'_>, event: &Event, change: &HealthChange) -> R
     Ok(Outcome::Done)
 }
 
-/// Records an event if an operator has sent the current command. Each master stores `text` **[format]**. Other keys leave no event,
-/// because they could push out the older ones.
-pub(crate) fn record_for_operator(tx: &mut Tx<'_>, text: &str, wall_ms: i64) -> Result<Outcome, ApplyError> {
-    let Some(sender) = tx.sender.filter(|sender| sender.key.role == Role::Operator) else {
-        return Ok(Outcome::Done);
+/// Records that the sender of the current command has done what `text` says. Each master stores `text` **[format]**. This needs
+/// feature level 4.
+pub(crate) fn record_for_sender(tx: &mut Tx<'_>, text: &str, wall_ms: i64) -> Result<(), RowsError> {
+    let Some(sender) = tx.sender else {
+        return Ok(());
     };
-    let event = Event {
-        operator: Some(cut(sender.key.name_and_root().0, HEALTH_TEXT_BYTES_MAX).to_owned()),
-        ..note("OPERATOR_CHANGE", text, wall_ms)
+    let name = sender.key.name_and_root().0;
+    let event = if sender.key.role == Role::Operator {
+        Event {
+            operator: Some(cut(name, HEALTH_TEXT_BYTES_MAX).to_owned()),
+            ..note("OPERATOR_CHANGE", text, wall_ms)
+        }
+    } else {
+        let remark = match count_event(tx, &EventCountKey(sender.key.holder()))?.cmp(&CLIENT_EVENTS_MAX) {
+            Ordering::Less => "",
+            Ordering::Equal => "; its further changes are not recorded for up to a day",
+            Ordering::Greater => return Ok(()),
+        };
+        note("CLIENT_CHANGE", &format!("the key {name} {text}{remark}"), wall_ms)
     };
-    record(tx, &event, &HealthChange::Nothing)
+    if_allowed(record(tx, &event, &HealthChange::Nothing)).map(drop)
+}
+
+/// Counts an event of a client key, and returns how many the key has caused in its current day.
+fn count_event(tx: &mut Tx<'_>, row: &EventCountKey) -> Result<u32, RowsError> {
+    let (now, until) = (tx.now(), tx.now().plus(DAY_MS));
+    let current = tx.get(row)?.filter(|day| day.until > now);
+    let mut day = current.unwrap_or(EventCount { until, count: 0 });
+    day.count = day.count.saturating_add(1);
+    tx.put(row, &day);
+    Ok(day.count)
 }
 
 /// Makes `change` to `log`, and returns whether its event is news.

@@ -30,6 +30,15 @@ pub struct HealthLog {
     pub usage: Vec<(StateTime, u64)>,
 }
 
+/// How many events a client key has caused in its current day.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EventCount {
+    /// State time at which the day ends.
+    pub until: StateTime,
+    /// The number of events.
+    pub count: u32,
+}
+
 /// A finding that stands.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenFinding {

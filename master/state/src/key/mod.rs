@@ -52,7 +52,7 @@ pub use deadline::{Deadline, Now};
 pub use erasure::{ChunkRole, ErasurePolicy, Stripe, StripeState};
 pub use extent::Extent;
 pub use field::Field;
-pub use health::{HealthLog, Mute, OpenFinding, StoredEvent};
+pub use health::{EventCount, HealthLog, Mute, OpenFinding, StoredEvent};
 pub use history::{
     ChangedName, DirectoryPins, OldValue, PinSummary, PruneRequest, Schedule, Snapshot, SnapshotDeadlines, SnapshotRef,
     SnapshotRefs,

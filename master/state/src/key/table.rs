@@ -494,6 +494,9 @@ table! {
     /// The snapshot schedules of directories.
     Schedule = 64: ScheduleKey(Ino) => Schedule,
 
+    /// How many events client keys have caused recently, by their holder.
+    EventCount = 65: EventCountKey(Identity) => EventCount,
+
     /// The mounts that may hold leases on directories, by the incarnation of their process.
     Subscriber = 70: SubscriberKey([u8; 16]) => Subscriber,
 

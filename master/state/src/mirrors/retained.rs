@@ -9,6 +9,7 @@ use gabion_protocol::messages::master::{RetentionMode, VersionState};
 use gabion_protocol::path::FsPath;
 
 use super::bases::Bases;
+use crate::cluster::events;
 use crate::history;
 use crate::key::{Deadline, Inode, InodeKey, Revision, SnapshotKey, TotalKey, Version};
 use crate::rows::RowsError;
@@ -45,6 +46,10 @@ impl Start {
     fn lock(&self, tx: &mut Tx<'_>, until: Option<Deadline>) -> Result<(), RowsError> {
         if let Some(until) = until.filter(|until| !until.has_passed(tx.clocks(self.wall_ms))) {
             let mut snapshot = tx.require(&self.row)?;
+            if snapshot.deadlines.lock.is_none() {
+                let text = format!("locked the snapshot {} to keep retained versions", self.row.name);
+                events::record_for_sender(tx, &text, self.wall_ms)?;
+            }
             snapshot.deadlines.lock = Some(snapshot.deadlines.lock.unwrap_or(until).extended_to(until));
             tx.put(&self.row, &snapshot);
         }

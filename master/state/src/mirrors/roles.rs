@@ -10,6 +10,7 @@ use gabion_protocol::path::FsPath;
 use super::bases::Bases;
 use super::retained::Start;
 use super::{ends, guard, rounds};
+use crate::cluster::events;
 use crate::commands::reply::{MirrorRefusal, Outcome, Refusal};
 use crate::key::{Mirror, ReadOnlyTrees, ReadOnlyTreesKey};
 use crate::namespace::names;
@@ -86,13 +87,24 @@ pub(crate) fn run(
         MirrorAction::Remove => tx.delete(&ends::row_key(end)),
         _ => tx.put(&ends::row_key(end), &row),
     }
-    if row.state.role != old.role || matches!(action, MirrorAction::Create(_) | MirrorAction::Remove) {
+    if let Some(text) = role_change(action, &old, row.state.role) {
         update_read_only(tx, end)?;
+        events::record_for_sender(tx, &text, wall_ms)?;
     }
     Ok(Outcome::Mirror(match answer {
         Some(answer) => answer,
         None => MirrorAnswer::End(Box::new(ends::describe(tx.rows(), end, row.state)?)),
     }))
+}
+
+/// Returns the text of an event if `action` has created or removed the end `old`, or has given it a `new` role.
+fn role_change(action: &MirrorAction, old: &MirrorState, new: MirrorRole) -> Option<String> {
+    let (name, from, to) = (&old.name, old.role.name(), new.name());
+    match action {
+        MirrorAction::Create(_) => Some(format!("created the mirror {name} with the role {to}")),
+        MirrorAction::Remove => Some(format!("removed the mirror {name}, which had the role {from}")),
+        _ => (new != old.role).then(|| format!("changed the role of the mirror {name} from {from} to {to}")),
+    }
 }
 
 fn create(tx: &mut Tx<'_>, end: MirrorEnd, new: &NewMirror, bases: Bases) -> Result<Mirror, ApplyError> {

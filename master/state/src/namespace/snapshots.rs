@@ -264,7 +264,13 @@ pub(crate) fn lock(
     }
     snapshot.deadlines.lock = Some(old.extended_to(Deadline::of_lock(now, new.wall_ms)));
     tx.put(&row, &snapshot);
-    events::record_for_operator(tx, "locked a snapshot", wall_ms)
+    let hours = new.remaining_ms(now).div_ceil(3_600_000);
+    events::record_for_sender(
+        tx,
+        &format!("locked a snapshot of inode {} for {hours}h", row.root.0),
+        wall_ms,
+    )?;
+    Ok(Outcome::Done)
 }
 
 /// Returns the path of a live directory.

@@ -1,5 +1,6 @@
 //! Sets the schedule of a directory.
 
+use gabion_protocol::ids::Ino;
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::{SCHEDULE_MINUTES_MIN, SCHEDULE_RULES_MAX, SCHEDULED_SNAPSHOTS_MAX, SNAPSHOT_MS_MAX};
 use gabion_protocol::messages::master::{Period, ScheduleRule, scheduled_name};
@@ -28,7 +29,7 @@ pub(crate) fn set(tx: &mut Tx<'_>, path: &FsPath, rules: &[ScheduleRule], wall_m
     }
     if rules.is_empty() {
         tx.remove(&row)?;
-        return events::record_for_operator(tx, "cleared the snapshot schedule of a directory", wall_ms);
+        return record(tx, "cleared", row.0, wall_ms);
     }
     check(rules).map_err(Refusal::Snapshot)?;
     snapshots::place(&path, &scheduled_name(wall_ms)).map_err(|_| Refusal::PathsTooLong)?;
@@ -53,7 +54,17 @@ pub(crate) fn set(tx: &mut Tx<'_>, path: &FsPath, rules: &[ScheduleRule], wall_m
     let with_next = |rule: &ScheduleRule| old.iter().copied().find(|(old, _)| old == rule).unwrap_or((*rule, now));
     let rules = rules.iter().map(with_next).collect();
     tx.put(&row, &Schedule { rules });
-    events::record_for_operator(tx, "set the snapshot schedule of a directory", wall_ms)
+    record(tx, "set", row.0, wall_ms)
+}
+
+/// Records the change as an event, which must not contain a path.
+fn record(tx: &mut Tx<'_>, verb: &str, Ino(directory): Ino, wall_ms: i64) -> Result<Outcome, ApplyError> {
+    events::record_for_sender(
+        tx,
+        &format!("{verb} the snapshot schedule of inode {directory}"),
+        wall_ms,
+    )?;
+    Ok(Outcome::Done)
 }
 
 fn check(rules: &[ScheduleRule]) -> Result<(), SnapshotRefusal> {

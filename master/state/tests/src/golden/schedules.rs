@@ -14,6 +14,7 @@ pub(super) fn all(golden: &mut Golden) {
     let deadlines = SnapshotDeadlines { expiry: None, lock: Some(deadline) };
     golden.row("snapshot.locked", &SnapshotKey { root, name: name() }, &Snapshot { moment, created_ms: 1, deadlines });
     golden.row("schedule", &ScheduleKey(root), &Schedule { rules: vec![(rule, deadline)] });
+    golden.row("event_count", &EventCountKey(crate::access::identity("ann")), &EventCount { until: StateTime(5), count: 3 });
     let summary = PinSummary { scheduled: 1, requested: 2, newest: moment, tracked_since: Revision(4) };
     golden.row("meta.pins.indexed", &SnapshotRefsKey, &SnapshotRefs::Indexed(summary));
     golden.row("directory_pins", &DirectoryPinsKey(root), &DirectoryPins(vec![moment]));

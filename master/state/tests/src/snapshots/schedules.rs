@@ -182,7 +182,7 @@ fn changing_schedules_again_and_again_does_not_stop_another_schedule() {
 #[test]
 fn each_change_by_an_operator_leaves_one_event() {
     let mut world = World::new();
-    world.run_as(Role::Client, set("/", &[HOURLY])).unwrap();
+    let Ino(directory) = read::stat(&world.machine.rows, &path("/d")).unwrap().ino;
     for count in [1, 1, 0, 0] {
         world.schedule(&[HOURLY][..count]).unwrap();
     }
@@ -193,11 +193,26 @@ fn each_change_by_an_operator_leaves_one_event() {
     assert_eq!(
         Vec::from_iter(page.events.into_iter().map(|event| event.text)),
         [
-            "set the snapshot schedule of a directory",
-            "cleared the snapshot schedule of a directory",
-            "locked a snapshot"
+            format!("set the snapshot schedule of inode {directory}"),
+            format!("cleared the snapshot schedule of inode {directory}"),
+            format!("locked a snapshot of inode {directory} for 24h")
         ]
     );
+}
+
+#[test]
+fn a_client_key_causes_at_most_a_hundred_events_a_day() {
+    let mut world = World::new();
+    for day in 1..=2 {
+        for number in 1..=120 {
+            world.run_as(Role::Client, set("/d", &[HOURLY][..number % 2])).unwrap();
+        }
+        let page = events::page(&world.machine.rows, EventsFrom::Newest(1), 0).unwrap();
+        assert_eq!(page.last, 100 * day);
+        assert!(page.events[0].text.contains("not recorded"), "{page:?}");
+        world.pass(DAY);
+    }
+    world.machine.check();
 }
 
 #[test]
