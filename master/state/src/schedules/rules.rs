@@ -1,19 +1,26 @@
 //! Sets the schedule of a directory.
 
+use gabion_protocol::access::Right;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::{SCHEDULE_MINUTES_MIN, SCHEDULE_RULES_MAX, SCHEDULED_SNAPSHOTS_MAX, SNAPSHOT_MS_MAX};
 use gabion_protocol::messages::master::{Period, ScheduleRule, scheduled_name};
 use gabion_protocol::path::FsPath;
 
+use crate::access::inodes;
 use crate::cluster::events;
 use crate::commands::refusal::{Refusal, SnapshotRefusal};
 use crate::commands::reply::Outcome;
 use crate::history::pins;
-use crate::key::{self, Deadline, Key as _, Schedule, ScheduleKey};
+use crate::key::{self, Deadline, Key as _, Schedule, ScheduleKey, SnapshotKey};
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::{names, snapshots};
+use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};
+
+/// The most snapshots that a confined key may schedule **[format]**, so that it leaves room for others. A key with full access needs
+/// no such limit, because it can clear their schedules anyway.
+const CONFINED_MAX: usize = SCHEDULED_SNAPSHOTS_MAX / 10;
 
 /// Replaces the schedule of the directory at `path`, or removes it if there are no `rules`. Existing snapshots keep their deadlines.
 pub(crate) fn set(tx: &mut Tx<'_>, path: &FsPath, rules: &[ScheduleRule], wall_ms: i64) -> Result<Outcome, ApplyError> {
@@ -33,21 +40,13 @@ pub(crate) fn set(tx: &mut Tx<'_>, path: &FsPath, rules: &[ScheduleRule], wall_m
     }
     check(rules).map_err(Refusal::Snapshot)?;
     snapshots::place(&path, &scheduled_name(wall_ms)).map_err(|_| Refusal::PathsTooLong)?;
-    let all = key::scan_prefix::<ScheduleKey>(tx.rows(), ScheduleKey::ALL, usize::MAX)?;
-    let others = all
-        .iter()
-        .filter(|(other, _)| *other != row)
-        .flat_map(|(_, schedule)| &schedule.rules);
-    let free = (SCHEDULED_SNAPSHOTS_MAX as u64).saturating_sub(others.map(|(rule, _)| share(rule)).sum());
     let needed: u64 = rules.iter().map(share).sum();
-    if needed > free {
-        return Err(Refusal::Snapshot(SnapshotRefusal::NoShare { needed, free }).into());
-    }
-    // Snapshots outlive their rules. Without this check, a key could pile them up by changing its schedule again and again.
-    let existing = pins::summary(tx.rows())?.map_or(0, |summary| summary.scheduled as usize);
     let has_new_rule = rules.iter().any(|rule| old.iter().all(|(old, _)| old != rule));
-    if has_new_rule && existing >= SCHEDULED_SNAPSHOTS_MAX {
-        return Err(Refusal::Snapshot(SnapshotRefusal::NoShare { needed, free: 0 }).into());
+    if has_new_rule || needed > shares(&old) {
+        let free = room(tx.rows(), row.0)?;
+        if needed > free {
+            return Err(Refusal::Snapshot(SnapshotRefusal::NoShare { needed, free }).into());
+        }
     }
     // A new rule is due at once. An unchanged one keeps its next date.
     let now = Deadline::after(tx.clocks(wall_ms), 0);
@@ -80,6 +79,54 @@ fn check(rules: &[ScheduleRule]) -> Result<(), SnapshotRefusal> {
         }
     }
     Ok(())
+}
+
+/// Returns how many snapshots the reader of `rows` may schedule for `directory`.
+fn room(rows: &dyn Rows, directory: Ino) -> Result<u64, RowsError> {
+    let is_confined = rows.rights().is_some();
+    // Snapshots outlive their rules. Without this check, a key could pile them up by changing its schedule again and again.
+    let existing = pins::summary(rows)?.map_or(0, |summary| summary.scheduled as usize);
+    if existing >= SCHEDULED_SNAPSHOTS_MAX
+        || (is_confined && existing >= CONFINED_MAX && own_snapshots(rows)? >= CONFINED_MAX)
+    {
+        return Ok(0);
+    }
+    let (mut in_cluster, mut for_key) = (SCHEDULED_SNAPSHOTS_MAX as u64, CONFINED_MAX as u64);
+    let all = key::scan_prefix::<ScheduleKey>(rows, ScheduleKey::ALL, usize::MAX)?;
+    for (row, schedule) in all.iter().filter(|(row, _)| row.0 != directory) {
+        in_cluster = in_cluster.saturating_sub(shares(&schedule.rules));
+        if is_own(rows, row.0)? {
+            for_key = for_key.saturating_sub(shares(&schedule.rules));
+        }
+    }
+    Ok(if is_confined {
+        in_cluster.min(for_key)
+    } else {
+        in_cluster
+    })
+}
+
+/// Returns whether `directory` counts against the limit of a confined key. `write` is enough, because the key could otherwise make
+/// room by moving its directories to where it has only that right.
+fn is_own(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
+    inodes::allows(rows, directory, Right::Write)
+}
+
+/// Returns how many scheduled snapshots count against the limit of a confined key.
+fn own_snapshots(rows: &dyn Rows) -> Result<usize, RowsError> {
+    let mut all = key::scan_prefix::<SnapshotKey>(rows, SnapshotKey::ALL, usize::MAX)?;
+    all.retain(|(_, snapshot)| snapshot.deadlines.expiry.is_some());
+    let mut count = 0;
+    for of_directory in all.chunk_by(|(one, _), (next, _)| one.root == next.root) {
+        if is_own(rows, of_directory[0].0.root)? {
+            count += of_directory.len();
+        }
+    }
+    Ok(count)
+}
+
+fn shares(rules: &[(ScheduleRule, Deadline)]) -> u64 {
+    rules.iter().map(|(rule, _)| share(rule)).sum()
 }
 
 /// Returns how many snapshots a rule keeps at most. A new one is taken just before the oldest expires.

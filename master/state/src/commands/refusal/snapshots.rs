@@ -35,7 +35,9 @@ pub enum SnapshotRefusal {
     #[error("a rule must keep its snapshots for at least one period, and for at most ten years")]
     Lifetime,
     /// The schedules together would keep too many snapshots.
-    #[error("it would keep up to {needed} snapshots, but the cluster has room for only {free} more scheduled ones")]
+    #[error(
+        "it would keep up to {needed} snapshots, but the limits of the cluster and the key leave room for only {free}"
+    )]
     NoShare {
         /// The number of snapshots that this schedule would keep.
         needed: u64,
@@ -65,7 +67,7 @@ impl SnapshotRefusal {
             }
             Self::Locked { .. } => "no key can lift or shorten a lock; `gabion snapshot list` shows when it ends",
             Self::NoShare { .. } => {
-                "keep fewer snapshots, remove those of former schedules, or give one schedule to a common parent directory"
+                "keep fewer snapshots, remove those of former schedules, schedule a common parent directory, or ask an operator"
             }
             Self::OperatorsSchedule | Self::TooManyRules | Self::LockEnd | Self::Period | Self::Lifetime => {
                 return None;

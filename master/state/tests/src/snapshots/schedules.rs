@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use gabion_protocol::access::Right;
 use gabion_protocol::health::EventsFrom;
 use gabion_protocol::limits::{SCHEDULED_SNAPSHOTS_MAX, SNAPSHOT_MS_MAX};
 use gabion_protocol::messages::master::{LockEnd, Period, ScheduleRule, SnapshotChange};
 use gabion_state::schedules::{ScheduleStep, due, expired, overdue};
 
 use super::*;
+use crate::access::grant;
 use crate::random::Random;
 
 const MINUTE: u64 = 60_000;
@@ -177,6 +179,43 @@ fn changing_schedules_again_and_again_does_not_stop_another_schedule() {
     world.run(snapshot("/d", "manual")).unwrap();
     world.work();
     assert_eq!(world.dates(), "02-01-1020 manual");
+}
+
+#[test]
+fn a_confined_key_gets_only_a_tenth_of_the_scheduled_snapshots() {
+    let mut world = World::new();
+    for at in ["/d/a", "/other", "/writable"] {
+        world.run(mkdir(at)).unwrap();
+    }
+    world.machine.change_keys(grant("key", "/d", Right::Manage));
+    world.machine.change_keys(grant("key", "/writable", Right::Write));
+    let keeping = |count: u64| rule(Period::HOUR, (count - 1) * HOUR);
+    let assert_refused = |world: &mut World, rules: &[ScheduleRule], needed: u64, free: u64| {
+        let refusal = Refusal::Snapshot(SnapshotRefusal::NoShare { needed, free });
+        assert_eq!(world.run_as(Role::Client, set("/d", rules)), Err(refusal));
+    };
+    world.run(set("/other", &[keeping(2000)])).unwrap();
+    for op in [
+        set("/d/a", &[keeping(600)]),
+        rename("/d/a", "/writable/a", false),
+        set("/d", &[keeping(400)]),
+    ] {
+        world.run_as(Role::Client, op).unwrap();
+    }
+    assert_refused(&mut world, &[keeping(401)], 401, 400);
+    assert_refused(&mut world, &[keeping(400); 2], 800, 400);
+
+    // Only the snapshots in the key's own directories stop its new rules.
+    for (at, count) in [("/other", 2), ("/d", 3)] {
+        world.run_as(Role::Client, set("/d", &[keeping(count)])).unwrap();
+        let step = ScheduleStep::Take(read::stat(&world.machine.rows, &path(at)).unwrap().ino);
+        for number in 0..1000 {
+            let wall_ms = world.wall_ms + number * HOUR as i64;
+            world.machine.apply(&Command::Schedule { step, wall_ms }).0.unwrap();
+        }
+    }
+    assert_refused(&mut world, &[HOURLY], 4, 0);
+    world.schedule(&[keeping(2000)]).unwrap();
 }
 
 #[test]
