@@ -127,10 +127,29 @@ fn a_round_that_cannot_finish_prevents_neither_promotion_nor_removal() {
             .fails(4, &["snapshot"]);
     };
     first.put("d/file", b"data");
+    second
+        .gabion("mirror promote projects")
+        .run()
+        .fails(4, &["first round is not complete"]);
     second.update(&first);
     get_stuck(&first, &second);
     second.gabion("mirror promote projects --apply").run().ok();
     second.gabion("snapshot rm /projects/d@kept").run().ok();
+
+    // A mirror of a subdirectory prevents the failback.
+    first.gabion("mkdir /projects/inner").run().ok();
+    second
+        .mirror(&first, "create inner /projects/inner /projects/inner")
+        .run()
+        .ok();
+    first
+        .mirror(&second, "failback projects --follow")
+        .run()
+        .fails(4, &["overlaps with the mirror inner"]);
+    for site in [&first, &second] {
+        site.gabion("mirror remove inner --apply").run().ok();
+        site.gabion("rm -r /projects/inner").run().ok();
+    }
 
     // The second attempt stands for one that continues an interrupted failback.
     for _ in 0..2 {

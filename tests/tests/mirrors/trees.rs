@@ -91,6 +91,10 @@ fn encoded_files_and_the_deepest_paths_pass_along_a_chain() {
     first.operate("admin key grant mirror /third --manage --apply");
     first.mirror(&second, "create chained /projects /third").run().ok();
     first.mirror(&second, "run chained --once").run().ok();
+    first
+        .mirror(&second, "switch chained")
+        .run()
+        .fails(4, &["overlaps with the mirror projects"]);
     assert!(first.operate("cat /third/cold/file").stdout == encoded);
     assert_eq!(first.operate(&format!("cat /third{deep}")).stdout, large[..5]);
 }

@@ -17,6 +17,13 @@ fn show_plan(steps: impl IntoIterator<Item = String>) -> Result<(), Failure> {
     output.flush()
 }
 
+/// Returns this cluster's end of the mirror `name`. Fails unless the key may change it, so that a dry run fails too.
+async fn find_managed(context: &Context, name: &str) -> Result<End, Failure> {
+    let mut end = End::find(&context.client, name).await?;
+    end.refresh().await?;
+    Ok(end)
+}
+
 async fn show_diverged(context: &Context, end: &End) -> Result<(), Failure> {
     for name in end.diverged_snapshots().await? {
         let path = &end.info().path;
@@ -59,7 +66,8 @@ pub(super) async fn create(context: &Context, create: Create) -> Result<(), Fail
 }
 
 pub(super) async fn promote(context: &Context, change: Change) -> Result<(), Failure> {
-    let mut end = End::find(&context.client, &change.name).await?;
+    let mut end = find_managed(context, &change.name).await?;
+    mirror::check_promotion(&end)?;
     let MirrorInfo { path, state, .. } = end.info().clone();
     let (time, lag) = (text::rfc3339(state.synced_ms()), rough_span(state.lag(wall_ms())));
     let unfinished = state
@@ -75,7 +83,7 @@ pub(super) async fn promote(context: &Context, change: Change) -> Result<(), Fai
     show_plan(undo.into_iter().chain([match (state.role, &state.received) {
         (MirrorRole::Source, _) => format!("do nothing, because {path} is writable already"),
         (MirrorRole::Demoted, _) => format!("cancel the switch, and make {path} writable again"),
-        (MirrorRole::Target, None) => "fail, because the first round is not complete".to_owned(),
+        (MirrorRole::Target, None) => format!("finish the first round, and make {path} writable"),
         (MirrorRole::Target, Some(_)) => {
             format!("make {path} writable, without the source's changes since {time} ({lag} ago)")
         }
@@ -94,7 +102,7 @@ pub(super) async fn promote(context: &Context, change: Change) -> Result<(), Fai
 }
 
 pub(super) async fn switch(context: &Context, Switch { change, link }: Switch, goal: Goal) -> Result<(), Failure> {
-    let local = End::find(&context.client, &change.name).await?;
+    let local = find_managed(context, &change.name).await?;
     let peer = local
         .peer(&peer::connect(context, &link.peer, link.bwlimit.0).await?)
         .await?;
@@ -105,6 +113,7 @@ pub(super) async fn switch(context: &Context, Switch { change, link }: Switch, g
         context.say("this cluster is the source already");
         return show_diverged(context, &local).await;
     }
+    Box::pin(plan.check()).await?;
     show_plan(plan.stages().iter().map(|stage| match stage {
         Stage::Rejoin => format!("make {here} read-only, save it in a snapshot, and roll it back to {common}"),
         Stage::CatchUp => "copy the changes from the other cluster".to_owned(),
@@ -126,7 +135,7 @@ pub(super) async fn switch(context: &Context, Switch { change, link }: Switch, g
 }
 
 pub(super) async fn remove(context: &Context, Remove { change, no_rollback }: Remove) -> Result<(), Failure> {
-    let mut end = End::find(&context.client, &change.name).await?;
+    let mut end = find_managed(context, &change.name).await?;
     let MirrorInfo { path, state, .. } = end.info();
     let rolls_back = state.can_roll_back() && !no_rollback;
     let round = state

@@ -198,6 +198,15 @@ impl End {
         )
     }
 
+    /// Reads the state again.
+    ///
+    /// # Errors
+    /// [`ErrorCode::WrongRole`] unless the key may manage the directory.
+    pub async fn refresh(&mut self) -> Result<(), Error> {
+        *self = Self::of(&self.client, ask(&self.client, MirrorQuery::Show(self.info.end)).await?)?;
+        Ok(())
+    }
+
     /// Returns the state as it was last seen.
     #[must_use]
     pub fn info(&self) -> &MirrorInfo {

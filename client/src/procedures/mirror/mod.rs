@@ -14,5 +14,5 @@ mod window;
 
 pub use end::{End, adopt, create, list};
 pub use gabion_protocol::messages::master::mirrors::{MirrorInfo, MirrorRole, MirrorSnapshot, MirrorState};
-pub use rounds::{Report, abandon_round, promote, roll_back, update};
+pub use rounds::{Report, abandon_round, check_promotion, promote, roll_back, update};
 pub use switch::{Goal, Stage, SwitchPlan, plan_switch};

@@ -129,6 +129,27 @@ async fn undo(target: &mut End) -> Result<(), Error> {
     complete(None, target, &mut Report::default()).await
 }
 
+/// Checks that [`promote`] has a complete round to make writable. This changes nothing.
+///
+/// # Errors
+/// [`ErrorCode::Conflict`] if the first round is not complete.
+pub fn check_promotion(end: &End) -> Result<(), Error> {
+    let state = &end.info.state;
+    let has_arrived = receiving(end).is_some() && state.round.as_ref().is_some_and(|round| round.is_applied);
+    if state.role == MirrorRole::Target && state.received.is_none() && !has_arrived {
+        return Err(no_complete_round());
+    }
+    Ok(())
+}
+
+fn no_complete_round() -> Error {
+    Error::refused(
+        ErrorCode::Conflict,
+        "cannot promote the mirror: its first round is not complete",
+        "to keep the files that have arrived, make the directory writable with `gabion mirror remove`",
+    )
+}
+
 /// Makes `end` writable, with the state of its last complete round. This needs no contact with the other end.
 ///
 /// # Errors
@@ -148,12 +169,7 @@ pub(super) async fn make_writable(end: &mut End) -> Result<(), Error> {
             }
         }
         if end.info.state.received.is_none() {
-            let help = "to keep the files that have arrived, make the directory writable with `gabion mirror remove`";
-            return Err(Error::refused(
-                ErrorCode::Conflict,
-                "cannot promote the mirror: its first round is not complete",
-                help,
-            ));
+            return Err(no_complete_round());
         }
         undo(end).await?;
     }

@@ -2,10 +2,13 @@
 
 use gabion_protocol::messages::master::mirrors::{MirrorAction, MirrorRole, MirrorState};
 
-use super::end::End;
+use super::end::{End, list};
 use super::rounds::{Report, catch_up, complete, make_writable};
 use crate::procedures::Control;
 use crate::{Error, ErrorCode};
+
+const RESYNCHRONISE: &str =
+    "the ends have no snapshot in common; remove both, and create the mirror again with --adopt";
 
 /// What this end is to become.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,9 +80,7 @@ fn stages(local: &MirrorState, peer: &MirrorState, goal: Goal) -> Result<Vec<Sta
         _ if has_followed(local, peer) => {
             return Err("this end was promoted, so run `gabion mirror failback` at the other site");
         }
-        _ if !has_followed(peer, local) => {
-            return Err("the ends have no snapshot in common; remove both, and create the mirror again with --adopt");
-        }
+        _ if !has_followed(peer, local) => return Err(RESYNCHRONISE),
         _ if goal == Goal::Switch => return Err("the other end was promoted, so run `gabion mirror failback`"),
         _ => vec![Stage::Rejoin, Stage::CatchUp],
     };
@@ -94,6 +95,30 @@ impl SwitchPlan {
     #[must_use]
     pub fn stages(&self) -> &[Stage] {
         &self.stages
+    }
+
+    /// Looks for obstacles that [`Self::apply`] would meet only midway. This changes nothing.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Conflict`] if the ends have no snapshot in common, or if another mirror is in the way.
+    pub async fn check(&self) -> Result<(), Error> {
+        let state = &self.local.info.state;
+        if state.role == MirrorRole::Target && state.received.is_some() {
+            // A round may end at any time, so the source's state counts only if the target's is the same before and after it.
+            let (mut source, mut target) = (self.peer.clone(), self.local.clone());
+            source.refresh().await?;
+            target.refresh().await?;
+            if target.info.state.received == state.received && !has_followed(state, &source.info.state) {
+                let message = "cannot copy the changes from the other cluster";
+                return Err(Error::refused(ErrorCode::Conflict, message, RESYNCHRONISE));
+            }
+        }
+        for (stage, end) in [(Stage::Rejoin, &self.local), (Stage::DemotePeer, &self.peer)] {
+            if self.stages.contains(&stage) {
+                check_demotion(end).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Carries the stages out.
@@ -123,6 +148,22 @@ impl SwitchPlan {
             Stage::ReversePeer => reverse(peer, local, report).await,
         }
     }
+}
+
+/// Checks that `end` can become a target. Its directory must neither contain that of another mirror, nor be read-only already.
+async fn check_demotion(end: &End) -> Result<(), Error> {
+    let own = &end.info;
+    for End { info: other, .. } in list(&end.client).await? {
+        let would_form_chain = other.path == own.path && other.state.role == MirrorRole::Source;
+        if other.end != own.end && own.path.holds(&other.path) && !would_form_chain {
+            let message = format!(
+                "cannot make {} a target: it overlaps with the mirror {}",
+                own.path, other.state.name
+            );
+            return Err(Error::refused(ErrorCode::Conflict, message, "remove that mirror first"));
+        }
+    }
+    Ok(())
 }
 
 /// Makes `end` the target of the `promoted` one, and rolls it back to their common snapshot.
