@@ -386,9 +386,11 @@ fn load_key(path: &Path) -> Result<KeyFile, Error> {
                 ErrorCode::WrongKey
             }
         };
-        WireError::new(code, error.to_string())
-            .help("set GABION_KEY_FILE or --key-file to the path of the key file that was issued to you")
-            .into()
+        let help = match path.to_string_lossy().ends_with('\r') {
+            true => "the path ends with a carriage return; save the file that sets it with Unix line endings",
+            false => "set GABION_KEY_FILE or --key-file to the path of the key file that was issued to you",
+        };
+        WireError::new(code, error.to_string()).help(help).into()
     })
 }
 

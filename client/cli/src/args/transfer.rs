@@ -238,10 +238,11 @@ pub(crate) struct Check {
 
 /// Parses a number of bytes per second: `500k`, `10M`, or a size as it is written elsewhere.
 pub(super) fn rate(text: &str) -> Result<Size, String> {
-    let units = [("k", "KiB"), ("K", "KiB"), ("M", "MiB"), ("G", "GiB")];
+    let text = text.trim();
+    let units = [(['k', 'K'], "KiB"), (['m', 'M'], "MiB"), (['g', 'G'], "GiB")];
     let short = units
         .iter()
-        .find_map(|(letter, unit)| Some(format!("{}{unit}", text.strip_suffix(letter)?)));
+        .find_map(|(letters, unit)| Some(format!("{}{unit}", text.strip_suffix(*letters)?)));
     let parsed = short.as_deref().unwrap_or(text).parse();
     parsed.map_err(|_| "expected bytes per second, for example 10M or 500k".to_owned())
 }
@@ -263,6 +264,7 @@ mod tests {
     fn rates_are_written_as_for_rsync() {
         for (text, bytes) in [
             ("10M", 10 << 20),
+            (" 10m\r", 10 << 20),
             ("500k", 500 << 10),
             ("2G", 2 << 30),
             ("1MiB", 1 << 20),
