@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use gabion_client::procedures::Control;
 use gabion_client::procedures::snapshot::{RestoreOptions, diff, plan_restore};
 use gabion_client::terminal::Columns;
-use gabion_client::{Client, Config, FsPath, snapshot_path};
+use gabion_client::{Client, Config, CopyOptions, FsPath, snapshot_path};
 
 use crate::files::{directory, in_directory, put};
 use crate::{meta, rates, report, small};
@@ -16,6 +16,8 @@ const DIRECTORIES: u64 = 100;
 /// Each directory has 24 hourly, 30 daily and 12 monthly snapshots.
 const SNAPSHOTS: u64 = 66 * DIRECTORIES;
 const CHANGES: u64 = 10;
+/// The number of directories that are copied concurrently.
+const COPIERS: usize = 4;
 
 /// What is measured.
 #[derive(Debug, Clone, clap::Args)]
@@ -112,16 +114,27 @@ async fn diff_and_restore(clients: &[Client], top: &FsPath, arguments: &Snapshot
     let Snapshots {
         files, per_directory, ..
     } = *arguments;
-    for number in 0..files.div_ceil(per_directory) {
-        client.create_dir(&directory(top, number)).await?;
-    }
-    let file = move |number: u64| directory(&root, number / per_directory).join(&format!("f{number:08}"));
+    let (per_directory, first) = (per_directory.min(files), directory(top, 0));
+    let files = files.next_multiple_of(per_directory);
+    client.create_dir(&first).await?;
+    let file =
+        move |number: u64| directory(&root, number / per_directory).join(&format!("f{:08}", number % per_directory));
     let changed = Vec::from_iter((0..CHANGES).map(|number| file(number * files / CHANGES)));
     let create = move |client: Client, number| {
         let path = file(number);
         async move { put(&client, &path?, &[]).await }
     };
-    rates::drive("create", clients, files, create).await?;
+    rates::drive("create", clients, per_directory, create).await?;
+    // A copy creates hundreds of files with each command.
+    let root = top.clone();
+    let copy = move |client: Client, number: u64| {
+        let (from, to) = (first.clone(), directory(&root, number + 1));
+        async move {
+            Box::pin(client.copy_tree(&from, &to, CopyOptions::default())).await?;
+            anyhow::Ok(client)
+        }
+    };
+    rates::share(vec![client.clone(); COPIERS], files / per_directory - 1, copy).await?;
     client.create_snapshot(top, "s").await?;
     for path in changed {
         client.open_file(&path?).await?.append(vec![1]).await?;
