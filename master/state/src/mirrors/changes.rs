@@ -302,7 +302,7 @@ impl Walk<'_> {
         };
         loop {
             let before = Window::read(self.rows, file, old, offset)?;
-            let after = Window::read(self.rows, file, Some(self.to), offset)?;
+            let after = Window::read(self.rows, file, (length > 0).then_some(self.to), offset)?;
             self.spend(before.rows() + after.rows());
             let until = before.end.min(after.end).min(length);
             let spans = spans::between(&before, &after, offset, until);

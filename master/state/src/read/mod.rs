@@ -408,6 +408,9 @@ pub fn extents_limit(limit: u32) -> usize {
 
 /// Returns the offset of the extent that holds `offset`, or `offset` itself if that is in a hole.
 fn first_extent(rows: &dyn Rows, ino: Ino, at: Option<Revision>, offset: u64) -> Result<u64, RowsError> {
+    if offset == 0 {
+        return Ok(0);
+    }
     let before = extent_before(rows, ino, at, offset.saturating_add(1))?;
     let holds = before.filter(|(key, extent)| key.offset + extent.length > offset);
     Ok(holds.map_or(offset, |(key, _)| key.offset))
