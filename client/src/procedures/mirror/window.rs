@@ -1,7 +1,7 @@
 //! Keeps enough reads in flight to fill a long link, across all files. On a narrow link, more of them would queue until they time out.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use gabion_protocol::limits::PACKET_BYTES;
@@ -16,6 +16,8 @@ use crate::{Error, FileReader};
 pub(super) const READ_BYTES: u64 = PACKET_BYTES as u64;
 /// All reads may share one connection, which has [`gabion_protocol::limits::STREAMS_PER_CONNECTION_MAX`] streams.
 const READS_MAX: usize = 768;
+/// The shortest round trip that the window is sized for. Behind a tunnel or a proxy, the kernel measures only the first hop.
+const DISTANCE_MIN: Duration = Duration::from_millis(50);
 
 pub(super) type Reading = AbortOnDropHandle<Result<Bytes, Error>>;
 
@@ -63,7 +65,7 @@ impl Window {
                         load.limit,
                         source.config.reads_in_flight.max(1),
                         began.elapsed(),
-                        distance,
+                        distance.max(DISTANCE_MIN),
                     );
                 }
             });
