@@ -199,7 +199,8 @@ impl ClusterView {
     }
 
     /// Returns whether a recent heartbeat proves that `server` can be read.
-    pub(crate) fn answers(&self, server: ServerId) -> bool {
+    #[must_use]
+    pub fn answers(&self, server: ServerId) -> bool {
         let server = self.servers.get(&server);
         server.is_some_and(|server| !server.candidate.retired && server.candidate.health == Health::Alive)
     }

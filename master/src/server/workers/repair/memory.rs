@@ -80,11 +80,12 @@ impl Repairs {
         self.state.lock().avoid.keys().copied().collect()
     }
 
-    /// Forgets the expired orders to repair in place, and returns how many more may be given.
-    pub(crate) fn in_place_left(&self, now: Duration) -> usize {
+    /// Forgets the expired orders to repair in place, and returns how many more may be given. An order counts only while its server
+    /// `answers`, so that a dead server does not hold up the others.
+    pub(crate) fn in_place_left(&self, now: Duration, answers: impl Fn(ServerId) -> bool) -> usize {
         let mut in_place = self.in_place.lock();
         in_place.retain(|_, until| *until > now);
-        IN_PLACE_MAX.saturating_sub(in_place.len())
+        IN_PLACE_MAX.saturating_sub(in_place.keys().filter(|(server, ..)| answers(*server)).count())
     }
 
     /// Orders the servers of `replicas` to repair them in place.
@@ -159,6 +160,20 @@ mod tests {
     use gabion_protocol::ids::{Timeline, VolumeId};
 
     use super::*;
+
+    #[test]
+    fn a_dead_server_holds_up_no_repair_in_place_and_may_still_report_its_own() {
+        let (repairs, now, server, number) = (Repairs::default(), Duration::ZERO, ServerId(1), ReplicaNumber(1));
+        let chunk = ChunkId {
+            volume: VolumeId(0),
+            timeline: Timeline(1),
+            counter: 1,
+        };
+        repairs.begin_in_place(&[ReplicationKey { server, chunk, number }], now);
+        assert_eq!(repairs.in_place_left(now, |_| true), IN_PLACE_MAX - 1);
+        assert_eq!(repairs.in_place_left(now, |other| other != server), IN_PLACE_MAX);
+        assert!(repairs.end_in_place(server, chunk, number));
+    }
 
     #[test]
     fn recovered_chunks_never_hold_up_others_even_if_they_are_reported_during_a_round() {

@@ -140,7 +140,8 @@ async fn scan(
 ) -> Result<(Plan, bool), WireError> {
     let (repairs, now) = (&master.memory.repairs, monotonic());
     let (mut progress, assigned) = repairs.state.lock().begin_round(now);
-    let (leaving, in_place_left) = (master.memory.servers.disks.leaving(), repairs.in_place_left(now));
+    let leaving = master.memory.servers.disks.leaving();
+    let in_place_left = repairs.in_place_left(now, |server| fleet.answers(server));
     progress.rereading = repairs.rereads.for_round(now);
     let hints = Hints {
         leaving: leaving.clone(),
