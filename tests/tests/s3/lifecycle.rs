@@ -181,7 +181,7 @@ fn an_object_that_is_replaced_after_it_was_chosen_stays() {
         }
         let count = still_old(&replaced).len();
         signal(Signal::CONT);
-        until("the passes go on", DEADLINE, || {
+        until("the gateway expires another object", DEADLINE, || {
             (still_old(&replaced).len() < count.max(1)).then_some(())
         });
         signal(Signal::STOP);
