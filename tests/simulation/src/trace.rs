@@ -8,7 +8,7 @@ use gabion_simulated_kernel::{self as kernel, Host};
 use parking_lot::Mutex;
 use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{ParseError, Targets};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
 use crate::run::ROOT;
@@ -37,12 +37,15 @@ pub(crate) fn counts() -> Counts {
     COUNTS.lock().clone()
 }
 
+/// Returns the messages that `RUST_LOG` adds to the trace.
+pub(crate) fn requested_targets() -> Result<Targets, ParseError> {
+    let requested = std::env::var("RUST_LOG").ok().filter(|targets| !targets.is_empty());
+    requested.map_or_else(|| Ok(Targets::new()), |targets| targets.parse())
+}
+
 /// Begins the trace. Paths are shown without [`ROOT`].
 pub(crate) fn begin() {
-    let requested = std::env::var("RUST_LOG").ok().filter(|targets| !targets.is_empty());
-    let targets = requested.map_or_else(Targets::new, |targets| {
-        targets.parse().expect("RUST_LOG lists TARGET=LEVEL")
-    });
+    let targets = requested_targets().expect("the batch has checked RUST_LOG");
     let subscriber = tracing_subscriber::registry()
         .with(Recorder)
         .with(targets.with_target("gabion", Level::DEBUG));

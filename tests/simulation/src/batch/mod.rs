@@ -175,6 +175,7 @@ impl Report {
 
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn run(options: &Options) -> anyhow::Result<()> {
+    trace::requested_targets().context("RUST_LOG must be a list of TARGET=LEVEL, such as openraft=debug")?;
     let (cases, report, began) = (
         RefCell::new(options.cases()?),
         RefCell::new(Report::default()),
