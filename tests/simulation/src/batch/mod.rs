@@ -38,7 +38,7 @@ pub(crate) struct Options {
     /// Run the fixed scenarios instead of random operations and faults
     #[arg(long)]
     scenarios: bool,
-    /// Run only the scenarios whose names contain this text
+    /// Run only the scenario with this name, or else those whose names contain it
     #[arg(long, value_name = "NAME", conflicts_with = "scenarios")]
     scenario: Option<String>,
     /// Run each seed twice, and fail if the traces differ
@@ -64,12 +64,11 @@ impl Options {
         let names: Vec<_> = scenarios::all().map(|scenario| scenario.name).collect();
         let chosen = match filter {
             None => vec![None],
-            Some(filter) => names
-                .iter()
-                .copied()
-                .filter(|name| name.contains(filter))
-                .map(Some)
-                .collect(),
+            Some(filter) => {
+                let is_exact = scenarios::all().any(|scenario| scenario.name == filter);
+                let matches = |name: &&str| *name == filter || (!is_exact && name.contains(filter));
+                names.iter().copied().filter(matches).map(Some).collect()
+            }
         };
         ensure!(
             !chosen.is_empty(),
