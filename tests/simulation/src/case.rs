@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use gabion_protocol::{output, process};
 use gabion_simulated_kernel as kernel;
+use rustix::process::{Signal, set_parent_process_death_signal};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
@@ -58,6 +59,8 @@ impl Order {
     }
 
     pub(crate) fn simulate(self) -> ! {
+        // Only the batch enforces a deadline in real time, so a case that spins must not outlive it.
+        let _ = set_parent_process_death_signal(Some(Signal::KILL));
         // The files of crashed hosts stay open.
         process::raise_file_limit();
         kernel::boot(self.case.seed, "director", self.slot, || {
