@@ -76,7 +76,7 @@ fn a_write_to_a_target_is_refused_when_it_begins() {
         ClientCommand::ResumeUpload {
             path: path("/m/g"),
             options: options(),
-            owner: crate::access::identity("ann"),
+            owner: access::identity("ann"),
             keep_ms: 1,
         },
         ClientCommand::CopyTree(TreeCopy::Begin {
