@@ -8,11 +8,15 @@
 //! in history keeps its reference to the chunk; values that are written while there are snapshots hold the revision at
 //! which they were set.
 
+use std::collections::BTreeMap;
+
 use super::scope::SnapshotScope;
 use super::{pins, tracking};
-use crate::key::{self, Attributes, Dentry, Extent, HistoryKey, Inode, Kind, OldValue, Revision, Total, Versioned};
+use crate::key::{
+    self, Attributes, Dentry, Extent, HistoryKey, Inode, Kind, OldValue, Revision, Total, Value as _, Versioned,
+};
 use crate::replication::chunks;
-use crate::rows::RowsError;
+use crate::rows::{RowKey, RowsError};
 use crate::tx::Tx;
 
 /// Handles the values of one kind of row that snapshots see.
@@ -52,43 +56,67 @@ impl Stamp {
     }
 }
 
+/// The values from before the command that are old enough for a pin to see them. Most commands replace none.
+type OldValues = BTreeMap<RowKey, OldValue>;
+
 /// Stores the old values of the rows that the command changes in history, as far as snapshots see them.
 pub(crate) fn preserve(tx: &mut Tx<'_>) -> Result<(), RowsError> {
     if !pins::exist(tx.rows())? {
         return Ok(());
     }
-    if let Some(summary) = pins::summary(tx.base())? {
-        tracking::record(tx, summary.newest)?;
-    }
     // A snapshot that this command creates sees the values after the command, not those before.
-    let (base, until) = (tx.base(), tx.moment());
-    let mut scope = SnapshotScope::during_command(base, tx.rows())?;
-    let mut kept = Vec::new();
-    let mut stamped = Vec::new();
+    let newest = pins::summary(tx.base())?.map(|summary| summary.newest);
+    let mut old = stamp_changes(tx, newest.unwrap_or(Revision::MAX))?;
+    if let Some(newest) = newest {
+        for row in tracking::record(tx, newest, old.keys())? {
+            if let Some(value) = tx.base().get(&row)? {
+                let since = Total::decode(&value).map_err(|why| key::corrupt(&row, why))?.since;
+                old.insert(row, OldValue { since, value });
+            }
+        }
+    }
+    old.retain(|key, past| tx.changes()[key].as_ref() != Some(&past.value));
+    if old.is_empty() { Ok(()) } else { keep_seen(tx, old) }
+}
+
+/// Gives the changed values the command's revision. Returns the former values of the written rows that were set by the revision
+/// `newest`.
+fn stamp_changes(tx: &mut Tx<'_>, newest: Revision) -> Result<OldValues, RowsError> {
+    let (mut old, mut stamped) = (OldValues::new(), Vec::new());
     for (key, new) in tx.changes() {
         let Some(stamp) = Kind::of(key).and_then(Stamp::of) else {
             continue;
         };
         let corrupt = |why| key::corrupt(key, why);
-        let old = base.get(key)?;
-        if old == *new {
-            continue;
+        let (mut is_same, mut past) = (false, Ok(None));
+        tx.base().lend(key, &mut |value| {
+            is_same = new.as_deref() == Some(value);
+            past = (stamp.since)(value).map(|since| (since <= newest).then(|| (since, value.to_vec())));
+        })?;
+        if let Some((since, value)) = past.map_err(corrupt)? {
+            old.insert(key.clone(), OldValue { since, value });
         }
-        if let Some(value) = new
-            && let Some(value) = (stamp.set_since)(value, until).map_err(corrupt)?
+        if !is_same
+            && let Some(value) = new
+            && let Some(value) = (stamp.set_since)(value, tx.moment()).map_err(corrupt)?
         {
             stamped.push((key.clone(), value));
-        }
-        let Some(value) = old else {
-            continue;
-        };
-        let since = (stamp.since)(&value).map_err(corrupt)?;
-        if scope.sees(key, since..until)? {
-            kept.push((key.to_vec(), OldValue { since, value }));
         }
     }
     for (key, value) in stamped {
         tx.set_raw(key, Some(value));
+    }
+    Ok(old)
+}
+
+/// Stores those of the `old` values in history that a pin sees.
+fn keep_seen(tx: &mut Tx<'_>, old: OldValues) -> Result<(), RowsError> {
+    let (mut scope, until) = (SnapshotScope::during_command(tx.base(), tx.rows())?, tx.moment());
+    let mut kept = Vec::new();
+    for (key, past) in old {
+        if scope.sees(&key, past.since..until)? {
+            kept.push((key.to_vec(), past));
+        }
     }
     for (key, past) in kept {
         if let Some(chunk) = past.chunk(&key)? {

@@ -12,16 +12,28 @@ use std::ops::Range;
 
 use gabion_protocol::ids::Ino;
 
-use crate::key::{self, ChangedName, DentryKey, Inode, InodeKey, JournalKey, Key, Kind, Revision, TotalKey, Versioned};
-use crate::rows::{Rows, RowsError, changes_of_kind};
+use super::scope::inode_of;
+use crate::key::{self, ChangedName, DentryKey, Inode, InodeKey, JournalKey, Key as _, Kind, Revision, TotalKey};
+use crate::rows::{RowKey, Rows, RowsError, changes_of_kind};
 use crate::tx::Tx;
 
 /// The number of records in a journal. A directory with no more entries than this has none.
 const JOURNAL_SLOTS: u64 = 1024;
 
-/// Counts the entries that the command has changed. `snapshot` is the revision of the newest pin before the command.
-pub(super) fn record(tx: &mut Tx<'_>, snapshot: Revision) -> Result<(), RowsError> {
-    for (directory, names) in changed_entries(tx, snapshot)? {
+/// Counts the entries that the command has changed. `snapshot` is the revision of the newest pin before the command, and
+/// `first_changes` are the rows that the command is the first to write since then. Returns the totals that only this call has written.
+pub(super) fn record<'a>(
+    tx: &mut Tx<'_>,
+    snapshot: Revision,
+    first_changes: impl Iterator<Item = &'a RowKey>,
+) -> Result<Vec<RowKey>, RowsError> {
+    // Whatever changes an entry of a directory also writes its total, and whatever changes extents or attributes also writes
+    // their inode. Reclaiming does not, but no later snapshot can contain what it deletes.
+    let inodes = first_changes
+        .filter(|row| matches!(Kind::of(row), Some(Kind::Inode | Kind::Total)))
+        .filter_map(|row| inode_of(row));
+    let mut written = Vec::new();
+    for (directory, names) in changed_entries(tx, snapshot, inodes.collect())? {
         let Some(mut total) = tx.get(&TotalKey(directory))? else {
             continue;
         };
@@ -39,23 +51,26 @@ pub(super) fn record(tx: &mut Tx<'_>, snapshot: Revision) -> Result<(), RowsErro
             }
         }
         total.since = tx.moment();
+        let row = TotalKey(directory).row_key();
+        if !tx.changes().contains_key(&row) {
+            written.push(row);
+        }
         tx.put(&TotalKey(directory), &total);
     }
-    Ok(())
+    Ok(written)
 }
 
-/// Returns the names that count as changed, by directory.
-fn changed_entries(tx: &Tx<'_>, snapshot: Revision) -> Result<BTreeMap<Ino, BTreeSet<String>>, RowsError> {
+/// Returns the names that count as changed, by directory. The `inodes` have changed for the first time since `snapshot`.
+fn changed_entries(
+    tx: &Tx<'_>,
+    snapshot: Revision,
+    mut inodes: Vec<Ino>,
+) -> Result<BTreeMap<Ino, BTreeSet<String>>, RowsError> {
     let mut entries = BTreeMap::<Ino, BTreeSet<String>>::new();
     for (row, _) in changes_of_kind(tx.changes(), Kind::Dentry as u8) {
         let DentryKey { parent, name } = key::decode(row)?;
         entries.entry(parent).or_default().insert(name);
     }
-    // Whatever changes an entry of a directory also writes its total, and whatever changes extents or attributes also writes
-    // their inode. Reclaiming does not, but no later snapshot can contain what it deletes.
-    let mut inodes = Vec::new();
-    inodes.extend(first_changes::<InodeKey>(tx, snapshot)?.into_iter().map(|row| row.0));
-    inodes.extend(first_changes::<TotalKey>(tx, snapshot)?.into_iter().map(|row| row.0));
     let mut done = BTreeSet::new();
     while let Some(ino) = inodes.pop() {
         if ino == Ino::ROOT || !done.insert(ino) {
@@ -63,29 +78,12 @@ fn changed_entries(tx: &Tx<'_>, snapshot: Revision) -> Result<BTreeMap<Ino, BTre
         }
         for name in tx.get(&InodeKey(ino))?.iter().flat_map(Inode::names) {
             entries.entry(name.ino).or_default().insert(name.name.clone());
-            if is_as_of(tx.base(), &TotalKey(name.ino), snapshot)? {
+            if key::get(tx.base(), &TotalKey(name.ino))?.is_some_and(|total| total.since <= snapshot) {
                 inodes.push(name.ino);
             }
         }
     }
     Ok(entries)
-}
-
-/// Returns the rows of one kind that the command is the first to write after the revision `snapshot`.
-fn first_changes<K: Key<Value: Versioned>>(tx: &Tx<'_>, snapshot: Revision) -> Result<Vec<K>, RowsError> {
-    let mut found = Vec::new();
-    for (row, _) in changes_of_kind(tx.changes(), K::KIND as u8) {
-        let row: K = key::decode(row)?;
-        if is_as_of(tx.base(), &row, snapshot)? {
-            found.push(row);
-        }
-    }
-    Ok(found)
-}
-
-/// Returns whether a row exists, and has not changed after the revision `snapshot`.
-fn is_as_of<K: Key<Value: Versioned>>(rows: &dyn Rows, row: &K, snapshot: Revision) -> Result<bool, RowsError> {
-    Ok(key::get(rows, row)?.is_some_and(|value| value.since() <= snapshot))
 }
 
 fn slot(directory: Ino, number: u64) -> JournalKey {
