@@ -14,7 +14,7 @@ use crate::frame::Kind;
 use crate::hello::{Hello, Target};
 use crate::ids::{ClusterId, Incarnation, ServerId, StateTime};
 use crate::keys::{Identity, Key, Role, Ticket, connection_key, unwrap_connection_key, wrap_connection_key};
-use crate::limits::{SEND_QUEUE_FRAMES, UNACKNOWLEDGED_MS_MAX};
+use crate::limits::UNACKNOWLEDGED_MS_MAX;
 
 const CLUSTER: ClusterId = ClusterId([1; 16]);
 /// The deadline for anything that must happen. It only ends a test that hangs, and says nothing about speed.
@@ -224,26 +224,21 @@ async fn a_peer_that_vanishes_fails_calls_at_once() {
 /// A reader pauses for longer than a kernel may be silent. Its connection lives, and no frame is lost.
 #[tokio::test]
 async fn a_reader_may_pause() {
-    // More than both queues and the kernel hold.
-    const FRAMES: usize = 4 * SEND_QUEUE_FRAMES;
-    const BYTES: usize = 256 << 10;
+    let payload = |number: usize| Bytes::from(vec![number as u8; 256 << 10]);
+    let pause = Duration::from_millis(u64::from(UNACKNOWLEDGED_MS_MAX)) + Duration::from_secs(4);
     let (dialed, accepted, mut incoming) = pair().await;
     let stream = dialed.open_stream(1).unwrap();
-    let sending = tokio::spawn(async move {
-        for number in 0..FRAMES {
-            let payload = Bytes::from(vec![number as u8; BYTES]);
-            stream.send(Kind::ToServer, &number, payload).await?;
-        }
-        Ok::<_, WireError>(stream)
-    });
-    // Nobody takes what comes, so that soon nothing is read any more.
-    tokio::time::sleep(Duration::from_millis(u64::from(UNACKNOWLEDGED_MS_MAX)) + Duration::from_secs(4)).await;
-    assert!(!sending.is_finished(), "nobody waits for the reader any more");
-    for number in 0..FRAMES {
-        let frame = incoming.recv().await.expect("the connection lives");
-        assert_eq!(frame.payload, vec![number as u8; BYTES]);
+    // The kernel chooses the size of its buffers, so the test sends until one frame has waited for the whole pause.
+    let mut frames = 0;
+    while let Ok(sent) = tokio::time::timeout(pause, stream.send(Kind::ToServer, &frames, payload(frames))).await {
+        sent.expect("the connection lives during the pause");
+        frames += 1;
+        assert!(frames < 4096, "the sender is 1 GiB ahead of the reader");
     }
-    let _stream = sending.await.unwrap().unwrap();
+    for number in 0..frames {
+        let frame = incoming.recv().await.expect("the connection lives after the pause");
+        assert_eq!(frame.payload, payload(number));
+    }
     assert!(!dialed.is_closed() && !accepted.is_closed());
 }
 
