@@ -3,13 +3,14 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use gabion_protocol::hello::LEVEL_MAX;
 use gabion_tests::cluster::Cluster;
 use gabion_tests::command::{Outcome, Tool};
 use gabion_tests::load::Load;
-use gabion_tests::{MIB, content, seconds, until};
+use gabion_tests::released::finish_upgrade;
+use gabion_tests::{DEADLINE, MIB, content, seconds, until};
 use serde_json::Value;
 
 const KEPT_LOW: &str = "[cluster]\nlevel = 1\n";
@@ -20,6 +21,17 @@ fn upgrade(cluster: &Cluster) -> Tool {
 
 fn status(cluster: &Cluster) -> Value {
     upgrade(cluster).args(["status", "-o", "json"]).run().ok().json()
+}
+
+/// Returns a status in which `count` masters are ready. A master that needs over a second to answer is shown as silent.
+#[track_caller]
+fn await_ready_masters(cluster: &Cluster, count: usize) -> Value {
+    until(&format!("{count} masters are ready"), DEADLINE, || {
+        let shown = status(cluster);
+        let masters = shown["masters"].as_array().unwrap().iter();
+        let ready = masters.filter(|master| master["state"] == "ready").count();
+        (ready >= count).then_some(shown)
+    })
 }
 
 fn finish(cluster: &Cluster) -> Outcome {
@@ -41,7 +53,7 @@ fn wait_level(cluster: &Cluster, level: u32) {
 fn a_new_cluster_rises_by_itself() {
     let mut cluster = Cluster::plan().start();
     wait_level(&cluster, LEVEL_MAX);
-    let now = status(&cluster);
+    let now = await_ready_masters(&cluster, 3);
     assert_eq!(
         (&now["level"], &now["newest_level"]),
         (&LEVEL_MAX.into(), &LEVEL_MAX.into()),
@@ -49,7 +61,6 @@ fn a_new_cluster_rises_by_itself() {
     );
     let masters = now["masters"].as_array().unwrap();
     assert_eq!(masters.len(), 3, "{now}");
-    assert!(masters.iter().all(|master| master["state"] == "ready"), "{now}");
     let outcome = upgrade(&cluster).args(["finish"]).run().ok();
     assert!(outcome.stderr.contains("nothing to do"), "{outcome}");
     cluster.kill_all();
@@ -68,13 +79,17 @@ fn a_cluster_that_is_kept_low_works_and_rises_when_told() {
     ordinary_work(&cluster);
     let load = Load::start(&cluster, 4);
     load.await_progress(40, seconds(60));
-    let outcome = upgrade(&cluster).args(["finish"]).run().ok();
+    let outcome = until("all masters answer in time for a plan", DEADLINE, || {
+        let plan = upgrade(&cluster).args(["finish"]).run();
+        let is_late = plan.unlike(4, &["is not responding"]).is_none();
+        (!is_late).then(|| plan.ok())
+    });
     assert!(outcome.stderr.contains("--apply"), "{outcome}");
     let follower = cluster.follower();
     cluster.kill(&follower);
     finish(&cluster).fails(4, &["CONFLICT", &follower]);
     load.await_progress(20, seconds(60));
-    let missing = status(&cluster);
+    let missing = await_ready_masters(&cluster, 2);
     assert_eq!(
         (&missing["level"], &missing["can_finish"]),
         (&1.into(), &false.into()),
@@ -95,7 +110,7 @@ fn a_cluster_that_is_kept_low_works_and_rises_when_told() {
     until("all masters can be reached", seconds(60), || {
         status(&cluster)["can_finish"].as_bool()?.then_some(())
     });
-    finish(&cluster).ok();
+    finish_upgrade(&cluster);
     wait_level(&cluster, LEVEL_MAX);
     load.await_progress(20, seconds(60));
     load.stop().assert_unnoticed(&cluster);
@@ -109,12 +124,17 @@ fn a_cluster_that_is_kept_low_works_and_rises_when_told() {
 /// The status shows the version of every server, and an uptime that belongs to its current process.
 #[test]
 fn the_status_shows_versions_and_uptimes() {
-    let mut cluster = Cluster::plan().start();
-    let follower = cluster.follower();
-    for name in [follower.as_str(), "c2"] {
-        cluster.kill(name);
-        cluster.start(name);
-    }
+    let mut cluster = Cluster::plan().prepare();
+    // These times are taken before the starts. The harness counts a process's age only from some moment after its start.
+    let first_start = Instant::now();
+    cluster.start_all();
+    cluster.wait_ready();
+    let restarts = [cluster.follower(), "c2".to_owned()].map(|name| {
+        cluster.kill(&name);
+        let time = Instant::now();
+        cluster.start(&name);
+        (name, time)
+    });
     cluster.wait_ready();
     let uptimes = until("every server has reported its uptime", seconds(60), || {
         let status = cluster.operator().args(["admin", "status", "-o", "json"]);
@@ -132,7 +152,9 @@ fn the_status_shows_versions_and_uptimes() {
     });
     assert_eq!(uptimes.len(), 6);
     for (name, uptime) in uptimes {
-        assert!(uptime <= cluster.node(&name).process().age(), "{name}: {uptime:?}");
+        let restart = restarts.iter().find(|(other, _)| *other == name);
+        let began = restart.map_or(first_start, |(_, time)| *time);
+        assert!(uptime <= began.elapsed(), "{name}: {uptime:?}");
     }
 }
 
