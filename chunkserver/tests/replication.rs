@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::common::cluster::{HANG_TIMEOUT, Node, TestCluster, ask, grant, read_chunk, token, until};
+use crate::common::cluster::{HANG_TIMEOUT, Node, TestCluster, ask, grant, read_chunk, token, until, until_unlocked};
 use crate::common::{chunk, content, data_file, is_long};
 use bytes::Bytes;
 use gabion_protocol::messages::data::{Request, Response};
@@ -370,10 +370,7 @@ async fn a_crash_in_the_middle_leaves_nothing_that_counts() {
     cluster.nodes[1].kill();
     drop(cluster.nodes.remove(1));
     cluster.master.script.lock().done.clear();
-    // What was on a disk thread when it died is done before the directory is free.
-    let lock = std::fs::File::open(dir.join("lock")).unwrap();
-    until("the directory is free", || lock.try_lock().is_ok()).await;
-    drop(lock);
+    until_unlocked(&dir).await;
     order(
         &cluster,
         2,

@@ -2,7 +2,7 @@
 //! every rule.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -385,7 +385,9 @@ impl Node {
     pub(crate) async fn stop(mut self) -> Result<(), WireError> {
         self.stop.cancel();
         let result = (&mut self.running).await.unwrap();
-        self.kill();
+        let dir = self.dir.clone();
+        drop(self);
+        until_unlocked(&dir).await;
         result
     }
 }
@@ -394,6 +396,14 @@ impl Drop for Node {
     fn drop(&mut self) {
         self.kill();
     }
+}
+
+/// Waits until a node that was dropped has released `dir`. Its tasks and disk threads end in the background.
+pub(crate) async fn until_unlocked(dir: &Path) {
+    let lock = std::fs::File::open(dir.join("lock")).unwrap();
+    until("the directory is free", || lock.try_lock().is_ok()).await;
+    // Closing the file is not enough, because a child that another test has just forked shares the lock.
+    lock.unlock().unwrap();
 }
 
 pub(crate) struct TestCluster {
