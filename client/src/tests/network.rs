@@ -199,9 +199,13 @@ async fn the_memory_on_both_sides_limits_the_chunks_in_flight() {
 async fn a_distant_reader_opens_several_connections_to_one_server() {
     let (cluster, bytes) = (Cluster::start(1, 1).await, content(12 * CHUNK as usize));
     upload(&distant_client(&cluster, 512).await, &bytes).await.unwrap();
-    let before = connections(&cluster)[0];
-    assert!(distant_client(&cluster, 512).await.read(&path()).await.unwrap() == bytes);
-    assert_eq!(connections(&cluster)[0] - before, 8);
+    let reader = distant_client(&cluster, 512).await;
+    assert!(reader.read(&path()).await.unwrap() == bytes);
+    // The connection for a probe of the writer may be accepted after its upload has ended.
+    let (incarnation, state) = (reader.inner.masters.dialer().incarnation, cluster.state.lock());
+    let accepted = state.servers[&ServerId(1)].connections.iter();
+    let of_reader = accepted.filter(|connection| connection.peer().introduction.incarnation == incarnation);
+    assert_eq!(of_reader.count(), 8);
 }
 
 #[tokio::test]
@@ -210,7 +214,8 @@ async fn a_paused_process_is_not_a_slow_link() {
     cluster.server(2, |server| server.mood = Mood::Hung);
     let (client, ids) = (cluster.client().await, [1, 2, 3].map(ServerId));
     client.inner.servers.test_speed(&client.inner.masters, &ids).await;
-    assert_eq!(client.inner.servers.slow_among(&ids), None);
+    // The kernel does measure a delay to another server if this thread is descheduled while it sends the probe.
+    assert_eq!(client.inner.servers.slow_among(&[ServerId(2)]), None);
 }
 
 #[tokio::test]
