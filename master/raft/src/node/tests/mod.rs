@@ -3,14 +3,15 @@
 //! On a busy machine any master can miss a few heartbeats. So elections are turned off once a cluster has a leader, except in
 //! tests that need them.
 
+#[path = "../../../../../tests/src/loopback.rs"]
+mod loopback;
 mod put_off_rows;
 mod succession;
 mod unsynced_entries;
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
 use std::pin::pin;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use futures_util::FutureExt as _;
@@ -87,10 +88,9 @@ impl Machine for Older {
 struct Cluster {
     /// A loopback address of its own: on the usual one, a connection of another test could take a master's port while it is
     /// down.
-    host: Ipv4Addr,
+    host: String,
     dir: TempDir,
     members: BTreeMap<u64, MasterNode>,
-    ports: BTreeMap<u64, u16>,
     running: BTreeMap<u64, RaftHandle>,
     tuning: Tuning,
     /// Whether a master starts an election when it has not heard from a leader.
@@ -208,12 +208,10 @@ impl Cluster {
     }
 
     fn new(count: u64) -> Self {
-        static CLUSTERS: AtomicU8 = AtomicU8::new(1);
         let mut cluster = Self {
-            host: Ipv4Addr::new(127, 7, 7, CLUSTERS.fetch_add(1, Ordering::Relaxed)),
+            host: loopback::own_loopback(),
             dir: TempDir::new().unwrap(),
             members: BTreeMap::new(),
-            ports: BTreeMap::new(),
             running: BTreeMap::new(),
             has_elections: true,
             tuning: Tuning {
@@ -232,12 +230,9 @@ impl Cluster {
         cluster
     }
 
-    fn address(&mut self, id: u64) -> MasterNode {
-        let listener = TcpListener::bind((self.host, 0)).unwrap();
-        let port = listener.local_addr().unwrap().port();
-        self.ports.insert(id, port);
+    fn address(&self, id: u64) -> MasterNode {
         MasterNode {
-            raft_address: format!("{}:{port}", self.host),
+            raft_address: format!("{}:{}", self.host, 7300 + id),
             client_address: format!("client-of-{id}:1"),
         }
     }
@@ -251,7 +246,7 @@ impl Cluster {
     }
 
     async fn run_program(&mut self, id: u64, machine: Arc<dyn Machine>) -> Result<(), StartError> {
-        let listener = TcpListener::bind((self.host, self.ports[&id])).unwrap();
+        let listener = TcpListener::bind(self.address(id).raft_address).unwrap();
         let mut options = options(id, self.path(id), listener, self.members.clone());
         options.tuning = self.tuning.clone();
         options.machine = machine;
@@ -421,7 +416,7 @@ async fn a_read_that_outlasts_the_trusted_lease_does_not_start_again() {
 /// Starts one master that writes no rows while the returned lock is held.
 async fn held_cluster() -> (Cluster, Arc<tokio::sync::Mutex<()>>) {
     let (mut cluster, held) = (Cluster::new(1), Arc::default());
-    let listener = TcpListener::bind((cluster.host, cluster.ports[&1])).unwrap();
+    let listener = TcpListener::bind(cluster.address(1).raft_address).unwrap();
     let mut options = options(1, cluster.path(1), listener, cluster.members.clone());
     // A read times out after a lease.
     options.tuning.timings = Timings::new(Timings::LONGEST);
