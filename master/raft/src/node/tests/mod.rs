@@ -109,6 +109,10 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
     }
 }
 
+/// Held while a test starts a process. Until that process runs its program, it shares the sockets and file locks of all tests.
+/// Wait for this lock before you reuse the port or the directory of a stopped master.
+static SPAWNING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 const CLUSTER: ClusterId = ClusterId([7; 16]);
 
 fn options(id: u64, dir: PathBuf, listener: TcpListener, members: BTreeMap<u64, MasterNode>) -> RaftOptions {
@@ -246,6 +250,7 @@ impl Cluster {
     }
 
     async fn run_program(&mut self, id: u64, machine: Arc<dyn Machine>) -> Result<(), StartError> {
+        drop(SPAWNING.lock().await);
         let listener = TcpListener::bind(self.address(id).raft_address).unwrap();
         let mut options = options(id, self.path(id), listener, self.members.clone());
         options.tuning = self.tuning.clone();
@@ -485,6 +490,7 @@ async fn a_killed_leader_loses_nothing_and_comes_back() {
     // The directory of a stopped master verifies, and its rows have the same hash.
     let path = cluster.path(killed);
     cluster.running.remove(&killed).unwrap().shutdown().await;
+    drop(SPAWNING.lock().await);
     let report = offline::verify(&path, |_, _| Ok(()), |_| Ok(())).unwrap();
     assert_eq!(report.rows, 1000);
     assert_eq!(report.applied, index);
@@ -946,14 +952,19 @@ async fn a_master_that_was_stopped_never_answers_as_the_leader_it_was() {
     for (id, node) in &mut cluster.members {
         node.client_address = format!("client-of-{id}:1");
     }
+    let spawning = SPAWNING.lock().await;
     let mut child = std::process::Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "node::tests::child_master", "--nocapture"])
         .env(
             CHILD,
             format!("{} {}", cluster.dir.path().display(), addresses.join(" ")),
         )
+        .stdout(std::process::Stdio::piped())
         .spawn()
         .unwrap();
+    // The first output of the test runner shows that its program runs.
+    std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+    drop(spawning);
     cluster.run(1).await.unwrap();
     cluster.run(2).await.unwrap();
     let deadline = Instant::now() + HANG_TIMEOUT;

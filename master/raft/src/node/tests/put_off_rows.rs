@@ -109,6 +109,7 @@ async fn a_snapshot_and_a_stop_keep_staged_rows_and_a_kill_loses_none() {
 
     let (mut cluster, _, index) = with_staged_rows().await;
     cluster.running.remove(&1).unwrap().shutdown().await;
+    drop(SPAWNING.lock().await);
     let report = offline::verify(&cluster.path(1), |_, _| Ok(()), |_| Ok(()));
     assert_eq!(report.unwrap().applied, index);
 

@@ -34,18 +34,13 @@ async fn a_new_snapshot_covers_the_entries_that_a_crash_took_from_the_log() {
     cluster.wait_metrics(1, |now| now.snapshot >= early).await;
     cluster.running.remove(&1).unwrap().shutdown().await;
     let (log, shorter) = (cluster.path(1).join(LOG_DIR), cluster.dir.path().join("shorter"));
-    let copied = std::process::Command::new("cp")
-        .arg("-a")
-        .args([&log, &shorter])
-        .status();
-    assert!(copied.unwrap().success());
+    copy_tree(&log, &shorter);
 
     cluster.run(1).await.unwrap();
     let (late, _) = cluster.propose("a=2").await;
     cluster.running.remove(&1).unwrap().shutdown().await;
     std::fs::remove_dir_all(&log).unwrap();
-    let restored = std::process::Command::new("mv").args([&shorter, &log]).status();
-    assert!(restored.unwrap().success());
+    std::fs::rename(&shorter, &log).unwrap();
 
     cluster.run(1).await.unwrap();
     cluster
