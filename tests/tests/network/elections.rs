@@ -15,9 +15,12 @@ pub(super) struct Elections {
 
 impl Elections {
     pub(super) fn from_now(cluster: &Cluster) -> Self {
+        // A deaf master still claims to lead, and `Cluster::status` believes it if its successor answers late.
+        let statuses = MASTERS.into_iter().filter_map(|name| cluster.status_of(name));
+        let terms = statuses.filter_map(|status| status.leader.map(|_| status.term));
         Self {
             stalls: stalls(&logs(cluster)),
-            term: cluster.status().term,
+            term: terms.fold(cluster.status().term, u64::max),
         }
     }
 
