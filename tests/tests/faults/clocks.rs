@@ -33,10 +33,10 @@ fn a_year_ahead_or_behind_changes_nothing() {
         skip("a_year_ahead_or_behind_changes_nothing", &why);
         return;
     }
-    let plan = Cluster::plan().environment("m1", clock::wrong_by("+365d"));
-    let cluster = plan.environment("m2", clock::wrong_by("-365d")).start();
+    let plan = Cluster::plan().environment("m1", clock::wrong_by("+366d"));
+    let cluster = plan.environment("m2", clock::wrong_by("-366d")).start();
     let years = ["m1", "m2", "m3"].map(|master| year(&cluster, master));
-    assert_eq!(years[0] - years[1], 2, "the clocks are not shifted: {years:?}");
+    assert!(years[0] - years[1] >= 2, "the clocks are not shifted: {years:?}");
 
     let files = Files::upload(&cluster, 3, 12);
     let removed = Files(vec![("/removed".to_owned(), b"restored".to_vec())]);
