@@ -195,6 +195,8 @@ fn no_state_of_a_rewritten_file_has_old_and_new_bytes() {
         .args(["quota", "set", "/q", "--bytes", "6100"])
         .run()
         .ok();
+    // The mount flushes every five seconds, so it may have stored all of those writes before the quota was set.
+    program.fails("pwrite(f, b'N', 6200); fsync(f)", "EDQUOT");
     program.fails("close(f)", "EDQUOT");
     assert!(!cluster.gabion().args(["cat", "/q/f"]).run().ok().stdout.contains(&b'o'));
 }
