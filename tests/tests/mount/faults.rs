@@ -222,8 +222,10 @@ fn every_wait_ends() {
     });
 
     nodes.iter().for_each(|name| cluster.resume(name));
-    cluster.wait_ready();
-    mount.run("soon 'cp f g && cmp f g'");
+    // The heartbeats from before the pause still make the cluster look ready.
+    cluster.fresh_status();
+    // Unlike `cp`, which only shares chunks, this shows that the chunkservers take writes again.
+    mount.run("soon 'dd if=f of=g bs=1M && cmp f g'");
     appending.run("write(f, b'continues'); fsync(f)");
     appending.fails("close(f)", "EIO");
     mount.run("grep continues log");
