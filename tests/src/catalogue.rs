@@ -5,6 +5,8 @@
 //! `balance`. Left out is what changes by itself: heartbeats, free space, how long something is kept, in how many chunks a file
 //! lies. From feature level 2 on there are also `events`, `muted` and, if the cluster has buckets, `s3`. From level 3 on
 //! there are `administration` and, if the cluster has the sample's buckets with settings, `bucket_access`.
+//!
+//! Attributes, and whether a directory has a quota, come directly from the masters. The tools would need a process for each path.
 
 mod administration;
 pub mod bucket_access;
@@ -12,9 +14,11 @@ mod s3;
 
 use std::path::Path;
 
+use gabion_protocol::keys::hex;
+use gabion_protocol::messages::master::{Query, QuotaLimits, Response};
 use serde_json::{Map, Value, json};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, fs_path};
 use crate::sample::{level2, level3};
 use crate::{content, seconds};
 
@@ -32,11 +36,8 @@ pub fn all(cluster: &Cluster) -> Value {
     let tree = tree(cluster, "/");
     let mut quotas = Map::new();
     for (path, entry) in tree.as_object().expect("a tree is an object") {
-        if entry["kind"] == "directory" {
-            let limits = quotas_of(cluster, path);
-            if !limits.is_empty() {
-                quotas.insert(path.clone(), limits.into());
-            }
+        if entry["kind"] == "directory" && has_quota(cluster, path) {
+            quotas.insert(path.clone(), quotas_of(cluster, path).into());
         }
     }
     let trash = query_json(cluster, &["trash", "list"])["entries"].take();
@@ -117,7 +118,7 @@ pub fn tree(cluster: &Cluster, root: &str) -> Value {
             _ => {}
         }
         if fields["kind"] != "link" {
-            let mut attributes = query_json(cluster, &["xattr", "list", &path]);
+            let mut attributes = attributes_of(cluster, &path);
             for field in ["owner", "group", "attributes"] {
                 fields.insert(field.to_owned(), attributes[field].take());
             }
@@ -199,6 +200,27 @@ fn each(mut list: Value, fields: &[&str]) -> Value {
         *one = kept.collect::<Map<_, _>>().into();
     }
     list
+}
+
+/// Returns the owner, the group and the extended attributes of `path`, as `gabion xattr list` prints them.
+fn attributes_of(cluster: &Cluster, path: &str) -> Value {
+    let found = match cluster.query(&Query::Attributes { path: fs_path(path) }) {
+        Ok(Response::Attributes(found)) => found,
+        other => panic!("the attributes of {path}: {other:?}"),
+    };
+    let describe = |(name, value): &(String, Vec<u8>)| {
+        let as_text = std::str::from_utf8(value).ok();
+        json!({ "name": name, "bytes": value.len(), "value_hex": hex(value), "value": as_text })
+    };
+    let extended: Vec<_> = found.extended.iter().map(describe).collect();
+    json!({ "owner": found.owner, "group": found.group, "attributes": extended })
+}
+
+fn has_quota(cluster: &Cluster, path: &str) -> bool {
+    match cluster.query(&Query::Quota { path: fs_path(path) }) {
+        Ok(Response::Quota(report)) => report.own.limits != QuotaLimits::default(),
+        other => panic!("the quota of {path}: {other:?}"),
+    }
 }
 
 /// The limits of this very directory.

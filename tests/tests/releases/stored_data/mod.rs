@@ -62,6 +62,7 @@ fn open(release: Release, finish: Finish) {
         assert_crash_lost_nothing(&cluster);
     }
     assert_same(&kept, &catalogue::all(&cluster));
+    assert_attributes_are_printed(&cluster, &kept);
     // The master that was killed has replayed its log, and the same commands must have produced the same rows.
     cluster.assert_clean();
 
@@ -107,6 +108,17 @@ fn assert_crash_lost_nothing(cluster: &Cluster) {
     // In the data of 0.2.0, no master has this command in its log's database. Two have it in their journals.
     let keys = cluster.operator().args(["admin", "key", "list"]).run().ok();
     assert!(keys.text().contains("in-the-journal"), "{keys}");
+}
+
+/// Checks that `gabion xattr list` prints text, binary and empty values as the release did. The catalogue does not run it.
+fn assert_attributes_are_printed(cluster: &Cluster, kept: &Value) {
+    for path in ["/docs/plan", "/docs/letters"] {
+        let list = cluster.operator().args(["xattr", "list", "-o", "json", path]);
+        let printed = list.run().ok().json();
+        for field in ["owner", "group", "attributes"] {
+            assert_same(&kept["tree"][path][field], &printed[field]);
+        }
+    }
 }
 
 /// Encodes what is large enough, which includes a file from before the upgrade was finished. No file may read differently.
