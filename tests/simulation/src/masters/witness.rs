@@ -46,12 +46,19 @@ pub(super) fn start() -> Check {
 
 async fn write() -> Option<FsPath> {
     let directory = path(&format!("/witness-{}", next_number()));
-    let (must_succeed, began) = (
-        faults::has_one_victim() || run::phase() >= Phase::Healed,
-        Instant::now(),
-    );
-    let (created, took) = (cluster::admin().create_dir(&directory).await, began.elapsed());
-    if must_succeed {
+    let (has_one_victim, is_healed) = (faults::has_one_victim(), run::phase() >= Phase::Healed);
+    let began = Instant::now();
+    let (created, took) = loop {
+        let (created, took) = (cluster::admin().create_dir(&directory).await, began.elapsed());
+        // If most masters' disks were full, the leader refuses commands until it has measured the free space again.
+        let is_full = created.as_ref().is_err_and(|error| error.code() == ErrorCode::NoSpace);
+        if is_full && is_healed && !has_one_victim && took < OUTAGE_MAX {
+            pause(200).await;
+        } else {
+            break (created, took);
+        }
+    };
+    if has_one_victim || is_healed {
         assert!(
             created.is_ok() && took < OUTAGE_MAX,
             "the masters made no progress for {took:?}: {created:?}"
