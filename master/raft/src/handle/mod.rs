@@ -442,16 +442,6 @@ impl RaftHandle {
         nodes.map(|(id, node)| (*id, node.client_address.clone())).collect()
     }
 
-    /// Makes the machine appear to have been suspended for `sleep`. Only tests call this.
-    pub fn make_up_sleep(&self, sleep: Duration) {
-        self.0.sleep.make_up(sleep);
-    }
-
-    /// Makes this master's disk appear to have the space `level`; `None` ends that. Only tests call this.
-    pub fn pretend_room(&self, level: Option<crate::space::Level>) {
-        self.0.space.pretend(level);
-    }
-
     /// Waits until everything that is in this leader's log at the moment is applied. Returns whether that happened within
     /// `deadline`.
     pub async fn applied_all(&self, deadline: Duration) -> bool {

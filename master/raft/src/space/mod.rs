@@ -87,7 +87,6 @@ pub struct Space {
     looks: Mutex<Looks>,
     /// The result of the last check. Held for moments only.
     room: Mutex<DiskSpace>,
-    pretended: Mutex<Option<Level>>,
 }
 
 #[derive(Debug)]
@@ -141,7 +140,6 @@ impl Space {
                 needed: 0,
                 dir: dir.display().to_string(),
             }),
-            pretended: Mutex::default(),
         };
         space.check_space(true)?;
         Ok(Arc::new(space))
@@ -150,21 +148,12 @@ impl Space {
     /// Returns the result of the last check. Never waits for the disk.
     #[must_use]
     pub fn room(&self) -> DiskSpace {
-        let room = self.room.lock().clone();
-        DiskSpace {
-            level: self.pretended.lock().unwrap_or(room.level),
-            ..room
-        }
+        self.room.lock().clone()
     }
 
     /// Returns how many bytes of old log entries suit the size of the disk.
     pub(crate) fn old_log_bytes(&self) -> u64 {
         self.marks.old_log
-    }
-
-    /// Makes the disk appear to have the space `level`; `None` ends that. Only tests call this.
-    pub(crate) fn pretend(&self, level: Option<Level>) {
-        *self.pretended.lock() = level;
     }
 
     /// Measures the free space, and releases the reserve or creates it again if that is due. Waits for the disk.
