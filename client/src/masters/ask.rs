@@ -145,6 +145,23 @@ struct MasterAttempts {
     error: Option<WireError>,
 }
 
+impl MasterAttempts {
+    /// Returns the master's last answer if that was a request to try again.
+    fn busy(&self) -> Option<&WireError> {
+        self.error.as_ref().filter(|error| error.code == ErrorCode::Busy)
+    }
+
+    /// Describes how the last completed attempt has ended.
+    fn last_result(&self) -> Option<String> {
+        let refusal = self.error.as_ref()?;
+        Some(match (&refusal.leader, refusal.tried.first()) {
+            (Some(leader), _) => format!("is a follower and reports that {leader} is the leader"),
+            (None, Some(own)) => own.result.clone(),
+            (None, None) => refusal.message.clone(),
+        })
+    }
+}
+
 /// One attempt to ask one master.
 #[derive(Debug, Clone, Copy)]
 struct Attempt {
@@ -383,7 +400,7 @@ impl<'a> PendingRequest<'a> {
         if let Some(error) = self.refused_key().or(hopeless) {
             return self.with_tried(error.clone(), &endpoints);
         }
-        // What a master has said before it fell silent does not hold any more.
+        // Only a recent answer decides the kind of error. An older one is still quoted below.
         let answering = self
             .tried
             .iter()
@@ -401,16 +418,17 @@ impl<'a> PendingRequest<'a> {
         if let Some(error) = last_words.find(|error| error.is_outdated_leader()) {
             return self.with_tried(error.clone(), &endpoints);
         }
-        if let Some(leader) = self.silent_leader(&endpoints) {
-            let error = WireError::new(
-                ErrorCode::Timeout,
-                format!("the leader did not respond within {} s", self.wait.as_secs()),
-            )
-            .why(format!(
-                "{leader} is running, but it is busy or is waiting for chunkservers or other masters"
-            ))
-            .help(WAIT_LONGER);
-            return self.with_tried(error, &endpoints);
+        if let Some((leader, busy)) = self.silent_leader(&endpoints) {
+            let message = format!("the leader did not respond within {} s", self.wait.as_secs());
+            let why = match busy {
+                Some(busy) => format!("the last answer of {leader} was: {}", busy.message),
+                None => format!("{leader} is running, but it is busy or is waiting for chunkservers or other masters"),
+            };
+            let help = busy.and_then(|busy| busy.help.as_deref()).unwrap_or(WAIT_LONGER);
+            return self.with_tried(
+                WireError::new(ErrorCode::Timeout, message).why(why).help(help),
+                &endpoints,
+            );
         }
         let unheard = |code| matches!(code, ErrorCode::Unreachable | ErrorCode::Timeout);
         let answers = || refusals().filter(|error| !unheard(error.code));
@@ -470,19 +488,21 @@ impl<'a> PendingRequest<'a> {
     }
 
     /// Returns the leader if it is connected and does not answer. That is the master that others name, or the only master that
-    /// was asked: there is no other, or the time was up before the next one's turn.
-    fn silent_leader(&self, endpoints: &[Arc<Endpoint>]) -> Option<String> {
+    /// was asked: there is no other, or the time was up before the next one's turn. Also returns the leader's last answer, if
+    /// that was a request to try again.
+    fn silent_leader(&self, endpoints: &[Arc<Endpoint>]) -> Option<(String, Option<&WireError>)> {
         let mut asked = self
             .tried
             .iter()
             .zip(endpoints)
             .filter(|(tried, _)| tried.asked.is_some());
         let is_alone = self.tried.iter().filter(|tried| tried.attempts > 0).count() == 1;
-        let (_, silent) = asked.find(|(tried, endpoint)| {
-            let leads = (is_alone && tried.error.is_none()) || self.is_named(endpoint);
+        let (tried, silent) = asked.find(|(tried, endpoint)| {
+            let may_lead = tried.error.is_none() || tried.busy().is_some();
+            let leads = (is_alone && may_lead) || self.is_named(endpoint);
             leads && endpoint.is_connected() && !endpoint.link.is_unreachable()
         })?;
-        Some(silent.label())
+        Some((silent.label(), tried.busy()))
     }
 
     fn with_tried(&self, error: WireError, endpoints: &[Arc<Endpoint>]) -> WireError {
@@ -494,15 +514,14 @@ impl<'a> PendingRequest<'a> {
                 let silent_since = tried
                     .asked
                     .filter(|asked| tried.error.is_none() || asked.elapsed() >= SILENT);
-                let answer = match (&tried.error, silent_since) {
+                let answer = match (tried.last_result(), silent_since) {
                     // The refusal of the key has ended the request before this master could answer.
                     (_, Some(asked)) if error.code == ErrorCode::WrongKey && asked.elapsed() < SILENT => return error,
-                    (_, Some(asked)) => format!("no response within {} ms", asked.elapsed().as_millis()),
-                    (Some(refusal), None) => match (&refusal.leader, refusal.tried.first()) {
-                        (Some(leader), _) => format!("is a follower and reports that {leader} is the leader"),
-                        (None, Some(own)) => own.result.clone(),
-                        (None, None) => refusal.message.clone(),
-                    },
+                    (last, Some(asked)) => {
+                        let before = last.map(|last| format!("; before that: {last}")).unwrap_or_default();
+                        format!("no response within {} ms{before}", asked.elapsed().as_millis())
+                    }
+                    (Some(last), None) => last,
                     (None, None) => return error,
                 };
                 error.tried(endpoint.label(), answer)

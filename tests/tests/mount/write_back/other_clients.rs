@@ -1,25 +1,10 @@
 //! What other clients see of a delegated directory.
 
-use gabion_tests::command::Tool;
 use gabion_tests::mount::Mount;
 use gabion_tests::released::FBA1805;
 use gabion_tests::{DEADLINE, until};
 
 use super::{mount, program_in_delegation, small_cluster};
-
-/// Waits until `request` fails because of a queue that cannot be stored.
-///
-/// The masters hold a request for a second, and then tell the client to try again. If the client gives up more than a second after
-/// its last attempt, it reports a timeout without that reason.
-fn await_refusal(gabion: impl Fn() -> Tool, request: &str) {
-    until(&format!("`{request}` names the queue"), DEADLINE, || {
-        let outcome = gabion().args(["--wait", "2s"]).args(request.split(' ')).run();
-        let names_queue = outcome.stderr.contains("write-back");
-        let has_timed_out = outcome.code() == 5 || outcome.stderr.contains("OUTCOME_UNKNOWN");
-        assert!(names_queue || has_timed_out, "{outcome}");
-        names_queue.then_some(())
-    });
-}
 
 #[test]
 fn the_cluster_stores_exactly_what_the_mount_has_shown() {
@@ -80,7 +65,9 @@ fn a_released_client_waits_for_the_queue() {
         .tool(&programs.join("gabion"))
         .args(["cat", "/d/f"])
         .start();
-    await_refusal(|| cluster.gabion(), "stat /d/f");
+    // The masters hold a request for a second, and then tell the client to try again.
+    let impatient = cluster.gabion().args(["--wait", "2s", "stat", "/d/f"]).run();
+    assert!(impatient.stderr.contains("write-back"), "{impatient}");
     cluster.resume("c1");
     assert_eq!(reader.wait().ok().text(), "closed");
 }
@@ -98,7 +85,8 @@ fn an_operator_is_not_told_that_a_queued_directory_is_missing() {
         "ec clear /d/new",
         "ec status /d/new",
     ] {
-        await_refusal(|| cluster.operator(), request);
+        let outcome = cluster.operator().args(["--wait", "2s"]).args(request.split(' ')).run();
+        assert!(outcome.stderr.contains("write-back"), "{outcome}");
     }
 }
 
