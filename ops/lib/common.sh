@@ -19,7 +19,7 @@ have() { command -v "$1" >/dev/null 2>&1; }
 # for this one's if the files here are older. When the checkout changes, our own crates are therefore compiled again.
 use_target_dir() {
   local record=$target_dir/checkout checkout
-  export CARGO_TARGET_DIR=$target_dir
+  export CARGO_TARGET_DIR=$target_dir RUSTC_WRAPPER=${RUSTC_WRAPPER:-$top/ops/lib/rustc-wrapper}
   checkout=$(cd "$top" && pwd -P)
   [ ! -f "$record" ] || [ "$(<"$record")" != "$checkout" ] || return 0
   if [ ! -d "$target_dir" ]; then

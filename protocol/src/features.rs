@@ -18,7 +18,7 @@ macro_rules! features {
             #[must_use]
             pub const fn level(self) -> u32 {
                 match self {
-                    $($(Self::$feature)|* => $level,)*
+                    $($(Self::$feature => $level,)*)*
                 }
             }
         }
@@ -123,6 +123,7 @@ features! {
         /// A client can forbid its commands to follow symlinks.
         WithoutSymlinks,
     }
+    5 {}
 }
 
 /// Declares the constants under which release 0.2.0 has exported the levels of features.
