@@ -2,7 +2,8 @@
 # Builds the Python wheels. Sourced, after common.sh and setup.sh.
 # need_python_packages NAME: installs ops/packaging/requirements/NAME.txt into the environment $python_tools/NAME/python.
 #   It fails without Python 3.11 or later, or if a package cannot be installed.
-# make_wheels BUILD OUT: packs the programs and the extension in BUILD into two wheels in OUT. It needs the packages "wheels".
+# make_wheels BUILD OUT [--local]: packs the programs and the extension in BUILD into two wheels in OUT.
+#   It needs the packages "wheels". See ops/packaging/wheels.py for the option.
 
 python_tools=$target_dir-python
 
@@ -21,5 +22,5 @@ need_python_packages() {
 
 make_wheels() {
   [ -f "$1/libgabion_python.so" ] || fail "$1/libgabion_python.so has not been built" "unset GABION_BIN to let this script build it"
-  PATH=$python_tools/wheels/python/bin:$PATH python3 "$top/ops/packaging/wheels.py" "$1" "$2"
+  PATH=$python_tools/wheels/python/bin:$PATH python3 "$top/ops/packaging/wheels.py" "$@"
 }

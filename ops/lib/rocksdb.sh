@@ -10,8 +10,8 @@
 # ROCKSDB_STATIC it would be packed into a Rust library, and had to be there before.) For the same reason it holds LZ4, too:
 # a linker that reads its arguments once would not find that behind it.
 
-# As the crate compiles it for x86-64 Linux and the processors named in .cargo/config.toml, but for -O1: it takes a third less
-# time than -O2, and masters then use as much CPU time for each operation (gabion-bench small and meta, within 2 %).
+# The crate uses these flags for x86-64 Linux and the processors named in .cargo/config.toml. The exception is -O1, which
+# compiles in a third less time than -O2. The shipped build overrides it; see shipped.sh.
 rocksdb_flags=(-O1 -std=c++20 -include cstdint -fPIC -ffunction-sections -fdata-sections -w
   -march=x86-64-v2 -mpclmul -DNDEBUG=1 -DLZ4=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION -DOS_LINUX
   -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT

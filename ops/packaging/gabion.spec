@@ -3,7 +3,10 @@
 %global __os_install_post %{nil}
 %global debug_package %{nil}
 %global _build_id_links none
+# The rpm of RHEL 8 reads these formats, whatever the defaults of the build machine are. Algorithm 8 is SHA-256.
+%global _rpmformat 4
 %global _binary_payload w6.gzdio
+%global _binary_filedigest_algorithm 8
 
 Name: gabion
 Version: %{gabion_version}

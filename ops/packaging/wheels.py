@@ -1,11 +1,14 @@
 """Packs a finished build into the wheels gabion-fs and gabion-server.
 
-Usage: wheels.py BUILD_DIRECTORY OUTPUT_DIRECTORY
+Usage: wheels.py BUILD_DIRECTORY OUTPUT_DIRECTORY [--local]
+
+With --local, the wheels are only for tests on this machine. They are not compressed, and get no manylinux tag.
 
 `maturin build` would compile the client and its dependencies a second time, because a single package enables other
 features than the workspace does. Here maturin only writes the metadata, and auditwheel chooses the platform tags.
 """
 
+import argparse
 import base64
 import hashlib
 import shutil
@@ -16,9 +19,6 @@ import tempfile
 import zipfile
 from importlib.metadata import Distribution
 from pathlib import Path
-
-from elftools.elf.elffile import ELFFile
-from elftools.elf.gnuversions import GNUVerNeedSection, GNUVerSymSection
 
 TOP = Path(__file__).resolve().parents[2]
 CLIENT = TOP / "client/python"
@@ -32,9 +32,6 @@ Summary: The servers and tools of Gabion, a distributed file system
 License-Expression: Apache-2.0
 License-File: LICENSE
 """
-
-# std::condition_variable::wait
-CONDITION_WAIT = "_ZNSt18condition_variable4waitERSt11unique_lockISt5mutexE"
 
 
 def run(*command: str | Path) -> None:
@@ -59,7 +56,6 @@ def lay_out_server(build: Path, root: Path, version: str) -> Path:
     for source in (TOP / "ops/programs/src/bin").glob("*.rs"):
         # The names of functions stay, for backtraces and profiles.
         run("strip", "--strip-debug", "-o", scripts / source.stem, build / source.stem)
-        accept_older_libstdcxx(scripts / source.stem)
     metadata = root / f"gabion_server-{version}.dist-info"
     (metadata / "licenses").mkdir(parents=True)
     shutil.copy(TOP / "LICENSE", metadata / "licenses")
@@ -70,32 +66,8 @@ def lay_out_server(build: Path, root: Path, version: str) -> Path:
     return metadata
 
 
-def accept_older_libstdcxx(program: Path) -> None:
-    """Bind `CONDITION_WAIT` to its original version, if nothing else needs the C++ library of GCC 12.
-
-    The newer version differs only in allowing `pthread_cancel`, which the programs never call. It would keep them from
-    running on RHEL 9. Linking libstdc++ statically is no alternative, because it needs the build machine's glibc.
-    """
-    with program.open("r+b") as file:
-        elf = ELFFile(file)
-        needs, symbols = elf.get_section_by_name(".gnu.version_r"), elf.get_section_by_name(".gnu.version")
-        assert isinstance(needs, GNUVerNeedSection) and isinstance(symbols, GNUVerSymSection)
-        entries = {version.name: version.entry for _, versions in needs.iter_versions() for version in versions}
-        entry, original = entries.get("GLIBCXX_3.4.30"), entries.get("GLIBCXX_3.4.11")
-        if entry is None or original is None:
-            return
-        if [symbol.name for symbol in symbols.iter_symbols() if symbol["ndx"] == entry["vna_other"]] != [
-            CONDITION_WAIT
-        ]:
-            return
-        offset = needs["sh_offset"] + needs.data().index(elf.structs.Elf_Vernaux.build(entry))
-        entry["vna_name"], entry["vna_hash"] = original["vna_name"], original["vna_hash"]
-        file.seek(offset)
-        file.write(elf.structs.Elf_Vernaux.build(entry))
-
-
-def pack(metadata: Path, output: Path) -> None:
-    """Turn the parent of the metadata directory into a wheel. auditwheel tags and compresses it."""
+def pack(metadata: Path) -> Path:
+    """Turn the parent of the metadata directory into an uncompressed wheel for this machine, and return its path."""
     root = metadata.parent
     tag = (metadata / "WHEEL").read_text().split("Tag: ")[1].split()[0]
     untagged = root.with_name(f"{metadata.stem}-{tag}.whl")
@@ -107,16 +79,25 @@ def pack(metadata: Path, output: Path) -> None:
             record += f"{name},sha256={digest},{path.stat().st_size}\n"
             wheel.write(path, name)
         wheel.writestr(f"{metadata.name}/RECORD", record)
-    run("auditwheel", "repair", "--wheel-dir", output, untagged)
+    return untagged
 
 
 def main() -> None:
-    build, output = (Path(argument).resolve() for argument in sys.argv[1:])
+    parser = argparse.ArgumentParser()
+    parser.add_argument("build", type=Path)
+    parser.add_argument("output", type=Path)
+    parser.add_argument("--local", action="store_true")
+    arguments = parser.parse_args()
+    build, output = arguments.build.resolve(), arguments.output.resolve()
+    output.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as work:
         client = lay_out_client(build, Path(work, "client"))
         server = lay_out_server(build, Path(work, "server"), Distribution.at(client).version)
-        pack(client, output)
-        pack(server, output)
+        for wheel in (pack(client), pack(server)):
+            if arguments.local:
+                shutil.move(wheel, output / wheel.name)
+            else:
+                run("auditwheel", "repair", "--wheel-dir", output, wheel)
 
 
 if __name__ == "__main__":
