@@ -1,8 +1,9 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2154
 # Installs what the tests of the Helm chart need. Sourced, after common.sh and setup.sh.
 # need_helm DIR: sets `helm` to the program's path, and fails if it is missing.
 # need_kubernetes DIR: unpacks Kubernetes and a container runtime into DIR/kubernetes, and fails if that is not possible.
-# check_chart: lints the chart with several sets of values.
+# check_chart: lints the chart with several sets of values, and checks that every released value keeps its effect.
+#   It needs test-report.sh.
 
 need_helm() {
   ! have micromamba || install_once "$1/helm" conda kubernetes-helm=4.2.0
@@ -32,4 +33,7 @@ check_chart() {
   done
   version=$(sed -n 's/^version = "\(.*\)"/\1/p' "$top/Cargo.toml")
   grep -qx "appVersion: $version" "$chart/Chart.yaml" || { say "the chart's appVersion is not $version"; return 1; }
+  install_once "$target_dir/tools/helm" python pyyaml==6.0.3
+  [ -d "$target_dir/tools/helm/python" ] || { skip_step "the chart's released values" "needs Python with pip"; return; }
+  HELM=$helm "$target_dir/tools/helm/python/bin/python" "$top/tests/kubernetes/released_values.py"
 }
