@@ -13,6 +13,7 @@
 //! | [`terminal`] | what command-line tools share |
 //! | [`fba1805`] | everything that the second release added |
 //! | [`afcdb17`] | everything that release 0.2.0 added |
+//! | [`v0_3_0`] | everything that release 0.3.0 (887636e) added |
 //!
 //! **If this does not compile, programs do not either.** Fix the library in that case: it gets the better name beside the
 //! old one, the new argument in a new function. Nothing here is changed or removed; a later release adds what it exports.
@@ -41,6 +42,7 @@ pub mod client;
 pub mod fba1805;
 pub mod files;
 pub mod terminal;
+pub mod v0_3_0;
 pub mod values;
 
 #[cfg(test)]

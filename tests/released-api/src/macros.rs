@@ -70,3 +70,25 @@ macro_rules! implements {
         };
     };
 }
+
+/// Builds the listed variants of an enum that may gain more.
+macro_rules! variants {
+    ($name:ident {
+        $($variant:ident $({ $($field:ident: $type:ty),* })? $(($($item:ident: $item_type:ty),*))?),* $(,)?
+    }) => {
+        $(const _: fn() -> $name = || {
+            $($(let $field: $type = $crate::any();)*)?
+            $($(let $item: $item_type = $crate::any();)*)?
+            $name::$variant $({ $($field),* })? $(($($item),*))?
+        };)*
+    };
+}
+
+/// Checks the options of a procedure. Each is a public field, and has a setter of the same name.
+macro_rules! options {
+    ($name:ident { $($field:ident: $type:ty),* $(,)? }) => {
+        fields!($name { $($field: $type),* });
+        calls!($name { $(fn $field(this: $name, value: impl Into<$type>) -> $name;)* });
+        implements!([Clone + ::core::fmt::Debug + Default + Send + Sync + Unpin] for $name);
+    };
+}

@@ -1,12 +1,13 @@
 //! What programs rely on beyond types: words and numbers that they compare, and what is done when nothing is said.
 
+use gabion_client::procedures::{compare, salvage, snapshot, sync, transfer};
 use gabion_client::{CreateOptions, DirOptions, ErrorCode};
 
 use crate::fba1805::{health, objects};
 use crate::terminal::NUMBERS;
 
 /// Each code, the word that scripts find in `error[WORD]`, and what a command that fails with it exits with.
-const CODES: [(ErrorCode, &str, u8); 38] = [
+const CODES: [(ErrorCode, &str, u8); 40] = [
     (ErrorCode::Internal, "INTERNAL", 1),
     (ErrorCode::InvalidArgument, "INVALID_ARGUMENT", 2),
     (ErrorCode::InvalidPath, "INVALID_PATH", 2),
@@ -47,6 +48,9 @@ const CODES: [(ErrorCode, &str, u8); 38] = [
     // Since afcdb17.
     (ErrorCode::Unknown, "UNKNOWN", 1),
     (ErrorCode::HolderEnded, "HOLDER_ENDED", 4),
+    // Since 887636e.
+    (ErrorCode::Retained, "RETAINED", 4),
+    (ErrorCode::Versioned, "VERSIONED", 4),
 ];
 
 #[test]
@@ -83,7 +87,10 @@ fn a_directory_is_created_with_the_same_defaults() {
 
 #[test]
 fn health_checks_keep_their_codes() {
-    for (check, code) in health::CODES.into_iter().chain(crate::afcdb17::health::CODES) {
+    let later = crate::afcdb17::health::CODES
+        .into_iter()
+        .chain(crate::v0_3_0::health::CODES);
+    for (check, code) in health::CODES.into_iter().chain(later) {
         assert_eq!(gabion_client::health::Check::named(code), Some(&check));
     }
 }
@@ -93,6 +100,19 @@ fn objects_are_stored_under_the_same_names() {
     for (name, released) in objects::STORED_NAMES {
         assert_eq!(name, released);
     }
+    assert_eq!(gabion_client::versions::VERSIONS_DIRECTORY, ".versions");
+}
+
+#[test]
+fn procedures_destroy_nothing_by_default() {
+    let sync = sync::Options::default();
+    assert_eq!(
+        (sync.delete, sync.allow_empty_source, sync.depth),
+        (false, false, compare::Depth::Checksums)
+    );
+    assert!(!transfer::Options::default().replace);
+    assert!(!snapshot::RestoreOptions::default().delete);
+    assert!(!salvage::Options::default().force);
 }
 
 /// Cargo unifies features, so a feature that our libraries enable in rustls is enabled for the whole program. With a second
