@@ -1,6 +1,7 @@
 //! The simulated cluster. A process has only one, so these are free functions, which any host can call.
 
 mod configs;
+mod machine;
 mod nodes;
 mod processes;
 mod shape;
@@ -14,6 +15,7 @@ use gabion_protocol::messages::master::Health;
 use gabion_simulated_kernel::{Host, disk};
 
 pub(crate) use configs::{address, client_config, raft_address, set};
+pub(crate) use machine::Machine;
 use nodes::Program;
 pub(crate) use nodes::{chunkservers, clients, dir, disks, host, leader, masters, number, prepare, raft, shape, store};
 pub(crate) use processes::{crash, cut_power, exit, finished, retire, runtime, start, stop, tolerate_exits};
@@ -81,6 +83,16 @@ pub(crate) fn add_chunkserver() -> Host {
     }
     start(server);
     server
+}
+
+/// Kills a chunkserver, and starts it with its disks or with the directories beneath their mount points.
+pub(crate) fn restart_with_disks(server: Host, are_mounted: bool) {
+    crash(server);
+    nodes::with(server, |node| node.are_disks_mounted = are_mounted);
+    for dir in disks(server).iter().filter(|dir| !dir.exists()) {
+        install_disk(dir, shape().disk_mib << 20);
+    }
+    start(server);
 }
 
 /// Starts a host that runs `main`. After a crash, [`start`] runs it again, until it has returned once.

@@ -40,6 +40,7 @@ pub(super) struct Node {
     pub(super) generation: u32,
     pub(super) settings: Vec<String>,
     pub(super) may_exit: bool,
+    pub(super) are_disks_mounted: bool,
     pub(super) retired: CancellationToken,
     pub(super) process: Process,
 }
@@ -74,6 +75,7 @@ pub(super) fn add(name: &str, program: Program) -> Host {
         generation: 0,
         settings: Vec::new(),
         may_exit: false,
+        are_disks_mounted: true,
         retired: CancellationToken::new(),
         process: Process::default(),
     };
@@ -132,8 +134,10 @@ pub(crate) fn dir(server: Host) -> PathBuf {
 }
 
 pub(crate) fn disks(chunkserver: Host) -> Vec<PathBuf> {
+    let are_mounted = with(chunkserver, |node| node.are_disks_mounted);
+    let prefix = if are_mounted { "d" } else { "beneath" };
     (0..shape().disks)
-        .map(|disk| dir(chunkserver).join(format!("d{disk}")))
+        .map(|disk| dir(chunkserver).join(format!("{prefix}{disk}")))
         .collect()
 }
 

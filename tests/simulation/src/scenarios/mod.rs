@@ -3,9 +3,22 @@
 mod data;
 mod kernel;
 mod masters;
+mod namespace;
+mod network;
+mod operations;
+mod reports;
 
 use crate::run::Scenario;
 
 pub(crate) fn all() -> impl Iterator<Item = &'static Scenario> {
-    [kernel::ALL, masters::ALL, data::ALL].into_iter().flatten()
+    [
+        kernel::ALL,
+        masters::ALL,
+        data::ALL,
+        namespace::ALL,
+        network::ALL,
+        operations::ALL,
+    ]
+    .into_iter()
+    .flatten()
 }

@@ -6,7 +6,7 @@ mod mirrors;
 mod mounts;
 mod operators;
 mod schedules;
-mod steps;
+pub(super) mod steps;
 mod versions;
 
 use crate::run::Scenario;

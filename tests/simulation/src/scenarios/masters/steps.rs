@@ -70,14 +70,14 @@ async fn upload() {
     }
 }
 
-pub(super) fn masters_except(master: Host) -> Vec<Host> {
+pub(crate) fn masters_except(master: Host) -> Vec<Host> {
     cluster::masters()
         .into_iter()
         .filter(|other| *other != master)
         .collect()
 }
 
-pub(super) fn all_hosts() -> Vec<Host> {
+pub(crate) fn all_hosts() -> Vec<Host> {
     [
         cluster::masters(),
         cluster::chunkservers(),
@@ -88,7 +88,7 @@ pub(super) fn all_hosts() -> Vec<Host> {
 }
 
 /// Cuts both directions of the links between `host` and `others`.
-pub(super) fn cut(host: Host, others: &[Host]) {
+pub(crate) fn cut(host: Host, others: &[Host]) {
     let link = Link {
         is_cut: true,
         ..Link::default()
@@ -98,7 +98,7 @@ pub(super) fn cut(host: Host, others: &[Host]) {
 }
 
 /// Repairs all links, starts all masters, and waits until they follow one leader.
-pub(super) async fn heal() {
+pub(crate) async fn heal() {
     set_links(&all_hosts(), &all_hosts(), Link::default());
     cluster::masters().into_iter().for_each(cluster::start);
     run::until("all masters follow one leader", DEADLINE, async || {
@@ -112,7 +112,7 @@ pub(super) async fn heal() {
 }
 
 /// Returns the metrics of `master`, or zeros if it does not run.
-pub(super) fn metrics(master: Host) -> Metrics {
+pub(crate) fn metrics(master: Host) -> Metrics {
     cluster::raft(master).map(|raft| raft.metrics()).unwrap_or_default()
 }
 
@@ -136,7 +136,7 @@ pub(super) async fn make_leader(master: Host) {
     .await;
 }
 
-pub(super) async fn mkdir(directory: &str) {
+pub(crate) async fn mkdir(directory: &str) {
     cluster::admin()
         .create_dir(&path(directory))
         .await

@@ -1,0 +1,20 @@
+//! Quotas, copies of trees and the trash, while clients and leaders crash and leases expire.
+
+mod quotas;
+mod steps;
+mod trash;
+mod trees;
+
+use crate::run::Scenario;
+use quotas::*;
+use trash::*;
+use trees::*;
+
+pub(crate) const ALL: &[Scenario] = scenarios![
+    writers_that_race_never_pass_a_quota,
+    the_reservation_of_a_killed_client_is_released,
+    the_trash_expires_on_time,
+    an_emptied_trash_leaves_the_disks_though_the_leader_dies,
+    a_copy_shows_one_moment_of_what_others_write,
+    a_copy_whose_client_is_killed_leaves_nothing,
+];
