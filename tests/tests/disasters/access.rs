@@ -90,7 +90,8 @@ fn assert_suspended(cluster: &Cluster, name: &str) {
 
 /// Closes access in every way after `make_source` has run, and restores from what that returns.
 fn closed_access_stays_closed(make_source: impl FnOnce(&mut Cluster) -> Option<PathBuf>) {
-    let mut cluster = plan().masters(1).start();
+    // The source must not require TLS yet.
+    let mut cluster = plan().plain().masters(1).start();
     for (role, name) in [("client", "leaked"), ("client", "ann"), ("operator", "eve")] {
         issue(&cluster, role, name);
     }

@@ -3,7 +3,7 @@
 use gabion_tests::cluster::Access;
 use gabion_tests::command::{Outcome, Tool};
 use gabion_tests::files::assert_right;
-use gabion_tests::{Cluster, DEADLINE, MIB, until};
+use gabion_tests::{Cluster, DEADLINE, MIB};
 
 use super::procedure::Procedure;
 use super::{back_up, copy, kill_masters, plan, restore, upload};
@@ -16,16 +16,13 @@ fn access_to(cluster: &Cluster, masters: &[&str]) -> Access {
     }
 }
 
-/// Runs the command `line`, which must never succeed, until it names `reason` when its `--wait` has passed.
-///
-/// A client reports only a recent refusal, so it has no reason to name if the leader stalls just then.
+/// Runs the command `line`, which must fail and name `reason` when its `--wait` has passed.
 #[track_caller]
-fn refused(gabion: impl Fn() -> Tool, line: &str, reason: &str) -> Outcome {
-    until("the client names the reason", DEADLINE, || {
-        let outcome = gabion().args(["--wait", "2s"]).args(line.split(' ')).run();
-        assert!([1, 5].contains(&outcome.code()), "{outcome}");
-        outcome.unlike(outcome.code(), &[reason]).is_none().then_some(outcome)
-    })
+fn refused(gabion: Tool, line: &str, reason: &str) -> Outcome {
+    let outcome = gabion.args(["--wait", "5s"]).args(line.split(' ')).run();
+    let code = outcome.code();
+    assert!([1, 5].contains(&code), "{outcome}");
+    outcome.fails(code, &[reason])
 }
 
 /// Asserts that the client gave up on a change.
@@ -34,7 +31,10 @@ fn refused(gabion: impl Fn() -> Tool, line: &str, reason: &str) -> Outcome {
 #[track_caller]
 fn assert_gave_up(change: Outcome) {
     if change.unlike(1, &["OUTCOME_UNKNOWN"]).is_some() {
-        change.fails(5, &["follow the advice for MASTERS_BEHIND"]);
+        // If the leader has stalled, the client quotes its last refusal without the advice.
+        let has_stalled = change.stderr.contains("before that:");
+        let advice = (!has_stalled).then_some("follow the advice for MASTERS_BEHIND");
+        change.fails(5, advice.as_slice());
     }
 }
 
@@ -112,7 +112,7 @@ fn former_masters_that_never_meet_the_restored_one_accept_nothing() {
         "{found}"
     );
     let old = access_to(&cluster, &["m2", "m3"]);
-    let hurried = |line: &str| refused(|| old.tool(&gabion), line, "a restore has replaced");
+    let hurried = |line: &str| refused(old.tool(&gabion), line, "a restore has replaced");
     assert_gave_up(hurried("mkdir /split"));
     hurried("ls /").fails(5, &[]);
     // A client that lists both groups finds the right one, and the chunkservers keep serving it.
@@ -155,7 +155,7 @@ fn masters_from_old_copies_say_so_and_can_be_restored() {
     cluster.start_all();
     let found = cluster.await_finding("MASTERS_BEHIND", 7);
     assert!(found["summary"].as_str().unwrap().contains("old copies"), "{found}");
-    assert_gave_up(refused(|| cluster.gabion(), "mkdir /lost", "old copies"));
+    assert_gave_up(refused(cluster.gabion(), "mkdir /lost", "old copies"));
     back_up(&cluster)
         .args(["--keep", "1"])
         .run()

@@ -233,7 +233,7 @@ fn the_data_of_fba1805_is_restored_from_a_survivor_and_from_a_backup() {
     let _host = released::hold_host();
     for from_backup in [false, true] {
         let dir = released::unpack(&data.join("data.tar.gz"));
-        let mut cluster = Cluster::plan().host(released::HOST).left_in(dir).prepare();
+        let mut cluster = Cluster::plan().plain().host(released::HOST).left_in(dir).prepare();
         let index = |master: &String| {
             let shown = restore(&cluster, master, &cluster.node(master).dir).run().ok().stderr;
             let (_, rest) = shown.split_once("ends in term ").unwrap();

@@ -408,7 +408,7 @@ fn the_data_of_fba1805_is_salvaged_by_inode_number() {
     let kept: Value = serde_json::from_str(&std::fs::read_to_string(data.join("contents.json")).unwrap()).unwrap();
     let _host = released::hold_host();
     let dir = released::unpack(&data.join("data.tar.gz"));
-    let mut cluster = Cluster::plan().host(released::HOST).left_in(dir).prepare();
+    let mut cluster = Cluster::plan().plain().host(released::HOST).left_in(dir).prepare();
     cluster.start_all();
     cluster.wait_ready();
     // Until the upgrade is finished, the former release must be able to read every record. So this file gets no hint.

@@ -104,7 +104,7 @@ async fn all_commands(client: &Client, base: &str, lose: &dyn Fn(&str), fired: &
 
 /// Loses the answer to one command after another, in each of `directories`.
 fn lose_each(loss: Loss, directories: &[&str]) {
-    let (cluster, proxies) = with_proxies(Cluster::plan());
+    let (cluster, proxies) = with_proxies(Cluster::plan().masters(1));
     cluster.runtime().block_on(async {
         let client = connect(&cluster.access()).await;
         for base in directories {

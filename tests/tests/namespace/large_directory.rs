@@ -10,7 +10,7 @@ use gabion_client::{Client, CreateOptions, Removed};
 use gabion_protocol::limits::{LIST_PAGE_MAX, REPLY_SLOTS};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::connect;
-use gabion_tests::{Detect, scaled, seconds};
+use gabion_tests::{scaled, seconds};
 
 /// Clients that make names at the same time, each with as many commands in flight as a session takes.
 const CLIENTS: usize = 4;
@@ -108,7 +108,7 @@ fn list(cluster: &mut Cluster, client: &Client, path: &str, mut kills: Vec<usize
 #[test]
 fn a_very_large_directory_is_used_like_any_other() {
     let count = count();
-    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
+    let mut cluster = Cluster::plan().start();
     let clients: Vec<_> = (0..CLIENTS)
         .map(|_| cluster.runtime().block_on(connect(&cluster.access())))
         .collect();

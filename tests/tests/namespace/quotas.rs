@@ -237,7 +237,7 @@ fn the_room_of_a_killed_client_comes_back() {
 /// What users see of it.
 #[test]
 fn quotas_are_set_shown_and_cleared() {
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::borrowed();
     let gabion = |arguments: &[&str]| cluster.gabion().args(arguments).run();
     let operator = |arguments: &[&str]| cluster.operator().args(arguments).run();
     gabion(&["mkdir", "-p", "/a/b"]).ok();

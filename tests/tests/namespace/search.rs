@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use gabion_tests::cluster::Cluster;
-use gabion_tests::{DEADLINE, Detect, content, scaled, until};
+use gabion_tests::{DEADLINE, content, scaled, until};
 
 fn lines(outcome: &gabion_tests::command::Outcome) -> Vec<String> {
     outcome.text().lines().map(str::to_owned).collect()
@@ -230,7 +230,7 @@ fn sources_of_one_name_do_not_replace_each_other() {
 /// once. A page that begins at a position instead of after a name would skip or repeat some.
 #[test]
 fn a_changing_directory_shows_what_stays_exactly_once() {
-    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
+    let mut cluster = Cluster::plan().start();
     let local = cluster.scratch("stay");
     std::fs::create_dir(&local).unwrap();
     let stay: Vec<String> = (0..2500).map(|number| format!("n{number:05}")).collect();

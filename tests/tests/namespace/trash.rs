@@ -131,6 +131,23 @@ fn a_removed_tree_comes_back_after_anything_died() {
     cluster.assert_clean();
 }
 
+#[test]
+fn emptying_needs_confirmation_and_deletes_only_the_named_entries() {
+    let cluster = Cluster::borrowed();
+    let run = |line: &str| cluster.gabion().args(line.split(' ')).run();
+    upload(&cluster, "/large", 1, MIB);
+    upload(&cluster, "/small", 2, 1);
+    run("rm /large /small").ok();
+    run("trash empty").fails(2, &["--force"]);
+    run("trash empty -f /none").fails(3, &["/none"]);
+    let one = run("trash empty -f /large").ok();
+    assert!(one.stderr.contains("permanently deleted 1 file, 1.0 MiB"), "{one}");
+    run("trash restore /large").fails(3, &["/large"]);
+    assert_eq!(trash(&cluster).len(), 1);
+    run("trash empty --yes").ok();
+    assert_eq!(trash(&cluster), []);
+}
+
 /// Emptying takes what was removed from every disk and nothing else, also if the leader dies while chunks are going.
 #[test]
 fn an_emptied_trash_leaves_the_disks_though_the_leader_dies() {
@@ -154,11 +171,7 @@ fn an_emptied_trash_leaves_the_disks_though_the_leader_dies() {
     cluster.gabion().args(["trash", "restore", "/tree"]).run().ok();
     cluster.gabion().args(["rm", "-r", "/tree"]).run().ok();
     cluster.gabion().args(["rm", "/large"]).run().ok();
-    let empty = || cluster.gabion().args(["trash", "empty"]);
-    empty().run().fails(2, &["--force"]);
-    empty().args(["-f", "/none"]).run().fails(3, &["/none"]);
-    let one = empty().args(["-f", "/large"]).run().ok();
-    assert!(one.stderr.contains("permanently deleted 1 file, 3.0 MiB"), "{one}");
+    cluster.gabion().args(["trash", "empty", "-f", "/large"]).run().ok();
     assert_eq!(trash(&cluster).len(), 1);
     until("the large file's chunks are gone", DEADLINE, || {
         (cluster.chunk_files() == 6).then_some(())

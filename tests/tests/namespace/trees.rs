@@ -153,27 +153,19 @@ fn a_copy_shows_one_moment_of_what_others_write() {
         assert!(cluster.stat("/copy1").is_some())
     });
     assert!(shown(&cluster) == before, "a copy has changed with its original");
-    cluster.gabion().args(["cp", "-r", "/copy1", "/copy2"]).run().ok();
-    assert!(
-        cluster.stat("/copy2/copy1/d3").is_some(),
-        "into a directory that is there, as cp does"
-    );
-    cluster
-        .gabion()
-        .args(["cp", "-r", "/copy1", "/copy2"])
-        .run()
-        .fails(4, &["/copy2/copy1", "cannot replace an existing directory"]);
-    cluster
-        .gabion()
-        .args(["cp", "-r", "/copy1", "/copy1/d3"])
-        .run()
-        .fails(2, &["into itself"]);
-    cluster
-        .gabion()
-        .args(["cp", "/copy1", "/new"])
-        .run()
-        .fails(4, &["/copy1", "gabion cp -r"]);
     cluster.assert_undamaged();
+}
+
+#[test]
+fn a_tree_is_copied_into_an_existing_directory_but_never_over_one() {
+    let cluster = Cluster::borrowed();
+    let run = |line: &str| cluster.gabion().args(line.split(' ')).run();
+    run("mkdir -p /from/d /to").ok();
+    run("cp -r /from /to").ok();
+    assert!(cluster.stat("/to/from/d").is_some());
+    run("cp -r /from /to").fails(4, &["/to/from", "cannot replace an existing directory"]);
+    run("cp -r /from /from/d").fails(2, &["into itself"]);
+    run("cp /from /new").fails(4, &["/from", "gabion cp -r"]);
 }
 
 /// Entries that copies under way hold in their target.

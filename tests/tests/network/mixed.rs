@@ -3,8 +3,7 @@
 use gabion_tests::cluster::seed;
 use gabion_tests::load::Load;
 use gabion_tests::mount::Mount;
-use gabion_tests::skip::skip;
-use gabion_tests::{DEADLINE, Detect, MIB, content, long, seconds, until, until_more};
+use gabion_tests::{DEADLINE, Detect, MIB, content, seconds, until, until_more};
 
 use super::elections::Elections;
 use super::faults::{CHUNKSERVERS, CLIENTS, Fault, MASTERS};
@@ -57,9 +56,6 @@ fn store_coded(site: &Site) -> Vec<u8> {
 
 #[test]
 fn snapshots_grants_locks_write_back_and_erasure_coding_work_during_any_single_fault() {
-    if !long() {
-        return skip("random network faults", "part of ops/test --long");
-    }
     let Some(mut site) = Site::start(Site::plan()) else {
         return;
     };
@@ -128,9 +124,6 @@ fn snapshots_grants_locks_write_back_and_erasure_coding_work_during_any_single_f
 /// With several faults at once, operations may fail, but none that was acknowledged may be lost.
 #[test]
 fn simultaneous_faults_lose_no_data() {
-    if !long() {
-        return skip("simultaneous network faults", "part of ops/test --long");
-    }
     let plan = Site::plan()
         .short_timeouts(Detect::Leader)
         .short_timeouts(Detect::Stalls);

@@ -1,10 +1,9 @@
 //! One test for each kind of fault. A fault ends only after the work has succeeded, so no test can pass by waiting it out.
 //!
-//! `ops/test --long` repeats some kinds with a victim in another role.
+//! The faults that the simulation can inject also have scenarios, and run here only in `ops/test --long`.
 
 use gabion_tests::network::Packets;
-use gabion_tests::skip::skip;
-use gabion_tests::{Cluster, long, seconds};
+use gabion_tests::{Cluster, seconds};
 
 use super::elections::Elections;
 use super::faults::{CHUNKSERVERS, CLIENTS, Fault, MASTERS};
@@ -66,9 +65,6 @@ fn a_leader_that_no_client_reaches_gives_way() {
 
 #[test]
 fn a_leader_that_no_chunkserver_reaches_gives_way() {
-    if !long() {
-        return skip("a leader that no chunkserver reaches", "part of ops/test --long");
-    }
     leader_gives_way(Fault::CutFrom(&CHUNKSERVERS), "PATH_BROKEN");
 }
 
@@ -162,17 +158,11 @@ fn a_mute_follower_causes_no_election() {
 
 #[test]
 fn a_follower_that_no_client_reaches_is_named() {
-    if !long() {
-        return skip("a follower that no client reaches", "part of ops/test --long");
-    }
     is_bypassed(Cluster::follower, Fault::CutFrom(&CLIENTS), "PATH_BROKEN");
 }
 
 #[test]
 fn a_follower_with_a_narrow_link_is_named() {
-    if !long() {
-        return skip("a follower with a narrow link", "part of ops/test --long");
-    }
     is_bypassed(Cluster::follower, Fault::Narrow, "SERVER_SLOW");
 }
 

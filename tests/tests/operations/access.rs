@@ -124,7 +124,7 @@ fn tokens_expire() {
 /// A ticket opens one server to one bearer; without one nobody comes in, whatever key they hold.
 #[test]
 fn tickets_open_one_server_to_one_bearer() {
-    let mut cluster = Cluster::plan().masters(1).start();
+    let cluster = Cluster::borrowed();
     let upload = cluster.gabion().args(["upload", "-", "/a"]);
     cluster.assert_stored(upload.run_with(&content::bytes(1, MIB)));
     let (access, _) = first_copy(&cluster.locate("/a"));
@@ -165,5 +165,5 @@ fn tickets_open_one_server_to_one_bearer() {
     };
     let dialed = cluster.runtime().block_on(dial(&access.address, &bare, DEADLINE));
     turned_away("no ticket at all", dialed);
-    cluster.assert_all_run();
+    cluster.assert_clean();
 }

@@ -9,7 +9,7 @@ use gabion_tests::catalogue::{self, assert_same};
 use gabion_tests::cluster::Access;
 use gabion_tests::load::Load;
 use gabion_tests::process::read_log;
-use gabion_tests::{Cluster, DEADLINE, Detect, own_host, released, until};
+use gabion_tests::{Cluster, DEADLINE, own_host, released, until};
 use serde_json::Value;
 
 /// Returns whether the membership has the addresses at which the masters run now.
@@ -182,7 +182,7 @@ fn one_master_moves_as_the_manual_says_and_writers_do_not_notice() {
 #[test]
 fn all_masters_move_as_the_manual_says() {
     let (old, new) = (own_host(), own_host());
-    let mut cluster = Cluster::plan().host(&old).short_timeouts(Detect::Leader).start();
+    let mut cluster = Cluster::plan().host(&old).start();
     let load = Load::start(&cluster, 2);
     load.await_progress(10, DEADLINE);
     let report = load.stop();
@@ -223,7 +223,7 @@ impl Point {
 
 #[test]
 fn a_kill_at_any_point_of_a_move_loses_nothing() {
-    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
+    let mut cluster = Cluster::plan().start();
     let load = Load::start(&cluster, 2);
     load.await_progress(5, DEADLINE);
     for point in Point::ALL {
@@ -267,7 +267,7 @@ fn listing(dir: &Path) -> Vec<(PathBuf, u64, std::time::SystemTime)> {
 
 #[test]
 fn an_outdated_list_of_members_is_reported_and_undoes_nothing() {
-    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
+    let mut cluster = Cluster::plan().start();
     // The worst case: m1's list sends it to m2 when it wants m3, and the other way round.
     let old = cluster.node("m3").raft_address.clone().unwrap();
     for name in ["m2", "m3"] {
@@ -334,7 +334,7 @@ fn a_cluster_of_fba1805_moves_without_an_upgrade() {
     // The masters also look for each other at their old address, where no other test may run the same cluster.
     let _host = released::hold_host();
     let dir = released::unpack(&release.data().join("data.tar.gz"));
-    let mut cluster = Cluster::plan().left_in(dir).short_timeouts(Detect::Leader).prepare();
+    let mut cluster = Cluster::plan().plain().left_in(dir).prepare();
     for name in cluster.masters() {
         let checked = check_config(&cluster, &name);
         assert!(

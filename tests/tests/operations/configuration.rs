@@ -8,7 +8,7 @@ use gabion_protocol::keys::{Key, KeyFile};
 use gabion_tests::binaries::binary;
 use gabion_tests::cluster::Cluster;
 use gabion_tests::command::{Outcome, Tool};
-use gabion_tests::{DEADLINE, Detect, until};
+use gabion_tests::{DEADLINE, until};
 
 /// Appends lines before the first table.
 fn with_lines(config: &Path, lines: &str) {
@@ -98,7 +98,7 @@ fn settings_are_checked_before_anything_starts() {
 /// A port that is taken, a directory in use: the second server gives up and says so; the first serves on.
 #[test]
 fn what_another_process_holds_is_not_shared() {
-    let mut cluster = Cluster::plan().start();
+    let mut cluster = Cluster::plan().masters(1).start();
     for (node, setting) in [("m1", "client_listen"), ("c1", "listen")] {
         // The same settings again: whatever is found taken first is named.
         let outcome = run(&cluster, node, &[]);
@@ -146,8 +146,7 @@ fn what_another_process_holds_is_not_shared() {
 /// still use it.
 #[test]
 fn anothers_directory_is_refused() {
-    // The masters ask a server to retry, and do not refuse it, until the holder of its name is suspect.
-    let mut ours = Cluster::plan().short_timeouts(Detect::Chunkservers).start();
+    let mut ours = Cluster::plan().start();
     ours.assert_stored(ours.gabion().args(["upload", "-", "/f"]).run_with(b"ours"));
     for name in ["m1", "m2", "c1", "c2"] {
         ours.stop(name);
@@ -171,7 +170,10 @@ fn anothers_directory_is_refused() {
     ours.start("m1");
     ours.start("m2");
     ours.wait_ready();
-    let outcome = run(&ours, "c1", &["--set", &set_dir("c1", &ours.node("c2").dir)]);
+    // The name is new, because the masters would ask a known server to retry until its last process is suspect.
+    let key = format!("key_file={}", ours.issue("chunkserver", "c9", "c9.key").display());
+    let dir = set_dir("c1", &ours.node("c2").dir);
+    let outcome = run(&ours, "c1", &["--set", "name=c9", "--set", &key, "--set", &dir]);
     refuses(&outcome, &[1, 2, 4, 6], &["c2"]);
     ours.start_all();
     ours.wait_ready();
@@ -183,7 +185,7 @@ fn anothers_directory_is_refused() {
 /// turned away by the masters and says so, and never counts as a server.
 #[test]
 fn keys_of_servers() {
-    let mut cluster = Cluster::plan().chunkservers(4).prepare();
+    let mut cluster = Cluster::plan().masters(1).chunkservers(4).prepare();
     let path = |name: &str| cluster.path().join(name).display().to_string();
     let key = |name: &str| format!("key_file={}", path(name));
     refuses(
@@ -235,9 +237,7 @@ fn keys_of_servers() {
         ..real
     };
     forged.create(&cluster.path().join("c4.key")).unwrap();
-    for name in ["m1", "m2", "m3", "c1", "c2", "c3", "c4"] {
-        cluster.start(name);
-    }
+    cluster.start_all();
     until(
         "three chunkservers are there, and the fourth is told that its key is wrong",
         DEADLINE,

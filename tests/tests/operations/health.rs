@@ -117,7 +117,6 @@ fn lost_chunkservers_are_found_and_their_findings_end() {
 #[test]
 fn health_and_events_work_without_a_leader() {
     let mut cluster = Cluster::plan()
-        .short_timeouts(Detect::Leader)
         .master_tables(QUICK)
         // If another master leads after the outage, it waits for this long before it logs the end of a finding.
         .master_tables("[timing]\nsuspect = \"20s\"\nlost = \"20s\"")
@@ -181,6 +180,21 @@ fn health_and_events_work_without_a_leader() {
     assert_eq!(numbers, Vec::from_iter(1..=numbers.len() as u64));
 }
 
+#[test]
+fn a_muted_finding_does_not_count_for_the_exit_code() {
+    let cluster = Cluster::plan().masters(1).start();
+    for line in ["mkdir /d", "admin key grant ann /d --read --apply", "rm -r /d"] {
+        cluster.operator().args(line.split(' ')).run().ok();
+    }
+    cluster.await_finding("GRANTS_ORPHANED", 8);
+    admin(&cluster, "health mute DISK_FAILED --for 1h").fails(3, &["no such finding"]);
+    admin(&cluster, "health mute GRANTS_ORPHANED --for 31d").fails(4, &["30d"]);
+    admin(&cluster, "health mute grants_orphaned --for 1h").ok();
+    cluster.await_finding("GRANTS_ORPHANED", 0);
+    admin(&cluster, "health unmute GRANTS_ORPHANED").ok();
+    cluster.await_finding("GRANTS_ORPHANED", 8);
+}
+
 /// A mute and the age of its finding outlive the leader. The mute does not cover a second server.
 #[test]
 fn a_mute_holds_under_the_next_leader_until_it_gets_worse() {
@@ -191,14 +205,8 @@ fn a_mute_holds_under_the_next_leader_until_it_gets_worse() {
         .master_tables("[timing]\nlost = \"10s\"")
         .start();
     await_well(&cluster);
-    admin(&cluster, "health mute DISK_FAILED --for 1h").fails(3, &["no such finding"]);
     cluster.kill("c4");
     await_event(&cluster, "SERVER_LOST", "c4");
-    admin(&cluster, "health mute SERVER_LOST --for 31d").fails(4, &["30d"]);
-    admin(&cluster, "health mute server_lost --for 1h").ok();
-    cluster.await_finding("SERVER_LOST", 0);
-    admin(&cluster, "health unmute SERVER_LOST").ok();
-    cluster.await_finding("SERVER_LOST", 8);
     admin(&cluster, "health mute SERVER_LOST --for 1h").ok();
     let age = |cluster: &Cluster| cluster.await_finding("SERVER_LOST", 0)["age_ms"].as_u64().unwrap();
     until("the finding is some seconds old", DEADLINE, || {
@@ -254,6 +262,7 @@ fn a_late_scrub_ends_with_a_pass() {
 #[test]
 fn changes_of_operators_are_events_and_nothing_else_is() {
     let cluster = Cluster::plan()
+        .plain()
         .masters(1)
         .master_tables("[cluster]\nlevel = 1\n")
         .start();

@@ -4,7 +4,7 @@
 
 use gabion_tests::cluster::{Access, Cluster};
 use gabion_tests::command::Outcome;
-use gabion_tests::{DEADLINE, Detect, MIB, damage, until};
+use gabion_tests::{DEADLINE, MIB, damage, until};
 
 /// Every name and value that a user chooses in this test contains this word.
 const SECRET: &str = "canary";
@@ -23,7 +23,7 @@ fn assert_private(cluster: &Cluster, report: &Outcome) {
 
 #[test]
 fn a_report_has_the_trouble_and_no_secrets() {
-    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
+    let mut cluster = Cluster::plan().start();
     let content = SECRET.repeat(MIB as usize / 4);
     for line in [
         "mkdir /canary-directory",

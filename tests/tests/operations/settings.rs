@@ -5,7 +5,7 @@
 use gabion_client::CreateOptions;
 use gabion_tests::command::Outcome;
 use gabion_tests::process::read_log;
-use gabion_tests::{Cluster, DEADLINE, Detect, MIB, load, released, until};
+use gabion_tests::{Cluster, DEADLINE, MIB, load, released, until};
 
 fn config(cluster: &Cluster, line: &str) -> Outcome {
     cluster.operator().args(["admin", "config"]).args(line.split(' ')).run()
@@ -37,7 +37,7 @@ fn restart_with(cluster: &mut Cluster, name: &str, from: &str, to: &str) {
 
 #[test]
 fn a_change_takes_effect_and_outlives_its_leader_and_a_crash() {
-    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
+    let mut cluster = Cluster::plan().start();
     config(&cluster, "set timing.suspect 3s").ok();
     assert_eq!(
         get(&cluster, "timing.suspect"),
@@ -157,7 +157,7 @@ fn new_defaults_apply_to_new_files_and_break_no_running_client() {
 
 #[test]
 fn the_commands_of_the_manual_work_once_the_upgrade_is_finished() {
-    let cluster = Cluster::plan().masters(1).chunkservers(0);
+    let cluster = Cluster::plan().plain().masters(1).chunkservers(0);
     let cluster = cluster.master_tables("[cluster]\nlevel = 2").start();
     assert_eq!(get(&cluster, "cluster.level"), "2 from creation");
     let refused = config(&cluster, "set balance.threshold 7 --apply");

@@ -7,7 +7,7 @@ use gabion_client::{CreateOptions, on_behalf_of};
 use gabion_tests::cluster::fs_path;
 use gabion_tests::load::{connect, get, put};
 use gabion_tests::proxy::Loss;
-use gabion_tests::{Cluster, DEADLINE, Detect, until};
+use gabion_tests::{Cluster, DEADLINE, until};
 
 use super::{operate, start, trail, two_teams, wait_for_level};
 use crate::namespace::exactly_once::with_proxies;
@@ -127,7 +127,7 @@ fn commands_of_different_users_keep_their_names_in_a_batch() {
 
 #[test]
 fn a_removal_that_is_retried_after_a_failover_has_one_record() {
-    let (mut cluster, proxies) = with_proxies(Cluster::plan().short_timeouts(Detect::Leader));
+    let (mut cluster, proxies) = with_proxies(Cluster::plan());
     wait_for_level(&cluster);
     operate(&cluster, "touch /f");
     let client = cluster.runtime().block_on(connect(&cluster.access()));

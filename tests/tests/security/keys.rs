@@ -30,7 +30,7 @@ fn access(cluster: &Cluster, name: &str) -> String {
 
 #[test]
 fn a_revoked_key_is_refused_on_open_connections_and_after_a_restart() {
-    let mut cluster = start(Cluster::plan().short_timeouts(Detect::Leader));
+    let mut cluster = start(Cluster::plan());
     let ann = User::new(&cluster, "client", "ann");
     // With this timeout, a client that waited for the masters that are down would exceed every deadline.
     let client = cluster.runtime().block_on(connect_within(&ann.0, seconds(3600)));
@@ -167,13 +167,8 @@ fn a_command_that_ran_before_the_revocation_has_an_unknown_outcome() {
 }
 
 #[test]
-fn the_keys_of_operators_and_chunkservers_can_be_revoked_but_not_by_themselves() {
-    let cluster = start(
-        Cluster::plan()
-            .masters(1)
-            .chunkservers(4)
-            .short_timeouts(Detect::Chunkservers),
-    );
+fn an_operator_key_can_be_revoked_but_not_by_itself() {
+    let cluster = start(Cluster::plan().masters(1));
     let eve = User::new(&cluster, "operator", "eve");
     let own = eve.tool(&cluster, "admin key revoke eve --role operator --apply").run();
     assert_ne!(own.code(), 0, "{own}");
@@ -196,7 +191,12 @@ fn the_keys_of_operators_and_chunkservers_can_be_revoked_but_not_by_themselves()
     ] {
         eve.tool(&cluster, line).run().fails(DENIED, &["WRONG_KEY", "revoked"]);
     }
+}
 
+#[test]
+fn a_revoked_chunkserver_receives_no_replicas() {
+    let plan = Cluster::plan().masters(1).chunkservers(4);
+    let cluster = start(plan.short_timeouts(Detect::Chunkservers));
     revoke(&cluster, "chunkserver", "c4");
     cluster.wait_server("c4", false);
     cluster.gabion().args(["upload", "-", "/f"]).run_with(b"text").ok();
@@ -212,6 +212,7 @@ fn the_keys_of_operators_and_chunkservers_can_be_revoked_but_not_by_themselves()
 #[test]
 fn below_level_3_the_commands_advise_finishing_the_upgrade() {
     let cluster = Cluster::plan()
+        .plain()
         .masters(1)
         .master_tables("[cluster]\nlevel = 2\n")
         .start();

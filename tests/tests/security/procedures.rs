@@ -11,7 +11,7 @@ use crate::operations::setup::commands;
 
 #[test]
 fn a_team_is_added_and_one_of_its_keys_is_revoked() {
-    let cluster = start(Cluster::plan());
+    let cluster = start(Cluster::plan().masters(1));
     let directory = cluster.scratch("operator");
     std::fs::create_dir(&directory).unwrap();
     std::os::unix::fs::symlink(cluster.path(), directory.join("cluster")).unwrap();

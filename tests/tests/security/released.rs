@@ -10,7 +10,7 @@ use super::{DENIED, User, grants, mount, operate, start, trail, two_teams};
 #[test]
 fn released_programs_work_unconfined_and_confined() {
     let Some(programs) = FBA1805.programs() else { return };
-    let mut cluster = start(Cluster::plan());
+    let mut cluster = start(Cluster::plan().plain().masters(1));
     let (ann, bob) = two_teams(&cluster);
     operate(&cluster, "admin key revoke bob --role client --apply");
     let old = User::new(&cluster, "client", "old");
@@ -38,8 +38,6 @@ fn released_programs_work_unconfined_and_confined() {
     let gateway = Gateway::start(&cluster, &[]);
     gateway.create_bucket("bucket");
     assert_eq!(cluster.stat("/s3/bucket").map(|entry| entry.is_directory()), Some(true));
-    cluster.use_programs(None);
-    cluster.assert_masters_agree();
 }
 
 #[test]

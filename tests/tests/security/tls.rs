@@ -10,7 +10,7 @@ use gabion_tests::command::Tool;
 use gabion_tests::load::Load;
 use gabion_tests::released::{E3B02CA, FBA1805, finish_upgrade};
 use gabion_tests::skip::{missing, skip};
-use gabion_tests::{Cluster, DEADLINE, MIB, content, long, scaled, until};
+use gabion_tests::{Cluster, DEADLINE, MIB, content, scaled, until};
 use rustix::process::Signal;
 
 fn tls(cluster: &Cluster, words: &[&str]) -> Tool {
@@ -278,11 +278,7 @@ fn readable_at(cluster: &Cluster, name: &str, line: &str) -> [BTreeSet<String>; 
 
 #[test]
 fn a_capture_shows_names_and_content_only_without_tls() {
-    let unavailable = match long() {
-        true => missing(&["tshark"]),
-        false => Some("part of ops/test --long".to_owned()),
-    };
-    if let Some(why) = unavailable {
+    if let Some(why) = missing(&["tshark"]) {
         return skip("a_capture_shows_names_and_content_only_without_tls", &why);
     }
     let cluster = Cluster::plan().tls(TlsMode::Off).start();

@@ -9,7 +9,7 @@
 mod clients;
 
 use gabion_tests::cluster::Cluster;
-use gabion_tests::{DEADLINE, Detect, scaled};
+use gabion_tests::{DEADLINE, scaled};
 
 use clients::{Work, alone};
 
@@ -30,7 +30,7 @@ fn one_client_alone_is_told_what_the_model_says() {
 /// looked at before the log and not in it, an answer of one who does not lead would break it.
 #[test]
 fn a_serial_order_explains_what_all_were_told_while_leaders_are_killed() {
-    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
+    let mut cluster = Cluster::plan().start();
     let work = Work::start(&cluster);
     work.progress(progress());
     for _ in 0..scaled(2, 6) {

@@ -14,7 +14,7 @@ use gabion_client::{Client, CreateOptions, Error};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::ledger::Found;
 use gabion_tests::load::{connect, put, survey};
-use gabion_tests::{DEADLINE, Detect, KIB, scaled, until, until_more};
+use gabion_tests::{DEADLINE, KIB, scaled, until, until_more};
 use rustix::process::Signal;
 
 use together::{Journal, View, WRITERS, author_of};
@@ -108,7 +108,6 @@ fn assert_refused(cluster: &Cluster) {
 fn a_snapshot_shows_one_moment_until_it_is_removed() {
     let mut cluster = Cluster::plan()
         .chunkservers(4)
-        .short_timeouts(Detect::Leader)
         .master_tables(SHORT_TOKENS)
         .master_tables(SHORT_LEASES)
         .start();

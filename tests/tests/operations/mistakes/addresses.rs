@@ -4,7 +4,7 @@ use gabion_tests::proxy::Valve;
 use gabion_tests::released::FBA1805;
 use gabion_tests::{Cluster, DEADLINE, until};
 
-use super::{admin, assert_mentions, assert_readable, await_healthy, small_cluster, upload};
+use super::{admin, assert_mentions, assert_readable, await_healthy, quick_to_suspect, upload};
 use crate::operations::monitoring::http::shows;
 
 /// Starts a cluster whose server `name` advertises an address at which nothing listens, and returns that address.
@@ -38,7 +38,7 @@ fn an_unreachable_chunkserver_is_named_and_avoided_until_its_port_opens() {
 
 #[test]
 fn a_firewall_that_starts_to_drop_packets_is_noticed() {
-    let mut cluster = small_cluster().prepare();
+    let mut cluster = quick_to_suspect().prepare();
     let valves = cluster.start_with_valves();
     cluster.assert_stored(upload(&cluster, "/f", 3));
     valves.close_after(0);
@@ -77,7 +77,7 @@ fn an_unreachable_client_address_of_a_master_is_named() {
 #[test]
 fn a_released_client_shows_a_finding_that_it_does_not_know() {
     let Some(programs) = FBA1805.programs() else { return };
-    let mut cluster = Cluster::plan().masters(1).prepare();
+    let mut cluster = Cluster::plan().plain().masters(1).prepare();
     let address = start_with_closed_port(&mut cluster, "c1");
     cluster.await_finding("ADDRESS_UNREACHABLE", 5);
     cluster.use_programs(Some(&programs));
@@ -106,7 +106,7 @@ fn addresses_that_only_this_machine_can_use_are_refused_or_questioned() {
 /// The leader has led for longer than `timing.lost`, so a server that it has never heard from would count as lost.
 #[test]
 fn a_chunkserver_that_joins_is_never_lost() {
-    let mut cluster = small_cluster().chunkservers(6).prepare();
+    let mut cluster = quick_to_suspect().chunkservers(6).prepare();
     for name in ["m1", "c1"] {
         cluster.start(name);
     }

@@ -15,10 +15,15 @@ use gabion_tests::command::{Outcome, Tool};
 use gabion_tests::{Cluster, Detect, Plan};
 use serde_json::Value;
 
-/// Returns the plan of a cluster with one master, which detects silent chunkservers within seconds and warns without delay.
+/// Returns the plan of a cluster with one master, which warns without delay.
 fn small_cluster() -> Plan {
-    let plan = Cluster::plan().masters(1).short_timeouts(Detect::Chunkservers);
+    let plan = Cluster::plan().masters(1);
     plan.master_tables("[timing]\nplacement_wait = \"1s\"\n[health]\ngrace_max = \"1s\"")
+}
+
+/// As [`small_cluster`], but the master detects silent chunkservers within seconds.
+fn quick_to_suspect() -> Plan {
+    small_cluster().short_timeouts(Detect::Chunkservers)
 }
 
 /// Runs `gabion admin` with the words of `command`.

@@ -6,7 +6,7 @@ use gabion_protocol::mounts::FSTAB_VARIABLE;
 use gabion_tests::command::Tool;
 use gabion_tests::{Cluster, DEADLINE, until};
 
-use super::{admin, assert_mentions, assert_readable, assert_upload_fails, await_healthy, small_cluster, upload};
+use super::{admin, assert_mentions, assert_readable, assert_upload_fails, await_healthy, quick_to_suspect, upload};
 use crate::operations::monitoring::http::shows;
 
 const ALL: [&str; 3] = ["c1", "c2", "c3"];
@@ -41,7 +41,7 @@ fn await_refused(cluster: &Cluster, count: u64, exit_code: i32) -> serde_json::V
 /// The second power cut finds the directories that the first one has left beneath the mount points.
 #[test]
 fn no_write_is_acknowledged_while_no_disk_is_mounted() {
-    let mut cluster = small_cluster().start();
+    let mut cluster = quick_to_suspect().start();
     cluster.assert_stored(upload(&cluster, "/old", 3));
     for _ in 0..2 {
         for name in ALL {
@@ -74,7 +74,7 @@ fn no_write_is_acknowledged_while_no_disk_is_mounted() {
 
 #[test]
 fn what_one_server_writes_beneath_its_mount_point_has_other_replicas() {
-    let mut cluster = small_cluster().start();
+    let mut cluster = quick_to_suspect().start();
     let original = cluster.number_of("c1");
     unmount(&mut cluster, "c1");
     cluster.wait_ready();
@@ -113,7 +113,7 @@ fn what_one_server_writes_beneath_its_mount_point_has_other_replicas() {
 /// The first replacement needs no command. The second one needs the command that its finding gives.
 #[test]
 fn dead_disks_are_replaced_one_after_the_other() {
-    let mut cluster = small_cluster().start();
+    let mut cluster = quick_to_suspect().start();
     cluster.assert_stored(upload(&cluster, "/f", 3));
     unmount(&mut cluster, "c1");
     cluster.wait_ready();
@@ -138,7 +138,7 @@ fn dead_disks_are_replaced_one_after_the_other() {
 /// Without the check, masters and chunkservers that all lack their disks would form a new, empty cluster.
 #[test]
 fn no_server_starts_empty_beneath_a_mount_point_of_fstab() {
-    let cluster = small_cluster().prepare();
+    let cluster = Cluster::plan().masters(1).prepare();
     let fstab = cluster.scratch("fstab");
     let mount_point = cluster.path().display().to_string();
     std::fs::write(&fstab, format!("UUID=1 {mount_point} ext4 nofail 0 2\n")).unwrap();
@@ -180,7 +180,7 @@ fn a_master_rejoins_when_its_disk_is_mounted_again() {
 /// With a long timeout, the temporary number stays alive, so the original one is certain to be waiting for its name.
 #[test]
 fn a_number_whose_disks_are_back_is_not_removed() {
-    let mut cluster = small_cluster().start();
+    let mut cluster = quick_to_suspect().start();
     let original = cluster.number_of("c1");
     unmount(&mut cluster, "c1");
     cluster.wait_ready();

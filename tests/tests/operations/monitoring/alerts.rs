@@ -9,7 +9,7 @@ use gabion_tests::disk::SmallDisk;
 use gabion_tests::process::{Process, command};
 use gabion_tests::skip::{missing, skip};
 use gabion_tests::syscalls::FailingCalls;
-use gabion_tests::{Cluster, DEADLINE, MIB, long, until};
+use gabion_tests::{Cluster, DEADLINE, MIB, until};
 use serde_json::Value;
 
 use super::certificates::Certificates;
@@ -165,7 +165,6 @@ fn change_leaders(cluster: &mut Cluster) {
 fn each_fires_and_ends() {
     let needs = missing(&["prometheus", "promtool", "strace", "curl", "openssl", "faketime"]);
     let disks: Result<Vec<_>, _> = match needs {
-        _ if !long() => Err("part of ops/test --long".to_owned()),
         Some(why) => Err(why),
         None => (0..4).map(|_| SmallDisk::new(512 * MIB)).collect(),
     };

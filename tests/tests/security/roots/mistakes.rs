@@ -99,7 +99,7 @@ fn unsuitable_key_files_are_named() {
 
 #[test]
 fn new_keys_wait_for_feature_level_3() {
-    let mut cluster = Cluster::plan().master_tables("[cluster]\nlevel = 2").start();
+    let mut cluster = Cluster::plan().plain().master_tables("[cluster]\nlevel = 2").start();
     create_next_root(&cluster);
     let ann = User::new(&cluster, "client", "ann");
     let unknown = ann.tool(&cluster, "list /").run();

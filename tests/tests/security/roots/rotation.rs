@@ -4,7 +4,7 @@ use gabion_client::CreateOptions;
 use gabion_tests::cluster::fs_path;
 use gabion_tests::load::{Load, connect, put};
 use gabion_tests::released::{E3B02CA, FBA1805};
-use gabion_tests::{Cluster, DEADLINE, Detect, MIB, content, long, until};
+use gabion_tests::{Cluster, DEADLINE, MIB, content, long, until};
 
 use super::{
     CONFLICT, NEW, OLD, assert_content, configure, create_next_root, give_new_key, give_roots, prepare_retirement,
@@ -14,7 +14,7 @@ use crate::security::{DENIED, operate, start};
 
 #[test]
 fn no_operation_fails_although_the_leader_is_killed_at_every_step() {
-    let mut cluster = start(Cluster::plan().chunkservers(4).short_timeouts(Detect::Leader));
+    let mut cluster = start(Cluster::plan().chunkservers(4));
     let disturb = |cluster: &mut Cluster, load: &Load| {
         load.await_progress(10, DEADLINE);
         let leader = cluster.wait_leader();
@@ -112,7 +112,7 @@ fn a_client_recovers_when_all_its_tokens_and_tickets_are_for_replaced_keys() {
 
 #[test]
 fn a_master_that_missed_the_rotation_follows_but_does_not_lead() {
-    let mut cluster = start(Cluster::plan().short_timeouts(Detect::Leader));
+    let mut cluster = start(Cluster::plan());
     create_next_root(&cluster);
     give_roots(&mut cluster, "m1", &[NEW, OLD]);
     give_roots(&mut cluster, "m2", &[NEW, OLD]);
@@ -191,7 +191,7 @@ fn released_clients_work_with_new_keys() {
     let (Some(first), Some(second)) = (E3B02CA.programs(), FBA1805.programs()) else {
         return;
     };
-    let mut cluster = start(Cluster::plan().masters(1));
+    let mut cluster = start(Cluster::plan().plain().masters(1));
     prepare_retirement(&mut cluster);
     try_to_retire(&cluster).ok();
     for (number, programs) in [first, second].iter().enumerate() {
