@@ -10,7 +10,7 @@
 pub(crate) mod content;
 mod files;
 mod progress;
-mod records;
+pub(crate) mod records;
 pub(crate) mod replicas;
 mod upkeep;
 

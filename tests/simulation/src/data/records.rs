@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use super::{content, progress};
 use crate::{cluster, run, workload};
 
-const PATH: &str = "/data/records";
+pub(crate) const PATH: &str = "/data/records";
 /// All hosts begin their appends at multiples of this time.
 const BEAT_MS: u64 = 500;
 
@@ -28,7 +28,7 @@ enum Outcome {
 /// Each record with its outcome. A record begins with its index in this list.
 static RECORDS: Mutex<Vec<(Bytes, Outcome)>> = Mutex::new(Vec::new());
 
-pub(super) async fn prepare() {
+pub(crate) async fn prepare() {
     let options = CreateOptions::default().parents(true);
     let created = cluster::admin().create_empty(&workload::path(PATH), options).await;
     created.expect("the cluster is healthy");
@@ -40,21 +40,22 @@ pub(super) async fn run(client: &Client) {
         match &file {
             None => file = client.open_file(&workload::path(PATH)).await.ok(),
             Some(_) if fastrand::u8(..40) == 0 => drop(progress::watch("a read", Box::pin(read(client))).await),
-            Some(file) => drop(join_all((0..fastrand::u8(..3)).map(|_| append(file))).await),
+            Some(file) => drop(join_all((0..fastrand::u8(..3)).map(|_| append(file, fastrand::usize(..2_000)))).await),
         }
         let since_beat = kernel::now().as_millis() as u64 % BEAT_MS;
         tokio::time::sleep(Duration::from_millis(BEAT_MS - since_beat)).await;
     }
 }
 
-pub(super) async fn check() {
+pub(crate) async fn check() {
     read(&cluster::admin())
         .await
         .expect("acknowledged records are readable");
 }
 
-async fn append(file: &File) {
-    let body = content::random(fastrand::usize(..2_000));
+/// Appends a record with `length` bytes after its index, and notes the outcome for [`check`].
+pub(crate) async fn append(file: &File, length: usize) -> Result<u64, Error> {
+    let body = content::random(length);
     let (index, record) = {
         let mut records = RECORDS.lock();
         let record = Bytes::from([&(records.len() as u32).to_be_bytes()[..], &body[..]].concat());
@@ -63,11 +64,12 @@ async fn append(file: &File) {
     };
     let result = progress::watch("a shared append", Box::pin(file.append(record))).await;
     tracing::info!(index, result = ?result.as_ref().map_err(ToString::to_string), "an append of a record ended");
-    match result {
-        Ok(offset) => settle(index, Outcome::At(offset)),
+    match &result {
+        Ok(offset) => settle(index, Outcome::At(*offset)),
         Err(error) if error.code() == ErrorCode::OutcomeUnknown => {}
         Err(_) => settle(index, Outcome::Refused),
     }
+    result
 }
 
 /// Records an outcome, which must agree with what the writer and all readers have seen.

@@ -43,6 +43,14 @@ pub(crate) fn damaged_server() -> Option<Host> {
     DAMAGED.get().copied()
 }
 
+fn mark_damaged(server: Host) {
+    assert_eq!(
+        *DAMAGED.get_or_init(|| server),
+        server,
+        "only one server may be damaged"
+    );
+}
+
 impl Fault {
     pub(super) fn applies_to(self, host: Host) -> bool {
         let (is_master, is_chunkserver) = (
@@ -113,7 +121,7 @@ pub(crate) fn chunk_files(host: Host) -> Vec<PathBuf> {
 
 /// Flips a bit in a file of `host`. The `offset` wraps around at the end of the file.
 pub(crate) fn flip_bit(host: Host, path: &Path, offset: u64) {
-    assert_eq!(*DAMAGED.get_or_init(|| host), host, "only one server may be damaged");
+    mark_damaged(host);
     tracing::info!(%host, file = ?path.file_name(), "a bit flips");
     let flipped = kernel::outside(|| {
         let file = File::options().read(true).write(true).open(path)?;
@@ -125,4 +133,36 @@ pub(crate) fn flip_bit(host: Host, path: &Path, offset: u64) {
         file.write_all_at(&[byte[0] ^ 1], offset)
     });
     flipped.expect("the file is writable");
+}
+
+/// Stops a server, and returns a copy of its directory for [`roll_back`].
+pub(crate) async fn stop_and_copy(server: Host) -> PathBuf {
+    // The next process gets a new directory, so this one stays as it is.
+    let copy = cluster::dir(server);
+    cluster::stop(server).await;
+    copy
+}
+
+/// Kills a server, and replaces its directory with an older copy.
+pub(crate) fn roll_back(server: Host, copy: &Path) {
+    destroy(server);
+    disk::move_to_copy(copy, &cluster::dir(server), false);
+}
+
+/// Kills a chunkserver, and gives it empty disks.
+pub(crate) fn wipe(server: Host) {
+    destroy(server);
+    for dir in cluster::disks(server) {
+        kernel::outside(|| std::fs::create_dir_all(&dir)).expect("a directory can be created");
+        disk::mount(&dir, cluster::shape().disk_mib << 20);
+    }
+}
+
+fn destroy(server: Host) {
+    cluster::crash(server);
+    if cluster::chunkservers().contains(&server) {
+        mark_damaged(server);
+    }
+    let dir = cluster::dir(server);
+    kernel::outside(|| std::fs::remove_dir_all(dir)).expect("the directory can be removed");
 }

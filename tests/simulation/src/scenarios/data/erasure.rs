@@ -63,7 +63,7 @@ pub(super) async fn lost_data_and_parity_are_rebuilt() {
 }
 
 pub(super) async fn hung_servers_do_not_stop_a_read_of_a_stripe() {
-    form::<5>(&["timing.suspect=10m", "timing.lost=10m"]).await;
+    form::<5>(NO_DETECTION).await;
     let file = encoded_file().await;
     // The second server is the first proxy for the shard on the first.
     file.holders().await[..2].iter().for_each(|server| server.hang());
@@ -159,4 +159,31 @@ pub(super) async fn a_target_crashes_at_each_step_of_a_stripe() {
 
 pub(super) async fn the_power_fails_at_each_step_of_a_stripe() {
     interrupt_each_step(async || all_servers().into_iter().for_each(cluster::cut_power)).await;
+}
+
+pub(super) async fn a_stripe_with_too_few_shards_is_unreadable_until_one_returns() {
+    form_with_one_master::<5>(&[]).await;
+    let file = encoded_file().await;
+    let holders = file.holders().await;
+    holders[1..4].iter().copied().for_each(cluster::crash);
+    await_finding("CHUNKS_MISSING", Some(7)).await;
+    let mut download = Download::start(&file).await;
+    assert_fails(download.finish().await, 5, &["/cold/file"]);
+
+    tokio::join!(file.assert_intact(), async {
+        sleep(Duration::from_secs(3)).await;
+        cluster::start(holders[3]);
+    });
+    await_finding("CHUNKS_MISSING", None).await;
+    // Repair doubles up on the three servers, and spreads the shards again when the others return.
+    await_finding("STRIPES_CROWDED", Some(8)).await;
+    start_all().await;
+    run::until("each shard has its own server", DEADLINE, async || {
+        let holders = file.holders().await;
+        holders.len() == 5 && BTreeSet::from_iter(holders).len() == 5
+    })
+    .await;
+    await_stored(5).await;
+    await_finding("STRIPES_CROWDED", None).await;
+    assert_survives_two_losses(&file).await;
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gabion_protocol::messages::master::{ChunkProblem, ReplicaState};
+use gabion_protocol::messages::master::{AdminState, AdminStateChange, ChunkProblem, Health, ReplicaState};
 use gabion_simulated_kernel::Host;
 use tokio::time::{Instant, sleep};
 
@@ -122,13 +122,7 @@ pub(super) async fn a_degraded_file_is_topped_up() {
     let [_, _, c3] = form(&[]).await;
     cluster::crash(c3);
     let files = [File::upload("/small", 500).await, File::upload("/large", 5 * MIB).await];
-    let is_degraded = async |file: &File| {
-        cluster::admin()
-            .stat(&file.path)
-            .await
-            .expect("the file exists")
-            .degraded
-    };
+    let is_degraded = async |file: &File| file.entry().await.degraded;
     for file in &files {
         assert!(is_degraded(file).await);
     }
@@ -178,4 +172,71 @@ pub(super) async fn a_reader_refuses_a_damaged_block() {
     let read = async { assert_eq!(reader.read_at(0, 10).await.expect("c2 returns"), file.bytes[..10]) };
     tokio::join!(read, restart);
     assert_clean().await;
+}
+
+pub(super) async fn maintenance_holds_repair_back_until_it_expires() {
+    let [c1, c2, c3, c4] = form_with_one_master(&[]).await;
+    let files = [
+        File::upload_to(&[c1, c2, c3], "/large", MIB).await,
+        File::upload_to(&[c1, c2, c3], "/small", KIB).await,
+    ];
+    let (id, before) = (server_state(c1).await.info.server, Rows::read().await.chunks);
+    let maintain = async |for_ms| {
+        operator()
+            .set_admin_state(id, AdminStateChange::Maintain { for_ms })
+            .await
+    };
+    begin_maintenance(&[c2, c3]).await;
+    assert_fails(maintain(600_000).await, 4, &["only readable replica"]);
+    end_maintenance(&[c2, c3]).await;
+    maintain(600_000).await.expect("two other replicas are readable");
+    assert!(matches!(
+        server_state(c1).await.condition,
+        AdminState::Maintenance { .. }
+    ));
+
+    cluster::crash(c1);
+    await_health(c1, Health::Lost).await;
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(Rows::read().await.chunks, before, "repair has not waited");
+    assert_intact(&files).await;
+    start_all().await;
+    assert_eq!(Rows::read().await.chunks, before, "the server has returned in time");
+
+    end_maintenance(&[c1]).await;
+    maintain(10_000).await.expect("two other replicas are readable");
+    cluster::retire(c1);
+    await_redundancy().await;
+    assert_eq!(server_state(c1).await.condition, AdminState::InService);
+    assert!(files[0].holders().await.contains(&c4));
+    assert_intact(&files).await;
+    remove_server(id).await;
+    assert_clean().await;
+}
+
+pub(super) async fn replicas_follow_the_count_of_their_file() {
+    form::<10>(&[SLOW_HEARTBEAT]).await;
+    let mut files = Vec::new();
+    for (path, length) in [("/small", 5_000), ("/large", MIB + 7)] {
+        files.push(
+            File::try_upload(&cluster::admin(), path, length, 10)
+                .await
+                .expect("there are ten servers"),
+        );
+    }
+    assert_eq!(stored_replicas(), 30);
+    for count in [10, 2, 5, 1] {
+        for file in &files {
+            file.open().await.set_replicas(count).await.expect("the masters answer");
+        }
+        if count == 5 {
+            crash_leader().await;
+        }
+        await_stored(3 * u64::from(count)).await;
+        assert_clean().await;
+        for file in &files {
+            assert_eq!(file.entry().await.replicas, count);
+            file.assert_intact().await;
+        }
+    }
 }

@@ -3,19 +3,12 @@
 use std::time::Duration;
 
 use gabion_client::{Client, CreateOptions};
-use gabion_protocol::keys::Role;
 use gabion_simulated_kernel::{self as kernel, Host, Link, disk};
 
 use super::steps::*;
 use crate::data::{content, replicas};
 use crate::faults::network::set_links;
 use crate::{cluster, run, trace, workload};
-
-async fn connect(wait: Duration) -> Client {
-    let mut config = cluster::client_config(Role::Client, "writer");
-    config.wait = wait;
-    cluster::connect(config).await
-}
 
 /// Writes a file whose chunk comes from a pool.
 async fn write_small_file(client: &Client) -> File {
@@ -38,7 +31,10 @@ pub(super) async fn an_impatient_writer_leaves_out_the_server_whose_disk_hangs()
     let log = File::upload("/log", 100).await;
     for is_append in [false, true] {
         for hung in servers {
-            let (client, before) = (connect(Duration::from_secs(3)).await, failed_attempts());
+            let (client, before) = (
+                connect(|config| config.wait = Duration::from_secs(3)).await,
+                failed_attempts(),
+            );
             let faults = disk::Faults {
                 hangs_until: kernel::now() + DEADLINE,
                 ..disk::Faults::default()
@@ -61,7 +57,7 @@ pub(super) async fn an_impatient_writer_leaves_out_the_server_whose_disk_hangs()
 
 pub(super) async fn discarded_chunk_pools_do_not_grow() {
     let servers = form::<3>(&[]).await;
-    let (client, writer) = (connect(DEADLINE).await, Host::current());
+    let (client, writer) = (connect(|config| config.wait = DEADLINE).await, Host::current());
     let cut = Link {
         is_cut: true,
         ..Link::default()

@@ -1,27 +1,50 @@
 //! The steps and assertions that these scenarios share.
 
+use std::path::Path;
 use std::time::Duration;
 
-use bytes::Bytes;
-use gabion_protocol::messages::master::{AdminStateChange, Health, ReplicaState};
-use gabion_protocol::{ChunkId, FsPath};
-use gabion_simulated_kernel::{Host, Link};
+use gabion_client::{Client, Config, Operator, Role};
+use gabion_protocol::ServerId;
+use gabion_protocol::messages::master::{AdminStateChange, Health, ServerState};
+use gabion_simulated_kernel::{Host, Link, disk};
 use gabion_state::key::Chunk;
 
+pub(crate) use super::file::File;
+pub(super) use super::file::{Download, assert_intact};
 use crate::cluster::{self, Shape};
-use crate::data::content::{self, MIB};
 use crate::data::replicas::{self, Rows};
 use crate::faults::network::set_links;
-use crate::{masters, run, workload};
+pub(super) use crate::scenarios::reports::assert_fails;
+use crate::scenarios::reports::await_overview;
+use crate::{masters, run};
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
+/// Raft's heartbeats are most of the work of an idle cluster, so this setting makes a long scenario cheaper.
+pub(super) const SLOW_HEARTBEAT: &str = "raft.heartbeat=500ms";
+/// With these settings, the masters do not notice a failed chunkserver within a scenario.
+pub(super) const NO_DETECTION: &[&str] = &["timing.suspect=10m", "timing.lost=10m"];
 
 /// Forms a cluster with these further settings of the masters, starts the audit of its replicas, and returns its chunkservers.
 pub(crate) async fn form<const CHUNKSERVERS: usize>(settings: &[&str]) -> [Host; CHUNKSERVERS] {
+    form_from(Shape::default(), settings).await
+}
+
+/// As [`form`], but with a single master, which makes long waits much cheaper.
+pub(super) async fn form_with_one_master<const CHUNKSERVERS: usize>(settings: &[&str]) -> [Host; CHUNKSERVERS] {
+    form_from(one_master(), settings).await
+}
+
+pub(super) fn one_master() -> Shape {
     let mut shape = Shape {
-        chunkservers: CHUNKSERVERS as u64,
+        masters: 1,
         ..Shape::default()
     };
+    shape.master_settings.push(SLOW_HEARTBEAT.to_owned());
+    shape
+}
+
+pub(super) async fn form_from<const CHUNKSERVERS: usize>(mut shape: Shape, settings: &[&str]) -> [Host; CHUNKSERVERS] {
+    shape.chunkservers = CHUNKSERVERS as u64;
     shape.master_settings.extend(settings.iter().map(ToString::to_string));
     cluster::form(shape).await;
     // The scenarios decide where replicas are stored.
@@ -36,59 +59,11 @@ pub(crate) async fn form<const CHUNKSERVERS: usize>(settings: &[&str]) -> [Host;
         .expect("all chunkservers have started")
 }
 
-/// A file with its expected content.
-pub(super) struct File {
-    pub(super) path: FsPath,
-    pub(super) bytes: Bytes,
-}
-
-impl File {
-    /// Uploads a file in chunks of 4 MiB.
-    pub(super) async fn upload(path: &str, length: usize) -> Self {
-        let (path, bytes) = (workload::path(path), content::random(length));
-        let uploaded = content::upload(&cluster::admin(), &path, &bytes, 4 * MIB).await;
-        uploaded.expect("enough chunkservers are running");
-        Self { path, bytes }
-    }
-
-    /// Uploads a file to exactly these servers.
-    pub(super) async fn upload_to(servers: &[Host], path: &str, length: usize) -> Self {
-        let mut others = cluster::chunkservers();
-        others.retain(|server| !servers.contains(server));
-        begin_maintenance(&others).await;
-        let file = Self::upload(path, length).await;
-        await_exact_replicas().await;
-        end_maintenance(&others).await;
-        file
-    }
-
-    pub(super) async fn assert_intact(&self) {
-        let read = cluster::admin().read(&self.path).await.expect("the file is readable");
-        assert!(read == self.bytes, "{} has the wrong content", self.path);
-    }
-
-    /// Returns its chunks in order, or the shards of those that are encoded.
-    pub(super) async fn chunks(&self) -> Vec<ChunkId> {
-        let (_, stored) = cluster::admin()
-            .locate_stored(&self.path)
-            .await
-            .expect("the file exists");
-        stored.iter().map(|stored| stored.extent.chunk).collect()
-    }
-
-    /// Returns the running servers with a live replica of each of [`Self::chunks`].
-    pub(super) async fn holders(&self) -> Vec<Host> {
-        let (chunks, rows) = (self.chunks().await, Rows::read().await);
-        let holders = chunks.iter().flat_map(|chunk| rows.holders(*chunk, ReplicaState::Live));
-        holders.filter(|host| host.is_up()).collect()
-    }
-}
-
-pub(super) async fn begin_maintenance(servers: &[Host]) {
+pub(crate) async fn begin_maintenance(servers: &[Host]) {
     set_admin_state(servers, AdminStateChange::Maintain { for_ms: 3_600_000 }).await;
 }
 
-pub(super) async fn end_maintenance(servers: &[Host]) {
+pub(crate) async fn end_maintenance(servers: &[Host]) {
     set_admin_state(servers, AdminStateChange::Serve).await;
 }
 
@@ -148,17 +123,17 @@ pub(super) async fn await_rows(what: &str, condition: impl Fn(&Rows) -> bool) {
 }
 
 /// Returns the number of replicas and shards on the running chunkservers.
-pub(super) fn stored_replicas() -> u64 {
+pub(crate) fn stored_replicas() -> u64 {
     let stores = cluster::chunkservers().into_iter().filter_map(cluster::store);
     stores.map(|store| store.load().chunks).sum()
 }
 
-pub(super) async fn await_stored(count: u64) {
+pub(crate) async fn await_stored(count: u64) {
     let what = format!("exactly {count} replicas and shards are stored");
     run::until(&what, DEADLINE, async || stored_replicas() == count).await;
 }
 
-async fn await_exact_replicas() {
+pub(super) async fn await_exact_replicas() {
     let is_exact = |chunk: &Chunk| {
         let wanted = if chunk.is_encoded() { 0 } else { chunk.wanted.into() };
         chunk.replicas.len() == wanted && chunk.live() == wanted
@@ -175,4 +150,54 @@ pub(crate) async fn assert_clean() {
     replicas::await_redundancy().await;
     await_exact_replicas().await;
     masters::state::check().await;
+}
+
+pub(super) fn operator() -> Operator {
+    cluster::admin().operator()
+}
+
+/// Connects with a client key, after `adjust` has changed the default settings.
+pub(super) async fn connect(adjust: impl FnOnce(&mut Config)) -> Client {
+    let mut config = cluster::client_config(Role::Client, "writer");
+    adjust(&mut config);
+    cluster::connect(config).await
+}
+
+/// Returns the most recent registration of a chunkserver.
+pub(super) async fn server_state(server: Host) -> ServerState {
+    let (_, servers) = operator().servers().await.expect("the masters answer");
+    let found = servers.into_iter().rfind(|state| state.info.name == server.to_string());
+    found.expect("the server is registered")
+}
+
+pub(super) async fn await_health(server: Host, health: Health) {
+    run::until(&format!("{server} is {health:?}"), DEADLINE, async || {
+        server_state(server).await.info.health == health
+    })
+    .await;
+}
+
+/// Removes a chunkserver without force, and waits until its row is gone.
+pub(super) async fn remove_server(id: ServerId) {
+    let removed = operator().set_admin_state(id, AdminStateChange::Remove).await;
+    removed.expect("no chunk needs the server");
+    await_rows("the server's row is gone", |rows| !rows.hosts.contains_key(&id)).await;
+}
+
+/// Waits until the health check `code` has a finding, and health has this exit code. With `None`, the finding must be gone.
+pub(super) async fn await_finding(code: &str, exit_code: Option<u8>) {
+    await_overview(&format!("{code} with the exit code {exit_code:?}"), |overview| {
+        let found = overview.findings.iter().find(|finding| finding.code == code);
+        (found.map(|_| overview.exit_code()) == exit_code).then_some(())
+    })
+    .await;
+}
+
+/// Lets another program fill the disks below `dir`, except for `free_bytes`.
+pub(super) fn fill_disks(dir: &Path, free_bytes: usize) {
+    let faults = disk::Faults {
+        free_bytes: Some(free_bytes as u64),
+        ..disk::Faults::default()
+    };
+    disk::set_faults(dir, faults);
 }

@@ -1,8 +1,8 @@
-//! Garbage collection and compaction keep all data, although servers crash.
+//! Garbage collection removes all garbage and nothing else, although servers crash.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
+use gabion_client::CreateOptions;
 use tokio::time::sleep;
 
 use super::steps::*;
@@ -10,6 +10,7 @@ use crate::cluster::{self, Shape};
 use crate::data::content::{self, KIB, MIB};
 use crate::data::replicas;
 use crate::faults::disks::chunk_files;
+use crate::workload::path;
 use crate::{run, trace};
 
 pub(super) async fn restarts_delete_nothing() {
@@ -24,54 +25,6 @@ pub(super) async fn restarts_delete_nothing() {
     }
     assert_eq!(trace::counted("replica deleted"), 0);
     file.assert_intact().await;
-    assert_clean().await;
-}
-
-async fn append_pieces(file: &mut File, count: usize) {
-    let handle = cluster::admin().open_file(&file.path).await.expect("the file exists");
-    let mut bytes = file.bytes.to_vec();
-    for _ in 0..count {
-        let piece = content::random(fastrand::usize(100..4_000));
-        assert_eq!(
-            handle.append(piece.clone()).await.expect("the cluster is healthy"),
-            bytes.len() as u64
-        );
-        bytes.extend_from_slice(&piece);
-    }
-    file.bytes = bytes.into();
-}
-
-pub(super) async fn compaction_survives_the_crash_of_a_builder() {
-    let [builders @ .., c4] = form::<4>(&["timing.token=10s", "timing.suspect=60s", "timing.lost=60s"]).await;
-    let mut file = File::upload("/log", 0).await;
-    let status = async || {
-        cluster::admin()
-            .operator()
-            .compaction_status()
-            .await
-            .expect("the masters answer")
-    };
-    for victim in builders {
-        // The first pieces are spread over all four servers. Without c4, the other three must each build the large chunk.
-        append_pieces(&mut file, 70).await;
-        begin_maintenance(&[c4]).await;
-        append_pieces(&mut file, 30).await;
-        victim.hang();
-        run::until("a compaction begins", DEADLINE, async || status().await.under_way > 0).await;
-        cluster::crash(victim);
-        file.assert_intact().await;
-        end_maintenance(&[c4]).await;
-        start_all().await;
-    }
-    run::until("the file is compacted", DEADLINE, async || {
-        let status = status().await;
-        status.under_way + status.waiting == 0
-    })
-    .await;
-    let extents = file.chunks().await;
-    assert!(extents.len() <= 24, "{} extents are left", extents.len());
-    file.assert_intact().await;
-    await_stored(3 * BTreeSet::from_iter(extents).len() as u64).await;
     assert_clean().await;
 }
 
@@ -123,4 +76,56 @@ pub(super) async fn log_cleaning_keeps_live_chunks_through_a_power_cut() {
     for file in kept {
         file.assert_intact().await;
     }
+}
+
+/// The garbage comes from removed, replaced and abandoned files. One server is down during the removals.
+pub(super) async fn only_garbage_leaves_the_disks() {
+    let servers = form_with_one_master::<3>(&["timing.token=5s", "timing.upload_lease=20s"]).await;
+    let files_on_disk = || servers.map(chunk_files).concat().len();
+    let await_counts = async |files, replicas| {
+        let what = format!("{files} chunk files and {replicas} replicas are left");
+        run::until(&what, DEADLINE, async || {
+            stored_replicas() == replicas && files_on_disk() == files
+        })
+        .await;
+    };
+    let mut kept = vec![File::upload("/kept", MIB).await, File::upload("/small", KIB).await];
+    let removed = [
+        File::upload("/removed", MIB).await,
+        File::upload("/removed-small", KIB).await,
+    ];
+    File::upload("/replaced", MIB).await;
+    await_counts(9, 15).await;
+    cluster::crash(servers[2]);
+    for file in removed {
+        file.delete().await;
+    }
+    kept.push(File::upload("/replaced", 500).await);
+    assert!(kept[2].entry().await.degraded);
+    await_stored(6).await;
+    start_all().await;
+    await_counts(3, 9).await;
+
+    let writer = cluster::add_client("writer", async || {
+        let upload = connect(|_| ())
+            .await
+            .create(&path("/never"), CreateOptions::default())
+            .await;
+        let mut upload = upload.expect("the cluster is healthy");
+        upload
+            .write(content::random(3 * MIB))
+            .await
+            .expect("the cluster is healthy");
+        std::future::pending().await
+    });
+    run::until("the upload reaches the disks", DEADLINE, async || files_on_disk() > 3).await;
+    cluster::retire(writer);
+    await_counts(3, 9).await;
+    assert_fails(cluster::admin().stat(&path("/never")).await, 3, &[]);
+    assert_intact(&kept).await;
+    assert_clean().await;
+    for file in kept {
+        file.delete().await;
+    }
+    await_counts(0, 0).await;
 }
