@@ -84,3 +84,20 @@ impl Gate {
         self.0.iter().for_each(|valve| valve.close_after(bytes));
     }
 }
+
+/// Kills all chunkservers, and runs `check` while the masters count them as lost. The timeouts are short only during that time,
+/// so they cannot expire for a healthy server.
+pub(crate) fn with_all_chunkservers_lost(cluster: &mut Cluster, check: impl FnOnce(&mut Cluster)) {
+    let configure = |cluster: &Cluster, changes: [&str; 2]| {
+        for change in changes {
+            let line = format!("admin config {change} --apply");
+            cluster.operator().args(line.split(' ')).run().ok();
+        }
+    };
+    let names = cluster.chunkservers();
+    names.iter().for_each(|name| cluster.kill(name));
+    configure(cluster, ["set timing.suspect 2s", "set timing.lost 2s"]);
+    names.iter().for_each(|name| cluster.wait_lost(name));
+    check(cluster);
+    configure(cluster, ["reset timing.lost", "reset timing.suspect"]);
+}

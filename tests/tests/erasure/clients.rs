@@ -16,7 +16,8 @@ fn a_released_client_reads_throughout() {
     let Some(programs) = FBA1805.programs() else {
         return;
     };
-    let mut cluster = plan(5).short_tokens().start();
+    // That release has no TLS.
+    let mut cluster = plan(5).plain().short_tokens().start();
     let chunk = scaled(3, 24) * MIB;
     let files = [upload_with(
         &cluster,

@@ -125,7 +125,7 @@ fn download_through(cluster: &mut Cluster, fault: Fault) {
 }
 
 fn all_faults(chunkservers: u64) {
-    let plan = Cluster::plan().short_timeouts(Detect::Stalls);
+    let plan = Cluster::plan().masters(1).short_timeouts(Detect::Stalls);
     let mut cluster = plan.chunkservers(chunkservers).start();
     for fault in [Fault::Killed, Fault::Hung] {
         upload_through(&mut cluster, fault);
@@ -221,7 +221,7 @@ fn many_unreachable_files_cost_one_wait() {
     let (dead, hung) = ("c1", "c3");
     let holders = [(dead, 0..56), (hung, 56..60), ("c2", 60..64)];
     let (gone, readable) = (0..60, 60..64);
-    let plan = Cluster::plan().short_timeouts(Detect::Chunkservers);
+    let plan = Cluster::plan().masters(1).short_timeouts(Detect::Chunkservers);
     let mut cluster = plan.master_tables("[timing]\nlost = \"10m\"").start();
     let dir = cluster.scratch("tree");
     std::fs::create_dir(&dir).unwrap();
@@ -239,6 +239,7 @@ fn many_unreachable_files_cost_one_wait() {
     let out = cluster.scratch("out");
     let tool = cluster
         .gabion()
+        .env("GABION_WAIT", "1h")
         .args(["--wait", "5s", "download", "-r", "-j", "2", "/tree"]);
     let paths: Vec<_> = gone.clone().map(|number| format!("/tree/{}", name(number))).collect();
     let mut words = vec!["60 of 64 files could not be downloaded", "UNREACHABLE"];

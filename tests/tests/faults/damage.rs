@@ -81,7 +81,7 @@ fn damage_while_down(
 /// told as damage (7), and no file appears.
 #[test]
 fn a_bit_in_a_data_file() {
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::plan().masters(1).start();
     let Files(files) = fill(&cluster);
     let chunk_of = |path: &str| cluster.locate(path).extents[1].chunk;
     let (chunk, hopeless) = (chunk_of("/d/f0"), chunk_of("/d/f1"));
@@ -228,7 +228,7 @@ fn a_bit_in_a_masters_log(cluster: &mut Cluster, files: &[(String, Vec<u8>)]) {
 /// stored before its CRC was compared would break it, and so would a writer that does not avoid such a server.
 #[test]
 fn bits_that_flip_on_the_wire() {
-    let mut cluster = Cluster::plan().plain().prepare();
+    let mut cluster = Cluster::plan().masters(1).plain().prepare();
     let listen = cluster.spare_address(1);
     cluster.advertise(VICTIM, &listen);
     let target = cluster.node(VICTIM).address.clone();

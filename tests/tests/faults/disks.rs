@@ -3,11 +3,11 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use gabion_protocol::messages::master::{Load, ReplicaState};
 use gabion_tests::binaries::binary;
-use gabion_tests::cluster::{Cluster, in_state};
+use gabion_tests::cluster::{Cluster, Plan, in_state};
 use gabion_tests::disk::SmallDisk;
 use gabion_tests::files::assert_right;
 use gabion_tests::skip::skip;
@@ -66,6 +66,16 @@ fn assert_whole_after_restart(cluster: &mut Cluster, files: &Files) {
     cluster.assert_undamaged();
 }
 
+/// Plans a cluster whose victim also has the disk `second`. All other disks are on the same file system, because a difference in
+/// utilisation would skew placement and start rebalancing.
+fn two_disks(second: &Path) -> Plan {
+    let mut plan = Cluster::plan().masters(1).chunkserver_lines("reserve = \"32MiB\"");
+    for name in [VICTIM, "c2", "c3", "c4"] {
+        plan = plan.dir(name, &second.with_file_name(name));
+    }
+    plan.second_dir(VICTIM, second)
+}
+
 fn load(cluster: &Cluster) -> Load {
     let servers = cluster.fresh_status().servers;
     servers.into_iter().find(|server| server.name == VICTIM).unwrap().load
@@ -95,7 +105,7 @@ fn name_of(path: &str) -> String {
 #[test]
 fn a_chunk_whose_sync_failed_is_never_acknowledged() {
     strace_or_skip!("a_chunk_whose_sync_failed_is_never_acknowledged");
-    let mut cluster = Cluster::plan().chunkservers(4).short_tokens().start();
+    let mut cluster = Cluster::plan().masters(1).chunkservers(4).short_tokens().start();
     let mut files = cluster.placing_on(&[VICTIM, "c2", "c3"], || upload_whole(&cluster, "before", 4));
     let mut acknowledged = counted_on_victim(&cluster, &files);
     let log = cluster.scratch("strace");
@@ -152,7 +162,7 @@ fn a_chunk_whose_sync_failed_is_never_acknowledged() {
 #[test]
 fn an_index_whose_sync_failed_ends_its_disk() {
     strace_or_skip!("an_index_whose_sync_failed_ends_its_disk");
-    let mut cluster = Cluster::plan().chunkservers(4).short_tokens().start();
+    let mut cluster = Cluster::plan().masters(1).chunkservers(4).start();
     // Without c4, the victim gets a replica of every chunk, and no other server can replace it.
     cluster.begin_maintenance(&["c4"]);
     let mut files = upload_whole(&cluster, "before", 4);
@@ -229,13 +239,11 @@ fn a_file_that_cannot_be_read_is_set_aside() {
 /// the other disk serves. Mounted again, it is as if nothing had happened.
 #[test]
 fn a_disk_that_is_not_mounted_is_not_a_new_one() {
-    // Otherwise the masters replace the unavailable replicas before the test has looked at them.
-    let plan = Cluster::plan()
-        .short_tokens()
-        .master_tables("[inventory]\nquiet = \"10m\"");
     let base = tempfile::tempdir().unwrap();
     let second = base.path().join("second");
-    let mut cluster = plan.second_dir(VICTIM, &second).start();
+    // Otherwise the masters replace the unavailable replicas before the test has looked at them.
+    let plan = two_disks(&second).master_tables("[inventory]\nquiet = \"10m\"");
+    let mut cluster = plan.start();
     let first = cluster.node(VICTIM).dir.clone();
     let mut files = upload_whole(&cluster, "before", 8);
     let on_second = damage::chunk_files(&second).len();
@@ -279,9 +287,9 @@ fn a_disk_that_is_not_mounted_is_not_a_new_one() {
 fn health_is_not_ok_from_the_swap_of_a_disk_until_its_replicas_are_repaired() {
     let base = tempfile::tempdir().unwrap();
     let second = base.path().join("second");
-    let plan = Cluster::plan().masters(1).chunkservers(4).short_tokens();
+    let plan = two_disks(&second).chunkservers(4);
     let plan = plan.master_tables("[inventory]\nquiet = \"10m\"");
-    let mut cluster = plan.second_dir(VICTIM, &second).start();
+    let mut cluster = plan.start();
     cluster.placing_on(&[VICTIM, "c2", "c3"], || upload_whole(&cluster, "f", 4));
     assert!(!damage::chunk_files(&second).is_empty());
     cluster.stop(VICTIM);
@@ -310,8 +318,7 @@ fn health_is_not_ok_from_the_swap_of_a_disk_until_its_replicas_are_repaired() {
 fn a_disk_whose_directory_vanishes_is_reported_and_its_replicas_are_replaced() {
     let base = tempfile::tempdir().unwrap();
     let second = base.path().join("second");
-    let plan = Cluster::plan().masters(1).chunkservers(4).short_tokens();
-    let cluster = plan.second_dir(VICTIM, &second).start();
+    let cluster = two_disks(&second).chunkservers(4).start();
     let files = cluster.placing_on(&[VICTIM, "c2", "c3"], || upload_whole(&cluster, "f", 8));
     assert!(!damage::chunk_files(&second).is_empty());
     // In one step, because the server may create files meanwhile.
@@ -333,8 +340,7 @@ fn a_disk_that_does_not_tell_its_room_stops_nothing_else() {
     strace_or_skip!("a_disk_that_does_not_tell_its_room_stops_nothing_else");
     let base = tempfile::tempdir().unwrap();
     let second = base.path().join("second");
-    let plan = Cluster::plan().second_dir(VICTIM, &second);
-    let mut cluster = plan.start();
+    let mut cluster = two_disks(&second).start();
     let mut files = upload(&cluster, "before", 4);
     let log = cluster.scratch("strace");
     // Each call, of whichever thread, takes ten minutes before it fails.
@@ -355,7 +361,7 @@ fn a_disk_that_does_not_tell_its_room_stops_nothing_else() {
 /// whoever starts servers again by himself does not do it for ever.
 #[test]
 fn a_server_that_must_not_start_again_says_so() {
-    let mut cluster = Cluster::plan().start();
+    let mut cluster = Cluster::plan().masters(1).start();
     for (node, part) in [("m1", "boot"), ("c1", "disk.id")] {
         cluster.stop(node);
         std::fs::remove_file(cluster.node(node).dir.join(part)).unwrap();
@@ -378,12 +384,12 @@ fn a_dead_disk_takes_its_chunks_along_but_not_its_server() {
     if let Some(why) = SmallDisk::cannot_cut_power() {
         return skip(test, &why);
     }
-    let plan = Cluster::plan().chunkservers(4).short_tokens();
+    let plan = Cluster::plan().masters(1).chunkservers(4);
     let plan = plan.chunkserver_lines("reserve = \"8MiB\"");
     let plan = plan.dir(VICTIM, &one.path().join("data"));
     let mut cluster = plan.second_dir(VICTIM, &other.path().join("data")).prepare();
     // The fourth comes later, so that each chunk has a replica on the victim.
-    for name in ["m1", "m2", "m3", VICTIM, "c2", "c3"] {
+    for name in ["m1", VICTIM, "c2", "c3"] {
         cluster.start(name);
     }
     cluster.wait_ready();

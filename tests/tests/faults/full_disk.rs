@@ -36,8 +36,8 @@ const SMALL_CHUNKS: &str = "[cluster]\nchunk_size = \"4MiB\"\n";
 fn one_full_chunkserver_is_not_noticed() {
     let disk = disk_or_skip!(96 * MIB, "one_full_chunkserver_is_not_noticed");
     let plan = Cluster::plan()
+        .masters(1)
         .chunkservers(4)
-        .short_tokens()
         .master_tables(SMALL_CHUNKS)
         .chunkserver_lines(SMALL_RESERVE);
     let mut cluster = plan.dir("c1", &disk.path().join("data")).start();
@@ -79,6 +79,7 @@ fn two_full_chunkservers_leave_two_copies() {
         disk_or_skip!(96 * MIB, "two_full_chunkservers_leave_two_copies"),
     ];
     let mut plan = Cluster::plan()
+        .masters(1)
         .chunkservers(4)
         .short_tokens()
         .master_tables(SMALL_CHUNKS)
@@ -147,6 +148,7 @@ fn when_all_chunkservers_are_full_removing_helps() {
         disk_or_skip!(96 * MIB, "when_all_chunkservers_are_full_removing_helps"),
     ];
     let mut plan = Cluster::plan()
+        .masters(1)
         .short_tokens()
         .master_tables(SMALL_CHUNKS)
         .chunkserver_lines(SMALL_RESERVE);
@@ -211,6 +213,7 @@ fn disks_full_to_the_last_byte_recover_by_themselves() {
     ];
     // No reserve, which is there to prevent just this.
     let mut plan = Cluster::plan()
+        .masters(1)
         .short_tokens()
         .master_tables(SMALL_CHUNKS)
         .chunkserver_lines("reserve = \"0\"\n");
@@ -485,7 +488,7 @@ fn a_master_that_finds_its_disk_full_goes_on() {
 #[test]
 fn a_full_client_disk_leaves_no_half_file() {
     let disk = disk_or_skip!(16 * MIB, "a_full_client_disk_leaves_no_half_file");
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::borrowed();
     let upload = cluster.gabion().args(["upload", "-", "/f"]);
     cluster.assert_stored(upload.run_with(&content::bytes(1, 30 * MIB)));
     let dir = disk.path().join("downloads");

@@ -17,7 +17,7 @@ const REFUSED: &str = "ignoring instructions from a stale leader";
 /// having heard the next, would break it.
 #[test]
 fn a_late_drop_takes_no_copy_that_is_wanted_again() {
-    let mut cluster = Cluster::plan().short_tokens().plain().prepare();
+    let mut cluster = Cluster::plan().plain().prepare();
     let late = LateOrders::default();
     for (number, master) in cluster.masters().iter().enumerate() {
         let listen = cluster.spare_address(number as u16);

@@ -4,7 +4,7 @@
 
 use gabion_tests::cluster::Cluster;
 use gabion_tests::load::Load;
-use gabion_tests::{DEADLINE, Detect, MIB, content, damage, scaled, until};
+use gabion_tests::{DEADLINE, MIB, content, damage, scaled, until};
 use std::io::Write as _;
 
 /// Every process is killed at once in mid-upload, then all are started, in any order, without a hand's
@@ -12,7 +12,7 @@ use std::io::Write as _;
 /// that was only in memory would break it.
 #[test]
 fn everything_killed_at_once_comes_back_with_all_that_was_acked() {
-    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
+    let mut cluster = Cluster::plan().start();
     for round in 0..scaled(2, 5) {
         let load = Load::start(&cluster, 4);
         load.await_progress(60, DEADLINE);
@@ -50,7 +50,7 @@ fn everything_killed_at_once_comes_back_with_all_that_was_acked() {
 /// A seal acknowledged before its sync, or an index row before its data, would break it.
 #[test]
 fn a_chunkserver_killed_in_mid_write_keeps_what_it_acked() {
-    let mut cluster = Cluster::plan().start();
+    let mut cluster = Cluster::plan().masters(1).start();
     let load = Load::start(&cluster, 4);
     for round in 0..scaled(4, 12) {
         let victim = format!("c{}", 1 + round % 3);

@@ -11,6 +11,8 @@ use gabion_tests::cluster::{Cluster, in_state};
 use gabion_tests::files::Files;
 use gabion_tests::{DEADLINE, Detect, damage, scaled, until};
 
+use crate::common::with_all_chunkservers_lost;
+
 fn swap(one: &Path, other: &Path) {
     let aside = one.with_extension("aside");
     std::fs::rename(one, &aside).unwrap();
@@ -59,26 +61,25 @@ fn an_emptied_server_is_filled_again() {
 /// back, all is as it was.
 #[test]
 fn disks_of_two_servers_in_each_others_place_are_refused() {
-    // The masters ask a server to retry, and do not refuse it, until the holder of its name is suspect.
-    let mut cluster = Cluster::plan().short_timeouts(Detect::Chunkservers).start();
+    let mut cluster = Cluster::plan().masters(1).start();
     let files = Files::upload(&cluster, 2, 8);
     let (one, other) = (cluster.node("c1").dir.clone(), cluster.node("c2").dir.clone());
-    cluster.stop("c1");
-    cluster.stop("c2");
-    let held = [damage::chunk_files(&one), damage::chunk_files(&other)].concat().len();
-    assert!(held > 0);
-    swap(&one, &other);
-    for name in ["c1", "c2"] {
-        cluster.start(name);
-        let (ended_well, said) = cluster.wait_ended(name, DEADLINE);
-        assert!(!ended_well, "{name} serves another's disk: {said}");
-        assert!(said.contains("another"), "{name} says why: {said}");
-        let now = [damage::chunk_files(&one), damage::chunk_files(&other)].concat().len();
-        assert_eq!(now, held, "nothing is removed on doubt");
-    }
-    swap(&one, &other);
-    cluster.start("c1");
-    cluster.start("c2");
+    // The masters ask a server to retry, and do not refuse it, until the holder of its name is suspect.
+    with_all_chunkservers_lost(&mut cluster, |cluster| {
+        let held = [damage::chunk_files(&one), damage::chunk_files(&other)].concat().len();
+        assert!(held > 0);
+        swap(&one, &other);
+        for name in ["c1", "c2"] {
+            cluster.start(name);
+            let (ended_well, said) = cluster.wait_ended(name, DEADLINE);
+            assert!(!ended_well, "{name} serves another's disk: {said}");
+            assert!(said.contains("another"), "{name} says why: {said}");
+            let now = [damage::chunk_files(&one), damage::chunk_files(&other)].concat().len();
+            assert_eq!(now, held, "nothing is removed on doubt");
+        }
+        swap(&one, &other);
+    });
+    cluster.start_all();
     cluster.wait_ready();
     files.assert_right(&cluster);
     cluster.await_exact(&files.chunks(&cluster), 3);
@@ -96,7 +97,7 @@ fn a_disk_of_another_cluster_is_refused() {
     let (our_dir, their_dir) = (ours.node("c1").dir.clone(), theirs.node("c1").dir.clone());
     let held = [&our_dir, &their_dir].map(|dir| damage::chunk_files(dir));
     assert!(held.iter().all(|files| !files.is_empty()));
-    let keep = ours.scratch("kept");
+    let keep = our_dir.with_extension("kept");
     std::fs::rename(&our_dir, &keep).unwrap();
     std::fs::rename(&their_dir, &our_dir).unwrap();
     ours.start("c1");

@@ -300,7 +300,7 @@ fn every_record_is_there_once_while_servers_fail() {
 
 /// Proxies before all masters, and before all chunkservers, by name.
 fn with_proxies() -> (Cluster, Proxies, BTreeMap<String, Arc<Wire>>) {
-    let mut cluster = Cluster::plan().plain().prepare();
+    let mut cluster = Cluster::plan().masters(1).plain().prepare();
     let (proxies, mut wires) = (Proxies::default(), BTreeMap::new());
     for (number, name) in (0..).zip([cluster.masters(), cluster.chunkservers()].concat()) {
         let listen = cluster.spare_address(number);

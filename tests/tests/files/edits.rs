@@ -7,7 +7,7 @@ use gabion_client::{
 };
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::connect;
-use gabion_tests::{Detect, MIB, content};
+use gabion_tests::{MIB, content};
 
 /// Reads a file in order, which compares the CRCs of its chunks and of the whole.
 async fn read(client: &Client, file: Ino) -> Vec<u8> {
@@ -34,7 +34,7 @@ async fn count(client: &Client) {
 
 #[test]
 fn writers_that_compare_versions_lose_no_update_when_the_leader_dies() {
-    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
+    let mut cluster = Cluster::plan().start();
     let upload = cluster.gabion().args(["upload", "--if-absent", "-", "/counter"]);
     cluster.assert_stored(upload.run_with(&[0]));
     let (counted, counts) = std::sync::mpsc::channel();
@@ -81,7 +81,7 @@ fn writers_that_compare_versions_lose_no_update_when_the_leader_dies() {
 
 #[test]
 fn ranges_beyond_every_limit_of_one_step_reach_a_file_that_is_kept_open() {
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::borrowed();
     cluster.runtime().block_on(async {
         let client = connect(&cluster.access()).await;
         let (root, path, plain) = (client.at(Ino::ROOT), fs_path("/f"), ChangeOptions::default);

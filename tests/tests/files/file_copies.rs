@@ -10,7 +10,7 @@ use gabion_protocol::FsPath;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, COPY_EXTENTS_MAX};
 use gabion_tests::cluster::{Cluster, fs_path};
 use gabion_tests::load::{connect, get, put};
-use gabion_tests::{DEADLINE, Detect, MIB, content, until};
+use gabion_tests::{DEADLINE, MIB, content, until};
 
 use crate::common::SHORT_TOKENS;
 
@@ -31,10 +31,7 @@ fn assert_content(cluster: &Cluster, path: &str, bytes: &[u8]) {
 
 #[test]
 fn a_copy_shares_space_until_one_of_the_two_goes() {
-    let mut cluster = Cluster::plan()
-        .short_timeouts(Detect::Leader)
-        .master_tables(SHORT_TOKENS)
-        .start();
+    let mut cluster = Cluster::plan().master_tables(SHORT_TOKENS).start();
     let gabion = |arguments: &[&str]| cluster.gabion().args(arguments).run();
     let large = upload(&cluster, "/d/large", 1, 3 * MIB + 17);
     let small = upload(&cluster, "/d/small", 2, 1000);

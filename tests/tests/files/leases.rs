@@ -168,3 +168,21 @@ fn a_lease_is_kept_by_who_works_ends_by_time_and_is_lost_for_good() {
     again.run_with(b"!").ok();
     cluster.assert_undamaged();
 }
+
+#[test]
+fn an_exclusive_append_keeps_others_out_until_its_input_ends() {
+    let cluster = Cluster::borrowed();
+    let line = ["append", "--create", "--exclusive", "-", "/log"];
+    let mut owner = cluster.gabion().args(line).start_piped();
+    let mut stdin = owner.stdin.take().unwrap();
+    stdin.write_all(b"1").unwrap();
+    until("it writes", DEADLINE, || {
+        cluster.stat("/log").filter(|entry| entry.length > 0)
+    });
+    let append = |bytes| cluster.gabion().args(["append", "-", "/log"]).run_with(bytes);
+    append(b"2").fails(4, &["exclusive write lease"]);
+    drop(stdin);
+    owner.wait().ok();
+    append(b"3").ok();
+    assert_eq!(cluster.gabion().args(["cat", "/log"]).run().ok().stdout, b"13");
+}

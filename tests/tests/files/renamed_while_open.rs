@@ -134,7 +134,7 @@ fn append(cluster: &Cluster, file: &File, bytes: &[u8]) -> Result<u64, gabion_cl
 /// Each large part needs chunks, which are granted for a path.
 #[test]
 fn a_writer_goes_on_where_its_file_is() {
-    let cluster = Cluster::plan().masters(1).start();
+    let cluster = Cluster::borrowed();
     let client = cluster.runtime().block_on(connect(&cluster.access()));
     store(&cluster, &client, "/a/b/log", b"begun ");
     let open = || {

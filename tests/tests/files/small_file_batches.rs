@@ -88,20 +88,17 @@ fn count_whole_files(cluster: &Cluster) -> u64 {
 
 #[test]
 fn the_leader_and_chunkservers_are_killed() {
-    write_during(
-        &mut Cluster::plan().short_timeouts(Detect::Leader).start(),
-        |cluster, go_on| {
-            for name in [cluster.wait_leader(), "c2".to_owned()] {
-                cluster.kill(&name);
-                go_on();
-                cluster.start(&name);
-            }
-            cluster.kill_all();
-            cluster.start_all();
+    write_during(&mut Cluster::plan().start(), |cluster, go_on| {
+        for name in [cluster.wait_leader(), "c2".to_owned()] {
+            cluster.kill(&name);
             go_on();
-            cluster.wait_ready();
-        },
-    );
+            cluster.start(&name);
+        }
+        cluster.kill_all();
+        cluster.start_all();
+        go_on();
+        cluster.wait_ready();
+    });
 }
 
 #[test]
@@ -110,7 +107,7 @@ fn a_disk_hangs_under_a_batch() {
         Ok(disk) => disk,
         Err(why) => return skip("a_disk_hangs_under_a_batch", &why),
     };
-    let plan = Cluster::plan().short_timeouts(Detect::Stalls);
+    let plan = Cluster::plan().masters(1).short_timeouts(Detect::Stalls);
     let mut cluster = plan.dir("c2", &disk.path().join("data")).start();
     write_during(&mut cluster, |cluster, go_on| {
         until("the disk is in use", DEADLINE, || {

@@ -68,6 +68,10 @@ fn compaction_is_no_change() {
         (cluster.locate("/d/file").extents.len() < 10).then_some(())
     });
     assert_eq!(gabion(&cluster, "snapshot diff /d@one"), "");
+    until("the status counts a compaction", DEADLINE, || {
+        let status = cluster.operator().args(["admin", "status", "-o", "json"]).run().ok();
+        status.json()["merges_done"].as_u64().filter(|done| *done > 0)
+    });
 }
 
 #[test]

@@ -60,6 +60,18 @@ fn switch(cluster: &Cluster, verb: &str) {
     tool().arg("--apply").run().ok();
 }
 
+/// Waits until `gabion admin balance plan` shows a move of more than `count` replicas to `target`.
+fn await_planned_moves(cluster: &Cluster, target: &str, count: u64) {
+    until(&format!("there is something to move to {target}"), DEADLINE, || {
+        let shown = cluster.operator().args(["admin", "balance", "plan", "-o", "json"]);
+        let shown = shown.run().ok().json();
+        let mut moves = shown["moves"].as_array()?.iter();
+        moves
+            .any(|one| one["to_name"] == target && one["copies"].as_u64() > Some(count))
+            .then_some(())
+    });
+}
+
 #[test]
 fn an_empty_fourth_server_fills_up_while_leaders_die_and_an_operator_stops_it() {
     const NAME: &str = "an_empty_fourth_server_fills_up_while_leaders_die_and_an_operator_stops_it";
@@ -124,29 +136,12 @@ fn an_empty_fourth_server_fills_up_while_leaders_die_and_an_operator_stops_it() 
     cluster.start("c4");
     cluster.wait_server("c4", true);
     let began = Instant::now();
-    until("there is something to move to c4", DEADLINE, || {
-        let shown = cluster
-            .operator()
-            .args(["admin", "balance", "plan", "-o", "json"])
-            .run()
-            .ok()
-            .json();
-        let to = shown["moves"]
-            .as_array()?
-            .iter()
-            .any(|one| one["to_name"] == "c4" && one["copies"].as_u64() > Some(20));
-        to.then_some(())
-    });
+    await_planned_moves(&cluster, "c4", 20);
 
     // An operator stops it, and it stays stopped when the leader dies.
     valves.close_after(8 * MIB);
     switch(&cluster, "start");
     valves.await_closed();
-    cluster
-        .gabion()
-        .args(["admin", "balance", "stop", "--apply"])
-        .run()
-        .fails(6, &["cannot stop rebalancing"]);
     switch(&cluster, "stop");
     valves.open();
     until("what was under way has ended", DEADLINE, || {
@@ -222,4 +217,32 @@ fn an_empty_fourth_server_fills_up_while_leaders_die_and_an_operator_stops_it() 
         );
     }
     cluster.assert_clean();
+}
+
+#[test]
+fn an_operator_sees_the_planned_moves_and_starts_them() {
+    let (full, empty) = match (SmallDisk::new(96 * MIB), SmallDisk::new(96 * MIB)) {
+        (Ok(full), Ok(empty)) => (full, empty),
+        (Err(why), _) | (_, Err(why)) => return skip("an_operator_sees_the_planned_moves_and_starts_them", &why),
+    };
+    let cluster = Cluster::plan()
+        .masters(1)
+        .chunkservers(2)
+        .master_tables(SETTINGS)
+        .chunkserver_lines("reserve = \"2MiB\"")
+        .dir("c1", &full.path().join("data"))
+        .dir("c2", &empty.path().join("data"))
+        .start();
+    let refused = cluster.gabion().args(["admin", "balance", "stop", "--apply"]).run();
+    refused.fails(6, &["cannot stop rebalancing"]);
+    switch(&cluster, "stop");
+    let upload = cluster.gabion().args(["upload", "--replicas", "1", "-", "/f"]);
+    cluster.placing_on(&["c1"], || upload.run_with(&content::bytes(1, 32 * MIB)).ok());
+    await_planned_moves(&cluster, "c2", 4);
+
+    switch(&cluster, "start");
+    let chunks = cluster.chunks_of([&"/f".to_owned()]);
+    until("a replica has moved", DEADLINE, || {
+        chunks.iter().find(|chunk| cluster.holders(**chunk) == ["c2"])
+    });
 }

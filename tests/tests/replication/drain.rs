@@ -7,8 +7,7 @@ use gabion_protocol::messages::master::ReplicaState;
 use gabion_tests::cluster::{Cluster, in_state};
 use gabion_tests::files::Files;
 use gabion_tests::load::Load;
-use gabion_tests::skip::skip;
-use gabion_tests::{DEADLINE, Detect, MIB, content, long, scaled, seconds, until};
+use gabion_tests::{DEADLINE, Detect, MIB, content, scaled, seconds, until};
 use serde_json::Value;
 
 fn server<'a>(cluster: &Cluster, args: impl IntoIterator<Item = &'a str>) -> gabion_tests::command::Tool {
@@ -35,9 +34,6 @@ fn condition(cluster: &Cluster, name: &str) -> Option<String> {
 /// believes a replica under way, would break it.
 #[test]
 fn a_server_is_drained_under_load_though_the_leader_dies() {
-    if !long() {
-        return skip("a drain under load", "part of ops/test --long");
-    }
     let plan = Cluster::plan()
         .chunkservers(5)
         .master_tables("[timing]\ntoken = \"5s\"");
@@ -289,8 +285,7 @@ fn maintenance_holds_repair_back_and_ends() {
 /// The drain needs c4, which is stopped, so the waiting command is certain to see the leader die in the middle of it.
 #[test]
 fn waiting_for_a_drain_survives_the_leader_and_names_obstacles() {
-    let plan = Cluster::plan().chunkservers(4).short_tokens();
-    let mut cluster = plan.short_timeouts(Detect::Leader).start();
+    let mut cluster = Cluster::plan().chunkservers(4).short_tokens().start();
     cluster.placing_on(&["c1", "c2", "c3"], || {
         cluster.gabion().args(["upload", "-", "/four"]).run_with(b"four").ok();
     });

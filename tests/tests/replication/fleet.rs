@@ -9,8 +9,6 @@ use std::time::Duration;
 
 use gabion_tests::binaries::binary;
 use gabion_tests::command::Tool;
-use gabion_tests::long;
-use gabion_tests::skip::skip;
 
 /// Returns the numbers of servers and of chunks. Unoptimised programs could not keep up with the full size.
 fn size() -> (u32, u32) {
@@ -51,9 +49,6 @@ fn simulated_chunkservers_send_as_many_requests_as_real_ones() {
 
 #[test]
 fn a_hundred_chunkservers_survive_every_scenario() {
-    if !long() {
-        return skip("a hundred chunkservers", "part of ops/test --long");
-    }
     let dir = tempfile::tempdir().unwrap();
     let (servers, chunks) = size();
     let shape = format!(

@@ -101,7 +101,7 @@ fn what_was_removed_leaves_the_disks_and_nothing_else_does() {
 /// A reader who was let in goes on reading after the file is removed: its chunks wait for the last read token.
 #[test]
 fn a_reader_is_not_cut_off_by_a_removal() {
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::plan().masters(1).start();
     let bytes = upload(&cluster, "/f", 1, 40 * MIB);
     let mut reader = cluster.gabion().args(["cat", "/f"]).start_piped();
     let mut stdout = reader.stdout.take().unwrap();
@@ -109,6 +109,10 @@ fn a_reader_is_not_cut_off_by_a_removal() {
     stdout.read_exact(&mut got).unwrap();
     cluster.gabion().args(["rm", "--now", "/f"]).run().ok();
     cluster.gabion().args(["cat", "/f"]).run().fails(3, &["/f"]);
+    until("df shows the space that will be reclaimed", DEADLINE, || {
+        let space = cluster.gabion().args(["df", "-o", "json"]).run().ok().json();
+        (space["reclaimable_bytes"].as_u64()? >= 3 * bytes.len() as u64).then_some(())
+    });
     stdout.read_to_end(&mut got).unwrap();
     reader.wait().ok();
     assert!(got == bytes, "{} bytes came", got.len());

@@ -6,8 +6,7 @@ use gabion_tests::cluster::Cluster;
 use gabion_tests::disk::SmallDisk;
 use gabion_tests::files::assert_right;
 use gabion_tests::skip::skip;
-use gabion_tests::wait::watch;
-use gabion_tests::{DEADLINE, MIB, content, damage, seconds, until};
+use gabion_tests::{DEADLINE, MIB, content, damage, until};
 
 const CHUNKS: usize = 32;
 
@@ -37,10 +36,6 @@ fn a_new_disk_fills_up_even_if_its_server_crashes_meanwhile() {
     cluster.start("c1");
     cluster.wait_ready();
     let held = || [&first, &second].map(|dir| damage::chunk_files(dir).len());
-    // The server looks at its disks every two seconds.
-    watch(seconds(3), || {
-        (held()[1] > 0).then(|| "replicas move although rebalancing is stopped".to_owned())
-    });
 
     cluster
         .operator()

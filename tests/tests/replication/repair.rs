@@ -8,38 +8,39 @@ use gabion_tests::cluster::{Cluster, in_state};
 use gabion_tests::files::Files;
 use gabion_tests::{DEADLINE, Detect, MIB, content, damage, scaled, until};
 
+use crate::common::with_all_chunkservers_lost;
+
 #[test]
 fn missing_chunks_are_listed_with_all_their_files() {
-    let plan = Cluster::plan().masters(1).chunkservers(1);
-    let mut cluster = plan.short_timeouts(Detect::Chunkservers).start();
+    let mut cluster = Cluster::plan().masters(1).chunkservers(1).start();
     let upload = cluster.gabion().args(["upload", "--replicas", "1", "-", "/f"]);
     upload.run_with(b"lost").ok();
     for line in ["cp /f /copy", "snapshot create /@s", "rm /f"] {
         cluster.gabion().args(line.split(' ')).run().ok();
     }
-    cluster.kill("c1");
-    cluster.wait_lost("c1");
-    let list = |tool: gabion_tests::command::Tool, options: &str| {
-        let line = format!("admin chunk list --state missing {options}");
-        tool.args(line.split(' ')).run().ok()
-    };
-    let table = list(cluster.operator(), "-o table").text();
-    assert!(
-        table.contains("CHUNK") && table.ends_with("/f  (4 B missing, in the trash)\n"),
-        "{table}"
-    );
-    let json = list(cluster.operator(), "-o json").json();
-    let files = json["files"].as_array().unwrap();
-    let paths: Vec<_> = files.iter().map(|file| file["path"].as_str().unwrap()).collect();
-    assert_eq!(paths, ["/.snapshot/s/copy", "/.snapshot/s/f", "/copy", "/f"]);
-    assert_eq!(
-        list(cluster.operator(), "-o jsonl").json()["id"],
-        json["chunks"][0]["id"]
-    );
-    assert_eq!(list(cluster.operator(), "--files -o jsonl").text().lines().count(), 4);
-    // A client key can list the chunks, but must not see the paths of others.
-    let without_files = list(cluster.gabion(), "-o json").json();
-    assert!(without_files["chunks"] == json["chunks"] && without_files["files"].is_null());
+    with_all_chunkservers_lost(&mut cluster, |cluster| {
+        let list = |tool: gabion_tests::command::Tool, options: &str| {
+            let line = format!("admin chunk list --state missing {options}");
+            tool.args(line.split(' ')).run().ok()
+        };
+        let table = list(cluster.operator(), "-o table").text();
+        assert!(
+            table.contains("CHUNK") && table.ends_with("/f  (4 B missing, in the trash)\n"),
+            "{table}"
+        );
+        let json = list(cluster.operator(), "-o json").json();
+        let files = json["files"].as_array().unwrap();
+        let paths: Vec<_> = files.iter().map(|file| file["path"].as_str().unwrap()).collect();
+        assert_eq!(paths, ["/.snapshot/s/copy", "/.snapshot/s/f", "/copy", "/f"]);
+        assert_eq!(
+            list(cluster.operator(), "-o jsonl").json()["id"],
+            json["chunks"][0]["id"]
+        );
+        assert_eq!(list(cluster.operator(), "--files -o jsonl").text().lines().count(), 4);
+        // A client key can list the chunks, but must not see the paths of others.
+        let without_files = list(cluster.gabion(), "-o json").json();
+        assert!(without_files["chunks"] == json["chunks"] && without_files["files"].is_null());
+    });
 }
 
 /// One of four servers dies with all it holds: every chunk has three replicas again, each read and compared, and when the
@@ -47,6 +48,7 @@ fn missing_chunks_are_listed_with_all_their_files() {
 #[test]
 fn a_lost_server_is_replaced_and_its_return_leaves_nothing_over() {
     let mut cluster = Cluster::plan()
+        .masters(1)
         .chunkservers(4)
         .short_timeouts(Detect::Chunkservers)
         .short_tokens()
@@ -104,7 +106,7 @@ fn a_lost_server_is_replaced_and_its_return_leaves_nothing_over() {
 #[test]
 fn a_damaged_copy_is_replaced_by_a_good_one() {
     for servers in [3, 4] {
-        let cluster = Cluster::plan().chunkservers(servers).start();
+        let cluster = Cluster::plan().masters(1).chunkservers(servers).start();
         let bytes = content::bytes(7, 3 * MIB);
         let upload = cluster.gabion().args(["upload", "--chunk-size", "4MiB", "-", "/f"]);
         cluster.assert_stored(upload.run_with(&bytes));
@@ -138,7 +140,7 @@ fn a_damaged_copy_is_replaced_by_a_good_one() {
 /// changes nothing; with `--apply` the replicas are read again, the bad one is found and replaced, and the answer says so.
 #[test]
 fn an_operator_has_a_chunk_repaired() {
-    let mut cluster = Cluster::plan().chunkservers(4).start();
+    let mut cluster = Cluster::plan().masters(1).chunkservers(4).start();
     let bytes = content::bytes(11, 3 * MIB);
     let tool = cluster
         .gabion()

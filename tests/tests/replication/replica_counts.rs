@@ -48,7 +48,7 @@ fn await_replicas(cluster: &Cluster, files: &[(String, Vec<u8>)], wanted: u8) {
 }
 
 /// A tree has ten copies of all, then two, then five while the leader dies, then one, and each time exactly those, on as
-/// many servers; `-w` comes back when they are there. Nothing is lost on the way.
+/// many servers. Nothing is lost on the way.
 #[test]
 fn copies_are_made_and_dropped_as_files_want_them() {
     let mut cluster = Cluster::plan()
@@ -70,13 +70,19 @@ fn copies_are_made_and_dropped_as_files_want_them() {
     cluster.start(&leader);
     cluster.wait_ready();
 
-    let set = cluster.gabion().args(["setrep", "7", "-R", "-w", "/d"]);
-    set.run().ok();
-    for chunk in cluster.chunks_of(files.iter().map(|(path, _)| path)) {
-        assert_eq!(live(&cluster, chunk), 7, "-w came back before");
-    }
     cluster.gabion().args(["setrep", "1", "-R", "/d"]).run().ok();
     await_replicas(&cluster, &files, 1);
+    cluster.assert_clean();
+}
+
+#[test]
+fn setrep_waits_for_the_new_replicas() {
+    let cluster = Cluster::borrowed();
+    let files = upload(&cluster, 1);
+    cluster.gabion().args(["setrep", "2", "-R", "-w", "/d"]).run().ok();
+    for chunk in cluster.chunks_of(files.iter().map(|(path, _)| path)) {
+        assert_eq!(live(&cluster, chunk), 2, "-w came back before");
+    }
     // A copy shares the chunks of its original, and waits for those.
     cluster.gabion().args(["cp", "/d/large", "/copy"]).run().ok();
     let set = cluster.gabion().args(["setrep", "3", "-w", "/copy"]);

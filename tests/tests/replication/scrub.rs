@@ -159,7 +159,7 @@ fn every_flipped_bit_is_found_within_one_pass_and_nothing_else() {
 /// replicas take their places. A scrub that finds and does not tell, or a repair that copies what is damaged, would break it.
 #[test]
 fn one_pass_finds_and_repairs_a_bit_in_each_of_many_copies() {
-    let cluster = Cluster::plan().chunkservers(4).start();
+    let cluster = Cluster::plan().masters(1).chunkservers(4).start();
     let count = scaled(40, 200);
     let mut files = Files::new();
     for (half, servers) in (0..).zip([["c1", "c2", "c3"], ["c2", "c3", "c4"]]) {
@@ -280,7 +280,7 @@ fn scrub_gives_way_to_users() {
 /// the masters hold nothing against them any more. A reader's word alone must not cost a replica.
 #[test]
 fn good_copies_that_readers_report_are_cleared() {
-    let mut cluster = Cluster::plan().plain().prepare();
+    let mut cluster = Cluster::plan().masters(1).plain().prepare();
     let listen = cluster.spare_address(1);
     cluster.advertise("c2", &listen);
     let target = cluster.node("c2").address.clone();
@@ -322,7 +322,7 @@ fn good_copies_that_readers_report_are_cleared() {
 /// `scrub start PATH` reads the replicas of some files and says what it finds; a server that is down is named.
 #[test]
 fn an_operator_scrubs_a_path_or_a_server() {
-    let mut cluster = Cluster::plan().start();
+    let mut cluster = Cluster::plan().masters(1).start();
     upload(&cluster, "/good", 1, 2 * MIB);
     upload(&cluster, "/bad", 2, 2 * MIB);
     let (chunk, file) = chunk_files(&cluster, "c3", "/bad").remove(0);

@@ -26,6 +26,7 @@ fn kill_for_good(cluster: &mut Cluster, name: &str) {
 #[test]
 fn dead_servers_count_only_where_copies_are_missing() {
     let mut cluster = Cluster::plan()
+        .masters(1)
         .chunkservers(4)
         .short_timeouts(Detect::Chunkservers)
         .start();
