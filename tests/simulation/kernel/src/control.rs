@@ -2,16 +2,17 @@
 
 use std::fmt;
 use std::hash::Hasher as _;
+use std::time::Duration;
 
 use crate::calls::threads;
-use crate::kernel::{Kernel, with};
+use crate::kernel::{Kernel, wait, with};
 use crate::network::Link;
-use crate::scheduler::{Host, State};
+use crate::scheduler::{Host, Sleep, State};
 
 /// The stack of a process's first thread, as on Linux.
 const MAIN_STACK_BYTES: usize = 8 << 20;
 
-/// Begins the simulation. The calling thread must be the only one, and becomes the process of a host called `name`.
+/// Begins the simulation. The calling thread becomes the process of a host called `name`. Any other thread must stay idle.
 ///
 /// A thread that calls `abort` runs `on_abort` instead. Simulations that run side by side should each get their own `slot`.
 pub fn boot(seed: u64, name: &str, slot: usize, on_abort: fn() -> !) {
@@ -118,6 +119,13 @@ impl Host {
                 since: crate::kernel::now(),
             });
         }
+    }
+
+    /// Puts the machine to sleep, and returns when it has woken. The caller may run on that machine.
+    pub fn suspend_for(self, time: Duration) {
+        self.suspend();
+        wait(None, Some(time), Sleep::Uninterruptible);
+        self.resume();
     }
 
     /// Ends a hang or a suspend.

@@ -5,7 +5,8 @@
 //! it blocks. The seed chooses the next thread. If none is ready, the clock jumps to the next timer or packet.
 //!
 //! [`scheduler`] and [`network`] decide what happens, and contain no unsafe code. [`kernel`] passes the turn between threads.
-//! [`calls`] and [`disk`] translate the C functions, and [`control`] is the interface for tests.
+//! [`calls`] and [`disk`] translate the C functions, and [`control`] is the interface for tests. [`runner`] is behind the
+//! attribute [`macro@test`], which runs a unit test here.
 
 #![expect(unsafe_code, reason = "this crate implements functions of the C library")]
 
@@ -17,12 +18,15 @@ mod control;
 pub mod disk;
 mod kernel;
 mod network;
+mod runner;
 mod scheduler;
 
 pub use control::{Summary, boot, halt, reset_connections, set_link, summary};
+pub use gabion_simulated_test::test;
 pub use kernel::{now, obey_signals};
 pub(crate) use kernel::{random, wait_for_disk};
 pub use network::Link;
 pub(crate) use overrides::fail;
 pub use overrides::outside;
+pub use runner::{block_on, run_test, scratch_directory};
 pub use scheduler::Host;

@@ -14,7 +14,6 @@ use crate::trace::Counts;
 const DEADLINE: Duration = Duration::from_secs(600);
 /// The other variables could change a run, because the servers read settings from them.
 const INHERITED: [&str; 4] = ["RUST_LOG", "RUST_BACKTRACE", "GABION_PLANTED", "LD_LIBRARY_PATH"];
-const FREE_BYTES_MIN: u64 = 1 << 30;
 
 pub(super) struct Outcome {
     pub(super) trace: String,
@@ -35,15 +34,8 @@ impl Outcome {
     }
 }
 
-/// Returns where the hosts keep their files.
-fn scratch() -> &'static str {
-    let has_room = rustix::fs::statvfs("/dev/shm").is_ok_and(|space| space.f_bavail * space.f_frsize >= FREE_BYTES_MIN);
-    if has_room { "/dev/shm" } else { "/var/tmp" }
-}
-
 pub(super) async fn run(case: &Case, slot: usize) -> anyhow::Result<Outcome> {
-    let root =
-        tempfile::TempDir::with_prefix_in("gabion-", scratch()).context("cannot create a directory for the hosts")?;
+    let root = gabion_simulated_kernel::scratch_directory().context("cannot create a directory for the hosts")?;
     let order = Order {
         case: case.clone(),
         slot,

@@ -1,6 +1,6 @@
-//! Sockets. They are never real and never block, and their addresses are IPv4 numbers.
+//! Sockets. They are never real and never block, and their addresses are IPv4 numbers or `localhost`.
 
-use std::ffi::{c_char, c_int, c_void};
+use std::ffi::{CStr, c_char, c_int, c_void};
 use std::net::SocketAddrV4;
 use std::slice;
 use std::time::Duration;
@@ -69,7 +69,10 @@ override_libc! {
         hints: *const addrinfo,
         found: *mut *mut addrinfo,
     ) -> c_int {
-        libc::EAI_NONAME
+        if name.is_null() || CStr::from_ptr(name) != c"localhost" {
+            return libc::EAI_NONAME;
+        }
+        getaddrinfo::real(c"127.0.0.1".as_ptr(), service, hints, found)
     }
 
     fn socket(family: c_int, kind: c_int, protocol: c_int) -> c_int {

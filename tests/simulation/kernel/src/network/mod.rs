@@ -8,7 +8,7 @@ mod socket;
 use std::collections::BTreeMap;
 use std::ffi::c_int;
 use std::hash::Hash as _;
-use std::net::SocketAddrV4;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ pub(crate) struct Network {
     /// An entry for each descriptor. Epolls and eventfds have no socket.
     sockets: Vec<Option<Box<Socket>>>,
     ports_used: u16,
-    listeners: BTreeMap<SocketAddrV4, c_int>,
+    listeners: BTreeMap<(Host, SocketAddrV4), c_int>,
     /// The connected sockets, by their local and remote address.
     connections: BTreeMap<(SocketAddrV4, SocketAddrV4), c_int>,
     /// The packets and timers of all sockets, by their time and a serial number.
@@ -103,7 +103,9 @@ impl Network {
 
     pub(crate) fn bind(&mut self, fd: c_int, address: SocketAddrV4) -> Result<(), Errno> {
         let local = &mut self.socket(fd).local;
-        if address.ip() != local.ip() && !address.ip().is_unspecified() {
+        if address.ip().is_loopback() {
+            local.set_ip(*address.ip());
+        } else if address.ip() != local.ip() && !address.ip().is_unspecified() {
             return Err(libc::EADDRNOTAVAIL);
         }
         if address.port() != 0 {
@@ -113,8 +115,8 @@ impl Network {
     }
 
     pub(crate) fn listen(&mut self, fd: c_int) -> Result<(), Errno> {
-        let local = self.socket(fd).local;
-        if *self.listeners.entry(local).or_insert(fd) != fd {
+        let Socket { host, local, .. } = *self.socket(fd);
+        if *self.listeners.entry((host, local)).or_insert(fd) != fd {
             return Err(libc::EADDRINUSE);
         }
         self.socket(fd).state = State::Listening;
@@ -123,7 +125,11 @@ impl Network {
 
     pub(crate) fn connect(&mut self, scheduler: &mut Scheduler, fd: c_int, address: SocketAddrV4) -> Result<(), Errno> {
         let socket = self.socket(fd);
-        socket.remote_host = scheduler.host_at(*address.ip()).ok_or(libc::ENETUNREACH)?;
+        if address.ip().is_loopback() {
+            socket.local.set_ip(Ipv4Addr::LOCALHOST);
+        } else {
+            socket.remote_host = scheduler.host_at(*address.ip()).ok_or(libc::ENETUNREACH)?;
+        }
         socket.remote = address;
         socket.state = State::Connecting;
         socket.output.waiting_since = scheduler.now;
@@ -234,11 +240,11 @@ impl Network {
     /// Ends one side of a connection, or a listener.
     fn end(&mut self, scheduler: &mut Scheduler, fd: c_int, error: Errno) {
         let socket = self.socket(fd);
-        let (local, remote) = (socket.local, socket.remote);
+        let (host, local, remote) = (socket.host, socket.local, socket.remote);
         socket.output.in_flight.clear();
         match std::mem::replace(&mut socket.state, State::Ended) {
             State::Ended => return,
-            State::Listening => self.listeners.remove(&local),
+            State::Listening => self.listeners.remove(&(host, local)),
             _ => self.connections.remove(&(local, remote)),
         };
         self.socket(fd).error = Some(error);

@@ -134,7 +134,7 @@ impl Network {
                 scheduler::State::Off | scheduler::State::Suspended { .. }
             )
         };
-        if self.link(from).is_cut || [host, remote_host].into_iter().any(is_silent) {
+        if self.link(from).is_cut || (host != remote_host && [host, remote_host].into_iter().any(is_silent)) {
             // Timers are set only after a loss, so that a healthy connection needs none.
             match (packet, peer) {
                 (Packet::Syn | Packet::Data(_), _) => self.plan_retry(scheduler, from),
@@ -176,12 +176,13 @@ impl Network {
             segment_bytes,
             ..
         } = *self.socket(dialer);
-        if !self.listeners.contains_key(&remote) {
+        if !self.listeners.contains_key(&(remote_host, remote)) {
             let delay = self.return_link(dialer).delay + Duration::from_micros(LATENCY_US);
             return self.plan(scheduler.now + delay, dialer, Due::Refusal);
         }
         let fd = self.add(Socket {
             remote_host: host,
+            local: remote,
             remote: local,
             peer: Some(dialer),
             segment_bytes,
@@ -193,8 +194,8 @@ impl Network {
 
     /// Hands a connection to its listener, once the dialer has answered.
     fn complete_handshake(&mut self, scheduler: &mut Scheduler, fd: c_int) {
-        let local = self.socket(fd).local;
-        let Some(&listener) = self.listeners.get(&local) else {
+        let Socket { host, local, .. } = *self.socket(fd);
+        let Some(&listener) = self.listeners.get(&(host, local)) else {
             return self.end(scheduler, fd, libc::ECONNABORTED);
         };
         self.establish(scheduler, fd);
