@@ -269,103 +269,99 @@ async fn targets(operator: &mut Client) -> Vec<Target> {
     targets
 }
 
-#[test]
-fn a_request_is_answered_as_for_a_full_key_or_is_denied() {
-    block_on(async {
-        let cluster = Cluster::of(1);
-        let _masters = cluster.start().await;
-        let mut operator = prepare(&cluster).await;
-        let targets = targets(&mut operator).await;
-        let mut full = Vec::new();
-        for (number, holder) in (100..).zip(Holder::ALL) {
-            let name = format!("{holder:?}");
-            let mut client = client(&cluster, &name, number).await;
-            for change in holder.changes(&name) {
-                change_keys(&mut operator, change).await;
-            }
-            let mut all = requests(client.session);
-            all.extend(queries(&targets[0], client.session));
-            let working = all.len();
-            all.extend(targets[1..].iter().flat_map(|target| queries(target, client.session)));
-            for (at, (needs, request)) in all.into_iter().enumerate() {
-                let answer = code(client.peer.ask(&request).await);
-                if holder == Holder::Full {
-                    assert!(
-                        answer.is_none() || at >= working || needs == Needs::OtherRole,
-                        "{request:?}: {answer:?}"
-                    );
-                    full.push(answer);
-                }
-                let is_expected = match answer {
-                    _ if holder == Holder::Revoked => answer == Some(ErrorCode::WrongKey),
-                    _ if holder.has(needs) => answer == full[at],
-                    Some(ErrorCode::WrongRole) => true,
-                    Some(ErrorCode::NotFound) => holder >= Holder::Foreign || answer == full[at],
-                    _ => answer.is_some() && answer == full[at] && needs != Needs::OtherRole,
-                };
-                assert!(
-                    is_expected,
-                    "{holder:?} key: {request:?}: {answer:?}, but {:?} for a full key",
-                    full[at]
-                );
-            }
-
-            for open in targets.iter().filter_map(|target| target.open) {
-                let (path, session) = (path("/home/missing"), client.session);
-                let query = Query::Locate {
-                    path,
-                    ino: Some(open),
-                    offset: 0,
-                    limit: 9,
-                    session,
-                };
-                let request = Request::Query {
-                    query,
-                    freshness: Freshness::Linearizable,
-                };
-                assert_eq!(
-                    code(client.peer.ask(&request).await).is_none(),
-                    holder.has(Needs::Read),
-                    "{holder:?} key"
-                );
-            }
+#[gabion_simulated_kernel::test]
+async fn a_request_is_answered_as_for_a_full_key_or_is_denied() {
+    let cluster = Cluster::of(1);
+    let _masters = cluster.start().await;
+    let mut operator = prepare(&cluster).await;
+    let targets = targets(&mut operator).await;
+    let mut full = Vec::new();
+    for (number, holder) in (100..).zip(Holder::ALL) {
+        let name = format!("{holder:?}");
+        let mut client = client(&cluster, &name, number).await;
+        for change in holder.changes(&name) {
+            change_keys(&mut operator, change).await;
         }
-    });
+        let mut all = requests(client.session);
+        all.extend(queries(&targets[0], client.session));
+        let working = all.len();
+        all.extend(targets[1..].iter().flat_map(|target| queries(target, client.session)));
+        for (at, (needs, request)) in all.into_iter().enumerate() {
+            let answer = code(client.peer.ask(&request).await);
+            if holder == Holder::Full {
+                assert!(
+                    answer.is_none() || at >= working || needs == Needs::OtherRole,
+                    "{request:?}: {answer:?}"
+                );
+                full.push(answer);
+            }
+            let is_expected = match answer {
+                _ if holder == Holder::Revoked => answer == Some(ErrorCode::WrongKey),
+                _ if holder.has(needs) => answer == full[at],
+                Some(ErrorCode::WrongRole) => true,
+                Some(ErrorCode::NotFound) => holder >= Holder::Foreign || answer == full[at],
+                _ => answer.is_some() && answer == full[at] && needs != Needs::OtherRole,
+            };
+            assert!(
+                is_expected,
+                "{holder:?} key: {request:?}: {answer:?}, but {:?} for a full key",
+                full[at]
+            );
+        }
+
+        for open in targets.iter().filter_map(|target| target.open) {
+            let (path, session) = (path("/home/missing"), client.session);
+            let query = Query::Locate {
+                path,
+                ino: Some(open),
+                offset: 0,
+                limit: 9,
+                session,
+            };
+            let request = Request::Query {
+                query,
+                freshness: Freshness::Linearizable,
+            };
+            assert_eq!(
+                code(client.peer.ask(&request).await).is_none(),
+                holder.has(Needs::Read),
+                "{holder:?} key"
+            );
+        }
+    }
 }
 
-#[test]
-fn a_forwarded_record_counts_as_its_signers_and_a_revoked_key_learns_why_it_is_refused() {
-    block_on(async {
-        let cluster = Cluster::of(1);
-        let _masters = cluster.start().await;
-        let mut operator = prepare(&cluster).await;
-        store(&mut operator, "/t/a/log", b"some bytes").await;
-        let file = stat(&mut operator, "/t/a/log").await.ino;
-        let mut ann = client(&cluster, "ann", 100).await;
-        let mut carrier = cluster.peer(Role::Chunkserver, "one");
-        let mut batches = Vec::new();
-        for _ in 0..3 {
-            let chunk = shared(&mut ann, 1).await;
-            let records = vec![SignedAppend::sign(order(&mut ann, file), &ann.peer.dialer.key)];
-            batches.push(Request::Append(Box::new(AppendBatch { chunk, records })));
-        }
-        let steps = [
-            (grant("ann", "/t/a", Right::Write), None),
-            (grant("ann", "/t/a", Right::Read), Some(ErrorCode::WrongRole)),
-            (KeyChange::Revoke(identity("ann")), Some(ErrorCode::WrongKey)),
-        ];
-        for (batch, (change, expected)) in batches.iter().zip(steps) {
-            change_keys(&mut operator, change).await;
-            assert_eq!(code(carrier.ask(batch).await), expected);
-        }
-        assert_eq!(stat(&mut operator, "/t/a/log").await.length, 20);
+#[gabion_simulated_kernel::test]
+async fn a_forwarded_record_counts_as_its_signers_and_a_revoked_key_learns_why_it_is_refused() {
+    let cluster = Cluster::of(1);
+    let _masters = cluster.start().await;
+    let mut operator = prepare(&cluster).await;
+    store(&mut operator, "/t/a/log", b"some bytes").await;
+    let file = stat(&mut operator, "/t/a/log").await.ino;
+    let mut ann = client(&cluster, "ann", 100).await;
+    let mut carrier = cluster.peer(Role::Chunkserver, "one");
+    let mut batches = Vec::new();
+    for _ in 0..3 {
+        let chunk = shared(&mut ann, 1).await;
+        let records = vec![SignedAppend::sign(order(&mut ann, file), &ann.peer.dialer.key)];
+        batches.push(Request::Append(Box::new(AppendBatch { chunk, records })));
+    }
+    let steps = [
+        (grant("ann", "/t/a", Right::Write), None),
+        (grant("ann", "/t/a", Right::Read), Some(ErrorCode::WrongRole)),
+        (KeyChange::Revoke(identity("ann")), Some(ErrorCode::WrongKey)),
+    ];
+    for (batch, (change, expected)) in batches.iter().zip(steps) {
+        change_keys(&mut operator, change).await;
+        assert_eq!(code(carrier.ask(batch).await), expected);
+    }
+    assert_eq!(stat(&mut operator, "/t/a/log").await.length, 20);
 
-        // A new connection is told the reason, and is then closed.
-        let mut again = cluster.peer(Role::Client, "ann");
-        assert_eq!(code(again.ask(&Request::OpenSession).await), Some(ErrorCode::WrongKey));
-        let dialled = gabion_protocol::net::dial(&ann.peer.addresses[0], &ann.peer.dialer, HANG_TIMEOUT).await;
-        if let Ok(connection) = dialled {
-            tokio::time::timeout(HANG_TIMEOUT, connection.closed()).await.unwrap();
-        }
-    });
+    // A new connection is told the reason, and is then closed.
+    let mut again = cluster.peer(Role::Client, "ann");
+    assert_eq!(code(again.ask(&Request::OpenSession).await), Some(ErrorCode::WrongKey));
+    let dialled = gabion_protocol::net::dial(&ann.peer.addresses[0], &ann.peer.dialer, HANG_TIMEOUT).await;
+    if let Ok(connection) = dialled {
+        tokio::time::timeout(HANG_TIMEOUT, connection.closed()).await.unwrap();
+    }
 }

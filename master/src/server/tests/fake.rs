@@ -1,8 +1,5 @@
 //! Masters to test, and peers that speak to them.
 
-#[path = "../../../../tests/src/loopback.rs"]
-mod loopback;
-
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -23,7 +20,6 @@ use tokio::task::JoinHandle;
 
 use crate::config::{ClusterSettings, Config, Member};
 use crate::server::{Running, start};
-use gabion_raft::Timings;
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 
@@ -59,15 +55,14 @@ pub(super) struct Cluster {
     pub(super) root: KeyFile,
     pub(super) configs: Vec<Config>,
     dir: tempfile::TempDir,
-    host: String,
 }
 
-fn raft_address(host: &str, id: u64) -> String {
-    format!("{host}:{}", 7300 + id)
+fn raft_address(id: u64) -> String {
+    format!("127.0.0.1:{}", 7300 + id)
 }
 
-fn client_address(host: &str, id: u64) -> String {
-    format!("{host}:{}", 7400 + id)
+fn client_address(id: u64) -> String {
+    format!("127.0.0.1:{}", 7400 + id)
 }
 
 impl Cluster {
@@ -77,12 +72,11 @@ impl Cluster {
         let root = KeyFile::new_root();
         let key_file = dir.path().join("root.key");
         root.create(&key_file).unwrap();
-        let host = loopback::own_loopback();
         let members: Vec<_> = (1..=masters)
             .map(|id| Member {
                 id,
-                raft: raft_address(&host, id),
-                client: client_address(&host, id),
+                raft: raft_address(id),
+                client: client_address(id),
             })
             .collect();
         let config = |member: &Member| {
@@ -117,7 +111,6 @@ impl Cluster {
             };
             config.timing.suspect = Span(SECOND * 3600);
             config.timing.lost = Span(SECOND * 3600);
-            config.timing.placement_wait = Span(SECOND * 20);
             config.timing.tick = Span::from_millis(100);
             config
         };
@@ -125,18 +118,7 @@ impl Cluster {
             configs: members.iter().map(config).collect(),
             root,
             dir,
-            host,
         }
-    }
-
-    /// Returns the settings for three masters with the longest election timeout, so that a busy machine does not change the
-    /// leader. A failover or a restart takes them several seconds.
-    pub(super) fn with_stable_leader() -> Self {
-        let mut cluster = Self::of(3);
-        for config in &mut cluster.configs {
-            config.raft.heartbeat = Span(Timings::LONGEST);
-        }
-        cluster
     }
 
     /// Returns the settings for one master that considers a silent chunkserver lost after a few seconds, and repairs it.
@@ -154,8 +136,8 @@ impl Cluster {
         let mut config = self.configs[0].clone();
         config.id = id;
         config.dir = self.dir.path().join(format!("m{id}"));
-        config.raft_listen = raft_address(&self.host, id);
-        config.client_listen = client_address(&self.host, id);
+        config.raft_listen = raft_address(id);
+        config.client_listen = client_address(id);
         config.join = true;
         config.members.clear();
         config
@@ -325,8 +307,8 @@ pub(super) struct FakeServer {
 }
 
 /// Listens as the chunkserver that `dialer` describes until the runtime ends, and returns the address. It only shakes hands.
-async fn answer_probes(host: &str, dialer: &Dialer) -> String {
-    let listener = tokio::net::TcpListener::bind((host, 0)).await.unwrap();
+async fn answer_probes(dialer: &Dialer) -> String {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, key) = (listener.local_addr().unwrap().to_string(), dialer.key.clone());
     let acceptor = net::Acceptor {
         cluster: dialer.cluster,
@@ -349,7 +331,7 @@ impl FakeServer {
     pub(super) async fn register(cluster: &Cluster, name: &str) -> Self {
         let mut peer = cluster.peer(Role::Chunkserver, name);
         let incarnation = Incarnation::random();
-        let address = answer_probes(&cluster.host, &peer.dialer).await;
+        let address = answer_probes(&peer.dialer).await;
         let registration = Registration {
             server: None,
             incarnation,
@@ -440,15 +422,6 @@ pub(super) async fn beat_all(servers: &mut [FakeServer]) {
     for server in servers {
         server.beat().await.unwrap();
     }
-}
-
-/// Runs `test` as the server's runtime does.
-pub(super) fn block_on<T>(test: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .unwrap();
-    runtime.block_on(test)
 }
 
 /// Begins an upload of two replicas with its first chunk.

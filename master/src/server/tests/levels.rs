@@ -18,10 +18,7 @@ use gabion_state::{LEVEL_FIRST, LEVEL_KNOWN, read};
 
 /// A cluster that stays at the first level until it is told to rise.
 fn low(masters: u64) -> Cluster {
-    let mut cluster = match masters {
-        3 => Cluster::with_stable_leader(),
-        _ => Cluster::of(masters),
-    };
+    let mut cluster = Cluster::of(masters);
     for config in &mut cluster.configs {
         config.cluster.level = Some(LEVEL_FIRST);
     }
@@ -46,17 +43,12 @@ async fn wait_level(operator: &mut Peer, level: u32) {
     }
 }
 
-/// Waits until exactly the masters `ids` do not answer the leader. On a busy machine, others may answer late for a moment.
-async fn wait_until_silent(operator: &mut Peer, ids: &[u64]) -> UpgradeStatus {
-    let polling = Polling::until("only the stopped masters are silent");
-    loop {
-        let status = upgrade_status(operator).await;
-        let silent = status.masters.iter().filter(|master| master.silent.is_some());
-        if silent.map(|master| master.id.0).eq(ids.iter().copied()) {
-            return status;
-        }
-        polling.pause().await;
-    }
+/// Returns the status, in which exactly the masters `ids` must be silent.
+async fn status_with_silent(operator: &mut Peer, ids: &[u64]) -> UpgradeStatus {
+    let status = upgrade_status(operator).await;
+    let silent = status.masters.iter().filter(|master| master.silent.is_some());
+    assert_eq!(Vec::from_iter(silent.map(|master| master.id.0)), ids);
+    status
 }
 
 /// Changes a row of the first master, which does not run.
@@ -82,284 +74,266 @@ async fn quiet_log(master: &Running) -> u64 {
     }
 }
 
-#[test]
-fn a_new_cluster_has_all_features_and_keeps_them() {
-    block_on(async {
-        let cluster = Cluster::with_stable_leader();
-        let masters = cluster.start().await;
-        let mut operator = cluster.peer(Role::Operator, "root");
-        wait_level(&mut operator, LEVEL_KNOWN).await;
-        stop(masters).await;
-        let masters = cluster.start().await;
-        let status = upgrade_status(&mut operator).await;
-        assert_eq!((status.level, status.newest), (LEVEL_KNOWN, LEVEL_KNOWN));
-        let status = wait_until_silent(&mut operator, &[]).await;
-        assert_eq!(status.in_the_way(LEVEL_KNOWN).count(), 0, "{status:?}");
-        stop(masters).await;
-    });
+#[gabion_simulated_kernel::test]
+async fn a_new_cluster_has_all_features_and_keeps_them() {
+    let cluster = Cluster::of(3);
+    let masters = cluster.start().await;
+    let mut operator = cluster.peer(Role::Operator, "root");
+    wait_level(&mut operator, LEVEL_KNOWN).await;
+    stop(masters).await;
+    let masters = cluster.start().await;
+    let status = upgrade_status(&mut operator).await;
+    assert_eq!((status.level, status.newest), (LEVEL_KNOWN, LEVEL_KNOWN));
+    let status = status_with_silent(&mut operator, &[]).await;
+    assert_eq!(status.in_the_way(LEVEL_KNOWN).count(), 0, "{status:?}");
+    stop(masters).await;
 }
 
-#[test]
-fn a_new_cluster_waits_for_older_masters_and_one_that_is_used_for_an_operator() {
-    block_on(async {
-        for is_used in [false, true] {
-            let cluster = Cluster::with_stable_leader();
-            // To each master, the others run an older program.
-            let pretend = |master: &Running, level| (1..=3).for_each(|id| master.raft().pretend_level(id, level));
-            let mut masters = Vec::new();
-            for config in &cluster.configs {
-                masters.push(start(config).await.unwrap());
-                pretend(&masters[masters.len() - 1], LEVEL_FIRST);
-            }
-            let (mut client, mut operator) = (cluster.client().await, cluster.peer(Role::Operator, "root"));
-            wait_level(&mut operator, LEVEL_FIRST).await;
-            // Several times as long as the leader needs to look again.
+#[gabion_simulated_kernel::test]
+async fn a_new_cluster_waits_for_older_masters_and_one_that_is_used_for_an_operator() {
+    for is_used in [false, true] {
+        let cluster = Cluster::of(3);
+        // To each master, the others run an older program.
+        let pretend = |master: &Running, level| (1..=3).for_each(|id| master.raft().pretend_level(id, level));
+        let mut masters = Vec::new();
+        for config in &cluster.configs {
+            masters.push(start(config).await.unwrap());
+            pretend(&masters[masters.len() - 1], LEVEL_FIRST);
+        }
+        let (mut client, mut operator) = (cluster.client().await, cluster.peer(Role::Operator, "root"));
+        wait_level(&mut operator, LEVEL_FIRST).await;
+        // Several times as long as the leader needs to look again.
+        tokio::time::sleep(SECOND / 2).await;
+        assert_eq!(upgrade_status(&mut operator).await.level, LEVEL_FIRST);
+        if is_used {
+            client.run(mkdir("/a")).await.unwrap();
+        }
+        masters.iter().for_each(|master| pretend(master, LEVEL_KNOWN));
+        if is_used {
             tokio::time::sleep(SECOND / 2).await;
             assert_eq!(upgrade_status(&mut operator).await.level, LEVEL_FIRST);
-            if is_used {
-                client.run(mkdir("/a")).await.unwrap();
-            }
-            masters.iter().for_each(|master| pretend(master, LEVEL_KNOWN));
-            if is_used {
-                tokio::time::sleep(SECOND / 2).await;
-                assert_eq!(upgrade_status(&mut operator).await.level, LEVEL_FIRST);
-                finish(&mut operator, LEVEL_KNOWN).await.unwrap();
-            }
-            wait_level(&mut operator, LEVEL_KNOWN).await;
-            stop(masters).await;
+            finish(&mut operator, LEVEL_KNOWN).await.unwrap();
         }
-    });
+        wait_level(&mut operator, LEVEL_KNOWN).await;
+        stop(masters).await;
+    }
 }
 
 /// A gateway that is started together with its cluster is such a client.
-#[test]
-fn the_first_client_finds_all_features() {
-    block_on(async {
-        // What a leader leaves that dies after the first command.
-        let mut cluster = low(1);
-        let masters = cluster.start().await;
-        cluster.client().await;
-        stop(masters).await;
-        set_row(&cluster, &TrashTermsKey, None);
-        cluster.configs[0].cluster.level = None;
+#[gabion_simulated_kernel::test]
+async fn the_first_client_finds_all_features() {
+    // What a leader leaves that dies after the first command.
+    let mut cluster = low(1);
+    let masters = cluster.start().await;
+    cluster.client().await;
+    stop(masters).await;
+    set_row(&cluster, &TrashTermsKey, None);
+    cluster.configs[0].cluster.level = None;
 
-        let master = start(&cluster.configs[0]).await.unwrap();
-        let began = std::time::Instant::now();
-        // Without a pause, so that it comes between the first commands.
-        while master.master.open_session().await.is_err() {
-            assert!(began.elapsed() < HANG_TIMEOUT, "the cluster does not begin");
-            tokio::task::yield_now().await;
-        }
-        let view = master.raft().stale_view().await;
-        assert_eq!(read::level(&view).unwrap(), LEVEL_KNOWN);
-        assert!(read::trash_terms(&view).unwrap().is_some());
-        drop(view);
-        stop([master]).await;
-    });
+    let master = start(&cluster.configs[0]).await.unwrap();
+    let began = std::time::Instant::now();
+    // Without a pause, so that it comes between the first commands.
+    while master.master.open_session().await.is_err() {
+        assert!(began.elapsed() < HANG_TIMEOUT, "the cluster does not begin");
+        tokio::task::yield_now().await;
+    }
+    let view = master.raft().stale_view().await;
+    assert_eq!(read::level(&view).unwrap(), LEVEL_KNOWN);
+    assert!(read::trash_terms(&view).unwrap().is_some());
+    drop(view);
+    stop([master]).await;
 }
 
-#[test]
-fn a_command_waits_for_a_new_cluster_that_only_misses_a_master() {
-    block_on(async {
-        let mut cluster = low(3);
-        let masters = cluster.start().await;
-        let mut client = cluster.operator().await;
-        stop(masters).await;
-        let mut masters = Vec::new();
-        for config in &mut cluster.configs[..2] {
-            config.cluster.level = None;
-            let master = start(config).await.unwrap();
-            master.levels().pretend(LEVEL_KNOWN);
-            masters.push(master);
-        }
-        let command = client.command(mkdir("/a"));
-        // This finds the leader.
-        upgrade_status(&mut client.peer).await;
-        let early = client.peer.once(&command).await.unwrap_err();
-        assert_ne!(early.action, Action::GiveUp, "{}", early.report());
-        cluster.configs[2].cluster.level = None;
-        masters.push(start(&cluster.configs[2]).await.unwrap());
-        wait_level(&mut client.peer, LEVEL_KNOWN).await;
-        client.peer.ask(&command).await.unwrap();
-        stop(masters).await;
-    });
+#[gabion_simulated_kernel::test]
+async fn a_command_waits_for_a_new_cluster_that_only_misses_a_master() {
+    let mut cluster = low(3);
+    let masters = cluster.start().await;
+    let mut client = cluster.operator().await;
+    stop(masters).await;
+    let mut masters = Vec::new();
+    for config in &mut cluster.configs[..2] {
+        config.cluster.level = None;
+        let master = start(config).await.unwrap();
+        master.levels().pretend(LEVEL_KNOWN);
+        masters.push(master);
+    }
+    let command = client.command(mkdir("/a"));
+    // This finds the leader.
+    upgrade_status(&mut client.peer).await;
+    let early = client.peer.once(&command).await.unwrap_err();
+    assert_ne!(early.action, Action::GiveUp, "{}", early.report());
+    cluster.configs[2].cluster.level = None;
+    masters.push(start(&cluster.configs[2]).await.unwrap());
+    wait_level(&mut client.peer, LEVEL_KNOWN).await;
+    client.peer.ask(&command).await.unwrap();
+    stop(masters).await;
 }
 
-#[test]
-fn the_level_rises_only_when_every_master_answers_and_knows_it() {
-    block_on(async {
-        let cluster = low(3);
-        let mut masters: Vec<_> = cluster.start().await.into_iter().map(Some).collect();
-        let mut operator = cluster.peer(Role::Operator, "root");
-        wait_level(&mut operator, LEVEL_FIRST).await;
-        let leads = wait_for_leader(&masters).await;
-        let (old, silent) = ((leads + 1) % 3, (leads + 2) % 3);
-        let id = |at: usize| cluster.configs[at].id;
-        let raft = masters[leads].as_ref().unwrap().raft().clone();
-        wait_until_silent(&mut operator, &[]).await;
-        raft.pretend_level(id(old), LEVEL_FIRST);
-        masters[silent].take().unwrap().abort().await;
+#[gabion_simulated_kernel::test]
+async fn the_level_rises_only_when_every_master_answers_and_knows_it() {
+    let cluster = low(3);
+    let mut masters: Vec<_> = cluster.start().await.into_iter().map(Some).collect();
+    let mut operator = cluster.peer(Role::Operator, "root");
+    wait_level(&mut operator, LEVEL_FIRST).await;
+    let leads = wait_for_leader(&masters).await;
+    let (old, silent) = ((leads + 1) % 3, (leads + 2) % 3);
+    let id = |at: usize| cluster.configs[at].id;
+    let raft = masters[leads].as_ref().unwrap().raft().clone();
+    status_with_silent(&mut operator, &[]).await;
+    raft.pretend_level(id(old), LEVEL_FIRST);
+    masters[silent].take().unwrap().abort().await;
 
-        let status = wait_until_silent(&mut operator, &[id(silent)]).await;
-        let named: Vec<_> = status.in_the_way(LEVEL_KNOWN).map(|master| master.id.0).collect();
-        assert_eq!(named.len(), 2, "{status:?}");
-        assert!(named.contains(&id(old)) && named.contains(&id(silent)), "{status:?}");
-        let heard = status.masters.iter().find(|master| master.id.0 == id(silent)).unwrap();
-        assert_eq!(heard.known, Some(LEVEL_KNOWN), "it said so before it was gone");
-        let refused = finish(&mut operator, LEVEL_KNOWN).await.unwrap_err();
-        assert_eq!((refused.code, refused.action), (ErrorCode::Conflict, Action::GiveUp));
-        for at in [old, silent] {
-            assert!(
-                refused.message.contains(&format!("m{}", id(at))),
-                "{}",
-                refused.report()
-            );
-        }
+    let status = status_with_silent(&mut operator, &[id(silent)]).await;
+    let named: Vec<_> = status.in_the_way(LEVEL_KNOWN).map(|master| master.id.0).collect();
+    assert_eq!(named.len(), 2, "{status:?}");
+    assert!(named.contains(&id(old)) && named.contains(&id(silent)), "{status:?}");
+    let heard = status.masters.iter().find(|master| master.id.0 == id(silent)).unwrap();
+    assert_eq!(heard.known, Some(LEVEL_KNOWN), "it said so before it was gone");
+    let refused = finish(&mut operator, LEVEL_KNOWN).await.unwrap_err();
+    assert_eq!((refused.code, refused.action), (ErrorCode::Conflict, Action::GiveUp));
+    for at in [old, silent] {
         assert!(
-            !refused.message.contains(&format!("m{}", id(leads))),
+            refused.message.contains(&format!("m{}", id(at))),
             "{}",
             refused.report()
         );
+    }
+    assert!(
+        !refused.message.contains(&format!("m{}", id(leads))),
+        "{}",
+        refused.report()
+    );
 
-        raft.pretend_level(id(old), LEVEL_KNOWN);
-        let refused = finish(&mut operator, LEVEL_KNOWN).await.unwrap_err();
-        assert!(
-            refused.message.ends_with(&format!(": m{}", id(silent))),
-            "{}",
-            refused.report()
-        );
-        masters[silent] = Some(start(&cluster.configs[silent]).await.unwrap());
-        // No master knows this one. If it were logged, all would stop.
-        let refused = finish(&mut operator, LEVEL_KNOWN + 1).await.unwrap_err();
-        assert_eq!(refused.code, ErrorCode::Conflict, "{}", refused.report());
-        assert_eq!(upgrade_status(&mut operator).await.level, LEVEL_FIRST);
+    raft.pretend_level(id(old), LEVEL_KNOWN);
+    let refused = finish(&mut operator, LEVEL_KNOWN).await.unwrap_err();
+    assert!(
+        refused.message.ends_with(&format!(": m{}", id(silent))),
+        "{}",
+        refused.report()
+    );
+    masters[silent] = Some(start(&cluster.configs[silent]).await.unwrap());
+    // No master knows this one. If it were logged, all would stop.
+    let refused = finish(&mut operator, LEVEL_KNOWN + 1).await.unwrap_err();
+    assert_eq!(refused.code, ErrorCode::Conflict, "{}", refused.report());
+    assert_eq!(upgrade_status(&mut operator).await.level, LEVEL_FIRST);
 
-        let polling = Polling::until("every master answers");
-        // The leader's connection to it may be the one that has just broken.
-        while let Err(error) = finish(&mut operator, LEVEL_KNOWN).await {
-            assert_eq!(error.code, ErrorCode::Conflict, "{}", error.report());
-            polling.pause().await;
-        }
-        for level in [LEVEL_KNOWN, LEVEL_FIRST] {
-            assert_eq!(finish(&mut operator, level).await.unwrap(), Response::Done);
-            assert_eq!(upgrade_status(&mut operator).await.level, LEVEL_KNOWN);
-        }
-        stop(masters.into_iter().flatten()).await;
-    });
+    let polling = Polling::until("every master answers");
+    // The leader's connection to it may be the one that has just broken.
+    while let Err(error) = finish(&mut operator, LEVEL_KNOWN).await {
+        assert_eq!(error.code, ErrorCode::Conflict, "{}", error.report());
+        polling.pause().await;
+    }
+    for level in [LEVEL_KNOWN, LEVEL_FIRST] {
+        assert_eq!(finish(&mut operator, level).await.unwrap(), Response::Done);
+        assert_eq!(upgrade_status(&mut operator).await.level, LEVEL_KNOWN);
+    }
+    stop(masters.into_iter().flatten()).await;
 }
 
-#[test]
-fn nothing_above_the_level_is_logged_and_the_same_command_runs_when_it_has_risen() {
-    block_on(async {
-        let mut cluster = low(1);
-        // So that nothing is logged but what is asked for.
-        cluster.configs[0].timing.tick = gabion_protocol::config::Span::from_millis(10_000);
-        let masters = cluster.start().await;
-        let (mut client, mut operator) = (cluster.client().await, cluster.peer(Role::Operator, "root"));
-        client.run(mkdir("/a")).await.unwrap();
-        masters[0].levels().pretend(LEVEL_KNOWN);
-        let before = quiet_log(&masters[0]).await;
-        let command = client.command(mkdir("/b"));
-        let refused = client.peer.ask(&command).await.unwrap_err();
-        assert_eq!(
-            (refused.code, refused.action),
-            (ErrorCode::WrongVersion, Action::GiveUp)
-        );
-        assert!(
-            refused.report().contains("gabion admin upgrade"),
-            "{}",
-            refused.report()
-        );
-        assert_eq!(quiet_log(&masters[0]).await, before);
-        assert_eq!(finish(&mut operator, LEVEL_KNOWN).await.unwrap(), Response::Done);
-        let Response::Entry(made) = client.peer.ask(&command).await.unwrap() else {
-            panic!("no entry");
-        };
-        assert_eq!(made.name, "b");
-        stop(masters).await;
-    });
+#[gabion_simulated_kernel::test]
+async fn nothing_above_the_level_is_logged_and_the_same_command_runs_when_it_has_risen() {
+    let mut cluster = low(1);
+    // So that nothing is logged but what is asked for.
+    cluster.configs[0].timing.tick = gabion_protocol::config::Span::from_millis(10_000);
+    let masters = cluster.start().await;
+    let (mut client, mut operator) = (cluster.client().await, cluster.peer(Role::Operator, "root"));
+    client.run(mkdir("/a")).await.unwrap();
+    masters[0].levels().pretend(LEVEL_KNOWN);
+    let before = quiet_log(&masters[0]).await;
+    let command = client.command(mkdir("/b"));
+    let refused = client.peer.ask(&command).await.unwrap_err();
+    assert_eq!(
+        (refused.code, refused.action),
+        (ErrorCode::WrongVersion, Action::GiveUp)
+    );
+    assert!(
+        refused.report().contains("gabion admin upgrade"),
+        "{}",
+        refused.report()
+    );
+    assert_eq!(quiet_log(&masters[0]).await, before);
+    assert_eq!(finish(&mut operator, LEVEL_KNOWN).await.unwrap(), Response::Done);
+    let Response::Entry(made) = client.peer.ask(&command).await.unwrap() else {
+        panic!("no entry");
+    };
+    assert_eq!(made.name, "b");
+    stop(masters).await;
 }
 
-#[test]
-fn a_long_tick_is_shortened_at_the_level_that_has_locks() {
-    block_on(async {
-        let mut cluster = low(1);
-        cluster.configs[0].timing.tick = gabion_protocol::config::Span::from_millis(2000);
-        let masters = cluster.start().await;
-        cluster.client().await.run(mkdir("/a")).await.unwrap();
-        let (master, mut operator) = (&masters[0].master, cluster.peer(Role::Operator, "root"));
-        assert_eq!(master.tick_period().await, Duration::from_secs(2));
-        assert_eq!(finish(&mut operator, LEVEL_KNOWN).await.unwrap(), Response::Done);
-        assert_eq!(master.cluster_level().await.unwrap(), LEVEL_KNOWN);
-        assert_eq!(master.tick_period().await, Duration::from_secs(1));
-        stop(masters).await;
-    });
+#[gabion_simulated_kernel::test]
+async fn a_long_tick_is_shortened_at_the_level_that_has_locks() {
+    let mut cluster = low(1);
+    cluster.configs[0].timing.tick = gabion_protocol::config::Span::from_millis(2000);
+    let masters = cluster.start().await;
+    cluster.client().await.run(mkdir("/a")).await.unwrap();
+    let (master, mut operator) = (&masters[0].master, cluster.peer(Role::Operator, "root"));
+    assert_eq!(master.tick_period().await, Duration::from_secs(2));
+    assert_eq!(finish(&mut operator, LEVEL_KNOWN).await.unwrap(), Response::Done);
+    assert_eq!(master.cluster_level().await.unwrap(), LEVEL_KNOWN);
+    assert_eq!(master.tick_period().await, Duration::from_secs(1));
+    stop(masters).await;
 }
 
-#[test]
-fn an_older_master_is_not_added_to_a_cluster_that_has_risen() {
-    block_on(async {
-        let cluster = low(1);
-        let masters = cluster.start().await;
-        let joining = [2, 3].map(|id| cluster.joining(id));
-        let mut started = Vec::new();
-        for config in &joining {
-            started.push(start(config).await.unwrap());
-            masters[0].raft().pretend_level(config.id, LEVEL_FIRST);
-        }
-        let add = |at: usize| {
-            Request::Admin(Admin::AddMaster {
-                id: MasterId(joining[at].id),
-                raft_address: joining[at].raft_listen.clone(),
-                client_address: joining[at].client_listen.clone(),
-                replaces: None,
-            })
-        };
-        let mut operator = cluster.peer(Role::Operator, "root");
-        assert_eq!(
-            operator.ask(&add(0)).await.unwrap(),
-            Response::Done,
-            "both know the first level"
-        );
-        masters[0].raft().pretend_level(2, LEVEL_KNOWN);
-        assert_eq!(finish(&mut operator, LEVEL_KNOWN).await.unwrap(), Response::Done);
-        let refused = operator.ask(&add(1)).await.unwrap_err();
-        assert_eq!(
-            (refused.code, refused.action),
-            (ErrorCode::WrongVersion, Action::GiveUp)
-        );
-        assert!(refused.message.contains("older release"), "{}", refused.report());
-        assert_eq!(
-            upgrade_status(&mut operator).await.masters.len(),
-            2,
-            "it does not follow either"
-        );
-        masters[0].raft().pretend_level(3, LEVEL_KNOWN);
-        assert_eq!(operator.ask(&add(1)).await.unwrap(), Response::Done);
-        stop(started).await;
-        for master in masters {
-            master.abort().await;
-        }
-    });
+#[gabion_simulated_kernel::test]
+async fn an_older_master_is_not_added_to_a_cluster_that_has_risen() {
+    let cluster = low(1);
+    let masters = cluster.start().await;
+    let joining = [2, 3].map(|id| cluster.joining(id));
+    let mut started = Vec::new();
+    for config in &joining {
+        started.push(start(config).await.unwrap());
+        masters[0].raft().pretend_level(config.id, LEVEL_FIRST);
+    }
+    let add = |at: usize| {
+        Request::Admin(Admin::AddMaster {
+            id: MasterId(joining[at].id),
+            raft_address: joining[at].raft_listen.clone(),
+            client_address: joining[at].client_listen.clone(),
+            replaces: None,
+        })
+    };
+    let mut operator = cluster.peer(Role::Operator, "root");
+    assert_eq!(
+        operator.ask(&add(0)).await.unwrap(),
+        Response::Done,
+        "both know the first level"
+    );
+    masters[0].raft().pretend_level(2, LEVEL_KNOWN);
+    assert_eq!(finish(&mut operator, LEVEL_KNOWN).await.unwrap(), Response::Done);
+    let refused = operator.ask(&add(1)).await.unwrap_err();
+    assert_eq!(
+        (refused.code, refused.action),
+        (ErrorCode::WrongVersion, Action::GiveUp)
+    );
+    assert!(refused.message.contains("older release"), "{}", refused.report());
+    assert_eq!(
+        upgrade_status(&mut operator).await.masters.len(),
+        2,
+        "it does not follow either"
+    );
+    masters[0].raft().pretend_level(3, LEVEL_KNOWN);
+    assert_eq!(operator.ask(&add(1)).await.unwrap(), Response::Done);
+    stop(started).await;
+    for master in masters {
+        master.abort().await;
+    }
 }
 
-#[test]
-fn a_master_below_the_cluster_s_level_does_not_start_and_says_what_to_do() {
-    block_on(async {
-        let cluster = Cluster::of(1);
-        stop(cluster.start().await).await;
-        let set_level = |level| set_row(&cluster, &LevelKey, Some(Level { level }));
-        set_level(LEVEL_KNOWN + 1);
-        let refused = start(&cluster.configs[0]).await.unwrap_err();
-        assert_eq!(refused.code, ErrorCode::WrongVersion, "{}", refused.report());
-        assert!(
-            refused.message.contains("install the newer release"),
-            "{}",
-            refused.report()
-        );
-        set_level(LEVEL_KNOWN);
-        stop(cluster.start().await).await;
-    });
+#[gabion_simulated_kernel::test]
+async fn a_master_below_the_cluster_s_level_does_not_start_and_says_what_to_do() {
+    let cluster = Cluster::of(1);
+    stop(cluster.start().await).await;
+    let set_level = |level| set_row(&cluster, &LevelKey, Some(Level { level }));
+    set_level(LEVEL_KNOWN + 1);
+    let refused = start(&cluster.configs[0]).await.unwrap_err();
+    assert_eq!(refused.code, ErrorCode::WrongVersion, "{}", refused.report());
+    assert!(
+        refused.message.contains("install the newer release"),
+        "{}",
+        refused.report()
+    );
+    set_level(LEVEL_KNOWN);
+    stop(cluster.start().await).await;
 }
 
 /// Returns the handshake of another process of `server`, whose program supports `level`.
@@ -373,95 +347,89 @@ fn process_of(server: &FakeServer, level: u32) -> PeerInfo {
     }
 }
 
-#[test]
-fn chunkservers_hold_the_level_back_and_old_ones_are_refused_once_it_has_risen() {
-    block_on(async {
-        let cluster = low(1);
-        let masters = cluster.start().await;
-        let master = &masters[0].master;
-        let mut operator = cluster.peer(Role::Operator, "root");
-        cluster.client().await.run(mkdir("/a")).await.unwrap();
-        let mut old = FakeServer::register(&cluster, "old").await;
-        let mut silent = FakeServer::register(&cluster, "silent").await;
-        let old_process = process_of(&old, LEVEL_FIRST);
-        master.heartbeat(&old_process, old.beat.clone()).await.unwrap();
+#[gabion_simulated_kernel::test]
+async fn chunkservers_hold_the_level_back_and_old_ones_are_refused_once_it_has_risen() {
+    let cluster = low(1);
+    let masters = cluster.start().await;
+    let master = &masters[0].master;
+    let mut operator = cluster.peer(Role::Operator, "root");
+    cluster.client().await.run(mkdir("/a")).await.unwrap();
+    let mut old = FakeServer::register(&cluster, "old").await;
+    let mut silent = FakeServer::register(&cluster, "silent").await;
+    let old_process = process_of(&old, LEVEL_FIRST);
+    master.heartbeat(&old_process, old.beat.clone()).await.unwrap();
 
-        // The levels of the first two releases concern only the masters.
-        finish(&mut operator, LEVEL_CHUNKSERVERS - 1).await.unwrap();
-        master.heartbeat(&old_process, old.beat.clone()).await.unwrap();
+    // The levels of the first two releases concern only the masters.
+    finish(&mut operator, LEVEL_CHUNKSERVERS - 1).await.unwrap();
+    master.heartbeat(&old_process, old.beat.clone()).await.unwrap();
 
-        let refused = finish(&mut operator, LEVEL_KNOWN).await.unwrap_err();
-        assert_eq!((refused.code, refused.action), (ErrorCode::Conflict, Action::GiveUp));
-        assert!(refused.message.ends_with(": old, silent"), "{}", refused.report());
-        old.beat().await.unwrap();
-        let refused = finish(&mut operator, LEVEL_KNOWN).await.unwrap_err();
-        assert!(refused.message.ends_with(": silent"), "{}", refused.report());
-        silent.beat().await.unwrap();
-        finish(&mut operator, LEVEL_KNOWN).await.unwrap();
+    let refused = finish(&mut operator, LEVEL_KNOWN).await.unwrap_err();
+    assert_eq!((refused.code, refused.action), (ErrorCode::Conflict, Action::GiveUp));
+    assert!(refused.message.ends_with(": old, silent"), "{}", refused.report());
+    old.beat().await.unwrap();
+    let refused = finish(&mut operator, LEVEL_KNOWN).await.unwrap_err();
+    assert!(refused.message.ends_with(": silent"), "{}", refused.report());
+    silent.beat().await.unwrap();
+    finish(&mut operator, LEVEL_KNOWN).await.unwrap();
 
-        let registration = Registration {
-            server: Some(old.beat.server),
-            incarnation: old.beat.incarnation,
-            boot: 2,
-            address: old.address.clone(),
-            rack: String::new(),
-        };
-        // Another process than the one that answers probes could be refused as a duplicate first.
-        let old_process = PeerInfo {
-            incarnation: old.peer.dialer.incarnation,
-            ..process_of(&old, LEVEL_KNOWN - 1)
-        };
-        for answer in [
-            master.register(&old_process, registration).await,
-            master.heartbeat(&old_process, old.beat.clone()).await,
-        ] {
-            let refused = answer.unwrap_err();
-            assert_eq!(
-                (refused.code, refused.action),
-                (ErrorCode::WrongVersion, Action::GiveUp)
-            );
-        }
-        old.beat().await.unwrap();
-        stop(masters).await;
-    });
+    let registration = Registration {
+        server: Some(old.beat.server),
+        incarnation: old.beat.incarnation,
+        boot: 2,
+        address: old.address.clone(),
+        rack: String::new(),
+    };
+    // Another process than the one that answers probes could be refused as a duplicate first.
+    let old_process = PeerInfo {
+        incarnation: old.peer.dialer.incarnation,
+        ..process_of(&old, LEVEL_KNOWN - 1)
+    };
+    for answer in [
+        master.register(&old_process, registration).await,
+        master.heartbeat(&old_process, old.beat.clone()).await,
+    ] {
+        let refused = answer.unwrap_err();
+        assert_eq!(
+            (refused.code, refused.action),
+            (ErrorCode::WrongVersion, Action::GiveUp)
+        );
+    }
+    old.beat().await.unwrap();
+    stop(masters).await;
 }
 
-#[test]
-fn a_new_cluster_rises_as_far_as_its_oldest_master_allows() {
-    block_on(async {
-        let mut cluster = low(3);
-        let masters = cluster.start().await;
-        cluster.client().await;
-        stop(masters).await;
-        let pretend = |master: &Running, level| (1..=3).for_each(|id| master.raft().pretend_level(id, level));
-        let mut masters = Vec::new();
-        for config in &mut cluster.configs {
-            config.cluster.level = None;
-            masters.push(start(config).await.unwrap());
-            pretend(&masters[masters.len() - 1], LEVEL_KNOWN - 1);
-        }
-        let mut operator = cluster.peer(Role::Operator, "root");
-        wait_level(&mut operator, LEVEL_KNOWN - 1).await;
-        masters.iter().for_each(|master| pretend(master, LEVEL_KNOWN));
-        wait_level(&mut operator, LEVEL_KNOWN).await;
-        stop(masters).await;
-    });
+#[gabion_simulated_kernel::test]
+async fn a_new_cluster_rises_as_far_as_its_oldest_master_allows() {
+    let mut cluster = low(3);
+    let masters = cluster.start().await;
+    cluster.client().await;
+    stop(masters).await;
+    let pretend = |master: &Running, level| (1..=3).for_each(|id| master.raft().pretend_level(id, level));
+    let mut masters = Vec::new();
+    for config in &mut cluster.configs {
+        config.cluster.level = None;
+        masters.push(start(config).await.unwrap());
+        pretend(&masters[masters.len() - 1], LEVEL_KNOWN - 1);
+    }
+    let mut operator = cluster.peer(Role::Operator, "root");
+    wait_level(&mut operator, LEVEL_KNOWN - 1).await;
+    masters.iter().for_each(|master| pretend(master, LEVEL_KNOWN));
+    wait_level(&mut operator, LEVEL_KNOWN).await;
+    stop(masters).await;
 }
 
-#[test]
-fn a_new_cluster_does_not_rise_past_a_chunkserver_that_it_has_not_heard_from() {
-    block_on(async {
-        let mut cluster = low(1);
-        let masters = cluster.start().await;
-        let mut server = FakeServer::register(&cluster, "c1").await;
-        stop(masters).await;
-        cluster.configs[0].cluster.level = None;
-        let masters = cluster.start().await;
-        let mut operator = cluster.peer(Role::Operator, "root");
-        let refused = finish(&mut operator, LEVEL_KNOWN).await.unwrap_err();
-        assert!(refused.message.ends_with(": c1"), "{}", refused.report());
-        server.beat().await.unwrap();
-        wait_level(&mut operator, LEVEL_KNOWN).await;
-        stop(masters).await;
-    });
+#[gabion_simulated_kernel::test]
+async fn a_new_cluster_does_not_rise_past_a_chunkserver_that_it_has_not_heard_from() {
+    let mut cluster = low(1);
+    let masters = cluster.start().await;
+    let mut server = FakeServer::register(&cluster, "c1").await;
+    stop(masters).await;
+    cluster.configs[0].cluster.level = None;
+    let masters = cluster.start().await;
+    let mut operator = cluster.peer(Role::Operator, "root");
+    let refused = finish(&mut operator, LEVEL_KNOWN).await.unwrap_err();
+    assert!(refused.message.ends_with(": c1"), "{}", refused.report());
+    server.beat().await.unwrap();
+    wait_level(&mut operator, LEVEL_KNOWN).await;
+    stop(masters).await;
 }

@@ -1,4 +1,4 @@
-//! A whole master, or three, in one process, spoken to over TCP.
+//! Tests of whole masters in virtual time. They send their requests over simulated TCP.
 
 mod access;
 mod balance;

@@ -47,52 +47,47 @@ async fn unhealthy(client: &mut Client) -> Vec<ServerId> {
         .collect()
 }
 
-#[test]
-fn a_report_steers_later_processes_with_the_same_key_and_no_others() {
-    block_on(async {
-        let cluster = Cluster::of(1);
-        let running = cluster.start().await;
-        let mut servers = register_all(&cluster, &["one", "two", "three"]).await;
-        let (mut first, mut later, mut other) =
-            (cluster.client().await, cluster.client().await, cluster.operator().await);
-        let (_, holders) = store(&mut first, "/a", b"bytes").await;
-        let polling = Polling::until("the replica is avoided");
-        while unhealthy(&mut later).await != holders[..1] {
-            report(&mut first.peer, holders[0], Some(Fault::Broken)).await;
-            beat_all(&mut servers).await;
-            polling.pause().await;
-        }
-        assert_eq!(unhealthy(&mut other).await, []);
-        stop(running).await;
-    });
+#[gabion_simulated_kernel::test]
+async fn a_report_steers_later_processes_with_the_same_key_and_no_others() {
+    let cluster = Cluster::of(1);
+    let running = cluster.start().await;
+    let mut servers = register_all(&cluster, &["one", "two", "three"]).await;
+    let (mut first, mut later, mut other) = (cluster.client().await, cluster.client().await, cluster.operator().await);
+    let (_, holders) = store(&mut first, "/a", b"bytes").await;
+    let polling = Polling::until("the replica is avoided");
+    while unhealthy(&mut later).await != holders[..1] {
+        report(&mut first.peer, holders[0], Some(Fault::Broken)).await;
+        beat_all(&mut servers).await;
+        polling.pause().await;
+    }
+    assert_eq!(unhealthy(&mut other).await, []);
+    stop(running).await;
 }
 
-#[test]
-fn a_broken_path_is_a_finding_only_between_running_servers_and_until_it_heals_or_one_restarts() {
-    block_on(async {
-        let cluster = Cluster::of(1);
-        let running = cluster.start().await;
-        let mut servers = register_all(&cluster, &["dead", "one", "two"]).await;
-        let (master, dead, two) = (&running[0].master, servers[0].beat.server, servers[2].beat.server);
-        for restarts in [false, true] {
-            let polling = Polling::until("the path is a finding");
-            let found = loop {
-                for to in [dead, two] {
-                    report(&mut servers[1].peer, to, Some(Fault::Broken)).await;
-                }
-                beat_all(&mut servers[1..]).await;
-                match findings(master).await {
-                    found if found.is_empty() => polling.pause().await,
-                    found => break found,
-                }
-            };
-            assert_eq!(found, ["PATH_BROKEN one and two"]);
-            match restarts {
-                true => master.fleet.restarted(two, gabion_protocol::process::monotonic()),
-                false => report(&mut servers[1].peer, two, Some(Fault::Interrupted)).await,
+#[gabion_simulated_kernel::test]
+async fn a_broken_path_is_a_finding_only_between_running_servers_and_until_it_heals_or_one_restarts() {
+    let cluster = Cluster::of(1);
+    let running = cluster.start().await;
+    let mut servers = register_all(&cluster, &["dead", "one", "two"]).await;
+    let (master, dead, two) = (&running[0].master, servers[0].beat.server, servers[2].beat.server);
+    for restarts in [false, true] {
+        let polling = Polling::until("the path is a finding");
+        let found = loop {
+            for to in [dead, two] {
+                report(&mut servers[1].peer, to, Some(Fault::Broken)).await;
             }
-            assert_eq!(findings(master).await, [""; 0]);
+            beat_all(&mut servers[1..]).await;
+            match findings(master).await {
+                found if found.is_empty() => polling.pause().await,
+                found => break found,
+            }
+        };
+        assert_eq!(found, ["PATH_BROKEN one and two"]);
+        match restarts {
+            true => master.fleet.restarted(two, gabion_protocol::process::monotonic()),
+            false => report(&mut servers[1].peer, two, Some(Fault::Interrupted)).await,
         }
-        stop(running).await;
-    });
+        assert_eq!(findings(master).await, [""; 0]);
+    }
+    stop(running).await;
 }

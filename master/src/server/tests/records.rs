@@ -66,67 +66,65 @@ pub(super) fn order(client: &mut Client, file: Ino) -> AppendCommand {
     }
 }
 
-#[test]
-fn what_a_chunkserver_brings_is_done_once_and_only_if_its_writers_signed_it() {
-    block_on(async {
-        let cluster = Cluster::with_stable_leader();
-        let _masters = cluster.start().await;
-        for name in ["one", "two"] {
-            FakeServer::register(&cluster, name).await.live();
-        }
-        let mut writers = [cluster.client().await, cluster.operator().await];
-        store(&mut writers[0], "/log", b"some bytes").await;
-        let file = stat(&mut writers[0], "/log").await.ino;
-        let chunk = shared(&mut writers[1], 2).await;
-        let orders = writers.each_mut().map(|writer| order(writer, file));
-        let keys = writers.each_ref().map(|writer| writer.peer.dialer.key.clone());
-        let mut carrier = cluster.peer(Role::Chunkserver, "one");
-        let append = |signed: [SignedAppend; 2]| {
-            Request::Append(Box::new(AppendBatch {
-                chunk: chunk.clone(),
-                records: signed.to_vec(),
-            }))
-        };
-        let sign = |at: usize, key: usize| SignedAppend::sign(orders[at].clone(), &keys[key]);
-        // The second in the name of the other.
-        let forged = carrier.ask(&append([sign(0, 0), sign(1, 0)])).await.unwrap_err();
-        assert_eq!(forged.code, ErrorCode::WrongRole);
-        assert_eq!(stat(&mut writers[0], "/log").await.length, 10, "nothing of it was done");
-        let places = [10, 20].map(|offset| {
-            let length = offset + 10;
-            Ok(RecordPosition { offset, length })
-        });
-        // Whoever does not lead tries nothing and says who does.
-        let mut elsewhere = cluster.peer(Role::Chunkserver, "one");
-        elsewhere.at = (writers[0].peer.at + 1) % 3;
-        elsewhere.redirect(&append([sign(0, 0), sign(1, 1)])).await;
-        for _ in 0..2 {
-            let told = carrier.ask(&append([sign(0, 0), sign(1, 1)])).await.unwrap();
-            assert_eq!(told, Response::Records(places.to_vec()));
-        }
-        // A writer that has not heard asks itself, with another chunk.
-        let own = shared(&mut writers[0], 1).await;
-        let what = Change::AppendShared {
-            chunk: own,
-            from: 0,
-            length: 10,
-            crc: 7,
-        };
-        let lease = None;
-        let again = Request::Command {
-            request: orders[0].request,
-            answered_below: 1,
-            op: Op::ChangeFile(FileChange { file, lease, what }),
-        };
-        let told = writers[0].peer.ask(&again).await.unwrap();
-        assert_eq!(told, Response::Spliced { offset: 10, length: 20 });
-        assert_eq!(stat(&mut writers[0], "/log").await.length, 30);
-        // Nobody but chunkservers brings records.
-        let error = writers[0]
-            .peer
-            .ask(&append([sign(0, 0), sign(1, 1)]))
-            .await
-            .unwrap_err();
-        assert_eq!(error.code, ErrorCode::WrongRole);
+#[gabion_simulated_kernel::test]
+async fn what_a_chunkserver_brings_is_done_once_and_only_if_its_writers_signed_it() {
+    let cluster = Cluster::of(3);
+    let _masters = cluster.start().await;
+    for name in ["one", "two"] {
+        FakeServer::register(&cluster, name).await.live();
+    }
+    let mut writers = [cluster.client().await, cluster.operator().await];
+    store(&mut writers[0], "/log", b"some bytes").await;
+    let file = stat(&mut writers[0], "/log").await.ino;
+    let chunk = shared(&mut writers[1], 2).await;
+    let orders = writers.each_mut().map(|writer| order(writer, file));
+    let keys = writers.each_ref().map(|writer| writer.peer.dialer.key.clone());
+    let mut carrier = cluster.peer(Role::Chunkserver, "one");
+    let append = |signed: [SignedAppend; 2]| {
+        Request::Append(Box::new(AppendBatch {
+            chunk: chunk.clone(),
+            records: signed.to_vec(),
+        }))
+    };
+    let sign = |at: usize, key: usize| SignedAppend::sign(orders[at].clone(), &keys[key]);
+    // The second in the name of the other.
+    let forged = carrier.ask(&append([sign(0, 0), sign(1, 0)])).await.unwrap_err();
+    assert_eq!(forged.code, ErrorCode::WrongRole);
+    assert_eq!(stat(&mut writers[0], "/log").await.length, 10, "nothing of it was done");
+    let places = [10, 20].map(|offset| {
+        let length = offset + 10;
+        Ok(RecordPosition { offset, length })
     });
+    // Whoever does not lead tries nothing and says who does.
+    let mut elsewhere = cluster.peer(Role::Chunkserver, "one");
+    elsewhere.at = (writers[0].peer.at + 1) % 3;
+    elsewhere.redirect(&append([sign(0, 0), sign(1, 1)])).await;
+    for _ in 0..2 {
+        let told = carrier.ask(&append([sign(0, 0), sign(1, 1)])).await.unwrap();
+        assert_eq!(told, Response::Records(places.to_vec()));
+    }
+    // A writer that has not heard asks itself, with another chunk.
+    let own = shared(&mut writers[0], 1).await;
+    let what = Change::AppendShared {
+        chunk: own,
+        from: 0,
+        length: 10,
+        crc: 7,
+    };
+    let lease = None;
+    let again = Request::Command {
+        request: orders[0].request,
+        answered_below: 1,
+        op: Op::ChangeFile(FileChange { file, lease, what }),
+    };
+    let told = writers[0].peer.ask(&again).await.unwrap();
+    assert_eq!(told, Response::Spliced { offset: 10, length: 20 });
+    assert_eq!(stat(&mut writers[0], "/log").await.length, 30);
+    // Nobody but chunkservers brings records.
+    let error = writers[0]
+        .peer
+        .ask(&append([sign(0, 0), sign(1, 1)]))
+        .await
+        .unwrap_err();
+    assert_eq!(error.code, ErrorCode::WrongRole);
 }

@@ -102,127 +102,123 @@ pub(super) fn replicated(order: &ReplicateOrder) -> OrderResult {
     }
 }
 
-#[test]
-fn a_lost_copy_is_ordered_with_all_it_takes_and_counts_only_if_it_is_right() {
-    block_on(async {
-        let cluster = Cluster::with_failure_detection();
-        let masters = cluster.start().await;
-        let mut living = register_all(&cluster, &["one", "two", "three"]).await;
-        let mut client = cluster.client().await;
-        let (chunk, holders) = store(&mut client, "/f", b"some bytes").await;
-        living.retain(|server| server.beat.server != holders[1]);
-        let target = living
-            .iter()
-            .map(|server| server.beat.server)
-            .find(|of| !holders.contains(of))
-            .unwrap();
-        let order = beat_until(&mut living, target, replicate_order).await;
-        assert_eq!((order.chunk, order.length, order.crc), (chunk, 10, crc(b"some bytes")));
+#[gabion_simulated_kernel::test]
+async fn a_lost_copy_is_ordered_with_all_it_takes_and_counts_only_if_it_is_right() {
+    let cluster = Cluster::with_failure_detection();
+    let masters = cluster.start().await;
+    let mut living = register_all(&cluster, &["one", "two", "three"]).await;
+    let mut client = cluster.client().await;
+    let (chunk, holders) = store(&mut client, "/f", b"some bytes").await;
+    living.retain(|server| server.beat.server != holders[1]);
+    let target = living
+        .iter()
+        .map(|server| server.beat.server)
+        .find(|of| !holders.contains(of))
+        .unwrap();
+    let order = beat_until(&mut living, target, replicate_order).await;
+    assert_eq!((order.chunk, order.length, order.crc), (chunk, 10, crc(b"some bytes")));
 
-        // The one source that answers comes first, with a token it accepts and a way in for the target.
-        let source = &order.sources[0];
-        assert_eq!(source.access.server, holders[0]);
-        let key_of = |id: &str| {
-            let identity = Identity {
-                role: Role::Chunkserver,
-                id: id.to_owned(),
-            };
-            cluster.root.key.identity_key(cluster.root.cluster, &identity)
+    // The one source that answers comes first, with a token it accepts and a way in for the target.
+    let source = &order.sources[0];
+    assert_eq!(source.access.server, holders[0]);
+    let key_of = |id: &str| {
+        let identity = Identity {
+            role: Role::Chunkserver,
+            id: id.to_owned(),
         };
-        let key = key_of(&source.access.name);
-        let grant = source.token.check(holders[0], &key, Mode::Read, StateTime(0)).unwrap();
-        assert_eq!((grant.chunk, grant.generation), (chunk, order.generation));
-        let name = ["one", "two", "three"][target.0 as usize - 1];
-        let unwrapped = unwrap_connection_key(&key_of(name), &source.access.ticket, &source.access.wrapped_key);
-        assert_eq!(unwrapped, connection_key(&key, &source.access.ticket));
+        cluster.root.key.identity_key(cluster.root.cluster, &identity)
+    };
+    let key = key_of(&source.access.name);
+    let grant = source.token.check(holders[0], &key, Mode::Read, StateTime(0)).unwrap();
+    assert_eq!((grant.chunk, grant.generation), (chunk, order.generation));
+    let name = ["one", "two", "three"][target.0 as usize - 1];
+    let unwrapped = unwrap_connection_key(&key_of(name), &source.access.ticket, &source.access.wrapped_key);
+    assert_eq!(unwrapped, connection_key(&key, &source.access.ticket));
 
-        // Something else was copied: it never counts, is dropped, and copied again under another number.
-        let report = |order: &ReplicateOrder, crc: u32| OrderResult::Replicated {
-            chunk,
-            replica: order.replica,
-            length: order.length,
-            crc,
-        };
-        let at = living.iter().position(|server| server.beat.server == target).unwrap();
-        living[at].beat.done = vec![report(&order, order.crc ^ 1)];
-        let wrong = order.replica;
-        beat_until(&mut living, target, |orders| {
-            let drop = Order::Drop { chunk, replica: wrong };
-            orders.contains(&drop).then_some(())
-        })
-        .await;
-        living[at].beat.done = vec![OrderResult::Dropped { chunk, replica: wrong }];
-        let again = beat_until(&mut living, target, replicate_order).await;
-        assert_ne!(again.replica, wrong);
+    // Something else was copied: it never counts, is dropped, and copied again under another number.
+    let report = |order: &ReplicateOrder, crc: u32| OrderResult::Replicated {
+        chunk,
+        replica: order.replica,
+        length: order.length,
+        crc,
+    };
+    let at = living.iter().position(|server| server.beat.server == target).unwrap();
+    living[at].beat.done = vec![report(&order, order.crc ^ 1)];
+    let wrong = order.replica;
+    beat_until(&mut living, target, |orders| {
+        let drop = Order::Drop { chunk, replica: wrong };
+        orders.contains(&drop).then_some(())
+    })
+    .await;
+    living[at].beat.done = vec![OrderResult::Dropped { chunk, replica: wrong }];
+    let again = beat_until(&mut living, target, replicate_order).await;
+    assert_ne!(again.replica, wrong);
 
-        // Reported twice, as the answer may be lost.
-        for _ in 0..2 {
-            living[at].beat.done = vec![report(&again, again.crc)];
-            let orders = beat_until(&mut living, target, |orders| Some(orders.to_vec())).await;
-            assert_eq!(
-                replicate_order(&orders),
-                None,
-                "what is done is noted before the answer"
-            );
-        }
-        let info = row(&mut client, chunk).await;
-        let live = |(_, _, state): &&(ServerId, ReplicaNumber, ReplicaState)| *state == ReplicaState::Live;
+    // Reported twice, as the answer may be lost.
+    for _ in 0..2 {
+        living[at].beat.done = vec![report(&again, again.crc)];
+        let orders = beat_until(&mut living, target, |orders| Some(orders.to_vec())).await;
         assert_eq!(
-            info.replicas.iter().filter(live).count(),
-            3,
-            "the lost one's row stays: {info:?}"
+            replicate_order(&orders),
+            None,
+            "what is done is noted before the answer"
         );
-        stop(masters).await;
-    });
+    }
+    let info = row(&mut client, chunk).await;
+    let live = |(_, _, state): &&(ServerId, ReplicaNumber, ReplicaState)| *state == ReplicaState::Live;
+    assert_eq!(
+        info.replicas.iter().filter(live).count(),
+        3,
+        "the lost one's row stays: {info:?}"
+    );
+    stop(masters).await;
 }
 
 /// A server that was lost comes back when its replica has been made elsewhere. It counts, but no other replica goes for its own
 /// until it has told a digest that fits its rows.
-#[test]
-fn a_returned_server_costs_nobody_a_copy_before_it_proves_its_own() {
-    block_on(async {
-        let cluster = Cluster::with_failure_detection();
-        let masters = cluster.start().await;
-        let mut living = register_all(&cluster, &["one", "two", "three"]).await;
-        let mut client = cluster.client().await;
-        let (chunk, holders) = store(&mut client, "/f", b"some bytes").await;
-        let own = row(&mut client, chunk).await.replicas;
-        let own = own.into_iter().find(|(of, ..)| *of == holders[1]).unwrap().1;
-        let away = living
-            .iter()
-            .position(|server| server.beat.server == holders[1])
-            .unwrap();
-        let mut away = living.remove(away);
-        let ids: Vec<ServerId> = living.iter().map(|server| server.beat.server).collect();
-        let target = *ids.iter().find(|of| !holders.contains(of)).unwrap();
-        let order = beat_until(&mut living, target, replicate_order).await;
-        let at = ids.iter().position(|of| *of == target).unwrap();
-        living[at].beat.done = vec![replicated(&order)];
-        living[at].beat().await.unwrap();
-        living[at].beat.done.clear();
+#[gabion_simulated_kernel::test]
+async fn a_returned_server_costs_nobody_a_copy_before_it_proves_its_own() {
+    let cluster = Cluster::with_failure_detection();
+    let masters = cluster.start().await;
+    let mut living = register_all(&cluster, &["one", "two", "three"]).await;
+    let mut client = cluster.client().await;
+    let (chunk, holders) = store(&mut client, "/f", b"some bytes").await;
+    let own = row(&mut client, chunk).await.replicas;
+    let own = own.into_iter().find(|(of, ..)| *of == holders[1]).unwrap().1;
+    let away = living
+        .iter()
+        .position(|server| server.beat.server == holders[1])
+        .unwrap();
+    let mut away = living.remove(away);
+    let ids: Vec<ServerId> = living.iter().map(|server| server.beat.server).collect();
+    let target = *ids.iter().find(|of| !holders.contains(of)).unwrap();
+    let order = beat_until(&mut living, target, replicate_order).await;
+    let at = ids.iter().position(|of| *of == target).unwrap();
+    living[at].beat.done = vec![replicated(&order)];
+    living[at].beat().await.unwrap();
+    living[at].beat.done.clear();
 
-        away.beat().await.unwrap();
-        living.push(away);
-        let live = async |client: &mut Client| {
-            let replicas = row(client, chunk).await.replicas.into_iter();
-            replicas.filter(|(_, _, state)| *state == ReplicaState::Live).count()
-        };
-        // Several times as long as it has to be steady, and told twice that it has nothing.
-        for round in 0..40 {
-            beat_all(&mut living).await;
-            if round % 20 == 0 {
-                living[2].holds(&[]).await;
-            }
-            assert_eq!(live(&mut client).await, 3, "a replica went for one that may be lost");
-            tokio::time::sleep(Duration::from_millis(50)).await;
+    away.beat().await.unwrap();
+    living.push(away);
+    let live = async |client: &mut Client| {
+        let replicas = row(client, chunk).await.replicas.into_iter();
+        replicas.filter(|(_, _, state)| *state == ReplicaState::Live).count()
+    };
+    // Several times as long as it has to be steady, and told twice that it has nothing.
+    for round in 0..40 {
+        beat_all(&mut living).await;
+        if round % 20 == 0 {
+            living[2].holds(&[]).await;
         }
-        living[2].holds(&[(chunk, own)]).await;
-        let polling = Polling::until("the surplus replica is dropped");
-        while live(&mut client).await > 2 {
-            beat_all(&mut living).await;
-            polling.pause().await;
-        }
-        assert_eq!(live(&mut client).await, 2, "one is too much");
-        stop(masters).await;
-    });
+        assert_eq!(live(&mut client).await, 3, "a replica went for one that may be lost");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    living[2].holds(&[(chunk, own)]).await;
+    let polling = Polling::until("the surplus replica is dropped");
+    while live(&mut client).await > 2 {
+        beat_all(&mut living).await;
+        polling.pause().await;
+    }
+    assert_eq!(live(&mut client).await, 2, "one is too much");
+    stop(masters).await;
 }

@@ -76,48 +76,46 @@ async fn reports(client: &mut Client, chunk: ChunkId) -> bool {
     located.extents[0].replicas.iter().any(|replica| !replica.healthy)
 }
 
-#[test]
-fn a_reported_copy_is_read_again_by_its_server_alone_until_it_answers() {
-    block_on(async {
-        let cluster = Cluster::of(1);
-        let masters = cluster.start().await;
-        let (mut client, mut servers, grant) = stored(&cluster).await;
-        let bad = grant.replicas[0].clone();
-        let at = servers
-            .iter()
-            .position(|server| server.beat.server == bad.server)
-            .unwrap();
-        let replica = bad.token.grant.replica;
-        let chunk = grant.chunk;
-        let report = || Op::ReportDamage {
-            chunk,
-            server: bad.server,
-            replica,
-            what: "a reader's cable".into(),
-        };
-        let order = Order::Verify { chunk, replica };
-        assert_eq!(orders(&mut servers[at]).await, []);
-        client.run(report()).await.unwrap();
-        until_ordered(&mut servers[at], std::slice::from_ref(&order)).await;
-        assert_eq!(orders(&mut servers[1 - at]).await, [], "its replica was not reported");
-        until_ordered(&mut servers[at], std::slice::from_ref(&order)).await;
-        assert!(reports(&mut client, chunk).await);
-        // It is whole: readers get it again.
-        servers[at].beat.done = vec![OrderResult::Intact { chunk, replica }];
-        assert_eq!(orders(&mut servers[at]).await, [], "answered, and not ordered again");
-        assert!(!reports(&mut client, chunk).await);
-        // Reported again, and damaged this time.
-        client.run(report()).await.unwrap();
-        until_ordered(&mut servers[at], &[order]).await;
-        servers[at].beat.damaged = vec![Damage {
-            chunk,
-            replica,
-            what: "a block does not have its checksum".into(),
-        }];
-        assert_eq!(orders(&mut servers[at]).await, [], "confirmed");
-        assert!(reports(&mut client, chunk).await);
-        stop(masters).await;
-    });
+#[gabion_simulated_kernel::test]
+async fn a_reported_copy_is_read_again_by_its_server_alone_until_it_answers() {
+    let cluster = Cluster::of(1);
+    let masters = cluster.start().await;
+    let (mut client, mut servers, grant) = stored(&cluster).await;
+    let bad = grant.replicas[0].clone();
+    let at = servers
+        .iter()
+        .position(|server| server.beat.server == bad.server)
+        .unwrap();
+    let replica = bad.token.grant.replica;
+    let chunk = grant.chunk;
+    let report = || Op::ReportDamage {
+        chunk,
+        server: bad.server,
+        replica,
+        what: "a reader's cable".into(),
+    };
+    let order = Order::Verify { chunk, replica };
+    assert_eq!(orders(&mut servers[at]).await, []);
+    client.run(report()).await.unwrap();
+    until_ordered(&mut servers[at], std::slice::from_ref(&order)).await;
+    assert_eq!(orders(&mut servers[1 - at]).await, [], "its replica was not reported");
+    until_ordered(&mut servers[at], std::slice::from_ref(&order)).await;
+    assert!(reports(&mut client, chunk).await);
+    // It is whole: readers get it again.
+    servers[at].beat.done = vec![OrderResult::Intact { chunk, replica }];
+    assert_eq!(orders(&mut servers[at]).await, [], "answered, and not ordered again");
+    assert!(!reports(&mut client, chunk).await);
+    // Reported again, and damaged this time.
+    client.run(report()).await.unwrap();
+    until_ordered(&mut servers[at], &[order]).await;
+    servers[at].beat.damaged = vec![Damage {
+        chunk,
+        replica,
+        what: "a block does not have its checksum".into(),
+    }];
+    assert_eq!(orders(&mut servers[at]).await, [], "confirmed");
+    assert!(reports(&mut client, chunk).await);
+    stop(masters).await;
 }
 
 async fn tell(server: &mut FakeServer, obeyed: u64, bytes_done: u64) -> Option<u64> {
@@ -136,47 +134,45 @@ async fn tell(server: &mut FakeServer, obeyed: u64, bytes_done: u64) -> Option<u
     }
 }
 
-#[test]
-fn a_scrub_is_asked_for_until_every_server_has_begun() {
-    block_on(async {
-        let cluster = Cluster::of(1);
-        let masters = cluster.start().await;
-        let mut one = FakeServer::register(&cluster, "one").await;
-        let mut two = FakeServer::register(&cluster, "two").await;
-        one.beat().await.unwrap();
-        two.beat().await.unwrap();
-        assert_eq!(tell(&mut one, 0, 5).await, None);
-        let mut operator = cluster.peer(Role::Operator, "ann");
-        let start = |servers| Request::Admin(Admin::StartScrub { request: 7, servers });
-        let asking = async { operator.ask(&start(vec![])).await.unwrap() };
-        let obeying = async {
-            let polling = Polling::until("the scrub is requested");
-            while tell(&mut one, 0, 0).await != Some(7) {
-                polling.pause().await;
-            }
-            assert_eq!(tell(&mut one, 7, 1).await, None);
-            assert_eq!(tell(&mut two, 0, 0).await, Some(7));
-            assert_eq!(tell(&mut two, 7, 2).await, None);
-        };
-        let (answer, ()) = tokio::join!(asking, obeying);
-        let both = vec![one.beat.server, two.beat.server];
-        assert_eq!(
-            answer,
-            Response::ScrubStarted {
-                begun: both,
-                waiting: vec![]
-            }
-        );
-        let Response::ScrubStatus(told) = operator.ask(&Request::Admin(Admin::ScrubStatus)).await.unwrap() else {
-            panic!("no status");
-        };
-        let seen: Vec<_> = told
-            .iter()
-            .map(|server| (server.name.as_str(), server.waiting, server.progress.bytes_done))
-            .collect();
-        assert_eq!(seen, [("one", false, 1), ("two", false, 2)]);
-        let stranger = operator.ask(&start(vec![ServerId(99)])).await.unwrap_err();
-        assert_eq!(stranger.code, ErrorCode::NotFound);
-        stop(masters).await;
-    });
+#[gabion_simulated_kernel::test]
+async fn a_scrub_is_asked_for_until_every_server_has_begun() {
+    let cluster = Cluster::of(1);
+    let masters = cluster.start().await;
+    let mut one = FakeServer::register(&cluster, "one").await;
+    let mut two = FakeServer::register(&cluster, "two").await;
+    one.beat().await.unwrap();
+    two.beat().await.unwrap();
+    assert_eq!(tell(&mut one, 0, 5).await, None);
+    let mut operator = cluster.peer(Role::Operator, "ann");
+    let start = |servers| Request::Admin(Admin::StartScrub { request: 7, servers });
+    let asking = async { operator.ask(&start(vec![])).await.unwrap() };
+    let obeying = async {
+        let polling = Polling::until("the scrub is requested");
+        while tell(&mut one, 0, 0).await != Some(7) {
+            polling.pause().await;
+        }
+        assert_eq!(tell(&mut one, 7, 1).await, None);
+        assert_eq!(tell(&mut two, 0, 0).await, Some(7));
+        assert_eq!(tell(&mut two, 7, 2).await, None);
+    };
+    let (answer, ()) = tokio::join!(asking, obeying);
+    let both = vec![one.beat.server, two.beat.server];
+    assert_eq!(
+        answer,
+        Response::ScrubStarted {
+            begun: both,
+            waiting: vec![]
+        }
+    );
+    let Response::ScrubStatus(told) = operator.ask(&Request::Admin(Admin::ScrubStatus)).await.unwrap() else {
+        panic!("no status");
+    };
+    let seen: Vec<_> = told
+        .iter()
+        .map(|server| (server.name.as_str(), server.waiting, server.progress.bytes_done))
+        .collect();
+    assert_eq!(seen, [("one", false, 1), ("two", false, 2)]);
+    let stranger = operator.ask(&start(vec![ServerId(99)])).await.unwrap_err();
+    assert_eq!(stranger.code, ErrorCode::NotFound);
+    stop(masters).await;
 }

@@ -54,42 +54,40 @@ async fn wait_for_finding(master: &Master, is_wanted: bool) -> Option<Finding> {
     }
 }
 
-#[test]
-fn a_worker_that_keeps_failing_is_a_finding_until_it_succeeds_or_ends() {
-    block_on(async {
-        let mut cluster = Cluster::of(1);
-        cluster.configs[0].health.grace_max = Span(SECOND);
-        let running = cluster.start().await;
-        cluster.client().await.run(mkdir("/a")).await.unwrap();
-        let (master, script) = (&running[0].master, Arc::<Script>::default());
-        *script.error.lock() = Some(ErrorCode::NotLeader);
-        let task = tokio::spawn(run(master, Arc::clone(&script)));
-        // This many rounds take longer than `grace_max`.
-        let polling = Polling::until("the worker has run for a while");
-        while script.rounds.load(Ordering::Relaxed) < 60 {
-            polling.pause().await;
-        }
-        assert_eq!(finding(master).await, None, "losing the leadership is no fault");
+#[gabion_simulated_kernel::test]
+async fn a_worker_that_keeps_failing_is_a_finding_until_it_succeeds_or_ends() {
+    let mut cluster = Cluster::of(1);
+    cluster.configs[0].health.grace_max = Span(SECOND);
+    let running = cluster.start().await;
+    cluster.client().await.run(mkdir("/a")).await.unwrap();
+    let (master, script) = (&running[0].master, Arc::<Script>::default());
+    *script.error.lock() = Some(ErrorCode::NotLeader);
+    let task = tokio::spawn(run(master, Arc::clone(&script)));
+    // This many rounds take longer than `grace_max`.
+    let polling = Polling::until("the worker has run for a while");
+    while script.rounds.load(Ordering::Relaxed) < 60 {
+        polling.pause().await;
+    }
+    assert_eq!(finding(master).await, None, "losing the leadership is no fault");
 
-        *script.error.lock() = Some(ErrorCode::DiskFailed);
-        let found = wait_for_finding(master, true).await.unwrap();
-        assert_eq!(found.severity, Severity::Warning);
-        assert_eq!(found.summary, "1 background worker failing on m1: scripted");
-        assert!(
-            found.details[0].ends_with("[DISK_FAILED]: the disk is on fire"),
-            "{found:?}"
-        );
+    *script.error.lock() = Some(ErrorCode::DiskFailed);
+    let found = wait_for_finding(master, true).await.unwrap();
+    assert_eq!(found.severity, Severity::Warning);
+    assert_eq!(found.summary, "1 background worker failing on m1: scripted");
+    assert!(
+        found.details[0].ends_with("[DISK_FAILED]: the disk is on fire"),
+        "{found:?}"
+    );
 
-        *script.error.lock() = None;
-        wait_for_finding(master, false).await;
+    *script.error.lock() = None;
+    wait_for_finding(master, false).await;
 
-        *script.error.lock() = Some(ErrorCode::Internal);
-        wait_for_finding(master, true).await;
-        task.abort();
-        assert!(task.await.unwrap_err().is_cancelled());
-        assert_eq!(finding(master).await, None, "the end of a term drops its workers");
-        stop(running).await;
-    });
+    *script.error.lock() = Some(ErrorCode::Internal);
+    wait_for_finding(master, true).await;
+    task.abort();
+    assert!(task.await.unwrap_err().is_cancelled());
+    assert_eq!(finding(master).await, None, "the end of a term drops its workers");
+    stop(running).await;
 }
 
 /// Reports whether each round was woken. It asks for a second round, and finishes with that.
@@ -118,19 +116,17 @@ impl Worker for Sleeper {
     }
 }
 
-#[test]
-fn a_worker_can_be_woken_ask_for_another_round_and_finish() {
-    block_on(async {
-        let cluster = Cluster::of(1);
-        let running = cluster.start().await;
-        let (sender, mut rounds) = mpsc::channel(64);
-        WAKE.notify_one();
-        let ran = tokio::time::timeout(HANG_TIMEOUT, run(&running[0].master, Sleeper(sender)));
-        ran.await.expect("the worker finishes");
-        let rounds = [rounds.recv().await, rounds.recv().await, rounds.recv().await];
-        assert_eq!(rounds, [Some(true), Some(false), None]);
-        stop(running).await;
-    });
+#[gabion_simulated_kernel::test]
+async fn a_worker_can_be_woken_ask_for_another_round_and_finish() {
+    let cluster = Cluster::of(1);
+    let running = cluster.start().await;
+    let (sender, mut rounds) = mpsc::channel(64);
+    WAKE.notify_one();
+    let ran = tokio::time::timeout(HANG_TIMEOUT, run(&running[0].master, Sleeper(sender)));
+    ran.await.expect("the worker finishes");
+    let rounds = [rounds.recv().await, rounds.recv().await, rounds.recv().await];
+    assert_eq!(rounds, [Some(true), Some(false), None]);
+    stop(running).await;
 }
 
 /// Tells the test that its only round has begun, and hangs until the test releases it.
@@ -151,27 +147,25 @@ impl Worker for Arc<Hanging> {
     }
 }
 
-#[test]
-fn a_worker_is_stuck_while_its_round_hangs_but_not_while_it_rests() {
-    block_on(async {
-        let cluster = Cluster::of(1);
-        let running = cluster.start().await;
-        let (master, worker, started) = (&running[0].master, Arc::<Hanging>::default(), monotonic());
-        let is_stuck_at = |time| {
-            let failing = master.memory.worker_failures.failing(SECOND, time);
-            failing.iter().any(|(name, _)| name == "hanging")
-        };
-        let mut rounds = run(master, Arc::clone(&worker));
-        tokio::select! {
-            () = &mut rounds => unreachable!("the worker never finishes"),
-            () = worker.began.notified() => {}
-        }
-        assert!(!is_stuck_at(started + 119 * SECOND));
-        assert!(is_stuck_at(monotonic() + 120 * SECOND));
-        worker.release.notify_one();
-        assert_eq!((&mut rounds).now_or_never(), None);
-        assert!(!is_stuck_at(monotonic() + 120 * SECOND));
-        drop(rounds);
-        stop(running).await;
-    });
+#[gabion_simulated_kernel::test]
+async fn a_worker_is_stuck_while_its_round_hangs_but_not_while_it_rests() {
+    let cluster = Cluster::of(1);
+    let running = cluster.start().await;
+    let (master, worker, started) = (&running[0].master, Arc::<Hanging>::default(), monotonic());
+    let is_stuck_at = |time| {
+        let failing = master.memory.worker_failures.failing(SECOND, time);
+        failing.iter().any(|(name, _)| name == "hanging")
+    };
+    let mut rounds = run(master, Arc::clone(&worker));
+    tokio::select! {
+        () = &mut rounds => unreachable!("the worker never finishes"),
+        () = worker.began.notified() => {}
+    }
+    assert!(!is_stuck_at(started + 119 * SECOND));
+    assert!(is_stuck_at(monotonic() + 120 * SECOND));
+    worker.release.notify_one();
+    assert_eq!((&mut rounds).now_or_never(), None);
+    assert!(!is_stuck_at(monotonic() + 120 * SECOND));
+    drop(rounds);
+    stop(running).await;
 }

@@ -1,10 +1,5 @@
-//! Three masters in one process, over real loopback connections and real directories.
-//!
-//! On a busy machine any master can miss a few heartbeats. So elections are turned off once a cluster has a leader, except in
-//! tests that need them.
+//! Tests of whole Raft groups in virtual time.
 
-#[path = "../../../../../tests/src/loopback.rs"]
-mod loopback;
 mod put_off_rows;
 mod succession;
 mod unsynced_entries;
@@ -17,6 +12,7 @@ use std::time::Instant;
 use futures_util::FutureExt as _;
 use gabion_protocol::ids::StateTime;
 use gabion_protocol::keys::Key;
+use gabion_simulated_kernel::{self as kernel, Host};
 use tempfile::TempDir;
 
 use super::*;
@@ -86,15 +82,10 @@ impl Machine for Older {
 }
 
 struct Cluster {
-    /// A loopback address of its own: on the usual one, a connection of another test could take a master's port while it is
-    /// down.
-    host: String,
     dir: TempDir,
     members: BTreeMap<u64, MasterNode>,
     running: BTreeMap<u64, RaftHandle>,
     tuning: Tuning,
-    /// Whether a master starts an election when it has not heard from a leader.
-    has_elections: bool,
 }
 
 /// The deadline for anything that must happen. It only ends a test that hangs, and says nothing about speed.
@@ -109,11 +100,14 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
     }
 }
 
-/// Held while a test starts a process. Until that process runs its program, it shares the sockets and file locks of all tests.
-/// Wait for this lock before you reuse the port or the directory of a stopped master.
-static SPAWNING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-
 const CLUSTER: ClusterId = ClusterId([7; 16]);
+
+fn address(host: Host, id: u64) -> MasterNode {
+    MasterNode {
+        raft_address: format!("{}:{}", host.ip(), 7300 + id),
+        client_address: format!("client-of-{id}:1"),
+    }
+}
 
 fn options(id: u64, dir: PathBuf, listener: TcpListener, members: BTreeMap<u64, MasterNode>) -> RaftOptions {
     let root = RootKey {
@@ -143,81 +137,31 @@ fn options(id: u64, dir: PathBuf, listener: TcpListener, members: BTreeMap<u64, 
 }
 
 impl Cluster {
-    /// Starts masters whose leader only changes on request.
     async fn start(count: u64) -> Self {
         let mut cluster = Self::new(count);
-        cluster.run_with_fixed_leader().await;
+        cluster.run_all().await;
         cluster
     }
 
-    /// Starts masters with the default timeouts. Their leader may change at any time.
-    async fn start_with_elections(count: u64) -> Self {
-        let mut cluster = Self::new(count);
-        for id in 1..=count {
-            cluster.run(id).await.unwrap();
-        }
-        cluster
-    }
-
-    /// Starts all members with the longest lease, so that the leader keeps serving on a busy machine, and turns elections off.
-    async fn run_with_fixed_leader(&mut self) {
-        self.tuning.timings = Timings::new(Timings::LONGEST);
+    /// Starts all members, and waits until they follow one leader.
+    async fn run_all(&mut self) {
         for id in 1..=self.members.len() as u64 {
             self.run(id).await.unwrap();
         }
-        // A master that restarts waits for its lease to end, and followers do not need a long one.
-        self.tuning.timings = Timings::default();
-        // A single master has no rival, and needs an election after each restart.
-        if self.members.len() > 1 {
-            self.fix_leader().await;
-        }
+        self.propose_to_all("").await;
     }
 
-    fn set_elections(&mut self, has_elections: bool) {
-        self.has_elections = has_elections;
-        for master in self.running.values() {
-            master.0.raft.runtime_config().elect(has_elections);
-        }
-    }
-
-    /// Waits until all running masters follow one leader, and turns elections off.
-    async fn fix_leader(&mut self) {
-        let deadline = Instant::now() + HANG_TIMEOUT;
-        loop {
-            self.propose_to_all("").await;
-            self.set_elections(false);
-            // An election may have started before they were turned off.
-            let all = self.metrics();
-            let agrees = |one: &crate::Metrics| (one.term, one.leader) == (all[0].term, all[0].leader);
-            if all[0].leader.is_some() && all.iter().all(agrees) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "no stable leader: {all:#?}");
-            self.set_elections(true);
-        }
-    }
-
-    /// Makes the master `id` the leader of a cluster with elections, where another one may win instead.
+    /// Makes the master `id` the leader.
     async fn elect(&self, id: u64) {
-        let deadline = Instant::now() + HANG_TIMEOUT;
-        loop {
-            let leader = self.leader().await;
-            if leader.id() == id {
-                return;
-            }
-            let transferred = leader.transfer_leader(id).await;
-            assert!(Instant::now() < deadline, "{transferred:?}");
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        self.leader().await.transfer_leader(id).await.unwrap();
+        assert_eq!(self.leader().await.id(), id);
     }
 
     fn new(count: u64) -> Self {
         let mut cluster = Self {
-            host: loopback::own_loopback(),
             dir: TempDir::new().unwrap(),
             members: BTreeMap::new(),
             running: BTreeMap::new(),
-            has_elections: true,
             tuning: Tuning {
                 snapshot_every: 300,
                 keep_entries: 50,
@@ -228,17 +172,10 @@ impl Cluster {
             },
         };
         for id in 1..=count {
-            let node = cluster.address(id);
+            let node = address(Host::current(), id);
             cluster.members.insert(id, node);
         }
         cluster
-    }
-
-    fn address(&self, id: u64) -> MasterNode {
-        MasterNode {
-            raft_address: format!("{}:{}", self.host, 7300 + id),
-            client_address: format!("client-of-{id}:1"),
-        }
     }
 
     fn path(&self, id: u64) -> PathBuf {
@@ -250,13 +187,11 @@ impl Cluster {
     }
 
     async fn run_program(&mut self, id: u64, machine: Arc<dyn Machine>) -> Result<(), StartError> {
-        drop(SPAWNING.lock().await);
-        let listener = TcpListener::bind(self.address(id).raft_address).unwrap();
+        let listener = TcpListener::bind(address(Host::current(), id).raft_address).unwrap();
         let mut options = options(id, self.path(id), listener, self.members.clone());
         options.tuning = self.tuning.clone();
         options.machine = machine;
         let handle = start(options).await?;
-        handle.0.raft.runtime_config().elect(self.has_elections);
         self.running.insert(id, handle);
         Ok(())
     }
@@ -374,7 +309,7 @@ async fn try_propose(master: &RaftHandle, term: Option<u64>, deadline: Duration)
 }
 
 /// Commands are answered before their rows are written, so readers have to wait for the rows.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn whoever_has_an_answer_finds_what_it_speaks_of() {
     let (cluster, held) = held_cluster().await;
     let master = cluster.leader().await;
@@ -393,27 +328,23 @@ async fn whoever_has_an_answer_finds_what_it_speaks_of() {
 }
 
 /// Otherwise an overloaded leader would discard every read, and the repetitions would keep it overloaded.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_read_that_outlasts_the_trusted_lease_does_not_start_again() {
     let (cluster, held) = held_cluster().await;
-    let (master, deadline) = (cluster.leader().await, Instant::now() + HANG_TIMEOUT);
-    // On a busy machine, an attempt can exceed the timeout of a read.
-    loop {
-        drop(master.stale_view().await);
+    let master = cluster.leader().await;
+    drop(master.stale_view().await);
+    {
         let writing = held.lock().await;
         cluster.propose("a=1").await;
         let mut view = pin!(master.linearizable_view());
-        let early = view.as_mut().now_or_never();
+        assert!(view.as_mut().now_or_never().is_none());
         tokio::time::sleep(Timings::TRUSTED).await;
         drop(writing);
         drop(master.stale_view().await);
         // A read that started again would wait for these rows.
         let _writing = held.lock().await;
         cluster.propose("a=2").await;
-        if early.is_none() && view.await.is_ok() {
-            break;
-        }
-        assert!(Instant::now() < deadline, "no slow read was answered");
+        view.await.unwrap();
     }
     cluster.stop().await;
 }
@@ -421,17 +352,12 @@ async fn a_read_that_outlasts_the_trusted_lease_does_not_start_again() {
 /// Starts one master that writes no rows while the returned lock is held.
 async fn held_cluster() -> (Cluster, Arc<tokio::sync::Mutex<()>>) {
     let (mut cluster, held) = (Cluster::new(1), Arc::default());
-    let listener = TcpListener::bind(cluster.address(1).raft_address).unwrap();
-    let mut options = options(1, cluster.path(1), listener, cluster.members.clone());
-    // A read times out after a lease.
-    options.tuning.timings = Timings::new(Timings::LONGEST);
-    options.machine = Arc::new(Held(Arc::clone(&held)));
-    cluster.running.insert(1, start(options).await.unwrap());
+    cluster.run_program(1, Arc::new(Held(Arc::clone(&held)))).await.unwrap();
     (cluster, held)
 }
 
 /// The two together would be a deadlock: a thread waits for the writer, which waits for a reader that needs this thread.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn applying_blocks_no_thread_and_waits_for_no_reader() {
     let (cluster, held) = held_cluster().await;
     let master = cluster.leader().await.clone();
@@ -452,9 +378,9 @@ async fn applying_blocks_no_thread_and_waits_for_no_reader() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_killed_leader_loses_nothing_and_comes_back() {
-    let mut cluster = Cluster::start_with_elections(3).await;
+    let mut cluster = Cluster::start(3).await;
     cluster.propose_many(0..1000).await;
     let buckets = cluster.leader().await.sync_durations().counts();
     let syncs: u64 = buckets.iter().map(|(_, count)| count).sum();
@@ -471,8 +397,6 @@ async fn a_killed_leader_loses_nothing_and_comes_back() {
         assert_eq!(row(&view, &format!("k{i}")), Some(format!("v{i}")));
     }
     cluster.run(killed).await.unwrap();
-    // An election would add an entry after the mark.
-    cluster.fix_leader().await;
     let (index, _) = cluster.propose("#").await;
     for id in 1..=3 {
         cluster.wait_applied(id, index).await;
@@ -490,7 +414,6 @@ async fn a_killed_leader_loses_nothing_and_comes_back() {
     // The directory of a stopped master verifies, and its rows have the same hash.
     let path = cluster.path(killed);
     cluster.running.remove(&killed).unwrap().shutdown().await;
-    drop(SPAWNING.lock().await);
     let report = offline::verify(&path, |_, _| Ok(()), |_| Ok(())).unwrap();
     assert_eq!(report.rows, 1000);
     assert_eq!(report.applied, index);
@@ -498,7 +421,7 @@ async fn a_killed_leader_loses_nothing_and_comes_back() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_master_that_cannot_apply_an_entry_says_so_and_ends() {
     let cluster = Cluster::start(3).await;
     cluster.propose("k=v").await;
@@ -521,7 +444,7 @@ async fn a_master_that_cannot_apply_an_entry_says_so_and_ends() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_master_behind_the_log_catches_up_by_snapshot_while_writes_go_on() {
     let mut cluster = Cluster::start(3).await;
     cluster.propose_many(0..50).await;
@@ -541,7 +464,7 @@ async fn a_master_behind_the_log_catches_up_by_snapshot_while_writes_go_on() {
 }
 
 /// The log is small, so it keeps all entries, and a master that was away needs no snapshot.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn entries_stay_behind_a_snapshot_while_they_are_small() {
     let mut cluster = Cluster::new(1);
     cluster.tuning.keep_bytes = None;
@@ -569,7 +492,7 @@ async fn stopped_with_old_entries() -> Cluster {
     cluster
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn old_entries_stay_after_a_start_as_far_as_they_fit() {
     let mut cluster = stopped_with_old_entries().await;
     cluster.tuning.keep_bytes = Some(300 * 20_000);
@@ -580,7 +503,7 @@ async fn old_entries_stay_after_a_start_as_far_as_they_fit() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn damage_anywhere_in_the_log_ends_the_master() {
     let mut cluster = stopped_with_old_entries().await;
     let log_dir = cluster.path(1).join(LOG_DIR);
@@ -609,7 +532,7 @@ async fn damage_anywhere_in_the_log_ends_the_master() {
     cluster.kill(1).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn an_older_program_stops_at_a_newer_snapshot_and_a_newer_one_goes_on() {
     let mut cluster = Cluster::start(3).await;
     let (index, _) = cluster.propose("before=1").await;
@@ -644,7 +567,7 @@ async fn an_older_program_stops_at_a_newer_snapshot_and_a_newer_one_goes_on() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn an_emptied_directory_is_refused_and_a_new_id_takes_its_place() {
     let mut cluster = Cluster::start(3).await;
     cluster.propose_to_all("a=1").await;
@@ -659,7 +582,7 @@ async fn an_emptied_directory_is_refused_and_a_new_id_takes_its_place() {
     assert!(index > 0);
     cluster.kill(lost).await;
 
-    let node = cluster.address(4);
+    let node = address(Host::current(), 4);
     cluster.run(4).await.unwrap();
     let leader = cluster.leader().await.clone();
     leader
@@ -692,7 +615,7 @@ fn copy_tree(from: &std::path::Path, to: &std::path::Path) {
 }
 
 /// The copy's start counter is the one that the peers remember, so only what it had acknowledged of its log reveals it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_copy_made_since_the_last_start_is_refused_when_it_comes_back() {
     let mut cluster = Cluster::start(3).await;
     cluster.propose_many(0..20).await;
@@ -731,16 +654,14 @@ async fn a_copy_made_since_the_last_start_is_refused_when_it_comes_back() {
 }
 
 /// A peer that does not lead can reveal the copy, too, by a vote that was given since.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_copy_that_forgot_a_vote_is_refused() {
-    let mut cluster = Cluster::start_with_elections(3).await;
-    cluster.fix_leader().await;
+    let mut cluster = Cluster::start(3).await;
     cluster.propose_to_all("a=1").await;
     let first = cluster.leader().await.id();
     let copy = cluster.dir.path().join("copy");
     copy_tree(&cluster.path(first), &copy);
     let heir = cluster.follower().await;
-    cluster.set_elections(true);
     cluster.elect(heir).await;
     cluster.elect(first).await;
     cluster.propose_to_all("b=2").await;
@@ -757,21 +678,13 @@ async fn a_copy_that_forgot_a_vote_is_refused() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn without_a_majority_nothing_is_answered_and_leadership_moves_on_request() {
     let mut cluster = Cluster::start(3).await;
     cluster.propose("a=1").await;
     let leader = cluster.leader().await.clone();
     let heir = cluster.follower().await;
-    // The call gives up if the successor is slow, but the transfer continues. Nothing else can change the leader.
-    let transferred = leader.transfer_leader(heir).await;
-    assert!(
-        matches!(
-            transferred,
-            Ok(()) | Err(MembershipError::Propose(ProposeError::RetrySoon(_)))
-        ),
-        "{transferred:?}"
-    );
+    leader.transfer_leader(heir).await.unwrap();
     for id in 1..=3 {
         cluster.wait_metrics(id, |metrics| metrics.leader == Some(heir)).await;
     }
@@ -810,25 +723,19 @@ async fn without_a_majority_nothing_is_answered_and_leadership_moves_on_request(
 
 /// Leases depend on clocks, and a hypervisor's pause may show in none. With lease reads a leader answers at once, without
 /// them only after it has asked the others.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn reads_trust_no_lease_if_told_so() {
     for lease_reads in [true, false] {
         let mut cluster = Cluster::new(3);
         cluster.tuning.lease_reads = lease_reads;
-        cluster.run_with_fixed_leader().await;
+        cluster.run_all().await;
         cluster.propose("a=1").await;
         let leader = cluster.leader().await.clone();
         let view = cluster.view().await;
         assert_eq!(row(&view, "a").as_deref(), Some("1"));
         drop(view);
         if lease_reads {
-            until("a read is answered immediately", || {
-                leader
-                    .linearizable_view()
-                    .now_or_never()
-                    .is_some_and(|view| view.is_ok())
-            })
-            .await;
+            assert!(matches!(leader.linearizable_view().now_or_never(), Some(Ok(_))));
         } else {
             for id in (1..=3).filter(|id| *id != leader.id()) {
                 cluster.kill(id).await;
@@ -842,12 +749,12 @@ async fn reads_trust_no_lease_if_told_so() {
 }
 
 /// The clock of a suspended machine stands still, so its lease may have ended although it looks fresh.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_leader_whose_machine_slept_does_not_lead_until_a_majority_confirms_it() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let term = leader.metrics().term;
-    leader.make_up_sleep(Duration::from_secs(1));
+    Host::current().suspend_for(Duration::from_secs(1));
     assert_eq!(leader.established_term(), None);
     leader.prove_after_sleep().await.unwrap();
     assert_eq!(leader.established_term(), Some(term));
@@ -855,7 +762,7 @@ async fn a_leader_whose_machine_slept_does_not_lead_until_a_majority_confirms_it
 }
 
 /// The leader's lease is fresh, but its successor may be elected at any moment, without waiting for the lease to end.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_leader_that_hands_over_reads_by_its_lease_no_more() {
     let mut cluster = Cluster::start(3).await;
     cluster.propose("a=1").await;
@@ -877,7 +784,7 @@ async fn a_leader_that_hands_over_reads_by_its_lease_no_more() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn one_master_alone_works_and_refuses_a_damaged_log() {
     let mut cluster = Cluster::start(1).await;
     cluster.propose_many(0..20).await;
@@ -893,152 +800,75 @@ async fn one_master_alone_works_and_refuses_a_damaged_log() {
     );
 }
 
-/// Nanoseconds of the monotonic clock, which all processes share.
-fn now() -> u64 {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
-    u64::try_from(time.tv_sec).unwrap() * 1_000_000_000 + u64::try_from(time.tv_nsec).unwrap()
-}
-
-const CHILD: &str = "GABION_TEST_MASTER";
-
-/// Not a test, but the process that [`a_master_that_was_stopped_never_answers_as_the_leader_it_was`] stops. It records when
-/// each read began that it answered as the leader, and the value.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn child_master() {
-    let Ok(setting) = std::env::var(CHILD) else {
-        return;
-    };
-    let mut words = setting.split(' ');
-    let dir = PathBuf::from(words.next().unwrap());
-    let addresses: Vec<&str> = words.collect();
-    let members = (1..).zip(&addresses).map(|(id, address)| {
-        let node = MasterNode {
-            raft_address: (*address).to_owned(),
-            client_address: format!("client-of-{id}:1"),
-        };
-        (id, node)
-    });
-    let listener = TcpListener::bind(addresses[2]).unwrap();
-    let handle = start(options(3, dir.join("3"), listener, members.collect()))
-        .await
-        .unwrap();
-    // It leads by a transfer only. If it won an election after the stop, it would be right to answer as the leader.
-    handle.0.raft.runtime_config().elect(false);
-    let mut answers = std::fs::File::options()
-        .create(true)
-        .append(true)
-        .open(dir.join("answers"))
-        .unwrap();
-    loop {
-        // A read that began before a write was acknowledged may miss it, however late its answer is recorded: the signal may
-        // stop this process in between.
-        let began = now();
-        if let Ok(view) = handle.linearizable_view().await {
-            let value = row(&view, "x").unwrap_or_default();
-            std::io::Write::write_all(&mut answers, format!("{began} {value}\n").as_bytes()).unwrap();
-        }
-        let began = now();
-        if handle.is_established_leader() {
-            std::io::Write::write_all(&mut answers, format!("{began} leads\n").as_bytes()).unwrap();
-        }
-        tokio::time::sleep(Duration::from_micros(200)).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_master_that_was_stopped_never_answers_as_the_leader_it_was() {
-    let mut cluster = Cluster::new(3);
-    let addresses: Vec<String> = cluster.members.values().map(|node| node.raft_address.clone()).collect();
-    for (id, node) in &mut cluster.members {
-        node.client_address = format!("client-of-{id}:1");
-    }
-    let spawning = SPAWNING.lock().await;
-    let mut child = std::process::Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "node::tests::child_master", "--nocapture"])
-        .env(
-            CHILD,
-            format!("{} {}", cluster.dir.path().display(), addresses.join(" ")),
-        )
-        .stdout(std::process::Stdio::piped())
-        .spawn()
-        .unwrap();
-    // The first output of the test runner shows that its program runs.
-    std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut [0]).unwrap();
-    drop(spawning);
+    /// When each read began that master 3 answered as the leader.
+    static ANSWERS: Mutex<Vec<Duration>> = Mutex::new(Vec::new());
+    let (mut cluster, host) = (Cluster::new(3), Host::new("m3"));
+    cluster.members.insert(3, address(host, 3));
+    let (dir, members) = (cluster.path(3), cluster.members.clone());
+    let reading = async move || {
+        let listener = TcpListener::bind(&members[&3].raft_address).unwrap();
+        let master = start(options(3, dir, listener, members)).await.unwrap();
+        // If it won an election after the stop, it would be right to answer as the leader.
+        master.0.raft.runtime_config().elect(false);
+        loop {
+            let began = kernel::now();
+            if master.linearizable_view().await.is_ok() || master.is_established_leader() {
+                ANSWERS.lock().push(began);
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
     cluster.run(1).await.unwrap();
     cluster.run(2).await.unwrap();
-    let deadline = Instant::now() + HANG_TIMEOUT;
-    let answers = cluster.dir.path().join("answers");
-    let lines = || {
-        let text = std::fs::read_to_string(&answers).unwrap_or_default();
-        let parse = |line: &str| {
-            let (at, value) = line.split_once(' ')?;
-            Some((at.parse::<u64>().ok()?, value.to_owned()))
-        };
-        text.lines().filter_map(parse).collect::<Vec<_>>()
+    host.spawn(move || kernel::block_on(Box::pin(reading())));
+    let until_replicated = async |index| {
+        let has_entry = |metrics: &crate::Metrics| metrics.matched.get(&3) >= Some(&index);
+        until("master 3 has the entry", || cluster.metrics().iter().any(has_entry)).await;
     };
-    // Wait until the child leads and has answered with the first value.
-    while !lines().iter().any(|(_, value)| value == "1") {
-        assert!(
-            Instant::now() < deadline,
-            "the child never led: {:#?}",
-            cluster.metrics()
-        );
-        if let Some(leader) = cluster.running.values().find(|handle| handle.is_established_leader()) {
-            let _ = try_propose(leader, None, HANG_TIMEOUT).await;
-            let _ = leader.transfer_leader(3).await;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    let process = rustix::process::Pid::from_child(&child);
-    rustix::process::kill_process(process, rustix::process::Signal::STOP).unwrap();
+    until_replicated(cluster.propose("x=1").await.0).await;
+    cluster.leader().await.transfer_leader(3).await.unwrap();
+    until("master 3 answers", || !ANSWERS.lock().is_empty()).await;
+
+    host.hang();
     let (index, _) = cluster.propose("x=2").await;
-    let acknowledged = now();
+    let acknowledged = kernel::now();
+    // The master must notice by itself that its lease has ended, before the others can tell it.
+    let set_cut = |is_cut| {
+        kernel::set_link(
+            Host::current(),
+            host,
+            kernel::Link {
+                is_cut,
+                ..Default::default()
+            },
+        )
+    };
+    set_cut(true);
+    kernel::reset_connections(Host::current(), host);
+    host.resume();
     tokio::time::sleep(Duration::from_secs(1)).await;
-    rustix::process::kill_process(process, rustix::process::Signal::CONT).unwrap();
-    until("the child follows the new leader", || {
-        cluster
-            .metrics()
-            .iter()
-            .any(|metrics| metrics.matched.get(&3) >= Some(&index))
-    })
-    .await;
-    // Time for a read that was in progress to record its answer.
-    tokio::time::sleep(Duration::from_millis(500)).await;
-    child.kill().unwrap();
-    child.wait().unwrap();
-    let stale: Vec<_> = lines()
-        .into_iter()
-        .filter(|(at, value)| *at > acknowledged && value != "2")
-        .collect();
-    assert_eq!(
-        stale,
-        [],
-        "answers to reads that began after x=2 was acknowledged at {acknowledged}"
+    set_cut(false);
+    until_replicated(index).await;
+    let latest = ANSWERS.lock().pop().unwrap();
+    assert!(
+        latest < acknowledged,
+        "a read began at {latest:?}, after {acknowledged:?}"
     );
     cluster.stop().await;
 }
 
-/// Removes a member as an operator does, and tries again if a remaining one was silent for a moment.
-async fn remove(leader: &RaftHandle, id: u64) {
-    let deadline = Instant::now() + HANG_TIMEOUT;
-    while let Err(error) = leader.remove_member(id, HANG_TIMEOUT).await {
-        let may_pass = matches!(error, MembershipError::Minority(_)) && Instant::now() < deadline;
-        assert!(may_pass, "{error}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
-
 /// The remaining members could commit nothing, not even a change that adds a member again.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn no_member_is_removed_if_a_majority_of_the_others_is_silent() {
     let mut cluster = Cluster::start(3).await;
     cluster.propose("a=1").await;
     let leader = cluster.leader().await.clone();
     let [dead, alive] = [1, 2].map(|step| (leader.id() + step - 1) % 3 + 1);
     cluster.kill(dead).await;
-    // A member counts as silent after a lease without an answer.
-    tokio::time::sleep(leader.0.timings.lease() + Duration::from_millis(200)).await;
+    // A member counts as silent after a second without an answer.
+    tokio::time::sleep(Duration::from_millis(1100)).await;
     for kept in [alive, leader.id()] {
         let refused = leader.remove_member(kept, HANG_TIMEOUT).await;
         assert!(
@@ -1047,24 +877,24 @@ async fn no_member_is_removed_if_a_majority_of_the_others_is_silent() {
         );
     }
     cluster.propose("b=2").await;
-    remove(&leader, dead).await;
+    leader.remove_member(dead, HANG_TIMEOUT).await.unwrap();
     cluster.propose("c=3").await;
     cluster.stop().await;
 }
 
 /// The successor may be elected without this leader's vote, and acknowledge writes that it does not know.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_leader_that_is_removed_reads_by_its_lease_no_more() {
     let cluster = Cluster::start(3).await;
     cluster.propose("a=1").await;
     let leader = cluster.leader().await.clone();
-    remove(&leader, leader.id()).await;
+    leader.remove_member(leader.id(), HANG_TIMEOUT).await.unwrap();
     assert!(!leader.leads_by_lease(leader.0.timings.lease()));
     cluster.stop().await;
 }
 
 /// As if the leader had died after the first step, in which both the old and the new majority are needed.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_half_done_change_of_members_is_finished() {
     let cluster = Cluster::start(3).await;
     cluster.propose("a=1").await;

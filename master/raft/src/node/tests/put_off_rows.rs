@@ -53,7 +53,7 @@ async fn assert_has_all_rows(cluster: &Cluster) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn rows_are_written_for_a_reader_and_promptly_while_more_are_expected() {
     let (cluster, watched, _) = with_staged_rows().await;
     tokio::join!(assert_has_all_rows(&cluster), assert_has_all_rows(&cluster));
@@ -70,7 +70,7 @@ async fn rows_are_written_for_a_reader_and_promptly_while_more_are_expected() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_command_runs_once_and_only_after_its_sync() {
     let (cluster, watched, _) = with_staged_rows().await;
     let calls = || [&watched.applied, &watched.observed].map(|count| count.load(Ordering::Relaxed));
@@ -89,7 +89,7 @@ async fn a_command_runs_once_and_only_after_its_sync() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn staged_rows_take_bounded_memory() {
     let (cluster, watched, _) = with_staged_rows().await;
     for number in 0..100 {
@@ -100,7 +100,7 @@ async fn staged_rows_take_bounded_memory() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_snapshot_and_a_stop_keep_staged_rows_and_a_kill_loses_none() {
     let (cluster, _, index) = with_staged_rows().await;
     cluster.leader().await.build_snapshot().await.unwrap();
@@ -109,7 +109,6 @@ async fn a_snapshot_and_a_stop_keep_staged_rows_and_a_kill_loses_none() {
 
     let (mut cluster, _, index) = with_staged_rows().await;
     cluster.running.remove(&1).unwrap().shutdown().await;
-    drop(SPAWNING.lock().await);
     let report = offline::verify(&cluster.path(1), |_, _| Ok(()), |_| Ok(()));
     assert_eq!(report.unwrap().applied, index);
 
@@ -121,7 +120,7 @@ async fn a_snapshot_and_a_stop_keep_staged_rows_and_a_kill_loses_none() {
 }
 
 /// If it went on, it would apply later entries to rows that lack the earlier ones.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_master_that_has_failed_to_write_for_a_reader_stops() {
     let (mut cluster, watched, _) = with_staged_rows().await;
     let master = cluster.leader().await.clone();

@@ -1,11 +1,15 @@
-//! Raft's own elections are turned off here, so only the early succession can replace a leader.
+//! The early election that replaces a leader whose process has ended.
 
 use super::*;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_leader_whose_process_ends_is_replaced_but_not_within_its_read_lease() {
     for count in [3, 5] {
         let mut cluster = Cluster::start(count).await;
+        // Without Raft's own elections, only the early one can replace the leader.
+        for master in cluster.running.values() {
+            master.0.raft.runtime_config().elect(false);
+        }
         let (leader, asked) = (cluster.leader().await.id(), Instant::now());
         let index = cluster.propose_to_all("k=v").await;
         let term = cluster.running[&leader].metrics().term;
@@ -13,15 +17,13 @@ async fn a_leader_whose_process_ends_is_replaced_but_not_within_its_read_lease()
         let is_later = |master: &RaftHandle| master.metrics().term > term;
         until("an election begins", || cluster.running.values().any(is_later)).await;
         assert!(asked.elapsed() > Timings::TRUSTED, "{:?}", asked.elapsed());
-        // On a busy machine that election can be lost, and then the usual timeouts apply.
-        cluster.set_elections(true);
         assert!(cluster.propose("#").await.0 > index);
         assert_eq!(row(&cluster.view().await, "k"), Some("v".to_owned()));
         cluster.stop().await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_follower_finds_no_majority_against_a_leader_that_the_others_hear() {
     let cluster = Cluster::start(3).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);

@@ -4,7 +4,7 @@ use super::*;
 use crate::snapshots::sender;
 
 /// The leader counts an acknowledged snapshot towards a majority. The follower here has the same entries, but only in memory.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_skipped_snapshot_is_not_acknowledged_before_the_log_is_durable() {
     let cluster = Cluster::start(3).await;
     cluster.propose_to_all("a=1").await;
@@ -26,17 +26,16 @@ async fn a_skipped_snapshot_is_not_acknowledged_before_the_log_is_durable() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_new_snapshot_covers_the_entries_that_a_crash_took_from_the_log() {
-    let mut cluster = Cluster::start_with_elections(1).await;
+    let mut cluster = Cluster::start(1).await;
     let (early, _) = cluster.propose("a=1").await;
     cluster.leader().await.build_snapshot().await.unwrap();
     cluster.wait_metrics(1, |now| now.snapshot >= early).await;
-    cluster.running.remove(&1).unwrap().shutdown().await;
+    // The copy must be from the same term, because no crash loses a vote.
     let (log, shorter) = (cluster.path(1).join(LOG_DIR), cluster.dir.path().join("shorter"));
     copy_tree(&log, &shorter);
 
-    cluster.run(1).await.unwrap();
     let (late, _) = cluster.propose("a=2").await;
     cluster.running.remove(&1).unwrap().shutdown().await;
     std::fs::remove_dir_all(&log).unwrap();
