@@ -50,7 +50,7 @@ fn splices(cluster: &Cluster) -> usize {
 
 /// An append keeps its place in its session while chunks are fetched for it. That must not wait for the appends, however
 /// many there are and whether or not their chunks have to be written once more.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn many_files_are_appended_to_at_once() {
     let cluster = Cluster::start(1, 4).await;
     let client = cluster.client().await;
@@ -73,7 +73,7 @@ async fn many_files_are_appended_to_at_once() {
 }
 
 /// Whoever goes on where a writer ended has to know what it has put there.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_writer_that_fails_says_how_much_is_there() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.impatient_client().await;
@@ -98,7 +98,7 @@ async fn a_writer_that_fails_says_how_much_is_there() {
 }
 
 /// Whoever gives up while bytes are on their way can still hear whether they have come.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_writer_that_gives_up_hears_what_became_of_its_last_bytes() {
     let cluster = Cluster::start(1, 3).await;
     let client = Client::connect(cluster.config()).await.unwrap();
@@ -130,7 +130,7 @@ async fn nothing_is_left(client: &Client) {
     until("no batch is in flight", || client.inner.record_batches.is_empty()).await;
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn records_of_many_writers_share_chunks_and_commands() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
@@ -145,7 +145,7 @@ async fn records_of_many_writers_share_chunks_and_commands() {
     nothing_is_left(&client).await;
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_record_alone_waits_for_nobody_and_large_ones_go_alone() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
@@ -161,7 +161,7 @@ async fn a_record_alone_waits_for_nobody_and_large_ones_go_alone() {
     assert_eq!(splices(&cluster), 7);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn lost_answers_refused_tokens_and_chunk_pools_that_end_put_no_record_in_twice() {
     let cluster = Cluster::start(3, 4).await;
     let client = cluster.client().await;
@@ -181,7 +181,7 @@ async fn lost_answers_refused_tokens_and_chunk_pools_that_end_put_no_record_in_t
 }
 
 /// The record is in the file, nobody says so, and no chunk is left to ask again with.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn no_writer_is_told_that_a_record_is_missing_which_may_be_there() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.impatient_client().await;
@@ -195,7 +195,7 @@ async fn no_writer_is_told_that_a_record_is_missing_which_may_be_there() {
     assert_eq!(error.code(), ErrorCode::NoSpace, "{}", error.report());
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn each_writer_is_told_why_its_record_is_not_there() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
@@ -214,7 +214,7 @@ async fn each_writer_is_told_why_its_record_is_not_there() {
 }
 
 /// Writers that give up, wherever their records are by then, cost others nothing.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn writers_that_give_up_harm_nobody() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;

@@ -28,7 +28,7 @@ async fn store(client: &Client, path: &FsPath, bytes: &[u8]) {
     writer.finish().await.unwrap();
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn uploads_and_downloads_of_all_clones_share_one_limit() {
     let cluster = Cluster::start(1, 3).await;
     let client = Client::connect(cluster.config().with_bandwidth(RATE)).await.unwrap();
@@ -47,7 +47,7 @@ async fn uploads_and_downloads_of_all_clones_share_one_limit() {
 }
 
 /// The bytes of small files and records count as well, and so do those that are read again.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn small_transfers_count_too() {
     let cluster = Cluster::start(1, 3).await;
     let client = Client::connect(cluster.config().with_bandwidth(RATE)).await.unwrap();
@@ -63,7 +63,7 @@ async fn small_transfers_count_too() {
     assert_limited(41 * 100_000, began.elapsed());
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_transfer_that_is_given_up_costs_the_others_nothing() {
     let cluster = Cluster::start(1, 3).await;
     let bytes = content(CHUNK as usize);

@@ -47,7 +47,7 @@ fn count(cluster: &Cluster, wanted: impl Fn(&Op) -> bool) -> usize {
     cluster.state.lock().ran.iter().filter(|op| wanted(op)).count()
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn many_small_files_cost_little_more_than_a_command_each() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
@@ -71,7 +71,7 @@ async fn many_small_files_cost_little_more_than_a_command_each() {
     assert!(opened <= 25, "{opened} chunk pools for 201 files");
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn small_files_that_are_written_together_travel_together() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
@@ -95,7 +95,7 @@ async fn small_files_that_are_written_together_travel_together() {
 }
 
 /// They meet at its first server.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn all_clients_use_the_same_servers_in_the_same_order() {
     let cluster = Cluster::start(1, 3).await;
     for number in 0..12 {
@@ -110,14 +110,14 @@ async fn all_clients_use_the_same_servers_in_the_same_order() {
 }
 
 /// Otherwise it would always wait for the longest hedge delay before it probes a chain.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_client_that_never_reads_learns_from_its_writes_when_to_leave_a_hung_server() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
     let servers = &client.inner.servers;
     (0..8).for_each(|_| servers.chain_answered(Duration::ZERO));
     assert_eq!(servers.chain_patience(), HEDGE_DELAY_MIN);
-    // Slow answers raise the delay. Unlike fast ones, they can be arranged on a busy machine.
+    // Slow answers raise the delay.
     (1..=3).for_each(|id| cluster.server(id, |server| server.write_delay = HEDGE_DELAY_MIN / 2));
     for number in 0..8 {
         put(&client, number).await.unwrap();
@@ -128,7 +128,7 @@ async fn a_client_that_never_reads_learns_from_its_writes_when_to_leave_a_hung_s
 }
 
 /// Answers that are lost, a leader that changes, and one of the first release, which knows no batches.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn commands_of_a_batch_run_once_whatever_happens_to_it() {
     for trouble in 0..4 {
         let cluster = Cluster::start(2, 3).await;
@@ -151,7 +151,7 @@ async fn commands_of_a_batch_run_once_whatever_happens_to_it() {
 }
 
 /// It has memory again a moment later, and there is no other server to take its place.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_server_that_is_busy_for_a_moment_costs_no_replica() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
@@ -170,7 +170,7 @@ async fn a_server_that_is_busy_for_a_moment_costs_no_replica() {
     );
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_server_that_fails_costs_no_file() {
     let cluster = Cluster::start(1, 4).await;
     let client = cluster.client().await;
@@ -195,7 +195,7 @@ async fn a_server_that_fails_costs_no_file() {
     assert_eq!(late, Some(BTreeSet::from([ServerId(3), ServerId(4)])), "what is left");
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn lost_answers_and_refused_tokens_cost_no_file_and_make_none_twice() {
     let cluster = Cluster::start(3, 3).await;
     let client = cluster.client().await;
@@ -226,7 +226,7 @@ async fn lost_answers_and_refused_tokens_cost_no_file_and_make_none_twice() {
 }
 
 /// After a long sleep the masters have taken the chunks back.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_chunk_pool_that_is_gone_is_replaced() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
@@ -242,7 +242,7 @@ async fn a_chunk_pool_that_is_gone_is_replaced() {
     assert!(put_files <= 33, "{put_files} tries for 30 files");
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn what_is_not_used_is_given_back() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
@@ -264,7 +264,7 @@ async fn what_is_not_used_is_given_back() {
     assert_all(&cluster, &client, 0..11).await;
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_file_that_is_not_what_was_promised_is_stored_all_the_same() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
@@ -290,7 +290,7 @@ async fn a_file_that_is_not_what_was_promised_is_stored_all_the_same() {
     assert_eq!(client.stat(&path(9)).await.unwrap_err().code(), ErrorCode::NotFound);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn pools_are_used_up_while_the_masters_can_only_offer_a_server_that_has_failed() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
@@ -304,7 +304,7 @@ async fn pools_are_used_up_while_the_masters_can_only_offer_a_server_that_has_fa
 }
 
 /// A chain of two cannot do without either server, so the writer would fail once for each chunk of the pool.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_pool_is_given_up_when_such_a_server_fails_again() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
@@ -320,7 +320,7 @@ async fn a_pool_is_given_up_when_such_a_server_fails_again() {
     assert_eq!(cluster.state.lock().servers[&ServerId(3)].chunks.len(), 1);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_batch_that_its_writers_have_left_holds_up_no_other() {
     let cluster = Cluster::start(1, 4).await;
     let client = cluster.client().await;

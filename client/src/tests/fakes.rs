@@ -17,9 +17,9 @@ use gabion_protocol::net::{Acceptor, Connection, Incoming, TlsPolicy, accept};
 use gabion_protocol::token::{Grant, Mode, Token};
 use gabion_protocol::*;
 use parking_lot::Mutex;
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 
-use super::waiting::{HANG_TIMEOUT, SHORT_WAIT};
+use super::waiting::SHORT_WAIT;
 use crate::{Client, Config};
 
 pub(super) const CHUNK: u64 = 1 << 20;
@@ -122,8 +122,6 @@ pub(super) struct Cluster {
     root: KeyFile,
     pub(super) addresses: Vec<String>,
     listeners: Vec<tokio::task::JoinHandle<()>>,
-    /// These keep the ports of killed processes, which the kernel would otherwise give to the cluster of another test.
-    reserved_ports: Vec<TcpSocket>,
 }
 
 fn identity(role: Role, id: impl ToString) -> Identity {
@@ -169,11 +167,10 @@ impl Cluster {
             root: KeyFile::new_root(),
             addresses: Vec::new(),
             listeners: Vec::new(),
-            reserved_ports: Vec::new(),
         };
         let mut masters_listening = Vec::new();
         for _ in 0..masters {
-            let listener = cluster.listen().await;
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             cluster.addresses.push(listener.local_addr().unwrap().to_string());
             masters_listening.push(listener);
         }
@@ -184,7 +181,7 @@ impl Cluster {
         }
         for i in 0..servers {
             let id = ServerId(i as u32 + 1);
-            let listener = cluster.listen().await;
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let server = Server {
                 name: format!("c{id}"),
                 address: listener.local_addr().unwrap().to_string(),
@@ -211,22 +208,9 @@ impl Cluster {
         Arc::new(cluster)
     }
 
-    /// Listens on a port that stays reserved for this cluster, and that refuses connections once the listener is dropped.
-    async fn listen(&mut self) -> TcpListener {
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.set_reuseaddr(true).unwrap();
-        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let listener = TcpListener::bind(socket.local_addr().unwrap()).await.unwrap();
-        self.reserved_ports.push(socket);
-        listener
-    }
-
     pub(super) fn config(&self) -> Config {
         let key = self.root.issue(identity(Role::Client, "tester"));
-        Config {
-            wait: HANG_TIMEOUT,
-            ..Config::new(self.addresses.clone(), key)
-        }
+        Config::new(self.addresses.clone(), key)
     }
 
     pub(super) async fn client(&self) -> Client {

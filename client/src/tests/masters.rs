@@ -14,7 +14,7 @@ fn path(text: &str) -> FsPath {
     FsPath::parse(text).unwrap()
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_follower_names_the_leader() {
     let cluster = Cluster::start(3, 0).await;
     cluster.state.lock().leader = 2;
@@ -28,7 +28,7 @@ async fn a_follower_names_the_leader() {
     assert_eq!(ids, [1, 3], "the leader was learned from the redirect");
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_command_whose_answer_is_lost_runs_once() {
     let cluster = Cluster::start(3, 0).await;
     let client = cluster.client().await;
@@ -41,7 +41,7 @@ async fn a_command_whose_answer_is_lost_runs_once() {
     assert_eq!(made, 2, "run once each");
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn an_answer_lost_on_a_living_connection_is_asked_for_again() {
     let with_masters = async |masters| {
         let cluster = Cluster::start(masters, 0).await;
@@ -58,7 +58,7 @@ async fn an_answer_lost_on_a_living_connection_is_asked_for_again() {
 
 /// A command is repeated after 2 s and again after 6 s. A client that restarted its timeout with the first repeat would
 /// still be waiting at the second.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn asking_again_does_not_outlast_the_time_one_waits() {
     let cluster = Cluster::start(3, 0).await;
     let wait = Duration::from_millis(4500);
@@ -72,13 +72,16 @@ async fn asking_again_does_not_outlast_the_time_one_waits() {
     let error = client.create_dir(&path("/a")).await.unwrap_err();
     let took = begun.elapsed();
     assert_eq!(error.code(), ErrorCode::OutcomeUnknown, "{}", error.report());
-    assert!(took >= wait, "gave up after {took:?}");
+    assert!(
+        took >= wait && took < wait + Duration::from_millis(100),
+        "gave up after {took:?}"
+    );
     let state = cluster.state.lock();
     assert_eq!(state.ran.len(), 1);
-    assert!(state.received <= 2, "sent {} times", state.received);
+    assert_eq!(state.received, 2);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_command_waits_for_the_successor_of_a_killed_leader() {
     let cluster = Cluster::start(3, 0).await;
     let client = cluster.client().await;
@@ -102,7 +105,7 @@ async fn a_command_waits_for_the_successor_of_a_killed_leader() {
     assert_eq!(cluster.state.lock().ran.len(), 2);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_client_with_spare_connections_needs_no_handshake_for_a_new_leader() {
     let cluster = Cluster::start(3, 0).await;
     let config = crate::Config {
@@ -130,7 +133,7 @@ async fn a_client_with_spare_connections_needs_no_handshake_for_a_new_leader() {
     assert_eq!(accepted(), [0, 1, 2], "one connection each, even under two addresses");
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_hung_leader_is_bypassed_and_its_successor_remembered() {
     let cluster = Cluster::start(3, 0).await;
     let client = cluster.client().await;
@@ -148,7 +151,7 @@ async fn a_hung_leader_is_bypassed_and_its_successor_remembered() {
     cluster.client().await;
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_leader_that_stays_busy_is_not_reported_as_missing() {
     let cluster = Cluster::start(3, 0).await;
     let client = cluster.impatient_client().await;
@@ -162,7 +165,42 @@ async fn a_leader_that_stays_busy_is_not_reported_as_missing() {
     );
 }
 
-#[tokio::test]
+/// Masters hold some requests before they say why they are busy, so the client's time can end while a repeat is unanswered.
+#[gabion_simulated_kernel::test]
+async fn a_timeout_keeps_the_reason_of_a_busy_leader_that_holds_the_repeat() {
+    for masters in [1, 3] {
+        let cluster = Cluster::start(masters, 0).await;
+        let client = cluster.impatient_client().await;
+        client.create_dir(&path("/a")).await.unwrap();
+        {
+            let mut state = cluster.state.lock();
+            (state.leader_is_busy, state.busy_retry_ms) = (true, 200);
+            state.asked.clear();
+        }
+        let holding = async {
+            until("the leader has answered", || cluster.state.lock().asked.contains(&0)).await;
+            cluster.state.lock().masters[0] = Mood::Hung;
+            until("the repeat has arrived", || !cluster.state.lock().ignored.is_empty()).await;
+            Instant::now()
+        };
+        let file = path("/b");
+        let (created, held_since) = tokio::join!(client.create(&file, crate::CreateOptions::default()), holding);
+        assert!(held_since.elapsed() > Duration::from_secs(1));
+        let error = created.unwrap_err();
+        let (details, report) = (error.details(), error.report());
+        assert_eq!(error.code(), ErrorCode::Timeout, "{report}");
+        assert!(
+            details.why.as_ref().unwrap().ends_with("was: too much to do"),
+            "{report}"
+        );
+        assert!(
+            details.tried[0].result.ends_with("before that: too much to do"),
+            "{report}"
+        );
+    }
+}
+
+#[gabion_simulated_kernel::test]
 async fn nobody_leads_and_nobody_is_there_are_told_apart() {
     let without_leader = async |killed| {
         let cluster = Cluster::start(3, 0).await;
@@ -206,7 +244,7 @@ async fn nobody_leads_and_nobody_is_there_are_told_apart() {
     tokio::join!(all_up, one_up, none_up);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_command_that_was_only_ever_refused_is_not_in_doubt() {
     let cluster = Cluster::start(3, 0).await;
     let client = cluster.impatient_client().await;
@@ -229,7 +267,7 @@ async fn a_command_that_was_only_ever_refused_is_not_in_doubt() {
     assert!(report.contains("cannot create the directory /a"), "{report}");
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_leader_that_is_silent_but_named_is_told() {
     let cluster = Cluster::start(3, 0).await;
     let client = cluster.impatient_client().await;
@@ -241,7 +279,7 @@ async fn a_leader_that_is_silent_but_named_is_told() {
 }
 
 /// Somebody has the command, and does not say what became of it: nobody is told that it failed, or to try again.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_command_that_may_have_run_is_told_as_such() {
     let cluster = Cluster::start(3, 3).await;
     let client = cluster.impatient_client().await;
@@ -274,7 +312,7 @@ async fn a_command_that_may_have_run_is_told_as_such() {
     );
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_wrong_key_is_told_at_once() {
     let cluster = Cluster::start(3, 0).await;
     let mut config = cluster.config();
@@ -284,7 +322,7 @@ async fn a_wrong_key_is_told_at_once() {
     assert_eq!(error.exit_code(), 6, "{}", error.report());
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_wrong_key_is_reported_although_a_master_is_down() {
     let cluster = Cluster::start(3, 0).await;
     cluster.kill_master(0);
@@ -295,7 +333,7 @@ async fn a_wrong_key_is_reported_although_a_master_is_down() {
     assert_eq!(error.exit_code(), 6, "{}", error.report());
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn an_election_is_not_given_as_the_only_reason_for_a_missing_leader() {
     let cluster = Cluster::start(1, 0).await;
     let client = cluster.impatient_client().await;
@@ -307,7 +345,7 @@ async fn an_election_is_not_given_as_the_only_reason_for_a_missing_leader() {
     assert!(report.contains("gabion admin health"), "{report}");
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn many_commands_share_a_window() {
     let cluster = Cluster::start(3, 0).await;
     let client = cluster.client().await;
@@ -321,14 +359,11 @@ async fn many_commands_share_a_window() {
     assert_eq!(cluster.state.lock().ran.len(), 300);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_leader_that_not_even_a_relay_reaches_is_not_called_missing() {
     let cluster = Cluster::start(3, 0).await;
-    // A socket that does not listen refuses connections, and no other test can take its port.
-    let closed = tokio::net::TcpSocket::new_v4().unwrap();
-    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let mut config = cluster.config();
-    config.masters[cluster.state.lock().leader] = closed.local_addr().unwrap().to_string();
+    config.masters[cluster.state.lock().leader] = "127.0.0.1:1".to_owned();
     config.wait = Duration::from_secs(5);
     cluster.state.lock().addresses.clone_from(&config.masters);
     let outcome = async { Client::connect(config).await?.create_dir(&path("/a")).await };

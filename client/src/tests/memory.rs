@@ -11,7 +11,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Barrier;
 
 use super::fakes::Cluster;
-use super::waiting::HANG_TIMEOUT;
+use super::waiting::unless_hung;
 use super::writes::content;
 use crate::{Client, Config, CreateOptions, Entry, FileWriter};
 
@@ -44,12 +44,6 @@ async fn create_all(client: &Client, count: usize) -> Vec<FileWriter> {
     join_all((0..count).map(|number| create(client, number))).await
 }
 
-/// Returns the result of `work`, and panics if it hangs. These tests move hundreds of megabytes, so they get extra time.
-async fn in_time<T>(work: impl Future<Output = T>) -> T {
-    let done = tokio::time::timeout(5 * HANG_TIMEOUT, work).await;
-    done.expect("the files hold each other up")
-}
-
 /// Of `taken` bytes, what no chunkserver has for good must be held by the client.
 fn assert_within_bound(cluster: &Cluster, taken: u64) {
     let state = cluster.state.lock();
@@ -64,7 +58,7 @@ fn assert_right(entry: &Entry, content: &[u8]) {
     assert_eq!((entry.length, entry.crc), (content.len() as u64, crc(content)));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_hundred_files_written_at_once_stay_within_the_bound() {
     let cluster = Cluster::start(1, 1).await;
     let client = client(&cluster, MEMORY).await;
@@ -85,19 +79,19 @@ async fn a_hundred_files_written_at_once_stay_within_the_bound() {
             assert_right(&writer.finish().await.unwrap(), &content);
         })
     });
-    for ended in in_time(join_all(tasks)).await {
+    for ended in unless_hung(join_all(tasks)).await {
         ended.unwrap();
     }
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_hundred_files_written_in_turns_by_one_task_stay_within_the_bound() {
     let cluster = Cluster::start(1, 1).await;
     let client = client(&cluster, MEMORY).await;
     let content = content(LENGTH);
     let mut writers = create_all(&client, FILES).await;
     let mut taken = 0;
-    in_time(async {
+    unless_hung(async {
         for part in content.chunks(MIB / 2) {
             for writer in &mut writers {
                 writer.write(part).await.unwrap();
@@ -114,7 +108,7 @@ async fn a_hundred_files_written_in_turns_by_one_task_stay_within_the_bound() {
 
 /// A stream takes bytes and leaves it to the next call to hand them on; a future may be polled once and then left. Neither
 /// holds up the file that the program goes on with.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn files_that_nobody_goes_on_with_hold_up_no_other() {
     let cluster = Cluster::start(1, 1).await;
     let client = client(&cluster, 12 << 20).await;
@@ -122,7 +116,7 @@ async fn files_that_nobody_goes_on_with_hold_up_no_other() {
     let content = content(6 * MIB + 77);
     let mut writers = create_all(&client, 40).await;
     let mut streams: Vec<_> = writers.split_off(20).into_iter().map(FileWriter::into_stream).collect();
-    in_time(async {
+    unless_hung(async {
         for part in content.chunks(MIB) {
             for stream in &mut streams {
                 stream.write_all(part).await.unwrap();
@@ -152,12 +146,12 @@ async fn files_that_nobody_goes_on_with_hold_up_no_other() {
 }
 
 /// With what they held, another file gets a whole chunk.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn dropped_writers_give_back_what_they_held() {
     let cluster = Cluster::start(1, 1).await;
     let client = client(&cluster, 24 << 20).await;
     let content = content(15 * MIB);
-    in_time(async {
+    unless_hung(async {
         for _ in 0..3 {
             let mut writers = create_all(&client, 4).await;
             for writer in &mut writers {
@@ -174,7 +168,7 @@ async fn dropped_writers_give_back_what_they_held() {
 }
 
 /// What nobody has asked for yet is read only while there is room, and nobody has to wait for that.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn many_readers_read_less_ahead() {
     const READERS: usize = 20;
     let cluster = Cluster::start(1, 1).await;
@@ -185,7 +179,7 @@ async fn many_readers_read_less_ahead() {
     let entry = writer.finish().await.unwrap();
     let file = client.open(&FsPath::parse("/0").unwrap()).await.unwrap();
     let mut streams: Vec<_> = (0..READERS).map(|_| file.stream()).collect();
-    in_time(async {
+    unless_hung(async {
         for stream in &mut streams {
             assert_eq!(stream.next().await.unwrap().unwrap(), content[..MIB]);
         }

@@ -1,5 +1,4 @@
-//! The client against masters and chunkservers made up in this process, which speak the real protocol over real
-//! sockets and misbehave on demand.
+//! Tests of the client in virtual time, against fake servers that speak the real protocol and misbehave on demand.
 
 mod appends;
 mod bandwidth;

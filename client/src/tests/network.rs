@@ -23,7 +23,7 @@ fn connections(cluster: &Cluster) -> Vec<usize> {
         .collect()
 }
 
-/// Returns a client that takes the cluster for distant, and that a busy machine does not cause to open extra connections.
+/// Returns a client that takes the cluster for distant.
 async fn distant_client(cluster: &Cluster, memory_mib: u64) -> Client {
     client_at(cluster, Duration::from_millis(100), memory_mib).await
 }
@@ -35,7 +35,6 @@ async fn very_distant_client(cluster: &Cluster) -> Client {
 
 async fn client_at(cluster: &Cluster, distance: Duration, memory_mib: u64) -> Client {
     let config = Config {
-        stall_timeout: Duration::from_secs(30),
         memory_bytes_max: memory_mib << 20,
         ..cluster.config()
     };
@@ -44,7 +43,7 @@ async fn client_at(cluster: &Cluster, distance: Duration, memory_mib: u64) -> Cl
     client
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_broken_hop_costs_one_attempt_and_no_replica() {
     for (servers, second) in [(3, [1, 3, 2]), (5, [3, 4, 5])] {
         for len in [1000, 200_000] {
@@ -58,7 +57,7 @@ async fn a_broken_hop_costs_one_attempt_and_no_replica() {
     }
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn pooled_chunks_get_around_a_broken_hop() {
     for cut in [[1, 2], [1, 3], [2, 3]] {
         let cluster = Cluster::start(1, 3).await;
@@ -78,7 +77,7 @@ async fn pooled_chunks_get_around_a_broken_hop() {
     }
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn the_error_names_the_hop_if_no_chain_works() {
     let cluster = Cluster::start(1, 2).await;
     cluster.state.lock().cut = vec![[1, 2]];
@@ -88,7 +87,7 @@ async fn the_error_names_the_hop_if_no_chain_works() {
     assert!(report.contains(&format!("from {from} to {to}")), "{report}");
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn servers_that_only_the_client_cannot_reach_move_down_the_chain() {
     let cluster = Cluster::start(1, 3).await;
     (1..=2).for_each(|id| cluster.server(id, |server| server.ignores_client = true));
@@ -97,7 +96,7 @@ async fn servers_that_only_the_client_cannot_reach_move_down_the_chain() {
     assert_eq!(cluster.state.lock().chains, [[3, 1, 2]]);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_lost_connection_is_replaced_without_blaming_its_server() {
     let cluster = Cluster::start(1, 3).await;
     cluster.server(1, |server| server.write_delay = Duration::from_secs(3600));
@@ -111,7 +110,7 @@ async fn a_lost_connection_is_replaced_without_blaming_its_server() {
     assert_eq!(cluster.state.lock().chains, [[1, 2, 3], [2, 3, 1]]);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_stream_leaves_a_narrow_server_and_is_aborted() {
     let cluster = Cluster::start(1, 4).await;
     cluster.server(2, |server| server.is_narrow = true);
@@ -126,7 +125,7 @@ async fn a_stream_leaves_a_narrow_server_and_is_aborted() {
     until("the first stream is aborted", || cluster.state.lock().aborted > 0).await;
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_small_write_leaves_a_slow_server_without_probing_its_chain() {
     let cluster = Cluster::start(1, 4).await;
     cluster.server(1, |server| server.write_delay = Duration::from_secs(3600));
@@ -140,7 +139,7 @@ async fn a_small_write_leaves_a_slow_server_without_probing_its_chain() {
     assert_eq!(connections(&cluster), [1, 1, 0, 0]);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_small_write_keeps_a_slow_server_that_it_needs() {
     let cluster = Cluster::start(1, 3).await;
     let client = very_distant_client(&cluster).await;
@@ -149,7 +148,7 @@ async fn a_small_write_keeps_a_slow_server_that_it_needs() {
     assert_eq!(cluster.state.lock().chains.len(), 1);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_distant_client_transfers_files_and_pipes_whole() {
     let bytes = content(9 * CHUNK as usize + 5);
     for (is_file, memory_mib, window_mib) in [
@@ -171,7 +170,7 @@ async fn a_distant_client_transfers_files_and_pipes_whole() {
     }
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn the_memory_on_both_sides_limits_the_chunks_in_flight() {
     let bytes = content(12 * CHUNK as usize);
     for (memory_mib, window_mib, opened, aborted) in [(512, 4, 8, 0), (72, 4, 3, 0), (512, 1, 8, 7)] {
@@ -195,7 +194,7 @@ async fn the_memory_on_both_sides_limits_the_chunks_in_flight() {
     }
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_distant_reader_opens_several_connections_to_one_server() {
     let (cluster, bytes) = (Cluster::start(1, 1).await, content(12 * CHUNK as usize));
     upload(&distant_client(&cluster, 512).await, &bytes).await.unwrap();
@@ -208,17 +207,16 @@ async fn a_distant_reader_opens_several_connections_to_one_server() {
     assert_eq!(of_reader.count(), 8);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_paused_process_is_not_a_slow_link() {
     let cluster = Cluster::start(1, 3).await;
     cluster.server(2, |server| server.mood = Mood::Hung);
     let (client, ids) = (cluster.client().await, [1, 2, 3].map(ServerId));
     client.inner.servers.test_speed(&client.inner.masters, &ids).await;
-    // The kernel does measure a delay to another server if this thread is descheduled while it sends the probe.
-    assert_eq!(client.inner.servers.slow_among(&[ServerId(2)]), None);
+    assert_eq!(client.inner.servers.slow_among(&ids), None);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_distant_server_is_noticed_before_its_handshake_ends() {
     let cluster = Cluster::start(1, 1).await;
     let (client, test) = (client_at(&cluster, Duration::ZERO, 512).await, PathTest::default());
@@ -236,7 +234,7 @@ async fn a_distant_server_is_noticed_before_its_handshake_ends() {
     .await;
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_distant_writer_does_not_probe_a_chain_within_its_round_trip() {
     let cluster = Cluster::start(1, 3).await;
     cluster.server(1, |server| server.write_delay = 2 * HEDGE_DELAY_MAX);
@@ -244,7 +242,7 @@ async fn a_distant_writer_does_not_probe_a_chain_within_its_round_trip() {
     assert_eq!(connections(&cluster), [1, 0, 0]);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn small_reads_of_a_distant_client_stay_on_one_connection() {
     let cluster = Cluster::start(1, 3).await;
     upload(&cluster.client().await, &content(12 * CHUNK as usize))
@@ -257,7 +255,7 @@ async fn small_reads_of_a_distant_client_stay_on_one_connection() {
     assert!(cluster.state.lock().servers.values().any(|server| server.reads == 12));
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn single_reads_widen_the_window_only_if_they_are_large() {
     let cluster = Cluster::start(1, 1).await;
     upload(&cluster.client().await, &content(1 << 20)).await.unwrap();

@@ -46,7 +46,7 @@ fn hold_reads(cluster: &Cluster, holds: bool) {
     (1..=3).for_each(|id| cluster.server(id, |server| server.holds_reads = holds));
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn next_continues_after_a_partial_or_cancelled_read() {
     let (cluster, client, bytes) = stored(3000).await;
     let file = client.open(&path()).await.unwrap();
@@ -64,7 +64,7 @@ async fn next_continues_after_a_partial_or_cancelled_read() {
     assert_eq!(stream.next().await.unwrap(), None);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn ranges_are_exact() {
     let (_cluster, client, bytes) = stored(2 * CHUNK as usize + 70_000).await;
     let file = client.open(&path()).await.unwrap();
@@ -91,7 +91,7 @@ async fn ranges_are_exact() {
     assert!(client.read(&path()).await.unwrap() == bytes);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_stream_reads_from_wherever_it_is_set() {
     let (_cluster, client, bytes) = stored(3 * CHUNK as usize + 70_000).await;
     let file = client.open(&path()).await.unwrap();
@@ -130,7 +130,7 @@ async fn a_stream_reads_from_wherever_it_is_set() {
     }
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_read_that_is_given_up_does_not_hinder_a_seek() {
     let (cluster, client, bytes) = stored(2 * CHUNK as usize).await;
     let mut stream = client.open(&path()).await.unwrap().stream();
@@ -144,7 +144,7 @@ async fn a_read_that_is_given_up_does_not_hinder_a_seek() {
     assert_eq!(stream.read_u8().await.unwrap(), bytes[CHUNK as usize]);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn the_bytes_come_as_a_stream_too_and_end_with_the_first_error() {
     let (cluster, client, bytes) = stored(2 * CHUNK as usize + 5).await;
     let file = client.open(&path()).await.unwrap();
@@ -160,7 +160,7 @@ async fn the_bytes_come_as_a_stream_too_and_end_with_the_first_error() {
     );
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn an_empty_file_reads_and_downloads() {
     let (_cluster, client, _) = stored(0).await;
     assert!(client.read(&path()).await.unwrap().is_empty());
@@ -173,7 +173,7 @@ async fn an_empty_file_reads_and_downloads() {
     assert_eq!(std::fs::read(target).unwrap(), b"");
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_wrong_copy_is_reported_and_never_given_out() {
     let (cluster, client, bytes) = stored(3 * CHUNK as usize).await;
     for bad in [1, 2] {
@@ -211,7 +211,7 @@ async fn a_wrong_copy_is_reported_and_never_given_out() {
     );
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn an_older_chunk_with_consistent_checksums_is_not_taken() {
     let (cluster, client, bytes) = stored(100_000).await;
     for old in [1, 3] {
@@ -222,7 +222,7 @@ async fn an_older_chunk_with_consistent_checksums_is_not_taken() {
     assert!(client.read(&path()).await.unwrap() == bytes);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_refused_token_is_renewed() {
     let (cluster, client, bytes) = stored(100_000).await;
     for id in 1..=3 {
@@ -232,7 +232,7 @@ async fn a_refused_token_is_renewed() {
     assert!(reports(&cluster).is_empty(), "an expired token is no damage");
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn slow_copies_are_bypassed() {
     let (cluster, client, bytes) = stored(2 * CHUNK as usize).await;
     for slow in [1, 2] {
@@ -242,7 +242,7 @@ async fn slow_copies_are_bypassed() {
 }
 
 /// The other replicas are asked while the first request is still open, and not only after it has timed out.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_slow_copy_is_hedged() {
     let (cluster, client, bytes) = stored(100_000).await;
     hold_reads(&cluster, true);
@@ -263,7 +263,7 @@ async fn a_slow_copy_is_hedged() {
     );
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn hung_and_dead_servers_cost_no_error_in_mid_download() {
     let (cluster, client, bytes) = stored(8 * CHUNK as usize).await;
     let file = client.open(&path()).await.unwrap();
@@ -277,7 +277,7 @@ async fn hung_and_dead_servers_cost_no_error_in_mid_download() {
     assert!(read == bytes);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn verifying_waits_for_a_busy_server_and_gives_a_hung_one_up() {
     let (cluster, client, _) = stored(3 * CHUNK as usize).await;
     let (_, extents) = client.locate(&path()).await.unwrap();
@@ -308,7 +308,7 @@ async fn verifying_waits_for_a_busy_server_and_gives_a_hung_one_up() {
     }
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn waiting_in_vain_for_a_server_is_not_repeated_for_every_file() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.impatient_client().await;
@@ -348,7 +348,7 @@ async fn waiting_in_vain_for_a_server_is_not_repeated_for_every_file() {
     assert_eq!(client.read(&file("a")).await.unwrap().len(), 200_000);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_stream_that_failed_stays_failed() {
     let (cluster, client, bytes) = stored(4 * CHUNK as usize).await;
     let file = client.open(&path()).await.unwrap();
@@ -371,7 +371,7 @@ async fn a_stream_that_failed_stays_failed() {
     );
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_download_appears_whole_or_not_at_all() {
     let (cluster, client, bytes) = stored(3 * CHUNK as usize + 1).await;
     let directory = tempfile::tempdir().unwrap();
@@ -415,7 +415,7 @@ async fn a_download_appears_whole_or_not_at_all() {
     );
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_full_local_disk_is_told() {
     let (_cluster, client, _) = stored(100_000).await;
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
@@ -442,7 +442,7 @@ async fn leave_partial(client: &Client, target: &std::path::Path) -> std::path::
     left.find(|path| path.to_string_lossy().ends_with("-part")).unwrap()
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_resumed_download_keeps_what_is_proved_and_nothing_else() {
     use std::os::unix::fs::FileExt as _;
     let (_cluster, client, bytes) = stored(3 * CHUNK as usize + 70_000).await;

@@ -44,7 +44,7 @@ async fn read_anew(cluster: &Cluster, file: &FileReader) -> Result<(), crate::Er
     Ok(())
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_reader_stays_with_its_file_whatever_gets_its_name() {
     let (cluster, client, file) = opened(1, &[]).await;
     let mut stream = file.stream();
@@ -73,7 +73,7 @@ async fn a_reader_stays_with_its_file_whatever_gets_its_name() {
     assert_eq!(error.code(), ErrorCode::Conflict, "{}", error.report());
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn masters_of_the_first_release_are_asked_by_path() {
     let (cluster, client, file) = opened(1, &[0]).await;
     read_anew(&cluster, &file).await.unwrap();
@@ -94,7 +94,7 @@ async fn masters_of_the_first_release_are_asked_by_path() {
 }
 
 /// While masters are updated one after another, one that does not understand may be asked first.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn an_old_follower_does_not_speak_for_its_leader() {
     let (cluster, _client, file) = opened(2, &[]).await;
     rename(&cluster, "/a", "/c");
@@ -106,7 +106,7 @@ async fn an_old_follower_does_not_speak_for_its_leader() {
     read_anew(&cluster, &file).await.unwrap();
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_writer_of_large_parts_stays_with_its_file() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
@@ -140,7 +140,7 @@ async fn open_at(client: &Client, path: &str) -> crate::File {
     client.open_file(&at(path)).await.unwrap()
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_writer_goes_by_path_with_masters_of_the_first_release() {
     let cluster = Cluster::start(1, 3).await;
     cluster.state.lock().old_masters.push(0);

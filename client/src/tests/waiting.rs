@@ -1,11 +1,11 @@
-//! How these tests wait. A busy machine can delay anything, so they wait for events and put no upper bound on durations.
+//! How these tests wait.
 
 use std::time::Duration;
 
 /// The deadline for anything that must happen. It only ends a test that hangs, and says nothing about speed.
 pub(super) const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The `wait` of a client in a test that needs a call to time out. Fakes that do answer have to do so within this time.
+/// The `wait` of a client in a test that needs a call to time out.
 pub(super) const SHORT_WAIT: Duration = Duration::from_secs(2);
 
 /// Returns the result of `work`, and panics if it hangs.

@@ -17,9 +17,9 @@ pub(super) fn path() -> FsPath {
 }
 
 pub(super) fn content(len: usize) -> Vec<u8> {
-    (0..len)
-        .map(|i| (i as u32).wrapping_mul(2_654_435_761).to_be_bytes()[0])
-        .collect()
+    let mut bytes = vec![0; len];
+    fastrand::Rng::with_seed(1).fill(&mut bytes);
+    bytes
 }
 
 pub(super) async fn upload(client: &Client, bytes: &[u8]) -> Result<Entry, Error> {
@@ -59,7 +59,7 @@ pub(super) async fn assert_stored(cluster: &Cluster, client: &Client, bytes: &[u
     copies
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn every_size_is_stored_whole() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
@@ -100,7 +100,7 @@ async fn every_size_is_stored_whole() {
     drop(client);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_small_file_costs_two_commands() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
@@ -113,7 +113,7 @@ async fn a_small_file_costs_two_commands() {
     );
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_hung_server_is_left_out_and_the_file_is_degraded() {
     let with_hung_server = async |(from_file, hung)| {
         let cluster = Cluster::start(1, 3).await;
@@ -130,7 +130,7 @@ async fn a_hung_server_is_left_out_and_the_file_is_degraded() {
     join_all([(false, 1), (true, 2), (false, 3)].map(with_hung_server)).await;
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_server_whose_bytes_are_damaged_on_the_way_is_left_out() {
     // Everything on its way to one server; then everything on its way from one, which others complain of.
     let to = |server| -> Vec<(u32, u32)> { (0..4).map(|from| (from, server)).collect() };
@@ -150,7 +150,7 @@ async fn a_server_whose_bytes_are_damaged_on_the_way_is_left_out() {
     }
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn with_a_spare_server_nothing_is_degraded() {
     let cluster = Cluster::start(1, 4).await;
     let client = cluster.client().await;
@@ -171,7 +171,7 @@ async fn with_a_spare_server_nothing_is_degraded() {
     );
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_server_killed_in_mid_upload_costs_no_error() {
     let cluster = Cluster::start(1, 4).await;
     let client = cluster.client().await;
@@ -184,7 +184,7 @@ async fn a_server_killed_in_mid_upload_costs_no_error() {
     assert_eq!(assert_stored(&cluster, &client, &bytes).await, 3);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_full_server_is_avoided_small_and_large() {
     for len in [1000, 2 * CHUNK as usize] {
         let cluster = Cluster::start(1, 4).await;
@@ -196,7 +196,7 @@ async fn a_full_server_is_avoided_small_and_large() {
     }
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_small_file_survives_a_hung_server() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
@@ -205,7 +205,7 @@ async fn a_small_file_survives_a_hung_server() {
     assert_eq!(assert_stored(&cluster, &client, b"small").await, 2);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_stream_whose_shutdown_failed_keeps_failing() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.impatient_client().await;
@@ -219,7 +219,7 @@ async fn a_stream_whose_shutdown_failed_keeps_failing() {
     assert!(stream.entry().is_none());
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn when_all_fail_each_is_named() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.impatient_client().await;
@@ -234,7 +234,7 @@ async fn when_all_fail_each_is_named() {
     );
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_commit_whose_answers_are_lost_is_found_done() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.impatient_client().await;
@@ -244,7 +244,7 @@ async fn a_commit_whose_answers_are_lost_is_found_done() {
     assert_eq!(writer.finish().await.unwrap().length, 5);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_refusal_comes_before_any_byte_and_an_abort_leaves_nothing() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
@@ -271,7 +271,7 @@ async fn a_refusal_comes_before_any_byte_and_an_abort_leaves_nothing() {
 }
 
 /// Bytes that a call was given up with may be lost. A file without them must not appear.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn after_a_write_that_was_given_up_no_file_appears() {
     let cluster = Cluster::start(1, 3).await;
     let client = Client::connect(cluster.config()).await.unwrap();
@@ -293,7 +293,7 @@ async fn after_a_write_that_was_given_up_no_file_appears() {
     assert_eq!(client.stat(&path).await.unwrap_err().code(), ErrorCode::NotFound);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_local_file_that_became_shorter_is_told() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
@@ -311,7 +311,7 @@ async fn a_local_file_that_became_shorter_is_told() {
     assert!(matches!(cluster.state.lock().ran.last(), Some(Op::AbortUpload { .. })));
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn progress_never_goes_back() {
     let cluster = Cluster::start(1, 4).await;
     let client = cluster.client().await;
