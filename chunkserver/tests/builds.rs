@@ -59,7 +59,7 @@ fn made(build: &CompactOrder, bytes: &[u8]) -> OrderResult {
 }
 
 /// Small and large parts, whole chunks and cuts across blocks, from this server and from others.
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_chunk_is_its_parts_in_order() {
     const LARGE: usize = (3 << 20) + 12_345;
     let sizes = [1000, LARGE, 1, 128 << 10, LARGE, 70_000];
@@ -114,7 +114,7 @@ async fn a_chunk_is_its_parts_in_order() {
 }
 
 /// A part whose bytes are wrong on one server is read from another; if no server has it, nothing is made.
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn wrong_parts_are_never_put_into_a_chunk() {
     const LARGE: usize = 1 << 20;
     let cluster = TestCluster::start(3).await;

@@ -34,7 +34,7 @@ fn sealed(bytes: &Bytes) -> FromServer {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn what_is_written_down_a_chain_is_on_every_server() {
     let cluster = TestCluster::start(3).await;
     let head = cluster.connect(0).await;
@@ -64,7 +64,7 @@ async fn what_is_written_down_a_chain_is_on_every_server() {
     assert_eq!(again.code, ErrorCode::Fenced, "a sealed chunk is never written again");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_small_chunk_is_one_request_and_may_be_repeated() {
     let cluster = TestCluster::start(3).await;
     let head = cluster.connect(0).await;
@@ -98,7 +98,7 @@ async fn a_small_chunk_is_one_request_and_may_be_repeated() {
     assert_eq!(cluster.nodes[0].store.load().chunks, 1, "nothing of it was stored");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn small_chunks_of_one_request_are_stored_or_refused_each_by_itself() {
     let cluster = TestCluster::start(3).await;
     let head = cluster.connect(0).await;
@@ -191,7 +191,7 @@ async fn append(
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn records_of_different_keys_never_share_a_chunk() {
     let cluster = TestCluster::start(3).await;
     let head = &cluster.nodes[0];
@@ -211,7 +211,7 @@ async fn records_of_different_keys_never_share_a_chunk() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn records_of_several_writers_share_chunks() {
     const RECORDS: u64 = 60;
     let cluster = TestCluster::start(3).await;
@@ -259,7 +259,7 @@ async fn records_of_several_writers_share_chunks() {
     assert!(places.is_empty(), "appended and not carried: {places:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_chunk_that_cannot_be_written_costs_others_nothing_but_another_try() {
     let cluster = TestCluster::start(2).await;
     let bytes = content(1, 10);
@@ -287,7 +287,7 @@ async fn a_chunk_that_cannot_be_written_costs_others_nothing_but_another_try() {
     panic!("nobody went with a chunk that was sealed already");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_packet_with_a_wrong_checksum_ends_the_stream_and_is_not_stored() {
     let cluster = TestCluster::start(2).await;
     let head = cluster.connect(0).await;
@@ -309,7 +309,7 @@ async fn a_packet_with_a_wrong_checksum_ends_the_stream_and_is_not_stored() {
     assert_eq!(error.code, ErrorCode::ChecksumMismatch, "a seal with another CRC");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_window_is_a_limit() {
     let cluster = TestCluster::start(1).await;
     let head = cluster.connect(0).await;
@@ -332,7 +332,7 @@ async fn a_window_is_a_limit() {
     assert_eq!(write_chunk(&head, cluster.spec(2), &bytes).await, sealed(&bytes));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn rights_are_checked_before_any_io() {
     let cluster = TestCluster::start(2).await;
     let head = cluster.connect(0).await;
@@ -392,7 +392,7 @@ async fn rights_are_checked_before_any_io() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn strangers_are_not_admitted() {
     let cluster = TestCluster::start(1).await;
     let address = &cluster.nodes[0].address;
@@ -403,7 +403,7 @@ async fn strangers_are_not_admitted() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_server_that_dies_in_the_middle_is_named() {
     let mut cluster = TestCluster::start(3).await;
     let head = cluster.connect(0).await;
@@ -427,7 +427,7 @@ async fn a_server_that_dies_in_the_middle_is_named() {
     assert_eq!(error.tried.last().unwrap().what, "chunkserver number 2");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_server_probes_another_for_writers_only() {
     let cluster = TestCluster::start(2).await;
     let head = cluster.connect(0).await;
@@ -450,7 +450,7 @@ async fn a_server_probes_another_for_writers_only() {
 }
 
 /// All of them reach the second server over one connection, whose share of the memory must not limit them.
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn streams_from_several_connections_get_equal_windows() {
     let cluster = TestCluster::start(2).await;
     let mut writers = Vec::new();
@@ -495,7 +495,7 @@ async fn played_server(cluster: &TestCluster, number: u32) -> (String, JoinHandl
 }
 
 /// The next server answers nothing until it has all chunks, as if it hung.
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn small_chunks_of_many_clients_share_requests_and_do_not_wait_for_one_that_hangs() {
     const CLIENTS: u64 = 60;
     let cluster = TestCluster::start(1).await;
@@ -555,7 +555,7 @@ async fn small_chunks_of_many_clients_share_requests_and_do_not_wait_for_one_tha
 }
 
 /// All of them reach the second server over one connection, with more bytes than a client's may hold.
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn small_chunks_that_the_first_server_takes_find_room_on_the_second() {
     const CLIENTS: u64 = 96;
     let cluster = TestCluster::start(2).await;
@@ -602,7 +602,7 @@ async fn mute_server(cluster: &TestCluster, number: u32) -> String {
     address
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_server_that_hangs_stalls_its_stream_only_and_is_visible() {
     let cluster = TestCluster::start(1).await;
     let address = mute_server(&cluster, 2).await;
@@ -640,7 +640,7 @@ async fn a_server_that_hangs_stalls_its_stream_only_and_is_visible() {
     assert_eq!(reopened.sent, 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn orders_are_obeyed_from_the_highest_epoch_only_and_confirmed() {
     let cluster = TestCluster::start(1).await;
     let head = cluster.connect(0).await;
@@ -687,7 +687,7 @@ async fn orders_are_obeyed_from_the_highest_epoch_only_and_confirmed() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn damage_is_reported_and_the_replica_not_served_again() {
     let cluster = TestCluster::start(1).await;
     let head = cluster.connect(0).await;
@@ -716,7 +716,7 @@ async fn damage_is_reported_and_the_replica_not_served_again() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_graceful_stop_lets_writes_end_and_a_restart_serves_them() {
     let mut cluster = TestCluster::start(1).await;
     let head = cluster.connect(0).await;

@@ -45,7 +45,7 @@ async fn what_is_sealed_is_read_back_and_lies_in_its_file() {
     assert_eq!(store.load().chunks, LENGTHS.len() as u64);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn small_chunks_live_in_the_index_and_a_repeated_put_is_fine() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
@@ -80,7 +80,7 @@ async fn small_chunks_live_in_the_index_and_a_repeated_put_is_fine() {
     assert!(matches!(read(&store, new).await, Err(DiskError::Missing { .. })));
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn writes_are_fenced_by_generation_replica_and_seal() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
@@ -105,7 +105,7 @@ async fn writes_are_fenced_by_generation_replica_and_seal() {
     assert_eq!(read(&store, later).await.unwrap(), content(1, 200_000));
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn an_open_chunk_is_written_again_from_scratch() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
@@ -119,7 +119,7 @@ async fn an_open_chunk_is_written_again_from_scratch() {
     assert_eq!(store.load().chunks, 1);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_seal_that_does_not_fit_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
@@ -129,7 +129,7 @@ async fn a_seal_that_does_not_fit_is_refused() {
     assert!(matches!(read(&store, new).await, Err(DiskError::Unsealed { .. })));
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_dropped_replica_is_not_written_again() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
@@ -152,7 +152,7 @@ async fn a_dropped_replica_is_not_written_again() {
     assert_eq!(store.load().chunks, 1);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_drop_stops_the_writer_of_its_own_replica_only() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
@@ -168,7 +168,7 @@ async fn a_drop_stops_the_writer_of_its_own_replica_only() {
     assert!(stopped().await);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn drops_name_their_replica_and_leave_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
@@ -232,7 +232,7 @@ async fn a_directory_serves_one_process_one_cluster_and_remembers() {
     assert_eq!(store.epoch().await.unwrap(), epoch);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_lost_identity_or_index_is_not_an_empty_disk() {
     for lost in ["disk.id", "index"] {
         let dir = tempfile::tempdir().unwrap();
@@ -255,7 +255,7 @@ async fn a_lost_identity_or_index_is_not_an_empty_disk() {
     }
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn files_without_records_are_kept_until_they_are_ordered_dropped() {
     let dir = tempfile::tempdir().unwrap();
     drop(open(dir.path()));
@@ -283,7 +283,7 @@ fn flip(path: &Path, at: u64) {
     file.sync_all().unwrap();
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_flipped_bit_in_a_data_file_is_found_and_the_replica_set_aside() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
@@ -313,7 +313,7 @@ async fn a_flipped_bit_in_a_data_file_is_found_and_the_replica_set_aside() {
     );
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_cut_or_lost_file_is_damage_not_absence() {
     for cut in [Some(70_000), None] {
         let dir = tempfile::tempdir().unwrap();
@@ -390,7 +390,7 @@ async fn never_a_wrong_byte(dir: &Path, held: &[(u64, usize)], what: &str) -> bo
 
 /// In the log before a start has read it, which then says what the index does not; and in everything of a server that was
 /// stopped in good order.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_flipped_bit_in_any_kind_of_index_file_never_gives_a_wrong_byte() {
     let stopped = tempfile::tempdir().unwrap();
     let (store, held) = filled(stopped.path()).await;
@@ -431,10 +431,11 @@ fn log_file(dir: &Path) -> PathBuf {
 /// Bytes up to the last that is not zero: a segment has its blocks before they are written.
 fn used(path: &Path) -> u64 {
     let bytes = std::fs::read(path).unwrap();
-    bytes.iter().rposition(|byte| *byte != 0).unwrap() as u64
+    let pages = bytes.chunks(4096).rposition(|page| page != [0; 4096]).unwrap() + 1;
+    bytes[..pages * 4096].iter().rposition(|byte| *byte != 0).unwrap() as u64
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_log_cut_short_loses_only_what_was_being_written() {
     let dir = tempfile::tempdir().unwrap();
     let (_store, held) = filled(dir.path()).await;
@@ -566,7 +567,7 @@ async fn preallocation_of_many_files_leaves_the_reserve_whole() {
     drop(store);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_packet_with_a_wrong_checksum_is_no_packet() {
     let bytes = content(1, 100_000);
     let mut crcs = block_crcs(&bytes);

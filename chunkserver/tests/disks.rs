@@ -9,16 +9,17 @@ use crate::common::*;
 use gabion_chunkserver::storage::{self, DiskError, NewChunk, Store, StoreOptions};
 use gabion_protocol::messages::data::ReplicaCheck;
 use gabion_protocol::{Generation, ReplicaNumber};
+use gabion_simulated_kernel::disk::{self, Faults};
 use tokio::time::timeout;
 
-fn on(dirs: &[&Path]) -> StoreOptions {
+pub(crate) fn on(dirs: &[&Path]) -> StoreOptions {
     StoreOptions {
         dirs: dirs.iter().map(|dir| dir.to_path_buf()).collect(),
         ..options(Path::new(""))
     }
 }
 
-async fn close(store: Store) {
+pub(crate) async fn close(store: Store) {
     store.close().await;
 }
 
@@ -30,11 +31,11 @@ async fn two_disks() -> (tempfile::TempDir, PathBuf, PathBuf) {
     (base, a, b)
 }
 
-fn disks(store: &Store) -> (u16, u16) {
+pub(crate) fn disks(store: &Store) -> (u16, u16) {
     (store.load().disks_ok, store.load().disks_failed)
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn two_disks_are_one_store() {
     let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let mut both = options(dirs[0].path());
@@ -121,7 +122,7 @@ async fn a_disk_that_is_not_mounted_is_unavailable_and_its_directory_no_new_disk
     assert_eq!(read(&store, new_chunk(1)).await.unwrap(), content(1, 300_000));
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_disk_that_is_gone_for_good_is_replaced_by_word() {
     let (base, a, b) = two_disks().await;
     let lost = take_away(&b);
@@ -191,7 +192,7 @@ async fn sealed_on(dir: &Path, new: NewChunk, bytes: &bytes::Bytes) {
     close(store).await;
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn of_two_records_the_sealed_one_counts() {
     let (_base, a, b) = two_disks().await;
     let (new, bytes) = (new_chunk(1), content(1, 300_000));
@@ -219,7 +220,7 @@ async fn of_two_records_the_sealed_one_counts() {
     assert_eq!(store.load().chunks, 0);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn of_two_open_records_the_higher_generation_fences() {
     let (_base, a, b) = two_disks().await;
     let (old, young) = (
@@ -239,7 +240,7 @@ async fn of_two_open_records_the_higher_generation_fences() {
     }
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn replicas_of_two_numbers_are_two_replicas() {
     let (_base, a, b) = two_disks().await;
     let (old, young) = (
@@ -266,7 +267,7 @@ async fn replicas_of_two_numbers_are_two_replicas() {
 // ---- drops cut short
 
 /// A drop that ends between its two steps is no damage after a restart, and the repeated order finishes it.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_drop_cut_short_is_finished_and_no_damage() {
     let dir = tempfile::tempdir().unwrap();
     let (new, file) = (new_chunk(1), data_file(dir.path(), 1));
@@ -295,7 +296,7 @@ async fn a_drop_cut_short_is_finished_and_no_damage() {
 }
 
 /// The other order, a record without its file, is damage: nothing but a drop may say that it is none.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_sealed_record_without_its_file_is_damage() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
@@ -311,92 +312,20 @@ async fn a_sealed_record_without_its_file_is_damage() {
 
 // ---- disks that hang
 
-/// A disk that takes no write and gives no error is out of service until it answers. Nobody waits for it for ever, the
-/// other disk serves on, and what was begun ends well.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_that_hangs_stops_nothing_else() {
-    let (Some(a), Some(b)) = (LoopDisk::make(), LoopDisk::make()) else {
-        skip(
-            "a_disk_that_hangs_stops_nothing_else",
-            "needs root, loop devices and mkfs.ext4",
-        );
-        return;
-    };
-    let both = on(&[&a.mount, &b.mount]);
-    let store = Store::open(&both).unwrap().0;
-    let mut on_disks = [Vec::new(), Vec::new()];
-    for n in 0.. {
-        write(&store, new_chunk(n), &content(n, 300_000)).await.unwrap();
-        on_disks[usize::from(data_file(&b.mount, n).exists())].push(n);
-        if on_disks.iter().all(|chunks| chunks.len() > 1) {
-            break;
-        }
-    }
-    let [hanging, healthy] = on_disks;
-    let order = |n: u64| (chunk(n), new_chunk(n).replica);
-    close(store).await;
-    let impatient = StoreOptions {
-        patience: Duration::from_secs(5),
-        ..both.clone()
-    };
-    let store = Store::open(&impatient).unwrap().0;
-    let watched = store.clone();
-    let watching = tokio::spawn(async move { watched.watch().await });
-
-    let frozen = a.freeze();
-    let epoch = gabion_protocol::Epoch {
-        term: 4,
-        leader: gabion_protocol::MasterId(1),
-    };
-    let obeyed = timeout(HANG_TIMEOUT, store.set_epoch(epoch)).await;
-    obeyed.expect("a leader is followed").unwrap();
-    let orders = [order(hanging[0]), order(healthy[0])];
-    let dropped = timeout(HANG_TIMEOUT, store.drop_replicas(&orders)).await;
-    assert_eq!(dropped.expect("nobody waits for ever"), [order(healthy[0])]);
-    until("the disk is out of service", || disks(&store) == (1, 1)).await;
-    assert_eq!(
-        read(&store, new_chunk(healthy[1])).await.unwrap(),
-        content(healthy[1], 300_000)
-    );
-    write(&store, new_chunk(1000), &content(1000, 300_000)).await.unwrap();
-
-    drop(frozen);
-    until("the disk serves again", || disks(&store) == (2, 0)).await;
-    let again = store.drop_replicas(&orders[..1]).await;
-    assert!(again.is_empty() || again == orders[..1], "{again:?}");
-    until("the drop has ended", || !data_file(&a.mount, hanging[0]).exists()).await;
-    assert_eq!(
-        read(&store, new_chunk(hanging[1])).await.unwrap(),
-        content(hanging[1], 300_000)
-    );
-    watching.abort();
-    close(store.clone()).await;
-    let counted = store.load().chunks;
-    drop(store);
-    let _ = watching.await;
-    let store = Store::open(&both).unwrap().0;
-    assert_eq!(store.load().chunks, counted, "what was counted is there");
-    assert_eq!(store.epoch().await.unwrap(), epoch);
-    close(store).await;
-}
-
 /// A disk that hangs at the start is left out, and the others serve.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[gabion_simulated_kernel::test]
 async fn a_start_does_not_wait_for_a_disk_that_hangs() {
-    let (Some(a), Some(b)) = (LoopDisk::make(), LoopDisk::make()) else {
-        skip(
-            "a_start_does_not_wait_for_a_disk_that_hangs",
-            "needs root, loop devices and mkfs.ext4",
-        );
-        return;
-    };
-    let both = on(&[&a.mount, &b.mount]);
+    let [a, b] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    for dir in [&a, &b] {
+        disk::mount(dir.path(), 512 << 20);
+    }
+    let both = on(&[a.path(), b.path()]);
     let store = Store::open(&both).unwrap().0;
     assert_eq!(disks(&store), (2, 0));
     let mut on_disks = [Vec::new(), Vec::new()];
     for n in 0.. {
         write(&store, new_chunk(n), &content(n, 300_000)).await.unwrap();
-        on_disks[usize::from(data_file(&b.mount, n).exists())].push(n);
+        on_disks[usize::from(data_file(b.path(), n).exists())].push(n);
         if on_disks.iter().all(|chunks| !chunks.is_empty()) {
             break;
         }
@@ -404,13 +333,18 @@ async fn a_start_does_not_wait_for_a_disk_that_hangs() {
     let [hanging, healthy] = on_disks;
     close(store).await;
 
-    let frozen = a.freeze();
-    let to_open = StoreOptions {
-        patience: Duration::from_secs(3),
-        ..both.clone()
-    };
+    disk::set_faults(
+        a.path(),
+        Faults {
+            hangs_until: Duration::MAX,
+            ..Faults::default()
+        },
+    );
+    let to_open = both.clone();
+    // A start checks the progress after every three timeouts, and may need two checks.
+    let limit = 7 * both.patience;
     let opening = tokio::task::spawn_blocking(move || Store::open(&to_open).unwrap().0);
-    let store = timeout(HANG_TIMEOUT, opening).await.expect("it starts").unwrap();
+    let store = timeout(limit, opening).await.expect("it starts").unwrap();
     assert_eq!(disks(&store), (1, 1));
     let bytes = read(&store, new_chunk(healthy[0])).await.unwrap();
     assert_eq!(bytes, content(healthy[0], 300_000));
@@ -422,7 +356,7 @@ async fn a_start_does_not_wait_for_a_disk_that_hangs() {
     write(&store, new_chunk(1000), &content(1000, 300_000)).await.unwrap();
     close(store).await;
 
-    drop(frozen);
+    disk::set_faults(a.path(), Faults::default());
     // As soon as the thread that hung has let go of the directory.
     let mut opened = None;
     until("the next start has both", || {

@@ -15,7 +15,7 @@ fn epoch(term: u64) -> Option<Epoch> {
     Some(Epoch { term, leader })
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn digests_of_all_replicas_go_by_in_sixteen_reports_and_a_bucket_is_listed_when_asked() {
     let cluster = TestCluster::start(1).await;
     let (node, script) = (&cluster.nodes[0], &cluster.master.script);
@@ -65,7 +65,7 @@ async fn digests_of_all_replicas_go_by_in_sixteen_reports_and_a_bucket_is_listed
 }
 
 /// An overruled leader's orders are refused, and that is reported to the next one.
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn orders_of_an_overruled_leader_are_refused_and_counted() {
     let cluster = TestCluster::start(1).await;
     let (node, script) = (&cluster.nodes[0], &cluster.master.script);

@@ -1,6 +1,7 @@
-//! What the crate promises to its users, on real disks and sockets: all suites as one program, because RocksDB is in each
-//! that is linked; those that start processes are in `processes.rs`. A suite is run by its name:
-//! `cargo test --release -p gabion-chunkserver scrub::`.
+//! Tests of the crate's public interface. They form one program, so that RocksDB is linked only once. The tests that start
+//! servers as processes are in `processes.rs`.
+//!
+//! Most tests run in virtual time. Those with `#[tokio::test]` need a real file system, and no timeout decides their result.
 
 mod builds;
 mod chain;
@@ -11,6 +12,7 @@ mod inventory;
 mod log;
 mod masters;
 mod offline;
+mod real_time;
 mod replication;
 mod scrub;
 mod tickets;

@@ -15,7 +15,7 @@ use gabion_protocol::{Epoch, ServerId};
 
 /// The master of the configuration dies after a new one was added: the new one must be warm before, and the server
 /// must obey it afterwards, or nothing could be written until somebody edits every chunkserver's configuration.
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_master_that_was_added_later_gets_heartbeats_and_is_obeyed() {
     let cluster = TestCluster::start(1).await;
     let (old, new) = (&cluster.master, FakeMaster::start().await);
@@ -42,13 +42,15 @@ async fn a_master_that_was_added_later_gets_heartbeats_and_is_obeyed() {
         epoch,
         "obeyed, and remembered on disk"
     );
+    // Only the new leader can answer this.
+    new.script.lock().addresses = std::mem::take(&mut old.script.lock().addresses);
     let access = node.masters.access(ServerId(1)).await.unwrap();
     assert_eq!(access.server, ServerId(1));
 }
 
 /// A master that was removed is dialled no more, unless the configuration names it; a follower's list, which may be
 /// old, removes nobody.
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn only_a_leader_can_say_that_a_master_is_gone() {
     let cluster = TestCluster::start(1).await;
     let (old, new) = (&cluster.master, FakeMaster::start().await);
@@ -85,7 +87,7 @@ async fn only_a_leader_can_say_that_a_master_is_gone() {
 
 /// A server goes where it is sent, once: the master that sent it is not asked again. Masters that send it to each other,
 /// as after an election of which one does not know yet, are asked with rests, and not as often as the network allows.
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_server_registers_where_it_is_sent_and_rests_when_it_is_sent_around() {
     let (old, new) = (FakeMaster::start().await, FakeMaster::start().await);
     let registrations = || old.script.lock().registrations + new.script.lock().registrations;
@@ -111,7 +113,7 @@ async fn a_server_registers_where_it_is_sent_and_rests_when_it_is_sent_around() 
 
 /// A leader that does not answer a report gets its heartbeats all the same: a server that waited for the answer would
 /// look dead.
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_report_without_an_answer_delays_no_heartbeat() {
     let cluster = TestCluster::start(1).await;
     let script = &cluster.master.script;

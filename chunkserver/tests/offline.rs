@@ -32,7 +32,7 @@ fn overwrite(path: &std::path::Path, at: u64) {
     std::os::unix::fs::FileExt::write_all_at(&file, &[0xa5, 0x5a, 0xa5, 0x5a], at).unwrap();
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_clean_directory_is_clean_and_each_damage_has_its_name() {
     let dir = tempfile::tempdir().unwrap();
     assert!(
@@ -60,7 +60,7 @@ async fn a_clean_directory_is_clean_and_each_damage_has_its_name() {
     assert!(verify(dir.path()).unwrap().is_damaged());
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn damage_of_the_index_is_named() {
     let dir = tempfile::tempdir().unwrap();
     stopped(dir.path()).await;
@@ -79,7 +79,7 @@ async fn damage_of_the_index_is_named() {
 }
 
 /// A server that was killed has written little to the index's tables: the rest is found in the log, and stays there.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_killed_servers_directory_is_checked_as_it_is() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());

@@ -33,7 +33,7 @@ fn replicated(order: &ReplicateOrder) -> OrderResult {
 }
 
 /// Large and small ones; ordered again and again, they are made once and can be read like any other.
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_replica_is_made_once_and_is_as_good_as_its_source() {
     let cluster = TestCluster::start(2).await;
     let mut orders = Vec::new();
@@ -82,7 +82,7 @@ async fn a_replica_is_made_once_and_is_as_good_as_its_source() {
 }
 
 /// Replications give way to clients, and come to their end although clients never rest.
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn replicas_are_made_beside_clients_that_never_rest() {
     let cluster = TestCluster::start(2).await;
     let bytes = content(1, LARGE);
@@ -127,7 +127,7 @@ async fn replicas_are_made_beside_clients_that_never_rest() {
 }
 
 /// A server that has carried out all it was ordered does not wait for its next heartbeat to say so and to get more.
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn who_has_carried_out_its_orders_asks_for_more_at_once() {
     /// Periodic heartbeats are 500 ms apart, so no three of them arrive within this time, however they are delayed.
     const WINDOW: Duration = Duration::from_millis(480);
@@ -168,7 +168,7 @@ async fn who_has_carried_out_its_orders_asks_for_more_at_once() {
 /// A replica comes and goes on a server again and again, each time with a new number, while answers that were long
 /// under way repeat all that was ever ordered before, doubled and in any order: a replica that is wanted is never
 /// dropped by the order for an earlier one, and one that was dropped is not recreated ("nothing deleted on doubt").
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn late_orders_neither_drop_what_is_wanted_nor_bring_back_what_is_not() {
     let numbers = if is_long() { 6 } else { 2 };
     let cluster = TestCluster::start(2).await;
@@ -240,7 +240,7 @@ async fn late_orders_neither_drop_what_is_wanted_nor_bring_back_what_is_not() {
 }
 
 /// A bad source is passed over, found out by its own server, and nothing of it is kept.
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn wrong_bytes_are_never_a_replica() {
     let cluster = TestCluster::start(3).await;
     let bytes = content(1, LARGE);
@@ -301,7 +301,7 @@ async fn wrong_bytes_are_never_a_replica() {
 }
 
 /// A server that cannot reach any source, or has no right to read there, says so; when it may, the replica is made.
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_replica_without_a_source_fails_and_may_be_ordered_again() {
     let mut cluster = TestCluster::start(3).await;
     let bytes = content(1, LARGE);
@@ -342,7 +342,7 @@ async fn stalling_relay(server: String, limit: u64) -> (String, oneshot::Receive
 }
 
 /// A crash in the middle leaves nothing that counts, and the order begins the replica anew.
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_crash_in_the_middle_leaves_nothing_that_counts() {
     let mut cluster = TestCluster::start(2).await;
     let orders: Vec<_> = (1..=3).map(|counter| (counter, content(counter, 8 << 20))).collect();
@@ -394,7 +394,7 @@ async fn a_crash_in_the_middle_leaves_nothing_that_counts() {
 }
 
 /// A drop of the same replica ends it, whether it is under way or made; orders of an overruled leader are not obeyed.
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_drop_ends_a_replica_and_an_overruled_leader_orders_none() {
     let cluster = TestCluster::start(2).await;
     let bytes = content(1, 32 << 20);

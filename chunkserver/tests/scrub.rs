@@ -80,7 +80,7 @@ async fn pass(cluster: &TestCluster, request: u64) -> ScrubProgress {
     reported_progress().unwrap().1
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn an_asked_pass_finds_every_damaged_replica_and_no_other() {
     let cluster = TestCluster::start(1).await;
     let node = &cluster.nodes[0];
@@ -135,7 +135,7 @@ async fn an_asked_pass_finds_every_damaged_replica_and_no_other() {
     until("the damage is reported again", || reported(&cluster) == bad).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn reported_replicas_are_read_again_and_answered() {
     let cluster = TestCluster::start(1).await;
     for number in 0..5 {
@@ -173,7 +173,7 @@ async fn reported_replicas_are_read_again_and_answered() {
     assert_eq!(good, bytes(3), "another replica of the chunk was not touched");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_server_that_starts_again_does_not_begin_the_same_pass_again() {
     let mut cluster = TestCluster::start(1).await;
     for number in 0..4 {

@@ -11,7 +11,7 @@ use crate::common::cluster::{
     HANG_TIMEOUT, TICKETS_EXPIRE, TestCluster, ask, connect, connect_with_identity, identity, until,
 };
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn an_open_connection_cannot_list_replicas_after_its_ticket_has_expired() {
     let cluster = TestCluster::start(1).await;
     let node = &cluster.nodes[0];
@@ -49,7 +49,7 @@ async fn restore(cluster: &TestCluster, number: u32, replaces_key: bool) {
     until("a reply was handled", || script.lock().heartbeats >= before + 2).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn the_newest_timeline_decides_which_tickets_are_valid() {
     let cluster = TestCluster::start(1).await;
     let (node, first) = (&cluster.nodes[0], cluster.connect(0).await);
@@ -68,7 +68,7 @@ async fn the_newest_timeline_decides_which_tickets_are_valid() {
     ask(&second, &Request::Probe, Bytes::new()).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[gabion_simulated_kernel::test]
 async fn a_restore_during_the_handshake_closes_the_connection() {
     let cluster = TestCluster::start(1).await;
     let (node, relay) = (&cluster.nodes[0], TcpListener::bind("127.0.0.1:0").await.unwrap());

@@ -1,4 +1,4 @@
-//! Chunkservers in this process on real sockets, a master that says what the test wants, and a client that can break
+//! Chunkservers in this process, a master that says what the test wants, and a client that can break
 //! every rule.
 
 use std::collections::BTreeMap;

@@ -5,6 +5,9 @@
 pub(crate) mod cluster;
 #[path = "../../../tests/src/loopback.rs"]
 pub(crate) mod loopback;
+#[path = "../../../tests/src/skip.rs"]
+#[expect(unreachable_pub, reason = "the harness of the system tests exports these functions")]
+mod skip;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -15,6 +18,7 @@ use gabion_protocol::buffer::Pool;
 use gabion_protocol::checksum::block_crcs;
 use gabion_protocol::limits::PACKET_BYTES;
 use gabion_protocol::{ChunkId, ClusterId, Generation, Ino, ReplicaNumber, Timeline, VolumeId};
+pub(crate) use skip::skip;
 
 pub(crate) const CLUSTER: ClusterId = ClusterId([7; 16]);
 
@@ -137,10 +141,13 @@ pub(crate) fn killed_now(dir: &Path) -> tempfile::TempDir {
     };
     loop {
         let copy = tempfile::tempdir().unwrap();
-        let before = last_writes();
-        let copied = succeeds(Command::new("cp").arg("-a").arg(dir.join(".")).arg(copy.path()));
-        // Only what did not change meanwhile was ever there all at once.
-        if copied && before == last_writes() {
+        let is_consistent = gabion_simulated_kernel::outside(|| {
+            let before = last_writes();
+            let copied = succeeds(Command::new("cp").arg("-a").arg(dir.join(".")).arg(copy.path()));
+            // On the real kernel, the store's threads can write during the copy.
+            copied && before == last_writes()
+        });
+        if is_consistent {
             return copy;
         }
     }
@@ -262,15 +269,4 @@ impl Drop for Frozen {
     fn drop(&mut self) {
         let _ = succeeds(Command::new("fsfreeze").arg("-u").arg(&self.0));
     }
-}
-
-/// Says that `test` did not run, and why, where the test runner does not hide it: `ops/test` counts these lines.
-pub(crate) fn skip(test: &str, why: &str) {
-    use std::io::Write as _;
-    assert!(
-        std::env::var_os("GABION_TEST_NO_SKIP").is_none(),
-        "{test} cannot run here: {why}"
-    );
-    // A closed stderr must not fail the test.
-    let _ = writeln!(std::io::stderr().lock(), "skipped: {test}: {why}");
 }

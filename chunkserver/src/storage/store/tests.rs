@@ -1,7 +1,7 @@
 use super::*;
 use crate::storage::testing::{HANG_TIMEOUT, chunk, hang_reads, new, open, open_with_timeout, packet};
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_replica_is_found_while_another_disk_hangs() {
     let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let [a, b] = [dirs[0].path(), dirs[1].path()];
