@@ -1,6 +1,7 @@
 //! Dialing without waiting for the welcome, and dialing through a relay.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -91,7 +92,7 @@ async fn dial_without_welcome(address: &str) -> Connection {
 }
 
 /// TCP takes the first round trip, and the answer ends the fifth. So the request must arrive after only three replies.
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn the_first_request_with_tls_leaves_in_the_fifth_round_trip() {
     let (proxy, master) = (
         Master::new("0", TlsMode::Off).await,
@@ -103,6 +104,8 @@ async fn the_first_request_with_tls_leaves_in_the_fifth_round_trip() {
         tokio::spawn(async move { tokio::io::copy(&mut from_dialer, &mut to_master).await });
         let mut reply = vec![0; 1 << 16];
         for _ in 0..3 {
+            // A reply can arrive in pieces. This delay plays the round trip, within which all of them arrive.
+            tokio::time::sleep(Duration::from_millis(100)).await;
             let length = from_master.read(&mut reply).await.unwrap();
             to_dialer.write_all(&reply[..length]).await.unwrap();
         }
@@ -115,7 +118,7 @@ async fn the_first_request_with_tls_leaves_in_the_fifth_round_trip() {
     }
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn an_early_dialer_learns_why_it_is_refused() {
     let master = Master::refusing().await;
     for length in [0, 4 << 20] {
@@ -129,7 +132,7 @@ async fn an_early_dialer_learns_why_it_is_refused() {
     }
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_refused_connection_is_not_a_broken_path() {
     let unused = tokio::net::TcpSocket::new_v4().unwrap();
     unused.bind("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -138,7 +141,7 @@ async fn a_refused_connection_is_not_a_broken_path() {
     assert_eq!((error.code, is_broken_path(&error)), (ErrorCode::Unreachable, false));
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_relay_connects_a_peer_to_the_leader_until_it_is_dropped() {
     for mode in [TlsMode::Off, TlsMode::Require] {
         let (follower, leader) = (Master::new("1", mode).await, Master::new("2", mode).await);
@@ -170,7 +173,7 @@ async fn a_relay_connects_a_peer_to_the_leader_until_it_is_dropped() {
     }
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn the_follower_and_the_leader_each_check_the_key() {
     let (strict, lenient) = (Master::refusing().await, Master::new("2", TlsMode::Require).await);
     let dialer = dialer(client_key());
@@ -185,7 +188,7 @@ async fn the_follower_and_the_leader_each_check_the_key() {
     assert_eq!(dialed.unwrap_err().message, "revoked");
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn other_servers_accept_no_relayed_connection() {
     let (follower, other) = (
         Master::new("1", TlsMode::Off).await,
@@ -203,7 +206,7 @@ async fn other_servers_accept_no_relayed_connection() {
     accepted.unwrap_err();
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn golden_relayed_frame() {
     let (follower, leader) = (
         Master::new("1", TlsMode::Off).await,

@@ -89,14 +89,14 @@ async fn pair_with(tls: TlsPolicy) -> (Connection, Connection, Incoming) {
     (dialed.unwrap(), accepted, incoming)
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn both_sides_learn_who_the_other_is() {
     let (dialed, accepted, _incoming) = pair().await;
     assert_eq!(dialed.peer().introduction.identity, identity(Role::Master, "1"));
     assert_eq!(accepted.peer().introduction.identity, identity(Role::Client, "a"));
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_wrong_key_role_or_cluster_is_refused_by_both() {
     let (dialed, accepted) = meet(&dialer(Key::from_bytes([6; 32])), &acceptor()).await;
     assert_eq!(dialed.unwrap_err().code, ErrorCode::WrongKey);
@@ -124,7 +124,7 @@ async fn a_wrong_key_role_or_cluster_is_refused_by_both() {
     assert_eq!(dialed.unwrap_err().code, ErrorCode::Unreachable);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_refusal_without_proof_cannot_control_the_terminal() {
     const TEXT: &str = "no\u{1b}[2J";
     let refusal = WireError::new(ErrorCode::WrongRole, TEXT).why(TEXT).help(TEXT);
@@ -136,7 +136,7 @@ async fn a_refusal_without_proof_cannot_control_the_terminal() {
     assert_eq!(report.matches(r"no\u{1b}[2J").count(), 5, "{report}");
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_ticket_opens_its_server_only() {
     let server_key = |name: &str| root().identity_key(CLUSTER, &identity(Role::Chunkserver, name));
     let chunkserver = |name: &'static str| Acceptor {
@@ -171,7 +171,7 @@ async fn a_ticket_opens_its_server_only() {
     assert!(accepted.is_err());
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn calls_are_answered_whatever_the_order() {
     let (dialed, accepted, mut incoming) = pair().await;
     let server = tokio::spawn(async move {
@@ -204,7 +204,7 @@ async fn calls_are_answered_whatever_the_order() {
     server.await.unwrap();
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_peer_that_vanishes_fails_calls_at_once() {
     let (dialed, accepted, mut incoming) = pair().await;
     let call = dialed.call::<_, ()>(Kind::MasterRequest, &1u32, Bytes::new(), HANG_TIMEOUT);
@@ -221,28 +221,7 @@ async fn a_peer_that_vanishes_fails_calls_at_once() {
     assert_eq!(again.unwrap_err().code, ErrorCode::Unreachable);
 }
 
-/// A reader pauses for longer than a kernel may be silent. Its connection lives, and no frame is lost.
-#[tokio::test]
-async fn a_reader_may_pause() {
-    let payload = |number: usize| Bytes::from(vec![number as u8; 256 << 10]);
-    let pause = Duration::from_millis(u64::from(UNACKNOWLEDGED_MS_MAX)) + Duration::from_secs(4);
-    let (dialed, accepted, mut incoming) = pair().await;
-    let stream = dialed.open_stream(1).unwrap();
-    // The kernel chooses the size of its buffers, so the test sends until one frame has waited for the whole pause.
-    let mut frames = 0;
-    while let Ok(sent) = tokio::time::timeout(pause, stream.send(Kind::ToServer, &frames, payload(frames))).await {
-        sent.expect("the connection lives during the pause");
-        frames += 1;
-        assert!(frames < 4096, "the sender is 1 GiB ahead of the reader");
-    }
-    for number in 0..frames {
-        let frame = incoming.recv().await.expect("the connection lives after the pause");
-        assert_eq!(frame.payload, payload(number));
-    }
-    assert!(!dialed.is_closed() && !accepted.is_closed());
-}
-
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_silent_peer_costs_the_deadline_only() {
     let (dialed, _accepted, _incoming) = pair().await;
     let answer = dialed
@@ -251,7 +230,7 @@ async fn a_silent_peer_costs_the_deadline_only() {
     assert_eq!(answer.unwrap_err().code, ErrorCode::Timeout);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_stream_beyond_its_credits_ends_and_others_go_on() {
     let (dialed, accepted, mut incoming) = pair().await;
     let mut greedy = dialed.open_stream(2).unwrap();
@@ -270,7 +249,7 @@ async fn a_stream_beyond_its_credits_ends_and_others_go_on() {
     assert_eq!(incoming.recv().await.unwrap().stream, modest.id());
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_file_is_sent_whole_or_the_connection_ends() {
     send_files(TlsPolicy::default()).await;
     send_files(TlsPolicy::insisting()).await;
@@ -310,7 +289,7 @@ async fn send_files(tls: TlsPolicy) {
     tokio::join!(serve, ask);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn strangers_are_turned_away_at_once() {
     for bytes in [
         &b"GET / HTTP/1.1\r\n\r\n"[..],
@@ -332,5 +311,31 @@ async fn strangers_are_turned_away_at_once() {
         let ((), accepted) = tokio::join!(stranger, accepted);
         let error = accepted.unwrap_err();
         assert_ne!(error.code, ErrorCode::Timeout, "the server waited for more: {error}");
+    }
+}
+
+/// The simulated kernel never closes a receive window.
+mod real_time {
+    use super::*;
+
+    /// A reader pauses for longer than a kernel may be silent. Its connection lives, and no frame is lost.
+    #[tokio::test]
+    async fn a_reader_may_pause() {
+        let payload = |number: usize| Bytes::from(vec![number as u8; 256 << 10]);
+        let pause = Duration::from_millis(u64::from(UNACKNOWLEDGED_MS_MAX)) + Duration::from_secs(4);
+        let (dialed, accepted, mut incoming) = pair().await;
+        let stream = dialed.open_stream(1).unwrap();
+        // The kernel chooses the size of its buffers, so the test sends until one frame has waited for the whole pause.
+        let mut frames = 0;
+        while let Ok(sent) = tokio::time::timeout(pause, stream.send(Kind::ToServer, &frames, payload(frames))).await {
+            sent.expect("the connection lives during the pause");
+            frames += 1;
+            assert!(frames < 4096, "the sender is 1 GiB ahead of the reader");
+        }
+        for number in 0..frames {
+            let frame = incoming.recv().await.expect("the connection lives after the pause");
+            assert_eq!(frame.payload, payload(number));
+        }
+        assert!(!dialed.is_closed() && !accepted.is_closed());
     }
 }

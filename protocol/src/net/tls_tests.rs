@@ -30,7 +30,7 @@ fn master(mode: TlsMode) -> Acceptor {
     master
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn the_mode_or_the_dialer_turns_tls_on() {
     for mode in [Off, Prefer, Require] {
         for (tls, insists) in [(TlsPolicy::default(), false), (TlsPolicy::insisting(), true)] {
@@ -81,7 +81,7 @@ async fn through_relay(master: &Acceptor, with_tls: bool, alter: fn(&mut Hello))
     dialed.err()
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_relay_that_decrypts_is_found_out() {
     assert_eq!(
         through_relay(&master(Off), false, |_| ()).await,
@@ -92,7 +92,7 @@ async fn a_relay_that_decrypts_is_found_out() {
     assert_eq!(error.code, ErrorCode::WrongKey);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_relay_cannot_keep_a_dialer_in_plain() {
     let as_old: fn(&mut Hello) = |hello| hello.from.level = 2;
     let code = async |mode, alter| through_relay(&master(mode), false, alter).await.unwrap().code;
@@ -101,7 +101,7 @@ async fn a_relay_cannot_keep_a_dialer_in_plain() {
     assert_eq!(code(Prefer, |_| ()).await, ErrorCode::Unreachable);
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_change_retires_connections_and_lets_their_calls_complete() {
     let (client, master) = (dialer(client_key()), master(Off));
     for (version, mode) in [(2, Prefer), (3, Off)] {
@@ -136,7 +136,7 @@ async fn forge_setting(from: &Connection, stream: u64) {
         .unwrap();
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn only_a_master_on_an_encrypted_connection_can_change_the_mode() {
     for (mode, role, is_believed) in [
         (Prefer, Role::Master, true),
@@ -157,7 +157,7 @@ async fn only_a_master_on_an_encrypted_connection_can_change_the_mode() {
     }
 }
 
-#[tokio::test]
+#[gabion_simulated_kernel::test]
 async fn a_peer_can_be_refused_after_its_proof() {
     let mut master = master(Prefer);
     master.check = Some(Arc::new(|who| Err(WireError::new(ErrorCode::Fenced, who.id.clone()))));
