@@ -46,15 +46,19 @@ pub fn is_possible(tools: &[&str]) -> bool {
         .is_none()
 }
 
-/// Returns whether the kernel has at least this major and minor version. If not, it says that the test is skipped.
+/// Returns whether the kernel has at least this major and minor version.
 #[must_use]
-pub fn has_kernel((major, minor): (u32, u32)) -> bool {
+pub fn kernel_is_at_least((major, minor): (u32, u32)) -> bool {
     let system = rustix::system::uname();
     let release = system.release().to_string_lossy();
-    let has_it = release
-        .split(['.', '-'])
-        .map(|part| part.parse::<u32>().unwrap_or(0))
-        .ge([major, minor]);
+    let numbers = release.split(['.', '-']).map(|part| part.parse::<u32>().unwrap_or(0));
+    numbers.ge([major, minor])
+}
+
+/// Like [`kernel_is_at_least`], but also says that the test is skipped if the kernel is older.
+#[must_use]
+pub fn has_kernel((major, minor): (u32, u32)) -> bool {
+    let has_it = kernel_is_at_least((major, minor));
     if !has_it {
         skip::skip(
             std::thread::current().name().unwrap_or("mount"),

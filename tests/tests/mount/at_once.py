@@ -12,7 +12,6 @@ import errno
 import itertools
 import os
 import random
-import re
 import shutil
 import stat
 import sys
@@ -22,9 +21,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 KEEP_SIZE, PUNCH_HOLE, ZERO_RANGE = 1, 2, 16
 AT_FDCWD, RENAME_NOREPLACE, RENAME_EXCHANGE = -100, 1, 2
-KERNEL = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
 ON_PATHS = {"names", "claims"}
-RENAMES = {"claim", "claim_if_free", "replace", "exchange"}
 libc = ctypes.CDLL(None, use_errno=True)
 libc.fallocate.argtypes = [ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64]
 
@@ -182,9 +179,6 @@ def main(one, other, local, seed, rounds, *groups):
     chance, numbers, pool = random.Random(int(seed)), itertools.count(), ThreadPoolExecutor(2)
     for group in groups:
         for names in itertools.combinations_with_replacement(GROUPS[group], 2):
-            if KERNEL < (7, 3) and RENAMES.issuperset(names):
-                # The manual names this case: the kernel can take both names of a rename for the same file.
-                continue
             calls, took = [GROUPS[group][name] for name in names], 0
             allowed = [in_order(local, group, calls, order) for order in [(0, 1), (1, 0)]]
             for _ in range(int(rounds)):

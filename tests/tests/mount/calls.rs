@@ -179,11 +179,13 @@ fn holes_take_no_blocks_and_hide_no_bytes() {
     let cluster = Cluster::borrowed();
     let mounts = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
     let [mut writer, mut reader] = mounts.each_ref().map(Mount::program);
-    writer.run("f = open('f', O_CREAT | O_RDWR); ftruncate(f, 1 << 30); mapped = mmap.mmap(f, 0); mapped[1 << 29] = 7");
+    // The file is small, because older kernels make tar and cp read its holes too.
+    writer
+        .run("f = open('f', O_CREAT | O_RDWR); ftruncate(f, 24 << 20); mapped = mmap.mmap(f, 0); mapped[22 << 20] = 7");
     // The mount learns of the mapped write only now, so tar may warn that the file has changed.
     mounts[0].run(
         "tar -cSf $L/archive f || [ $? = 1 ]; cp f $L/copy; cd $L; tar -xf archive
-        for file in f copy; do [ $(od -An -tu1 -j 512M -N 1 $file) = 7 ]; done",
+        for file in f copy; do [ $(od -An -tu1 -j 22M -N 1 $file) = 7 ]; done",
     );
     reader.run("f = open('f', O_RDONLY); lseek(f, 0, SEEK_DATA)");
     writer.run("[pwrite(f, 4096 * b'x', n << 20) for n in range(1, 21)]; mapped.close(); fsync(f); close(f)");

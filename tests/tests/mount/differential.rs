@@ -6,7 +6,7 @@ use std::time::Instant;
 use gabion_tests::command::Tool;
 use gabion_tests::mount::Mount;
 use gabion_tests::s3::Gateway;
-use gabion_tests::{Cluster, DEADLINE, Detect, long, scaled, seconds, until};
+use gabion_tests::{Cluster, DEADLINE, scaled, seconds, until};
 
 use super::leases::ALWAYS_LEASED;
 
@@ -57,14 +57,14 @@ impl Clients {
 #[test]
 fn all_clients_agree_with_a_local_file_system() {
     needs!();
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::plan().masters(1).start();
     Clients::start(&cluster, 2, &[]).compare(scaled(1, 3), 0);
 }
 
 #[test]
 fn three_mounts_agree_if_every_directory_is_leased() {
     needs!();
-    let cluster = Cluster::plan().master_tables(ALWAYS_LEASED).start();
+    let cluster = Cluster::plan().masters(1).master_tables(ALWAYS_LEASED).start();
     Clients::start(&cluster, 3, &[]).compare(scaled(1, 100), 100);
     Clients::start(&cluster, 3, &["--write-back"]).compare(scaled(1, 100), 100);
 }
@@ -73,7 +73,7 @@ fn three_mounts_agree_if_every_directory_is_leased() {
 #[test]
 fn all_clients_agree_with_write_back() {
     needs!();
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::plan().masters(1).start();
     Clients::start(&cluster, 2, &["--write-back"]).compare(scaled(2, 300), 250);
 }
 
@@ -128,12 +128,9 @@ fn changes_of_content_at_the_same_moment_happen_one_after_the_other_at_level_3()
 /// Runs for an hour, or for `GABION_TEST_DIFFERENTIAL_SECONDS`.
 #[test]
 fn all_clients_agree_while_leaders_are_killed() {
-    if !long() {
-        return gabion_tests::skip::skip("random calls while leaders are killed", "part of ops/test --long");
-    }
     needs!();
     let span = std::env::var("GABION_TEST_DIFFERENTIAL_SECONDS").map_or(3600, |text| text.parse().unwrap());
-    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
+    let mut cluster = Cluster::plan().start();
     let variants = [(&[][..], 0), (&["--write-back"], 400)];
     let began = Instant::now();
     for round in (1..).take_while(|_| began.elapsed() < seconds(span)) {

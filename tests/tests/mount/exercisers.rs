@@ -1,7 +1,7 @@
 //! Random calls, compared with a local file while servers fail; with full sizes also `fsx` and `pjdfstest`.
 
 use gabion_tests::mount::Mount;
-use gabion_tests::{Cluster, DEADLINE, Detect, long, scaled, seconds, until};
+use gabion_tests::{Cluster, DEADLINE, Detect, scaled, seconds, until};
 
 #[test]
 fn random_calls_do_not_notice_that_servers_fail() {
@@ -36,12 +36,9 @@ fn random_calls_do_not_notice_that_servers_fail() {
 /// Runs for an hour, or for `GABION_TEST_FSX_SECONDS`.
 #[test]
 fn fsx_while_leaders_are_killed() {
-    if !long() {
-        return gabion_tests::skip::skip("fsx in a mount", "part of ops/test --long");
-    }
     needs!("fsx");
     let span = std::env::var("GABION_TEST_FSX_SECONDS").map_or(3600, |text| text.parse().unwrap());
-    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
+    let mut cluster = Cluster::plan().start();
     let mount = Mount::start(&cluster, &[]);
     mount.run(
         "calls='close_open invalidate fsync fdatasync posix_fallocate punch_hole sendfile posix_fadvise copy_file_range'
@@ -68,9 +65,6 @@ fn fsx_while_leaders_are_killed() {
 
 #[test]
 fn pjdfstest_passes() {
-    if !long() {
-        return gabion_tests::skip::skip("pjdfstest in a mount", "part of ops/test --long");
-    }
     needs!("pjdfstest");
     let cluster = Cluster::borrowed();
     // Its remounts go to our helper, which mount(8) would look for in /sbin. They need a process of their own, because another case

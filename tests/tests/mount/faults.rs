@@ -12,7 +12,7 @@ use rustix::process::Signal;
 const WRITE_ON: &str = "while True: write(f, data)";
 
 /// The timeout of mounts in which a test waits for an error. Calls that must succeed have the same timeout, so it is no shorter.
-const SHORT_WAIT: &str = "15s";
+pub(super) const SHORT_WAIT: &str = "15s";
 
 /// Returns a program with `path` open as `f`, to which it has written and synced `data`.
 fn writer(mount: &Mount, path: &str) -> Program {
@@ -171,7 +171,7 @@ fn a_cut_network_is_a_pause() {
     if let Some(why) = Network::missing() {
         return skip("a_cut_network_is_a_pause", &why);
     }
-    let cluster = Cluster::plan().namespaces().start();
+    let cluster = Cluster::plan().masters(1).namespaces().start();
     let mount = Mount::start(&cluster, &[]);
     let mut program = writer(&mount, "f");
     let nodes = [cluster.masters(), cluster.chunkservers()].concat();

@@ -1,13 +1,10 @@
 //! A mount stays within `--memory`, however many files it has seen.
 
 use gabion_tests::mount::Mount;
-use gabion_tests::{Cluster, MIB, long};
+use gabion_tests::{Cluster, MIB};
 
 #[test]
 fn a_million_files_fit_into_the_memory_of_a_mount() {
-    if !long() {
-        return gabion_tests::skip::skip("a million files in a mount", "part of ops/test --long");
-    }
     needs!();
     let cluster = Cluster::plan().masters(1).start();
     let mount = Mount::start(&cluster, &["--write-back", "--memory", "256MiB"]);

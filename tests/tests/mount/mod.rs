@@ -20,6 +20,7 @@ mod exercisers;
 mod faults;
 mod full_cluster;
 mod handover;
+mod kernel_versions;
 mod leases;
 mod locks;
 mod memory;

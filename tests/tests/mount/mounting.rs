@@ -26,7 +26,8 @@ fn the_commands_return_when_it_is_done_or_say_why_not() {
 #[test]
 fn the_helper_takes_the_arguments_of_mount() {
     needs!("findmnt");
-    let cluster = Cluster::borrowed();
+    // The option `masters` has its own syntax for several addresses.
+    let cluster = Cluster::plan().start();
     Mount::prepare(&cluster).run(
         "cd $L; ln -s $(command -v gabion-mount) mount.gabion; gabion mkdir /d
         options=rw,_netdev,noexec,allow_other,masters=${GABION_MASTERS//,/+},key_file=$GABION_KEY_FILE

@@ -1,7 +1,7 @@
 //! The leader's notices show other clients' changes long before the cache expires.
 
+use gabion_tests::Cluster;
 use gabion_tests::mount::Mount;
-use gabion_tests::{Cluster, Detect};
 
 /// Longer than any of these tests may wait.
 const CACHE: [&str; 2] = ["--cache", "10m"];
@@ -9,7 +9,7 @@ const CACHE: [&str; 2] = ["--cache", "10m"];
 #[test]
 fn stat_and_open_files_follow_changes_also_after_an_election() {
     needs!();
-    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
+    let mut cluster = Cluster::plan().start();
     let mount = Mount::start(&cluster, &CACHE);
     mount.run(
         r#"gabion mkdir /d; echo one | gabion upload - /d/f; exec 3< d/f; read -u 3; stat d d/f

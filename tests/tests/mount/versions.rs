@@ -70,7 +70,7 @@ fn a_writer_whose_file_was_replaced_cannot_change_the_old_version() {
 #[test]
 fn the_command_line_restores_versions_and_destroys_no_locked_one() {
     needs!();
-    let cluster = Cluster::plan().start();
+    let cluster = Cluster::plan().masters(1).start();
     let script = r#"
         mkdir -p v tree/d; echo 1 > tree/d/f; ln -s d/f tree/link; gabion xattr set /tree/d/f user.a b
         fails 'not in a versioned' gabion versions rm --all /tree

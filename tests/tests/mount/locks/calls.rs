@@ -26,7 +26,7 @@ fn random_calls_on_two_mounts_agree_with_the_kernel() {
 #[test]
 fn the_next_holder_sees_the_length_the_content_and_the_names_that_the_previous_one_left() {
     needs!();
-    let cluster = Cluster::plan().masters(1).start();
+    let cluster = Cluster::borrowed();
     let mounts = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
     let mut programs = mounts.each_ref().map(|mount| program_with(mount, "f"));
     let mut previous = 0;
@@ -56,7 +56,7 @@ fn the_next_holder_sees_the_length_the_content_and_the_names_that_the_previous_o
 #[test]
 fn a_wait_ends_with_the_lock_a_signal_or_a_deadlock() {
     needs!();
-    let cluster = Cluster::plan().masters(1).start();
+    let cluster = Cluster::borrowed();
     let mounts = [(); 2].map(|()| Mount::start(&cluster, &[]));
     let [mut holder, mut near, mut far] = [0, 0, 1].map(|mount| program_with(&mounts[mount], "f"));
     holder.run("flock(f, LOCK_EX)");
@@ -73,6 +73,8 @@ fn a_wait_ends_with_the_lock_a_signal_or_a_deadlock() {
 
     let mut rivals = [near, program_with(&mounts[0], "f")];
     for (byte, rival) in rivals.iter_mut().enumerate() {
+        // Some kernels do not show a thread's system call. The mount then recognises a process by an earlier `close`.
+        rival.run("path.exists('/proc/self/syscall') or close(dup(f))");
         rival.run(&format!("lockf(f, LOCK_EX, 1, {byte})"));
         rival.run(r"exec('def both():\n try: lockf(f, LOCK_EX, 2, 0)\n finally: close(f)')");
     }
@@ -86,7 +88,7 @@ fn a_wait_ends_with_the_lock_a_signal_or_a_deadlock() {
 #[test]
 fn a_cycle_with_a_lock_of_an_open_file_description_is_no_deadlock() {
     needs!();
-    let cluster = Cluster::plan().masters(1).start();
+    let cluster = Cluster::borrowed();
     let mount = Mount::start(&cluster, &[]);
     for commands in [
         ["F_OFD_SETLKW", "F_OFD_SETLKW"],
@@ -131,7 +133,7 @@ fn locking_a_file_that_no_other_mount_uses_costs_no_log_entry_for_each_call() {
 #[test]
 fn a_file_in_a_snapshot_does_not_share_the_locks_of_the_live_file() {
     needs!();
-    let cluster = Cluster::plan().masters(1).start();
+    let cluster = Cluster::borrowed();
     Mount::start(&cluster, &[]).run(
         "mkdir d; touch d/f; gabion snapshot create /d@s; exec 3< d/f 4< d/.snapshot/s/f; flock -n 3; flock -n 4
          fails '' flock -n d/.snapshot/s/f true",
@@ -153,7 +155,7 @@ fn a_fast_timer_neither_starves_a_free_lock_nor_leaves_holders_behind() {
 #[test]
 fn the_truncation_of_a_waiter_does_not_erase_what_the_holder_writes_later() {
     needs!();
-    let cluster = Cluster::plan().masters(1).start();
+    let cluster = Cluster::borrowed();
     let mounts = [(); 2].map(|()| Mount::start(&cluster, &[]));
     let [mut holder, mut waiter] = [0, 1].map(|mount| program_with(&mounts[mount], "f"));
     holder.run("flock(f, LOCK_EX)");

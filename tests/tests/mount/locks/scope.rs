@@ -44,6 +44,7 @@ fn an_upgraded_cluster_keeps_local_locks_until_its_operator_decides() {
     needs!();
     let cluster = Cluster::plan()
         .masters(1)
+        .plain()
         .master_tables("[cluster]\nlevel = 2\n")
         .start();
     assert!(!locks_are_shared(&cluster, &[]));

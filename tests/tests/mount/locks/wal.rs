@@ -24,7 +24,7 @@ fn assert_refused(program: &mut Program) {
 #[test]
 fn the_second_machine_is_refused_until_the_first_has_left() {
     needs!();
-    let cluster = Cluster::plan().masters(1).start();
+    let cluster = Cluster::borrowed();
     let mounts = [(); 2].map(|()| Mount::start(&cluster, &["--cache", "1h"]));
     let mut owner = connect(&mounts[0]);
     owner.run("db.executescript('pragma journal_mode = wal; create table t(n)')");

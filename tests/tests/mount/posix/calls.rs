@@ -50,9 +50,6 @@ fn the_trash_and_snapshots_bring_every_name_back() {
 
 #[test]
 fn a_file_can_have_a_thousand_names() {
-    if !gabion_tests::long() {
-        return gabion_tests::skip::skip("a thousand hard links", "part of ops/test --long");
-    }
     needs!();
     let cluster = Cluster::borrowed();
     let mount = Mount::start(&cluster, &[]);

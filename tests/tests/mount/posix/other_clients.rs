@@ -10,6 +10,7 @@ fn a_mount_gains_the_features_when_the_upgrade_is_finished() {
     needs!();
     let cluster = Cluster::plan()
         .masters(1)
+        .plain()
         .master_tables("[cluster]\nlevel = 2\n")
         .start();
     let mount = Mount::start(&cluster, &[]);
@@ -63,7 +64,7 @@ fn s3_and_the_command_line_treat_each_name_as_a_file() {
 fn a_released_mount_works_beside_the_new_files() {
     needs!();
     let Some(programs) = FBA1805.programs() else { return };
-    let mut cluster = Cluster::plan().masters(1).start();
+    let mut cluster = Cluster::plan().masters(1).plain().start();
     let new = Mount::start(&cluster, &[]);
     new.run("mkdir d e; echo one > d/f; ln d/f e/f; ln d/f g; mkfifo fifo; gabion rm -r /d");
     cluster.use_programs(Some(&programs));

@@ -1,7 +1,7 @@
 //! Programs that need hard links, special files or exact times.
 
+use gabion_tests::Cluster;
 use gabion_tests::mount::Mount;
-use gabion_tests::{Cluster, long};
 
 /// Creates the tree `$L/tree`, and defines `same A B`, which compares all that `stat` shows of two trees, and their content.
 const TREE: &str = r#"mkdir -p $L/tree/{bin,share/empty}; pushd $L/tree
@@ -64,9 +64,6 @@ fn git_clones_with_hard_links() {
 
 #[test]
 fn uv_installs_a_package_with_hard_links_from_its_cache() {
-    if !long() {
-        return gabion_tests::skip::skip("uv in a mount", "part of ops/test --long");
-    }
     needs!("uv");
     let cluster = Cluster::borrowed();
     for options in [&[][..], &["--write-back"]] {

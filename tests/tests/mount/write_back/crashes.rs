@@ -60,7 +60,7 @@ impl Writer {
 #[test]
 fn a_killed_mount_leaves_a_prefix() {
     needs!();
-    let mut cluster = Cluster::plan().short_timeouts(Detect::Leader).start();
+    let mut cluster = Cluster::plan().masters(1).start();
     let other = Mount::start(&cluster, &[]);
     for seed in 0..scaled(3, 200) {
         let mut mount = mount(&cluster);

@@ -4,7 +4,7 @@ use gabion_tests::mount::Mount;
 use gabion_tests::released::FBA1805;
 use gabion_tests::{DEADLINE, until};
 
-use super::{mount, program_in_delegation, small_cluster};
+use super::{mount, program_in_delegation, small_cluster, small_plan};
 
 #[test]
 fn the_cluster_stores_exactly_what_the_mount_has_shown() {
@@ -55,7 +55,7 @@ fn every_kind_of_request_sees_what_was_closed() {
 fn a_released_client_waits_for_the_queue() {
     needs!();
     let Some(programs) = FBA1805.programs() else { return };
-    let mut cluster = small_cluster();
+    let mut cluster = small_plan().plain().start();
     let mount = mount(&cluster);
     let mut program = program_in_delegation(&cluster, &mount, "d");
     cluster.pause("c1");
