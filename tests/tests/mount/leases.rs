@@ -76,7 +76,9 @@ fn a_program_outside_the_pid_namespace_of_the_mount_can_be_killed_during_an_outa
     program.run("import subprocess");
     cluster.kill("m1");
     program.run("waiter = subprocess.Popen(['/bin/cat', 'file'], env={})");
-    program.run("while 'request_wait_answer' not in Path(f'/proc/{waiter.pid}/wchan').read_text(): sched_yield()");
+    // User-Mode Linux names the wrong function in `wchan`, and some other kernels have no `stack`.
+    program.run("trace = next(filter(Path.exists, (Path(f'/proc/{waiter.pid}', n) for n in ['stack', 'wchan'])))");
+    program.run("while 'request_wait_answer' not in trace.read_text(): sched_yield()");
     program.run("waiter.kill()");
     assert_eq!(program.run("waiter.wait()"), "-9");
 }
