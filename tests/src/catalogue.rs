@@ -4,12 +4,14 @@
 //! It is JSON: `tree` holds what has a name, `snapshots` what each of them shows, then there are `trash`, `quotas`, `servers` and
 //! `balance`. Left out is what changes by itself: heartbeats, free space, how long something is kept, in how many chunks a file
 //! lies. From feature level 2 on there are also `events`, `muted` and, if the cluster has buckets, `s3`. From level 3 on
-//! there are `administration` and, if the cluster has the sample's buckets with settings, `bucket_access`.
+//! there are `administration` and, if the cluster has the sample's buckets with settings, `bucket_access`. Level 4 adds
+//! `protection`.
 //!
 //! Attributes, and whether a directory has a quota, come directly from the masters. The tools would need a process for each path.
 
 mod administration;
 pub mod bucket_access;
+mod protection;
 mod s3;
 
 use std::path::Path;
@@ -19,7 +21,7 @@ use gabion_protocol::messages::master::{Query, QuotaLimits, Response};
 use serde_json::{Map, Value, json};
 
 use crate::cluster::{Cluster, fs_path};
-use crate::sample::{level2, level3};
+use crate::sample::{level2, level3, level4};
 use crate::{content, seconds};
 
 /// All of it.
@@ -29,8 +31,10 @@ use crate::{content, seconds};
 #[must_use]
 #[track_caller]
 pub fn all(cluster: &Cluster) -> Value {
-    let mut snapshots = query_json(cluster, &["snapshot", "list"])["snapshots"].take();
-    for snapshot in snapshots.as_array_mut().expect("snapshots are a list") {
+    let listed = query_json(cluster, &["snapshot", "list"]);
+    let listed = listed["snapshots"].as_array().expect("snapshots are a list").iter();
+    let (mut snapshots, scheduled): (Vec<_>, _) = listed.cloned().partition(|snapshot| snapshot["expires"].is_null());
+    for snapshot in &mut snapshots {
         snapshot["shows"] = tree(cluster, text(snapshot, "path"));
     }
     let tree = tree(cluster, "/");
@@ -58,6 +62,9 @@ pub fn all(cluster: &Cluster) -> Value {
     }
     if level >= level3::LEVEL {
         all["administration"] = administration::all(cluster);
+    }
+    if level >= level4::LEVEL {
+        all["protection"] = protection::all(cluster, &all["tree"], scheduled);
     }
     if all["tree"].get("/s3").is_some() {
         all["s3"] = s3::all(cluster);
@@ -160,9 +167,18 @@ fn compare(place: &str, kept: &Value, now: &Value, found: &mut Vec<String>) {
                 compare(&format!("{place} {index}"), kept, now, found);
             }
         }
-        _ if kept == now => {}
+        _ if kept == now || is_prolonged(place, kept, now) => {}
         _ => found.push(format!("{}: was {kept}, is {now}", place.trim_start())),
     }
+}
+
+/// Returns whether a snapshot's expiry or lock lasts at least as long as it did. Each outage of the masters prolongs it.
+fn is_prolonged(place: &str, kept: &Value, now: &Value) -> bool {
+    // The dates are estimated from state time, which can lag and catch up again.
+    const SLACK_SECONDS: i64 = 3600;
+    let seconds = |date: &Value| Some(date.as_str()?.parse::<jiff::Timestamp>().ok()?.as_second());
+    let is_deadline = place.ends_with(" expires") || place.ends_with(" locked_until");
+    is_deadline && seconds(kept).is_some_and(|kept| seconds(now) >= Some(kept - SLACK_SECONDS))
 }
 
 /// Asserts that `now` is what was `kept`.
@@ -187,7 +203,7 @@ pub(crate) fn query_json(cluster: &Cluster, arguments: &[&str]) -> Value {
         .json()
 }
 
-fn text<'a>(value: &'a Value, field: &str) -> &'a str {
+pub(crate) fn text<'a>(value: &'a Value, field: &str) -> &'a str {
     value[field]
         .as_str()
         .unwrap_or_else(|| panic!("{field} is no text in {value}"))

@@ -40,6 +40,11 @@ pub const AFCDB17: Release = Release {
     name: "afcdb17",
     level: 3,
 };
+/// Release 0.3.0, which added versions, snapshot schedules, mirrors and leases.
+pub const V0_3_0: Release = Release {
+    name: "887636e",
+    level: 4,
+};
 
 /// The environment variable that names a directory with one subdirectory of programs for each release.
 const PROGRAMS: &str = "GABION_TEST_RELEASED";
@@ -82,13 +87,26 @@ impl Release {
     /// If it cannot be unpacked.
     #[must_use]
     pub fn unpack(self, archive: &str) -> Cluster {
+        self.unpack_at(archive, HOST)
+    }
+
+    /// As [`Self::unpack`], for the cluster that has the other ends of the release's mirrors.
+    ///
+    /// # Panics
+    /// If it cannot be unpacked.
+    #[must_use]
+    pub fn unpack_peer(self) -> Cluster {
+        self.unpack_at("peer.tar.gz", PEER_HOST)
+    }
+
+    fn unpack_at(self, archive: &str, host: &str) -> Cluster {
         let dir = unpack(&self.data().join(archive));
         let count = |kind: char| {
             let exists = |number: &u64| dir.path().join(format!("{kind}{number}")).is_dir();
             (1..).take_while(exists).last().expect("the archive has such servers")
         };
         let plan = Cluster::plan().masters(count('m')).chunkservers(count('c'));
-        plan.host(HOST).left_in(dir).prepare()
+        plan.host(host).left_in(dir).prepare()
     }
 }
 
@@ -111,6 +129,8 @@ pub fn finish_upgrade(cluster: &Cluster) {
 
 /// The address of all of them. No other cluster of the tests gets it.
 pub const HOST: &str = "127.32.0.1";
+/// The address of their peers. [`hold_host`] reserves it too.
+pub const PEER_HOST: &str = "127.32.0.2";
 /// Of no server: who listens on it has the address.
 const HELD_BY_PORT: u16 = 6999;
 

@@ -6,6 +6,7 @@
 
 pub mod level2;
 pub mod level3;
+pub mod level4;
 
 use gabion_client::CreateOptions;
 use gabion_protocol::messages::master::{Query, Response};

@@ -1,4 +1,4 @@
-//! What S3 clients see of a cluster: access keys, objects with their metadata, and open multipart uploads.
+//! What S3 clients see of a cluster: access keys, objects with their metadata, versions, and open multipart uploads.
 
 use serde_json::{Map, Value, json};
 
@@ -6,9 +6,10 @@ use crate::cluster::Cluster;
 use crate::s3::{Gateway, encode};
 use crate::sample::level2::GATEWAY_ARGUMENTS;
 use crate::sample::level3::buckets::BUCKETS;
+use crate::sample::level4::buckets::VAULT;
 
 /// The headers that the objects of the sample have.
-const HEADERS: [&str; 7] = [
+const HEADERS: [&str; 11] = [
     "cache-control",
     "content-type",
     "etag",
@@ -16,6 +17,10 @@ const HEADERS: [&str; 7] = [
     "x-amz-checksum-crc32",
     "x-amz-meta-camera",
     "x-amz-meta-made",
+    "x-amz-object-lock-legal-hold",
+    "x-amz-object-lock-mode",
+    "x-amz-object-lock-retain-until-date",
+    "x-amz-version-id",
 ];
 
 /// Starts a gateway of the cluster's current programs, and lists everything that it serves.
@@ -42,7 +47,29 @@ pub(super) fn all(cluster: &Cluster) -> Value {
             uploads.insert(target, json!({ "parts": numbers, "etags": etags, "sizes": sizes }));
         }
     }
-    json!({ "keys": access_keys, "buckets": buckets, "objects": objects, "uploads": uploads })
+    let vault = buckets.iter().any(|bucket| bucket == VAULT).then(|| vault(&s3));
+    json!({ "keys": access_keys, "buckets": buckets, "objects": objects, "uploads": uploads, "vault": vault })
+}
+
+/// Returns the settings and the versions of the sample's bucket with Object Lock, and the checksums of an object's parts.
+fn vault(s3: &Gateway) -> Value {
+    let get = |target: &str| s3.request("GET", &format!("/{VAULT}{target}"));
+    let settings = ["?versioning", "?object-lock", "?lifecycle"].map(|target| get(target).ok().text());
+    let listed = get("?versions").ok();
+    let describe = |(key, id): (String, String)| {
+        let found = get(&format!("/{key}?versionId={id}")).send();
+        // A delete marker cannot be read.
+        let crc = (found.status == 200).then(|| format!("{:08x}", crc32fast::hash(&found.body)));
+        json!({ "key": key, "id": id, "status": found.status, "crc32": crc, "made": found.header("x-amz-meta-made") })
+    };
+    let versions: Vec<_> = listed
+        .all("Key")
+        .into_iter()
+        .zip(listed.all("VersionId"))
+        .map(describe)
+        .collect();
+    let parts = get("/finished?attributes").header("x-amz-object-attributes", "ObjectParts");
+    json!({ "settings": settings, "versions": versions, "part_checksums": parts.ok().all("ChecksumCRC32") })
 }
 
 fn object(s3: &Gateway, path: &str) -> Value {

@@ -128,13 +128,13 @@ fn part(index: usize) -> Vec<u8> {
     bytes(100 + index as u64, PARTS[index])
 }
 
-fn upload_part(s3: &Gateway, upload: &str, index: usize) {
+pub(super) fn upload_part(s3: &Gateway, upload: &str, index: usize) {
     let target = format!("{upload}&partNumber={}", index + 1);
     s3.request("PUT", &target).body(part(index)).ok();
 }
 
 /// Completes an upload with all the parts that the gateway lists for it.
-fn complete_upload(s3: &Gateway, upload: &str) {
+pub(super) fn complete_upload(s3: &Gateway, upload: &str) {
     let listed = s3.request("GET", upload).ok();
     let parts = listed.all("PartNumber").into_iter().zip(listed.all("ETag"));
     let parts =

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use gabion_tests::catalogue::{self, assert_same};
 use gabion_tests::released::{self, Release};
-use gabion_tests::sample::{self, level2, level3};
+use gabion_tests::sample::{self, level2, level3, level4};
 use gabion_tests::{Cluster, DEADLINE, MIB, long, mount, until};
 use serde_json::Value;
 
@@ -44,6 +44,12 @@ fn the_data_of_afcdb17_is_there_and_work_goes_on() {
     open(released::AFCDB17, Finish::BeforeWork);
 }
 
+#[test]
+fn the_data_of_887636e_is_there_and_work_goes_on() {
+    open(released::V0_3_0, Finish::AfterWork);
+    open(released::V0_3_0, Finish::BeforeWork);
+}
+
 fn open(release: Release, finish: Finish) {
     let kept = release.contents();
     let _host = released::hold_host();
@@ -73,6 +79,12 @@ fn open(release: Release, finish: Finish) {
         }
     }
     go_on(&cluster, &kept);
+    if release.level >= level4::LEVEL {
+        let mut peer = release.unpack_peer();
+        peer.start_all();
+        peer.wait_ready();
+        level4::use_all(&cluster, &peer);
+    }
     if release.level >= level2::LEVEL {
         level2::use_objects(&cluster);
         if mount::is_possible(&[]) {
@@ -157,11 +169,16 @@ fn go_on(cluster: &Cluster, kept: &Value) {
     gabion("mkdir /back").ok();
     for snapshot in kept["snapshots"].as_array().unwrap() {
         let [directory, name, shown] = ["directory", "name", "path"].map(|field| snapshot[field].as_str().unwrap());
+        if directory.starts_with(level4::mirrors::DIRECTORY) {
+            continue;
+        }
         let to = format!("/back/{name}");
         gabion(&format!("snapshot restore {directory}@{name} --to {to}")).ok();
         let restored = content(&catalogue::tree(cluster, &to), &to);
         assert_eq!(restored, content(&snapshot["shows"], shown), "{directory}@{name}");
-        gabion(&format!("snapshot rm {directory}@{name}")).ok();
+        if snapshot["locked_until"].is_null() {
+            gabion(&format!("snapshot rm {directory}@{name}")).ok();
+        }
     }
 
     // A copy stays when its original goes for good, and when it changes.

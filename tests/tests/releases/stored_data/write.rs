@@ -2,7 +2,7 @@
 //! the release's own programs wrote and tell it.
 //!
 //! ```text
-//! cargo run --release -p gabion-tests --example write-released -- NAME [PROGRAMS]
+//! ops/cargo run --profile trial --example write-released -- NAME [PROGRAMS]
 //! ```
 //!
 //! NAME becomes a directory beside this file, which you commit. Then add tests for it to `stored_data` and `upgrade`.
@@ -15,7 +15,7 @@ use std::path::Path;
 use gabion_protocol::tls::TlsMode;
 use gabion_tests::command::Tool;
 use gabion_tests::mount::Mount;
-use gabion_tests::sample::{self, level2, level3};
+use gabion_tests::sample::{self, level2, level3, level4};
 use gabion_tests::{Cluster, DEADLINE, MIB, Plan, catalogue, released, until};
 use rustix::process::Signal;
 
@@ -42,13 +42,13 @@ fn main() {
         .join("tests/releases/stored_data")
         .join(name);
     std::fs::create_dir_all(&to).unwrap();
-    write_sample(plan(), &to);
+    write_sample(plan(), plan().host(released::PEER_HOST), &to);
     write_open_restore(plan(), &to);
     eprintln!("{} holds the data and what is in it", to.display());
 }
 
-/// Writes a cluster with one of everything, its backup and its catalogue.
-fn write_sample(plan: Plan, to: &Path) {
+/// Writes a cluster with one of everything, its backup, its catalogue and the peer of its mirrors.
+fn write_sample(plan: Plan, peer: Plan, to: &Path) {
     let mut cluster = plan.chunkservers(5).start();
     sample::fill(&cluster);
     level2::fill(&cluster);
@@ -57,11 +57,17 @@ fn write_sample(plan: Plan, to: &Path) {
     level3::fill(&cluster);
     level3::mounts::fill(&cluster);
     level3::grants::assert_enforced(&cluster);
+    let mut peer = peer.masters(1).start();
+    level4::fill(&cluster, &peer);
+    peer.kill_all();
+    let keys = ["root", "client", "operator", "c1", "c2", "c3"];
+    pack(&peer, &["m1", "c1", "c2", "c3"], &keys, &to.join("peer.tar.gz"));
     sample::settle(&cluster);
     // What operators have said.
     for line in [
         "server maintenance c3 --for 7d --apply",
         "balance stop --apply",
+        "config set cluster.encrypted_disks expected --apply",
         "tls require --force --apply",
     ] {
         cluster.operator().arg("admin").args(line.split(' ')).run().ok();
@@ -77,6 +83,8 @@ fn write_sample(plan: Plan, to: &Path) {
     let mut mount = Mount::start(&cluster, &[]);
     let mut program = mount.program();
     program.run("fd = open('unlinked', O_CREAT | O_RDWR); write(fd, b'still open'); fsync(fd); unlink('unlinked')");
+    program.run("fd = open('trashed', O_CREAT | O_RDWR); write(fd, b'open in the trash'); fsync(fd)");
+    cluster.gabion().args(["rm", "/trashed"]).run().ok();
     let kept = catalogue::all(&cluster);
     cluster.assert_clean();
     back_up(&cluster);

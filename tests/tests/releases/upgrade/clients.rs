@@ -6,12 +6,19 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use gabion_tests::command::Outcome;
 use gabion_tests::mount::Mount;
 use gabion_tests::s3::Gateway;
 use gabion_tests::{Cluster, DEADLINE, KIB, content, sample, until};
 
 /// The directories that the clients write to.
-pub(super) const DIRECTORIES: [&str; 4] = ["/former", "/former-mount", "/former-write-back", "/s3/former"];
+pub(super) const DIRECTORIES: [&str; 5] = [
+    "/former",
+    "/former-mirror",
+    "/former-mount",
+    "/former-write-back",
+    "/s3/former",
+];
 /// The number of files that the command line keeps at a time.
 const FILES: usize = 5;
 /// The pause between two rounds, which leaves most of the processor to the servers.
@@ -51,12 +58,7 @@ impl OldClient {
         let (access, gabion) = (cluster.access(), cluster.program("gabion"));
         let run = move |line: &str, input: &[u8]| {
             let tool = access.tool(&gabion).args(["--wait", "100s"]);
-            let outcome = tool.args(line.split(' ')).run_with(input);
-            // A write with two of three replicas is not a failure. The first release calls replicas "copies".
-            let said_fewer = |said: &str| said.contains("fewer replicas") || said.contains("fewer copies");
-            let is_fine = outcome.code() == 0 || (outcome.code() == 8 && said_fewer(&outcome.stderr));
-            assert!(is_fine, "{outcome}");
-            outcome.stdout
+            output_of(tool.args(line.split(' ')).run_with(input))
         };
         run("mkdir /former", b"");
         let (mut log, mut files) = (Vec::new(), VecDeque::new());
@@ -142,6 +144,32 @@ impl OldClient {
         })
     }
 
+    /// Uses the cluster's current command line to create and delete versions, and to mirror their directory to `peer`.
+    pub(super) fn mirror(cluster: &Cluster, peer: &Cluster) -> Self {
+        let [source, target] = [(cluster, peer), (peer, cluster)].map(|(site, other)| {
+            let (access, other, gabion) = (site.access(), other.access(), site.program("gabion"));
+            move |line: &str, input: &[u8]| {
+                let tool = access.tool(&gabion).args(["--wait", "100s"]).args(line.split(' '));
+                let tool = tool.env("GABION_PEER_MASTERS", other.masters.join(","));
+                output_of(tool.env("GABION_PEER_KEY_FILE", &other.key_file).run_with(input))
+            }
+        });
+        source("mkdir /former-mirror", b"");
+        source("versions enable /former-mirror", b"");
+        target("mirror create former /former-mirror /former-mirror", b"");
+        Self::start("mirror", move |round| {
+            source("versions rm --old /former-mirror", b"");
+            source("upload --force - /former-mirror/file", &data(round));
+            target("mirror run former --once", b"");
+            assert!(
+                target("cat /former-mirror/file", b"") == data(round),
+                "round {round} was not mirrored"
+            );
+            let listed = String::from_utf8(target("versions list /former-mirror -o jsonl", b"")).unwrap();
+            assert_eq!(listed.lines().count(), if round == 0 { 1 } else { 2 }, "{listed}");
+        })
+    }
+
     /// Returns the number of finished rounds.
     pub(super) fn rounds(&self) -> u64 {
         self.rounds.load(Ordering::Relaxed)
@@ -168,6 +196,22 @@ impl Drop for OldClient {
             self.name
         );
     }
+}
+
+/// Removes the mirror and the versions of [`OldClient::mirror`], so that its directory can be removed.
+pub(super) fn remove_mirror(cluster: &Cluster) {
+    for line in ["mirror remove former --apply", "versions rm --all /former-mirror"] {
+        cluster.gabion().args(line.split(' ')).run().ok();
+    }
+}
+
+/// Returns the standard output of a command that must have succeeded.
+fn output_of(outcome: Outcome) -> Vec<u8> {
+    // A write with two of three replicas is not a failure. The first release calls replicas "copies".
+    let said_fewer = |said: &str| said.contains("fewer replicas") || said.contains("fewer copies");
+    let is_fine = outcome.code() == 0 || (outcome.code() == 8 && said_fewer(&outcome.stderr));
+    assert!(is_fine, "{outcome}");
+    outcome.stdout
 }
 
 /// Returns the content for a round. Every third one is too large to travel in a single message.

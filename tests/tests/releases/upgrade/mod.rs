@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
 mod clients;
+mod handover;
 mod procedure;
 
 use std::collections::BTreeSet;
@@ -16,7 +17,7 @@ use gabion_tests::catalogue::{self, assert_same, bucket_access};
 use gabion_tests::cluster::fs_path;
 use gabion_tests::load::{Load, connect};
 use gabion_tests::released::{self, Release};
-use gabion_tests::sample::{self, level2, level3};
+use gabion_tests::sample::{self, level2, level3, level4};
 use gabion_tests::{Cluster, DEADLINE, mount, seconds, until};
 use serde_json::Value;
 
@@ -46,6 +47,11 @@ struct Upgrade {
     old_programs: PathBuf,
     /// The servers that run the programs under test.
     upgraded: BTreeSet<String>,
+}
+
+#[test]
+fn from_887636e() {
+    upgrade_from(released::V0_3_0);
 }
 
 #[test]
@@ -87,6 +93,11 @@ fn upgrade_from(release: Release) {
     if has_level_3 && has_mount {
         level3::mounts::fill(&cluster);
     }
+    // The peer is never upgraded, so its mirrors end up connecting two releases.
+    let peer = (release.level >= level4::LEVEL).then(|| Cluster::plan().masters(1).programs(&old_programs).start());
+    if let Some(peer) = &peer {
+        level4::fill(&cluster, peer);
+    }
     sample::settle(&cluster);
     let kept = catalogue::all(&cluster);
 
@@ -94,6 +105,7 @@ fn upgrade_from(release: Release) {
     old_clients.extend(has_level_2.then(|| OldClient::gateway(&cluster)));
     old_clients.extend(has_mount.then(|| OldClient::mount(&cluster)));
     old_clients.extend((has_level_3 && has_mount).then(|| OldClient::write_back_mount(&cluster)));
+    old_clients.extend(peer.as_ref().map(|peer| OldClient::mirror(&cluster, peer)));
     let mut upgrade = Upgrade {
         old_clients,
         load: Load::start(&cluster, 1),
@@ -113,9 +125,16 @@ fn upgrade_from(release: Release) {
     drop(upgrade.old_clients);
     let cluster = upgrade.cluster;
     upgrade.load.stop().assert_unnoticed(&cluster);
+    if peer.is_some() {
+        clients::remove_mirror(&cluster);
+    }
     let remove = cluster.gabion().args(["rm", "-r", "-f", "--now", "/load"]);
     remove.args(clients::DIRECTORIES).run().ok();
-    assert_same(&kept, &without_markers(catalogue::all(&cluster)));
+    let mut now = catalogue::all(&cluster);
+    if release.level < level4::LEVEL {
+        remove_markers(&mut now);
+    }
+    assert_same(&kept, &now);
     sample::resume(&cluster);
     if has_level_2 {
         level2::use_objects(&cluster);
@@ -129,18 +148,20 @@ fn upgrade_from(release: Release) {
     if has_level_3 && has_mount {
         level3::mounts::use_files(&cluster);
     }
+    if let Some(peer) = &peer {
+        level4::use_all(&cluster, peer);
+    }
     cluster.await_whole(DEADLINE);
     cluster.assert_clean();
 }
 
 /// Removes the attributes with which a gateway marks the keys and settings that it has recorded, from feature level 4 on.
-fn without_markers(mut catalogue: Value) -> Value {
+fn remove_markers(catalogue: &mut Value) {
     for entry in catalogue["tree"].as_object_mut().unwrap().values_mut() {
         if let Some(attributes) = entry.get_mut("attributes").and_then(Value::as_array_mut) {
             attributes.retain(|attribute| !attribute["name"].as_str().unwrap().starts_with("recorded."));
         }
     }
-    catalogue
 }
 
 impl Upgrade {

@@ -8,6 +8,11 @@ use gabion_tests::{Cluster, DEADLINE, until};
 use crate::operations::setup::commands;
 
 #[test]
+fn from_887636e() {
+    follow_the_manual(released::V0_3_0);
+}
+
+#[test]
 fn from_afcdb17() {
     follow_the_manual(released::AFCDB17);
 }
