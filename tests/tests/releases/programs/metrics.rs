@@ -4,6 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
 use gabion_protocol::http_port;
+use gabion_tests::sample::level4::mirrors::mirror;
 use gabion_tests::wait::try_until;
 use gabion_tests::{Cluster, DEADLINE, MIB, sample};
 
@@ -33,7 +34,10 @@ fn has(metrics: &str, description: &str) -> bool {
 #[test]
 fn metrics_keep_their_names_types_and_labels() {
     let cluster = Cluster::plan().masters(1).start();
-    // Some series appear with the first request or finding of their kind.
+    // Some series appear with the first request, finding or mirror of their kind.
+    let peer = Cluster::plan().masters(1).chunkservers(0).start();
+    peer.gabion().args(["mkdir", "/source"]).run().ok();
+    mirror(&cluster, &peer, "create copy /source /copy").ok();
     let upload = cluster.gabion().args(["upload", "-", "/file"]);
     upload.run_with(&sample::bytes(1, MIB)).ok();
     cluster

@@ -190,7 +190,8 @@ impl Checkout {
         let cleaner = Command::new("bash")
             .args([
                 "-c",
-                "read -r; umount -l mounted; for node in $(cat .gabion/nodes); do ops/cluster kill $node; done",
+                "read -r; umount -l mounted; for dir in .gabion*; do \
+                 for node in $(cat $dir/nodes); do GABION_DIR=$dir ops/cluster kill $node; done; done",
             ])
             .current_dir(directory.path())
             .env("GABION_BIN", programs())
@@ -257,6 +258,11 @@ fn a_session_of_fba1805_goes_as_it_went() {
 #[test]
 fn a_session_of_afcdb17_goes_as_it_went() {
     replay("session-afcdb17.txt", include_str!("session-afcdb17.txt"));
+}
+
+#[test]
+fn a_session_of_887636e_goes_as_it_went() {
+    replay("session-887636e.txt", include_str!("session-887636e.txt"));
 }
 
 fn replay(file: &str, session: &'static str) {
