@@ -1,23 +1,36 @@
-//! Where the binaries under test are: beside the test's own executable, so that tests and binaries are of one build.
+//! Finds the programs under test.
 
 use std::path::PathBuf;
 
-/// The path of a binary of this workspace.
+/// Returns the path of one of Gabion's programs. It is in `GABION_BIN` if that is set, and otherwise in the test's own build.
 ///
 /// # Panics
 /// If it has not been built: a test that silently ran another one would prove nothing.
 #[must_use]
 pub fn binary(name: &str) -> PathBuf {
+    let chosen = std::env::var_os("GABION_BIN").filter(|dir| !dir.is_empty());
+    existing(chosen.map_or_else(own_build, PathBuf::from).join(name))
+}
+
+/// Returns the path of a program that is never shipped, such as an example.
+///
+/// # Panics
+/// If it has not been built.
+#[must_use]
+pub fn unshipped_binary(name: &str) -> PathBuf {
+    existing(own_build().join(name))
+}
+
+fn own_build() -> PathBuf {
     let test = std::env::current_exe().expect("a running program has a path");
-    // target/release/deps/suite-0123 -> target/release
-    let built = test
-        .ancestors()
-        .nth(2)
-        .expect("test executables are in target/PROFILE/deps");
-    let path = built.join(name);
+    let build = test.ancestors().nth(2);
+    build.expect("test programs are in target/PROFILE/deps").to_owned()
+}
+
+fn existing(path: PathBuf) -> PathBuf {
     assert!(
         path.is_file(),
-        "{} does not exist: run `cargo build --release` first (the tests drive real binaries)",
+        "{} does not exist; `ops/test` builds it",
         path.display()
     );
     path

@@ -24,9 +24,9 @@
 //! * arrange the placement that a test needs with [`Cluster::placing_on`]; `GABION_TEST_SEED` changes the placement seed;
 //! * a run in which the planned fault did not fire, or nothing succeeded meanwhile, fails: it proved nothing;
 //! * sizes are small unless `GABION_TEST_LONG=1`;
-//! * clusters run without TLS, unless `GABION_TEST_TLS` is `prefer` or `require`;
+//! * clusters require TLS, unless `GABION_TEST_TLS` is `prefer` or `off`;
 //! * `GABION_TEST_TIMES=1` shows what a test waits for;
-//! * what cannot run here (no root, no namespaces) says `skipped: …` on stderr, and fails if `GABION_TEST_NO_SKIP=1`.
+//! * what cannot run here (no root, no namespaces) says `skipped: …` on stderr, which fails CI.
 
 pub mod binaries;
 pub mod catalogue;

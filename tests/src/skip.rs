@@ -2,19 +2,10 @@
 
 use std::io::Write as _;
 
-/// Says that `test` did not run, and why. Lines that begin with `skipped:` are counted by `ops/test`.
-///
-/// # Panics
-/// If `GABION_TEST_NO_SKIP` is set: where everything is installed, a skip is a failure.
+/// Says that `test` did not run, and why. `ops/test` compares the lines that begin with `skipped:` with `tests/lists/skips.txt`.
 pub fn skip(test: &str, why: &str) {
-    assert!(
-        std::env::var_os("GABION_TEST_NO_SKIP").is_none(),
-        "{test} cannot run here: {why}"
-    );
-    // Past the test runner's capture, which would hide it as the test "passes".
-    let mut stderr = std::io::stderr().lock();
-    // A closed stderr must not fail the test.
-    let _ = writeln!(stderr, "skipped: {test}: {why}");
+    // The test runner would hide the output of `eprintln!`, and may be in the middle of a line.
+    let _ = std::io::stderr().write_all(format!("\nskipped: {test}: {why}\n").as_bytes());
 }
 
 /// Whether this process is root.

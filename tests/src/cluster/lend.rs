@@ -1,6 +1,6 @@
 //! Clusters that harmless tests use one after the other.
 //!
-//! Six processes take seconds to start and to stop. A test that only uses a cluster, and breaks nothing, borrows one: it finds no
+//! The servers take seconds to start and to stop. A test that only uses a cluster, and breaks nothing, borrows one: it finds no
 //! file there, has it for itself, and what it leaves is removed before the next one gets it.
 
 use std::io::Write as _;
@@ -41,7 +41,7 @@ static CLEANER: LazyLock<Mutex<ChildStdin>> = LazyLock::new(|| {
 pub struct Borrowed(Option<Cluster>);
 
 impl Cluster {
-    /// Lends a running cluster of three masters and three chunkservers without any file.
+    /// Lends a running cluster of one master and three chunkservers without any file.
     ///
     /// # Panics
     /// If none is there and none starts.
@@ -86,14 +86,16 @@ pub(super) fn stop_unused() {
 fn start() -> Cluster {
     let (sender, started) = mpsc::channel();
     std::thread::spawn(move || {
-        if sender.send(Cluster::plan().start()).is_ok() {
+        if sender.send(Cluster::plan().masters(1).start()).is_ok() {
             loop {
                 std::thread::park();
             }
         }
     });
     let cluster: Cluster = started.recv().expect("the thread that starts it says why it does not");
-    writeln!(CLEANER.lock(), "{}", cluster.path().display()).expect("the cleaner waits for directories");
+    for dir in [&cluster.dirs.servers, &cluster.dirs.scratch] {
+        writeln!(CLEANER.lock(), "{}", dir.path().display()).expect("the cleaner waits for directories");
+    }
     cluster
 }
 

@@ -7,6 +7,7 @@
 mod addresses;
 mod arrange;
 mod chunks;
+mod directories;
 mod health;
 mod lend;
 mod processes;
@@ -32,6 +33,7 @@ pub use chunks::in_state;
 pub use lend::Borrowed;
 pub use settings::{Detect, seed};
 
+use self::directories::Directories;
 use crate::command::Tool;
 use crate::loopback::own_loopback;
 use crate::network::Network;
@@ -61,7 +63,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// With another number of masters than three.
+    /// With another number of masters than three. A cluster with one master is the cheapest, and keeps its files in memory.
     #[must_use]
     pub fn masters(mut self, count: u64) -> Self {
         self.masters = count;
@@ -220,14 +222,7 @@ pub struct Cluster {
     /// The master that answered the last linearizable read.
     answered: RefCell<Option<String>>,
     // Last, so that processes end before their files go.
-    dir: Option<TempDir>,
-}
-
-fn temporary_dir() -> TempDir {
-    tempfile::Builder::new()
-        .prefix("gabion-test-")
-        .tempdir()
-        .expect("a temporary directory can be made")
+    dirs: Directories,
 }
 
 /// Returns the root key in the file `path`, and the key with which the harness questions the servers.
@@ -252,8 +247,8 @@ impl Cluster {
     }
 
     fn prepare(mut plan: Plan) -> Self {
-        let dir = plan.left_in.take().unwrap_or_else(temporary_dir);
-        let keys = dir.path().join("root.key");
+        let dirs = Directories::new(&mut plan);
+        let keys = dirs.servers.path().join("root.key");
         if !keys.exists() {
             Tool::new(&plan.program("gabion-master"))
                 .args(["keys", "new", "--out"])
@@ -276,7 +271,7 @@ impl Cluster {
             root,
             operator,
             answered: RefCell::default(),
-            dir: Some(dir),
+            dirs,
         };
         cluster.issue_missing("client", "tester", "client.key");
         cluster.issue_missing("operator", "tester", "operator.key");
@@ -293,13 +288,13 @@ impl Cluster {
     /// The cluster's temporary directory.
     #[must_use]
     pub fn path(&self) -> &Path {
-        self.dir.as_ref().expect("it is there until the drop").path()
+        self.dirs.servers.path()
     }
 
-    /// A fresh path below [`Self::path`] for a test's own files.
+    /// Returns a fresh path for a test's own files. It need not be on the same file system as [`Self::path`].
     #[must_use]
     pub fn scratch(&self, name: &str) -> PathBuf {
-        let dir = self.path().join("scratch");
+        let dir = self.dirs.scratch.path().join("scratch");
         std::fs::create_dir_all(&dir).expect("a directory can be made");
         dir.join(name)
     }
@@ -540,14 +535,9 @@ impl Drop for Cluster {
         if std::thread::panicking() {
             self.show_logs();
             eprintln!("placement seed: GABION_TEST_SEED={}", seed());
-            if let Some(dir) = self.dir.take()
-                && std::env::var_os("GABION_TEST_KEEP").is_some()
-            {
-                eprintln!("kept: {}", dir.keep().display());
+            if std::env::var_os("GABION_TEST_KEEP").is_some() {
+                self.dirs.keep();
             }
         }
-        let began = Instant::now();
-        drop(self.dir.take());
-        tell("(its files are removed)", began);
     }
 }

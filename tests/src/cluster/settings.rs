@@ -23,8 +23,11 @@ const SHORT_STALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The health of a test cluster must not depend on how full the machine's disk is.
 const NO_SPACE_WARNING: &str = "[health]\nfree_percent = 0";
 
-/// The variable that names the TLS mode of test clusters. It is `off` by default, so that proxies can inspect frames.
+/// The variable that names the TLS mode of test clusters. It is `require` by default, as in a new cluster.
 const TLS_VARIABLE: &str = "GABION_TEST_TLS";
+
+/// `ops/test` sets this variable while it runs several tests on each core.
+const CROWDED_VARIABLE: &str = "GABION_TEST_CROWDED";
 
 /// The variable from which a master takes its placement seed.
 pub(super) const SEED_VARIABLE: &str = "GABION_PLACEMENT_SEED";
@@ -47,8 +50,15 @@ impl Plan {
     ///
     /// On a busy machine, short timeouts also expire by accident. The test's assertions must therefore hold even if a healthy
     /// chunkserver is suspected, or a healthy leader is replaced.
+    ///
+    /// # Panics
+    /// If the test shares its core with others, because it is on none of the lists in `tests/lists`.
     #[must_use]
     pub fn short_timeouts(mut self, detect: Detect) -> Self {
+        assert!(
+            std::env::var_os(CROWDED_VARIABLE).is_none(),
+            "this test depends on timeouts: write a scenario of the simulation, or add it to tests/lists/real-time.txt"
+        );
         self.detects.push(detect);
         self
     }
@@ -139,7 +149,7 @@ pub fn seed() -> u64 {
 fn default_tls() -> TlsMode {
     match std::env::var(TLS_VARIABLE) {
         Ok(text) if !text.is_empty() => text.parse().expect("GABION_TEST_TLS is a TLS mode"),
-        _ => TlsMode::Off,
+        _ => TlsMode::Require,
     }
 }
 

@@ -3,13 +3,13 @@
 use std::io::{BufRead as _, BufReader};
 use std::sync::mpsc;
 
-use gabion_tests::binaries::binary;
+use gabion_tests::binaries::unshipped_binary;
 use gabion_tests::cluster::fs_path;
 use gabion_tests::command::Tool;
 use gabion_tests::{Cluster, DEADLINE, MIB, content};
 
 fn example(cluster: &Cluster, name: &str) -> Tool {
-    cluster.access().tool(&binary(&format!("examples/{name}")))
+    cluster.access().tool(&unshipped_binary(&format!("examples/{name}")))
 }
 
 fn read(cluster: &Cluster, path: &str) -> Vec<u8> {

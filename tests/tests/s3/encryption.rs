@@ -122,11 +122,10 @@ fn a_server_that_is_down_is_trusted_only_if_it_was_checked() {
             .args("admin config set cluster.encrypted_disks expected".split(' '))
     };
     forget_c3(&mut cluster);
-    until("the change is refused", DEADLINE, || {
-        let outcome = expect(&cluster).args(["--apply", "--wait", "2s"]).run();
-        assert_ne!(outcome.code(), 0);
-        outcome.to_string().contains("c3 has not reported").then_some(())
-    });
+    cluster.wait_leader();
+    let refused = expect(&cluster).args(["--apply", "--wait", super::SHORT_WAIT]).run();
+    assert_ne!(refused.code(), 0);
+    assert!(refused.to_string().contains("c3 has not reported"), "{refused}");
     cluster.start("c3");
     expect(&cluster).arg("--apply").run().ok();
     forget_c3(&mut cluster);

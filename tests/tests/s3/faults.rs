@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use gabion_tests::s3::Gateway;
-use gabion_tests::{Cluster, DEADLINE, Detect, GIB, MIB, content, damage, scaled, until};
+use gabion_tests::{Cluster, DEADLINE, GIB, MIB, content, damage, scaled, until};
 use rustix::process::Signal;
 
 use super::{admitted, begin_upload, complete, get, in_chunks, put, put_part, start};
@@ -62,7 +62,7 @@ fn memory_does_not_grow_with_the_object() {
 
 #[test]
 fn transfers_do_not_notice_a_killed_leader_or_chunkserver() {
-    let mut cluster = Cluster::plan().chunkservers(4).short_timeouts(Detect::Leader).start();
+    let mut cluster = Cluster::plan().chunkservers(4).start();
     let s3 = Gateway::start(&cluster, &[]);
     s3.create_bucket("data");
     // Each half is more than sockets and read-ahead hold.

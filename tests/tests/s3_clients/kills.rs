@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use gabion_tests::command::Outcome;
-use gabion_tests::{Cluster, DEADLINE, Detect, MIB, until};
+use gabion_tests::{Cluster, DEADLINE, MIB, until};
 
 use super::{Data, Session};
 
@@ -70,8 +70,7 @@ impl Session {
 
 /// Runs the client's upload and download once for each victim.
 pub(super) fn drive(program: impl Into<PathBuf>, script: &'static str, data: Data) {
-    let plan = Cluster::plan().short_timeouts(Detect::Leader);
-    if let Some(mut session) = Session::start_on(plan, program, script, data, &[]) {
+    if let Some(mut session) = Session::start_on(Cluster::plan(), program, script, data, &[]) {
         session.survives_kills();
     }
 }

@@ -207,9 +207,6 @@ fn drive(program: impl Into<PathBuf>, script: &'static str, data: Data) {
 
 #[test]
 fn aws() {
-    if !long() {
-        return skip("s3_clients, aws.sh", "part of ops/test --long");
-    }
     drive("/usr/bin/aws", "aws.sh", Data::Files);
 }
 

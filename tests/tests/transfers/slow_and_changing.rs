@@ -55,7 +55,7 @@ fn watched(cluster: &Cluster, tool: Tool) -> usize {
 /// They go side by side, and share a connection to each server.
 #[test]
 fn many_small_files_go_side_by_side_over_few_connections() {
-    let mut cluster = Cluster::plan().prepare();
+    let mut cluster = Cluster::plan().masters(1).prepare();
     let servers: Vec<_> = cluster.masters().into_iter().chain(cluster.chunkservers()).collect();
     let mut data_paths = Vec::new();
     for (number, server) in servers.iter().enumerate() {
