@@ -1,4 +1,4 @@
-# Repeats tests under CPU load, for `ops/test --repeat`. Sourced after common.sh; uses log and status.
+# Repeats tests under CPU load, for `ops/test --repeat`. Sourced after common.sh.
 # shellcheck shell=bash disable=SC2154
 
 load_jobs=()
@@ -17,31 +17,22 @@ stop_load() {
   load_jobs=()
 }
 
-# repeat ROUNDS COMMAND: runs COMMAND, which sets status if it fails, in every round. It prints one line for each round and
+# repeat ROUNDS COMMAND: runs COMMAND, which consists of steps, in every round. It prints one line for each round and
 # keeps the output of those that fail. Each round uses another placement seed, unless GABION_TEST_SEED names one.
 repeat() {
-  local rounds=$1 command=$2 round began seed dir failed=0
+  local rounds=$1 command=$2 round began seed dir before
   dir=$(mktemp -d "${TMPDIR:-/tmp}/gabion-repeat-XXXXXX")
   start_load
   for ((round = 1; round <= rounds; round++)); do
-    began=$SECONDS status=0 seed=${GABION_TEST_SEED:-$round}
+    began=$SECONDS before=$(failed_steps) seed=${GABION_TEST_SEED:-$round}
     GABION_TEST_SEED=$seed "$command" >"$dir/$round.log" 2>&1
-    if [ "$status" -eq 0 ]; then
+    if [ "$(failed_steps)" -eq "$before" ]; then
       say "round $round of $rounds: ok ($((SECONDS - began)) s)"
       rm "$dir/$round.log"
     else
       say "round $round of $rounds: FAILED ($((SECONDS - began)) s) with GABION_TEST_SEED=$seed; output: $dir/$round.log"
-      failed=1
     fi
   done
   stop_load
-  status=$failed
-  [ "$failed" -eq 1 ] || rmdir "$dir"
-}
-
-# rank_failures ROUNDS: prints the tests that failed, the most frequent first. A test program lists them at its end.
-rank_failures() {
-  local ranking
-  ranking=$(awk '/^failures:$/ {listed = 1; next} listed && /^    [^ ]+$/ {print $1; next} {listed = 0}' "$log" | sort | uniq -c | sort -rns -k 1,1)
-  [ -z "$ranking" ] || say "failures in $1 rounds:"$'\n'"$ranking"
+  rmdir --ignore-fail-on-non-empty "$dir"
 }

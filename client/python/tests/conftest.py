@@ -16,10 +16,15 @@ os.environ["GABION_STALL_TIMEOUT"] = "20s"
 
 
 def pytest_terminal_summary(terminalreporter):
-    """Prints the counts as Cargo does, so that ops/test adds them to its own."""
+    """Prints skips, slow tests and counts as Cargo does, so that ops/test adds them to its own."""
     passed, failed, errors, skipped = (
         len(terminalreporter.stats.get(outcome, [])) for outcome in ["passed", "failed", "error", "skipped"]
     )
+    for report in terminalreporter.stats.get("skipped", []):
+        terminalreporter.write_line(f"test {report.nodeid} ... ignored, {report.longrepr[2]}")
+    for report in terminalreporter.stats.get("passed", []):
+        if report.duration >= 1:
+            terminalreporter.write_line(f"test {report.nodeid} ... ok <{report.duration:.3f}s>")
     terminalreporter.write_line(f"test result: pytest. {passed} passed; {failed + errors} failed; {skipped} ignored;")
 
 

@@ -8,3 +8,4 @@ pub(crate) mod imports;
 pub(crate) mod layers;
 pub(crate) mod manual;
 pub(crate) mod processors;
+pub(crate) mod test_runs;

@@ -188,7 +188,15 @@ pub(crate) async fn run(options: &Options) -> anyhow::Result<()> {
     };
     let work = async |slot| {
         while let Some(case) = next() {
+            let started = Instant::now();
             let mut outcome = process::run(&case, slot).await?;
+            if let (Some(name), Ok(_), false) = (&case.scenario, &outcome.result, options.trace) {
+                // From lines in the format of `cargo test`, ops/test picks the slowest tests.
+                output::data(&format!(
+                    "test {name} ... ok <{:.3}s>\n",
+                    started.elapsed().as_secs_f64()
+                ))?;
+            }
             if options.twice && outcome.result.is_ok() {
                 outcome = outcome.compare(&process::run(&case, slot).await?);
             }
