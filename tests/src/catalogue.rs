@@ -21,6 +21,7 @@ use gabion_protocol::messages::master::{Query, QuotaLimits, Response};
 use serde_json::{Map, Value, json};
 
 use crate::cluster::{Cluster, fs_path};
+use crate::json::{query_json, text};
 use crate::sample::{level2, level3, level4};
 use crate::{content, seconds};
 
@@ -190,23 +191,6 @@ pub fn assert_same(kept: &Value, now: &Value) {
     let found = differences(kept, now);
     let first = &found[..found.len().min(20)];
     assert!(found.is_empty(), "{} differences:\n{}", found.len(), first.join("\n"));
-}
-
-/// Runs `gabion` as an operator, and returns its JSON document.
-pub(crate) fn query_json(cluster: &Cluster, arguments: &[&str]) -> Value {
-    cluster
-        .operator()
-        .args(arguments)
-        .args(["-o", "json"])
-        .run()
-        .ok()
-        .json()
-}
-
-pub(crate) fn text<'a>(value: &'a Value, field: &str) -> &'a str {
-    value[field]
-        .as_str()
-        .unwrap_or_else(|| panic!("{field} is no text in {value}"))
 }
 
 /// Of each object of a list, these fields.

@@ -37,6 +37,7 @@ pub mod content;
 pub mod damage;
 pub mod disk;
 pub mod files;
+mod json;
 pub mod ledger;
 pub mod load;
 mod loopback;

@@ -2,8 +2,9 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{each, query_json, text};
+use super::each;
 use crate::cluster::Cluster;
+use crate::json::{query_json, text};
 use crate::sample::level3::SETTINGS;
 
 /// Returns all of it. Keys and records are listed by name or number, so that later ones do not count as differences.

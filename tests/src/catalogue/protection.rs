@@ -2,8 +2,9 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{each, query_json, text, tree};
+use super::{each, tree};
 use crate::cluster::Cluster;
+use crate::json::{query_json, text};
 use crate::sample::level4::versions;
 
 /// Returns all of it, given the cluster's tree and its scheduled snapshots, the oldest first.

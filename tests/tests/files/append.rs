@@ -31,7 +31,8 @@ fn with_small_chunks(cluster: &Cluster) -> Client {
 
 /// Starts a cluster and an append of `bytes` to an empty file, and holds the append up when a part of them is there.
 fn held_append(bytes: &[u8]) -> (Cluster, Gate, Client, Running) {
-    let (cluster, gate) = Gate::start(Cluster::plan().masters(1), Cluster::masters);
+    // A TLS handshake could time out before it has passed the gate in such small steps.
+    let (cluster, gate) = Gate::start(Cluster::plan().masters(1).plain(), Cluster::masters);
     let local = cluster.scratch("source");
     std::fs::write(&local, bytes).unwrap();
     let client = with_small_chunks(&cluster);

@@ -247,7 +247,8 @@ fn key_file(path: &Path, key: &KeyFile) -> String {
 /// Wrong keys, wrong roles, other clusters: not authorised, with code 6, and the message says which file to look at.
 #[test]
 fn keys_and_roles() {
-    let cluster = Cluster::borrowed();
+    // With three masters, only the role prevents the removal of one.
+    let cluster = Cluster::plan().start();
     let root = KeyFile::load(&cluster.path().join("root.key")).unwrap();
     let who = |role, id: &str| Identity {
         role,

@@ -6,8 +6,8 @@ pub mod grants;
 pub mod mounts;
 
 use super::{bytes, gabion};
-use crate::catalogue::query_json;
 use crate::cluster::Cluster;
+use crate::json::query_json;
 use crate::{DEADLINE, MIB, until};
 
 /// The feature level that this part of the sample needs.

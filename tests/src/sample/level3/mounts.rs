@@ -4,8 +4,8 @@
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::catalogue::query_json;
 use crate::cluster::Cluster;
+use crate::json::query_json;
 use crate::mount::Mount;
 use crate::{DEADLINE, until};
 

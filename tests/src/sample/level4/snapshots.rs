@@ -5,8 +5,8 @@
 use serde_json::Value;
 
 use super::attempt;
-use crate::catalogue::{query_json, text};
 use crate::cluster::Cluster;
+use crate::json::{query_json, text};
 use crate::sample::gabion;
 use crate::{DEADLINE, until};
 

@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use super::{RETAINED_UNTIL, attempt};
 use crate::KIB;
-use crate::catalogue::{query_json, text};
 use crate::cluster::Cluster;
+use crate::json::{query_json, text};
 use crate::sample::{bytes, gabion};
 
 /// The versioned directories.

@@ -8,7 +8,7 @@ use super::{admin, assert_mentions, await_healthy, configure, dirs, upload};
 fn directories_on_one_disk_count_once_with_a_warning() {
     let mut cluster = Cluster::plan().masters(1).prepare();
     let outer = cluster.node("c2").dir.clone();
-    let (beside, nested) = (cluster.scratch("beside"), outer.join("nested"));
+    let (beside, nested) = (cluster.path().join("beside"), outer.join("nested"));
     configure(&cluster, "c2", |settings| {
         settings["dirs"] = dirs(&[&outer, &beside, &nested])
     });
