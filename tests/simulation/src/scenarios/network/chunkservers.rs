@@ -38,7 +38,8 @@ pub(super) async fn a_client_that_cannot_reach_two_chunkservers_uses_the_other_t
         .await;
     site.work_until_blamed("CLIENT_NETWORK", &client.ip().to_string()).await;
     // The replicas that this client avoids are still intact.
-    for (path, _) in site.files.iter().take(2).cloned() {
+    for (path, _) in site.files.iter().take(2) {
+        let path = path.clone();
         let located = site.machines[0].run(|_| async move { new_client(None).await?.locate_stored(&path).await });
         for stored in located.await.expect("the file exists").1 {
             assert!(
