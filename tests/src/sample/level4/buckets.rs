@@ -1,11 +1,13 @@
 //! An S3 bucket with versions and locks, and access that only the gateway's hidden attributes keep closed.
 
-use super::RETAINED_UNTIL;
 use crate::cluster::Cluster;
 use crate::s3::Gateway;
 use crate::sample::gabion;
 use crate::sample::level2::{complete_upload, upload_part};
 use crate::sample::level3::buckets::gateway;
+
+/// The end of the sample's retentions.
+pub(super) const RETAINED_UNTIL: &str = "2100-01-01T00:00:00Z";
 
 /// The bucket that has versioning and Object Lock.
 pub const VAULT: &str = "vault";

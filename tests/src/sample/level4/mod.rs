@@ -14,9 +14,6 @@ use crate::command::Outcome;
 /// The feature level that this part of the sample needs.
 pub const LEVEL: u32 = 4;
 
-/// The end of the sample's retentions.
-const RETAINED_UNTIL: &str = "2100-01-01T00:00:00Z";
-
 /// Runs `gabion` as an operator, with the words of `line`.
 fn attempt(cluster: &Cluster, line: &str) -> Outcome {
     cluster.operator().args(line.split(' ')).run()

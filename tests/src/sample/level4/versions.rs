@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use super::{RETAINED_UNTIL, attempt};
+use super::attempt;
+use super::buckets::RETAINED_UNTIL;
 use crate::KIB;
 use crate::cluster::Cluster;
 use crate::json::{query_json, text};
