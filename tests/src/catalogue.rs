@@ -22,7 +22,7 @@ use serde_json::{Map, Value, json};
 
 use crate::cluster::{Cluster, fs_path};
 use crate::json::{query_json, text};
-use crate::sample::{level2, level3, level4};
+use crate::sample::{level2, level3};
 use crate::{content, seconds};
 
 /// All of it.
@@ -64,7 +64,7 @@ pub fn all(cluster: &Cluster) -> Value {
     if level >= level3::LEVEL {
         all["administration"] = administration::all(cluster);
     }
-    if level >= level4::LEVEL {
+    if level >= gabion_protocol::Feature::Versions.level() {
         all["protection"] = protection::all(cluster, &all["tree"], scheduled);
     }
     if all["tree"].get("/s3").is_some() {

@@ -239,6 +239,11 @@ pub fn settle(cluster: &Cluster) {
     cluster.await_whole(DEADLINE);
 }
 
+/// Runs `gabion` as an operator, with the words of `line`.
+fn attempt(cluster: &Cluster, line: &str) -> crate::command::Outcome {
+    cluster.operator().args(line.split(' ')).run()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -182,17 +182,18 @@ fn health_and_events_work_without_a_leader() {
 
 #[test]
 fn a_muted_finding_does_not_count_for_the_exit_code() {
-    let cluster = Cluster::plan().masters(1).start();
-    for line in ["mkdir /d", "admin key grant ann /d --read --apply", "rm -r /d"] {
+    let cluster = Cluster::plan().start();
+    for line in ["mkdir /d", "admin key grant ann /d --read --apply"] {
         cluster.operator().args(line.split(' ')).run().ok();
     }
-    cluster.await_finding("GRANTS_ORPHANED", 8);
+    await_event(&cluster, "GRANTS_UNPROTECTED", "");
+    cluster.await_finding("GRANTS_UNPROTECTED", 8);
     admin(&cluster, "health mute DISK_FAILED --for 1h").fails(3, &["no such finding"]);
-    admin(&cluster, "health mute GRANTS_ORPHANED --for 31d").fails(4, &["30d"]);
-    admin(&cluster, "health mute grants_orphaned --for 1h").ok();
-    cluster.await_finding("GRANTS_ORPHANED", 0);
-    admin(&cluster, "health unmute GRANTS_ORPHANED").ok();
-    cluster.await_finding("GRANTS_ORPHANED", 8);
+    admin(&cluster, "health mute GRANTS_UNPROTECTED --for 31d").fails(4, &["30d"]);
+    admin(&cluster, "health mute grants_unprotected --for 1h").ok();
+    cluster.await_finding("GRANTS_UNPROTECTED", 0);
+    admin(&cluster, "health unmute GRANTS_UNPROTECTED").ok();
+    cluster.await_finding("GRANTS_UNPROTECTED", 8);
 }
 
 /// A mute and the age of its finding outlive the leader. The mute does not cover a second server.

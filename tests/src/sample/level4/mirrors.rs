@@ -2,10 +2,9 @@
 
 use serde_json::Value;
 
-use super::attempt;
 use crate::cluster::Cluster;
 use crate::command::Outcome;
-use crate::sample::{bytes, gabion};
+use crate::sample::{attempt, bytes, gabion};
 use crate::{KIB, catalogue};
 
 /// The directory that holds those of the mirrors.

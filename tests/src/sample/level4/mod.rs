@@ -9,15 +9,9 @@ mod snapshots;
 pub mod versions;
 
 use crate::cluster::Cluster;
-use crate::command::Outcome;
 
 /// The feature level that this part of the sample needs.
 pub const LEVEL: u32 = 4;
-
-/// Runs `gabion` as an operator, with the words of `line`.
-fn attempt(cluster: &Cluster, line: &str) -> Outcome {
-    cluster.operator().args(line.split(' ')).run()
-}
 
 /// Adds everything to a cluster and its empty peer, using their current programs. Call it after [`super::level3::fill`].
 ///

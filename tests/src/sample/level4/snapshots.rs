@@ -4,10 +4,9 @@
 
 use serde_json::Value;
 
-use super::attempt;
 use crate::cluster::Cluster;
 use crate::json::{query_json, text};
-use crate::sample::gabion;
+use crate::sample::{attempt, gabion};
 use crate::{DEADLINE, until};
 
 fn list(cluster: &Cluster, directory: &str) -> Vec<Value> {

@@ -2,12 +2,11 @@
 
 use serde_json::Value;
 
-use super::attempt;
 use super::buckets::RETAINED_UNTIL;
 use crate::KIB;
 use crate::cluster::Cluster;
 use crate::json::{query_json, text};
-use crate::sample::{bytes, gabion};
+use crate::sample::{attempt, bytes, gabion};
 
 /// The versioned directories.
 pub const DIRECTORIES: [&str; 3] = ["/versioned/plain", "/versioned/suspended", "/versioned/locked"];
