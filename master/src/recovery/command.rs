@@ -317,7 +317,7 @@ fn plan(config: &Config, source: &Source, aside: &str) -> String {
         config.client_address()
     ));
     lines.push(format!(
-        "The cluster will have feature level {} or higher, so all chunkservers must run this release.",
+        "The cluster will have feature level {} or higher, and every chunkserver must support its level.",
         Feature::Suspension.level()
     ));
     if Survivor::is_at(&config.dir) {

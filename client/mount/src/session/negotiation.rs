@@ -38,7 +38,7 @@ pub(super) fn negotiate(config: &mut KernelConfig, context: &Context, allows_idm
     config
         .set_time_granularity(Duration::from_nanos(1))
         .expect("a power of ten is allowed");
-    // If this process hangs, the kernel aborts the mount. Kernels before 6.14 refuse that, and need `umount -f`.
+    // If this process hangs, the kernel aborts the mount. Kernels before 6.15 refuse that, and need `umount -f`.
     // The kernel makes no exception for a wait for a lock, which may rightly take for ever.
     if !has_locks {
         let seconds = context.wait.as_secs().saturating_mul(10).max(1200);

@@ -10,7 +10,8 @@
 //! | 1 | what the first release knows |
 //! | 2 | what the second one knows |
 //! | 3 | what release 0.2.0 knows |
-//! | 4 | everything added since then; this level is still open |
+//! | 4 | what release 0.3.0 knows |
+//! | 5 | everything added since then; this level is still open |
 //!
 //! A released level is closed: what a later release adds to commands, their outcomes or rows needs the next one.
 
