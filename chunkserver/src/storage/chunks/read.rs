@@ -451,7 +451,9 @@ mod tests {
         std::os::unix::fs::FileExt::read_exact_at(&**file, &mut vec![0; HALF as usize], HALF).unwrap();
         rustix::fs::fadvise(file, 0, NonZeroU64::new(HALF), Advice::DontNeed).unwrap();
         if !is_warm(file, HALF, 2 * HALF) {
-            return eprintln!("skipped: reading a cached range: this file system does not report what is cached");
+            // The test runner would hide the output of `eprintln!`.
+            let notice = b"\nskipped: reading a cached range: this file system does not report what is cached\n";
+            return std::io::Write::write_all(&mut std::io::stderr(), notice).unwrap();
         }
         let _hang = hang_reads(&store.disks()[0]).await;
         let read = store.read(chunk(1), ReplicaNumber(1), HALF, HALF as u32);
