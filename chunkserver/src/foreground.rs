@@ -105,7 +105,7 @@ mod tests {
     /// Long enough for a wait that ends too early to show.
     const MOMENT: Duration = Duration::from_millis(150);
 
-    #[tokio::test]
+    #[gabion_simulated_kernel::test]
     async fn waits_for_the_end_of_work_and_for_its_next_piece() {
         let disk = Arc::new(Foreground::default());
         assert!(!disk.wait_until_idle(LONG).await, "nobody works");
@@ -133,7 +133,7 @@ mod tests {
         assert!(!disk.wait_until_idle(LONG).await);
     }
 
-    #[tokio::test]
+    #[gabion_simulated_kernel::test]
     async fn patience_ends() {
         let disk = Arc::new(Foreground::default());
         let _work = disk.begin();

@@ -205,7 +205,7 @@ mod tests {
         pieces
     }
 
-    #[tokio::test]
+    #[gabion_simulated_kernel::test]
     async fn replicas_keep_to_their_share_while_clients_are_served() {
         let clients = Arc::new(Foreground::default());
         let pace = Throttle::new(&clients, NONE);
@@ -229,7 +229,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[gabion_simulated_kernel::test]
     async fn one_piece_moves_for_each_disk() {
         let clients = Arc::new(Foreground::default());
         let (throttle, _working) = (Throttle::new(&clients, NONE).with_lanes(3), clients.begin());
@@ -241,7 +241,7 @@ mod tests {
         assert!(turn(4).await.is_some());
     }
 
-    #[tokio::test]
+    #[gabion_simulated_kernel::test]
     async fn repair_does_not_wait_for_encoding() {
         let clients = Arc::new(Foreground::default());
         let (throttle, _working) = (Throttle::new(&clients, NONE), clients.begin());
@@ -252,7 +252,7 @@ mod tests {
         assert!(second.await.is_err());
     }
 
-    #[tokio::test]
+    #[gabion_simulated_kernel::test]
     async fn nothing_holds_replicas_back_while_no_client_is_served() {
         let clients = Arc::new(Foreground::default());
         let pace = Throttle::new(&clients, REST_MAX);

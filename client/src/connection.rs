@@ -125,7 +125,7 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
+    #[gabion_simulated_kernel::test]
     async fn only_an_idle_connection_is_closed_and_the_next_use_opens_another() {
         let (cluster, key, role) = (ClusterId([1; 16]), Key::random(), Role::Chunkserver);
         let identity = |role| Identity { role, id: "x".into() };

@@ -210,7 +210,7 @@ mod tests {
             .expect("it waits for a silent host")
     }
 
-    #[tokio::test]
+    #[gabion_simulated_kernel::test]
     async fn silent_hosts_keep_nobody_from_the_one_that_answers() {
         use Host::{Answers, Refuses, Silent};
         let held = Arc::new(());
@@ -227,7 +227,7 @@ mod tests {
         assert_eq!(try_all(&[Refuses, Answers(0)], NEVER, &held).await.unwrap(), 1);
     }
 
-    #[tokio::test]
+    #[gabion_simulated_kernel::test]
     async fn the_first_refusal_is_told() {
         let held = Arc::default();
         let refused = try_all(&[Host::Refuses, Host::Refuses], SOON, &held).await.unwrap_err();
@@ -238,7 +238,7 @@ mod tests {
         );
     }
 
-    #[tokio::test]
+    #[gabion_simulated_kernel::test]
     async fn a_lost_attempt_is_raced_until_the_path_counts_as_broken() {
         let observer: Observer = Arc::new(|_| ());
         for (lost, expected) in [(1, Ok(1)), (ATTEMPTS, Err(io::ErrorKind::TimedOut))] {

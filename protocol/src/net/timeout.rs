@@ -61,7 +61,7 @@ mod tests {
 
     const LIMIT: Duration = Duration::from_millis(40);
 
-    #[tokio::test]
+    #[gabion_simulated_kernel::test]
     async fn every_wait_in_vain_ends_and_none_before_the_limit() {
         let mut patience = CoarseTimeout::new(LIMIT);
         // Whatever time passed before: the tick may be anywhere, or long due.
@@ -74,7 +74,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[gabion_simulated_kernel::test]
     async fn what_comes_in_time_comes_however_often() {
         let mut patience = CoarseTimeout::new(Duration::from_secs(60));
         for _ in 0..20 {

@@ -194,7 +194,7 @@ impl ThreadPool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::testing::{HANG_TIMEOUT, until};
+    use crate::storage::testing::until;
 
     #[tokio::test]
     async fn all_threads_work_at_once_and_what_is_queued_is_done_before_the_end() {
@@ -228,7 +228,7 @@ mod tests {
         assert!(matches!(held.await.unwrap(), Ok(7)));
     }
 
-    #[tokio::test]
+    #[gabion_simulated_kernel::test]
     async fn a_job_that_hangs_is_noticed_and_keeps_nobody_waiting() {
         let threads = ThreadPool::start("test", 1, Duration::from_millis(200)).unwrap();
         assert!(!threads.is_hung(), "it is at no job");
@@ -244,10 +244,7 @@ mod tests {
         }
         until("the thread counts as hung", || threads.is_hung());
         end.send(()).unwrap();
-        // Not with `run`, which would time out if the thread had to wait for a core.
-        let (finish, finished) = std::sync::mpsc::channel();
-        threads.begin(move || finish.send(()).unwrap());
-        finished.recv_timeout(HANG_TIMEOUT).unwrap();
+        threads.run(|| Ok(())).await.unwrap();
         until("the thread no longer counts as hung", || !threads.is_hung());
     }
 }

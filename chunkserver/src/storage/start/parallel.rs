@@ -105,7 +105,7 @@ mod tests {
     use crate::storage::testing::until;
     use std::sync::mpsc::Receiver;
 
-    #[test]
+    #[gabion_simulated_kernel::test]
     fn who_gets_on_is_waited_for_and_who_does_not_is_left_out() {
         let (end, ended) = channel::<()>();
         let kinds = ["fast", "slow", "hangs", "fails"];
