@@ -73,7 +73,9 @@ pub(crate) fn resume<F: Filesystem>(
     negotiated: Negotiated,
     config: Config,
 ) -> io::Result<(Session<F>, Descriptor)> {
-    let ((major, minor), flags) = (negotiated.version, negotiated.capabilities);
+    let (major, minor) = negotiated.version;
+    // `fuser` never reports this flag, but ignores the upper 32 flags without it.
+    let flags = negotiated.capabilities | fuser::InitFlags::FUSE_INIT_EXT.bits();
     // A `fuse_in_header` of 10 words, and a `fuse_init_in` of 16.
     let mut request = [0; 26];
     request[..2].copy_from_slice(&[26 * 4, FUSE_INIT]);
