@@ -123,7 +123,15 @@ features! {
         /// A client can forbid its commands to follow symlinks.
         WithoutSymlinks,
     }
-    5 {}
+    5 {
+        /// The directory of an S3 key that ends in a slash can be locked.
+        FolderLocks,
+        /// An S3 object loses its `Content-Encoding` when it is rewritten in place.
+        RewrittenObjects,
+        /// The writer of an upload can reserve quota as it writes, and can overwrite, truncate and read what it has sent. An append
+        /// reserves less than a chunk.
+        UploadChanges,
+    }
 }
 
 /// Declares the constants under which release 0.2.0 has exported the levels of features.

@@ -5,17 +5,13 @@ use std::ops::Range;
 use bytes::Bytes;
 use gabion_protocol::limits::FILE_BYTES_MAX;
 
-use super::WriteBuffer;
-use crate::{ChangeOptions, Client, Error, ErrorCode, File, FileReader, FsPath};
-
-/// The memory at which the buffer is flushed automatically.
-const BUFFER_BYTES: usize = 16 << 20;
-/// The approximate memory that a buffered write takes in addition to its data.
-const WRITE_OVERHEAD_BYTES: usize = 128;
+use super::{BUFFER_BYTES, WRITE_OVERHEAD_BYTES, WriteBuffer};
+use crate::{AttributeFilter, ChangeOptions, Client, Error, ErrorCode, File, FileReader, FsPath};
 
 /// A file that is open for reads and writes. Reads see the buffered writes. Dropping it discards them.
 #[derive(Debug)]
 pub struct Editor {
+    client: Client,
     file: File,
     reader: FileReader,
     /// Whether this editor has changed the stored file since `reader` was opened.
@@ -37,6 +33,7 @@ impl Editor {
         };
         Ok(Self {
             length: reader.entry().length,
+            client: client.clone(),
             file,
             reader,
             is_stale: false,
@@ -48,6 +45,22 @@ impl Editor {
     /// Returns the length of the file, including the buffered changes.
     pub fn length(&self) -> u64 {
         self.length
+    }
+
+    /// Returns by how many bytes the quotas let the stored file grow.
+    pub async fn quota_left(&self) -> Result<u64, Error> {
+        let (client, itself) = (&self.client, FsPath::root());
+        let Some(directory) = client
+            .at(self.file.ino())
+            .stat(&itself, AttributeFilter::None)
+            .await?
+            .parent
+        else {
+            return Ok(u64::MAX);
+        };
+        let report = client.at(directory).quota(&itself).await?;
+        let quotas = report.above.iter().chain([&report.own]);
+        Ok(quotas.filter_map(|quota| quota.bytes_left()).min().unwrap_or(u64::MAX))
     }
 
     /// Returns the bytes of `range`, or fewer at the end of the file.

@@ -63,6 +63,8 @@ pub(super) fn is_seen(op: &Op) -> bool {
         | Op::GrantChunks { .. }
         | Op::SealChunks { .. }
         | Op::SealSparse { .. }
+        | Op::ReserveQuota { .. }
+        | Op::PatchUpload { .. }
         | Op::CopyExtents { .. }
         | Op::AbortUpload { .. }
         | Op::Renew { .. }

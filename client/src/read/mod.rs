@@ -33,12 +33,12 @@ mod writer;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use gabion_protocol::ids::{ChunkId, ServerId};
-use gabion_protocol::messages::master::{Entry, Extent, FileHandle, Located, Metadata, QueryFields};
+use gabion_protocol::ids::{ChunkId, Ino, ServerId};
+use gabion_protocol::messages::master::{Entry, Extent, FileHandle, Located, Metadata, Query, QueryFields, Response};
 use gabion_protocol::{ErrorCode, FsPath, WireError};
 use parking_lot::Mutex;
 
-use crate::error::{Context as _, retold};
+use crate::error::{Context as _, retold, unpack};
 use crate::inner::{Inner, OpenReader};
 use crate::{Client, Error};
 pub(crate) use batch::compact;
@@ -120,6 +120,20 @@ impl Client {
 impl FileReader {
     pub(crate) async fn open(inner: &Arc<Inner>, path: &FsPath) -> Result<Self, Error> {
         Self::open_with(inner, path, QueryFields::default()).await
+    }
+
+    /// Opens the content that an upload of this client has recorded so far.
+    pub(crate) async fn of_upload(inner: &Arc<Inner>, upload: Ino) -> Result<Self, WireError> {
+        let (path, session) = (FsPath::root(), inner.masters.session().await?.id());
+        let query = Query::Locate {
+            path: path.clone(),
+            ino: Some(upload),
+            offset: 0,
+            limit: PAGE,
+            session,
+        };
+        let answer = inner.masters.query_from(Some(upload), query).await;
+        unpack!(answer, Response::LocatedFile { located, handle } => Self::new(inner, &path, located, Some(handle)))
     }
 
     /// Opens a file only to list its replicas, whose health must then not depend on this client's network paths.

@@ -677,6 +677,8 @@ impl State {
             | Op::KeepSnapshots { .. }
             | Op::ResumeSized { .. }
             | Op::SetQuota { .. }
+            | Op::ReserveQuota { .. }
+            | Op::PatchUpload { .. }
             | Op::CopyTree(_)
             | Op::Edit(_)
             | Op::Mutate(_)

@@ -121,10 +121,8 @@ impl FileWriter {
 
     /// Ends the chunk that takes packets, and leaves a hole of `bytes` after it, which reads as zeros and lies in no
     /// chunk.
-    async fn leave_hole(&mut self, bytes: u64) -> Result<(), Error> {
-        if let Some(first) = self.first.take() {
-            self.send_packet(first).await?;
-        }
+    pub(super) async fn leave_hole(&mut self, bytes: u64) -> Result<(), Error> {
+        self.send_buffered().await?;
         if let Some(chunk) = self.chunk.take() {
             let ended = self.end_chunk(chunk).await;
             ended.map_err(|error| self.fail(error))?;

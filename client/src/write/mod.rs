@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `options` | what a program can choose for a new file |
 //! | `file_writer` | writes a file chunk by chunk |
+//! | `draft` | writes a new file in any order |
 //! | `packet` | cuts packets, and has them ready to be sent again |
 //! | `chunk` | sends the packets of one chunk, and seals it |
 //! | `chain` | decides which chunkserver of a chain has failed |
@@ -30,6 +31,8 @@ mod chain;
 mod chunk;
 mod chunk_batcher;
 mod chunk_pool;
+#[doc(hidden)]
+mod draft;
 mod file_writer;
 mod local;
 mod loose_chunk;
@@ -47,6 +50,7 @@ mod tried;
 mod upload;
 
 pub use appender::Appender;
+pub use draft::Draft;
 pub use file_writer::FileWriter;
 pub(crate) use file_writer::create_empty;
 pub(crate) use local::upload_file;

@@ -75,7 +75,8 @@ impl Seals {
         self.is_sparse.then(|| self.take())
     }
 
-    fn take(&mut self) -> Batch {
+    /// Returns all that can be logged now.
+    pub(super) fn take(&mut self) -> Batch {
         let is_sparse = std::mem::take(&mut self.is_sparse);
         Batch {
             seals: std::mem::take(&mut self.ready),

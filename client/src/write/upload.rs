@@ -12,14 +12,14 @@ use gabion_protocol::limits::{GRANT_CHUNKS_MAX, RESUME_MS};
 use gabion_protocol::messages::master::{
     ChangeOptions, ChunkGrant, Op, PlacementRequest, Query, Response, Seal, SizeHint, UploadOptions,
 };
-use gabion_protocol::{Action, ErrorCode, FsPath, WireError};
+use gabion_protocol::{Action, ErrorCode, Feature, FsPath, WireError};
 use parking_lot::Mutex;
 
 use super::chain::Chain;
 use super::seals::Batch;
 use crate::Error;
 use crate::edit::{publishing, stat_inode};
-use crate::error::unexpected_from_master;
+use crate::error::{unexpected_from_master, unpack};
 use crate::inner::Inner;
 use crate::masters::Session;
 use crate::policy::{long_link, placement};
@@ -51,6 +51,8 @@ pub(super) struct Upload {
     /// Whether the masters keep the upload for the next client when this one fails.
     is_resumable: bool,
     grants: tokio::sync::Mutex<Grants>,
+    /// The length up to which the file may grow before it must reserve more quota.
+    reserved: AtomicU64,
     stored: AtomicU64,
     progress: Mutex<Option<Progress>>,
 }
@@ -207,6 +209,7 @@ impl Upload {
             chunks_total: None,
             is_resumable: false,
             grants: tokio::sync::Mutex::default(),
+            reserved: AtomicU64::new(u64::MAX),
             stored: AtomicU64::new(0),
             progress: Mutex::new(None),
         }
@@ -231,6 +234,13 @@ impl Upload {
         let lanes = lanes(inner);
         let chunk_length = long_link::chunk_length(lanes, length, needs.chunk_bytes.max(1));
         let first = length.map_or(1, |length| length.div_ceil(chunk_length).min(AHEAD.max(lanes as u64)));
+        // With `Growing`, the masters would reserve a whole chunk even for a tiny file.
+        let (room, reserved) = match room {
+            SizeHint::Growing if inner.masters.has_reached(Feature::UploadChanges.level()) => {
+                (SizeHint::Whole { length: 0 }, 0)
+            }
+            room => (room, u64::MAX),
+        };
         let open = |avoid| Op::OpenSized {
             path: path.clone(),
             options: options.clone(),
@@ -256,7 +266,25 @@ impl Upload {
         let mut opened = Self::new(inner, path, session, (upload, generation), needs, length);
         opened.chunks_total = length.map(|length| length.div_ceil(opened.chunk_length));
         opened.grants.get_mut().add(chunks);
+        opened.reserved = reserved.into();
         Ok(opened)
+    }
+
+    /// Makes sure that the quotas have room for a file of `length` bytes. Returns the length up to which that is settled.
+    pub(super) async fn reserve(&self, length: u64) -> Result<u64, WireError> {
+        if length > self.reserved.load(Ordering::Relaxed) {
+            let (upload, generation) = self.owner();
+            let answer = self
+                .command(Op::ReserveQuota {
+                    upload,
+                    generation,
+                    length,
+                })
+                .await;
+            let reserved = unpack!(answer, Response::Reserved { length } => length)?;
+            self.reserved.store(reserved, Ordering::Relaxed);
+        }
+        Ok(self.reserved.load(Ordering::Relaxed))
     }
 
     /// Keeps the upload from requesting chunks in advance.

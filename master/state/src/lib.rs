@@ -84,7 +84,7 @@ pub use tx::{ApplyContext, LogAt, Tx};
 
 use access::keys::Standing;
 use cluster::{clock, servers};
-use files::{changes, chunk_pools, file_copies, holes, resumable, upload_end, uploads};
+use files::{changes, chunk_pools, file_copies, holes, ranges, resumable, upload_end, uploads};
 use gabion_protocol::ids::{Ino, UploadGeneration};
 use gabion_protocol::keys::FIRST_ROOT;
 use gabion_protocol::messages::master::{CommandFields, SizeHint, SnapshotChange};
@@ -321,6 +321,16 @@ fn carry_out(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyE
             seals,
             length,
         } => holes::seal(tx, claim(upload, generation), seals, *length),
+        ClientCommand::ReserveQuota {
+            upload,
+            generation,
+            length,
+        } => uploads::reserve(tx, claim(upload, generation), *length),
+        ClientCommand::PatchUpload {
+            upload,
+            generation,
+            changes,
+        } => ranges::patch_upload(tx, session, claim(upload, generation), changes),
         ClientCommand::Commit {
             upload,
             generation,

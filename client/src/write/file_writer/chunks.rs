@@ -30,6 +30,9 @@ impl FileWriter {
 
     async fn send_to_chunk(&mut self, packet: Packet) -> Result<(), Error> {
         let len = packet.bytes.len() as u64;
+        if let Some(upload) = &self.upload {
+            upload.reserve(self.handed + len).await?;
+        }
         let mut chunk = self.put(packet).await?;
         let half = self.chunk_bytes / 2;
         if (chunk.length..chunk.length + len).contains(&half)

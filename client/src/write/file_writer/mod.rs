@@ -181,7 +181,7 @@ impl FileWriter {
     }
 
     /// Returns the origin of a chunk of `upload` that begins now. `length` is that of the whole file, if it is known.
-    fn origin(&self, upload: &Upload, length: Option<u64>) -> Origin {
+    pub(super) fn origin(&self, upload: &Upload, length: Option<u64>) -> Origin {
         match &self.target {
             Some(target) => target.origin(Position::Append),
             None => Origin {
@@ -282,6 +282,17 @@ impl FileWriter {
             self.send_packet(first).await?;
         }
         self.send_packet(packet).await
+    }
+
+    /// Sends the bytes that wait for a packet to fill up. The caller must end the chunk, because only its last packet may be short.
+    pub(super) async fn send_buffered(&mut self) -> Result<(), Error> {
+        if let Some(first) = self.first.take() {
+            self.send_packet(first).await?;
+        }
+        match self.filling.take() {
+            Some((buffer, filled)) => self.send_packet(Packet::new(buffer.freeze().slice(..filled))).await,
+            None => Ok(()),
+        }
     }
 
     pub(super) fn fail(&mut self, error: Error) -> Error {

@@ -222,6 +222,7 @@ impl Master {
             Resumed { upload, generation, chunk_bytes, replicas, length, crc },
             Spliced { offset, length },
             Truncated { length },
+            Reserved { length },
             ReplicasSet { next },
             WriteLease { lease, until };
             Outcome::Done | Outcome::Ticked { .. } | Outcome::Repaired { .. } => Response::Done,

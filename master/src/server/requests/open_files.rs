@@ -78,12 +78,20 @@ impl Master {
 
     /// Locates a range of the open file `ino`, which its path does not lead to any more; `None` if the file is gone. So a
     /// client that reads a removed or replaced file can go on, and the file is kept for as long as clients ask for it and
-    /// space allows.
+    /// space allows. A writer reads its own upload in the same way.
     async fn locate_open(&self, asker: &Identity, ino: Ino, part: FilePart) -> Result<Option<Located>, WireError> {
         for is_extended in [false, true] {
             let (keys, asker, fleet) = (self.keys.clone(), asker.clone(), self.fleet_now());
             let view = self.confine(&asker, self.view().await?).await?;
             let located = read_view(view, move |view| {
+                let locate = |entry| {
+                    let mut signer = Signer::new(&keys, view, &asker, part.session)?;
+                    let located = signer.locate(entry, None, part.range, &fleet)?;
+                    Ok::<_, WireError>(Found::Located(Box::new(located)))
+                };
+                if let Some(entry) = read::own_upload(view, ino, part.session)? {
+                    return locate(entry);
+                }
                 let found = unlinked::open_file(view, ino)?;
                 let Some(file) = found else { return Ok(Found::Nothing) };
                 // A symlink on a path from the root may have led into a snapshot, which shows older bytes.
@@ -94,10 +102,7 @@ impl Master {
                     return Ok(Found::Ending);
                 }
                 let name = &file.inode.parent.name;
-                let entry = read::entry(view, name, ino, &file.inode)?;
-                let mut signer = Signer::new(&keys, view, &asker, part.session)?;
-                let located = signer.locate(entry, None, part.range, &fleet)?;
-                Ok(Found::Located(Box::new(located)))
+                locate(read::entry(view, name, ino, &file.inode)?)
             });
             match located.await? {
                 Found::Located(located) => return Ok(Some(*located)),

@@ -162,6 +162,10 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         Is::SealSparse { upload, seals, .. } => {
             on("record chunks of upload ", upload).access(Anybody).needs_space().list("seals", seals.len()).needs_level(Feature::Holes.level())
         }
+        Is::ReserveQuota { upload, .. } => on("reserve quota for upload ", upload).access(Anybody).needs_level(Feature::UploadChanges.level()),
+        Is::PatchUpload { upload, changes, .. } => {
+            on("change upload ", upload).access(Anybody).needs_space().list("ranges", changes.ranges.len()).needs_level(Feature::UploadChanges.level())
+        }
         Is::Commit { upload, seals, .. } => {
             on("commit upload ", upload).access(Paths).needs_space().list("seals", seals.len())
         }

@@ -175,6 +175,11 @@ pub enum Outcome {
     Inodes(std::ops::Range<u64>),
     /// The answer to a command for a mirror.
     Mirror(MirrorAnswer),
+    /// Quota was reserved for an upload.
+    Reserved {
+        /// The length up to which the file may grow without another reservation.
+        length: u64,
+    },
 }
 
 /// A chunk that a client may write. The server that answers the client adds the tokens.

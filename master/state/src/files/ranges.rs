@@ -10,8 +10,8 @@ use gabion_protocol::limits::{BATCH_ROWS_MAX, FILE_BYTES_MAX, WRITE_RANGES_MAX};
 use gabion_protocol::messages::master::{ChangedRange, RangeChanges, SealedChunk};
 
 use super::uploads::{self, Owner};
-use super::{changes, write_leases};
-use crate::commands::reply::Refusal;
+use super::{changes, holes, write_leases};
+use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{Content, Extent, ExtentKey};
 use crate::namespace::names;
 use crate::replication::chunks;
@@ -29,43 +29,102 @@ pub(crate) fn write(
     write_leases::check(tx, file, write.lease)?;
     let old = names::reachable(tx, file)?;
     let length = length_after(write, old.length)?;
-    let written = write
-        .ranges
-        .iter()
-        .map(|range| (range.offset, range.offset + range.length));
-    let replaced: Vec<_> = written.chain([(length, old.length)]).collect();
     let written_bytes: u64 = write.ranges.iter().map(|range| range.length).sum();
     match write.length == Some(written_bytes) {
         true => rules::before_write(tx, file, &[rules::WHOLE_FILE])?,
-        false => rules::before_write(tx, file, &replaced)?,
+        false => rules::before_write(tx, file, &replaced_ranges(write, old.length, length))?,
     };
-    let (mut removed, mut added, mut cleared_bytes) = (0, 0, 0);
-    for (from, to) in replaced {
-        let cleared = changes::clear(tx, file, from, to.min(old.length))?;
-        removed += cleared.removed;
-        added += cleared.added;
-        cleared_bytes += cleared.bytes;
-        let limit = BATCH_ROWS_MAX as u64;
-        if removed > limit {
-            return Err(Refusal::TooManyPieces { limit }.into());
-        }
-    }
-    let is_degraded = match &write.chunk {
-        Some(chunk) => insert(tx, session, (file, &old), chunk, &write.ranges)?,
-        None => false,
-    };
-    added += write.ranges.iter().filter(|range| range.crc.is_some()).count() as u64;
-    let stored_bytes = write.chunk.as_ref().map_or(0, |chunk| chunk.seal.length);
-    changes::update(tx, file, wall_ms, (stored_bytes, cleared_bytes), |content| {
-        content.crc = crc_after(&old, &write.ranges, length);
-        content.length = length;
-        content.extents = content.extents + added - removed;
-        content.degraded += u64::from(is_degraded);
-    })?;
+    let effect = replace_extents(tx, session, (file, &old), write, length)?;
+    changes::update(
+        tx,
+        file,
+        wall_ms,
+        (effect.stored_bytes, effect.cleared_bytes),
+        |content| {
+            content.crc = crc_after(&old, &write.ranges, length);
+            effect.apply_to(content);
+        },
+    )?;
     if let Some(chunk) = &write.chunk {
         changes::note_small(tx, file, std::slice::from_ref(&chunk.seal))?;
     }
     Ok(())
+}
+
+/// Changes ranges and the length of the content that an upload has recorded so far.
+pub(crate) fn patch_upload(
+    tx: &mut Tx<'_>,
+    session: SessionId,
+    owner: Owner,
+    write: &RangeChanges,
+) -> Result<Outcome, ApplyError> {
+    let old = owner.claim(tx)?.1.content;
+    let length = length_after(write, old.length)?;
+    let effect = replace_extents(tx, session, (owner.upload, &old), write, length)?;
+    // That has changed the upload's open chunks, and perhaps its count of degraded ones.
+    let (inode, mut upload) = owner.claim(tx)?;
+    // The writer no longer has the old bytes, so it cannot compute a CRC for the commit.
+    upload.content.crc = None;
+    effect.apply_to(&mut upload.content);
+    let (gained, lost) = (length + effect.cleared_bytes, old.length + effect.stored_bytes);
+    holes::count(tx, &mut upload.content, gained, lost);
+    uploads::save(tx, owner, inode, upload)?;
+    Ok(Outcome::Done)
+}
+
+/// What a write has done to the extents of a file.
+#[derive(Default)]
+struct Effect {
+    length: u64,
+    added: u64,
+    removed: u64,
+    stored_bytes: u64,
+    cleared_bytes: u64,
+    is_degraded: bool,
+}
+
+impl Effect {
+    fn apply_to(&self, content: &mut Content) {
+        content.length = self.length;
+        content.extents = content.extents + self.added - self.removed;
+        content.degraded += u64::from(self.is_degraded);
+    }
+}
+
+/// Returns the start and end of each range whose old bytes `write` replaces or cuts off.
+fn replaced_ranges(write: &RangeChanges, old_length: u64, length: u64) -> Vec<(u64, u64)> {
+    let bounds = |range: &ChangedRange| (range.offset, range.offset + range.length);
+    write.ranges.iter().map(bounds).chain([(length, old_length)]).collect()
+}
+
+/// Gives `file` the extents of `write`. The caller updates the inode.
+fn replace_extents(
+    tx: &mut Tx<'_>,
+    session: SessionId,
+    (file, old): (Ino, &Content),
+    write: &RangeChanges,
+    length: u64,
+) -> Result<Effect, ApplyError> {
+    let mut effect = Effect {
+        length,
+        ..Effect::default()
+    };
+    for (from, to) in replaced_ranges(write, old.length, length) {
+        let cleared = changes::clear(tx, file, from, to.min(old.length))?;
+        effect.removed += cleared.removed;
+        effect.added += cleared.added;
+        effect.cleared_bytes += cleared.bytes;
+        let limit = BATCH_ROWS_MAX as u64;
+        if effect.removed > limit {
+            return Err(Refusal::TooManyPieces { limit }.into());
+        }
+    }
+    if let Some(chunk) = &write.chunk {
+        effect.is_degraded = insert(tx, session, (file, old), chunk, &write.ranges)?;
+        effect.stored_bytes = chunk.seal.length;
+    }
+    effect.added += write.ranges.iter().filter(|range| range.crc.is_some()).count() as u64;
+    Ok(effect)
 }
 
 /// Returns the length that a file of `old` bytes has after `write`. Refuses ranges that break a rule.

@@ -1,10 +1,11 @@
 //! How uploads end: the file appears at its path, or the upload is given up by its client or by the end of its lease.
 
+use gabion_protocol::Feature;
 use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::messages::master::Seal;
 
 use super::uploads::{Owner, record};
-use super::{file_copies, resumable, upload_targets};
+use super::{compaction, file_copies, resumable, upload_targets};
 use crate::cluster::deadlines;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{Body, Content, Inode, InodeKey, KeyOnly, Upload, UploadLeaseKey, UploadTargetKey};
@@ -39,6 +40,9 @@ pub(crate) fn commit(
     for chunk in &upload.open {
         chunks::abandon(tx, *chunk)?;
     }
+    if tx.world.level >= Feature::UploadChanges.level() {
+        compaction::mark_overwritten(tx, owner.upload, &upload.content)?;
+    }
     inode.body = Body::File(upload.content);
     inode.modified_ms = upload.modified_ms.unwrap_or(whole.wall_ms);
     names::link(tx, parent, path.name().unwrap_or_default(), owner.upload, inode)?;
@@ -53,8 +57,8 @@ fn check_whole(content: &Content, whole: CommitChecksum) -> Result<(), Refusal> 
             recorded: content.length,
         });
     }
-    // The CRC is not known if the upload shares a part of a file that was overwritten. Its chunks have their CRCs all
-    // the same.
+    // The CRC is not known if the upload was patched, or shares a part of a file that was overwritten. Its chunks
+    // still have their CRCs.
     match content.crc {
         Some(recorded) if recorded != whole.crc => Err(Refusal::Crc {
             told: whole.crc,

@@ -245,6 +245,14 @@ pub(crate) fn grant(
     Ok(Outcome::Chunks(granted))
 }
 
+/// Reserves quota for an upload that is about to reach `length`.
+pub(crate) fn reserve(tx: &mut Tx<'_>, owner: Owner, length: u64) -> Result<Outcome, ApplyError> {
+    let (inode, upload) = owner.claim(tx)?;
+    let length = quotas::extend(tx, owner.upload, &upload, end_in_file(0, length)?)?;
+    save(tx, owner, inode, upload)?;
+    Ok(Outcome::Reserved { length })
+}
+
 /// Appends sealed chunks to an upload.
 pub(crate) fn seal(tx: &mut Tx<'_>, owner: Owner, seals: &[Seal]) -> Result<Outcome, ApplyError> {
     let (inode, mut upload) = owner.claim(tx)?;

@@ -14,7 +14,7 @@
 use gabion_protocol::Feature;
 use gabion_protocol::access::{Reach, Right};
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::DEPTH_MAX;
+use gabion_protocol::limits::{DEPTH_MAX, PACKET_BYTES, SMALL_CHUNK_BYTES};
 use gabion_protocol::messages::master::{QuotaChange, QuotaReport, QuotaUse, SizeHint};
 use gabion_protocol::path::FsPath;
 
@@ -218,13 +218,17 @@ fn place(rows: &dyn Rows, path: &FsPath) -> Result<Place, RowsError> {
 }
 
 /// Returns how many bytes an upload needs, and how many of them at least: those that are written already.
-fn needs(reservation: &Reservation, upload: &Upload) -> (u64, u64) {
+fn needs(reservation: &Reservation, upload: &Upload, level: u32) -> (u64, u64) {
     let recorded = upload.content.length;
     let open = (upload.open.len() as u64).saturating_mul(upload.content.chunk_bytes);
     let new = |length: u64| length.saturating_sub(reservation.replaced);
     match reservation.room {
         SizeHint::Growing => (new(recorded.saturating_add(open)), new(recorded)),
         SizeHint::Whole { length } => (new(length.max(recorded)), new(length.max(recorded))),
+        // Each chunk is checked when it is appended. The reservation only has to refuse a full quota early.
+        SizeHint::Appended if level >= Feature::UploadChanges.level() => {
+            (open.min(upload.open.len() as u64 * SMALL_CHUNK_BYTES), 0)
+        }
         SizeHint::Appended => (open, 0),
         SizeHint::Overwritten => (0, 0),
     }
@@ -256,6 +260,40 @@ pub(crate) fn open(tx: &mut Tx<'_>, ino: Ino, upload: &Upload, room: SizeHint, b
     count(tx, |in_use| in_use.reservations += 1)?;
     put(tx, ino, &empty, Reservation { entries, ..empty })?;
     fit(tx, ino, upload, true)
+}
+
+/// Reserves `length` bytes for an upload, and some more if there is room. Returns the length that the reservation covers. If
+/// `length` does not fit, [`check`] refuses the command.
+pub(crate) fn extend(tx: &mut Tx<'_>, ino: Ino, upload: &Upload, length: u64) -> Result<u64, RowsError> {
+    // A quota may have been set since the upload began, or its directory may be in the trash.
+    match tx.get(&ReservationKey(ino))? {
+        Some(reservation) if way_up(tx.rows(), reservation.directory)?.is_some() => {}
+        Some(_) | None => open(tx, ino, upload, SizeHint::Whole { length: 0 }, 0)?,
+    }
+    let Some(old) = tx.get(&ReservationKey(ino))? else {
+        return Ok(u64::MAX);
+    };
+    if !may_reserve(tx, old.directory)? {
+        return Ok(u64::MAX);
+    }
+    let way = way_up(tx.rows(), old.directory)?.unwrap_or_default();
+    let left = bytes_left(tx.rows(), &way)?.unwrap_or(u64::MAX);
+    let spare = left
+        .saturating_add(old.bytes)
+        .saturating_add(old.replaced)
+        .saturating_sub(length);
+    let length = (length + headroom(length, spare).min(upload.content.chunk_bytes)).max(old.replaced);
+    let room = SizeHint::Whole { length };
+    tx.put(&ReservationKey(ino), &Reservation { room, ..old });
+    fit(tx, ino, upload, false)?;
+    Ok(length)
+}
+
+/// Returns how much to reserve beyond `length` if the quotas have `spare` bytes left after it **[format]**. Headroom saves
+/// commands, but other writers cannot use it. So it grows with the file, and shrinks as the quota fills up.
+fn headroom(length: u64, spare: u64) -> u64 {
+    let of_any_file = (spare / 4096).min(PACKET_BYTES as u64);
+    (length / 4).max(of_any_file).min(spare / 16)
 }
 
 /// Adjusts the reservation of an upload to which more chunks were granted. If no space is left for them, [`check`]
@@ -290,7 +328,7 @@ fn fit(tx: &mut Tx<'_>, ino: Ino, upload: &Upload, is_granted: bool) -> Result<(
     if !may_reserve(tx, old.directory)? {
         return release(tx, ino);
     }
-    let (wanted, least) = needs(&old, upload);
+    let (wanted, least) = needs(&old, upload, tx.world.level);
     let mut bytes = old.bytes;
     if bytes < wanted {
         let way = way_up(tx.rows(), old.directory)?.unwrap_or_default();

@@ -1,21 +1,23 @@
 //! File handles, and paths relative to an inode: with these a client continues when names change.
 
 use gabion_protocol::access::Reach;
-use gabion_protocol::ids::Ino;
+use gabion_protocol::ids::{Ino, SessionId};
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::messages::master::{Entry, FileHandle};
 use gabion_protocol::path::FsPath;
 
 use super::{Place, ReadError, now, resolve};
 use crate::access::inodes;
+use crate::access::paths::Need;
 use crate::commands::reply::Refusal;
-use crate::key::{self, TrashKey};
+use crate::key::{self, Body, InodeKey, TrashKey};
 use crate::lookup;
 use crate::mirrors::guard;
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::unlinked::Top;
-use crate::namespace::{names, unlinked};
+use crate::namespace::{names, targets, unlinked};
 use crate::rows::{Rows, RowsError};
+use crate::tx::if_allowed;
 
 /// A file that is to be read, with the handle by which the client finds it again.
 #[derive(Debug, Clone)]
@@ -96,6 +98,29 @@ pub fn inode(rows: &dyn Rows, ino: Ino) -> Result<Place, ReadError> {
 pub fn stat_inode(rows: &dyn Rows, ino: Ino) -> Result<Entry, ReadError> {
     let place = inode(rows, ino)?;
     Ok(place.entry(rows, own_name(&place))?)
+}
+
+/// Describes the recorded content of the upload `ino` as a file, so that its writer can read it back.
+///
+/// Other clients get `None`. Anyone can claim to be the same client, so the key must also be allowed to write where the upload's
+/// path leads.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn own_upload(rows: &dyn Rows, ino: Ino, session: SessionId) -> Result<Option<Entry>, RowsError> {
+    let Some(mut inode) = key::get(rows, &InodeKey(ino))? else {
+        return Ok(None);
+    };
+    let upload = match inode.body {
+        Body::Upload(upload) if upload.session.client() == session.client() => upload,
+        Body::Upload(_) | Body::File(_) | Body::Directory | Body::Link { .. } => return Ok(None),
+    };
+    let last = targets::Place::of(&upload.path, false, upload.replace).last;
+    if if_allowed(symlinks::resolve_writable(rows, &upload.path, last, Need::Name))?.is_none() {
+        return Ok(None);
+    }
+    inode.body = Body::File(upload.content);
+    lookup::entry(rows, upload.path.name().unwrap_or_default(), ino, &inode).map(Some)
 }
 
 /// Returns the name that the inode has in its directory.

@@ -39,7 +39,7 @@ pub use super::replication::chunk_lookup::{
     drop_orders_in_turn, held, is_damaged, server, servers,
 };
 pub use about_snapshots::snapshots;
-pub use handles::{Opened, absolute, handle_of, inode, open, stat_inode};
+pub use handles::{Opened, absolute, handle_of, inode, open, own_upload, stat_inode};
 
 /// Returns whether the command `request` has run and its reply is still stored.
 ///

@@ -370,6 +370,26 @@ pub enum ClientCommand<S: Stage> {
     },
     /// Changes one end of a mirror. Needs [`crate::Feature::Mirrors`]. Answer: `Response::Mirror`.
     Mirror(Box<super::mirrors::MirrorCommand>),
+    /// Reserves quota for an upload whose final length is unknown. Needs [`crate::Feature::UploadChanges`]. Answer:
+    /// `Response::Reserved`.
+    ReserveQuota {
+        /// The inode of the upload.
+        upload: Ino,
+        /// The generation of the upload's owner.
+        generation: UploadGeneration,
+        /// The length that the file is about to reach.
+        length: u64,
+    },
+    /// Overwrites ranges of an upload's recorded content, or sets its length. The file's CRC is unknown afterwards. Needs
+    /// [`crate::Feature::UploadChanges`]. Answer: `Response::Done`.
+    PatchUpload {
+        /// The inode of the upload.
+        upload: Ino,
+        /// The generation of the upload's owner.
+        generation: UploadGeneration,
+        /// The changes. An upload has no write lease.
+        changes: Box<super::RangeChanges>,
+    },
 }
 
 /// Moves a command into its next stage: by its fields where they are the same, and by the rules behind them where they
@@ -426,6 +446,8 @@ impl Op {
                 KeepSnapshots { path, change }
                 SetQuota { path, change }
                 SealSparse { upload, generation, seals, length }
+                ReserveQuota { upload, generation, length }
+                PatchUpload { upload, generation, changes }
                 (Copy, ChangeFile, CopyTree, Link, Edit, Salvage, Holder, Mirror, Mutate, WriteBack)
             },
             Self::OpenUpload { path, options, .. } => ClientCommand::OpenUpload { path, options, placements },

@@ -418,6 +418,11 @@ pub enum Response {
     Mirror(super::mirrors::MirrorAnswer),
     /// The nonce for one change by an operator.
     Nonce(u64),
+    /// Quota was reserved for an upload.
+    Reserved {
+        /// The length up to which the file may grow without another reservation.
+        length: u64,
+    },
 }
 
 /// A master's answer with its optional fields **[format]**.

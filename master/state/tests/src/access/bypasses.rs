@@ -91,6 +91,18 @@ fn an_upload_reserves_no_space_where_its_key_may_not_write() {
 }
 
 #[test]
+fn a_key_reads_no_upload_that_goes_outside_its_grants() {
+    let (mut machine, mut ann, mut root) = confined();
+    ann.run_all(&mut machine, [symlink("/t/a/link", "/t/b/new")]);
+    let is_readable = ["/t/a/new", "/t/b/new", "/t/a/link"].map(|at| {
+        let upload = root.begin(&mut machine, open(at, 1));
+        let found = machine.read_as("ann", |rows| read::own_upload(rows, upload, root.client.session));
+        found.unwrap().is_some()
+    });
+    assert_eq!(is_readable, [true, false, false]);
+}
+
+#[test]
 fn an_s3_secret_reaches_only_keys_that_may_write_its_file() {
     for right in [Right::Read, Right::Write] {
         let (mut machine, mut ann, mut root) = confined();

@@ -106,6 +106,8 @@ pub(super) fn aimed_at(machine: &Machine, target: &Target, edit_options: &Change
         AnyWrite: GrantChunks { upload, generation, placements: placements(), abandoned: Vec::new() },
         Nothing: SealChunks { upload, generation, seals: seals(upload) },
         Nothing: SealSparse { upload, generation, seals: seals(upload), length: 20 },
+        Nothing: ReserveQuota { upload, generation, length: 20 },
+        Nothing: PatchUpload { upload, generation, changes: Box::new(RangeChanges { lease: None, chunk: None, ranges: Vec::new(), length: Some(20) }) },
         Nothing: Renew { uploads: vec![(upload, generation)] },
         Nothing: AbortUpload { upload, generation },
         AnyGrant: ReportDamage { chunk: seal().chunk, server: ServerId(1), replica: ReplicaNumber(1), what: text() },

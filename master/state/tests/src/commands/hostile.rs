@@ -1,6 +1,8 @@
 //! Commands nobody honest sends, in any order: each has an answer, and the state stays sound.
 
-use gabion_protocol::messages::master::{Change, Damage, FileChange, SpliceAt};
+use gabion_protocol::messages::master::{
+    Change, ChangedRange, Damage, FileChange, RangeChanges, SealedChunk, SpliceAt,
+};
 use proptest::prelude::*;
 
 use crate::cluster::{events, settings};
@@ -68,6 +70,44 @@ fn change() -> impl Strategy<Value = ClientCommand> {
     })
 }
 
+fn upload_change() -> impl Strategy<Value = ClientCommand> {
+    let offset = || prop_oneof![4 => 0u64..40, 1 => Just(u64::MAX)];
+    let reserve = |((upload, generation), length)| ClientCommand::ReserveQuota {
+        upload,
+        generation,
+        length,
+    };
+    let patch = (
+        upload(),
+        proptest::option::of(seal()),
+        offset(),
+        proptest::option::of(offset()),
+    );
+    let patch = patch.prop_map(|((upload, generation), seal, offset, length)| {
+        let crc = seal.as_ref().map(|seal| seal.crc);
+        let changes = Box::new(RangeChanges {
+            lease: None,
+            chunk: seal.map(|seal| SealedChunk {
+                upload,
+                generation,
+                seal,
+            }),
+            ranges: vec![ChangedRange {
+                offset,
+                length: 10,
+                crc,
+            }],
+            length,
+        });
+        ClientCommand::PatchUpload {
+            upload,
+            generation,
+            changes,
+        }
+    });
+    prop_oneof![1 => (upload(), offset()).prop_map(reserve), 3 => patch]
+}
+
 fn op() -> impl Strategy<Value = ClientCommand> {
     let seals = || proptest::collection::vec(seal(), 0..3);
     let placements = || proptest::collection::vec(servers(), 0..3);
@@ -100,6 +140,7 @@ fn op() -> impl Strategy<Value = ClientCommand> {
             generation,
             seals,
         }),
+        2 => upload_change(),
         1 => (upload(), seals(), 0u64..40).prop_map(|((upload, generation), seals, length)| ClientCommand::SealSparse {
             upload,
             generation,

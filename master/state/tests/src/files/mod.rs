@@ -6,5 +6,6 @@ mod compaction;
 mod copies;
 mod holes;
 mod lifecycle;
+mod patches;
 mod resumable;
 mod upload_targets;

@@ -36,6 +36,7 @@ mod salvage;
 mod schedules;
 mod settings;
 mod unlinked;
+mod upload_changes;
 mod upload_targets;
 mod versions;
 mod write_back;
@@ -993,6 +994,7 @@ fn bytes_are_frozen() {
         leases::all,
         mirrors::all,
         versions::all,
+        upload_changes::all,
     ] {
         part(&mut golden);
     }

@@ -322,6 +322,46 @@ fn an_unknown_length_is_held_chunk_by_chunk() {
     w.run(sized("/q/c", 1, SizeHint::Growing));
 }
 
+fn reserve(upload: &Upload, length: u64) -> ClientCommand {
+    ClientCommand::ReserveQuota {
+        upload: upload.ino,
+        generation: upload.generation,
+        length,
+    }
+}
+
+#[test]
+fn a_reservation_grows_with_its_file_up_to_the_last_byte() {
+    let mut w = World::new();
+    let mut upload = w.upload(whole("/q/f", 0));
+    assert_eq!(
+        w.client.refused(&mut w.machine, reserve(&upload, 1)),
+        ErrorCode::WrongVersion
+    );
+    w.machine.apply(&Command::SetLevel { level: 5 }).0.unwrap();
+    assert_eq!(w.run(reserve(&upload, 1)), Outcome::Reserved { length: u64::MAX });
+    w.put("/q/f", 50);
+    w.run(set("/q", Some(1000), None));
+    for (asked, length) in [(1, 50), (100, 125), (840, 850), (1000, 1000)] {
+        assert_eq!(w.run(reserve(&upload, asked)), Outcome::Reserved { length });
+        assert_eq!(uses(&w.machine, "/q")[2], length - 50);
+    }
+    w.full("/q", reserve(&upload, 1001));
+    w.full("/q", whole("/q/other", 1));
+    let seals = vec![upload.seal(1000, 1)];
+    w.run(upload.commit(seals));
+    assert_eq!(uses(&w.machine, "/q"), [1000, 2, 0, 0]);
+}
+
+#[test]
+fn from_level_5_on_an_append_reserves_less_than_a_chunk() {
+    let mut w = World::new();
+    w.machine.apply(&Command::SetLevel { level: 5 }).0.unwrap();
+    w.run(set("/q", Some(1 << 30), None));
+    w.run(sized("/q/f", 1, SizeHint::Appended));
+    assert_eq!(uses(&w.machine, "/q")[2], 128 << 10);
+}
+
 #[test]
 fn a_replaced_file_makes_room_for_the_new_one() {
     let mut w = World::new();

@@ -12,3 +12,4 @@ pub(super) mod reclaim;
 pub(super) mod records;
 pub(super) mod resume;
 pub(super) mod sharing;
+mod upload_changes;

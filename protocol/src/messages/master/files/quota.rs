@@ -32,7 +32,7 @@ pub enum SizeHint {
         /// Most bytes that the file will have.
         length: u64,
     },
-    /// Bytes to append to an existing file: space is reserved chunk by chunk.
+    /// Bytes to append to an existing file: some space is reserved for each chunk.
     Appended,
     /// Bytes to write over others: whether they fit is checked when they are put into the file.
     Overwritten,

@@ -1,0 +1,32 @@
+//! Reservations and patches of uploads.
+
+use crate::messages::golden::*;
+use crate::messages::master::{Op, RangeChanges, Response};
+
+#[test]
+fn reservations_and_patches() {
+    let (upload, generation, length) = (Ino(3), UploadGeneration(2), 7);
+    let changes = Box::new(RangeChanges {
+        lease: None,
+        chunk: None,
+        ranges: Vec::new(),
+        length: Some(length),
+    });
+    assert_eq!(
+        encode(&Op::ReserveQuota {
+            upload,
+            generation,
+            length
+        }),
+        [39, 3, 2, 7]
+    );
+    assert_eq!(
+        encode(&Op::PatchUpload {
+            upload,
+            generation,
+            changes
+        }),
+        [40, 3, 2, 0, 0, 0, 1, 7]
+    );
+    assert_eq!(encode(&Response::Reserved { length }), [97, 7]);
+}
