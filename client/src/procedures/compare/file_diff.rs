@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use gabion_protocol::checksum::{RunningCrc, crc};
+use gabion_protocol::limits::PACKET_BYTES;
 
 use super::difference::{Depth, Difference};
 use crate::procedures::control::Meter;
@@ -30,6 +31,9 @@ impl FileDiff {
     /// Returns what differs, and whether bytes were fetched only because the masters do not know the checksum.
     pub(super) async fn compare(self) -> Result<(Option<(Difference, String)>, bool), Error> {
         let (here, there) = (&self.here, &self.there);
+        if (here.length == 0 || here.length != there.length) && self.has_false_size() {
+            return Ok((self.compare_bytes(None).await?, false));
+        }
         if here.length != there.length {
             let why = format!("{} bytes locally, {} on the cluster", here.length, there.length);
             return Ok((Some((Difference::Length, why)), false));
@@ -39,7 +43,7 @@ impl FileDiff {
         }
         let known = there.crc.filter(|_| self.depth != Depth::Bytes);
         let Some(known) = known else {
-            return Ok((self.compare_bytes().await?, self.depth != Depth::Bytes));
+            return Ok((self.compare_bytes(Some(here.length)).await?, self.depth != Depth::Bytes));
         };
         let (cannot, bar) = (local::cannot("read", &self.local), self.bar);
         let file = Arc::new(File::open(&self.local).map_err(cannot)?);
@@ -54,8 +58,14 @@ impl FileDiff {
         Ok((differs(found, known), false))
     }
 
-    /// Compares every byte, and the local checksum with the one that the masters have.
-    async fn compare_bytes(&self) -> Result<Option<(Difference, String)>, Error> {
+    fn has_false_size(&self) -> bool {
+        let is_false = |file: File| file.metadata().is_ok_and(|found| local::has_false_size(&file, &found));
+        !self.here.is_pipe && File::open(&self.local).is_ok_and(is_false)
+    }
+
+    /// Compares every byte, and the local checksum with the one that the masters have. `length` is that of the local file, if it
+    /// is known.
+    async fn compare_bytes(&self, length: Option<u64>) -> Result<Option<(Difference, String)>, Error> {
         let cannot = local::cannot("read", &self.local);
         let mut local = LocalBytes {
             file: File::open(&self.local).map_err(cannot)?,
@@ -76,8 +86,14 @@ impl FileDiff {
             at += remote.len() as u64;
             self.bar.advance(remote.len() as u64);
         }
-        if at != self.here.length {
-            let why = format!("{} bytes locally, {at} on the cluster", self.here.length);
+        let why = match length {
+            Some(length) => (at != length).then(|| format!("{length} bytes locally, {at} on the cluster")),
+            None => {
+                let rest = local.next(PACKET_BYTES).await.map_err(cannot)?;
+                (!rest.is_empty()).then(|| format!("the local file is longer than the {at} bytes on the cluster"))
+            }
+        };
+        if let Some(why) = why {
             return Ok(Some((Difference::Length, why)));
         }
         Ok(self.there.crc.and_then(|known| differs(local.crc.crc(), known)))

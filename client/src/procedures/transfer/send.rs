@@ -37,7 +37,12 @@ pub(super) async fn send(context: &Context, source: &Path, target: &FsPath, bar:
     };
     let (path, from_stdin) = (source.to_owned(), options.is_stdin(source));
     // On a thread that may block, because a disk that does not answer must not delay the other uploads.
-    let (file, before) = on_disk_thread(move || open(&path, from_stdin)).await?;
+    let (has_false_size, file, before) = on_disk_thread(move || {
+        let (file, before) = open(&path, from_stdin)?;
+        let is_false = |found: &Metadata| found.is_file() && local::has_false_size(&file, found);
+        Ok((before.as_ref().is_some_and(is_false), file, before))
+    })
+    .await?;
     let Some(before) = before.filter(Metadata::is_file) else {
         if options.resume {
             return Err(Error::usage(
@@ -53,6 +58,9 @@ pub(super) async fn send(context: &Context, source: &Path, target: &FsPath, bar:
     let length = before.len();
     create.mode = local::mode_of(&before);
     create.modified_ms = local::modified_ms(&before);
+    if has_false_size {
+        return Ok((send_stream(context, (source, target), create, file, &bar).await?, 0));
+    }
     create.length_hint = Some(length);
     let same_file = file
         .try_clone()

@@ -5,6 +5,7 @@
 
 use std::fs::File;
 use std::io::{self, Read as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -192,6 +193,19 @@ pub(crate) fn read_ahead(mut file: File) -> mpsc::Receiver<io::Result<Bytes>> {
         }
     });
     receiver
+}
+
+/// Returns whether the size of a regular file says nothing about its content. Files in `/proc` report 0, and those in `/sys` a
+/// whole page.
+pub(crate) fn has_false_size(file: &File, found: &std::fs::Metadata) -> bool {
+    if found.len() > 0 && found.blocks() > 0 {
+        return false;
+    }
+    // Such a file may return nothing if the buffer is too short for its whole value.
+    let read = file.read_at(&mut [0; 4096], found.len().saturating_sub(1));
+    let ends_there = read.is_ok_and(|bytes| bytes as u64 == found.len().min(1));
+    // An ordinary file may just have changed.
+    !ends_there && file.metadata().is_ok_and(|now| now.len() == found.len())
 }
 
 /// Reads the next `length` bytes of `file`, or fewer at its end.
