@@ -6,10 +6,10 @@ Call `connect` to get a `Client`. Its methods are named as in `os` and `shutil`,
 from ._aio import AsyncClient
 from ._client import Client, connect
 from ._errors import Error, OutcomeUnknownError, PreconditionError, TransferError, UnavailableError
+from ._files.guard import DiscardedFileWarning
 from ._files.opening import TextFile
 from ._files.reading import AsyncReadableFile, ReadableFile
-from ._files.upload import AsyncWritableFile, DiscardedFileWarning
-from ._files.writing import WritableFile
+from ._files.writing import AsyncWritableFile, WritableFile
 from ._native import VERSION as _VERSION
 from ._values import DiskUsage, Entry, Progress, Quota, Snapshot, TransferReport, TrashEntry
 

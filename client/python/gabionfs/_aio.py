@@ -6,7 +6,7 @@ from typing import Any, Generic, Literal, TypeVar, overload
 from ._arguments import Path, remote
 from ._files.opening import Mode, start_reading, start_upload
 from ._files.reading import AsyncReadableFile
-from ._files.upload import AsyncWritableFile
+from ._files.writing import AsyncWritableFile
 from ._operations.data import Data
 from ._operations.names import Names
 from ._operations.transfers import Transfers
@@ -25,6 +25,7 @@ class Opening(Generic[F]):
 
     async def __aenter__(self) -> F:
         self._file = await self._opening
+        await self._file.__aenter__()
         return self._file
 
     async def __aexit__(self, *exception: object) -> None:
@@ -66,4 +67,4 @@ class AsyncClient(Names, Data, Transfers):
         return Opening(self._create(remote(path), parsed))
 
     async def _create(self, path: str, mode: Mode) -> AsyncWritableFile:
-        return AsyncWritableFile(await start_upload(self._connector, self._wait, path, mode), path)
+        return AsyncWritableFile(await start_upload(self._connector, self._wait, path, mode))

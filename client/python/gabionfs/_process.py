@@ -20,6 +20,7 @@ from . import _native
 
 class Extension(Protocol):
     Connection: type[_native.Connection]
+    Finaliser: type[_native.Finaliser]
     Notifier: type[_native.Notifier]
     Settings: type[_native.Settings]
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use gabion_client::{ChangeOptions, EntryKind, Error, ErrorCode, FsPath, Metadata, PathError, Precondition};
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
+use pyo3::sync::PyOnceLock;
 use pyo3::types::PyBytes;
 
 /// Returns the Python exception for `error`.
@@ -24,10 +25,14 @@ pub(crate) fn exception(py: Python<'_>, error: &Error, path: Option<&str>) -> Py
         &details.help,
         error.report(),
     );
-    let built = py
-        .import("gabionfs._errors")
-        .and_then(|errors| errors.call_method1("build", fields));
+    let built = error_builder(py).and_then(|build| build.call1(fields));
     built.map_or_else(|failure| failure, PyErr::from_value)
+}
+
+/// Returns the function that builds exceptions. It is kept, because imports fail while the interpreter exits.
+pub(crate) fn error_builder(py: Python<'_>) -> PyResult<&Bound<'_, PyAny>> {
+    static BUILD: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    BUILD.import(py, "gabionfs._errors", "build")
 }
 
 /// An error that is returned instead of raised, with its file name.

@@ -74,6 +74,10 @@ impl Editor {
         self.call(move |mut file| async move { file.truncate(length).await.map(|()| file.length()) })
     }
 
+    fn quota_left(&self) -> PyResult<Call> {
+        self.call(|file| async move { file.quota_left().await })
+    }
+
     fn flush(&self) -> PyResult<Call> {
         self.call(|mut file| async move { file.flush().await.map(|()| file.length()) })
     }

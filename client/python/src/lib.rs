@@ -6,6 +6,7 @@
 //! | [`runtime`] | the threads, and the state that a forked child must not touch |
 //! | [`call`] | an operation in progress, and how its end reaches a thread or an event loop |
 //! | [`buffer`] | lends Python's memory to the runtime's threads |
+//! | [`finaliser`] | runs Python code when an object is freed |
 //! | [`convert`] | paths, entries and errors |
 //! | [`connection`] | settings, and the client |
 //! | [`names`], [`read`], [`write`](mod@write), [`edit`], [`transfer`] | the operations |
@@ -20,6 +21,7 @@ mod call;
 mod connection;
 mod convert;
 mod edit;
+mod finaliser;
 mod names;
 mod read;
 mod runtime;
@@ -34,6 +36,8 @@ mod _native {
     use crate::connection::{Connection, Settings};
     #[pymodule_export]
     use crate::edit::Editor;
+    #[pymodule_export]
+    use crate::finaliser::Finaliser;
     #[pymodule_export]
     use crate::names::Names;
     #[pymodule_export]

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use gabion_client::{ChangeOptions, Client, CreateOptions, Error, FileWriter, FsPath};
+use gabion_client::buffered::Draft;
+use gabion_client::{ChangeOptions, Client, CreateOptions, Error, FsPath};
 use parking_lot::Mutex;
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use tokio::task::JoinSet;
 
 use crate::buffer::{Lender, Loan};
-use crate::call::{Call, Meter, Progress, Setup, task_failed};
-use crate::convert::{self, Entry, Failure, Path};
+use crate::call::{Call, Meter, Output, Progress, Setup, task_failed};
+use crate::convert::{self, Data, Entry, Failure, Path};
 use crate::runtime::Local;
 
 /// Python's memory is copied in steps that fit into the processor's cache.
@@ -42,8 +43,9 @@ impl Options {
 pub(crate) fn create(client: Client, path: FsPath, options: &Options) -> PyResult<Call> {
     let (options, change) = (options.file(), options.change()?);
     Call::start(async move {
-        let file = client.create(&path, options).await?;
+        let file = Draft::create(&client, &path, options).await?;
         Ok(Writer {
+            is_seekable: file.is_seekable(),
             file: Local::new(Arc::new(Mutex::new(Some(file)))),
             change,
         })
@@ -112,60 +114,107 @@ async fn store(
         let mut progress = observed.lock();
         progress.bytes_done = progress.bytes_done.max(bytes);
     });
-    copy(&data, &mut file).await?;
+    let mut steps = Steps::of(data);
+    while let Some(step) = steps.next(&path)? {
+        file.write(step).await?;
+    }
     let metadata = file.finish_with(change).await?;
     let mut progress = meter.lock();
-    (progress.bytes_done, progress.files_done) = (data.length, 1);
+    (progress.bytes_done, progress.files_done) = (metadata.entry.length, 1);
     Ok(convert::entry(path, metadata))
 }
 
-async fn copy(data: &Loan, file: &mut FileWriter) -> Result<(), Error> {
-    let mut left = data.length as usize;
-    let mut step = vec![0; left.min(STEP_BYTES)];
-    while left > 0 {
-        step.truncate(left);
-        if !data.take(&mut step) {
-            return Err(Error::interrupted(format_args!("cannot write {}", file.path())));
-        }
-        file.write(&step).await?;
-        left -= step.len();
-    }
-    Ok(())
+/// Copies lent memory a step at a time.
+struct Steps {
+    data: Loan,
+    left: usize,
+    step: Vec<u8>,
 }
 
-/// A new file. Each write takes the file out and returns it only on success, so a file that lacks data cannot be finished.
+impl Steps {
+    fn of(data: Loan) -> Self {
+        let left = data.length as usize;
+        let step = vec![0; left.min(STEP_BYTES)];
+        Self { data, left, step }
+    }
+
+    /// Returns the next bytes for the file at `path`, or `None` at the end.
+    fn next(&mut self, path: &FsPath) -> Result<Option<&[u8]>, Error> {
+        self.step.truncate(self.left);
+        self.left -= self.step.len();
+        if !self.data.take(&mut self.step) {
+            return Err(Error::interrupted(format_args!("cannot write {path}")));
+        }
+        Ok((!self.step.is_empty()).then_some(self.step.as_slice()))
+    }
+}
+
+/// A new file. Each call takes the file out and returns it only on success.
 #[pyclass(frozen)]
 pub(crate) struct Writer {
-    file: Local<Arc<Mutex<Option<FileWriter>>>>,
+    file: Local<Arc<Mutex<Option<Box<Draft>>>>>,
     change: ChangeOptions,
+    #[pyo3(get)]
+    is_seekable: bool,
 }
 
 impl Writer {
-    fn take(&self) -> PyResult<FileWriter> {
+    fn take(&self) -> PyResult<Box<Draft>> {
         let file = self.file.get()?.lock().take();
         file.ok_or_else(|| PyRuntimeError::new_err("an earlier write to this file has not completed"))
+    }
+
+    fn call<T: Output, F>(&self, setup: Setup, work: impl FnOnce(Box<Draft>) -> F) -> PyResult<Call>
+    where
+        F: Future<Output = Result<(Box<Draft>, T), Error>> + Send + 'static,
+    {
+        let (work, home) = (Box::pin(work(self.take()?)), Arc::clone(self.file.get()?));
+        setup.start(async move {
+            let (file, result) = work.await?;
+            *home.lock() = Some(file);
+            Ok(result)
+        })
     }
 }
 
 #[pymethods]
 impl Writer {
-    fn write(&self, data: &Bound<'_, PyAny>) -> PyResult<Call> {
+    fn reserve(&self, length: u64) -> PyResult<Call> {
+        self.call(Setup::default(), |file| file.reserve(length))
+    }
+
+    fn write(&self, mut offset: u64, data: &Bound<'_, PyAny>) -> PyResult<Call> {
         let (lender, loan) = Lender::source(data)?;
-        let (mut file, home) = (self.take()?, Arc::clone(self.file.get()?));
         let setup = Setup {
             lenders: vec![lender],
             ..Setup::default()
         };
-        setup.start(async move {
-            copy(&loan, &mut file).await?;
-            *home.lock() = Some(file);
-            Ok(())
+        self.call(setup, |mut file| async move {
+            let mut steps = Steps::of(loan);
+            while let Some(step) = steps.next(file.path())? {
+                file = file.write(offset, step).await?;
+                offset += step.len() as u64;
+            }
+            Ok((file, ()))
+        })
+    }
+
+    fn read(&self, offset: u64, length: u64) -> PyResult<Call> {
+        self.call(Setup::default(), |file| async move {
+            let (file, bytes) = file.read(offset..offset.saturating_add(length)).await?;
+            Ok((file, Data(bytes)))
+        })
+    }
+
+    fn truncate(&self, length: u64) -> PyResult<Call> {
+        self.call(Setup::default(), |file| async move {
+            Ok((file.truncate(length).await?, ()))
         })
     }
 
     fn finish(&self) -> PyResult<Call> {
         let (file, change) = (self.take()?, self.change.clone());
-        Call::start(async move { Ok(convert::entry(file.path().clone(), file.finish_with(change).await?)) })
+        Call::start(async move { Ok(convert::entry(file.path().clone(), file.finish(change).await?)) })
     }
 
     fn abort(&self) -> PyResult<Call> {

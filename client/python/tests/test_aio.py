@@ -40,8 +40,10 @@ def test_the_blocking_client_is_independent_of_a_running_loop(fs, root):
 def test_files_appear_whole_or_not_at_all(fs, root):
     async def work(path):
         async with fs.aio.open(path, "wb") as file:
-            for part in b"a", b"b" * (2 << 20), b"c":
+            for part in b"?", b"b" * (2 << 20), b"c":
                 await file.write(part)
+            file.seek(0)
+            await file.write(b"a")
             assert not await fs.aio.exists(path)
         with pytest.raises(KeyError):
             async with fs.aio.open(path, "wb") as file:
@@ -49,8 +51,6 @@ def test_files_appear_whole_or_not_at_all(fs, root):
         with pytest.raises(OSError, match="earlier write"):
             async with fs.aio.open(path, "wb") as file:
                 await asyncio.gather(file.write(bytes(2 << 20)), file.write(b"overtakes"), return_exceptions=True)
-        with pytest.warns(gabionfs.DiscardedFileWarning):
-            await fs.aio.open(path, "wb")
         async with fs.aio.open(path, "rb") as file:
             assert (await file.read(2), file.seek(-2, 2), await file.read()) == (b"ab", 2 << 20, b"bc")
 

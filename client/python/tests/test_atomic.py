@@ -1,10 +1,12 @@
-"""A job that fails never publishes half a file."""
+"""A job that succeeds has stored its files, and one that fails never publishes half a file."""
 
 import asyncio
 import contextlib
 import errno
 import gc
+import gzip
 import io
+import pickle
 import subprocess
 import sys
 
@@ -57,25 +59,138 @@ def test_an_exception_discards(fs, path, opener, manage):
 
 @each_opener
 @pytest.mark.parametrize("in_cycle", [False, True])
-def test_garbage_collection_discards_with_a_warning(fs, path, opener, in_cycle):
+def test_garbage_collection_publishes(fs, path, opener, in_cycle):
     file = opener(fs, path)
     file.cycle = file if in_cycle else None
-    write_half(file)
-    with pytest.warns(gabionfs.DiscardedFileWarning, match="never closed"):
-        del file
+    file.write("new" if isinstance(file, io.TextIOBase) else b"new")
+    del file
+    if in_cycle:
         gc.collect()
+    assert fs.read_text(path) == "new"
+
+
+@each_opener
+def test_garbage_collection_during_an_exception_discards(fs, path, opener):
+    with pytest.warns(gabionfs.DiscardedFileWarning), pytest.raises(ZeroDivisionError):
+        opener(fs, path).write(1 / 0)
+    with pytest.warns(gabionfs.DiscardedFileWarning), pytest.raises(TypeError):
+        pickle.dump(sys, opener(fs, path))
+    file = opener(fs, path)
+    with pytest.warns(gabionfs.DiscardedFileWarning):
+        try:
+            raise KeyError
+        except KeyError:
+            del file
     assert fs.read_text(path) == "good"
 
 
-@pytest.mark.parametrize("ending, code", [("pass", 0), ("1 / 0", 1), ("os.kill(os.getpid(), 9)", -9)])
-def test_the_end_of_the_process_discards(fs, path, ending, code):
-    script = (
-        f"import gabionfs, os; f = gabionfs.connect().open({path!r}, 'w'); f.write('h' * 2**21); print(1); {ending}"
-    )
-    ended = subprocess.run([sys.executable, "-uc", script], capture_output=True, text=True)
-    assert (ended.returncode, ended.stdout) == (code, "1\n"), ended.stderr
-    assert "Exception ignored" not in ended.stderr
+def test_an_asyncio_file_is_collected_by_the_same_rules(fs, path):
+    async def write(divisor):
+        await (await fs.aio.open(path, "wb")).write(b"%d" % (1 / divisor))
+
+    asyncio.run(write(1))
+    with pytest.warns(gabionfs.DiscardedFileWarning), pytest.raises(ZeroDivisionError):
+        asyncio.run(write(0))
+    assert fs.read_text(path) == "1"
+
+
+UNCLOSED = """
+import atexit, contextlib, gzip, io, multiprocessing, os, sys, threading
+import gabionfs
+
+fs, root = gabionfs.connect(), sys.argv[1]
+
+def start(name, wrap=lambda file: file, data=b"new"):
+    file = wrap(fs.open(f"{root}/{name}", "wb"))
+    file.write(data)
+    return file
+
+def compress(file):
+    return gzip.open(file, "wt")
+
+def die(name):
+    file = start(name)
+    raise KeyError
+
+def outlive(file):
+    threading.main_thread().join()
+    file.close()
+
+for worker in threading.Thread, multiprocessing.get_context("fork").Process:
+    (running := worker(target=die, args=[worker.__name__])).start()
+    running.join()
+threading.Thread(target=outlive, args=[start("other thread")]).start()
+(running := threading.Thread(target=lambda: setattr(os, "cut_off", start("daemon")), daemon=True)).start()
+running.join()
+atexit.register(start("atexit").close)
+atexit.register((stack := contextlib.ExitStack()).close)
+stack.enter_context(start("stack"))
+files = [start("plain"), start("text", io.TextIOWrapper, "new"), start("text.gz", compress, "new")]
+os.survivors = [start("kept"), start("kept text", io.TextIOWrapper, "new"), start("kept.gz", compress, "new")]
+too_late = start("taken")
+fs.mkdir(f"{root}/taken")
+1 / int(sys.argv[2])
+"""
+
+
+@pytest.mark.parametrize("succeeds", [True, False])
+def test_the_end_of_a_program_decides_about_its_unclosed_files(fs, root, succeeds):
+    ended = subprocess.run([sys.executable, "-c", UNCLOSED, root, str(int(succeeds))], capture_output=True, text=True)
+    assert ended.returncode == (0 if succeeds else 1) and "Exception ignored" not in ended.stderr, ended.stderr
+    names = ["other thread"] + [
+        "atexit",
+        "stack",
+        "plain",
+        "text",
+        "text.gz",
+        "kept",
+        "kept text",
+        "kept.gz",
+    ] * succeeds
+    assert fs.listdir(root) == sorted([*names, "taken"]), ended.stderr
+    for name in names:
+        assert (gzip.decompress if name.endswith(".gz") else bytes)(fs.read_bytes(f"{root}/{name}")) == b"new", name
+    assert f"{root}/taken" in ended.stderr and f"{root}/daemon" in ended.stderr
+
+
+def test_a_killed_process_publishes_nothing(fs, path):
+    script = f"import gabionfs, os; f = gabionfs.connect().open({path!r}, 'w'); f.write('h' * 2**21); os.kill(os.getpid(), 9)"
+    assert subprocess.run([sys.executable, "-c", script]).returncode == -9
     assert fs.read_text(path) == "good"
+
+
+def test_an_error_at_a_prompt_does_not_prevent_closing(fs, path):
+    typed = f"import gabionfs\nf = gabionfs.connect().open({path!r}, 'w')\nf.write('new')\ntypo\nf.close()\n"
+    assert "NameError" in subprocess.run([sys.executable, "-i"], input=typed, capture_output=True, text=True).stderr
+    assert fs.read_text(path) == "new"
+
+
+@pytest.mark.filterwarnings("ignore::gabionfs.DiscardedFileWarning")
+@pytest.mark.parametrize("manage", [lambda file: file, contextlib.closing], ids=["with", "foreign with"])
+def test_a_block_that_ends_normally_publishes_or_raises(fs, path, manage):
+    with manage(fs.open(path, "wb")) as file:
+        io.TextIOWrapper(file, "utf-8").write("new")
+        assert fs.read_text(path) == "good"
+    with pytest.raises(OSError, match="during an exception"), manage(fs.open(path, "wb")) as file:
+        with contextlib.suppress(KeyError), io.BufferedWriter(file):
+            raise KeyError
+    version = fs.stat(path).version
+    fs.append(path, b"!")
+    with pytest.raises(gabionfs.PreconditionError), manage(fs.open(path, "wb", if_version=version)) as file:
+        with contextlib.suppress(OSError):
+            file.close()
+    file.close()
+    with manage(fs.open(path, "wb")) as file:
+        file.discard()
+    assert fs.read_text(path) == "new!"
+
+
+def test_a_failed_close_is_logged(fs, root, caplog):
+    file = fs.open(f"{root}/f", "w")
+    fs.mkdir(f"{root}/f")
+    with pytest.raises(IsADirectoryError):
+        file.close()
+    assert f"{root}/f" in caplog.text
 
 
 def test_a_handler_can_still_save(fs, path):
@@ -122,20 +237,6 @@ def test_conditions_are_checked_when_the_file_is_published(fs, path, plus):
     with pytest.raises(FileExistsError), fs.open(path, "x" + plus):
         fs.write_text(path, "faster")
     assert fs.read_text(path) == "faster"
-
-
-def test_a_finaliser_publishes_only_the_files_that_it_opens(fs, path):
-    class Wrapper:
-        def __del__(self):
-            with contextlib.closing(fs.open(path, "w")) as own:
-                own.write("last")
-            file.close()
-
-    file = fs.open(path, "w")
-    file.write("half")
-    with pytest.warns(gabionfs.DiscardedFileWarning, match="never closed"):
-        Wrapper()
-    assert fs.read_text(path) == "last"
 
 
 @pytest.mark.parametrize("kind", [SystemExit, GeneratorExit])

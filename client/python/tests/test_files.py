@@ -1,16 +1,22 @@
 """File objects behave as local files do."""
 
+import contextlib
+import errno
 import gzip
 import io
 import os
 import pickle
 import random
 import tarfile
+import tempfile
+import wave
 import zipfile
 from concurrent.futures import ThreadPoolExecutor
 
 import numpy as np
 import pytest
+
+from gabionfs._files.upload import Upload
 
 FIRST_SEED = int(os.environ.get("GABION_TEST_SEED", 0))
 SEEDS = range(FIRST_SEED, FIRST_SEED + (30 if os.environ.get("GABION_TEST_LONG") else 2))
@@ -55,8 +61,7 @@ def test_random_calls_match_a_local_binary_file(fs, root, tmp_path, mode, seed):
                 ("tell",),
             ] * 2
             calls += [("flush",), ("read",)]
-            if mode not in "wx":
-                calls += [("seek", size() - size() // 2, rng.randrange(3))] * 4 + [("truncate", size())]
+            calls += [("seek", size() - size() // 2, rng.randrange(3))] * 4 + [("truncate", size())]
             call = rng.choice(calls)
             is_equal = outcome(ours, *call) == outcome(theirs, *call)
             assert is_equal, f"step {step}: {str(call)[:60]}"
@@ -70,8 +75,7 @@ def test_random_calls_match_a_local_binary_file(fs, root, tmp_path, mode, seed):
 def test_text_matches_a_local_file(fs, root, tmp_path, mode, encoding, newline):
     path, local = twins(fs, root, tmp_path, mode, "één\r\ntwo\n三\r".encode(encoding))
     calls = [("read",), ("write", "naïve\n"), ("writelines", ["a", "😀\r\n"]), ("tell",)]
-    if mode not in "wx":
-        calls += [("seek", 0), ("readline",), ("read", 2), ("readlines",)]
+    calls += [("seek", 0), ("readline",), ("read", 2), ("readlines",)]
     settings = {"encoding": encoding, "newline": newline}
     with fs.open(path, mode, **settings) as ours, open(local, mode, **settings) as theirs:
         assert ours.mode == mode
@@ -131,3 +135,98 @@ def test_wrong_arguments_create_nothing(fs, root, arguments):
     with pytest.raises((ValueError, LookupError)):
         fs.open(f"{root}/f", *arguments)
     assert fs.listdir(root) == []
+
+
+def test_a_large_file_patches_its_header(fs, root):
+    local, frames = io.BytesIO(), random.randbytes(700_000)
+    with fs.open(f"{root}/f", "wb") as ours:
+        for file in ours, local:
+            with wave.open(file, "wb") as sound:
+                sound.setparams((1, 2, 8000, 0, "NONE", ""))
+                for _ in range(4):
+                    sound.writeframes(frames)
+    assert fs.read_bytes(f"{root}/f") == local.getvalue()
+
+
+def test_a_file_is_written_backwards_and_read_without_a_local_disk(fs, root, monkeypatch):
+    monkeypatch.setattr(tempfile, "tempdir", "/nonexistent")
+    data, far = random.randbytes(18 << 20), 1 << 40
+    with fs.open(f"{root}/f", "w+b", replicas=1) as file:
+        file.seek(far)
+        file.write(b"end")
+        for offset in reversed(range(0, len(data), 3 << 20)):
+            file.seek(offset)
+            file.write(data[offset : offset + (3 << 20)])
+        file.seek(0)
+        assert file.read(4 << 20) == data[: 4 << 20]
+        assert fs.listdir(root) == []
+    assert fs.read_ranges(f"{root}/f", [(0, len(data)), (far - 1, 9)]) == [data, b"\0end"]
+    fs.remove(f"{root}/f", trash=False)
+
+
+@pytest.mark.parametrize("last_call", [("truncate", 0), ("write", b"z" * 3000)], ids=["truncate", "write"])
+def test_a_change_may_replace_more_extents_than_one_command_can(fs, root, last_call):
+    local = io.BytesIO()
+    with fs.open(f"{root}/f", "wb", replicas=1) as ours:
+        for file in ours, local:
+            file.write(bytes(1 << 20))
+            for offset in range(0, 2400, 4):
+                file.seek(offset)
+                file.write(b"x")
+            file.truncate(5000)
+            file.seek(0)
+            outcome(file, *last_call)
+    assert fs.read_bytes(f"{root}/f") == local.getvalue()
+
+
+def test_below_feature_level_5_only_a_spooled_file_seeks(fs, root, tmp_path, monkeypatch):
+    monkeypatch.setattr(Upload, "is_seekable", property(lambda self: False, lambda self, value: None))
+    test_random_calls_match_a_local_binary_file(fs, root, tmp_path, "w+", FIRST_SEED)
+    with fs.open(f"{root}/f", "wb") as file, pytest.raises(io.UnsupportedOperation, match="feature level"):
+        file.seek(1)
+
+
+@pytest.mark.parametrize("mode", ["wb", "w+b", "ab", "r+b"])
+def test_write_reports_the_first_byte_beyond_a_quota(fs, root, mode):
+    fs.write_bytes(f"{root}/f", b"")
+    fs.set_quota(root, max_size=1000)
+    with fs.open(f"{root}/f", mode) as file:
+        for _ in range(10):
+            file.write(bytes(100))
+        with pytest.raises(OSError) as raised:
+            file.write(b"x")
+        file.discard()
+    assert raised.value.errno == errno.EDQUOT
+
+
+def test_open_files_reserve_little_more_than_their_data(fs, root):
+    fs.set_quota(root, max_size=40_000)
+    with contextlib.ExitStack() as stack:
+        for number in range(31):
+            stack.enter_context(fs.open(f"{root}/{number}", "wb")).write(bytes(1000))
+        with pytest.raises(OSError, match="quota"):
+            fs.write_bytes(f"{root}/other", bytes(9001))
+    assert fs.getsize(root) == 31_000
+
+
+def test_a_closed_reader_can_be_pickled(fs, root):
+    fs.write_bytes(f"{root}/f", b"data")
+    with fs.open(f"{root}/f", "rb") as file:
+        file.read()
+    assert pickle.loads(pickle.dumps(file)).read() == b"data"
+
+
+@pytest.mark.parametrize("source", ["/proc/version", "/proc/sys/kernel/ostype", "/sys/class/net/lo/mtu"])
+def test_a_file_with_a_false_size_is_uploaded_whole(fs, root, source):
+    with open(source, "rb") as file:
+        content = file.read()
+    assert len(content) != os.path.getsize(source)
+    for options in {}, {"preserve": True}, {"resume": True}:
+        fs.upload(source, f"{root}/f", **options)
+        assert fs.read_bytes(f"{root}/f") == content
+
+
+def test_sync_compares_the_content_of_a_file_with_a_false_size(fs, root):
+    fs.write_bytes(f"{root}/poolsize", b"")
+    copied = ["poolsize" in fs.sync("/proc/sys/kernel/random", f"gabion:{root}").copied for _ in range(2)]
+    assert copied == [True, False]

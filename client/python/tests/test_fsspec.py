@@ -6,6 +6,7 @@ import io
 import itertools
 import multiprocessing
 import pickle
+import random
 import signal
 import socket
 import threading
@@ -116,12 +117,14 @@ def test_only_a_complete_file_is_published(spec, root, compression, kind, data, 
     with pytest.raises(KeyError), opened("w") as file:
         file.write(data[:2])
         raise KeyError
+    with opened("r") as file:
+        assert file.read() == data
     # fsspec's own wrapper for zip complains when it is collected.
     if not (by_url and compression == "zip"):
         opened("w").__enter__().write(data[:1])
-    gc.collect()
-    with opened("r") as file:
-        assert file.read() == data
+        gc.collect()
+        with opened("r") as file:
+            assert file.read() == data[:1]
 
 
 @pytest.mark.parametrize("compression", [None, "gzip"])
@@ -148,12 +151,24 @@ def test_a_transaction_may_exceed_the_memory_limit(fs, root):
 
 
 def test_an_outage_does_not_look_like_a_missing_file(fs):
+    async def first(levels):
+        return await anext(levels)
+
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         spec = fsspec.filesystem("gabion", masters=f"127.0.0.1:{closed.getsockname()[1]}", wait=0.1)
-        for call in [spec.exists, spec.isfile, spec.isdir, spec.find, spec.glob]:
+        mapper = spec.get_mapper("/m")
+        for call in [
+            *(spec.exists, spec.lexists, spec.isfile, spec.isdir, spec.find, spec.du, mapper.__delitem__),
+            lambda path: spec.glob(path + "*"),
+            lambda path: list(spec.walk(path)),
+            lambda path: asyncio.run(first(spec._walk(path))),
+            lambda path: spec.cat([path], on_error="omit"),
+            lambda path: mapper.getitems([path], on_error="omit"),
+            lambda path: mapper.clear(),
+        ]:
             with pytest.raises(gabionfs.UnavailableError):
-                call("/a*")
+                call("a")
 
 
 def test_a_cached_instance_follows_the_environment(spec, monkeypatch, cluster):
@@ -245,3 +260,95 @@ def test_an_existing_name_is_not_a_pattern(spec, root, tmp_path):
         copy(odd, f"{base}/tree", recursive=True)
         expected = {f"{base}/{name}": b"right" for name in ["file", "into/f", "tree/f", "tree/run[1]/f"]}
         assert {path: target.cat_file(path) for path in target.find(base)} == expected
+
+
+def write_by_url(path, **options):
+    with fsspec.open(f"gabion://{path}", "w", **options) as file:
+        file.write("new")
+
+
+WRITES = {
+    "fsspec.open": lambda spec, path, **options: write_by_url(path, **options),
+    "write_text": lambda spec, path, **options: spec.write_text(path, "new", **options),
+    "write_bytes": lambda spec, path, **options: spec.write_bytes(path, b"new", **options),
+    "pipe": lambda spec, path, **options: spec.pipe({path: b"new"}, **options),
+    "put": lambda spec, path, **options: spec.put(__file__, path, **options),
+    "touch": lambda spec, path, **options: spec.touch(path, **options),
+}
+CHANGES = WRITES | {"rm": lambda spec, path, **options: spec.rm(path, **options)}
+
+
+@pytest.mark.parametrize("change", CHANGES.values(), ids=CHANGES)
+def test_conditions_are_obeyed(spec, fs, root, change):
+    path = f"{root}/f"
+    stale, current = (fs.write_bytes(path, b"old").version for _ in range(2))
+    instances = len(type(spec)._cache)
+    with pytest.raises(gabionfs.PreconditionError):
+        change(spec, path, if_version=stale)
+    assert len(type(spec)._cache) == instances
+    with pytest.raises(FileExistsError if change in WRITES.values() else ValueError):
+        change(spec, path, overwrite=False)
+    for name in ["if_verison", "ifVersion", "IfMatch"]:
+        with pytest.raises(ValueError, match=name):
+            change(spec, path, **{name: stale})
+    with pytest.warns(RuntimeWarning, match="acl"):
+        change(spec, path, if_version=current, acl="private")
+    assert not fs.exists(path) or fs.read_bytes(path) != b"old"
+
+
+def test_other_conditions_and_modes_are_refused(spec, fs, root):
+    a, b = f"{root}/a", f"{root}/b"
+    spec.pipe({a: b"a", b: b"b"})
+    version = spec.ukey(a)
+    for call in [
+        lambda: spec.pipe_file(a, b"new", mode="append"),
+        lambda: spec.put_file(__file__, a, mode="Create"),
+        lambda: spec.cp(b, a, if_version=version),
+        lambda: spec.cp(b, a, mode="create"),
+        lambda: spec.mv(b, a, overwrite=False),
+        lambda: spec.rm(root, recursive=True, if_version=version),
+        lambda: spec.cat(b, if_version=version),
+        lambda: spec.open(b, version_id=version),
+        lambda: spec.open(b, "ab", if_version=version),
+    ]:
+        with pytest.raises(ValueError):
+            call()
+    assert spec.cat([a, b]) == {a: b"a", b: b"b"}
+
+
+@pytest.mark.parametrize("name", ["master", "Masters", "keyfile", "key-file", "TLS"])
+def test_a_misspelt_option_does_not_select_the_default_cluster(fs, name):
+    with pytest.raises(ValueError, match="did you mean"):
+        fsspec.filesystem("gabion", **{name: "x"})
+
+
+@pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
+def test_every_write_joins_a_transaction(spec, root, write):
+    with pytest.raises(KeyError), spec.transaction:
+        write(spec, f"{root}/lost")
+        raise KeyError
+    with spec.transaction:
+        write(spec, f"{root}/kept", replicas=2)
+        assert spec.ls(root) == []
+    assert [(entry.name, entry.replicas) for entry in spec.client.scandir(root)] == [("kept", 2)]
+
+
+@pytest.mark.parametrize("by_url", [False, True])
+@pytest.mark.parametrize("failure", [KeyError, OSError], ids=["exception", "quota"])
+def test_a_failed_append_leaves_a_compressed_log_readable(spec, fs, root, by_url, failure):
+    def append(*lines, error=None):
+        with (fsspec if by_url else spec).open(f"gabion://{root}/log", "ab", compression="gzip") as log:
+            log.writelines(lines)
+            if error:
+                raise error
+
+    fs.set_quota(root, max_size=4_700_000 if failure is OSError else 1 << 30)
+    lines = [random.randbytes(100_000) for _ in range(50)]
+    append(b"first")
+    with pytest.raises(failure):
+        append(*lines, error=KeyError)
+    fs.remove_quota(root)
+    append(b"third")
+    stored = spec.open(f"{root}/log", compression="gzip").read()
+    kept = len(lines) if failure is KeyError else len(stored) // 100_000
+    assert stored == b"".join([b"first", *lines[:kept], b"third"])

@@ -7,9 +7,12 @@ import pandas as pd
 import polars as pl
 import pyarrow as pa
 import pyarrow.dataset as ds
+import pyarrow.fs
 import pyarrow.parquet as pq
 import pytest
 import zarr
+
+pytestmark = pytest.mark.filterwarnings("error:Gabion's .* has no option")
 
 ROWS = 3000
 FRAME = pd.DataFrame({"id": range(ROWS), "part": np.arange(ROWS) % 3, "text": [f"rów {n}" for n in range(ROWS)]})
@@ -58,7 +61,21 @@ def test_a_failed_export_keeps_the_previous_file(fs, spec, root):
     assert fs.read_bytes(f"{root}/f") == b"previous"
     # The writer's finaliser closes the file.
     pq.ParquetWriter(f"{root}/f", TABLE.schema, filesystem=spec).write_table(TABLE)
-    assert fs.read_bytes(f"{root}/f") == b"previous"
+    assert pq.read_table(f"{root}/f", filesystem=spec).num_rows == ROWS
+
+
+def test_duckdb_exports_a_database_whose_files_it_never_closes(spec, root):
+    for statement in ["CREATE TABLE t AS SELECT 7; EXPORT", "IMPORT"]:
+        with duckdb.connect(config={"autoinstall_known_extensions": False}) as db:
+            db.register_filesystem(spec)
+            db.execute(f"{statement} DATABASE 'gabion://{root}/db'")
+            assert db.sql("FROM t").fetchall() == [(7,)]
+
+
+def test_pyarrow_notices_a_full_quota_although_it_ignores_close(fs, spec, root):
+    fs.set_quota(root, max_size=10)
+    with pytest.raises(OSError, match="quota"):
+        pyarrow.fs.copy_files(__file__, f"{root}/f", destination_filesystem=spec)
 
 
 def test_pyarrow_reads_a_dataset_and_its_snapshot(fs, spec, root):

@@ -1,10 +1,12 @@
-"""File objects: `opening` chooses the class for a mode, and `upload` decides whether a new file is published."""
+"""File objects: `opening` chooses the class for a mode, and `output` decides whether written data is kept."""
 
 import errno
 import operator
 import os
 
 CLOSED = "I/O operation on closed file"
+# Short writes are collected up to this size.
+BUFFER_BYTES = 1 << 20
 
 
 def seek_target(offset: int, whence: int, position: int, size: int) -> int:

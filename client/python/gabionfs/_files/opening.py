@@ -1,17 +1,18 @@
 """Turns the arguments of `open` into a file object."""
 
 import io
-import os
-import tempfile
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal, Self, TypeAlias
 
 from .._arguments import WriteOptions, remote_file
 from .._settings import Connector
 from .._values import Entry
 from .._waiting import BLOCKING, Waiter, run, wait
+from .compressed import CompressedLog, CompressedUpload, Compressor
+from .in_place import Edit, Log
+from .output import Output
 from .reading import BLOCK_BYTES, AsyncReadableFile, ReadableFile
-from .upload import Upload
-from .writing import AppendedFile, EditedFile, NewFile, SpooledFile, WritableFile
+from .upload import SpooledUpload, Upload
+from .writing import WritableFile
 
 TextMode: TypeAlias = Literal["r", "w", "x", "a", "rt", "wt", "xt", "at", "r+", "w+", "x+", "a+"]
 WriteMode: TypeAlias = Literal["wb", "xb", "ab", "r+b", "w+b", "x+b", "a+b", "rb+", "wb+", "xb+", "ab+"]
@@ -28,6 +29,8 @@ class Mode:
             raise ValueError("parents and replicas apply only when a file is created")
         self.binary = self.action + ("b+" if "+" in text else "b")
         self.options = WriteOptions(self.action == "w", if_version, parents, replicas)
+        self.compressor: Compressor | None = None
+        self.needs_commit = False
 
 
 async def start_reading(connector: Connector, waiter: Waiter, path: str) -> AsyncReadableFile:
@@ -36,22 +39,29 @@ async def start_reading(connector: Connector, waiter: Waiter, path: str) -> Asyn
 
 
 async def start_upload(connector: Connector, waiter: Waiter, path: str, mode: Mode) -> Upload:
-    return Upload(waiter, await waiter(connector.connection().create(remote_file(path), mode.options), path), path)
+    return Upload(path, waiter, await waiter(connector.connection().create(remote_file(path), mode.options), path))
+
+
+def _start_output(connector: Connector, path: str, mode: Mode) -> Output:
+    if mode.action == "r":
+        return Edit(path, *wait(connector.connection().edit(remote_file(path), None), path))
+    if mode.action == "a":
+        editor, size = wait(connector.connection().edit(remote_file(path), mode.options), path)
+        return CompressedLog(path, editor, size, mode.compressor) if mode.compressor else Log(path, editor, size)
+    upload = run(start_upload(connector, BLOCKING, path, mode))
+    if mode.compressor:
+        return CompressedUpload(upload, mode.compressor)
+    return SpooledUpload(upload) if "+" in mode.binary and not upload.is_seekable else upload
 
 
 def open_binary(connector: Connector, path: str, mode: Mode, buffering: int) -> ReadableFile | WritableFile:
     if mode.binary == "rb":
         return ReadableFile(run(start_reading(connector, BLOCKING, path)), buffering if buffering > 1 else BLOCK_BYTES)
-    if mode.action in ("r", "a"):
-        kind, create = (AppendedFile, mode.options) if mode.action == "a" else (EditedFile, None)
-        file = kind(path, mode.binary, *wait(connector.connection().edit(remote_file(path), create), path))
-        file._flushes_each_write = buffering == 0
-        return file
-    upload = run(start_upload(connector, BLOCKING, path, mode))
-    if "+" not in mode.binary:
-        return NewFile(path, mode.binary, upload)
-    with tempfile.TemporaryFile() as spool:
-        return SpooledFile(path, mode.binary, upload, os.dup(spool.fileno()))
+    output = _start_output(connector, path, mode)
+    output.needs_commit = mode.needs_commit
+    file = WritableFile(output, mode.binary)
+    file._flushes_each_write = buffering == 0
+    return file
 
 
 class TextFile(io.TextIOWrapper):
@@ -85,6 +95,10 @@ class TextFile(io.TextIOWrapper):
         settings["write_through"] = True
         super().reconfigure(**settings)
 
+    def __enter__(self) -> Self:
+        self._binary.__enter__()
+        return self
+
     def __exit__(self, *exception: Any) -> None:
         self._binary.__exit__(*exception)
 
@@ -97,9 +111,9 @@ def open_text(
     path: str,
     mode: Mode,
     buffering: int,
-    encoding: str | None,
-    errors: str | None,
-    newline: str | None,
+    encoding: str | None = None,
+    errors: str | None = None,
+    newline: str | None = None,
 ) -> TextFile:
     if buffering == 0:
         raise ValueError("can't have unbuffered text I/O")

@@ -106,7 +106,8 @@ class ReadableFile(io.BufferedReader):
         self.size = file.size
 
     def __reduce_ex__(self, protocol: object) -> tuple[Any, ...]:
-        return _reopen, (self._file._connector, self.entry, self._file._bookmark, self.tell())
+        # Libraries such as xarray keep a closed file in their results. As in fsspec, its copy is open.
+        return _reopen, (self._file._connector, self.entry, self._file._bookmark, 0 if self.closed else self.tell())
 
 
 def _reopen(connector: Connector, entry: Entry, bookmark: str, position: int) -> ReadableFile:

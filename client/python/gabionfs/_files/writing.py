@@ -1,24 +1,25 @@
-"""Blocking files that are open for writing.
+"""The file objects for writing, blocking and for asyncio.
 
 They do their own buffering. `io.BufferedWriter` would split a record, and it cannot be closed without a flush.
 """
 
 import io
-import os
 import threading
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, BinaryIO
+from collections.abc import Callable, Coroutine
+from contextlib import nullcontext
+from typing import TYPE_CHECKING, Any, BinaryIO, Self
 
 from .._arguments import Buffer, byte_view
-from .._native import Editor
 from .._values import Entry
-from .._waiting import run, wait
-from . import CLOSED, file_offset, seek_target, url
+from .._waiting import run
+from . import CLOSED, file_offset, url
+from .collection import watch
+from .output import Output
 from .reading import BLOCK_BYTES
-from .upload import BUFFER_BYTES, Guard, Upload
 
 # `readline` copies all that `peek` returns, so a short result keeps short lines cheap.
 _PEEK_BYTES = 1024
+_NOTHING_CACHED = (0, b"")
 
 
 if TYPE_CHECKING:
@@ -31,79 +32,36 @@ else:
 class WritableFile(_Base):
     """A binary file that is open for writing.
 
-    A new file appears atomically when it is closed. An exception or garbage collection discards it instead.
+    A new file appears atomically when it is closed or garbage collected. An exception discards it instead.
     """
 
     name: str
     mode: str
-    entry: Entry | None = None
-    """The new file, once it has been published."""
 
-    def __init__(self, path: str, mode: str, size: int = 0) -> None:
-        self.name = url(path)
+    def __init__(self, output: Output, mode: str) -> None:
+        self.name = url(output.path)
         self.mode = mode
-        self._path = path
-        self._guard = Guard(path)
+        self._output = output
         self._lock = threading.RLock()
-        self._position = 0
-        self._size = size
-        self._cached = (0, b"")
-        self._is_closed = False
-        self._is_orphan = False
-        self._is_seekable = True
+        self._cached = _NOTHING_CACHED
+        self._is_wrapper_collected = False
         self._expects_text_wrapper = False
         self._flushes_each_write = False
-
-    # Each mode implements the following steps.
-
-    def _write(self, data: bytes | memoryview) -> None:
-        """Write at the position, and leave advancing it to the caller."""
-        raise NotImplementedError
-
-    def _read(self, length: int) -> bytes:
-        raise io.UnsupportedOperation("read")
-
-    def _truncate(self, size: int) -> None:
-        raise io.UnsupportedOperation("truncate")
-
-    def _flush(self) -> None:
-        """Store the buffered writes, unless that would publish a new file."""
-
-    def _finish(self) -> None:
-        self._flush()
-
-    def _release(self) -> None:
-        """Free the resources, whether or not the file was finished."""
-
-    def _has_unsaved_data(self) -> bool:
-        return True
-
-    def _abandon(self) -> bool:
-        """Close the file after its program has failed. Return whether data was discarded."""
-        self.discard()
-        return self._has_unsaved_data()
-
-    def _check(self) -> None:
-        if self._is_closed:
-            raise ValueError(CLOSED)
-        self._guard.check_writes()
+        self._finaliser = watch(self, output)
 
     def _own_lock(self) -> "threading.RLock":
         # A child must fail before it waits for a lock that it may have inherited in the locked state.
-        self._guard.check_process()
+        self._output.guard.check_process()
         return self._lock
 
-    def _begin_change(self) -> None:
-        """Count a change as failed until `_end_change`. An exception in between leaves the file unusable."""
-        self._check()
-        self._guard.has_failed, self._cached = True, (0, b"")
-
-    def _end_change(self) -> None:
-        self._guard.has_failed = False
+    @property
+    def entry(self) -> Entry | None:
+        """The new file, once it has been published."""
+        return self._output.entry
 
     @property
     def closed(self) -> bool:
-        return self._is_closed
+        return self._output.is_closed
 
     def writable(self) -> bool:
         return True
@@ -113,82 +71,70 @@ class WritableFile(_Base):
 
     def seekable(self) -> bool:
         # A text wrapper offers `tell` and writes a byte order mark only if the file is seekable when it is wrapped.
-        return self._is_seekable or (self._expects_text_wrapper and self._position == 0)
+        return self._output.is_seekable or (self._expects_text_wrapper and self._output.position == 0)
 
     def write(self, data: Buffer, /) -> int:
         if isinstance(data, bytes):
-            return self._write_and_advance(data)
+            return self._write(data)
         with byte_view(data) as view:
-            return self._write_and_advance(view)
+            return self._write(view)
 
-    def _write_and_advance(self, data: bytes | memoryview) -> int:
+    def _write(self, data: bytes | memoryview) -> int:
         with self._own_lock():
-            self._begin_change()
-            if data:
-                self._write(data)
-                self._position += len(data)
-                self._size = max(self._size, self._position)
+            self._cached = _NOTHING_CACHED
+            if not self._output.try_write(data):
+                run(self._output.write(data))
             if self._flushes_each_write:
-                self._flush()
-            self._end_change()
+                run(self._output.flush())
         return len(data)
 
     def flush(self) -> None:
         """Make the writes to an existing file durable. This never publishes a new file."""
-        if self._guard.is_unwinding() and (self._guard.has_failed or self._guard.is_inherited()):
+        guard = self._output.guard
+        if (guard.has_failed or guard.is_inherited()) and guard.is_unwinding():
             # Wrappers flush when they are closed, and a second error would hide the first.
             return
         with self._own_lock():
-            self._begin_change()
-            self._flush()
-            self._end_change()
+            self._cached = _NOTHING_CACHED
+            run(self._output.flush())
 
     def truncate(self, size: int | None = None, /) -> int:
         with self._own_lock():
-            size = file_offset(self._position if size is None else size)
-            if self._is_seekable or size != self._size:
-                self._require_seekable()
-                self._begin_change()
-                self._truncate(size)
-                self._size = size
-                self._end_change()
+            self._cached = _NOTHING_CACHED
+            size = file_offset(self._output.position if size is None else size)
+            run(self._output.truncate(size))
             return size
 
     def tell(self) -> int:
-        if self._is_closed:
+        if self.closed:
             raise ValueError(CLOSED)
-        return self._position
+        return self._output.position
 
     def seek(self, offset: int, whence: int = 0, /) -> int:
         with self._own_lock():
-            self._require_seekable()
-            self._position = seek_target(offset, whence, self.tell(), self._size)
-            return self._position
-
-    def _require_seekable(self) -> None:
-        if not self._is_seekable:
-            raise io.UnsupportedOperation(f"cannot seek in {self._path}, which is being streamed; use the mode 'w+b'")
+            return self._output.seek(offset, whence)
 
     def _look(self, size: int | None) -> bytes:
         """Return the bytes at the position without advancing it."""
-        self._check()
+        output = self._output
+        output.check()
         if not self.readable():
             raise io.UnsupportedOperation("read")
-        left = max(self._size - self._position, 0)
+        left = max(output.size - output.position, 0)
         size = left if size is None or size < 0 else min(size, left)
         if size >= BLOCK_BYTES:
-            return self._read(size)
+            return run(output.read(size))
         start, block = self._cached
-        if not start <= self._position <= start + len(block) - size:
-            block = self._read(BLOCK_BYTES)
-            start = self._position
+        if not start <= output.position <= start + len(block) - size:
+            block = run(output.read(BLOCK_BYTES))
+            start = output.position
             self._cached = start, block
-        return block[self._position - start : self._position - start + size]
+        return block[output.position - start : output.position - start + size]
 
     def read(self, size: int | None = -1, /) -> bytes:
         with self._own_lock():
             data = self._look(size)
-            self._position += len(data)
+            self._output.position += len(data)
             return data
 
     def read1(self, size: int = -1, /) -> bytes:
@@ -198,57 +144,39 @@ class WritableFile(_Base):
         with self._own_lock():
             return self._look(max(size, _PEEK_BYTES))
 
+    def _end(self, step: Callable[..., Coroutine[Any, Any, None]], *arguments: object) -> None:
+        with nullcontext() if self._output.guard.is_inherited() else self._lock:
+            run(step(*arguments))
+
     def commit(self) -> None:
         """Store the data and close the file, even during an exception."""
-        with self._own_lock():
-            try:
-                self._check()
-                self._finish()
-            finally:
-                self.discard()
+        self._end(self._output.commit)
 
     def discard(self) -> None:
         """Close the file. A new file does not appear, and an existing one loses the writes that were not flushed."""
-        if self._guard.is_inherited():
-            self._is_closed = True
-            return
-        with self._lock:
-            if not self._is_closed:
-                self._is_closed = True
-                self._release()
+        self._end(self._output.discard)
 
     def close(self) -> None:
-        """Store the data and close the file. During an exception, discard the data with a warning.
-
-        Wrappers and `finally` blocks call this after a failure too, without passing on the exception.
-        """
-        if self._is_closed:
-            return
-        self._is_orphan = self._is_orphan or self._guard.is_collected()
-        if self._is_orphan:
-            if self._abandon():
-                self._guard.warn_unclosed()
-        elif self._guard.is_unwinding():
-            if self._abandon():
-                self._guard.warn_unwinding()
+        """Store the data and close the file. During an exception, discard the data with a warning."""
+        if self._is_wrapper_collected:
+            # The wrapper's finaliser hides exceptions in both directions. The file's owner or collection decides.
+            self._is_wrapper_collected, self._output.is_closed = False, True
         else:
-            self.commit()
+            self._end(self._output.close)
+
+    def __enter__(self) -> Self:
+        self._output.may_be_cut_off = True
+        return super().__enter__()
 
     def __exit__(self, kind: object, error: object, traceback: object) -> None:
-        if self._is_closed:
-            return
-        if kind is None:
-            self.commit()
-        elif self._abandon():
-            self._guard.warn_if_silent(error)
+        self._end(self._output.end_block, kind if error is None else error)
 
     def _dealloc_warn(self, wrapper: object) -> None:
         """The wrappers of `io` call this before `close` if they are being garbage collected."""
-        self._is_orphan = True
+        self._is_wrapper_collected = True
 
     def __del__(self) -> None:
-        self._is_orphan = True
-        self.close()
+        """Leave the file open for the finalisers of its wrappers. `_finaliser` ends it after them."""
 
     def __reduce_ex__(self, protocol: object) -> str:
         raise TypeError(f"cannot pickle {self.name}, because it is open for writing")
@@ -257,125 +185,65 @@ class WritableFile(_Base):
         return f"<gabionfs.WritableFile name={self.name!r} mode={self.mode!r}>"
 
 
-class NewFile(WritableFile):
-    """The modes `w` and `x`, which stream to the cluster."""
+class AsyncWritableFile:
+    """A new binary file, which one task at a time can write. It is published under the same rules as a `WritableFile`."""
 
-    def __init__(self, path: str, mode: str, upload: Upload) -> None:
-        super().__init__(path, mode)
-        self._upload = upload
-        self._is_seekable = False
+    def __init__(self, output: Output) -> None:
+        self.name = url(output.path)
+        self._output = output
+        self._is_writing = False
+        self._was_shared = False
+        self._finaliser = watch(self, output)
 
-    def _write(self, data: bytes | memoryview) -> None:
-        if not self._upload.try_buffer(data):
-            run(self._upload.write(data))
+    @property
+    def closed(self) -> bool:
+        return self._output.is_closed
 
-    def _finish(self) -> None:
-        self.entry = run(self._upload.finish())
+    @property
+    def entry(self) -> Entry | None:
+        """The new file, once it has been published."""
+        return self._output.entry
 
-    def _release(self) -> None:
-        # The garbage collector must not wait for the masters. Dropping the upload aborts it in the background.
-        if self.entry is None and not self._is_orphan:
-            run(self._upload.abort())
-        del self._upload
+    def _check(self) -> None:
+        self._output.guard.check_process()
+        if self._is_writing:
+            self._was_shared = True
+            raise RuntimeError(f"another task is writing to {self.name}")
 
+    async def write(self, data: Buffer, /) -> int:
+        with byte_view(data) as view:
+            self._check()
+            self._is_writing = True
+            try:
+                await self._output.write(view)
+            finally:
+                self._is_writing = False
+                # The file lacks the data of a write that was refused meanwhile.
+                self._output.guard.has_failed |= self._was_shared
+            return len(view)
 
-class SpooledFile(NewFile):
-    """The modes `w+` and `x+`. The content stays in an unnamed local file until it is published."""
+    def tell(self) -> int:
+        return self._output.position
 
-    def __init__(self, path: str, mode: str, upload: Upload, spool: int) -> None:
-        super().__init__(path, mode, upload)
-        # A file object would flush or seek when a forked child closes it, and so disturb the parent.
-        self._spool = spool
-        self._is_seekable = True
+    def seek(self, offset: int, whence: int = 0, /) -> int:
+        self._check()
+        return self._output.seek(offset, whence)
 
-    def _write(self, data: bytes | memoryview) -> None:
-        done = 0
-        while done < len(data):
-            done += os.pwrite(self._spool, data[done:], self._position + done)
+    async def commit(self) -> None:
+        """Publish and close the file, even during an exception."""
+        await self._output.commit()
 
-    def _read(self, length: int) -> bytes:
-        return b"".join(self._pieces(self._position, self._position + length))
+    async def discard(self) -> None:
+        """Close the file without publishing it."""
+        await self._output.discard()
 
-    def _pieces(self, start: int, end: int) -> Iterator[bytes]:
-        while piece := os.pread(self._spool, min(end - start, BUFFER_BYTES), start):
-            start += len(piece)
-            yield piece
+    async def close(self) -> None:
+        """Publish and close the file. During an exception, discard it with a warning."""
+        await self._output.close()
 
-    def _truncate(self, size: int) -> None:
-        os.ftruncate(self._spool, size)
+    async def __aenter__(self) -> Self:
+        self._output.may_be_cut_off = True
+        return self
 
-    def _finish(self) -> None:
-        for piece in self._pieces(0, self._size):
-            super()._write(piece)
-        super()._finish()
-
-    def _release(self) -> None:
-        os.close(self._spool)
-        super()._release()
-
-
-class EditedFile(WritableFile):
-    """The mode `r+`, which changes a file in place."""
-
-    def __init__(self, path: str, mode: str, editor: Editor, size: int) -> None:
-        super().__init__(path, mode, size)
-        self._editor = editor
-        self._is_dirty = False
-
-    def _write(self, data: bytes | memoryview) -> None:
-        self._is_dirty = True
-        for done in range(0, len(data), BUFFER_BYTES):
-            wait(self._editor.write(self._position + done, bytes(data[done : done + BUFFER_BYTES])), self._path)
-
-    def _read(self, length: int) -> bytes:
-        return wait(self._editor.read(self._position, length), self._path)
-
-    def _truncate(self, size: int) -> None:
-        self._flush()
-        wait(self._editor.truncate(size), self._path)
-
-    def _flush(self) -> None:
-        self._size = wait(self._editor.flush(), self._path)
-        self._is_dirty = False
-
-    def _has_unsaved_data(self) -> bool:
-        return self._is_dirty
-
-    def _release(self) -> None:
-        del self._editor
-
-
-class AppendedFile(EditedFile):
-    """The modes `a` and `a+`. Each flush appends one record, which consists of whole writes."""
-
-    def __init__(self, path: str, mode: str, editor: Editor, size: int) -> None:
-        super().__init__(path, mode, editor, size)
-        self._position = size
-        self._record = bytearray()
-
-    def _write(self, data: bytes | memoryview) -> None:
-        # `print` writes a line in several calls, so a record ends after a newline if there is one soon enough.
-        if len(self._record) >= (1 if self._record.endswith(b"\n") else 4) * BUFFER_BYTES:
-            self._flush()
-        self._record += data
-        self._position = self._size
-
-    def _read(self, length: int) -> bytes:
-        self.flush()
-        return super()._read(length)
-
-    def _flush(self) -> None:
-        record, self._record = bytes(self._record), bytearray()
-        if record:
-            was_at_end = self._position == self._size
-            self._size = wait(self._editor.append(record), self._path)
-            if was_at_end:
-                self._position = self._size
-
-    def _abandon(self) -> bool:
-        # The last lines of a log matter most after a failure.
-        if self._guard.has_failed or self._guard.is_inherited():
-            self.discard()
-        else:
-            self.commit()
-        return False
+    async def __aexit__(self, kind: object, error: object, traceback: object) -> None:
+        await self._output.end_block(kind if error is None else error)

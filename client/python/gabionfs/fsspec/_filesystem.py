@@ -5,8 +5,9 @@ import inspect
 import os
 import posixpath
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import suppress
+from dataclasses import asdict
 from datetime import UTC, datetime
 from glob import has_magic
 from typing import Any, TypeAlias
@@ -18,17 +19,23 @@ from fsspec.core import get_compression
 from fsspec.implementations.local import make_path_posix
 from fsspec.utils import isfilelike, stringify_path
 
-from .. import Client, Entry, Error, Progress
+from .. import AsyncWritableFile, Client, Entry, Error, Progress
 from .._arguments import Buffer, remote
-from .._files.opening import TextFile
+from .._files import BUFFER_BYTES
+from .._files.opening import Mode, open_binary, open_text, start_upload
+from .._files.output import Output
+from .._waiting import BLOCKING, IN_LOOP, run
 from ._blocking import blocking, end_with_call
-from ._layered import LayeredFile
+from ._omission import OMITTED, Mapper, walk_options
+from ._options import require_one_of, take
 
 Info: TypeAlias = dict[str, Any]
 Bound: TypeAlias = int | None
 
 _CLIENT_OPTIONS = frozenset(inspect.signature(Client).parameters)
-_WRITE_OPTIONS = ("if_version", "replicas")
+_CONDITIONS = ("if_version", "overwrite")
+_WRITE_OPTIONS = (*_CONDITIONS, "replicas")
+_UPLOAD_MODES = {"overwrite": "wb", "create": "xb", "w": "wb", "wb": "wb", "x": "xb", "xb": "xb"}
 _TEXT_OPTIONS = ("encoding", "errors", "newline")
 
 
@@ -39,11 +46,36 @@ class _Environment:
         return [os.environ.get(name) for name in ("GABION_MASTERS", "GABION_KEY_FILE", "GABION_TLS")]
 
 
-class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
+class _Instances(type(AsyncFileSystem)):  # type: ignore[misc]
+    def __call__(cls, *args: Any, **options: Any) -> Any:
+        # fsspec would keep an instance for every version that a program ever passes to `fsspec.open`.
+        if options.get("if_version") is not None:
+            options["skip_instance_cache"] = True
+        return super().__call__(*args, **options)
+
+
+class _Pending:
+    """Lets a transaction, which blocks, end a file that was written in an event loop."""
+
+    def __init__(self, file: AsyncWritableFile) -> None:
+        self._file = file
+
+    def _output(self) -> Output:
+        self._file._output.wait = BLOCKING
+        return self._file._output
+
+    def commit(self) -> None:
+        run(self._output().commit())
+
+    def discard(self) -> None:
+        run(self._output().discard())
+
+
+class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[misc]
     """A Gabion cluster. `gabion://a/b` and `gabion:///a/b` both mean the path `/a/b`.
 
-    It takes the keyword arguments of `gabionfs.connect`. With `trash=False`, `rm` deletes permanently. Writes create
-    missing directories, and nothing is cached.
+    It takes the keyword arguments of `gabionfs.connect`. With `trash=False`, `rm` deletes permanently. `if_version`,
+    `overwrite` and `replicas` apply to every write. Writes create missing directories, and nothing is cached.
     """
 
     protocol = "gabion"
@@ -54,7 +86,12 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
 
     def __init__(self, *, trash: bool = True, batch_size: int | None = 64, **options: Any) -> None:
         super().__init__(batch_size=batch_size, **options)
-        self.client = Client(**_only(options, _CLIENT_OPTIONS))
+        settings = take("file system", options, "trash", *_CLIENT_OPTIONS, *_WRITE_OPTIONS)
+        # `fsspec.open` passes its options to the file system instead of to `open`.
+        self._write_options = {name: settings.pop(name) for name in _WRITE_OPTIONS if name in settings}
+        # Such an instance shares the connections and the transaction of the one without these options.
+        self._base: GabionFileSystem | None = GabionFileSystem(**settings) if self._write_options else None
+        self.client: Client = self._base.client if self._base else Client(**settings)
         self._aio = self.client.aio
         self._trash = trash
 
@@ -68,13 +105,21 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
             return [cls._strip_protocol(item) for item in path]
         return "/" + "/".join(name for name in remote(stringify_path(path)).split("/") if name not in ("", "."))
 
+    def _open_transaction(self) -> Any:
+        return next((fs.transaction for fs in (self, self._base) if fs and fs._intrans), None)
+
+    def _with_defaults(self, options: dict[str, Any], names: Iterable[str] = _WRITE_OPTIONS) -> dict[str, Any]:
+        return {name: value for name, value in self._write_options.items() if name in names} | options
+
     async def _info(self, path: str, **kwargs: Any) -> Info:
+        take("info", kwargs)
         path = self._strip_protocol(path)
         return _describe(await self._aio.stat(path)) | {"name": path}
 
     # fsspec's versions of these methods would report an outage as a missing file.
 
     async def _exists(self, path: str, **kwargs: Any) -> bool:
+        take("exists", kwargs)
         return await self._aio.exists(self._strip_protocol(path))
 
     async def _isfile(self, path: str) -> bool:
@@ -82,6 +127,42 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
 
     async def _isdir(self, path: str) -> bool:
         return await self._aio.isdir(self._strip_protocol(path))
+
+    def walk(
+        self, path: str, maxdepth: int | None = None, topdown: bool = True, on_error: Any = None, **kwargs: Any
+    ) -> Any:
+        return super().walk(path, maxdepth, topdown, **walk_options(on_error, kwargs))
+
+    async def _walk(self, path: str, *args: Any, on_error: Any = None, **kwargs: Any) -> AsyncIterator[Any]:
+        async for level in super()._walk(path, *args, **walk_options(on_error, kwargs)):
+            yield level
+
+    async def _cat(self, path: Any, recursive: bool = False, on_error: str = "raise", *args: Any, **kwargs: Any) -> Any:
+        require_one_of("on_error", on_error, ("raise", "omit", "return"))
+        found = await super()._cat(path, recursive, "return" if on_error == "omit" else on_error, *args, **kwargs)
+        if on_error != "omit":
+            return found
+        if isinstance(found, dict):
+            found = {name: data for name, data in found.items() if not isinstance(data, OMITTED)}
+        for data in found.values() if isinstance(found, dict) else [found]:
+            if isinstance(data, Exception):
+                raise data
+        return found
+
+    def get_mapper(self, root: str = "", *args: Any, **kwargs: Any) -> Mapper:
+        return Mapper(root, self, *args, **kwargs)
+
+    def lexists(self, path: str, **kwargs: Any) -> bool:
+        return self.exists(path, **kwargs) or self.islink(path)
+
+    def islink(self, path: str) -> bool:
+        return self.client.islink(self._strip_protocol(path))
+
+    def symlink(self, src: str, dst: str) -> None:
+        self.client.symlink(*self._strip_protocol([src, dst]))
+
+    def chmod(self, path: str, mode: int) -> None:
+        self.client.chmod(self._strip_protocol(path), mode)
 
     async def _listed(self, entry: Entry) -> Info:
         """Describe an entry of a directory. A symlink to a file counts as that file, so that datasets include it."""
@@ -92,6 +173,7 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
         return _describe(entry)
 
     async def _ls(self, path: str, detail: bool = True, **kwargs: Any) -> list[Any]:
+        take("ls", kwargs, "walk_errors")
         try:
             listing = self._aio.scandir(self._strip_protocol(path))
             return [await self._listed(entry) if detail else entry.path async for entry in listing]
@@ -102,17 +184,22 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
     async def _find(
         self, path: str, maxdepth: int | None = None, withdirs: bool = False, detail: bool = False, **kwargs: Any
     ) -> Any:
+        # `glob` passes the beginning of its pattern as `prefix`, and filters the result itself.
+        options = take("find", kwargs, "prefix", "on_error")
         found = []
         with suppress(FileNotFoundError, NotADirectoryError):
             found.append(top := await self._info(path))
             if top["type"] == "directory":
                 found += [await self._listed(entry) async for entry in self._aio.find(top["name"], maxdepth=maxdepth)]
+        if not found and options.get("on_error") == "raise":
+            await self._info(path)
         by_name = {info["name"]: info for info in found if withdirs or info["type"] != "directory"}
         return dict(sorted(by_name.items())) if detail else sorted(by_name)
 
     async def _du(
         self, path: str, total: bool = True, maxdepth: int | None = None, withdirs: bool = False, **kwargs: Any
     ) -> int | dict[str, int]:
+        take("du", kwargs)
         if total and maxdepth is None:
             return await self._aio.getsize(self._strip_protocol(path))
         sizes = {name: info["size"] for name, info in (await self._find(path, maxdepth, withdirs, True)).items()}
@@ -121,17 +208,26 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
     def modified(self, path: str) -> datetime:
         return datetime.fromtimestamp(self.info(path)["mtime"], UTC)
 
+    def created(self, path: str) -> datetime:
+        """Return the time of the last change to the inode, as `LocalFileSystem` does on Linux."""
+        return datetime.fromtimestamp(self.client.stat(self._strip_protocol(path)).st_ctime, UTC)
+
     def ukey(self, path: str) -> str:
         return self.client.stat(self._strip_protocol(path)).version
 
     def touch(self, path: str, truncate: bool = True, **kwargs: Any) -> None:
         try:
             self.open(path, "wb" if truncate else "xb", **kwargs).close()
-        except FileExistsError:
+        except (FileExistsError, IsADirectoryError):
+            if truncate:
+                raise
             self.client.utime(self._strip_protocol(path))
 
     async def _mkdir(self, path: str, create_parents: bool = True, **kwargs: Any) -> None:
-        await (self._makedirs(path) if create_parents else self._aio.mkdir(self._strip_protocol(path)))
+        if create_parents:
+            await self._aio.makedirs(self._strip_protocol(path), **take("mkdir", kwargs, "mode", "exist_ok"))
+        else:
+            await self._aio.mkdir(self._strip_protocol(path), **take("mkdir", kwargs, "mode"))
 
     async def _makedirs(self, path: str, exist_ok: bool = False) -> None:
         await self._aio.makedirs(self._strip_protocol(path), exist_ok=exist_ok)
@@ -140,7 +236,10 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
         await self._aio.rmdir(self._strip_protocol(path))
 
     async def _rm_file(self, path: str, **kwargs: Any) -> None:
-        await self._aio.remove(self._strip_protocol(path), trash=self._trash)
+        await self._aio.remove(self._strip_protocol(path), **self._removal_options(kwargs))
+
+    def _removal_options(self, options: dict[str, Any]) -> dict[str, Any]:
+        return {"trash": self._trash} | take("rm", self._with_defaults(options, ["if_version"]), "trash", "if_version")
 
     async def _is_literal(self, path: str) -> bool:
         """Tell whether `path` has no wildcards, other than in the names of existing files and directories."""
@@ -220,15 +319,19 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
     async def _rm(
         self, path: str | list[str], recursive: bool = False, maxdepth: int | None = None, **kwargs: Any
     ) -> None:
+        options = self._removal_options(kwargs)
+
         async def remove(path: str) -> None:
             if not (recursive and (await self._aio.lstat(path)).is_dir()):
-                await self._rm_file(path)
+                await self._rm_file(path, **options)
+            elif "if_version" in options:
+                raise ValueError(f"cannot remove {path} with if_version, because it is a directory")
             elif maxdepth is None:
-                await self._aio.rmtree(path, trash=self._trash)
+                await self._aio.rmtree(path, **options)
             else:
                 async for entry in self._aio.find(path, maxdepth=maxdepth):
                     if not entry.is_dir():
-                        await self._rm_file(entry.path)
+                        await self._rm_file(entry.path, **options)
 
         await self._for_each(await self._matches(path), remove)
 
@@ -244,6 +347,7 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
     async def _mv(
         self, path1: Any, path2: Any, recursive: bool = False, maxdepth: int | None = None, **kwargs: Any
     ) -> None:
+        take("mv", self._with_defaults(kwargs, _CONDITIONS))
         if maxdepth is not None:
             raise ValueError("mv renames whole trees, so it takes no maxdepth")
         source, target = self._strip_protocol([path1, path2])
@@ -261,6 +365,7 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
             await self._mv_file(*pair)
 
     async def _cp_file(self, path1: str, path2: str, **kwargs: Any) -> None:
+        take("cp", self._with_defaults(kwargs, _CONDITIONS))
         if await self._isdir(path1):
             await self._makedirs(path2, exist_ok=True)
         else:
@@ -268,6 +373,7 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
 
     async def _cat_file(self, path: str, start: Bound = None, end: Bound = None, **kwargs: Any) -> bytes:
         end_with_call()
+        take("cat", kwargs)
         path, start = self._strip_protocol(path), start or 0
         if end is None or min(start, end) >= 0:
             return await self._aio.read_bytes(path, start, None if end is None else max(end - start, 0))
@@ -288,6 +394,7 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
         on_error: str = "return",
         **kwargs: Any,
     ) -> list[bytes | Error]:
+        take("cat_ranges", kwargs)
         if isinstance(paths, str):
             raise TypeError("cat_ranges takes a list of paths")
         bounds = [bound if isinstance(bound, Iterable) else [bound] * len(paths) for bound in (starts, ends)]
@@ -316,24 +423,67 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
                 if outcome is not None:
                     raise outcome
 
+    def _write_mode(self, call: str, mode: str, options: dict[str, Any]) -> Mode:
+        """Combine a mode of `open` with the options for writing."""
+        defaults = _CONDITIONS if "r" in mode else _WRITE_OPTIONS
+        given = take(call, self._with_defaults(options, defaults), "autocommit", *_WRITE_OPTIONS)
+        if not given.get("overwrite", True):
+            if "r" in mode:
+                raise ValueError(f"the mode {mode!r} does not work with overwrite=False")
+            mode = mode.replace("w", "x")
+        parsed = Mode(mode, given.get("if_version"), "r" not in mode, given.get("replicas"))
+        parsed.needs_commit = not given.get("autocommit", not self._open_transaction())
+        if parsed.needs_commit and parsed.action in ("a", "r"):
+            raise ValueError(f"the mode {mode!r} does not work in a transaction")
+        return parsed
+
+    def _upload_mode(self, call: str, mode: str, options: dict[str, Any]) -> Mode:
+        require_one_of("mode", mode, _UPLOAD_MODES)
+        parsed = self._write_mode(call, _UPLOAD_MODES[mode], options)
+        if parsed.needs_commit and not self._open_transaction():
+            raise ValueError(f"{call} needs a transaction for autocommit=False, because it returns no file to commit")
+        return parsed
+
+    async def _create(self, path: str, mode: Mode) -> AsyncWritableFile:
+        transaction = self._open_transaction() if mode.needs_commit else None
+        upload = await start_upload(self.client._connector, IN_LOOP, self._strip_protocol(path), mode)
+        upload.needs_commit = mode.needs_commit
+        file = AsyncWritableFile(upload)
+        if transaction is not None:
+            transaction.files.append(_Pending(file))
+        return file
+
     async def _pipe_file(self, path: str, value: Buffer, mode: str = "overwrite", **kwargs: Any) -> None:
         end_with_call()
-        path, options = self._strip_protocol(path), _only(kwargs, _WRITE_OPTIONS)
-        await self._aio.write_bytes(path, value, overwrite=mode != "create", parents=True, **options)
+        parsed = self._upload_mode("pipe", mode, kwargs)
+        if parsed.needs_commit:
+            async with await self._create(path, parsed) as file:
+                await file.write(value)
+        else:
+            await self._aio.write_bytes(self._strip_protocol(path), value, **asdict(parsed.options))
 
     async def _put_file(
         self, lpath: str, rpath: str, callback: Callback = DEFAULT_CALLBACK, mode: str = "overwrite", **kwargs: Any
     ) -> None:
         end_with_call()
+        parsed = self._upload_mode("put", mode, kwargs)
+        path, options = self._strip_protocol(rpath), parsed.options
         if os.path.isdir(lpath):
-            return await self._makedirs(rpath, exist_ok=True)
-        path, progress = self._strip_protocol(rpath), _reporter(callback)
-        await self._aio.upload(lpath, path, overwrite=mode != "create", parents=True, progress=progress)
+            await self._makedirs(path, exist_ok=True)
+        elif parsed.needs_commit or (options.if_version, options.replicas) != (None, None):
+            with open(lpath, "rb") as source:
+                callback.set_size(os.path.getsize(lpath))
+                async with await self._create(path, parsed) as file:
+                    while block := await asyncio.to_thread(source.read, BUFFER_BYTES):
+                        callback.relative_update(await file.write(block))
+        else:
+            await self._aio.upload(lpath, path, overwrite=options.overwrite, parents=True, progress=_reporter(callback))
 
     async def _get_file(
         self, rpath: str, lpath: Any = None, callback: Callback = DEFAULT_CALLBACK, outfile: Any = None, **kwargs: Any
     ) -> None:
         end_with_call()
+        options = take("get", kwargs, "overwrite")
         path, outfile = self._strip_protocol(rpath), lpath if isfilelike(lpath) else outfile
         if outfile is not None:
             callback.set_size(await self._size(path))
@@ -344,7 +494,7 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
             os.makedirs(lpath, exist_ok=True)
         else:
             os.makedirs(os.path.dirname(os.path.abspath(lpath)), exist_ok=True)
-            await self._aio.download(path, lpath, progress=_reporter(callback))
+            await self._aio.download(path, lpath, progress=_reporter(callback), **options)
 
     def open(
         self,
@@ -356,39 +506,40 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
         **kwargs: Any,
     ) -> Any:
         """Open a file as `Client.open` does. The client adapts its read-ahead, and ignores the options for caching."""
-        path, autocommit = self._strip_protocol(path), kwargs.pop("autocommit", not self._intrans)
-        compression = get_compression(path, compression)
-        if "r" in mode and "+" not in mode:
-            return super().open(path, mode, compression=compression, **kwargs)
-        if autocommit and compression is None:
-            return self._open(path, mode, **kwargs)
-        if "+" in mode or ("a" in mode and not autocommit):
-            raise ValueError(
-                f"the mode {mode!r} does not work {'with compression' if autocommit else 'in a transaction'}"
-            )
-        binary = self._open(path, mode.strip("bt") + "b", **_only(kwargs, _WRITE_OPTIONS))
-        file = LayeredFile(binary, compr[compression] if compression else None, autocommit)
-        if not autocommit and self._intrans:
-            self.transaction.files.append(file)
-        if "b" in mode:
-            return file
-        text = TextFile(file, write_through=True, **_only(kwargs, _TEXT_OPTIONS))
-        text.mode, text._binary = mode, file
-        return text
-
-    def _open(self, path: str, mode: str = "rb", **kwargs: Any) -> Any:
-        options = _only(kwargs, _WRITE_OPTIONS if "b" in mode else _WRITE_OPTIONS + _TEXT_OPTIONS)
         path = self._strip_protocol(path)
-        file = self.client.open(path, mode, parents="r" not in mode, **options)
+        opener = super().open if _is_reading(mode) else self._open
+        return opener(path, mode, compression=get_compression(path, compression), **kwargs)
+
+    def _open(self, path: str, mode: str = "rb", compression: str | None = None, **kwargs: Any) -> Any:
+        path, buffering = self._strip_protocol(path), kwargs.pop("buffering", -1)
+        text = {name: kwargs.pop(name, None) for name in _TEXT_OPTIONS}
+        if _is_reading(mode):
+            take("open for reading", self._with_defaults(kwargs, ["if_version"]), "autocommit")
+            parsed = Mode(mode, None, False, None)
+        else:
+            if compression and "+" in mode:
+                raise ValueError(f"the mode {mode!r} does not work with compression")
+            if compression == "zip" and "a" in mode:
+                # A second archive would hide the first.
+                mode = mode.replace("a", "x")
+            parsed = self._write_mode("open", mode, kwargs)
+            parsed.compressor = compr[compression] if compression else None
+        arguments = self.client._connector, path, parsed, buffering
+        file: Any = open_binary(*arguments) if parsed.is_binary else open_text(*arguments, **text)
         file.fs, file.path = self, path
         file._expects_text_wrapper = True
+        if parsed.needs_commit and (transaction := self._open_transaction()):
+            transaction.files.append(file)
         return file
 
     async def open_async(self, path: str, mode: Any = "rb", **kwargs: Any) -> Any:
         if kwargs.get("compression"):
             raise ValueError("open_async does not support compression")
-        options = _only(kwargs, _WRITE_OPTIONS)
-        return await self._aio.open(self._strip_protocol(path), mode, parents=mode != "rb", **options)
+        require_one_of("mode", mode, ("rb", "wb", "xb"))
+        if mode != "rb":
+            return await self._create(path, self._write_mode("open_async", mode, kwargs))
+        take("open_async for reading", self._with_defaults(kwargs, ["if_version"]))
+        return await self._aio.open(self._strip_protocol(path), "rb")
 
     cat = blocking("_cat")
     cat_file = blocking("_cat_file")
@@ -418,9 +569,8 @@ class GabionFileSystem(AsyncFileSystem):  # type: ignore[misc]
     sizes = blocking("_sizes")
 
 
-def _only(options: dict[str, Any], names: Iterable[str]) -> dict[str, Any]:
-    """Libraries pass the options of other file systems too, so unknown ones are not an error."""
-    return {name: options[name] for name in names if name in options}
+def _is_reading(mode: str) -> bool:
+    return "r" in mode and "+" not in mode
 
 
 def _describe(entry: Entry) -> Info:

@@ -1,0 +1,107 @@
+"""Tells from the state of the closing thread whether the program that wrote a file has failed."""
+
+import dis
+import errno
+import os
+import sys
+import threading
+import warnings
+from collections.abc import Iterator
+from types import FrameType
+
+from .._errors import build
+
+_POP_EXCEPT = dis.opmap["POP_EXCEPT"]
+# These functions catch the exception of which a thread or a child process dies.
+_LAST_HANDLERS = ("Thread._bootstrap_inner", "BaseProcess._bootstrap")
+
+_uncaught_at_exit: tuple[object, bool] | None = None
+
+
+class DiscardedFileWarning(RuntimeWarning):
+    """Data was discarded, because an exception or the end of the program has interrupted its writer."""
+
+
+def _mark(error: BaseException | None) -> object:
+    """Identify an exception. A reference to it would keep its frames alive, and with them the file."""
+    return None if error is None else vars(error).setdefault("_gabionfs_mark", object())
+
+
+def _uncaught() -> tuple[object, bool]:
+    """Return the mark of the last uncaught exception, and whether it has ended the program. A prompt survives one."""
+    if _uncaught_at_exit is not None:
+        return _uncaught_at_exit
+    traceback = getattr(sys, "last_traceback", None)
+    is_fatal = traceback is not None and traceback.tb_frame.f_back is None and not hasattr(sys, "ps1")
+    return _mark(getattr(sys, "last_value", None)), is_fatal
+
+
+def remember_uncaught() -> None:
+    """Call this at exit, because the interpreter forgets the exception before it frees the remaining objects."""
+    global _uncaught_at_exit
+    _uncaught_at_exit = _uncaught()
+
+
+def _callers() -> Iterator[FrameType]:
+    frame: FrameType | None = sys._getframe(2)
+    while frame is not None:
+        yield frame
+        frame = frame.f_back
+
+
+def _is_dying() -> bool:
+    """Return whether this thread is freeing the exception that has ended it or its child process."""
+    return any(
+        frame.f_code.co_qualname in _LAST_HANDLERS and frame.f_code.co_code[frame.f_lasti] == _POP_EXCEPT
+        for frame in _callers()
+    )
+
+
+def is_ending_block() -> bool:
+    """Return whether the caller works for a context manager whose block has ended, such as that of `fsspec.open`."""
+    return any(frame.f_code.co_name in ("__exit__", "__aexit__") for frame in _callers())
+
+
+class Guard:
+    """Knows whether the data of a writable file can be trusted to be complete."""
+
+    def __init__(self, path: str) -> None:
+        self.path = path
+        self.has_failed = False
+        self._pid = os.getpid()
+        # Earlier exceptions do not count, so that a handler can save a last checkpoint.
+        self._earlier = (None, _mark(sys.exception()), _uncaught()[0])
+
+    def is_inherited(self) -> bool:
+        return os.getpid() != self._pid
+
+    def has_died(self) -> bool:
+        """Return whether this is the main thread, and an exception that is newer than the file has ended it."""
+        uncaught, is_fatal = _uncaught()
+        return is_fatal and uncaught not in self._earlier and threading.get_ident() == threading.main_thread().ident
+
+    def is_unwinding(self) -> bool:
+        """Return whether this thread is handling, or has died of, an exception that is newer than the file."""
+        return _mark(sys.exception()) not in self._earlier or self.has_died() or _is_dying()
+
+    def distrusts_collection(self, propagating: BaseException | None) -> bool:
+        """Return whether an exception may be the reason why the file was never closed."""
+        if isinstance(propagating, StopIteration | StopAsyncIteration):
+            propagating = None
+        return self.is_unwinding() or any(mark not in self._earlier for mark in (_mark(propagating), _uncaught()[0]))
+
+    def check_process(self) -> None:
+        if self.is_inherited():
+            message = f"cannot write {self.path}: the file belongs to the parent process"
+            raise build(errno.EBADF, message, self.path, "INVALID_ARGUMENT", "open the file after the fork")
+
+    def check_writes(self) -> None:
+        if self.has_failed:
+            message = f"cannot write {self.path}: an earlier write failed or was interrupted"
+            raise build(errno.EIO, message, self.path, "INTERRUPTED", "open the file again")
+
+    def warn(self, reason: str) -> None:
+        """Report discarded data at the nearest caller outside this package."""
+        inside = (frame.f_globals.get("__package__") == __package__ for frame in _callers())
+        level = next((level for level, is_inside in enumerate(inside) if not is_inside), 1)
+        warnings.warn(f"discarded the writes to {self.path}: {reason}", DiscardedFileWarning, stacklevel=level)

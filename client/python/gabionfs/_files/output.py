@@ -1,0 +1,224 @@
+"""The state behind a writable file object, and the rules by which its data is stored or discarded."""
+
+import copy
+import errno
+import io
+import logging
+import threading
+
+from .._errors import Error, PreconditionError, build
+from .._values import Entry
+from .._waiting import BLOCKING, Waiter, run
+from . import CLOSED, seek_target
+from .guard import Guard, is_ending_block
+
+_log = logging.getLogger("gabionfs")
+
+
+class Output:
+    """Outlives its file object, so that it can still store the data when that object has been collected."""
+
+    is_seekable = True
+    is_log = False
+    """Whether the data is stored even after an exception. The last lines of a log matter most then."""
+
+    def __init__(self, path: str, size: int = 0, waiter: Waiter = BLOCKING) -> None:
+        self.path = path
+        self.size = size
+        self.position = 0
+        self.wait = waiter
+        self.guard = Guard(path)
+        self.entry: Entry | None = None
+        self.is_closed = False
+        self.has_ended = False
+        """Whether the data was stored or discarded. A closed file may still be waiting for that."""
+        self.needs_commit = False
+        """Whether closing leaves the decision to `commit` or `discard`, as in a transaction."""
+        self.may_be_cut_off = threading.current_thread().daemon
+        """Whether the writer has probably not finished if the file is still in use when the program exits."""
+        self._is_complete = False
+        self._was_abandoned = False
+        self._failure: Error | None = None
+
+    # Each mode implements the following steps.
+
+    def _try_write(self, data: bytes | memoryview) -> bool:
+        """Write at the position if that needs no waiting."""
+        return False
+
+    async def _write(self, data: bytes | memoryview) -> None:
+        """Write at the position, and call `_advance`."""
+        raise NotImplementedError
+
+    async def read(self, length: int) -> bytes:
+        """Return the bytes at the position without advancing it."""
+        raise io.UnsupportedOperation("read")
+
+    async def _truncate(self, size: int) -> None:
+        raise io.UnsupportedOperation("truncate")
+
+    async def _flush(self) -> None:
+        """Store the buffered writes, unless that would publish a new file."""
+
+    async def _complete(self) -> None:
+        """Write the last bytes of a file that is closed but must wait for `commit`."""
+
+    async def _finish(self) -> None:
+        await self._flush()
+
+    async def _release(self) -> None:
+        """Free the resources, whether or not the file was finished."""
+
+    def _has_unsaved_data(self) -> bool:
+        return True
+
+    def _advance(self, length: int) -> None:
+        self.position += length
+        self.size = max(self.size, self.position)
+
+    def check(self) -> None:
+        if self.is_closed:
+            raise ValueError(CLOSED)
+        self.guard.check_writes()
+
+    def _begin_change(self) -> None:
+        """Count a change as failed until `_end_change`. An exception in between leaves the file unusable."""
+        self.check()
+        self.guard.has_failed = True
+
+    def _end_change(self) -> None:
+        self.guard.has_failed = False
+
+    def try_write(self, data: bytes | memoryview) -> bool:
+        """Write without the cost of a coroutine, if possible."""
+        self._begin_change()
+        is_done = self._try_write(data)
+        self._end_change()
+        return is_done
+
+    async def write(self, data: bytes | memoryview) -> None:
+        self._begin_change()
+        if data:
+            await self._write(data)
+        self._end_change()
+
+    async def flush(self) -> None:
+        self._begin_change()
+        await self._flush()
+        self._end_change()
+
+    async def truncate(self, size: int) -> None:
+        if self.is_seekable or size != self.size:
+            self._require_seekable()
+            self._begin_change()
+            await self._truncate(size)
+            self.size = size
+            self._end_change()
+
+    def seek(self, offset: int, whence: int) -> int:
+        if self.is_closed:
+            raise ValueError(CLOSED)
+        self._require_seekable()
+        self.position = seek_target(offset, whence, self.position, self.size)
+        return self.position
+
+    def _require_seekable(self) -> None:
+        if not self.is_seekable:
+            raise io.UnsupportedOperation(f"cannot seek in {self.path}: {self._why_not_seekable()}")
+
+    def _why_not_seekable(self) -> str:
+        return "it is compressed"
+
+    async def commit(self) -> None:
+        self.guard.check_process()
+        if self.has_ended:
+            if not self.needs_commit:
+                raise ValueError(CLOSED)
+            return self._raise_failure()
+        try:
+            self.guard.check_writes()
+            self.is_closed = self.guard.has_failed = True
+            await self._finish()
+        except BaseException as error:
+            # A copy has no traceback, which would keep the file object alive.
+            self._failure = copy.copy(error) if isinstance(error, Error) else self._interrupted()
+            raise
+        finally:
+            await self.discard()
+
+    async def discard(self) -> None:
+        had_ended, self.has_ended, self.is_closed = self.has_ended, True, True
+        if not (had_ended or self.guard.is_inherited()):
+            await self._release()
+
+    async def close(self) -> None:
+        """Wrappers and `finally` blocks call this after a failure too, without passing on the exception."""
+        if self.guard.is_unwinding():
+            await self.abandon("the file was closed during an exception; call commit() to keep the data anyway")
+        elif not self.has_ended:
+            is_reported = self.guard.has_failed
+            try:
+                await self.end_block(None)
+            except Error as error:
+                # Many libraries drop the errors of `close`. A failed condition is an outcome that the caller expects.
+                if not (is_reported or isinstance(error, PreconditionError | FileExistsError)):
+                    _log.error("%s", error)
+                raise
+        elif is_ending_block():
+            await self.end_block(None)
+
+    async def end_block(self, error: object) -> None:
+        """End a `with` block, which has raised `error` unless that is `None`."""
+        if error is not None:
+            is_silent = isinstance(error, GeneratorExit) or (isinstance(error, SystemExit) and not error.code)
+            reason = f"{type(error).__name__} ended the `with` block; call commit() first to keep the data"
+            await self.abandon(reason if is_silent else None)
+        elif self.guard.has_died():
+            # `atexit` may close an `ExitStack`, whose block has not ended normally.
+            await self.close()
+        elif self._was_abandoned:
+            raise self._interrupted()
+        elif self.has_ended:
+            self._raise_failure()
+        elif self.needs_commit and not self.guard.has_failed:
+            self.is_closed = self.guard.has_failed = True
+            await self._complete()
+            self._is_complete = True
+            self._end_change()
+        else:
+            await self.commit()
+
+    async def abandon(self, warning: str | None) -> None:
+        """End the file after its program has failed."""
+        if self.has_ended or self._is_complete:
+            return
+        is_intact = not (self.guard.has_failed or self.guard.is_inherited())
+        if self.is_log and is_intact:
+            return await self.commit()
+        self._was_abandoned = self._has_unsaved_data()
+        await self.discard()
+        if warning and is_intact and self._was_abandoned:
+            self.guard.warn(warning)
+
+    def collect(self, propagating: BaseException | None = None) -> None:
+        """End a file that the program has dropped. No caller could catch an error, so it is logged."""
+        if self.has_ended:
+            return
+        self.wait = BLOCKING
+        try:
+            if self.needs_commit or self.guard.has_failed or self.guard.is_inherited():
+                run(self.discard())
+            elif self.guard.distrusts_collection(propagating):
+                run(self.abandon("the file was never closed, and an exception has occurred"))
+            else:
+                run(self.commit())
+        except Error as error:
+            _log.error("%s", error)
+
+    def _raise_failure(self) -> None:
+        if self._failure is not None:
+            raise copy.copy(self._failure)
+
+    def _interrupted(self) -> Error:
+        message = f"cannot write {self.path}: the file was closed during an exception"
+        return build(errno.EIO, message, self.path, "INTERRUPTED", "call commit() or discard() instead of close()")
