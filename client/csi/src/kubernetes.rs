@@ -1,5 +1,6 @@
-//! A client for the Kubernetes API, which acts as the pod's service account. It is used only for Secrets, pods and StatefulSets.
+//! A client for the Kubernetes API, which acts as the pod's service account.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,12 +51,15 @@ impl Kubernetes {
             Err(status) if status.code == Code::NotFound => return Ok(None),
             secret => secret?,
         };
-        let bytes = secret["data"][entry]
-            .as_str()
-            .and_then(|text| STANDARD.decode(text).ok());
-        let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
         let missing = || Code::FailedPrecondition.because(format!("the Secret {name} has no text named {entry:?}"));
-        text.map(Some).ok_or_else(missing)
+        secret_entry(&secret, entry).map(Some).ok_or_else(missing)
+    }
+
+    /// Returns all Secrets of the namespace, by name.
+    pub(crate) async fn secrets(&self) -> Result<BTreeMap<String, Value>, Status> {
+        let list = self.core(Method::GET, "secrets", None).await?;
+        let named = |secret: &Value| (text(&secret["metadata"]["name"]).to_owned(), secret.clone());
+        Ok(elements(&list["items"]).map(named).collect())
     }
 
     /// Creates a Secret, or fails with [`Code::AlreadyExists`].
@@ -86,8 +90,14 @@ impl Kubernetes {
         }
     }
 
-    pub(crate) async fn stateful_set(&self, name: &str) -> Result<Value, Status> {
-        let path = format!("/apis/apps/v1/namespaces/{}/statefulsets/{name}", self.namespace);
+    /// Reads a resource of the core API group that has no namespace.
+    pub(crate) async fn cluster_wide(&self, resource: &str) -> Result<Value, Status> {
+        self.request(Method::GET, &format!("/api/v1/{resource}"), None).await
+    }
+
+    /// Reads a resource of the API group `apps`.
+    pub(crate) async fn apps(&self, resource: &str) -> Result<Value, Status> {
+        let path = format!("/apis/apps/v1/namespaces/{}/{resource}", self.namespace);
         self.request(Method::GET, &path, None).await
     }
 
@@ -169,6 +179,26 @@ impl Kubernetes {
         let path = self.service_account.join(name);
         std::fs::read_to_string(&path).map_err(|error| format!("cannot read {}: {error}", path.display()))
     }
+}
+
+/// Returns a text field. The API omits those that are empty.
+pub(crate) fn text(field: &Value) -> &str {
+    field.as_str().unwrap_or_default()
+}
+
+/// Returns the elements of a list. The API omits lists that are empty.
+pub(crate) fn elements(field: &Value) -> impl Iterator<Item = &Value> {
+    field.as_array().into_iter().flatten()
+}
+
+/// Returns the status of a condition of a pod or a node.
+pub(crate) fn condition<'a>(object: &'a Value, kind: &str) -> &'a str {
+    let found = elements(&object["status"]["conditions"]).find(|condition| condition["type"] == kind);
+    found.map_or("", |condition| text(&condition["status"]))
+}
+
+pub(crate) fn secret_entry(secret: &Value, entry: &str) -> Option<String> {
+    String::from_utf8(STANDARD.decode(secret["data"][entry].as_str()?).ok()?).ok()
 }
 
 fn secret(name: &str, entries: &Strings) -> Value {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use clap::{CommandFactory as _, Parser};
 use gabion_client::{Client, Config, FsPath};
+use gabion_protocol::config::Span;
 use gabion_protocol::output::note;
 use gabion_protocol::process;
 
@@ -34,6 +35,9 @@ enum Arguments {
         /// Directory on the cluster that holds the volumes
         #[arg(long, value_name = "PATH", default_value = "/kubernetes", value_parser = FsPath::parse)]
         root: FsPath,
+        /// How often to look for lost Secrets, and for volumes that a lost node holds
+        #[arg(long, value_name = "TIME", default_value = "10s")]
+        check_every: Span,
         #[command(flatten)]
         kubernetes: Kubernetes,
     },
@@ -55,12 +59,7 @@ enum Arguments {
         kubernetes: Kubernetes,
     },
     /// Restart outdated servers, each only when the cluster can spare it
-    Rollout {
-        /// Name of the Helm release
-        release: String,
-        #[command(flatten)]
-        kubernetes: Kubernetes,
-    },
+    Rollout(rollout::RolloutArguments),
 }
 
 #[derive(Debug, clap::Args)]
@@ -104,23 +103,23 @@ async fn run(arguments: Arguments) -> Result<(), Status> {
         Arguments::Controller {
             plugin: Plugin { socket, driver_name },
             root,
+            check_every,
             kubernetes,
         } => {
             let (client, busy) = (connect().await?, Busy::default());
-            let _server = Server::start(
-                &socket,
-                Arc::new(Controller {
-                    driver_name,
-                    client,
-                    root,
-                    kubernetes,
-                    busy,
-                }),
-            )?;
+            let controller = Arc::new(Controller {
+                driver_name,
+                client,
+                root,
+                kubernetes,
+                busy,
+            });
+            let _server = Server::start(&socket, Arc::clone(&controller))?;
             tracing::info!(socket = %socket.display(), "serving");
-            process::stop_requested()
-                .await
-                .map_err(|error| Code::Internal.because(error))
+            tokio::select! {
+                never = controller.check_periodically(check_every.0) => match never {},
+                stopped = process::stop_requested() => stopped.map_err(|error| Code::Internal.because(error)),
+            }
         }
         Arguments::Node { plugin, node } => node::run(plugin.driver_name, plugin.socket, node).await,
         Arguments::Keys {
@@ -128,11 +127,15 @@ async fn run(arguments: Arguments) -> Result<(), Status> {
             chunkservers,
             kubernetes,
         } => keys::create(&kubernetes, &release, chunkservers).await,
-        Arguments::Rollout { release, kubernetes } => {
-            let operator = connect().await?.operator();
+        Arguments::Rollout(arguments) => {
+            let client = if arguments.no_servers {
+                None
+            } else {
+                Some(connect().await?)
+            };
             // The first process of a container ignores signals unless it handles them.
             tokio::select! {
-                () = rollout::run(&kubernetes, &operator, &release) => Ok(()),
+                result = rollout::run(arguments, client) => result,
                 _ = process::stop_requested() => Err(Code::Aborted.because("the rollout was interrupted")),
             }
         }

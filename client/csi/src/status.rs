@@ -35,6 +35,13 @@ pub(crate) struct Status {
     pub(crate) message: String,
 }
 
+impl Status {
+    /// Returns whether the cluster has refused the key, or lacks what was asked for.
+    pub(crate) fn is_out_of_reach(&self) -> bool {
+        matches!(self.code, Code::PermissionDenied | Code::NotFound)
+    }
+}
+
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)
@@ -63,6 +70,14 @@ impl From<PathError> for Status {
 /// Returns a function that reports a failure to do `action` to a local file.
 pub(crate) fn cannot<E: Into<io::Error>>(action: &str, path: &std::path::Path) -> impl FnOnce(E) -> Status {
     move |error| Code::Internal.because(format!("cannot {action} {}: {}", path.display(), error.into()))
+}
+
+/// Turns "not found" into `None`.
+pub(crate) fn found<T>(result: Result<T, Error>) -> Result<Option<T>, Status> {
+    match result {
+        Err(error) if error.is_not_found() => Ok(None),
+        result => Ok(Some(result?)),
+    }
 }
 
 /// Refuses a request whose `field` is empty.

@@ -1,4 +1,4 @@
-//! A Kubernetes API that knows only Secrets.
+//! A Kubernetes API that stores Secrets, and serves the other resources that a test sets.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Read, Write};
@@ -6,21 +6,28 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use gabion_tests::{DEADLINE, until};
 use parking_lot::Mutex;
 use rustls::pki_types::PrivateKeyDer;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 #[derive(Default)]
-pub(super) struct Secrets {
+pub(super) struct State {
     /// The entries of each Secret.
-    pub(super) all: BTreeMap<String, Value>,
+    pub(super) secrets: BTreeMap<String, Value>,
+    /// The other resources, under names such as `nodes/NAME` and `pods?COMPONENT`.
+    resources: BTreeMap<String, Value>,
+    /// The number of requests for each resource.
+    requests: BTreeMap<String, u64>,
+    /// Whether changes are refused.
+    pub(super) is_read_only: bool,
     /// Whether the next request is carried out, but not answered.
     pub(super) loses_answer: bool,
 }
 
 pub(super) struct Api {
-    pub(super) secrets: Arc<Mutex<Secrets>>,
+    pub(super) state: Arc<Mutex<State>>,
     /// The options that lead `gabion-csi` here.
     pub(super) options: Vec<String>,
     _account: TempDir,
@@ -48,8 +55,12 @@ impl Api {
             format!("--api-port={}", listener.local_addr().expect("it listens").port()),
             format!("--service-account={}", account.path().display()),
         ];
-        let secrets = Arc::new(Mutex::new(Secrets::default()));
-        let served = Arc::clone(&secrets);
+        let state = Arc::new(Mutex::new(State::default()));
+        state
+            .lock()
+            .resources
+            .insert("persistentvolumes".to_owned(), json!({ "items": [] }));
+        let served = Arc::clone(&state);
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let session = rustls::ServerConnection::new(Arc::clone(&config)).expect("a session");
@@ -60,19 +71,89 @@ impl Api {
             }
         });
         Self {
-            secrets,
+            state,
             options,
             _account: account,
         }
     }
 
+    /// Stores a resource. `Value::Null` removes it.
+    pub(super) fn set(&self, resource: &str, value: Value) {
+        self.state.lock().resources.insert(resource.to_owned(), value);
+    }
+
+    /// Adds a PersistentVolume.
+    pub(super) fn add_volume(&self, id: &str, path: &str) {
+        let csi = json!({
+            "driver": "gabion",
+            "volumeHandle": id,
+            "volumeAttributes": { "path": path },
+            "nodeStageSecretRef": { "namespace": "test", "name": id },
+        });
+        let mut state = self.state.lock();
+        let list = state
+            .resources
+            .get_mut("persistentvolumes")
+            .and_then(|list| list["items"].as_array_mut());
+        list.expect("a list")
+            .push(json!({ "spec": { "accessModes": ["ReadWriteOnce"], "csi": csi } }));
+    }
+
+    /// Waits for a whole round of a loop that begins by reading `resource`. One request may still come from a killed caller.
+    pub(super) fn await_round(&self, resource: &str) {
+        let count = || self.state.lock().requests.get(resource).copied().unwrap_or_default();
+        let wanted = count() + 3;
+        until("a round has passed", DEADLINE, || (count() >= wanted).then_some(()));
+    }
+
     /// Returns the key in the Secret `name`.
     pub(super) fn key(&self, name: &str) -> Option<String> {
-        Some(self.secrets.lock().all.get(name)?["key"].as_str()?.to_owned())
+        Some(self.state.lock().secrets.get(name)?["key"].as_str()?.to_owned())
     }
 }
 
-fn answer(stream: impl Read + Write, secrets: &Mutex<Secrets>) -> io::Result<()> {
+impl State {
+    /// Returns the answer to a request, or the status of its failure.
+    fn serve(&mut self, method: &str, resource: &str, body: Value) -> Result<Value, u16> {
+        *self.requests.entry(resource.to_owned()).or_default() += 1;
+        if self.is_read_only && method != "GET" {
+            return Err(503);
+        }
+        if let Some(name) = resource.strip_prefix("secrets") {
+            return self.serve_secret(method, name.trim_start_matches('/'), &body);
+        }
+        let stored = self
+            .resources
+            .get_mut(resource)
+            .filter(|value| !value.is_null())
+            .ok_or(404_u16)?;
+        if method == "PUT" {
+            *stored = body;
+        }
+        Ok(stored.clone())
+    }
+
+    fn serve_secret(&mut self, method: &str, name: &str, body: &Value) -> Result<Value, u16> {
+        let name = body["metadata"]["name"].as_str().unwrap_or(name);
+        let shown = |(name, entries): (&String, &Value)| {
+            let key = STANDARD.encode(entries["key"].as_str().unwrap_or_default());
+            json!({ "metadata": { "name": name }, "data": { "key": key } })
+        };
+        match (method, self.secrets.get_key_value(name).map(shown)) {
+            ("GET", _) if name.is_empty() => Ok(json!({ "items": Value::from_iter(self.secrets.iter().map(shown)) })),
+            ("GET", Some(secret)) => Ok(secret),
+            ("POST", Some(_)) => Err(409),
+            ("POST", None) | ("PUT", Some(_)) => {
+                self.secrets.insert(name.to_owned(), body["stringData"].clone());
+                Ok(json!({}))
+            }
+            ("DELETE", _) => self.secrets.remove(name).ok_or(404),
+            _ => Err(404),
+        }
+    }
+}
+
+fn answer(stream: impl Read + Write, state: &Mutex<State>) -> io::Result<()> {
     let (mut stream, mut head) = (BufReader::new(stream), String::new());
     while stream.read_line(&mut head)? > 2 {}
     let length = head
@@ -81,29 +162,26 @@ fn answer(stream: impl Read + Write, secrets: &Mutex<Secrets>) -> io::Result<()>
     let mut body = vec![0; length.unwrap_or(0)];
     stream.read_exact(&mut body)?;
     let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let (method, rest) = head.split_once(" /api/v1/namespaces/test/secrets").unwrap_or_default();
-    let named = rest.split([' ', '/']).nth(1).unwrap_or_default();
-    let name = body["metadata"]["name"].as_str().unwrap_or(named);
+    let mut words = head.split(' ');
+    let (method, path) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+    let resource = path
+        .trim_start_matches("/api/v1/")
+        .trim_start_matches("/apis/apps/v1/")
+        .trim_start_matches("namespaces/test/")
+        .replace(
+            "labelSelector=app.kubernetes.io/instance%3Dg,app.kubernetes.io/component%3D",
+            "",
+        );
 
-    let (mut secrets, mut data) = (secrets.lock(), json!({}));
-    let status = match (method, secrets.all.get(name).cloned()) {
-        _ if !head.contains("authorization: Bearer token\r\n") => 401,
-        ("POST", Some(_)) => 409,
-        ("POST", None) | ("PUT", Some(_)) => {
-            secrets.all.insert(name.to_owned(), body["stringData"].clone());
-            200
-        }
-        ("DELETE", _) => secrets.all.remove(name).map_or(404, |_| 200),
-        ("GET", Some(entries)) => {
-            data["key"] = STANDARD.encode(entries["key"].as_str().unwrap_or_default()).into();
-            200
-        }
-        _ => 404,
+    let mut state = state.lock();
+    let result = match head.contains("authorization: Bearer token\r\n") {
+        true => state.serve(method, &resource, body),
+        false => Err(401),
     };
-    if std::mem::take(&mut secrets.loses_answer) {
+    if std::mem::take(&mut state.loses_answer) {
         return Ok(());
     }
-    let body = json!({ "data": data }).to_string();
+    let (status, body) = result.map_or_else(|status| (status, String::new()), |body| (200, body.to_string()));
     let response = format!("HTTP/1.1 {status} \r\ncontent-length: {}\r\n\r\n{body}", body.len());
     stream.get_mut().write_all(response.as_bytes())?;
     stream.get_mut().flush()

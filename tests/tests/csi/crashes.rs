@@ -51,7 +51,7 @@ async fn assert_usable(client: &Client, api: &Api, volumes: &[(&str, u64)]) {
         let key = KeyFile::from_text(&api.key(id).expect("a Secret")).expect("a key");
         expected.push((key.holder.to_string(), data));
     }
-    assert_eq!((granted, api.secrets.lock().all.len()), (expected, volumes.len()));
+    assert_eq!((granted, api.state.lock().secrets.len()), (expected, volumes.len()));
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn a_lost_answer_of_kubernetes_leaves_nothing_behind() {
     let (cluster, api) = (plan().chunkservers(0).start(), Api::start());
     let (client, driver) = (client(&cluster, "operator.key"), Driver::controller(&cluster, &api));
     for (call, volumes) in [(create("a", 10), vec![("a", 10)]), (delete("a"), vec![])] {
-        api.secrets.lock().loses_answer = true;
+        api.state.lock().loses_answer = true;
         driver.fails(&call, Code::Unavailable, "Kubernetes request");
         driver.ok(&call);
         cluster.runtime().block_on(assert_usable(&client, &api, &volumes));

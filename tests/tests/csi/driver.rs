@@ -19,6 +19,12 @@ use prost::Message;
 
 use super::api::Api;
 
+// The access modes of CSI, by their names in Kubernetes.
+pub(super) const READ_ONLY_MANY: i32 = 3;
+pub(super) const READ_WRITE_MANY: i32 = 5;
+pub(super) const READ_WRITE_ONCE_POD: i32 = 6;
+pub(super) const READ_WRITE_ONCE: i32 = 7;
+
 /// The service and method of a call, such as `Node/NodeGetInfo`, and its request.
 #[derive(Debug, Clone)]
 pub(super) struct Call(pub(super) &'static str, Vec<u8>);
@@ -98,8 +104,13 @@ pub(super) struct Driver<'a> {
 }
 
 impl<'a> Driver<'a> {
-    pub(super) fn start(cluster: &'a Cluster, service: &str, options: &[String], key: Option<&str>) -> Self {
-        let socket = cluster.path().join(service);
+    pub(super) fn start(
+        cluster: &'a Cluster,
+        service: &str,
+        socket: PathBuf,
+        options: &[String],
+        key: Option<&str>,
+    ) -> Self {
         let mut arguments = vec![service.to_owned(), format!("--socket={}", socket.display())];
         arguments.extend_from_slice(options);
         let mut process = start(cluster, "gabion-csi", &arguments, key);
@@ -114,8 +125,22 @@ impl<'a> Driver<'a> {
         }
     }
 
+    /// Starts a controller that only answers calls.
     pub(super) fn controller(cluster: &'a Cluster, api: &Api) -> Self {
-        Self::start(cluster, "controller", &api.options, Some("operator.key"))
+        Self::controller_with(cluster, api, "--check-every=1d")
+    }
+
+    /// Starts a controller that keeps checking its volumes.
+    pub(super) fn watchful_controller(cluster: &'a Cluster, api: &Api) -> Self {
+        Self::controller_with(cluster, api, "--check-every=100ms")
+    }
+
+    fn controller_with(cluster: &'a Cluster, api: &Api, option: &str) -> Self {
+        let (socket, options) = (
+            cluster.path().join("controller"),
+            [&api.options[..], &[option.to_owned()]].concat(),
+        );
+        Self::start(cluster, "controller", socket, &options, Some("operator.key"))
     }
 
     pub(super) fn send(&self, call: &Call) -> Reply {
@@ -163,12 +188,16 @@ pub(super) fn with_key(cluster: &Cluster, key: &str) -> Tool {
 }
 
 pub(super) fn capability(flags: &str) -> VolumeCapability {
+    capability_in(READ_WRITE_MANY, flags)
+}
+
+pub(super) fn capability_in(mode: i32, flags: &str) -> VolumeCapability {
     VolumeCapability {
         mount: Some(MountVolume {
             fs_type: String::new(),
             mount_flags: vec![flags.to_owned()],
         }),
-        access_mode: Some(Enumerated { value: 5 }),
+        access_mode: Some(Enumerated { value: mode }),
     }
 }
 

@@ -48,13 +48,13 @@ fn the_root_key_is_generated_once() {
             .run()
     };
     run("3").ok();
-    let mut expected = api.secrets.lock().all.clone();
+    let mut expected = api.state.lock().secrets.clone();
     run("4").ok();
-    let added = api.secrets.lock().all["g-chunkserver"]["c4"].clone();
+    let added = api.state.lock().secrets["g-chunkserver"]["c4"].clone();
     expected.get_mut("g-chunkserver").unwrap()["c4"] = added;
-    assert_eq!(api.secrets.lock().all, expected);
+    assert_eq!(api.state.lock().secrets, expected);
 
-    api.secrets.lock().all.remove("g-root");
+    api.state.lock().secrets.remove("g-root");
     run("4").fails(1, &["restore it"]);
     assert_eq!(api.key("g-root"), None);
 }

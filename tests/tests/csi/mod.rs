@@ -3,7 +3,10 @@
 mod api;
 mod crashes;
 mod driver;
+mod exclusive;
 mod keys;
 mod mounts;
+mod node;
 mod probe;
+mod rollout;
 mod volumes;

@@ -124,5 +124,48 @@ fn a_wrong_request_names_its_cause_and_changes_nothing() {
     let odd: CreateVolumeResponse = driver.ask(&create("../Größe 1", 1));
     driver.ok(&delete(&odd.volume.unwrap().volume_id));
     assert_eq!(cluster.names("/kubernetes"), ["a", "foreign"]);
-    assert_eq!(Vec::from_iter(api.secrets.lock().all.keys()), ["a"]);
+    assert_eq!(Vec::from_iter(api.state.lock().secrets.keys()), ["a"]);
+}
+
+#[test]
+fn a_lost_secret_returns_even_if_another_volume_is_broken() {
+    let (cluster, api) = (plan().chunkservers(0).start(), Api::start());
+    let driver = Driver::watchful_controller(&cluster, &api);
+    for id in ["broken", "a", "elsewhere"] {
+        driver.ok(&create(id, 1));
+    }
+    cluster
+        .operator()
+        .args(["rm", "-r", "/kubernetes/broken/data"])
+        .run()
+        .ok();
+    let key = api.key("a");
+    api.state.lock().secrets.clear();
+    for id in ["broken", "a"] {
+        api.add_volume(id, &format!("/kubernetes/{id}/data"));
+    }
+    api.await_round("persistentvolumes");
+    assert_eq!((api.key("a"), api.key("elsewhere")), (key, None));
+}
+
+#[test]
+fn a_deletion_that_would_leave_the_data_fails() {
+    let (cluster, api) = (plan().chunkservers(0).start(), Api::start());
+    let driver = Driver::controller(&cluster, &api);
+    let run = |line: &str| cluster.operator().args(line.split(' ')).run().ok();
+    run("mkdir -p /former/a/data");
+    run("snapshot create /former/a/data@s");
+    api.add_volume("a", "/former/a/data");
+    driver.ok(&create("b", 1));
+    run("snapshot create /kubernetes/b/data@manual");
+    for (id, words, remedy) in [
+        ("a@s", "driver.root", "snapshot rm /former/a/data@s"),
+        ("a", "driver.root", "rm -r /former/a"),
+        ("b", "data@manual", "snapshot rm /kubernetes/b/data@manual"),
+    ] {
+        driver.fails(&delete(id), Code::FailedPrecondition, words);
+        run(remedy);
+        driver.ok(&delete(id));
+    }
+    assert_eq!(cluster.names("/kubernetes"), [""; 0]);
 }

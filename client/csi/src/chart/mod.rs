@@ -1,4 +1,4 @@
-//! The jobs that the Helm chart runs before and after an installation or an upgrade.
+//! The programs that the Helm chart runs to install or upgrade a cluster.
 
 pub(crate) mod keys;
 pub(crate) mod rollout;

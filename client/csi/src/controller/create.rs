@@ -1,19 +1,18 @@
 //! Creates a volume: its record, its content, its quota, its grant and its Secret, in this order.
 
-use gabion_client::{AttributeChange, CopyOptions, DirOptions, FsPath, KeyChange, Right};
-use gabion_protocol::limits::KEY_NAME_BYTES_MAX;
-use gabion_protocol::text::cut;
+use gabion_client::{AttributeChange, CopyOptions, DirOptions, FsPath};
 
+use super::keys;
 use super::request::{Content, Sizes, id_for};
-use super::volumes::{Controller, Record, State, found};
+use super::volumes::{Controller, Record, State};
 use crate::capability;
-use crate::messages::{CreateVolumeRequest, CreateVolumeResponse, KEY_ENTRY, PATH_ENTRY, Volume};
-use crate::status::{Code, Status, require};
+use crate::messages::{CreateVolumeRequest, CreateVolumeResponse, PATH_ENTRY, Volume};
+use crate::status::{Code, Status, found, require};
 
 impl Controller {
     pub(super) async fn create_volume(&self, request: CreateVolumeRequest) -> Result<CreateVolumeResponse, Status> {
         require("name", &request.name)?;
-        capability::check_all(&request.volume_capabilities)?;
+        let mut volume_context = capability::check_all(&request.volume_capabilities)?;
         let content = Content::parse(&request)?;
         let sizes = Sizes::parse(&request.capacity_range.unwrap_or_default())?;
         let id = id_for(&request.name);
@@ -42,10 +41,11 @@ impl Controller {
             finished.map_err(|status| Code::Unavailable.because(status))?;
             tracing::info!(id, bytes = record.bytes, "created a volume");
         }
+        volume_context.insert(PATH_ENTRY.to_owned(), data.as_str().to_owned());
         let volume = Some(Volume {
             capacity_bytes: record.bytes as i64,
             volume_id: id.clone(),
-            volume_context: [(PATH_ENTRY.to_owned(), data.as_str().to_owned())].into(),
+            volume_context,
             content_source: request.volume_content_source,
         });
         Ok(CreateVolumeResponse { volume })
@@ -56,17 +56,13 @@ impl Controller {
         if self.client.create_dir_all(&directory).await?.children > 0 {
             return Err(Code::AlreadyExists.because(format!("{directory} exists, but is not a volume")));
         }
-        // The same name always gives the same key, so a later volume with this id needs another name.
-        let suffix = format!(
-            "-{:016x}",
-            getrandom::u64().map_err(|error| Code::Unavailable.because(error))?
-        );
-        let key = format!("{}{suffix}", cut(id, KEY_NAME_BYTES_MAX - suffix.len()));
         let record = Record {
             state: State::Creating,
             bytes,
             content,
-            key,
+            key: keys::first_name(id)?,
+            fenced_key: None,
+            snapshots: Vec::new(),
         };
         self.store(id, &record).await?;
         Ok(record)
@@ -103,16 +99,8 @@ impl Controller {
     }
 
     async fn finish(&self, id: &str, record: &mut Record) -> Result<(), Status> {
-        let (operator, path) = (self.client.operator(), self.data(id)?);
-        self.set_size(&path, record.bytes).await?;
-        let (names, right) = (vec![record.key.clone()], Right::Write);
-        operator
-            .change_keys(KeyChange::Grant { names, path, right }, true)
-            .await?;
-        let key = operator.issue_key(&record.key).await?;
-        self.kubernetes
-            .put_secret(id, &[(KEY_ENTRY.to_owned(), key.to_text())].into())
-            .await?;
+        self.set_size(&self.data(id)?, record.bytes).await?;
+        self.admit(id, record).await?;
         record.state = State::Ready;
         self.store(id, record).await
     }

@@ -66,7 +66,7 @@ impl Controller {
         }
         self.ready_data(&volume_id).await?;
         let (confirmed, message) = match capability::check_all(&volume_capabilities) {
-            Ok(()) => (
+            Ok(_) => (
                 Some(Confirmed {
                     volume_context,
                     volume_capabilities,

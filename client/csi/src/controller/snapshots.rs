@@ -3,9 +3,21 @@
 use gabion_client::{FsPath, snapshot_path};
 
 use super::request::{id_for, split_snapshot_id};
-use super::volumes::{Controller, State, found};
+use super::volumes::{Controller, Record, State};
 use crate::messages::{CreateSnapshotRequest, CreateSnapshotResponse, Id, Snapshot, Timestamp};
-use crate::status::{Code, Status, require};
+use crate::status::{Code, Status, found, require};
+
+/// Kubernetes names every snapshot with this prefix and a UUID.
+const KUBERNETES_PREFIX: &str = "snapshot-";
+const UUID_BYTES: usize = 36;
+
+impl Record {
+    /// Returns whether the snapshot `name` was taken through the driver.
+    pub(super) fn owns_snapshot(&self, name: &str) -> bool {
+        let uuid = name.strip_prefix(KUBERNETES_PREFIX);
+        uuid.is_some_and(|uuid| uuid.len() == UUID_BYTES) || self.snapshots.iter().any(|own| own == name)
+    }
+}
 
 impl Controller {
     pub(super) async fn create_snapshot(
@@ -23,9 +35,12 @@ impl Controller {
             Some(info) if info.directory == self.data(volume)? => info,
             Some(_) => return Err(Code::AlreadyExists.because(format!("another volume has a snapshot named {name}"))),
             None => {
-                self.client
-                    .create_snapshot(&self.ready_data(volume).await?, &name)
-                    .await?
+                let mut record = self.ready_record(volume).await?;
+                if !record.owns_snapshot(&name) {
+                    record.snapshots.push(name.clone());
+                    self.store(volume, &record).await?;
+                }
+                self.client.create_snapshot(&self.data(volume)?, &name).await?
             }
         };
         let snapshot = Some(Snapshot {
@@ -48,9 +63,31 @@ impl Controller {
         };
         let _turn = self.busy.enter(volume)?;
         found(self.client.remove_snapshot(&self.data(volume)?, name).await)?;
-        match self.record(volume).await? {
-            Some(record) if record.state == State::Deleted => self.clean_up(volume, record).await,
-            _ => Ok(()),
+        let Some(mut record) = self.record(volume).await? else {
+            return self.require_snapshot_gone(volume, name).await;
+        };
+        if let Some(index) = record.snapshots.iter().position(|own| own == name) {
+            record.snapshots.remove(index);
+            self.store(volume, &record).await?;
+        }
+        match record.state {
+            State::Deleted => self.clean_up(volume, record).await,
+            State::Creating | State::Ready => Ok(()),
+        }
+    }
+
+    /// Fails if the snapshot exists below another root.
+    async fn require_snapshot_gone(&self, volume: &str, name: &str) -> Result<(), Status> {
+        let (all, end) = (self.client.snapshots(None).await?, format!("/{volume}/data"));
+        match all
+            .iter()
+            .find(|found| found.name == name && found.directory.as_str().ends_with(&end))
+        {
+            Some(found) => Err(Code::FailedPrecondition.because(format!(
+                "the snapshot {}@{name} is not in {}; check `driver.root`, or remove it yourself",
+                found.directory, self.root
+            ))),
+            None => Ok(()),
         }
     }
 

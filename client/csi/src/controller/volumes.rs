@@ -1,13 +1,13 @@
 //! How volumes are stored. The volume `ID` is the directory `ROOT/ID/data`. Its record is an attribute of `ROOT/ID`, which the
 //! volume's key cannot change.
 
-use gabion_client::{AttributeChange, Client, Error, FsPath, QuotaChange, QuotaLimits};
+use gabion_client::{AttributeChange, Client, FsPath, QuotaChange, QuotaLimits};
 use serde::{Deserialize, Serialize};
 
 use super::request::{Content, is_id};
 use crate::busy::Busy;
 use crate::kubernetes::Kubernetes;
-use crate::status::{Code, Status};
+use crate::status::{Code, Status, found};
 
 const RECORD_ATTRIBUTE: &str = "user.gabion.volume";
 
@@ -21,7 +21,7 @@ pub(crate) struct Controller {
 }
 
 /// What the controller knows about a volume, stored as JSON **[format]**.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) state: State,
     /// The original size. The quota holds the current one.
@@ -29,6 +29,12 @@ pub(super) struct Record {
     pub(super) content: Content,
     /// The name of the volume's key.
     pub(super) key: String,
+    /// The name of the previous key, until its replacement is complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) fenced_key: Option<String>,
+    /// The snapshots that the driver has taken under names that Kubernetes would not choose.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) snapshots: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,14 +44,6 @@ pub(super) enum State {
     Ready,
     /// The volume may still have snapshots.
     Deleted,
-}
-
-/// Turns "not found" into `None`.
-pub(super) fn found<T>(result: Result<T, Error>) -> Result<Option<T>, Status> {
-    match result {
-        Err(error) if error.is_not_found() => Ok(None),
-        result => Ok(Some(result?)),
-    }
 }
 
 impl Controller {
@@ -70,8 +68,13 @@ impl Controller {
 
     /// Returns the directory of a volume that is ready for use.
     pub(super) async fn ready_data(&self, id: &str) -> Result<FsPath, Status> {
+        self.ready_record(id).await?;
+        self.data(id)
+    }
+
+    pub(super) async fn ready_record(&self, id: &str) -> Result<Record, Status> {
         match self.record(id).await? {
-            Some(record) if record.state == State::Ready => self.data(id),
+            Some(record) if record.state == State::Ready => Ok(record),
             _ => Err(Code::NotFound.because(format!("there is no provisioned volume {id:?} in {}", self.root))),
         }
     }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use gabion_protocol::mounts::{gabion_mounts, resolve};
 use rustix::mount::{MountFlags, UnmountFlags, mount_bind, mount_remount};
 
-use super::records::Staged;
+use super::records::{Published, Records, Staged};
 use crate::status::{Code, Status, cannot, require};
 
 /// Returns the path in the request's `field` as the mount table spells it.
@@ -32,23 +32,45 @@ pub(super) fn mounted_at(path: &Path) -> Result<Option<String>, Status> {
         .map(|(_, directory)| directory))
 }
 
-/// Shows a staged volume at `target` too.
-pub(super) fn bind(staged: &Staged, target: &Path, read_only: bool) -> Result<(), Status> {
+/// Shows a staged volume at `target` too. Repeating that with other arguments is an error.
+pub(super) fn bind(records: &Records, staged: &Staged, target: &Path, published: &Published) -> Result<(), Status> {
+    let conflict = |what: &str| Err(Code::AlreadyExists.because(format!("{what} is mounted at {}", target.display())));
     match mounted_at(target)? {
         None => {
+            require_shareable(records, published)?;
+            records.store_published(target, published)?;
             fs::create_dir_all(target).map_err(cannot("create", target))?;
             mount_bind(&staged.mount_point, target).map_err(cannot("mount", target))?;
         }
-        found if found == mounted_at(&staged.mount_point)? => {}
-        Some(other) => return Err(Code::AlreadyExists.because(format!("{other} is mounted at {}", target.display()))),
+        Some(other) if Some(&other) != mounted_at(&staged.mount_point)?.as_ref() => return conflict(&other),
+        Some(_) => match records.published(target)? {
+            Some(old) if old != *published => return conflict("a volume with other options"),
+            Some(_) => {}
+            // Release 0.3.0 kept no such records.
+            None => records.store_published(target, published)?,
+        },
     }
-    if read_only {
+    if published.read_only || published.access.has_read_only_option() {
         let mut flags = MountFlags::BIND | MountFlags::RDONLY | MountFlags::NOSUID | MountFlags::NODEV;
         flags.set(
             MountFlags::NOEXEC,
             staged.options.iter().any(|option| option == "--flags=noexec"),
         );
         mount_remount(target, flags, "").map_err(cannot("remount", target))?;
+    }
+    Ok(())
+}
+
+/// Refuses a second target for a volume whose access mode allows only one.
+fn require_shareable(records: &Records, new: &Published) -> Result<(), Status> {
+    for (point, _) in table()? {
+        if let Ok(Some(old)) = records.published(&point)
+            && old.staging == new.staging
+            && (old.access.mode.is_single_target() || new.access.mode.is_single_target())
+        {
+            let message = format!("the volume allows only one pod, and is mounted at {}", point.display());
+            return Err(Code::FailedPrecondition.because(message));
+        }
     }
     Ok(())
 }

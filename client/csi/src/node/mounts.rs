@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use gabion_client::{Client, Config, FsPath, Settings};
 use parking_lot::Mutex;
 use rustix::process::Signal;
 use tokio::process::Command;
@@ -14,25 +15,38 @@ use super::binds;
 use super::process::MountProcess;
 use super::records::{Records, Staged};
 use crate::busy::{Busy, Turn};
+use crate::reservation::{Owner, Reservation};
 use crate::status::{Code, Status, cannot};
 
 /// A mount that keeps failing is started at most this often.
 const RESTART_PERIOD: Duration = Duration::from_secs(2);
 /// A volume's own options follow these, and override them.
 const OPTIONS: [&str; 4] = ["--foreground", "--allow-other", "--numeric-ids", "--memory=256MiB"];
+const REMOUNT_ADVICE: &str = "stop all pods that use it on this node, and then start them again";
+
+/// How far this service has come with taking a mount over.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Adoption {
+    Served,
+    /// No service could serve it, because its key, its directory or its record is unusable.
+    Broken,
+    Pending,
+}
 
 pub(super) struct Mounts {
+    pub(super) owner: Owner,
     program: PathBuf,
     keeper: PathBuf,
-    records: Records,
+    pub(super) records: Records,
     busy: Busy,
     /// The processes by their mount points; `None` once the service stops.
     processes: Mutex<Option<BTreeMap<PathBuf, Arc<MountProcess>>>>,
 }
 
 impl Mounts {
-    pub(super) fn new(program: PathBuf, keeper: PathBuf, records: Records) -> Self {
+    pub(super) fn new(owner: Owner, program: PathBuf, keeper: PathBuf, records: Records) -> Self {
         Self {
+            owner,
             program,
             keeper,
             records,
@@ -50,21 +64,64 @@ impl Mounts {
         let _turn = self.turn(point)?;
         if binds::mounted_at(point)?.is_none() {
             std::fs::create_dir_all(point).map_err(cannot("create", point))?;
-        } else if self.records.load(point)?.is_some_and(|other| other != *staged) {
-            let message = format!(
-                "{} is already mounted with another directory or other options",
-                point.display()
-            );
-            return Err(Code::AlreadyExists.because(message));
+        } else if let Some(old) = self.records.load(point)? {
+            if (&old.directory, &old.options) != (&staged.directory, &staged.options) {
+                let message = format!(
+                    "{} is already mounted with another directory or other options",
+                    point.display()
+                );
+                return Err(Code::AlreadyExists.because(message));
+            }
+            // A fenced mount must never get the new key, because its programs would continue from an outdated state.
+            if old.reservation.is_some() && old.reservation != staged.reservation {
+                let message = "the volume's key or access mode has changed since this node mounted it";
+                return Err(Code::FailedPrecondition.because(format!("{message}; {REMOUNT_ADVICE}")));
+            }
         }
         self.records.store(staged, key)?;
+        let started = self.start(staged).await;
+        // The kubelet does not unstage a volume after every failure.
+        if started.is_err() && binds::mounted_at(point)?.is_none() {
+            self.forget(point, self.reservation(staged).await?).await?;
+        }
+        started
+    }
+
+    async fn start(&self, staged: &Staged) -> Result<(), Status> {
+        if let Some(reservation) = self.reservation(staged).await? {
+            reservation.take(&self.owner).await?;
+        }
         self.process(staged, Duration::ZERO)?.serving().await
+    }
+
+    /// Returns the reservation that `staged` needs, as seen with the key that it was staged with.
+    async fn reservation(&self, staged: &Staged) -> Result<Option<Reservation>, Status> {
+        let Some(id) = staged.reservation.clone() else {
+            return Ok(None);
+        };
+        let key_file = Some(self.records.key_file(&staged.mount_point));
+        let config = Config::with_settings(Settings {
+            key_file,
+            ..Settings::default()
+        })?;
+        let (client, directory) = (Client::connect_lazily(config).await?, FsPath::parse(&staged.directory)?);
+        Ok(Some(Reservation { client, directory, id }))
+    }
+
+    async fn has_lost(&self, reservation: Option<&Reservation>) -> Result<bool, Status> {
+        match reservation {
+            Some(reservation) => Ok(!reservation.is_held_by(&self.owner).await?),
+            None => Ok(false),
+        }
     }
 
     /// Returns the volume that is staged at `point`, once a process serves it.
     pub(super) async fn staged(&self, point: &Path) -> Result<Staged, Status> {
         let missing = || Code::FailedPrecondition.because(format!("no volume is staged at {}", point.display()));
         let staged = self.records.load(point)?.ok_or_else(missing)?;
+        if self.has_lost(self.reservation(&staged).await?.as_ref()).await? {
+            return Err(Code::FailedPrecondition.because(format!("this node has lost the volume; {REMOUNT_ADVICE}")));
+        }
         self.process(&staged, Duration::ZERO)?.serving().await?;
         // Otherwise the pod would write to the node's own disk.
         binds::mounted_at(point)?.map(|_| staged).ok_or_else(missing)
@@ -72,40 +129,66 @@ impl Mounts {
 
     pub(super) async fn unstage(&self, point: &Path) -> Result<(), Status> {
         let _turn = self.turn(point)?;
-        let process = self.processes.lock().as_ref().and_then(|all| all.get(point).cloned());
-        match process {
+        // An unreadable record must not keep the volume mounted.
+        let reservation = match self.records.load(point) {
+            Ok(Some(staged)) => self.reservation(&staged).await?,
+            Ok(None) | Err(_) => None,
+        };
+        let is_fenced = self.has_lost(reservation.as_ref()).await?;
+        match self.last_process(point) {
             // Unlike a plain unmount, this fails if changes have not been stored yet.
-            Some(process) if process.is_serving() => {
+            Some(process) if process.is_serving() && !is_fenced => {
                 let output = Command::new(&self.program).arg("--unmount").arg(point).output().await;
                 let output = output.map_err(cannot("run", &self.program))?;
                 if !output.status.success() && binds::mounted_at(point)?.is_some() {
                     return Err(Code::Unavailable.because(String::from_utf8_lossy(&output.stderr)));
+                }
+                // A copy of the mount in another namespace would keep the process serving.
+                if reservation.is_some() {
+                    process.end(Signal::TERM).await;
                 }
             }
             Some(process) => process.end(Signal::KILL).await,
             None => {}
         }
         binds::unmount(point)?;
+        self.forget(point, reservation).await
+    }
+
+    /// Releases a volume that is no longer mounted.
+    async fn forget(&self, point: &Path, reservation: Option<Reservation>) -> Result<(), Status> {
+        if let Some(reservation) = reservation {
+            reservation.release(&self.owner).await?;
+        }
         if let Some(all) = self.processes.lock().as_mut() {
             all.remove(point);
         }
         self.records.remove(point)
     }
 
-    /// Starts a process for each staged mount that this service does not serve, and returns whether it now serves them all. The
-    /// new process takes over from a predecessor, whether that is running, has stopped or has crashed.
-    pub(super) fn adopt(&self) -> Result<bool, Status> {
-        let mut serves_all = true;
-        for (point, _) in binds::table()? {
-            let Ok(_turn) = self.turn(&point) else { continue };
-            let served = self.records.load(&point).and_then(|staged| match staged {
-                Some(staged) => Ok(self.process(&staged, RESTART_PERIOD)?.is_serving()),
-                None => Ok(true),
-            });
-            let warn = |error: &Status| tracing::warn!(%error, "cannot resume a mount");
-            serves_all &= served.inspect_err(warn).unwrap_or(false);
-        }
-        Ok(serves_all)
+    /// Starts a process for each staged mount that this service does not serve, and returns the state of each. The new process
+    /// takes over from a predecessor, whether that is running, has stopped or has crashed.
+    pub(super) fn adopt(&self) -> Result<Vec<(PathBuf, Adoption)>, Status> {
+        let adopt = |(point, _): (PathBuf, String)| self.adopt_one(&point).map(|state| (point, state));
+        Ok(binds::table()?.into_iter().filter_map(adopt).collect())
+    }
+
+    fn adopt_one(&self, point: &Path) -> Option<Adoption> {
+        let _turn = self.turn(point).ok()?;
+        let warn = |error: &Status| tracing::warn!(%error, "cannot resume a mount");
+        let Ok(staged) = self.records.load(point).inspect_err(warn) else {
+            return Some(Adoption::Broken);
+        };
+        let was_refused = self.last_process(point).is_some_and(|process| process.was_refused());
+        Some(match self.process(&staged?, RESTART_PERIOD).inspect_err(warn) {
+            Ok(process) if process.is_serving() => Adoption::Served,
+            _ if was_refused => Adoption::Broken,
+            _ => Adoption::Pending,
+        })
+    }
+
+    fn last_process(&self, point: &Path) -> Option<Arc<MountProcess>> {
+        self.processes.lock().as_ref()?.get(point).cloned()
     }
 
     /// Makes each process store its changes, leave its mount with the keeper, and exit.

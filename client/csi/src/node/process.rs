@@ -4,8 +4,9 @@ use std::io;
 use std::process::Stdio;
 use std::time::Instant;
 
+use gabion_client::ErrorCode;
 use gabion_protocol::output::note;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, ChildStderr, Command};
 use tokio::sync::watch;
@@ -53,6 +54,20 @@ impl MountProcess {
         matches!(*self.phase.borrow(), Phase::Ended(_)) || stat.is_some_and(|stat| stat.contains(") Z "))
     }
 
+    /// Returns whether the process has exited because the cluster refuses the volume's key or lacks its directory.
+    pub(super) fn was_refused(&self) -> bool {
+        let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        let code = self
+            .pid()
+            .and_then(|pid| waitid(WaitId::Pid(pid), options).ok()??.exit_status());
+        let refusals = [ErrorCode::NotFound, ErrorCode::WrongKey, ErrorCode::WrongRole];
+        refusals.iter().any(|refusal| code == Some(refusal.exit_code().into()))
+    }
+
+    fn pid(&self) -> Option<Pid> {
+        Pid::from_raw(self.child.id()? as i32)
+    }
+
     /// Waits until the process serves its mount.
     pub(super) async fn serving(&self) -> Result<(), Status> {
         match self.wait_for(|phase| *phase != Phase::Starting).await {
@@ -63,8 +78,7 @@ impl MountProcess {
 
     /// Sends `signal`, and waits for the process to exit.
     pub(super) async fn end(&self, signal: Signal) {
-        let pid = self.child.id().and_then(|id| Pid::from_raw(id as i32));
-        if !self.has_ended() && pid.is_some_and(|pid| kill_process(pid, signal).is_ok()) {
+        if !self.has_ended() && self.pid().is_some_and(|pid| kill_process(pid, signal).is_ok()) {
             self.wait_for(|phase| matches!(phase, Phase::Ended(_))).await;
         }
     }

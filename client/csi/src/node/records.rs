@@ -5,8 +5,10 @@ use std::{fs, io};
 
 use gabion_protocol::durable;
 use gabion_protocol::keys::{hex, sha256};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::capability::Access;
 use crate::status::{Status, cannot};
 
 /// A staged volume, stored as JSON **[format]**.
@@ -16,9 +18,22 @@ pub(super) struct Staged {
     /// The directory on the cluster.
     pub(super) directory: String,
     pub(super) options: Vec<String>,
+    /// The id of the volume's reservation, if only one node may use it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) reservation: Option<String>,
+}
+
+/// How a volume was published, stored as JSON **[format]**. The mount table cannot tell a successor that, because a remount does
+/// not propagate out of this container.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Published {
+    pub(super) staging: PathBuf,
+    pub(super) access: Access,
+    pub(super) read_only: bool,
 }
 
 /// The directory that holds the records.
+#[derive(Clone)]
 pub(super) struct Records(pub(super) PathBuf);
 
 impl Records {
@@ -32,29 +47,41 @@ impl Records {
     }
 
     pub(super) fn store(&self, staged: &Staged, key: &str) -> Result<(), Status> {
-        let (key_file, file) = (
-            self.key_file(&staged.mount_point),
-            self.file(&staged.mount_point, "json"),
-        );
-        let json = serde_json::to_vec(staged).map_err(cannot("write", &file))?;
+        let key_file = self.key_file(&staged.mount_point);
         durable::replace_file(&key_file, key.as_bytes(), 0o600).map_err(cannot("write", &key_file))?;
-        durable::replace_file(&file, &json, 0o600).map_err(cannot("write", &file))
+        write(&self.file(&staged.mount_point, "json"), staged)
     }
 
     pub(super) fn load(&self, mount_point: &Path) -> Result<Option<Staged>, Status> {
-        let file = self.file(mount_point, "json");
-        let json = unless_missing(fs::read(&file)).map_err(cannot("read", &file))?;
-        json.map(|json| serde_json::from_slice(&json))
-            .transpose()
-            .map_err(cannot("read", &file))
+        read(&self.file(mount_point, "json"))
+    }
+
+    pub(super) fn store_published(&self, target: &Path, published: &Published) -> Result<(), Status> {
+        write(&self.file(target, "published"), published)
+    }
+
+    pub(super) fn published(&self, target: &Path) -> Result<Option<Published>, Status> {
+        read(&self.file(target, "published"))
     }
 
     pub(super) fn remove(&self, mount_point: &Path) -> Result<(), Status> {
-        for file in [self.file(mount_point, "json"), self.key_file(mount_point)] {
+        for file in ["json", "key", "published"].map(|extension| self.file(mount_point, extension)) {
             unless_missing(fs::remove_file(&file)).map_err(cannot("remove", &file))?;
         }
         Ok(())
     }
+}
+
+fn write(file: &Path, record: &impl Serialize) -> Result<(), Status> {
+    let json = serde_json::to_vec(record).map_err(cannot("write", file))?;
+    durable::replace_file(file, &json, 0o600).map_err(cannot("write", file))
+}
+
+fn read<T: DeserializeOwned>(file: &Path) -> Result<Option<T>, Status> {
+    let json = unless_missing(fs::read(file)).map_err(cannot("read", file))?;
+    json.map(|json| serde_json::from_slice(&json))
+        .transpose()
+        .map_err(cannot("read", file))
 }
 
 pub(super) fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {

@@ -1,21 +1,26 @@
 //! Runs the node service. During an update two of them run on a node, and the one that the socket leads to is in charge.
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use gabion_protocol::{durable, process};
 use tokio::net::UnixStream;
 
-use super::mounts::Mounts;
+use super::mounts::{Adoption, Mounts};
 use super::records::Records;
 use super::service::Node;
 use crate::busy::Busy;
 use crate::grpc::Server;
+use crate::reservation::Owner;
 use crate::status::{Code, Status, cannot};
 
 /// How often the service looks for mounts without a process.
 const POLL: Duration = Duration::from_millis(500);
+/// How long single mounts can keep a service from becoming ready that serves other mounts.
+const ADOPTION_TIME_MAX: Duration = Duration::from_secs(60);
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct NodeArguments {
@@ -31,7 +36,7 @@ pub(crate) struct NodeArguments {
     /// Register with the kubelet that watches this directory
     #[arg(long, value_name = "DIR")]
     registry: Option<PathBuf>,
-    /// Create this file once all existing mounts have been taken over
+    /// Create this file once the existing mounts have been taken over
     #[arg(long, value_name = "FILE")]
     ready_file: Option<PathBuf>,
 }
@@ -39,7 +44,7 @@ pub(crate) struct NodeArguments {
 /// Serves at `socket` until a signal arrives, and then leaves the mounts with the keeper.
 pub(crate) async fn run(driver_name: String, socket: PathBuf, arguments: NodeArguments) -> Result<(), Status> {
     let NodeArguments {
-        node: id,
+        node,
         state,
         keeper,
         registry,
@@ -47,15 +52,20 @@ pub(crate) async fn run(driver_name: String, socket: PathBuf, arguments: NodeArg
     } = arguments;
     durable::create_dir(&state, 0o700).map_err(cannot("create", &state))?;
     let program = std::env::current_exe().map_err(|error| Code::Internal.because(error))?;
-    let mounts = Mounts::new(program.with_file_name("gabion-mount"), keeper, Records(state));
+    let boot = std::fs::read_to_string(BOOT_ID).map_err(cannot("read", Path::new(BOOT_ID)))?;
+    let owner = Owner {
+        node,
+        boot: boot.trim().to_owned(),
+    };
+    let mounts = Mounts::new(owner, program.with_file_name("gabion-mount"), keeper, Records(state));
     // The kubelet sends this socket's escaped path as the HTTP authority. That is valid only before an `@`.
     let registration = registry.map(|registry| registry.join(format!("{driver_name}@reg.sock")));
     let node = Arc::new(Node {
         driver_name,
-        id,
         socket,
         mounts,
         busy: Busy::default(),
+        measuring: Busy::default(),
     });
     let result = tokio::select! {
         biased;
@@ -66,7 +76,32 @@ pub(crate) async fn run(driver_name: String, socket: PathBuf, arguments: NodeArg
     result
 }
 
+/// Decides when the previous service may stop. One broken volume must not hold up the update of all nodes, but a release that
+/// cannot resume any mount must not spread.
+#[derive(Default)]
+struct Readiness {
+    /// A broken mount looks pending during each further attempt.
+    broken: BTreeSet<PathBuf>,
+    first_served: Option<Instant>,
+}
+
+impl Readiness {
+    fn is_reached(&mut self, mounts: &[(PathBuf, Adoption)]) -> bool {
+        let with = |wanted| {
+            mounts
+                .iter()
+                .filter(move |(_, state)| *state == wanted)
+                .map(|(point, _)| point)
+        };
+        self.broken.extend(with(Adoption::Broken).cloned());
+        let serves_any = with(Adoption::Served).next().is_some();
+        with(Adoption::Pending).all(|point| self.broken.contains(point))
+            || serves_any && self.first_served.get_or_insert_with(Instant::now).elapsed() >= ADOPTION_TIME_MAX
+    }
+}
+
 async fn serve(node: &Arc<Node>, registration: Option<PathBuf>, mut ready_file: Option<PathBuf>) -> Result<(), Status> {
+    let mut readiness = Readiness::default();
     loop {
         let server = Server::start(&node.socket, Arc::clone(node))?;
         let _registration = registration
@@ -75,9 +110,8 @@ async fn serve(node: &Arc<Node>, registration: Option<PathBuf>, mut ready_file: 
             .transpose()?;
         tracing::info!(socket = %node.socket.display(), "serving");
         while server.is_current() {
-            if node.mounts.adopt()?
-                && let Some(file) = ready_file.take()
-            {
+            let mounts = node.mounts.adopt()?;
+            if let Some(file) = ready_file.take_if(|_| readiness.is_reached(&mounts)) {
                 std::fs::write(&file, "").map_err(cannot("create", &file))?;
             }
             tokio::time::sleep(POLL).await;

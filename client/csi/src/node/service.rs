@@ -8,15 +8,17 @@ use rustix::io::Errno;
 
 use super::binds;
 use super::mounts::Mounts;
-use super::records::{Staged, unless_missing};
+use super::records::{Published, Staged, unless_missing};
 use crate::busy::Busy;
+use crate::capability::Access;
 use crate::grpc::{Reply, Service, decode, encode};
+use crate::identity;
 use crate::messages::{
     Capabilities, Id, KEY_ENTRY, NodeGetVolumeStatsResponse, NodePublishVolumeRequest, NodeStageVolumeRequest,
     PATH_ENTRY, PluginInfo, RegistrationStatus, VolumeAtPath, VolumeCondition, VolumeUsage,
 };
+use crate::reservation::{Reservation, name_of};
 use crate::status::{Code, Status, cannot, require};
-use crate::{capability, identity};
 
 /// `STAGE_UNSTAGE_VOLUME`, `GET_VOLUME_STATS`, `VOLUME_CONDITION` and `SINGLE_NODE_MULTI_WRITER`.
 const CAPABILITIES: [i32; 4] = [1, 2, 4, 5];
@@ -25,23 +27,30 @@ const UNIT_INODES: i32 = 2;
 
 pub(super) struct Node {
     pub(super) driver_name: String,
-    pub(super) id: String,
     pub(super) socket: PathBuf,
     pub(super) mounts: Mounts,
     /// The paths at which volumes are being published or unpublished.
     pub(super) busy: Busy,
+    /// The paths that are being measured. Otherwise the calls for one hung mount would use up all threads.
+    pub(super) measuring: Busy,
 }
 
 impl Service for Node {
     async fn call(&self, method: &str, request: Bytes) -> Reply {
         match method {
             "/csi.v1.Node/NodeGetCapabilities" => Ok(encode(Capabilities::of(&CAPABILITIES))),
-            "/csi.v1.Node/NodeGetInfo" => Ok(encode(Id { id: self.id.clone() })),
+            "/csi.v1.Node/NodeGetInfo" => Ok(encode(Id {
+                id: self.mounts.owner.node.clone(),
+            })),
             "/csi.v1.Node/NodeStageVolume" => self.stage(decode(request)?).await.map(encode),
             "/csi.v1.Node/NodeUnstageVolume" => self.mounts.unstage(&path_in(request)?).await.map(encode),
             "/csi.v1.Node/NodePublishVolume" => self.publish(decode(request)?).await.map(encode),
             "/csi.v1.Node/NodeUnpublishVolume" => self.unpublish(path_in(request)?).await.map(encode),
-            "/csi.v1.Node/NodeGetVolumeStats" => usage(path_in(request)?).await.map(encode),
+            "/csi.v1.Node/NodeGetVolumeStats" => {
+                let path = path_in(request)?;
+                let _turn = self.measuring.enter(&path.to_string_lossy())?;
+                usage(path).await.map(encode)
+            }
             "/pluginregistration.Registration/GetInfo" => Ok(encode(PluginInfo {
                 kind: "CSIPlugin".to_owned(),
                 name: self.driver_name.clone(),
@@ -69,7 +78,7 @@ impl Node {
         let invalid = |message: &str| Code::InvalidArgument.because(message);
         require("volume id", &request.volume_id)?;
         let mount_point = binds::mount_point("staging path", &request.staging_target_path)?;
-        let options = capability::mount_options(request.volume_capability.as_ref())?;
+        let access = Access::parse(request.volume_capability.as_ref())?;
         let directory = request.volume_context.get(PATH_ENTRY);
         let directory =
             directory.ok_or_else(|| invalid("the volume names no directory; set `volumeAttributes.path`"))?;
@@ -78,33 +87,42 @@ impl Node {
         })?;
         let key =
             KeyFile::from_text(key).map_err(|why| invalid(&format!("cannot use the key in the Secret: {why}")))?;
-        let directory = FsPath::parse(directory)?.as_str().to_owned();
-        self.mounts
-            .stage(
-                &Staged {
-                    mount_point,
-                    directory,
-                    options,
-                },
-                &key.to_text(),
-            )
-            .await
+        let reservation = Reservation::id_for(&request.volume_id, name_of(&key));
+        let staged = Staged {
+            mount_point,
+            directory: FsPath::parse(directory)?.as_str().to_owned(),
+            reservation: access.is_exclusive(&request.volume_context).then_some(reservation),
+            options: access.mount_options(&request.volume_context),
+        };
+        Box::pin(self.mounts.stage(&staged, &key.to_text())).await
     }
 
     async fn publish(&self, request: NodePublishVolumeRequest) -> Result<(), Status> {
         require("volume id", &request.volume_id)?;
         let target = binds::mount_point("target path", &request.target_path)?;
-        capability::mount_options(request.volume_capability.as_ref())?;
+        let access = Access::parse(request.volume_capability.as_ref())?;
         let staging = binds::mount_point("staging path", &request.staging_target_path)?;
         let _turn = self.busy.enter(&target.to_string_lossy())?;
-        let staged = self.mounts.staged(&staging).await?;
-        blocking(move || binds::bind(&staged, &target, request.readonly)).await?
+        let only_target = access
+            .mode
+            .is_single_target()
+            .then(|| self.busy.enter(&staging.to_string_lossy()));
+        let _volume_turn = only_target.transpose()?;
+        let (staged, records) = (self.mounts.staged(&staging).await?, self.mounts.records.clone());
+        let published = Published {
+            staging,
+            access,
+            read_only: request.readonly,
+        };
+        blocking(move || binds::bind(&records, &staged, &target, &published)).await?
     }
 
     async fn unpublish(&self, target: PathBuf) -> Result<(), Status> {
         let _turn = self.busy.enter(&target.to_string_lossy())?;
+        let records = self.mounts.records.clone();
         blocking(move || {
             binds::unmount(&target)?;
+            records.remove(&target)?;
             unless_missing(std::fs::remove_dir(&target))
                 .map(drop)
                 .map_err(cannot("remove", &target))

@@ -1,0 +1,157 @@
+//! A `ReadWriteOnce` volume is on one node at a time, and leaves a lost node behind a fence.
+
+use gabion_csi::Code;
+use gabion_tests::mount::{Mount, is_possible};
+use gabion_tests::{DEADLINE, until};
+use serde_json::{Value, json};
+
+use super::api::Api;
+use super::driver::{Driver, READ_WRITE_MANY, READ_WRITE_ONCE, plan, with_key};
+use super::node::{Volume, at, named_node};
+
+const UNSTAGE: &str = "Node/NodeUnstageVolume";
+
+fn unreachable() -> Value {
+    json!({ "status": { "conditions": [{ "type": "Ready", "status": "Unknown" }] } })
+}
+
+fn next_key(api: &Api, old: &str) -> String {
+    until("the key is replaced", DEADLINE, || {
+        api.key("a").filter(|key| key != old)
+    })
+}
+
+#[test]
+fn a_second_node_waits_for_the_first_unless_an_old_volume_has_not_opted_in() {
+    if !is_possible(&[]) {
+        return;
+    }
+    let (cluster, api) = (plan().chunkservers(0).start(), Api::start());
+    let controller = Driver::controller(&cluster, &api);
+    let [one, two] = ["one", "two"].map(|name| named_node(&cluster, name));
+    let [first, second] = [(); 2].map(|()| Mount::prepare(&cluster));
+    let new = Volume::create(&controller, &api, "a", &[READ_WRITE_ONCE]);
+    let mut old = new.clone();
+    old.context.retain(|name, _| name == "path");
+    let mixed = Volume::create(&controller, &api, "b", &[READ_WRITE_ONCE, READ_WRITE_MANY]);
+    // A node that cannot mount the volume does not keep it.
+    two.fails(&new.with("memory=1KiB").stage(&second), Code::Unavailable, "memory");
+    for (volume, is_exclusive) in [(new, true), (old.with("exclusive"), true), (old, false), (mixed, false)] {
+        one.ok(&volume.stage(&first));
+        if is_exclusive {
+            for _ in 0..2 {
+                two.fails(
+                    &volume.stage(&second),
+                    Code::FailedPrecondition,
+                    "the node one is using",
+                );
+                two.ok(&at(UNSTAGE, &second));
+            }
+            one.ok(&at(UNSTAGE, &first));
+        }
+        two.ok(&volume.stage(&second));
+        one.ok(&at(UNSTAGE, &first));
+        two.ok(&at(UNSTAGE, &second));
+    }
+}
+
+#[test]
+fn a_lost_node_that_still_runs_can_write_nothing_after_its_successor_has_started() {
+    if !is_possible(&[]) {
+        return;
+    }
+    let (cluster, api) = (plan().start(), Api::start());
+    let controller = Driver::watchful_controller(&cluster, &api);
+    let [one, two] = ["one", "two"].map(|name| named_node(&cluster, name));
+    let [first, second, pod] = [(); 3].map(|()| Mount::prepare(&cluster));
+    let mut volume = Volume::create(&controller, &api, "a", &[READ_WRITE_ONCE]);
+    api.add_volume("a", "/kubernetes/a/data");
+    one.ok(&volume.stage(&first));
+    let (mut zombie, open) = (
+        first.program(),
+        "f = open('db', O_CREAT | O_RDWR | O_APPEND); lockf(f, F_TLOCK, 0)",
+    );
+    zombie.run(&format!("{open}; write(f, b'one '); fsync(f)"));
+    zombie.run("g = open('log', O_CREAT | O_RDWR); write(g, b'one'); fsync(g)");
+
+    // Neither a healthy node is fenced, nor a lost one whose volume is no longer wanted.
+    api.set(
+        "nodes/one",
+        json!({ "status": { "conditions": [{ "type": "Ready", "status": "True" }] } }),
+    );
+    two.fails(&volume.stage(&second), Code::FailedPrecondition, "node one");
+    api.await_round("persistentvolumes");
+    api.set("nodes/one", unreachable());
+    api.await_round("persistentvolumes");
+    assert_eq!(api.key("a").as_ref(), Some(&volume.key));
+
+    assert_ne!(two.send(&volume.stage(&second)).code, 0);
+    let fenced = volume.clone();
+    volume.key = next_key(&api, &fenced.key);
+    two.fails(&fenced.stage(&second), Code::PermissionDenied, "");
+    two.ok(&volume.stage(&second));
+    second.program().run(&format!("{open}; write(f, b'two'); close(f)"));
+    one.fails(
+        &volume.stage(&first),
+        Code::FailedPrecondition,
+        "key or access mode has changed",
+    );
+    one.fails(
+        &volume.publish(&first, &pod, false),
+        Code::FailedPrecondition,
+        "lost the volume",
+    );
+    for line in [
+        "write(f, b'late'); fsync(f)",
+        "pwrite(g, b'late', 0); fsync(g)",
+        "unlink('db')",
+    ] {
+        zombie.begin(line);
+        assert!(zombie.finish().is_err(), "{line}");
+    }
+    drop(zombie);
+    second.run("test \"$(cat db), $(cat log)\" = 'one two, one'");
+
+    api.set("nodes/two", json!({}));
+    one.ok(&at(UNSTAGE, &first));
+    one.fails(&volume.stage(&first), Code::FailedPrecondition, "node two");
+}
+
+#[test]
+fn each_kind_of_loss_frees_the_volume_even_if_the_controller_crashes() {
+    if !is_possible(&[]) {
+        return;
+    }
+    let (cluster, api) = (plan().chunkservers(0).start(), Api::start());
+    let [one, two] = ["one", "two"].map(|name| named_node(&cluster, name));
+    let [first, second] = [(); 2].map(|()| Mount::prepare(&cluster));
+    let mut volume =
+        Volume::create(&Driver::controller(&cluster, &api), &api, "a", &[READ_WRITE_ONCE]).with("write-back");
+    api.add_volume("a", "/kubernetes/a/data");
+    for node in [
+        Value::Null,
+        json!({ "spec": { "taints": [{ "key": "node.kubernetes.io/out-of-service" }] } }),
+        json!({ "status": { "nodeInfo": { "bootID": "another" } } }),
+    ] {
+        one.ok(&volume.stage(&first));
+        first.run("mkdir {1..9}; rmdir {1..9}");
+        two.fails(&volume.stage(&second), Code::FailedPrecondition, "node one");
+        api.set("nodes/one", node);
+        api.state.lock().is_read_only = true;
+        let crashing = Driver::watchful_controller(&cluster, &api);
+        api.await_round("persistentvolumes");
+        drop(crashing);
+        with_key(&cluster, &volume.key)
+            .args(["ls", "/kubernetes/a/data"])
+            .run()
+            .fails(6, &[]);
+
+        api.set("nodes/one", json!({}));
+        api.state.lock().is_read_only = false;
+        let _controller = Driver::watchful_controller(&cluster, &api);
+        volume.key = next_key(&api, &volume.key);
+        api.await_round("persistentvolumes");
+        one.ok(&at(UNSTAGE, &first));
+    }
+    two.ok(&volume.stage(&second));
+}
