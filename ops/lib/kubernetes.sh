@@ -2,7 +2,7 @@
 # Installs what the tests of the Helm chart need. Sourced, after common.sh and setup.sh.
 # need_helm DIR: sets `helm` to the program's path, and fails if it is missing.
 # need_kubernetes DIR: unpacks Kubernetes and a container runtime into DIR/kubernetes, and fails if that is not possible.
-# check_chart: lints the chart with several sets of values, and checks that every released value keeps its effect.
+# check_chart: lints the chart with several sets of values, and checks its schema and what it renders.
 #   It needs test-report.sh.
 
 need_helm() {
@@ -35,5 +35,5 @@ check_chart() {
   grep -qx "appVersion: $version" "$chart/Chart.yaml" || { say "the chart's appVersion is not $version"; return 1; }
   install_once "$target_dir/tools/helm" python pyyaml==6.0.3
   [ -d "$target_dir/tools/helm/python" ] || { skip_step "the chart's released values" "needs Python with pip"; return; }
-  HELM=$helm "$target_dir/tools/helm/python/bin/python" "$top/tests/kubernetes/released_values.py"
+  HELM=$helm PYTHONPATH=$top/tests/kubernetes "$target_dir/tools/helm/python/bin/python" -B -m unittest released_values rendering
 }

@@ -17,7 +17,7 @@ TLS.load_cert_chain("admin.crt", "admin.key")
 CLAIMS = "api/v1/namespaces/default/persistentvolumeclaims"
 VOLUMES = "api/v1/persistentvolumes"
 SNAPSHOTS = "apis/snapshot.storage.k8s.io/v1/namespaces/default/volumesnapshots"
-MULTI_NODE_MULTI_WRITER = 5
+MODES = {"ReadWriteMany": 5, "ReadWriteOnce": 7}
 
 
 def api(path, method="GET", body=None):
@@ -43,16 +43,19 @@ def encode(message):
     return data
 
 
-def decode(data):
-    rest, message = iter(data), {}
+def fields(data):
+    rest = iter(data)
 
     def number(byte):
         return byte if byte < 128 else byte & 127 | number(next(rest)) << 7
 
     for key in rest:
         value = number(next(rest))
-        message[key >> 3] = bytes(next(rest) for _ in range(value)) if key & 7 else value
-    return message
+        yield key >> 3, bytes(next(rest) for _ in range(value)) if key & 7 else value
+
+
+def decode(data):
+    return dict(fields(data))
 
 
 def call(method, request):
@@ -87,9 +90,9 @@ def provision(claim, name):
             source = {2: {1: volume_of(original)}}
         case _:
             source = None
-    request = {1: name, 2: {1: size_of(claim)}, 3: {2: {}, 3: {1: MULTI_NODE_MULTI_WRITER}}, 6: source}
-    volume = decode(call("CreateVolume", request)[1])
-    context = decode(volume[3])
+    (mode,) = claim["spec"]["accessModes"]
+    created = call("CreateVolume", {1: name, 2: {1: size_of(claim)}, 3: {2: {}, 3: {1: MODES[mode]}}, 6: source})[1]
+    volume, context = decode(created), [decode(entry) for tag, entry in fields(created) if tag == 3]
     parameters = api("apis/storage.k8s.io/v1/storageclasses/gabion")["parameters"]
     secret = {
         key: parameters[f"csi.storage.k8s.io/node-stage-secret-{key}"].replace("${pv.name}", name)
@@ -103,7 +106,7 @@ def provision(claim, name):
         "csi": {
             "driver": "gabion",
             "volumeHandle": volume[2].decode(),
-            "volumeAttributes": {context[1].decode(): context[2].decode()},
+            "volumeAttributes": {entry[1].decode(): entry[2].decode() for entry in context},
             "nodeStageSecretRef": secret,
         },
     }

@@ -1,4 +1,4 @@
-# See docs/start/kubernetes.md.
+# See docs/start/kubernetes.md. values.schema.json refuses values that are not listed here.
 
 # The image that you have built from the Containerfile, with its tag. It is required.
 image: ""
@@ -25,6 +25,7 @@ master:
   # Set this to false only for a trial. One node's failure can then stop the cluster.
   onePerNode: true
   resources: {requests: {cpu: 250m, memory: 512Mi}}
+  priorityClassName: ""
   nodeSelector: {}
   tolerations: []
 
@@ -37,6 +38,7 @@ chunkserver:
   settings: {}
   onePerNode: true
   resources: {requests: {cpu: 250m, memory: 512Mi}}
+  priorityClassName: ""
   nodeSelector: {}
   tolerations: []
 
@@ -48,6 +50,7 @@ gateway:
   # Further options of `gabion serve s3`.
   options: []
   resources: {requests: {cpu: 100m, memory: 256Mi}}
+  priorityClassName: ""
   nodeSelector: {}
   tolerations: []
 
@@ -59,6 +62,7 @@ backup:
   # Choose storage that does not depend on Gabion or on the masters' nodes.
   storageClass: ""
   size: 40Gi
+  priorityClassName: ""
   nodeSelector: {}
   tolerations: []
 
@@ -79,11 +83,13 @@ driver:
     mountOptions: []
   controller:
     resources: {requests: {cpu: 10m, memory: 32Mi}}
+    priorityClassName: system-cluster-critical
     nodeSelector: {}
     tolerations: []
   node:
     # All mounts of a node run in this container. Set no memory limit, because exceeding it would kill them all.
     resources: {requests: {cpu: 100m, memory: 256Mi}}
+    priorityClassName: system-node-critical
     nodeSelector: {kubernetes.io/os: linux}
     tolerations: [{operator: Exists}]
   # The snapshotter runs only if the cluster has the snapshot API.

@@ -12,6 +12,15 @@ namespace: {{ (first .).Release.Namespace | quote }}
 labels: {{ include "gabion.labels" . }}
 {{- end }}
 
+{{/* Changes with every upgrade that changes anything. `.Release.Revision` would not do, because Argo CD always renders it as 1. */}}
+{{- define "gabion.checksum" }}{{ list .Chart.Version .Values | toJson | sha256sum }}{{ end }}
+
+{{/* Takes the component of a workload that the rollout watches. */}}
+{{- define "gabion.workloadMetadata" -}}
+{{ include "gabion.metadata" . }}
+annotations: {checksum/release: {{ include "gabion.checksum" (first .) | quote }}}
+{{- end }}
+
 {{/* Takes the component and the number of a server. */}}
 {{- define "gabion.host" -}}
 {{- $set := printf "%s-%s" (first .).Release.Name (index . 1) -}}
@@ -36,12 +45,18 @@ image: {{ required "set `image` to the Gabion image that you have built; see doc
 imagePullPolicy: {{ .Values.imagePullPolicy }}
 {{- end }}
 
-{{/* Takes the values with the pod's placement. Service links would look like Gabion's own environment variables. */}}
+{{/*
+Takes the values with the pod's placement, and optionally the priority class for values that are reused from release 0.3.0.
+Service links would look like Gabion's own environment variables.
+*/}}
 {{- define "gabion.pod" -}}
 enableServiceLinks: false
 imagePullSecrets: {{ (first .).Values.imagePullSecrets | toJson }}
 nodeSelector: {{ (index . 1).nodeSelector | toJson }}
 tolerations: {{ (index . 1).tolerations | toJson }}
+{{- with dig "priorityClassName" (slice . 2 | first) (index . 1) }}
+priorityClassName: {{ . | quote }}
+{{- end }}
 {{- end }}
 
 {{- define "gabion.unprivilegedPod" -}}

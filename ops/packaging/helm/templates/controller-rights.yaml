@@ -13,7 +13,7 @@ metadata:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: {{ $name }}, namespace: {{ $namespace }}}
-rules: [{apiGroups: [""], resources: [secrets], verbs: [create, update, delete]}]
+rules: [{apiGroups: [""], resources: [secrets], verbs: [list, create, update, delete]}]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -21,7 +21,7 @@ metadata: {name: {{ $name }}, namespace: {{ $namespace }}}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects: {{ $subjects }}
 ---
-# The sidecars need these rights.
+# The sidecars need these rights. The controller itself reads PersistentVolumes and nodes.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: {{ $name }}}

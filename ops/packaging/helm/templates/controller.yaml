@@ -16,9 +16,8 @@ spec:
     metadata:
       labels: {{ include "gabion.labels" $this }}
     spec:
-      {{- include "gabion.unprivilegedPod" (list . .Values.driver.controller) | nindent 6 }}
+      {{- include "gabion.unprivilegedPod" (list . .Values.driver.controller "system-cluster-critical") | nindent 6 }}
       serviceAccountName: {{ .Release.Name }}-controller
-      priorityClassName: system-cluster-critical
       containers:
         - name: controller
           command:

@@ -1,6 +1,7 @@
 {{- if not .Values.external.masters }}
 {{- /* The Secrets do not belong to the release, so uninstalling keeps them. The right to read them ends with the job. */}}
 {{- $hook := dict "helm.sh/hook" "pre-install,pre-upgrade,pre-rollback" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- $_ := set $hook "argocd.argoproj.io/hook" "PreSync" }}
 {{ include "gabion.account" (list . "keys" `[{apiGroups: [""], resources: [secrets], verbs: [get, create, update]}]` $hook) }}
 ---
 apiVersion: batch/v1

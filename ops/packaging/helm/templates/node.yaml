@@ -6,7 +6,7 @@
 {{- $state := printf "{name: state, hostPath: {path: /run/gabion-csi/%s, type: DirectoryOrCreate}}" $driver.name }}
 apiVersion: apps/v1
 kind: DaemonSet
-metadata: {{- include "gabion.metadata" (list . "node") | nindent 2 }}
+metadata: {{- include "gabion.workloadMetadata" (list . "node") | nindent 2 }}
 spec:
   # The new pod takes the mounts over before the old one stops.
   updateStrategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 1, maxUnavailable: 0}}
@@ -15,9 +15,8 @@ spec:
     metadata:
       labels: {{ include "gabion.labels" (list . "node") }}
     spec:
-      {{- include "gabion.pod" (list . $driver.node) | nindent 6 }}
+      {{- include "gabion.pod" (list . $driver.node "system-node-critical") | nindent 6 }}
       automountServiceAccountToken: false
-      priorityClassName: system-node-critical
       # The mounts store their buffers first, and may have to wait for the cluster.
       terminationGracePeriodSeconds: 300
       containers:
@@ -49,18 +48,17 @@ spec:
 ---
 apiVersion: apps/v1
 kind: DaemonSet
-metadata: {{- include "gabion.metadata" (list . "keeper") | nindent 2 }}
+metadata: {{- include "gabion.workloadMetadata" (list . "keeper") | nindent 2 }}
 spec:
-  # Volumes fail if a node's keeper and node service stop at the same time.
+  # Volumes fail if a node's keeper and node service stop at the same time, so the rollout replaces the keepers.
   updateStrategy: {type: OnDelete}
   selector: {matchLabels: {{ include "gabion.labels" (list . "keeper") }}}
   template:
     metadata:
       labels: {{ include "gabion.labels" (list . "keeper") }}
     spec:
-      {{- include "gabion.pod" (list . $driver.node) | nindent 6 }}
+      {{- include "gabion.pod" (list . $driver.node "system-node-critical") | nindent 6 }}
       automountServiceAccountToken: false
-      priorityClassName: system-node-critical
       securityContext: {runAsUser: 0, runAsGroup: 0}
       containers:
         - name: keeper

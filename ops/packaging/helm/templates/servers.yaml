@@ -38,13 +38,13 @@ spec:
 ---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: {{- include "gabion.metadata" $this | nindent 2 }}
+metadata: {{- include "gabion.workloadMetadata" $this | nindent 2 }}
 spec:
   serviceName: {{ $name }}
   replicas: {{ $values.replicas }}
   ordinals: {start: 1}
   podManagementPolicy: Parallel
-  # The job in rollout.yaml replaces outdated pods.
+  # The rollout replaces outdated pods.
   updateStrategy: {type: OnDelete}
   selector: {matchLabels: {{ include "gabion.labels" $this }}}
   template:

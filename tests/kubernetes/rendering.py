@@ -1,0 +1,59 @@
+"""Checks the chart's schema, and what tools that wait for a release rely on. It needs no Kubernetes."""
+
+import unittest
+
+from released_values import SECTIONS, Refused, container, pod, render, words
+
+
+class Rendering(unittest.TestCase):
+    def test_slips_are_named(self):
+        slips = {
+            "driver.storageClass.reclaimpolicy": ("Retain", "reclaimpolicy"),
+            "driver.storageClass.reclaimPolicy": ("retain", "reclaimPolicy"),
+            "driver.storageClass.parameters": ({"UID": 1}, "UID"),
+            "driver.sidecars.provisoner": ("image", "provisoner"),
+            "chunkservers.replicas": (5, "chunkservers"),
+            "chunkserver.size": ("100GB", "100GB"),
+            "backup.enabled": ("false", "backup/enabled"),
+            "master.resources.limit": ({"cpu": 1}, "'limit'"),
+        }
+        for number, section in enumerate([*SECTIONS, "driver", "external"]):
+            slips[f"{section}.slip{number}"] = (1, f"slip{number}")
+        with self.assertRaises(Refused) as refusal:
+            render({name: value for name, (value, _) in slips.items()})
+        for _, word in slips.values():
+            self.assertIn(word, str(refusal.exception))
+
+    def test_other_spellings_still_work(self):
+        render({"global.a": 1, "master.replicas": "3", "master.resources": None, "backup.size": 1000, "x-anchor": {}})
+
+    def test_priority_classes(self):
+        released = {"driver.controller": "system-cluster-critical", "driver.node": "system-node-critical"}
+        # `None` removes a value, as `--reuse-values` does.
+        for value, expected in [(..., released), (None, released), ("", {}), ("high", dict.fromkeys(SECTIONS, "high"))]:
+            objects = render({f"{section}.priorityClassName": value for section in SECTIONS if value is not ...})
+            for section, (names, _) in SECTIONS.items():
+                for name in names:
+                    self.assertEqual(pod(objects[name]).get("priorityClassName"), expected.get(section), name)
+
+    def test_nothing_depends_on_a_hook_that_runs_after_the_wait(self):
+        checksums = set()
+        for values in [{}, {"external.masters": ["m1:7001"], "external.keySecret": "key"}]:
+            objects = render(values)
+            rollout = objects["Deployment/g-rollout"]
+            self.assertIn("--keepers", words(rollout))
+            self.assertEqual("--gateway-root=/s3" in words(rollout), "Deployment/g-gateway" in objects)
+            self.assertIn("readinessProbe", container(rollout))
+            for found in objects.values():
+                annotations = found["metadata"].get("annotations", {})
+                if "post-" in annotations.get("helm.sh/hook", ""):
+                    self.assertIn("--observe", words(found))
+                    self.assertEqual(annotations["argocd.argoproj.io/hook"], "Skip")
+                if found["kind"] in ["StatefulSet", "DaemonSet"]:
+                    self.assertIn(f"--checksum={annotations['checksum/release']}", words(rollout))
+                    checksums.add(annotations["checksum/release"])
+        self.assertEqual(len(checksums), 2)
+
+
+if __name__ == "__main__":
+    unittest.main()
