@@ -12,7 +12,8 @@ pub struct Names {
 impl Names {
     /// Reads `/etc/passwd` or `/etc/group`: in both, the fields are a name, something else, and a number.
     fn read(file: &str) -> Self {
-        Self::parse(&std::fs::read_to_string(file).unwrap_or_default())
+        // A full name in Latin-1 must not hide all users.
+        Self::parse(&String::from_utf8_lossy(&std::fs::read(file).unwrap_or_default()))
     }
 
     fn parse(text: &str) -> Self {
@@ -64,6 +65,13 @@ impl UserNames {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_full_name_may_have_any_encoding() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, b"rene:x:7:7:Ren\xe9:/:\n").unwrap();
+        assert_eq!(Names::read(file.path().to_str().unwrap()).number("rene"), Some(7));
+    }
 
     #[test]
     fn names_have_numbers_and_numbers_names() {

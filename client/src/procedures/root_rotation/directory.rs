@@ -17,8 +17,9 @@ use std::path::{Path, PathBuf};
 
 use gabion_protocol::keys::{KeyOwner, RootKey, is_key_name};
 use gabion_protocol::setup::shell_word;
-use gabion_protocol::{ErrorCode, durable};
+use gabion_protocol::{ErrorCode, durable, text_file};
 
+use super::added_machines;
 use super::step::Files;
 use crate::procedures::tree::local::cannot;
 use crate::procedures::upgrade::Server;
@@ -70,12 +71,22 @@ impl Directory {
             ),
         };
         let (added, line) = (self.path.join(ADDED_MACHINES), format!("{role} {host}"));
-        let is_added = fs::read_to_string(&added).is_ok_and(|text| text.split('\n').any(|added| added == line));
-        if is_added || self.machine(host).is_some_and(|machine| machine.join(key).exists()) {
+        if self.machine(host).is_some_and(|machine| machine.join(key).exists()) {
             return Ok(());
         }
+        let text = match text_file::read(&added) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+            text => text.map_err(cannot("read", &added))?,
+        };
+        let detail = match added_machines::contains(&text, &role.to_string(), host) {
+            Ok(true) => return Ok(()),
+            Ok(false) => String::new(),
+            Err((number, found)) => format!(
+                "; line {number} of {ADDED_MACHINES} must be `master HOST` or `chunkserver HOST`, but is {found:?}"
+            ),
+        };
         let message = format!(
-            "{name} gets no new key, because {} knows no {role} on {host}",
+            "{name} gets no new key, because {} knows no {role} on {host}{detail}",
             self.path.display()
         );
         let vouch = format!("echo {} >> {}", shell_word(&line), super::word(&added));

@@ -4,6 +4,7 @@
 //! [`advance`] changes only that directory, and returns the next step on the machines or in the cluster. Carry that out and call it
 //! again, until it returns [`Action::Done`]. No root key is ever sent through the cluster.
 
+mod added_machines;
 mod directory;
 mod step;
 

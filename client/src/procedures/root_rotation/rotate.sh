@@ -80,10 +80,17 @@ run_on() { # HOST STEP [FILE...]
   tar -cf - rotate.sh "${@:3}" | ssh "$user@$1" "${sudo}sh -c '$remote $2'"
 }
 
+# Reads added-machines as `gabion admin root rotate` does. Without its zero bytes, UTF-16 is plain text.
+is_added() ( # ROLE HOST
+  export LC_ALL=C
+  [ -e added-machines ] && tr -d '\0' <added-machines | tr '\r' '\n' | tr -cs '[:graph:]\n' ' ' |
+    sed 's/#.*//; s/^ //; s/\.* *$//' | grep -ixF "$1 ${2%.}" >/dev/null
+)
+
 # Anyone with a leaked root key can add a server to the cluster, so only this directory says which machines are yours.
 require_known() { # ROLE HOST KEY_FILE
   [[ $2 =~ ^[[:alnum:]:_][[:alnum:]:._-]*$ ]] || fail "$2 is not a host name"
-  [ -e "machines/$2/$3" ] || grep -qsxF "$1 $2" added-machines ||
+  [ -e "machines/$2/$3" ] || is_added "$1" "$2" ||
     fail "this directory knows no $1 on $2, so no key was sent to it; run \`gabion admin root rotate\`"
 }
 

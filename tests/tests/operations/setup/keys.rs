@@ -101,14 +101,18 @@ fn new_keys_reach_only_known_machines_and_no_neighbour_of_a_master() {
     site.run("rm -r cluster/machines/*");
     site.shell(&format!("{ROTATE} --start"))
         .fails(4, &["m1 gets no new key", "added-machines"]);
-    site.run("echo master node1.example.net > cluster/added-machines");
+    site.run("echo master: node1.example.net > cluster/added-machines");
+    site.shell(ROTATE).fails(4, &["line 1 of added-machines", "master: "]);
+    let typed =
+        r"printf '# mine\r\n\r\n Master\tnode1.example.net. # moved \r\n' | iconv -t UTF-16 > cluster/added-machines";
+    site.run(typed);
     let install = site.run(&format!("{ROTATE} | tail -n 1"));
 
-    site.run("echo chunkserver node1.example.net > cluster/added-machines");
+    site.run(r"printf 'chunkserver node1.example.net\n# master node1.example.net' > cluster/added-machines");
     site.shell(&install).fails(4, &["knows no master"]);
     assert_eq!(site.copies_of("cluster/root.key"), "cluster/root.key\n");
 
-    site.run("echo master node1.example.net > cluster/added-machines");
+    site.run(typed);
     site.run(&install);
     assert_eq!(
         site.run("cat machines/node1.example.net/calls"),
