@@ -60,6 +60,18 @@ async fn update(context: &Context, path: &FsPath, options: ChangeOptions) -> Res
 
 async fn lock(context: &Context, Chosen { path, version }: Chosen, change: VersionChange) -> Result<(), Failure> {
     let Some(id) = version else {
+        // The masters would lock the S3 key of such a directory, but none of its files.
+        if context.client.resolve(&path).await?.1.is_directory() {
+            let message = format!(
+                "{} is a directory, and this command locks only files",
+                text::printable(path.as_str())
+            );
+            return Err(Failure::code(
+                ErrorCode::InvalidArgument,
+                message,
+                "name each file in it",
+            ));
+        }
         return update(context, &path, change.into()).await;
     };
     context

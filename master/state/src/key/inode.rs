@@ -305,8 +305,8 @@ impl Inode {
     /// Returns the version that a regular file holds. Unless one is stored, that is the null version with the number 0.
     #[must_use]
     pub fn version(&self) -> Option<Version> {
-        if let Some(VersionRole::File(version)) = &self.versions {
-            return Some(**version);
+        if let Some(version) = self.stored_version().filter(|_| !self.is_directory()) {
+            return Some(version);
         }
         let is_regular = self.file().is_some() && self.posix.special.is_none();
         is_regular.then(|| Version {
@@ -315,7 +315,16 @@ impl Inode {
         })
     }
 
-    /// Stores the version that this file holds.
+    /// Returns the stored version. A directory has one only if it has been locked as an S3 key.
+    #[must_use]
+    pub fn stored_version(&self) -> Option<Version> {
+        match &self.versions {
+            Some(VersionRole::File(version)) => Some(**version),
+            Some(VersionRole::Directory(_)) | None => None,
+        }
+    }
+
+    /// Stores the version that this inode holds.
     pub fn set_version(&mut self, version: Version) {
         self.versions = Some(VersionRole::File(Box::new(version)));
     }

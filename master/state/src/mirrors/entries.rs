@@ -84,9 +84,9 @@ impl Tree {
         if let Some((ino, node)) = ino.zip(change.node.as_deref()) {
             let inode = tx.require(&InodeKey(ino))?;
             self.start.check_state(tx, (ino, &inode), node.versions)?;
-            let metadata = ObjectMetadata::of(&tx.get(&AttributesKey(ino))?.unwrap_or_default());
+            let metadata = ObjectMetadata::of(tx, &tx.get(&AttributesKey(ino))?.unwrap_or_default());
             nodes::set(tx, path, ino, node, self.wall_ms)?;
-            if metadata.is_replaced_by(&tx.get(&AttributesKey(ino))?.unwrap_or_default()) {
+            if metadata.is_replaced_by(tx, &tx.get(&AttributesKey(ino))?.unwrap_or_default()) {
                 self.start.keep(tx, ino)?;
             }
         }

@@ -11,10 +11,10 @@ use gabion_protocol::path::FsPath;
 use super::bases::Bases;
 use crate::cluster::events;
 use crate::history;
-use crate::key::{Deadline, Inode, InodeKey, Revision, SnapshotKey, TotalKey, Version};
+use crate::key::{Deadline, Inode, InodeKey, Revision, SnapshotKey, Total, TotalKey, Version};
 use crate::rows::RowsError;
 use crate::tx::Tx;
-use crate::versions::{self, Slot};
+use crate::versions::{self, Slot, folders};
 
 /// The snapshot that a round starts from.
 pub(super) struct Start {
@@ -64,11 +64,15 @@ impl Start {
 
     /// Keeps the file `ino` if it is retained, before it is overwritten or deleted. A file that this round has created needs no keeping.
     pub(super) fn keep(&self, tx: &mut Tx<'_>, ino: Ino) -> Result<(), RowsError> {
-        let until = tx.require(&InodeKey(ino))?.version().as_ref().and_then(retained_until);
+        let until = tx
+            .require(&InodeKey(ino))?
+            .stored_version()
+            .as_ref()
+            .and_then(retained_until);
         if until.is_some()
             && let Some(old) = history::get(tx.base(), &InodeKey(ino), Some(self.revision))?
         {
-            self.lock(tx, old.version().as_ref().and_then(retained_until))?;
+            self.lock(tx, old.stored_version().as_ref().and_then(retained_until))?;
         }
         Ok(())
     }
@@ -79,7 +83,8 @@ impl Start {
             return Ok(());
         }
         let at = Some(self.revision);
-        if history::get(tx.base(), &TotalKey(ino), at)?.is_none_or(|total| total.files == 0) {
+        let has_versions = |total: Total| total.files > 0 || total.directories > 0 && folders::can_be_locked(tx);
+        if !history::get(tx.base(), &TotalKey(ino), at)?.is_some_and(has_versions) {
             return self.keep(tx, ino);
         }
         let mut directory = ino;
@@ -107,7 +112,10 @@ impl Start {
         {
             return self.keep_all(tx);
         }
-        let Some((old, until)) = inode.version().and_then(|old| Some((old, retained_until(&old)?))) else {
+        let Some((old, until)) = inode
+            .stored_version()
+            .and_then(|old| Some((old, retained_until(&old)?)))
+        else {
             return Ok(());
         };
         match new {

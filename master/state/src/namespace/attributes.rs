@@ -15,7 +15,7 @@ use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{Attributes, AttributesKey, InodeKey};
 use crate::tx::{ApplyError, Tx};
 use crate::versions::object_metadata::{self, ObjectMetadata};
-use crate::versions::settings;
+use crate::versions::{folders, settings};
 
 const SETGID: u32 = 0o2000;
 
@@ -51,7 +51,8 @@ pub(crate) fn change_of(
     }
     let row = AttributesKey(ino);
     let mut attributes = tx.get(&row)?.unwrap_or_default();
-    let metadata = ObjectMetadata::of(&attributes);
+    let metadata = ObjectMetadata::of(tx, &attributes);
+    let was_marked = folders::is_marked(tx, &attributes);
     let level = tx.world.level;
     for change in changes {
         apply(&mut attributes, path, change, level)?;
@@ -63,12 +64,13 @@ pub(crate) fn change_of(
                 .insert(name.clone(), tx.moment().0.to_be_bytes().into());
         }
     }
-    if metadata.is_replaced_by(&attributes) {
-        object_metadata::before_replacement(tx, ino)?;
+    if metadata.is_replaced_by(tx, &attributes) {
+        object_metadata::before_replacement(tx, ino, changes)?;
     }
     for change in changes {
         if let AttributeChange::Versions(change) = change {
-            settings::change(tx, path, ino, *change)?;
+            let is_marked = was_marked || folders::is_marked(tx, &attributes);
+            settings::change(tx, path, ino, is_marked, *change)?;
         }
     }
     if changes.contains(&AttributeChange::InheritGroup) {

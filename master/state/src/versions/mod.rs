@@ -9,9 +9,10 @@
 //! | `archive` | adding files to the archive, and taking them out |
 //! | `rules` | what happens when a file gets a name, loses one, or is written to |
 //! | `drafts` | when a file that is still being written needs no old version |
-//! | `object_metadata` | the attributes whose change counts as a write |
+//! | `object_metadata` | the attributes whose change counts as a write, and the one that a write removes |
 //! | `actions` | deleting a version, and adding a delete marker |
 //! | `settings`, `retention` | the settings of a directory; the lock of a version |
+//! | `folders` | the lock of an S3 key that ends in a slash |
 //! | `transfer` | the state that clients see and mirrors copy |
 //!
 //! Invariants: a path has a file exactly if its newest version is no delete marker; only an explicit deletion destroys a
@@ -20,6 +21,7 @@
 pub(crate) mod actions;
 mod archive;
 mod drafts;
+pub(crate) mod folders;
 pub(crate) mod index;
 pub(crate) mod object_metadata;
 pub(crate) mod retention;

@@ -18,25 +18,35 @@ pub(super) fn check_unlocked(
     version: &Version,
     bypass_governance: bool,
 ) -> Result<(), ApplyError> {
-    if version.has_legal_hold {
-        return Err(VersionRefusal::LegalHold.into());
+    match version.has_legal_hold {
+        true => refuse_any_lock(tx, version),
+        false => check_not_retained(tx, slot, version, bypass_governance),
     }
-    check_not_retained(tx, slot, version, bypass_governance)
+}
+
+/// As [`check_unlocked`], for a command that cannot bypass governance mode.
+pub(super) fn refuse_any_lock(tx: &Tx<'_>, version: &Version) -> Result<(), ApplyError> {
+    match version.has_legal_hold {
+        true => Err(VersionRefusal::LegalHold.into()),
+        false => refuse_retained(tx, version),
+    }
 }
 
 fn check_not_retained(tx: &Tx<'_>, slot: &Slot, version: &Version, bypass_governance: bool) -> Result<(), ApplyError> {
-    let now = tx.client_clocks();
-    match version.active_retention(now) {
-        None => Ok(()),
+    match version.active_retention(tx.client_clocks()) {
         Some((RetentionMode::Governance, _)) if bypass_governance => {
             inodes::require(tx.rows(), slot.root, Right::Manage)
         }
-        Some((mode, until)) => Err(VersionRefusal::Retained {
-            mode,
-            remaining_ms: until.remaining_ms(now),
-        }
-        .into()),
+        Some(_) | None => refuse_retained(tx, version),
     }
+}
+
+fn refuse_retained(tx: &Tx<'_>, version: &Version) -> Result<(), ApplyError> {
+    let now = tx.client_clocks();
+    version.active_retention(now).map_or(Ok(()), |(mode, until)| {
+        let remaining_ms = until.remaining_ms(now);
+        Err(VersionRefusal::Retained { mode, remaining_ms }.into())
+    })
 }
 
 /// Refuses the command if `file` is a locked version.
@@ -68,17 +78,21 @@ pub(super) fn by_default(tx: &Tx<'_>, slot: &Slot) -> Option<(RetentionMode, Dea
 /// Replaces the retention of `file`.
 pub(super) fn set(
     tx: &mut Tx<'_>,
-    file: Ino,
+    Lockable {
+        file,
+        slot,
+        mut version,
+    }: Lockable,
     retention: Option<Retention>,
     bypass_governance: bool,
 ) -> Result<(), ApplyError> {
-    let (slot, mut version) = lockable(tx, file)?;
     let now = tx.client_clocks();
     let new = retention.map(|new| (new.mode, Deadline::of_lock(now, new.until_ms)));
     if let Some((_, until)) = new {
         check_period(Deadline::at(now, until.wall_ms).remaining_ms(now))?;
     }
-    let before = key::get(tx.base(), &InodeKey(file))?.and_then(|inode| inode.version());
+    let before =
+        key::get(tx.base(), &InodeKey(file))?.and_then(|inode| inode.version().or_else(|| inode.stored_version()));
     // A version that continues a draft may be all that is left of the draft's bytes.
     let is_new = before.is_none_or(|before| before.number != version.number && !before.is_draft(now.state));
     version.retention = match (version.active_retention(now), new) {
@@ -93,8 +107,11 @@ pub(super) fn set(
 }
 
 /// Places or lifts the legal hold of `file`.
-pub(super) fn set_legal_hold(tx: &mut Tx<'_>, file: Ino, has_legal_hold: bool) -> Result<(), ApplyError> {
-    let (slot, version) = lockable(tx, file)?;
+pub(super) fn set_legal_hold(
+    tx: &mut Tx<'_>,
+    Lockable { file, slot, version }: Lockable,
+    has_legal_hold: bool,
+) -> Result<(), ApplyError> {
     if version.has_legal_hold && !has_legal_hold {
         inodes::require(tx.rows(), slot.root, Right::Manage)?;
     }
@@ -108,19 +125,29 @@ pub(super) fn set_legal_hold(tx: &mut Tx<'_>, file: Ino, has_legal_hold: bool) -
     )
 }
 
-/// Returns the version that `file` holds, if it can be locked.
-fn lockable(tx: &Tx<'_>, file: Ino) -> Result<(Slot, Version), ApplyError> {
+/// A version that can be locked, and the file or folder that holds it.
+pub(super) struct Lockable {
+    file: Ino,
+    slot: Slot,
+    version: Version,
+}
+
+/// Returns the version that `file` holds, if it can be locked. A directory can if it `is_marked` as a folder.
+pub(super) fn lockable(tx: &Tx<'_>, file: Ino, is_marked: bool) -> Result<Lockable, ApplyError> {
     let inode = tx.require(&InodeKey(file))?;
     let slot = Slot::of_names(tx.rows(), inode.names())?.filter(|slot| slot.settings.has_object_lock);
     let slot = slot.ok_or(VersionRefusal::NoObjectLock)?;
+    let of_folder = (is_marked && inode.is_directory()).then(Version::default);
     let version = inode
         .version()
+        .or_else(|| inode.stored_version())
+        .or(of_folder)
         .filter(|version| !version.is_marker)
         .ok_or(VersionRefusal::NotLockable)?;
     if inode.has_several_names() {
         return Err(VersionRefusal::HardLink.into());
     }
-    Ok((slot, version))
+    Ok(Lockable { file, slot, version })
 }
 
 /// Stores a version whose lock has changed. A draft becomes permanent.

@@ -5,13 +5,13 @@ use gabion_protocol::messages::master::{DRAFT_MS, Versioning};
 use gabion_protocol::path::FsPath;
 
 use super::slot::Slot;
-use super::{archive, drafts, index, retention};
+use super::{archive, drafts, folders, index, object_metadata, retention};
 use crate::commands::reply::{Refusal, VersionRefusal};
 use crate::key::{self, Body, Content, Inode, InodeKey, Parent, Version};
 use crate::namespace::totals::Weight;
 use crate::namespace::unlinked;
 use crate::rows::RowsError;
-use crate::tx::{ApplyError, Tx};
+use crate::tx::{ApplyError, Tx, if_allowed};
 
 /// The low bits of a version's number, which come from the revision.
 const REVISION_BITS: u32 = 20;
@@ -91,8 +91,13 @@ pub(crate) fn depart(
         return Ok(false);
     }
     let (slot, is_moved) = (Slot::of(tx.rows(), path)?, matches!(why, Departure::Moved(_)));
-    if is_tree(tx, ino, inode)? && (slot.is_some() || !is_moved && index::contains_versioned(tx.rows(), ino)?) {
-        return Err(VersionRefusal::WholeTree.into());
+    if inode.is_directory() && (slot.is_some() || !is_moved && index::contains_versioned(tx.rows(), ino)?) {
+        if is_tree(tx, ino, inode)? {
+            return Err(VersionRefusal::WholeTree.into());
+        }
+        if slot.as_ref().is_none_or(|slot| slot.settings.has_object_lock) {
+            folders::refuse_locked_in(tx, ino)?;
+        }
     }
     let (Some(slot), Some(version)) = (slot, inode.version()) else {
         return Ok(false);
@@ -134,17 +139,29 @@ pub(crate) fn govern_removal(tx: &Tx<'_>, path: &FsPath, ino: Ino) -> Result<boo
     let inode = tx.require(&InodeKey(ino))?;
     Ok(match inode.version() {
         Some(_) => Slot::of(tx.rows(), path)?.is_some(),
-        None => is_tree(tx, ino, &inode)? && index::contains_versioned(tx.rows(), ino)?,
+        None => {
+            inode.is_directory()
+                && index::contains_versioned(tx.rows(), ino)?
+                && (is_tree(tx, ino, &inode)? || if_allowed(folders::refuse_locked_in(tx, ino))?.is_none())
+        }
     })
 }
 
 /// The range that a write replaces if it empties the file first, as `O_TRUNC` does.
 pub(crate) const WHOLE_FILE: (u64, u64) = (0, u64::MAX);
 
-/// Keeps the version that `file` holds, and makes the file a draft. Returns whether the archive has got a copy.
+/// Keeps the version that `file` holds, and removes the metadata that the write makes untrue. Returns whether the archive has
+/// got a copy.
 ///
 /// Call this before any extent changes. `replaced` has the start and the end of each range that the write overwrites or cuts off.
 pub(crate) fn before_write(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)]) -> Result<bool, ApplyError> {
+    let is_copied = begin_draft(tx, file, replaced)?;
+    object_metadata::drop_outdated_encoding(tx, file, replaced)?;
+    Ok(is_copied)
+}
+
+/// Makes a versioned `file` a draft, and returns whether the archive has got a copy.
+fn begin_draft(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)]) -> Result<bool, ApplyError> {
     if !apply(tx)? {
         return Ok(false);
     }

@@ -12,16 +12,32 @@ use crate::commands::reply::{Refusal, VersionRefusal};
 use crate::key::{DentryKey, Inode, InodeKey, VersionRole};
 use crate::tx::{ApplyError, Tx};
 
-/// Applies `change` to the inode `ino`, which the command has named by `path`.
-pub(crate) fn change(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, change: VersionChange) -> Result<(), ApplyError> {
+/// Applies `change` to the inode `ino`, which the command has named by `path`. `is_marked` says whether it has the marker of
+/// a folder.
+pub(crate) fn change(
+    tx: &mut Tx<'_>,
+    path: &FsPath,
+    ino: Ino,
+    is_marked: bool,
+    change: VersionChange,
+) -> Result<(), ApplyError> {
     let mut inode = tx.require(&InodeKey(ino))?;
     let old = inode.versioning();
     let new = match change {
         VersionChange::Retention {
             retention,
             bypass_governance,
-        } => return retention::set(tx, ino, retention, bypass_governance),
-        VersionChange::LegalHold(is_held) => return retention::set_legal_hold(tx, ino, is_held),
+        } => {
+            return retention::set(
+                tx,
+                retention::lockable(tx, ino, is_marked)?,
+                retention,
+                bypass_governance,
+            );
+        }
+        VersionChange::LegalHold(is_held) => {
+            return retention::set_legal_hold(tx, retention::lockable(tx, ino, is_marked)?, is_held);
+        }
         VersionChange::Enable | VersionChange::Suspend => Versioning {
             is_suspended: change == VersionChange::Suspend,
             ..old.unwrap_or_default()

@@ -3,8 +3,8 @@
 use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::messages::master::VersionState;
 
-use super::index;
 use super::slot::Slot;
+use super::{folders, index};
 use crate::commands::reply::Refusal;
 use crate::key::{Deadline, Inode, InodeKey, Version, VersionRole};
 use crate::tx::{ApplyError, Tx};
@@ -34,10 +34,12 @@ pub fn import(tx: &mut Tx<'_>, ino: Ino, state: Option<VersionState>, wall_ms: i
         Some(VersionState::Directory(settings)) if inode.is_directory() => {
             inode.versions = Some(VersionRole::Directory(settings))
         }
-        Some(VersionState::File(info)) if inode.version().is_some() => {
+        Some(VersionState::File(info))
+            if inode.version().is_some() || inode.is_directory() && folders::can_be_locked(tx) =>
+        {
             // An unchanged retention keeps its state time, because the wall clock may have jumped since.
             let retention = match inode
-                .version()
+                .stored_version()
                 .filter(|old| old.info(now.state).retention == info.retention)
             {
                 Some(old) => old.retention,

@@ -34,7 +34,7 @@ pub enum VersionRefusal {
     LockNeedsVersioning,
     #[error("Object Lock is not enabled for this directory")]
     NoObjectLock,
-    #[error("only a regular file can be locked")]
+    #[error("only a regular file can be locked or, from feature level 5 on, an S3 key that ends in a slash")]
     NotLockable,
     #[error("a retention must end in the future, and within 100 years")]
     RetentionTime,

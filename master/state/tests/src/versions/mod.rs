@@ -3,6 +3,7 @@
 //! | module | subject |
 //! |---|---|
 //! | `model` | random commands of three keys under a jumping clock, compared with a list of versions for each path |
+//! | `objects` | the locks of S3 keys that end in a slash, and the encoding of rewritten objects |
 //! | `rules` | trees, links, quotas, limits and costs |
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use super::*;
 use crate::access::{grant, identity};
 
 mod model;
+mod objects;
 mod rules;
 
 const DAY_MS: u64 = 86_400_000;

@@ -295,3 +295,39 @@ fn a_round_that_replaces_the_s3_metadata_of_a_retained_version_locks_its_base() 
     let found = read::metadata::stat(&target.machine.rows, Ino::ROOT, &kept, &AttributeFilter::All).unwrap();
     assert_eq!(found.attribute("s3.meta.key").unwrap(), [1_u8]);
 }
+
+#[test]
+fn the_lock_of_a_folder_and_the_loss_of_an_encoding_reach_the_target() {
+    let (mut source, mut target) = pair();
+    for world in [&mut source, &mut target] {
+        let level = Feature::FolderLocks.level();
+        world.machine.apply(&Command::SetLevel { level }).0.unwrap();
+    }
+    let attribute = |name: &str| AttributeChange::Set {
+        name: name.to_owned(),
+        value: Vec::new(),
+    };
+    source.run(mkdir("/m/folder")).unwrap();
+    put(&mut source, "/m/f", b"packed");
+    for (at, change) in [
+        ("/m", VersionChange::Enable.into()),
+        ("/m", VersionChange::ObjectLock(None).into()),
+        ("/m/f", attribute("s3.header.content-encoding")),
+        ("/m/folder", attribute("s3.directory")),
+        ("/m/folder", VersionChange::LegalHold(true).into()),
+    ] {
+        source
+            .run(ClientCommand::ChangeAttributes { path: path(at), change })
+            .unwrap();
+        target.follow(&mut source);
+    }
+    source.write_at("/m/f", 0, b"plain").unwrap();
+    target.follow(&mut source);
+    target.act(MirrorAction::Promote).unwrap();
+    assert_eq!(
+        target.run(remove("/m/folder", false)).unwrap_err().code(),
+        ErrorCode::Retained
+    );
+    let found = read::metadata::stat(&target.machine.rows, Ino::ROOT, &path("/m/f"), &AttributeFilter::All).unwrap();
+    assert_eq!(found.attribute("s3.header.content-encoding"), None);
+}
