@@ -1,7 +1,8 @@
 //! S3's errors for those of the cluster, and what every error document says.
 
 use gabion_client::terminal::text::printable;
-use gabion_client::{Error, ErrorCode};
+use gabion_client::versions::VERSIONS_DIRECTORY;
+use gabion_client::{Error, ErrorCode, FsPath};
 use hyper::StatusCode;
 use s3s::{HttpResponse, S3Error, S3ErrorCode, s3_error};
 
@@ -49,6 +50,22 @@ pub(crate) fn from_cluster(error: Error) -> S3Error {
         _ => S3ErrorCode::InternalError,
     };
     S3Error::with_message(code, message)
+}
+
+/// As [`from_cluster`], for the creation of `path`. Only the masters know which directories inside a bucket are versioned.
+pub(crate) fn from_creation(error: Error, path: &FsPath) -> S3Error {
+    match error.code() {
+        ErrorCode::ReadOnly if path.names().any(|name| name == VERSIONS_DIRECTORY) => reserved_key(),
+        _ => from_cluster(error),
+    }
+}
+
+/// Returns the error for a key that leads into an archive. Its status is 400, because tools skip a key silently after a 403.
+pub(crate) fn reserved_key() -> S3Error {
+    s3_error!(
+        InvalidArgument,
+        "The key is not valid, because {VERSIONS_DIRECTORY} is reserved for old versions."
+    )
 }
 
 /// Returns an error with a code that `s3s` does not have.

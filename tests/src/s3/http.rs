@@ -100,10 +100,10 @@ impl Request {
         self.header("transfer-encoding", "chunked")
     }
 
-    /// Sends the time of the signature in `Date` instead of `x-amz-date`.
-    pub fn with_date_header(mut self) -> Self {
+    /// Sends the time of the signature in `Date` instead of `x-amz-date`, in a `format` of `strftime`.
+    pub fn with_date_header(mut self, format: &str) -> Self {
         self.headers.remove("x-amz-date");
-        let date = self.time.strftime("%a, %d %b %Y %H:%M:%S GMT");
+        let date = self.time.strftime(format);
         self.header("date", date)
     }
 

@@ -138,11 +138,13 @@ fn headers_may_be_in_latin_1_and_the_time_in_date() {
     s3.request("PUT", "/data/%C3%BC").ok();
     copy(&s3, "data/ü", "/data/copy").ok();
 
-    s3.request("GET", "/data/k").with_date_header().ok();
-    s3.request("GET", "/data/k")
-        .age(1200)
-        .with_date_header()
-        .fails(403, "RequestTimeTooSkewed");
+    let zones = ["GMT", "-0000", "+0000", "UTC"].map(|zone| format!("%a, %d %b %Y %T {zone}"));
+    let others = ["%A, %d-%b-%y %T GMT", "%a %b %d %T %Y", "%Y%m%dT%H%M%SZ"];
+    for format in zones.iter().map(String::as_str).chain(others) {
+        let aged = |seconds| s3.request("GET", "/data/k").age(seconds).with_date_header(format);
+        aged(0).ok();
+        aged(1200).fails(403, "RequestTimeTooSkewed");
+    }
 }
 
 #[test]
@@ -159,6 +161,7 @@ fn ranges_and_dates_that_cannot_be_used_are_ignored() {
         ("if-unmodified-since", "2000-01-01", 200),
         ("if-unmodified-since", "Saturday, 01-Jan-00 00:00:00 GMT", 412),
         ("if-unmodified-since", "Mon Jan 10 00:00:00 2000", 412),
+        ("if-unmodified-since", "Sat, 01 Jan 2000 00:00:00 -0000", 412),
         ("if-match", &list, 200),
         ("if-match", "not an etag!", 412),
         ("if-none-match", "ü", 200),
@@ -245,4 +248,59 @@ fn the_recorded_time_of_an_upload_does_not_outlive_its_bytes() {
     let touch = copy(&s3, "data/k", "/data/k").header("x-amz-metadata-directive", "REPLACE");
     touch.header("x-amz-meta-mtime", 6).ok();
     assert_eq!(metadata("/data/k"), ["6", ""]);
+}
+
+#[test]
+fn a_header_that_changes_the_meaning_is_obeyed_or_refused() {
+    let (_cluster, s3) = start(&[]);
+    put(&s3, "/data/k", "kept");
+    put(&s3, "/data/source", "other");
+    let past = "Sat, 01 Jan 2000 00:00:00 GMT";
+    for (method, query, name, value) in [
+        ("PUT", "", "x-amz-meta-snowball-auto-extract", "true"),
+        ("POST", "?uploads", "x-amz-meta-snowball-auto-extract", "True"),
+        ("GET", "", "x-minio-extract", "true"),
+        ("PUT", "", "content-range", "bytes 4-7/8"),
+        ("PUT", "", "range", "bytes=-1-"),
+        ("PUT", "", "if-unmodified-since", past),
+        ("PUT", "", "x-goog-if-generation-match", "0"),
+        ("PUT", "", "x-amz-rename-source", "data/source"),
+        ("DELETE", "", "if-none-match", "*"),
+        ("DELETE", "", "if-unmodified-since", past),
+        ("DELETE", "", "x-minio-force-delete", "true"),
+        ("DELETE", "?tagging", "if-match", "other"),
+    ] {
+        let request = s3.request(method, &format!("/data/k{query}")).header(name, value);
+        assert!(request.fails(501, "NotImplemented").one("Message").contains(name));
+    }
+    for (name, value) in [
+        ("x-amz-copy-source-range", "bytes=0-1"),
+        ("cf-copy-destination-if-none-match", "*"),
+    ] {
+        copy(&s3, "data/source", "/data/k")
+            .header(name, value)
+            .fails(501, "NotImplemented");
+    }
+    let described = s3
+        .request("GET", "/data/k?attributes")
+        .header("x-amz-object-attributes", "ETag");
+    described.header("if-match", "other").fails(412, "PreconditionFailed");
+    assert_eq!(get(&s3, "/data/k").text(), "kept");
+
+    // MinIO sends these with each object after its archive was refused.
+    s3.request("PUT", "/data/k")
+        .header("x-minio-source-mtime", "2020-01-01T00:00:00Z")
+        .header("x-minio-source-replication-request", true)
+        .ok();
+}
+
+#[test]
+fn the_condition_with_which_an_upload_begins_holds_until_its_completion() {
+    let (_cluster, s3) = start(&[]);
+    let begin = || s3.request("POST", "/data/k?uploads").header("if-none-match", "*");
+    let uploads = [(); 2].map(|()| format!("/data/k?uploadId={}", begin().ok().one("UploadId")));
+    let [first, second] = uploads.map(|upload| complete(&s3, &upload, &[&put_part(&s3, &upload, 1, "x")]));
+    first.ok();
+    second.fails(412, "PreconditionFailed");
+    begin().fails(412, "PreconditionFailed");
 }

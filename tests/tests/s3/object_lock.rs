@@ -47,7 +47,6 @@ fn a_retention_in_compliance_mode_can_only_be_extended() {
     for date in [in_days(-1).as_str(), "", "tomorrow"] {
         write().header(UNTIL, date).fails(400, "InvalidArgument");
     }
-    locked(s3.request("PUT", "/data/directory/")).fails(400, "InvalidRequest");
     let upload = &format!(
         "/data/k?uploadId={}",
         locked(s3.request("POST", "/data/k?uploads")).ok().one("UploadId")
@@ -63,7 +62,17 @@ fn a_retention_in_compliance_mode_can_only_be_extended() {
             .header(UNTIL, in_days(1)),
         form.fixed(MODE, "COMPLIANCE").fixed(UNTIL, until).signed(60).with("x"),
     ];
-    let versions = writes.map(|request| format!("/data/k?versionId={}", version_of(request)));
+    let mut versions = Vec::from(writes.map(|request| format!("/data/k?versionId={}", version_of(request))));
+    let folder = || s3.request("PUT", "/data/folder/");
+    versions.push(format!("/data/folder/?versionId={}", version_of(locked(folder()))));
+    folder().ok();
+    folder().header("x-amz-meta-a", 1).fails(403, "AccessDenied");
+    s3.request("DELETE", "/data/folder/").fails(403, "AccessDenied");
+    cluster
+        .operator()
+        .args(["versions", "hold", "/s3/data/folder"])
+        .run()
+        .fails(2, &["locks only files"]);
     cluster.operator().args(["rm", "--now", "/s3/data/k"]).run().ok();
     for version in &versions {
         let cleared = s3.request("PUT", &format!("{version}&retention")).body("<Retention/>");
@@ -122,5 +131,13 @@ fn the_key_of_a_bucket_can_add_protection_but_not_remove_it() {
     bypassing(delete()).fails(403, "AccessDenied");
     hold("OFF").ok();
     bypassing(delete()).ok();
+
+    let folder = "/data/a/folder/?versionId=null";
+    s3.request("PUT", "/data/a/folder/").ok();
+    retain(&s3, folder, "GOVERNANCE", 1).key(limited).ok();
+    bypassing(s3.request("DELETE", folder))
+        .key(limited)
+        .fails(403, "AccessDenied");
+    bypassing(s3.request("DELETE", folder)).ok();
     s3.request("DELETE", "/data").ok();
 }

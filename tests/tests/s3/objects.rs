@@ -1,5 +1,6 @@
 //! Buckets and single objects.
 
+use gabion_tests::mount::Mount;
 use gabion_tests::s3::Gateway;
 use gabion_tests::{KIB, MIB, content};
 
@@ -302,4 +303,33 @@ fn a_full_bucket_refuses_without_inviting_a_retry() {
     let [one, two] = [1, 2].map(|number| super::put_part(&s3, &upload, number, [0; 6]));
     super::complete(&s3, &upload, &[&one, &two]).fails(403, "QuotaExceeded");
     super::complete(&s3, &upload, &[&one]).ok();
+}
+
+#[test]
+fn an_object_keeps_its_encoding_until_a_mount_rewrites_it() {
+    if !gabion_tests::mount::is_possible(&[]) {
+        return;
+    }
+    let (cluster, s3) = start(&[]);
+    let mount = Mount::start(&cluster, &[]);
+    for (key, script, encoding) in [
+        ("a", "echo plain > a", ""),
+        ("b", "printf p | dd of=b conv=notrunc", ""),
+        ("c", "echo plain > source; cp source c", ""),
+        ("d", "cat d; echo more | gzip >> d", "gzip"),
+    ] {
+        let path = &format!("/data/{key}");
+        let request = s3
+            .request("PUT", path)
+            .body("packed")
+            .header("content-type", "text/css");
+        request.header("content-encoding", "gzip").ok();
+        mount.shell(&format!("cd s3/data; {script}")).run().ok();
+        let found = get(&s3, path);
+        assert_eq!(
+            [found.header("content-encoding"), found.header("content-type")],
+            [encoding, "text/css"],
+            "{script}"
+        );
+    }
 }

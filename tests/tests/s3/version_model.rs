@@ -76,7 +76,8 @@ fn step(s3: &Gateway, model: &mut Model, status: &str, random: &mut fastrand::Rn
     };
     let response = request.ok();
     let id = match (status, response.header("x-amz-version-id")) {
-        ("", "") | ("Suspended", "null") => "null",
+        ("" | "Suspended", "") if content.is_some() => "null",
+        ("Suspended", "null") if content.is_none() => "null",
         ("Enabled", id) if id.len() == 16 && versions.iter().all(|(other, _)| other != id) => id,
         other => panic!("wrong id: {other:?}"),
     };

@@ -5,8 +5,19 @@ use gabion_tests::s3::{Gateway, encode};
 use gabion_tests::{Cluster, DEADLINE, until};
 
 use super::{
-    begin_upload, complete, copy, get, part, put, put_policy, set_versioning, start_alone, statement, version_of,
+    begin_upload, complete, copy, delete_many, get, part, put, put_policy, set_versioning, start_alone, statement,
+    version_of,
 };
+
+/// Checks that the keys at and below `archive` are invalid, rather than forbidden.
+fn assert_reserved(s3: &Gateway, archive: &str) {
+    for path in ["/x", "/x/", "/x/y"].map(|rest| format!("{archive}{rest}")) {
+        s3.request("PUT", &path).fails(400, "InvalidArgument");
+        copy(s3, "data/d/k", &path).fails(400, "InvalidArgument");
+        s3.request("DELETE", &path).ok();
+    }
+    assert_eq!(s3.request("PUT", archive).send().status, 400);
+}
 
 #[test]
 fn an_old_version_keeps_its_attributes_and_needs_its_own_permission() {
@@ -18,6 +29,7 @@ fn an_old_version_keeps_its_attributes_and_needs_its_own_permission() {
         &format!("/data/d/k?versionId={id}"),
         get(&s3, "/data/d/k").header("etag").to_owned(),
     );
+    assert_eq!(s3.request("GET", old).anonymous().ok().text(), "old");
     let replaced = version_of(copy(&s3, "data/d/k", "/data/d/k").header("x-amz-metadata-directive", "REPLACE"));
     cluster
         .gabion()
@@ -51,6 +63,11 @@ fn an_old_version_keeps_its_attributes_and_needs_its_own_permission() {
     assert_eq!(get(&s3, "/data/parts").text(), "old");
 
     let marker = version_of(s3.request("DELETE", "/data/d/k").header("x-amz-if-match-size", 5));
+    let denials = [&id, &marker, "null"].map(|id| {
+        let request = s3.request("GET", &format!("/data/d/k?versionId={id}"));
+        request.anonymous().fails(403, "AccessDenied").one("Message")
+    });
+    assert!(denials.iter().all(|denial| *denial == denials[0]), "{denials:?}");
     copy(&s3, &format!("data/d/k?versionId={marker}"), "/data/copy").fails(400, "InvalidRequest");
     s3.request("PUT", "/data/d/k").header("if-none-match", "*").ok();
     s3.request("GET", "/data/d/k?versionId=null")
@@ -66,7 +83,9 @@ fn an_old_version_keeps_its_attributes_and_needs_its_own_permission() {
     let position = version_position("d/k", u64::from_str_radix(&id, 16).unwrap());
     s3.request("GET", &encode(&format!("/data/.versions/{position}")))
         .fails(404, "NoSuchKey");
-    s3.request("PUT", "/data/.versions/x").fails(403, "AccessDenied");
+    assert_reserved(&s3, "/data/.versions");
+    s3.request("POST", "/data/.versions/x?uploads")
+        .fails(400, "InvalidArgument");
     for query in [
         "prefix=.versions/",
         "prefix=.versions/d/&versions",
@@ -201,6 +220,24 @@ fn a_bucket_reports_no_ids_for_a_versioned_subdirectory() {
     cluster.operator().args(["versions", "enable", "/s3/data/d"]).run().ok();
     assert_eq!(s3.request("PUT", "/data/d/k").ok().header("x-amz-version-id"), "");
     assert_eq!(get(&s3, "/data?versions").all("VersionId"), ["null"]);
+    assert_reserved(&s3, "/data/d/.versions");
+}
+
+#[test]
+fn deleting_a_missing_key_neither_fails_on_a_full_quota_nor_exceeds_it() {
+    let (cluster, s3) = start_alone(&[]);
+    set_versioning(&s3, "Enabled").ok();
+    put(&s3, "/data/k", "x");
+    cluster
+        .operator()
+        .args(["quota", "set", "/s3/data", "--entries", "1"])
+        .run()
+        .ok();
+    for path in ["/data/missing", "/data/k", "/data/k"] {
+        s3.request("DELETE", path).ok();
+    }
+    assert_eq!(delete_many(&s3, &["a/b", "k"]).ok().all("Code"), [""; 0]);
+    assert_eq!(get(&s3, "/data?versions").all("Key"), ["k", "k"]);
 }
 
 #[test]

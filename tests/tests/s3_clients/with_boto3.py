@@ -113,8 +113,14 @@ def presigned():
     assert urlopen(s3.generate_presigned_url("get_object", at("by url"))).read() == b"sent"
 
 
+def date_header():
+    """If a request has this header, boto3 puts the time of the signature there, with the zone -0000."""
+    s3.meta.events.register("before-call.s3.HeadBucket", lambda params, **_: params["headers"].update(Date="now"))
+    s3.head_bucket(Bucket=BUCKET)
+
+
 def tour():
-    for step in [listings, conditions, checksums, metadata, resumed_upload, presigned]:
+    for step in [listings, conditions, checksums, metadata, resumed_upload, presigned, date_header]:
         step()
     assert refusal(s3.delete_bucket, Bucket=BUCKET) == "BucketNotEmpty"
     # This is how Terraform empties a bucket.

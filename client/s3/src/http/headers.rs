@@ -1,9 +1,11 @@
 //! Reading the headers and the query of a request, and making the headers of a response.
 
 use std::borrow::Cow;
+use std::time::SystemTime;
 
 use hyper::header::HeaderValue;
 use hyper::{HeaderMap, Uri};
+use jiff::fmt::rfc2822::DateTimeParser;
 use s3s::dto::{Timestamp, TimestampFormat};
 use s3s::{S3Error, S3Result, s3_error};
 
@@ -26,11 +28,17 @@ pub(crate) fn value(text: impl AsRef<[u8]>) -> S3Result<HeaderValue> {
     HeaderValue::from_bytes(text.as_ref()).map_err(S3Error::internal_error)
 }
 
-/// Parses a date in any of the three formats of RFC 9110.
+/// Parses a date in any of the three formats of RFC 9110, or with a zone as in RFC 5322. boto3 writes the zone `-0000`.
+pub(crate) fn instant(text: &str) -> Option<jiff::Timestamp> {
+    let usual = DateTimeParser::new().relaxed_weekday(true).parse_timestamp(text).ok();
+    usual.or_else(|| httpdate::parse_http_date(text).ok()?.try_into().ok())
+}
+
+/// As [`instant`], for a comparison with the time of an object.
 pub(crate) fn date(text: &str) -> Option<Timestamp> {
-    // The first parser also accepts dates before 1970.
-    let preferred = Timestamp::parse(TimestampFormat::HttpDate, text).ok();
-    preferred.or_else(|| httpdate::parse_http_date(text).ok().map(Timestamp::from))
+    // Only this parser accepts the last day of the year 9999, which some clients send to mean "never".
+    let exact = Timestamp::parse(TimestampFormat::HttpDate, text).ok();
+    exact.or_else(|| Some(SystemTime::from(instant(text)?).into()))
 }
 
 /// Returns `time` as the value of a header.

@@ -22,6 +22,8 @@ pub(crate) const CHECKSUM: &str = "s3.checksum";
 pub(crate) const ORIGIN: &str = "s3.origin";
 /// The generation of the file when its metadata was set, in decimal. Without this attribute, that is 0.
 pub(crate) const METADATA_GENERATION: &str = "s3.metadata-generation";
+/// Begins the names of the attributes in which a multipart upload keeps its lock and its conditions.
+pub(crate) const UPLOAD_PREFIX: &str = "s3.upload.";
 /// The MD5 of no bytes.
 const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
 /// The headers that are stored with an object and returned with it.

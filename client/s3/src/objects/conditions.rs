@@ -1,13 +1,16 @@
 //! The conditions of requests. Those of reads are evaluated in the order of RFC 9110, section 13.2.2.
 
-use gabion_client::{Metadata, Precondition};
+use gabion_client::{AttributeChange, Metadata, Precondition};
 use hyper::HeaderMap;
 use s3s::dto::Timestamp;
 use s3s::{S3Result, s3_error};
 
 use crate::errors::precondition_failed;
-use crate::http::headers::{date, header};
-use crate::objects::attributes;
+use crate::http::headers::{date, header, value};
+use crate::objects::attributes::{self, UPLOAD_PREFIX};
+
+/// The conditions that a write can have.
+const OF_WRITES: [&str; 2] = ["if-match", "if-none-match"];
 
 /// What the conditions of a read say.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +60,28 @@ pub(crate) fn if_match(found: &Metadata, etags: &str) -> S3Result<Precondition> 
         _ if matches(etags, &attributes::etag(found)) => Ok(Precondition::Version(found.version())),
         _ => Err(precondition_failed()),
     }
+}
+
+/// Returns the attributes in which a new multipart upload keeps the conditions in `headers`. A client that was written for MinIO
+/// may send them only with CreateMultipartUpload.
+pub(crate) fn upload_attributes(headers: &HeaderMap) -> impl Iterator<Item = AttributeChange> {
+    OF_WRITES.into_iter().filter_map(|name| {
+        let condition = header(headers, name).filter(|text| !text.is_empty())?;
+        Some(attributes::set(format!("{UPLOAD_PREFIX}{name}"), condition))
+    })
+}
+
+/// Returns the `headers` that complete `upload`. If they have no condition, they get the one with which the upload began.
+pub(crate) fn of_completion(upload: &Metadata, headers: &HeaderMap) -> S3Result<HeaderMap> {
+    let mut all = headers.clone();
+    if upload_attributes(headers).next().is_none() {
+        for name in OF_WRITES {
+            if let Some(condition) = upload.attribute(&format!("{UPLOAD_PREFIX}{name}")) {
+                all.insert(name, value(condition)?);
+            }
+        }
+    }
+    Ok(all)
 }
 
 /// Returns the date in the header `name`. Unlike in a read, an invalid date is an error, because it guards a deletion.

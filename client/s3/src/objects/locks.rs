@@ -6,13 +6,12 @@ use hyper::HeaderMap;
 use s3s::{S3Result, s3_error};
 
 use crate::http::headers::header;
-use crate::objects::{attributes, versions};
+use crate::objects::attributes::{self, UPLOAD_PREFIX};
+use crate::objects::versions;
 
 pub(crate) const MODE: &str = "x-amz-object-lock-mode";
 pub(crate) const UNTIL: &str = "x-amz-object-lock-retain-until-date";
 pub(crate) const LEGAL_HOLD: &str = "x-amz-object-lock-legal-hold";
-/// Begins the names of the attributes in which a multipart upload keeps these headers.
-const UPLOAD_PREFIX: &str = "s3.upload.";
 
 /// What protects a version from deletion.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
-use gabion_client::versions::{Governance, VersionId};
-use gabion_client::{ChangeOptions, Error, ErrorCode, Metadata};
+use gabion_client::versions::{Governance, VersionChange, VersionId};
+use gabion_client::{AttributeChange, ChangeOptions, Error, ErrorCode, Metadata};
 use hyper::{HeaderMap, StatusCode};
 use s3s::dto::{Delete, ETag, ObjectIdentifier};
 use s3s::{HttpResponse, S3ErrorCode, S3Result, s3_error};
@@ -67,7 +67,7 @@ async fn delete(request: &Verified, bucket: Bucket, deletion: &Deletion<'_>) -> 
                 (None, None) => return bucket.require().await.map(|_| None),
             };
             let changes = match object.is_directory() {
-                true => attributes::replacing(&found, Vec::new()),
+                true => unmarking(request, object, &found),
                 false => Vec::new(),
             };
             change = bucket
@@ -86,11 +86,23 @@ async fn delete(request: &Verified, bucket: Bucket, deletion: &Deletion<'_>) -> 
             ErrorCode::Conflict if attempt == 0 => Box::pin(clear(object)).await?,
             // A key that cannot have versions is usually just absent.
             ErrorCode::InvalidPath | ErrorCode::ReadOnly if is_blind => {}
+            // Only the marker for a missing key needs room. It would hide nothing, so the deletion succeeds without it.
+            ErrorCode::QuotaExceeded if is_blind => {}
             _ => return Err(from_cluster(error)),
         }
         bucket.require().await?;
     }
     Err(errors::contended())
+}
+
+/// Returns the changes after which the directory `found` is no longer an object.
+fn unmarking(request: &Verified, object: &Object, found: &Metadata) -> Vec<AttributeChange> {
+    let bypass = VersionChange::Retention {
+        retention: None,
+        bypass_governance: true,
+    };
+    let needs_bypass = versions::info(found).retention.is_some() && request.bypasses_governance(&object.key);
+    attributes::replacing(found, Vec::from_iter(needs_bypass.then(|| bypass.into())))
 }
 
 async fn find(object: &Object, expected: &Expected<'_>) -> S3Result<Option<Metadata>> {

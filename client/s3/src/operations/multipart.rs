@@ -55,6 +55,8 @@ pub(crate) async fn create(request: &Verified) -> S3Result<HttpResponse> {
     changes.extend(attributes::for_tagging_header(headers)?);
     changes.extend(Acl::of_headers(headers)?.attribute());
     changes.extend(destination::requested_lock(&object, headers)?.upload_attributes());
+    Box::pin(destination::precondition(&object, headers)).await?;
+    changes.extend(conditions::upload_attributes(headers));
     let id = Upload::create(&object, scheme, changes).await?;
     let mut headers = request
         .rights()
@@ -239,7 +241,8 @@ async fn join(
     if acl == Acl::PublicRead {
         request.rights().check_acl(acl, Some(&object.key))?;
     }
-    let mut destination = Destination::prepare(object, headers, None).await?;
+    let with_conditions = conditions::of_completion(&upload.directory, headers)?;
+    let mut destination = Destination::prepare(object, &with_conditions, None).await?;
     destination.lock = Lock::of_upload(&upload.directory, wall_ms())?.or(destination.lock);
     let Parts {
         sources,

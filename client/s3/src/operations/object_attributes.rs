@@ -6,9 +6,11 @@ use hyper::header::LAST_MODIFIED;
 use s3s::{HttpResponse, S3Result, s3_error};
 
 use crate::documents::xml_output::Xml;
+use crate::errors::precondition_failed;
 use crate::http::headers::{date_value, header};
 use crate::http::response;
 use crate::objects::checksums::Digests;
+use crate::objects::conditions::{self, Decision};
 use crate::objects::{attributes, part_checksums, part_sizes};
 use crate::operations::listing;
 use crate::pipeline::verified::Verified;
@@ -28,6 +30,12 @@ pub(crate) async fn get(request: &Verified) -> S3Result<HttpResponse> {
     }
     let [wants_etag, wants_checksum, wants_parts, wants_class, wants_size] = NAMES.map(|name| names.contains(&name));
     let Digests { etag, checksum } = attributes::digests(&found);
+    let modified = attributes::timestamp(found.entry.modified_ms);
+    match conditions::decide(headers, "", &etag, &modified) {
+        Decision::Proceed => {}
+        Decision::Failed => return Err(precondition_failed()),
+        Decision::NotModified => return Err(s3_error!(NotModified)),
+    }
     let sizes = part_sizes::of(&found).filter(|_| wants_parts);
     let parts = sizes.map(|sizes| parts(&found, &sizes, checksum.is_some(), headers));
     let checksum = checksum.filter(|_| wants_checksum).map(|checksum| {
@@ -42,9 +50,8 @@ pub(crate) async fn get(request: &Verified) -> S3Result<HttpResponse> {
         .optional("StorageClass", wants_class.then_some(listing::STORAGE_CLASS))
         .optional("ObjectSize", wants_size.then(|| attributes::length(&found)))
         .into_root("GetObjectAttributesResponse");
-    let modified = date_value(&attributes::timestamp(found.entry.modified_ms))?;
     let mut headers = request.version_headers(&found);
-    headers.insert(LAST_MODIFIED, modified);
+    headers.insert(LAST_MODIFIED, date_value(&modified)?);
     Ok(response::xml(&result, headers))
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use gabion_client::Precondition;
 use gabion_client::versions::VersionChange;
 use hyper::HeaderMap;
 use s3s::{HttpResponse, S3Result, s3_error};
@@ -61,10 +62,16 @@ async fn read(request: &Verified) -> S3Result<Lock> {
 async fn write(request: &Verified, change: VersionChange) -> S3Result<HttpResponse> {
     let object = request.locate_object().await?;
     destination::check_lockable(&object)?;
-    let id = versions::info(&object.require().await?).id();
-    let change = object.bucket.change(None, vec![change.into()]);
-    let updated = object.bucket.names().update_version(&object.path, id, change).await;
-    match store::optional(updated).map_err(from_cluster)? {
+    let found = object.require().await?;
+    let (id, names) = (versions::info(&found).id(), object.bucket.names());
+    // A file may take the place of a directory, and is another key.
+    let same = object.is_directory().then_some(Precondition::Inode(found.entry.ino));
+    let change = object.bucket.change(same, vec![change.into()]);
+    let updated = match object.is_directory() {
+        true => names.update(&object.path, change).await,
+        false => names.update_version(&object.path, id, change).await,
+    };
+    match store::unless_outdated(updated).map_err(from_cluster)? {
         Some(_) => Ok(response::with_headers(versions::headers_of(id, false))),
         None => Err(object.missing().await),
     }

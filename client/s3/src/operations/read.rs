@@ -22,7 +22,7 @@ use crate::http::response;
 use crate::objects::attributes::{self, REDIRECT_HEADER, STORED_HEADERS};
 use crate::objects::conditions::{self, Decision};
 use crate::objects::locks::{LEGAL_HOLD, Lock};
-use crate::objects::{part_checksums, part_sizes};
+use crate::objects::{part_checksums, part_sizes, versions};
 use crate::pipeline::verified::Verified;
 use crate::store::{self, ATTEMPTS_MAX, Object, Store};
 
@@ -78,16 +78,21 @@ pub(crate) async fn find_allowed(
                 return Ok((object, reader, found));
             }
             if let Some(acl) = Box::pin(acl_of(&object, &found, rights.settings.directory)).await? {
-                return rights.check_public(acl).map(|()| (object, reader, found));
+                return rights.check_public(acl, version).map(|()| (object, reader, found));
             }
         }
         Err(errors::contended())
     };
-    find.await.map_err(|error| rights.conceal_absence(key, error))
+    find.await.map_err(|error| match error.status_code() {
+        // An ACL opens only the current version, and must not reveal which other versions and delete markers exist.
+        Some(status) if needs_acl && version.is_some() && status.is_client_error() => rights.not_public(version),
+        _ => rights.conceal_absence(key, error),
+    })
 }
 
 /// Returns the ACL of `found` in the directory `bucket`, or `None` if the object has changed since it was found.
 async fn acl_of(object: &Object, found: &Metadata, bucket: Option<Ino>) -> S3Result<Option<Acl>> {
+    let bucket = bucket.filter(|_| !versions::info(found).is_old);
     let (Some(bucket), Acl::PublicRead) = (bucket, Acl::claimed_by(found)) else {
         return Ok(Some(Acl::Private));
     };

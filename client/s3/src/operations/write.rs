@@ -15,6 +15,7 @@ use crate::http::response;
 use crate::objects::attributes::{self, ORIGIN};
 use crate::objects::checksums::Digests;
 use crate::objects::payload::Payload;
+use crate::objects::versions;
 use crate::pipeline::verified::Verified;
 use crate::store::destination::{Destination, SHORT_BYTES_MAX};
 use crate::store::{Bucket, Object, object_changes};
@@ -76,14 +77,11 @@ async fn confirm_and_write(
 
 /// Returns the headers with the version and the expiry of the object that `request` has stored as `made`.
 pub(crate) fn stored_headers(request: &Verified, made: &Metadata) -> HeaderMap {
-    let mut headers = request.version_headers(made);
-    headers.extend(
-        request
-            .rights()
-            .settings
-            .lifecycle
-            .expiration_headers(&request.key, made),
-    );
+    let settings = &request.rights().settings;
+    // As in S3, a write reports no version while versioning is suspended.
+    let is_enabled = settings.versioning.is_some_and(|versioning| !versioning.is_suspended);
+    let mut headers = versions::headers(made, is_enabled);
+    headers.extend(settings.lifecycle.expiration_headers(&request.key, made));
     headers
 }
 

@@ -25,9 +25,9 @@ use crate::http::request::{Place, RequestBody, RequestState};
 use crate::http::{chunked, normalize};
 use crate::operations::encryption;
 use crate::pipeline::gatekeeper::Gatekeeper;
-use crate::pipeline::routes;
-use crate::pipeline::screen::{self, Screen, Signing};
+use crate::pipeline::screen::{Screen, Signing};
 use crate::pipeline::verified::{Gateway, Verified};
+use crate::pipeline::{routes, unsupported};
 use crate::signature::replays::{Signature, SpentSignatures};
 
 /// The user of an unsigned request in the audit trail. No access key can have this name.
@@ -136,7 +136,7 @@ impl Dispatcher {
             None => self.screen.check_anonymous().map(|()| (None, forms::ANY_LENGTH))?,
         };
         form.fields()
-            .try_for_each(|(name, value)| screen::check_supported(name, value))?;
+            .try_for_each(|(name, value)| unsupported::check(name, value))?;
         let host = header(&head.headers, "host").unwrap_or_default();
         let bucket_url = format!("{}://{host}{}", state.scheme(), head.uri.path());
         (head.uri, head.headers) = form.to_request(&bucket)?;
@@ -163,6 +163,7 @@ impl Dispatcher {
         let path = self.domain.path(&head)?;
         let route = routes::find(&head, &path)?;
         state.operation.get_or_init(|| route.name);
+        unsupported::check_for_operation(route.name, &head)?;
         let request = Arc::new(Verified {
             gateway: Arc::clone(&self.gateway),
             requester: Arc::new(Requester {

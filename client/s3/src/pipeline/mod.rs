@@ -4,4 +4,5 @@ pub(crate) mod dispatch;
 pub(crate) mod gatekeeper;
 pub(crate) mod routes;
 pub(crate) mod screen;
+mod unsupported;
 pub(crate) mod verified;

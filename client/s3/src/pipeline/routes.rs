@@ -216,20 +216,6 @@ pub(crate) fn find(head: &Parts, path: &S3Path) -> S3Result<&'static Route> {
         .filter(|route| route.resource == resource && route.method == head.method);
     let route = candidates.find(|route| route.selectors.iter().all(has));
     let route = route.ok_or_else(|| s3_error!(NotImplemented, "This operation is not supported by Gabion."))?;
-    let conditions: &[&str] = match route.name {
-        "DeleteObject" => &["size", "last-modified-time"],
-        "AbortMultipartUpload" => &["initiated-time"],
-        _ => &[],
-    };
-    let sent = head.headers.iter().filter(|(_, value)| !value.is_empty());
-    let mut sent = sent.filter_map(|(name, _)| name.as_str().strip_prefix("x-amz-if-match-"));
-    if let Some(name) = sent.find(|name| !conditions.contains(name)) {
-        return Err(s3_error!(
-            NotImplemented,
-            "{} does not support x-amz-if-match-{name}.",
-            route.name
-        ));
-    }
     // An unknown parameter may select an unknown operation. For example, `PUT ?renameObject` must not leave an empty object.
     let is_plain_change = !route.method.is_safe() && matches!(route.selectors, [] | [COPY]);
     let is_refused = |name: &str, value: &str| {

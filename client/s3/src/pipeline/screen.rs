@@ -3,25 +3,12 @@
 use hyper::http::request::Parts;
 use s3s::{S3Error, S3Result, s3_error};
 
-use crate::access::acl::Acl;
 use crate::forms;
 use crate::http::address::Domain;
-use crate::http::headers::{ENCRYPTION, ENCRYPTION_ALGORITHM, is_aws_chunked, parameter, parameters};
-use crate::objects::locks;
+use crate::http::headers::{is_aws_chunked, parameter, parameters};
+use crate::pipeline::unsupported;
 use crate::signature::version2;
 use crate::signature::version4::{self, Credential};
-
-/// Headers that ask for a promise which the gateway does not keep. To ignore them would deceive the client.
-const UNSUPPORTED: [(&str, &str); 5] = [
-    (ENCRYPTION, "This kind of server-side encryption"),
-    (
-        "x-amz-copy-source-server-side-encryption",
-        "Encryption with your own key",
-    ),
-    ("x-amz-object-lock-", "This kind of Object Lock"),
-    ("x-amz-grant-", "An ACL with individual grants"),
-    ("x-amz-write-offset-bytes", "Appending to an object"),
-];
 
 /// How a request proves who has sent it.
 #[derive(Debug)]
@@ -55,9 +42,9 @@ impl Screen {
             ));
         }
         for (name, value) in &head.headers {
-            check_supported(name.as_str(), str::from_utf8(value.as_bytes()).unwrap_or_default())?;
+            unsupported::check(name.as_str(), str::from_utf8(value.as_bytes()).unwrap_or_default())?;
         }
-        parameters(&head.uri).try_for_each(|(name, value)| check_supported(&name.to_ascii_lowercase(), &value))?;
+        parameters(&head.uri).try_for_each(|(name, value)| unsupported::check(&name.to_ascii_lowercase(), &value))?;
         Ok(signing)
     }
 
@@ -126,26 +113,6 @@ fn unsupported_mechanism() -> S3Error {
         "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256. In boto3, set \
          Config(signature_version=\"s3v4\")."
     )
-}
-
-/// Fails if the header or parameter `name`, in lower case, asks for a feature that the gateway lacks.
-pub(crate) fn check_supported(name: &str, value: &str) -> S3Result {
-    let feature = match name {
-        "x-amz-acl" => return Acl::parse(value).map(drop),
-        ENCRYPTION if value == ENCRYPTION_ALGORITHM => None,
-        locks::MODE | locks::UNTIL | locks::LEGAL_HOLD => None,
-        _ if value.is_empty() || value.eq_ignore_ascii_case("false") => None,
-        _ => UNSUPPORTED
-            .iter()
-            .find(|(prefix, _)| name.starts_with(prefix))
-            .map(|(_, feature)| *feature),
-    };
-    feature.map_or(Ok(()), |feature| {
-        Err(s3_error!(
-            NotImplemented,
-            "{feature} is not supported. Remove {name:?} from the request."
-        ))
-    })
 }
 
 #[cfg(test)]

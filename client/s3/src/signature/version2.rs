@@ -8,11 +8,10 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use hyper::http::request::Parts;
-use jiff::fmt::rfc2822::DateTimeParser;
 use ring::hmac;
 use s3s::{S3Result, s3_error};
 
-use crate::http::headers::{header, parameter, parameters};
+use crate::http::headers::{header, instant, parameter, parameters};
 
 /// Begins the `Authorization` header.
 pub(crate) const SCHEME: &str = "AWS ";
@@ -112,9 +111,7 @@ fn in_header(head: &Parts, authorization: &str, now_ms: i64) -> S3Result<(String
         )
     })?;
     let (amz_date, date) = (header(&head.headers, "x-amz-date"), header(&head.headers, "date"));
-    let time = amz_date
-        .or(date)
-        .and_then(|text| DateTimeParser::new().parse_timestamp(text).ok());
+    let time = amz_date.or(date).and_then(instant);
     let time = time.ok_or_else(|| s3_error!(AccessDenied, "The request needs a valid Date or x-amz-date header."))?;
     if time.as_millisecond().abs_diff(now_ms) > SKEW_MS_MAX {
         return Err(s3_error!(

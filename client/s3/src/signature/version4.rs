@@ -336,9 +336,7 @@ fn only_value<T: AsRef<str>>(pairs: impl Iterator<Item = (T, T)>, name: &str) ->
 
 /// Converts a `Date` header to the format of `x-amz-date`, which it may have already.
 fn time_of_date(date: &str) -> Cow<'_, str> {
-    let time = httpdate::parse_http_date(date).ok();
-    let time = time.and_then(|time| jiff::Timestamp::try_from(time).ok());
-    time.map_or_else(|| date.into(), |time| time.strftime(TIME_FORMAT).to_string().into())
+    headers::instant(date).map_or_else(|| date.into(), |time| time.strftime(TIME_FORMAT).to_string().into())
 }
 
 /// Fails if a header that affects the operation is neither among the `signed` names nor signed as a parameter. Otherwise the holder

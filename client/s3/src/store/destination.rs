@@ -219,7 +219,7 @@ impl<'a> Destination<'a> {
                 }
                 has_parent = !error.is_not_found();
                 if !self.may_be_about_directories(&error).await? {
-                    return Err(from_cluster(error));
+                    return Err(errors::from_creation(error, path));
                 }
                 self.clear().await?;
             }
@@ -264,6 +264,7 @@ impl<'a> Destination<'a> {
         }
         let digests = payload.digest().await?;
         changes.push(attributes::set(DIRECTORY_MARKER, ""));
+        changes.extend(self.lock.changes());
         for _ in 0..ATTEMPTS_MAX {
             let old = bucket.inspect(path).await?;
             // The conditions of the request are about the marker, which a directory can lack.
@@ -308,18 +309,11 @@ pub(crate) fn check_lockable(object: &Object) -> S3Result {
         .allowed_by
         .clone()
         .unwrap_or_default()
-        .require_object_lock()?;
-    match object.is_directory() {
-        true => Err(s3_error!(
-            InvalidRequest,
-            "A key that ends with a slash represents a directory and cannot be locked."
-        )),
-        false => Ok(()),
-    }
+        .require_object_lock()
 }
 
 /// Returns what the masters must check when `object` is written with `headers`. Fails if a condition is false already.
-async fn precondition(object: &Object, headers: &HeaderMap) -> S3Result<Option<Precondition>> {
+pub(crate) async fn precondition(object: &Object, headers: &HeaderMap) -> S3Result<Option<Precondition>> {
     let condition = |name| header(headers, name).filter(|text| !text.is_empty());
     match (condition("if-match"), condition("if-none-match")) {
         (None, None) => Ok(None),

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use futures_util::{Stream, TryStreamExt as _, stream};
 use gabion_client::objects::{self, DIRECTORY_MARKER, ETAG};
-use gabion_client::versions::VersionId;
+use gabion_client::versions::{VERSIONS_DIRECTORY, VersionId};
 use gabion_client::{
     At, AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, Client, DirOptions, Error, ErrorCode,
     FileReader, FsPath, Ino, Metadata, Precondition,
@@ -26,7 +26,7 @@ use s3s::{S3Error, S3Result, s3_error};
 
 use crate::access::acl;
 use crate::access::records::{self, Stamps};
-use crate::errors::from_cluster;
+use crate::errors::{self, from_cluster};
 use crate::objects::versions::is_archive_path;
 use crate::settings::Settings;
 use crate::store::cached::Cached;
@@ -141,8 +141,8 @@ impl Store {
 impl Bucket {
     /// Returns the place of `key`. Fails with `InvalidArgument` if no file can have that key.
     pub(crate) fn object(self, key: &str) -> S3Result<Object> {
-        if is_archive_path(key) {
-            return Err(s3_error!(InvalidArgument, "This key is reserved for old versions."));
+        if is_archive_path(key) || self.is_versioned && key.split('/').next() == Some(VERSIONS_DIRECTORY) {
+            return Err(errors::reserved_key());
         }
         Ok(Object {
             version: None,
@@ -226,7 +226,7 @@ impl Bucket {
                 return Ok(Some(found));
             }
         }
-        Err(crate::errors::contended())
+        Err(errors::contended())
     }
 
     /// Deletes `path` and its contents permanently, if it exists. Fails if the masters cannot be reached, or refuse it. The path must
@@ -275,7 +275,7 @@ impl Bucket {
             .await
         {
             Err(error) if error.is_not_found() => Err(self.missing()),
-            created => created.map_err(from_cluster),
+            created => created.map_err(|error| errors::from_creation(error, path)),
         }
     }
 

@@ -69,14 +69,22 @@ impl Rights {
     /// As [`Self::check`], for the object `key` or one `version` of it. A version has actions of its own. Unlike in S3, a denial of the
     /// plain action covers it too, because naming the current version would otherwise get around that denial.
     pub(crate) fn check_object(&self, action: Action, key: &str, version: Option<VersionId>) -> S3Result {
+        let (verdict, action) = self.object_verdict(action, key, version);
+        self.enforce(verdict, action)
+    }
+
+    /// Returns the verdict for [`Self::check_object`], and the action that has decided it.
+    fn object_verdict(&self, action: Action, key: &str, version: Option<VersionId>) -> (Verdict, Action) {
         let verdict = self.verdict(action, Target::Object(key));
         // Policies from before versioning could not name the actions on the tags, ACL and attributes of the null version.
         let is_plain = version == Some(VersionId::Null)
             && !self.settings.is_versioned()
             && !matches!(action, Action::GetObject | Action::DeleteObject);
         match version.and_then(|_| action.on_version()) {
-            Some(own) if verdict != Verdict::DeniedByPolicy && !is_plain => self.check(own, Target::Object(key)),
-            _ => self.enforce(verdict, action),
+            Some(own) if verdict != Verdict::DeniedByPolicy && !is_plain => {
+                (self.verdict(own, Target::Object(key)), own)
+            }
+            _ => (verdict, action),
         }
     }
 
@@ -97,11 +105,19 @@ impl Rights {
     }
 
     /// Fails with `AccessDenied` unless `acl` is public. It belongs to an object whose reading depends on it.
-    pub(crate) fn check_public(&self, acl: Acl) -> S3Result {
+    pub(crate) fn check_public(&self, acl: Acl, version: Option<VersionId>) -> S3Result {
         match acl {
             Acl::PublicRead => Ok(()),
-            Acl::Private => Err(self.denial(Verdict::NotGranted, Action::GetObject)),
+            Acl::Private => Err(self.not_public(version)),
         }
+    }
+
+    /// Returns the denial for an object, or a `version` of it, that only a public ACL would have opened.
+    pub(crate) fn not_public(&self, version: Option<VersionId>) -> S3Error {
+        self.denial(
+            Verdict::NotGranted,
+            version.map_or(Action::GetObject, |_| Action::GetObjectVersion),
+        )
     }
 
     /// Returns the error to report if reading `key` has failed with `error`. As in S3, only those who may list the bucket learn
@@ -119,12 +135,9 @@ impl Rights {
 
     /// Returns whether reading `key` depends on the object's ACL. Fails with `AccessDenied` if it is denied anyway.
     pub(crate) fn check_reading(&self, key: &str, version: Option<VersionId>) -> S3Result<bool> {
-        if version.is_some() {
-            return self.check_object(Action::GetObject, key, version).map(|()| false);
-        }
-        match self.verdict(Action::GetObject, Target::Object(key)) {
-            Verdict::IfObjectIsPublic => Ok(true),
-            verdict => self.enforce(verdict, Action::GetObject).map(|()| false),
+        match self.object_verdict(Action::GetObject, key, version) {
+            (Verdict::IfObjectIsPublic, _) => Ok(true),
+            (verdict, action) => self.enforce(verdict, action).map(|()| false),
         }
     }
 
@@ -244,7 +257,7 @@ impl Rights {
             {
                 Verdict::Allowed
             }
-            (_, Action::GetObject) if has_acls => Verdict::IfObjectIsPublic,
+            (_, Action::GetObject | Action::GetObjectVersion) if has_acls => Verdict::IfObjectIsPublic,
             _ => Verdict::NotGranted,
         }
     }

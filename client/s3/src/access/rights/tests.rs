@@ -70,7 +70,7 @@ fn assert_limits(rights: &Rights, statements: u8, action: Action) {
         assert_eq!(is_possible, is_escape, "{context}");
     } else if is_own || is_named || (is_open && statements & 1 != 0 && class != Class::Administer) {
         assert_eq!(verdict, Verdict::Allowed, "{context}");
-    } else if is_open && action == Action::GetObject {
+    } else if is_open && matches!(action, Action::GetObject | Action::GetObjectVersion) {
         assert_eq!(verdict, Verdict::IfObjectIsPublic, "{context}");
     } else {
         let is_listing = rights.settings.acl == Acl::PublicRead && action.name().starts_with("s3:ListBucket");
