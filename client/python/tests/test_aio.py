@@ -6,7 +6,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-import gabionfs
 from gabionfs._waiting import _dispatchers
 
 
