@@ -35,8 +35,8 @@ impl KeptOpen {
                 }
                 match send(EditAction::KeepOpen).await {
                     Ok(_) => {}
-                    // The next write says so.
-                    Err(error) if error.code == ErrorCode::NotFound => return,
+                    // The file may only be outside the key's grants for now. Otherwise the next write reports it.
+                    Err(error) if error.code == ErrorCode::NotFound => {}
                     Err(error) => {
                         tracing::warn!(%error, "failed to tell the masters that a deleted file is still open");
                     }
