@@ -210,17 +210,25 @@ impl Config {
 
     /// Does what [`Self::with_settings`] does. If `key` is given, no key file is read.
     pub(crate) fn from_env(settings: Settings, key: Option<KeyFile>) -> Result<Self, Error> {
-        let variable = |name: &str| std::env::var(name).ok();
-        let home = variable("XDG_CONFIG_HOME")
-            .filter(|value| !value.is_empty())
-            .map(PathBuf::from)
-            .or_else(|| Some(PathBuf::from(variable("HOME")?).join(".config")));
-        let files: Vec<PathBuf> = home
-            .map(|home| home.join("gabion/config.toml"))
-            .into_iter()
-            .chain([PathBuf::from("/etc/gabion/client.toml")])
-            .collect();
-        Self::find(settings, key, variable, &files)
+        Self::find(settings, key, variable, &default_files())
+    }
+
+    /// Does what [`Self::with_settings`] does, but touches only the files that `check` accepts. A configuration file that it refuses
+    /// counts as missing.
+    ///
+    /// # Errors
+    /// As [`Config::discover`], and the error of `check` for the key file.
+    #[doc(hidden)]
+    pub fn with_checked_files<E: From<Error>>(
+        settings: Settings,
+        check: impl Fn(&Path) -> Result<(), E>,
+    ) -> Result<Self, E> {
+        let mut files = default_files();
+        files.retain(|file| check(file).is_ok());
+        if let Some(key_file) = choose_key_file(settings.key_file.clone(), variable, read_first(&files)?.key_file) {
+            check(&key_file)?;
+        }
+        Ok(Self::find(settings, None, variable, &files)?)
     }
 
     /// Returns the configuration that `settings` describe alone.
@@ -261,11 +269,7 @@ impl Config {
                 "list the masters as `host:port`, separated by commas; write an IPv6 address as `[address]:port`",
             ));
         }
-        let key_file = settings
-            .key_file
-            .or_else(|| variable("GABION_KEY_FILE").map(PathBuf::from))
-            .or(file.key_file)
-            .filter(|_| key.is_none());
+        let key_file = choose_key_file(settings.key_file, variable, file.key_file).filter(|_| key.is_none());
         let key = match (key, &key_file) {
             (Some(key), _) => key,
             (None, Some(path)) => load_key(path)?,
@@ -376,6 +380,29 @@ fn read_first(files: &[PathBuf]) -> Result<File, Error> {
         file.key_file = Some(directory.join(key_file));
     }
     Ok(file)
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// Returns the configuration files in the order in which they are tried.
+fn default_files() -> Vec<PathBuf> {
+    let home = variable("XDG_CONFIG_HOME")
+        .map(PathBuf::from)
+        .or_else(|| Some(PathBuf::from(variable("HOME")?).join(".config")));
+    let own = home.map(|home| home.join("gabion/config.toml"));
+    own.into_iter().chain(["/etc/gabion/client.toml".into()]).collect()
+}
+
+fn choose_key_file(
+    given: Option<PathBuf>,
+    variable: impl Fn(&str) -> Option<String>,
+    configured: Option<PathBuf>,
+) -> Option<PathBuf> {
+    given
+        .or_else(|| variable("GABION_KEY_FILE").map(PathBuf::from))
+        .or(configured)
 }
 
 fn load_key(path: &Path) -> Result<KeyFile, Error> {

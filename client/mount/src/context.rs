@@ -22,6 +22,7 @@ use crate::journal::Journal;
 use crate::journal::format::Origin;
 use crate::kernel::Kernel;
 use crate::locks::{Author, Clients, Locks};
+use crate::mount_table::NestedMounts;
 use crate::nodes::{Nodes, Place};
 use crate::options::MountOptions;
 use crate::recent_content::RecentContent;
@@ -70,6 +71,7 @@ pub(crate) struct Context {
     /// The mounted directory, as it was named.
     pub(crate) directory: FsPath,
     pub(crate) is_read_only: bool,
+    /// Whether removals ask for the trash. The masters decide each time whether the cluster has one.
     pub(crate) uses_trash: bool,
     /// How long a call goes on trying.
     pub(crate) wait: Duration,
@@ -85,6 +87,7 @@ pub(crate) struct Context {
     pub(crate) recent_lookups: RecentLookups,
     pub(crate) clock: Clock,
     pub(crate) kernel: Kernel,
+    pub(crate) nested_mounts: NestedMounts,
     pub(crate) journal: Arc<Journal>,
     pub(crate) locks: Arc<Locks>,
     /// Set with `--write-back`. All queries and changes then pass through it.
@@ -158,7 +161,7 @@ impl Context {
             writer,
             directory: directory.clone(),
             is_read_only,
-            uses_trash: !options.bypass_trash && client.trash_page(None, 1).await?.keep_ms > 0,
+            uses_trash: !options.bypass_trash,
             wait,
             nodes: Nodes::new(root, write_time_us(), Arc::clone(&journal)),
             journal,
@@ -171,6 +174,7 @@ impl Context {
             recent_lookups: RecentLookups::default(),
             clock,
             kernel: Kernel::default(),
+            nested_mounts: NestedMounts::default(),
             space: Space::new(options.cache),
             write_memory: Arc::new(Semaphore::new(write_bytes)),
             write_memory_max: write_bytes,

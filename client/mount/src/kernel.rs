@@ -18,15 +18,12 @@ pub(crate) static VERSION: LazyLock<(u32, u32)> = LazyLock::new(|| {
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
 });
 
-/// Returns the error to send for a lookup that has failed with `errno`, to a kernel of `version`.
+/// Returns the error that fails a lookup as `errno` would, and keeps the file systems that are mounted below its name.
 ///
-/// Older kernels take every error but `ENOMEM` and `EINTR` to mean that the name is gone, and detach the file systems that are mounted
-/// below it. An outage must not do that. `EINTR` would make many programs try again for ever, and counts only since Linux 5.19.
-pub(crate) fn lookup_error(errno: Errno, version: (u32, u32)) -> Errno {
-    match errno {
-        Errno::EIO | Errno::EINTR if version < (7, 3) => Errno::ENOMEM,
-        other => other,
-    }
+/// Older kernels take every error but `ENOMEM` and `EINTR` to mean that the name is gone, and detach those file systems. `EINTR` would
+/// make many programs try again for ever, and counts only since Linux 5.19.
+pub(crate) fn keeping_mounts(errno: Errno) -> Errno {
+    if *VERSION < (7, 3) { Errno::ENOMEM } else { errno }
 }
 
 /// The way to the kernel, from the moment of mounting on.

@@ -14,7 +14,7 @@
 //!
 //! | module | task |
 //! |---|---|
-//! | [`program`] | the command line, signals, and going into the background |
+//! | [`program`] | the command line, signals, going into the background, and the watcher |
 //! | [`options`], [`serve`], [`mount_table`] | the options; the mount from its start to its end; what is mounted where |
 //! | [`session`], [`kernel`], [`device`] | the only modules that name `fuser`: requests of the kernel, notices to it, and resuming its connection |
 //! | [`handover`], [`keeper`], [`journal`] | restarts that programs survive |

@@ -18,7 +18,8 @@ use crate::context::Context;
 use crate::filesystem::Filesystem;
 use crate::handover::{Inheritance, Parking, Succession};
 use crate::journal::format::Origin;
-use crate::mount_table::{self, Announcer, Claim, OwnMount};
+use crate::keeper::Link;
+use crate::mount_table::{self, AbortSwitch, Announcer, Claim, OwnMount};
 use crate::options::{MEMORY_BYTES_MIN, MountOptions};
 use crate::session::Session;
 
@@ -147,7 +148,12 @@ impl Connected {
     pub(crate) fn mount(self) -> Result<Mount, Failure> {
         let (mut session, own) = self.start_session()?;
         let number = self.inheritance.as_ref().map(|inherited| inherited.mount.clone());
-        let parking = match self.succession.zip(number.or_else(|| own.device_number())) {
+        let number = number.or_else(|| own.device_number());
+        let switch = number.as_deref().and_then(|number| AbortSwitch::open(number).ok());
+        if let Some(number) = &number {
+            self.filesystem.context.nested_mounts.attach(number);
+        }
+        let parking = match self.succession.zip(number) {
             Some((succession, number)) => succession
                 .complete(
                     (&self.filesystem, &self.runtime),
@@ -165,6 +171,7 @@ impl Connected {
             session: session.run,
             parking,
             own,
+            switch: switch.map(Arc::new),
             announcer,
             path: self.options.mountpoint,
             filesystem: self.filesystem,
@@ -181,6 +188,8 @@ pub struct Mount {
     /// `None` without a keeper.
     parking: Option<Parking>,
     own: OwnMount,
+    /// By this open file, other processes recognise the one that serves the mount.
+    pub(crate) switch: Option<Arc<AbortSwitch>>,
     announcer: Option<Announcer>,
     path: PathBuf,
     filesystem: Arc<Filesystem>,
@@ -196,6 +205,10 @@ impl fmt::Debug for Mount {
 }
 
 impl Mount {
+    pub(crate) fn keeper_link(&self) -> Option<Arc<Link>> {
+        self.parking.as_ref().map(|parking| Arc::clone(&parking.link))
+    }
+
     /// Returns the absolute path of the mount point.
     #[must_use]
     pub fn path(&self) -> &Path {
@@ -226,6 +239,7 @@ impl Mount {
             session,
             parking,
             own,
+            switch: _switch,
             mut announcer,
             path,
             filesystem,
@@ -255,7 +269,7 @@ impl Mount {
             }
             // The mount stays until all is stored, or programs would write into the local directory below it meanwhile.
             let stored = filesystem.finish(stopped_again).await;
-            parking.iter().for_each(|parking| parking.link.discard());
+            parking.iter().for_each(Parking::abandon);
             (
                 result,
                 stop,
@@ -305,7 +319,7 @@ async fn next_stop<'a>(
     };
     let mut stop = tokio::select! {
         stop = stops.next() => stop,
-        () = parking.wanted() => return (Some(Stop::Restart), Some(parking)),
+        is_ready = parking.wanted() => return (Some(Stop::Restart), is_ready.then_some(parking)),
     };
     while stop == Some(Stop::Restart) {
         stop = tokio::select! {

@@ -31,7 +31,7 @@ fn open_files_outlive_their_names() {
 }
 
 #[test]
-fn a_read_sees_an_append_behind_a_truncation_that_is_not_stored_yet() {
+fn a_read_sees_an_append_behind_a_rewrite_that_is_not_stored_yet() {
     needs!();
     let cluster = Cluster::borrowed();
     let mount = Mount::start(&cluster, &[]);
@@ -46,9 +46,15 @@ fn a_truncation_removes_nothing_that_another_client_writes_after_it() {
     let cluster = Cluster::borrowed();
     let mount = Mount::start(&cluster, &[]);
     let mut program = mount.program();
-    program.run("Path('f').write_bytes(b'old'); f = open('f', O_RDWR); ftruncate(f, 1)");
-    cluster.gabion().args(["append", "-", "/f"]).run_with(b"ther").ok();
-    program.run("close(f); assert Path('f').read_bytes() == b'other'");
+    for truncation in [
+        "f = open('f', O_RDWR); ftruncate(f, 0)",
+        "f = open('f', O_WRONLY | O_TRUNC)",
+    ] {
+        program.run(&format!("Path('f').write_bytes(b'old content'); {truncation}"));
+        cluster.gabion().args(["append", "-", "/f"]).run_with(b"other").ok();
+        assert_eq!(cluster.stat("/f").unwrap().length, 5, "{truncation}");
+        program.run("write(f, b'O'); close(f); assert Path('f').read_bytes() == b'Other'");
+    }
 }
 
 #[test]

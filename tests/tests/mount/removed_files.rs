@@ -186,3 +186,21 @@ fn only_the_machine_that_has_removed_an_open_file_can_still_write_to_it() {
         assert_eq!(remover.run("pread(f, 99, 0)"), "b'old+own'", "{flags} {removal}");
     }
 }
+
+#[test]
+fn a_mount_uses_a_trash_that_was_turned_on_after_it_started() {
+    needs!();
+    let cluster = super::write_back::small_plan().start();
+    let set = |time| {
+        cluster
+            .operator()
+            .args(["admin", "config", "set", "cluster.trash", time, "--apply"])
+            .run()
+            .ok()
+    };
+    set("0s");
+    let mount = Mount::start(&cluster, &[]);
+    mount.run("gabion upload - /f <<< old; exec 3< f; rm f; echo more >> /dev/fd/3; [ $(wc -l <&3) = 2 ]");
+    set("1d");
+    mount.run("gabion upload - /g <<< old; rm g; gabion trash restore /g");
+}

@@ -50,6 +50,30 @@ fn a_dead_mount_stays_while_the_masters_are_unreachable() {
     assert_nothing_is_local(&mount);
 }
 
+/// The second reader makes the mount drop pages that the first one has locked, while it waits for a paused chunkserver.
+#[test]
+fn a_mount_that_is_killed_while_it_drops_pages_does_not_hang() {
+    needs!();
+    let mut cluster = super::write_back::small_plan().start();
+    cluster.gabion().args(["upload", "-", "/f"]).run_with(b"content").ok();
+    cluster.pause("c1");
+    run(
+        &Mount::prepare(&cluster),
+        r#"waits_for_page() { grep -qsE 'folio_|_page|filemap_' /proc/$1/task/*/wchan; }
+        block() {
+            soon 'watcher=$(grep -lsxP "PPid:\t$pid" /proc/*/status | cut -d / -f 3); [ -n "$watcher" ]'
+            cat $M/f & reader=$!; soon 'waits_for_page $reader'
+            gabion truncate $1 /f; cat $M/f & soon 'waits_for_page $pid'
+        }
+        options=--wait=1h; start
+        block 100; crash; if wait $reader; then exit 1; fi; start
+        # If the watcher is killed too, the next command ends the mount.
+        block 200; kill -KILL $watcher $pid; start; if wait $reader; then exit 1; fi; ls $M
+        block 300; kill -KILL $watcher $pid; soon 'gabion umount $M'; [ $(layers) = 0 ]"#,
+    );
+    cluster.resume("c1");
+}
+
 #[test]
 fn a_writer_never_reaches_the_local_directory() {
     needs!("strace");
@@ -92,11 +116,23 @@ fn a_successor_has_the_options_of_a_first_mount() {
         for options in '' '--read-only --allow-other --flags noexec,suid,sync /a,b'; do
             start; first=$(shown)
             crash; start; [ "$(shown)" = "$first" ]; ls $M
-            # A user who may not mount directly removes the dead mount first.
-            crash; start failing fsopen EPERM; [ "$(shown)" = "$first" ]; [ $(layers) = 1 ]
+            # A user who may not mount directly removes the dead mount first, and so does root before Linux 5.4.
+            for refusal in 'fsopen EPERM' 'fsconfig EINVAL'; do
+                crash; start failing $refusal; [ "$(shown)" = "$first" ]; [ $(layers) = 1 ]
+            done
             kill $pid; wait $pid
         done
         fails '' grep 'not empty' log; touch $M/local; start; soon "grep -q 'not empty' log""#,
+    );
+}
+
+#[test]
+fn root_can_mount_if_the_kernel_refuses_the_subtype() {
+    needs!("strace");
+    let cluster = Cluster::borrowed();
+    run(
+        &Mount::prepare(&cluster),
+        "start failing mount EINVAL; touch $M/f; fails already gabion mount $M; gabion umount $M; wait $pid; [ $(layers) = 0 ]",
     );
 }
 

@@ -1,6 +1,6 @@
 //! A mount with a confined or revoked key reports denials at once, and loses no write.
 
-use gabion_tests::mount::{Mount, is_possible};
+use gabion_tests::mount::{Mount, is_possible, kernel_is_at_least};
 use gabion_tests::{Cluster, DEADLINE, until};
 
 use super::{User, operate, start, trail, two_teams};
@@ -168,4 +168,82 @@ fn locks_need_the_rights_on_their_file_and_end_when_the_key_is_revoked() {
         "{holders}"
     );
     full.run("flock(notes, LOCK_EX | LOCK_NB); flock(own, LOCK_EX | LOCK_NB)");
+}
+
+#[test]
+fn an_open_file_that_returns_to_the_grant_is_current_again() {
+    if !is_possible(&[]) {
+        return;
+    }
+    let cluster = start(Cluster::plan().masters(1));
+    let (ann, _) = two_teams(&cluster);
+    let mount = mount(&cluster, &ann, &["--cache", "1h"]);
+    let mut program = mount.program();
+    for (leave, come_back) in [
+        ("mv /teams/a/f /teams/b/f", "mv /teams/b/f /teams/a/f"),
+        (
+            "admin key withdraw ann /teams/a --apply",
+            "admin key grant ann /teams/a --write --apply",
+        ),
+        ("rm /teams/a/f", "trash restore /teams/a/f"),
+    ] {
+        program.run("file = Path('teams/a/f'); file.write_text('old'); held = open(file, O_RDONLY); read(held, 9)");
+        operate(&cluster, leave);
+        // Seeking asks the masters, whatever is cached.
+        program.begin("lseek(held, 0, SEEK_DATA)");
+        drop(program.finish());
+        operate(&cluster, come_back);
+        assert_eq!(
+            program.run("file.read_text(), file.stat().st_nlink"),
+            "('old', 1)",
+            "{leave}"
+        );
+        cluster
+            .operator()
+            .args(["append", "-", "/teams/a/f"])
+            .run_with(b"er")
+            .ok();
+        assert_eq!(
+            program.run("file.read_text(), pread(held, 9, 0)"),
+            "('older', b'older')",
+            "{leave}"
+        );
+    }
+}
+
+#[test]
+fn a_withdrawn_grant_detaches_no_nested_mount() {
+    if !is_possible(&["mount"]) {
+        return;
+    }
+    let cluster = start(Cluster::plan().masters(1));
+    let (ann, _) = two_teams(&cluster);
+    operate(&cluster, "mkdir /teams/a/secrets");
+    let errno = if kernel_is_at_least((7, 3)) { "EACCES" } else { "ENOMEM" };
+    for (directory, nested, has_own_namespace) in [
+        ("/", "teams/a/secrets", false),
+        ("/", "teams/a/secrets", true),
+        ("/teams/a", "secrets", false),
+    ] {
+        let mount = mount(&cluster, &ann, &["--cache", "1h", directory]);
+        let mut program = mount.program();
+        if has_own_namespace {
+            program.run("import ctypes; CLONE_NEWNS = 0x20000; assert ctypes.CDLL(None).unshare(CLONE_NEWNS) == 0");
+            program.run("assert system('mount --make-private .') == 0");
+        }
+        program.run(&format!(
+            "assert system('mount -t tmpfs secrets {nested}') == 0; token = Path('{nested}/token')"
+        ));
+        program.run("token.write_text('secret'); stat('.')");
+        operate(&cluster, "admin key withdraw ann /teams/a --apply");
+        program.begin("token.read_text()");
+        // The kernel gets `ESTALE` if it asks for the attributes of the mounted directory first.
+        let error = program.finish().unwrap_err();
+        assert!(error == errno || (directory != "/" && error == "ESTALE"), "{error}");
+        if directory == "/" {
+            program.fails("stat('other')", "EACCES");
+        }
+        operate(&cluster, "admin key grant ann /teams/a --write --apply");
+        assert_eq!(program.run("token.read_text()"), "secret", "{directory}");
+    }
 }

@@ -5,8 +5,7 @@
 //! that closes its copy of the descriptor would take the error from its parent.
 //!
 //! A handle that only appends is the exception: a log should continue after an outage, and that leaves no gap of zeros. It
-//! reports a loss once, with the next write or `fsync`. If a write has reported it, the next `fsync` does so too. It does not
-//! continue after a lost truncation, because its bytes would follow the old content.
+//! reports a loss once, with the next write or `fsync`. If a write has reported it, the next `fsync` does so too.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,12 +14,12 @@ use bytes::Bytes;
 use gabion_client::buffered::ReadAhead;
 use nix::fcntl::OFlag;
 use parking_lot::Mutex;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, RwLock};
 
 use super::batch::{Edit, EditOptions};
 use super::open::OpenFile;
 use crate::errors::{Errno, Result, by_inode};
-use crate::journal::format::{ParkedHandle, SavedHandle};
+use crate::journal::format::{ALL_STORED, ParkedHandle, Record, SavedHandle};
 use crate::locks::Author;
 
 /// How often a read begins again because another client has changed the file under it.
@@ -40,6 +39,8 @@ pub(crate) struct Handle {
     /// The losses of the file before it was opened.
     losses_before: u64,
     state: Mutex<State>,
+    /// Shared while an edit is on its way to the file.
+    editing: RwLock<()>,
     read_ahead: ReadAhead,
 }
 
@@ -59,6 +60,17 @@ struct State {
     reported: u64,
     /// How many of those `fsync` has reported.
     reported_by_sync: u64,
+    /// The handle's number, while it is recorded in the journal.
+    number: Option<u64>,
+    /// Whether the journal says that a crash would lose none of its writes.
+    is_all_stored: bool,
+}
+
+impl State {
+    /// Returns whether the handle continues after an error.
+    fn continues(&self) -> bool {
+        self.appends && !self.has_overwritten
+    }
 }
 
 impl Handle {
@@ -80,7 +92,7 @@ impl Handle {
             may_read,
             may_write,
             is_direct,
-            flags,
+            flags: flags - OFlag::O_TRUNC - OFlag::from_bits_retain(ALL_STORED),
             losses_before: losses,
             state: Mutex::new(State {
                 appends: is_direct,
@@ -90,14 +102,12 @@ impl Handle {
                 refusal: None,
                 reported: losses,
                 reported_by_sync: losses,
+                number: None,
+                is_all_stored: false,
             }),
+            editing: RwLock::default(),
             read_ahead: ReadAhead::default(),
         }
-    }
-
-    /// Returns whether the handle continues after an error.
-    fn continues(&self, state: &State) -> bool {
-        state.appends && !state.has_overwritten && !self.file.has_lost_truncation(self.losses_before)
     }
 
     /// Returns how many of the file's losses a call ignores; `reported` is that number for a handle that continues. Fails
@@ -106,7 +116,7 @@ impl Handle {
         let state = &*self.state.lock();
         match state.refusal {
             Some(errno) => Err(errno),
-            None if self.continues(state) => Ok(reported(state)),
+            None if state.continues() => Ok(reported(state)),
             None => Ok(self.losses_before),
         }
     }
@@ -179,8 +189,10 @@ impl Handle {
         options: EditOptions,
     ) -> Result<()> {
         let is_append = matches!(edit, Edit::Append(_));
+        let _editing = self.editing.read().await;
         {
             let mut state = self.state.lock();
+            self.set_all_stored(&mut state, false);
             state.has_edited = true;
             state.appends |= is_append;
             state.has_overwritten |= matches!(edit, Edit::Write { .. } | Edit::Zero(_) | Edit::Allocate(_));
@@ -191,11 +203,7 @@ impl Handle {
         }
         let ignored = self.ignored_losses(|state| state.reported)?;
         if let Err(errno) = self.file.edit(edit, author, memory, ignored, options).await {
-            let state = &mut *self.state.lock();
-            match self.continues(state) {
-                true => state.reported = self.file.losses(),
-                false => state.refusal = Some(errno),
-            }
+            self.refuse_write(errno);
             return Err(errno);
         }
         if is_append && self.is_direct && self.file.handles.get().readers > 0 {
@@ -204,9 +212,20 @@ impl Handle {
         Ok(())
     }
 
+    /// Records that a write fails with `errno`.
+    pub(crate) fn refuse_write(&self, errno: Errno) {
+        let state = &mut *self.state.lock();
+        self.set_all_stored(state, false);
+        match state.continues() {
+            true => state.reported = self.file.losses(),
+            false => state.refusal = Some(errno),
+        }
+    }
+
     /// Stores all edits of the file, as `fsync` does. Fails if any was given up.
     pub(crate) async fn sync(&self) -> Result<()> {
         let flushed = self.file.flush().await;
+        self.update_journal();
         let (losses, ignored) = (self.file.losses(), self.ignored_losses(|state| state.reported_by_sync)?);
         flushed.and_then(|()| self.file.check(ignored)).inspect_err(|_| {
             let state = &mut *self.state.lock();
@@ -220,6 +239,7 @@ impl Handle {
             return Ok(());
         }
         let flushed = self.file.flush().await;
+        self.update_journal();
         self.set_closed(true);
         let has_edited = self.state.lock().has_edited;
         match flushed.and_then(|()| self.file.check(self.ignored_losses(|_| self.losses_before)?)) {
@@ -246,23 +266,72 @@ impl Handle {
     /// Does what is due after some time: sends edits, and frees read-ahead.
     pub(crate) fn sweep(&self) {
         self.file.write_back(false);
+        self.update_journal();
         self.read_ahead.free_if_idle();
     }
 }
 
 /// The state across a restart of the mount.
 impl Handle {
-    pub(crate) fn saved(&self) -> SavedHandle {
-        SavedHandle {
-            node: self.file.node.0,
-            flags: self.flags.bits(),
-            user: self.user,
-            file: self.file.known(),
+    /// Records the new handle in the journal as `number`, if the mount has a journal.
+    pub(crate) fn enter_journal(&self, number: u64) {
+        if self.file.context.journal.is_attached() {
+            let state = &mut *self.state.lock();
+            (state.number, state.is_all_stored) = (Some(number), self.is_all_stored(state));
+            self.record(state);
         }
     }
 
+    /// Stops recording the handle, and waits for its last writes. A crash could otherwise hide their loss from the file's other handles.
+    pub(crate) async fn leave_journal(&self) {
+        let may_have_writes = {
+            let state = &mut *self.state.lock();
+            state.number.take().is_some() && self.may_write && !state.is_all_stored
+        };
+        if may_have_writes {
+            // A failure is reported to the other handles.
+            let _ = self.file.flush().await;
+        }
+    }
+
+    fn is_all_stored(&self, state: &State) -> bool {
+        self.may_write && state.refusal.is_none() && self.file.is_stored(self.losses_before)
+    }
+
+    /// Records whether a crash would lose writes, unless an edit has just recorded that it would.
+    fn update_journal(&self) {
+        let state = &mut *self.state.lock();
+        if state.number.is_some() && self.editing.try_write().is_ok() {
+            let is_all_stored = self.is_all_stored(state);
+            self.set_all_stored(state, is_all_stored);
+        }
+    }
+
+    fn set_all_stored(&self, state: &mut State, is_all_stored: bool) {
+        if std::mem::replace(&mut state.is_all_stored, is_all_stored) != is_all_stored {
+            self.record(state);
+        }
+    }
+
+    fn record(&self, state: &State) {
+        let Some(number) = state.number else { return };
+        let saved = SavedHandle {
+            node: self.file.node.0,
+            flags: self.flags.bits() | if state.is_all_stored { ALL_STORED } else { 0 },
+            user: self.user,
+            file: self.file.known(),
+        };
+        self.file
+            .context
+            .journal
+            .record(|| Record::Opened(number, Box::new(saved)));
+    }
+
     pub(crate) fn park(&self) -> ParkedHandle {
-        let state = self.state.lock();
+        let state = &mut *self.state.lock();
+        // A successor of release 0.3.0 would leave the mark in place while it buffers writes.
+        self.set_all_stored(state, false);
+        state.number = None;
         ParkedHandle {
             losses_before: self.losses_before,
             appends: state.appends,
@@ -275,11 +344,17 @@ impl Handle {
         }
     }
 
-    /// Returns a handle of a predecessor. Unless it was `parked`, any write through it may be lost, so a writable one keeps failing.
-    pub(crate) fn resume(file: Arc<OpenFile>, saved: &SavedHandle, parked: Option<ParkedHandle>) -> Self {
-        let mut handle = Self::new(file, OFlag::from_bits_retain(saved.flags), saved.user);
+    /// Returns the handle `number` of a predecessor. Unless it was `parked`, writes that were not known to be stored count as lost.
+    pub(crate) fn resume(file: Arc<OpenFile>, number: u64, saved: &SavedHandle, parked: Option<ParkedHandle>) -> Self {
+        let (flags, is_all_stored) = (OFlag::from_bits_retain(saved.flags), saved.flags & ALL_STORED != 0);
+        let (mut handle, was_parked) = (Self::new(file, flags, saved.user), parked.is_some());
+        if !was_parked && handle.may_write && !is_all_stored {
+            handle.file.assume_loss();
+        }
         let parked = parked.unwrap_or_else(|| ParkedHandle {
-            refusal: handle.may_write.then_some(Errno::EIO as i32),
+            appends: handle.is_direct,
+            // After a lost truncation, appends would follow the old content.
+            refusal: (handle.may_write && flags.contains(OFlag::O_TRUNC)).then_some(Errno::EIO as i32),
             ..ParkedHandle::default()
         });
         handle.losses_before = parked.losses_before;
@@ -292,7 +367,12 @@ impl Handle {
             refusal: parked.refusal.map(Errno::from_raw),
             reported: parked.reported,
             reported_by_sync: parked.reported_by_sync,
+            number: Some(number),
+            is_all_stored,
         };
+        if was_parked {
+            handle.update_journal();
+        }
         handle
     }
 }

@@ -27,6 +27,8 @@ fn is_older(generation: u32, other: u32) -> bool {
 pub(super) struct View {
     /// What the masters said last.
     pub(super) known: Metadata,
+    /// When that answer arrived.
+    learnt: Instant,
     /// When they were asked for it; `None` if it is known to be outdated.
     pub(super) asked: Option<Instant>,
     /// When this mount last changed the file in the cluster. Answers to earlier questions may lack that.
@@ -53,8 +55,8 @@ pub(super) struct View {
     in_flight: u32,
     /// Bytes that are known to be in holes, after all edits.
     pub(super) hole_bytes: u64,
-    /// Whether the file was removed permanently by another client. It cannot change any more.
-    pub(super) is_gone: bool,
+    /// When the masters were last asked, if they did not find the file. It may only be outside the key's grants, and can return.
+    missed: Option<Instant>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -88,7 +90,8 @@ impl View {
             has_grown: false,
             untold: None,
             hole_bytes: known.hole_bytes(),
-            is_gone: false,
+            missed: None,
+            learnt: Instant::now(),
             known,
         }
     }
@@ -172,7 +175,7 @@ impl View {
     /// Returns when the masters were asked for [`Self::known`], and [`Self::last_contact`]. Returns `None` unless that answer is
     /// all there is to know about the file.
     pub(super) fn current(&self) -> Option<(Instant, Instant)> {
-        let is_complete = self.unstored.is_none() && !self.is_gone;
+        let is_complete = self.unstored.is_none() && !self.is_gone();
         self.asked.filter(|_| is_complete).zip(self.last_contact())
     }
 
@@ -203,21 +206,45 @@ impl View {
             // The answer is not taken, but it proves that the view is outdated.
             self.asked = None;
         }
-        if is_overtaken || self.is_gone || is_older(answer.generation, self.known.generation) {
+        if is_overtaken || !self.accepts(answer, asked) {
             return false;
         }
         self.asked = Some(asked).filter(|asked| Some(*asked) > self.noticed);
         if self.unstored.is_none() {
             self.hole_bytes = answer.hole_bytes();
         }
-        self.keeping_pages_true(|view| view.known = answer.clone());
+        self.replace_known(answer.clone());
         true
     }
 
-    /// Records that a question at `asked` has found the file removed permanently. `last` is its entry, if that is known.
+    /// Returns whether `answer`, to a request that was sent at `asked`, may replace what is known.
+    fn accepts(&self, answer: &Metadata, asked: Instant) -> bool {
+        // A restore of the masters takes the generation back. Otherwise a lower one belongs to an answer that was delayed.
+        let is_later = asked > self.learnt && self.in_flight == 0;
+        Some(asked) > self.missed && (is_later || !is_older(answer.generation, self.known.generation))
+    }
+
+    fn replace_known(&mut self, answer: Metadata) {
+        if self.missed.take().is_some() || is_older(answer.generation, self.known.generation) {
+            self.pages = answer.generation.wrapping_sub(self.in_flight);
+            self.mark_stale(0);
+        }
+        self.learnt = Instant::now();
+        self.keeping_pages_true(|view| view.known = answer);
+    }
+
+    /// Returns whether the masters did not find the file when they were last asked.
+    pub(super) fn is_gone(&self) -> bool {
+        self.missed.is_some()
+    }
+
+    /// Records that a question at `asked` has not found the file, unless a later one was answered. `last` is its entry, if that is known.
     pub(super) fn removed(&mut self, last: Option<&Entry>, asked: Instant) {
+        if self.asked.max(self.missed) > Some(asked) {
+            return;
+        }
         (self.asked, self.known.parent) = (Some(asked), None);
-        if !std::mem::replace(&mut self.is_gone, true)
+        if self.missed.replace(asked).is_none()
             && let Some(last) = last
         {
             // No generation tells whether it was changed before that.
@@ -236,13 +263,13 @@ impl View {
         // Of two commands that overlap, either may have been the later one.
         let is_latest = self.changed.is_none_or(|changed| changed < sent);
         self.expire();
-        if !is_older(answer.generation, self.known.generation) {
+        if self.accepts(&answer, sent) {
             self.asked = (is_latest && Some(sent) > self.noticed).then_some(sent);
             // Only the answer to a mutation counts the holes.
             if self.unstored.is_none() && answer.posix().is_some() {
                 self.hole_bytes = answer.hole_bytes();
             }
-            self.keeping_pages_true(|view| view.known = answer);
+            self.replace_known(answer);
         }
     }
 
@@ -292,7 +319,7 @@ impl View {
     }
 
     /// Returns whether the edits that are not stored include a truncation.
-    pub(super) fn is_truncated(&self) -> bool {
+    fn is_truncated(&self) -> bool {
         self.unstored.is_some_and(|unstored| unstored.is_truncated)
     }
 
@@ -421,11 +448,32 @@ mod tests {
     #[test]
     fn changes_are_noticed_when_the_generation_wraps_around() {
         let mut view = View::new(file(u32::MAX, 10), Instant::now(), Some(u32::MAX));
-        assert!(view.learn(&file(0, 10), Instant::now()));
+        let asked = Instant::now();
+        assert!(view.learn(&file(0, 10), asked));
         assert_eq!(view.take_stale(), Some(0));
-        assert!(!view.learn(&file(u32::MAX, 10), Instant::now()));
+        assert!(!view.learn(&file(u32::MAX, 10), asked));
         assert!(view.learn(&file(u32::MAX / 4 * 3, 10), Instant::now()));
         assert_eq!(view.take_stale(), Some(0));
+    }
+
+    #[test]
+    fn the_latest_question_decides_whether_a_file_is_gone() {
+        let [opened, early, missed, late] = [0, 1, 2, 3].map(|step| Instant::now() + Duration::from_secs(step));
+        let mut view = View::new(file(5, 10), opened, Some(5));
+        view.removed(None, missed);
+        assert!(!view.learn(&file(6, 10), early) && view.is_gone());
+        assert!(view.learn(&file(5, 10), late));
+        view.removed(None, missed);
+        assert_eq!((view.is_gone(), view.known.parent), (false, Some(Ino::ROOT)));
+    }
+
+    #[test]
+    fn a_file_follows_a_restore_of_the_masters() {
+        let mut view = View::new(file(9, 10), Instant::now(), Some(9));
+        for generation in [3, 4] {
+            assert!(view.learn(&file(generation, 10), Instant::now() + Duration::from_secs(1)));
+            assert_eq!((view.take_stale(), view.pages()), (Some(0), Some(generation)));
+        }
     }
 
     #[test]

@@ -53,7 +53,7 @@ impl Filesystem {
     /// Buffers an edit as soon as there is memory for it. An edit that the masters may refuse is stored immediately.
     pub(crate) async fn edit(&self, handle: &Handle, edit: Edit, mut options: EditOptions) -> Result<()> {
         let users = [handle.user, options.writer.unwrap_or(handle.user)];
-        let author = self.context.locks.admit_both(users).await?;
+        let author = self.context.locks.admit_to_file(users, handle.file.node.ino()).await?;
         if options.drops_privileges {
             self.drop_privileges(&handle.file, author).await?;
         }
@@ -123,7 +123,6 @@ impl Filesystem {
         let Range { start, end } = range;
         let edit = match (zeroes, keeps_length) {
             (false, false) => Edit::Allocate(Allocation::Extend { length: end }),
-            // Programs give this hint before they write. It must not store a buffered `O_TRUNC` early.
             (false, true) => return Ok(()),
             (true, false) => Edit::Zero(start..end),
             (true, true) => Edit::Allocate(Allocation::Punch { start, end }),

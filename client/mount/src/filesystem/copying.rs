@@ -34,12 +34,14 @@ impl Filesystem {
         let entry = &source.file.stat().metadata.entry;
         let is_long = copy.length.min(entry.length.saturating_sub(copy.source_offset)) >= SHARED_BYTES_MIN;
         let is_whole = (copy.source_offset, copy.offset) == (0, 0) && copy.length >= entry.length;
-        // A buffered write is stored together with the truncation before it, so other machines never see a small file empty.
-        let pays = is_long || (is_whole && !target.file.has_buffered_truncation());
-        if !self.context.has_posix() || !pays {
+        if !self.context.has_posix() || !(is_long || is_whole) {
             return Err(Errno::EOPNOTSUPP);
         }
-        let author = self.context.locks.admit_both([target.user, copy.user]).await?;
+        let author = self
+            .context
+            .locks
+            .admit_to_file([target.user, copy.user], target.file.node.ino())
+            .await?;
         // The kernel does not say whether the caller may keep setuid and setgid.
         if copy.user != 0 {
             self.drop_privileges(&target.file, author).await?;

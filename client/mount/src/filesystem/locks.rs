@@ -33,8 +33,6 @@ impl Filesystem {
             (Some(true), false) => self.store(file, call.range).await?,
             // As on Linux, `flock` gives up a shared lock before it tries to get an exclusive one.
             (Some(false), true) if call.target.class == LockClass::Flock => self.unlock(file, call).await?,
-            // The truncation of `open` must not erase what the current holder writes while this call waits.
-            _ if file.has_buffered_truncation() => drop(file.flush().await),
             _ => {}
         }
         let refresh = || async move {
@@ -176,10 +174,13 @@ impl Filesystem {
 
     /// Forgets the handle `number`, and ends the locks that were taken through it.
     pub(crate) async fn release(&self, number: u64) {
-        self.context.journal.record(|| Record::Released(number));
-        let Some(file) = self.handles.remove(number).map(|handle| Arc::clone(&handle.file)) else {
+        let Some(handle) = self.handles.remove(number) else {
             return;
         };
+        handle.leave_journal().await;
+        self.context.journal.record(|| Record::Released(number));
+        let file = Arc::clone(&handle.file);
+        drop(handle);
         let (locks, ino) = (&self.context.locks, file.node.ino());
         if locks.has_locks(ino, number) {
             // A failure is reported to the writers.

@@ -32,9 +32,10 @@ impl Filesystem {
         }
         let was_known = previous.is_some() && self.context.cache.name(directory, name).is_some();
         let asked = Instant::now();
-        let metadata = self.find(&place).await.inspect_err(|_| {
-            self.context.cache.take_name(directory, name);
-        })?;
+        let metadata = match self.find(&place).await {
+            Ok(metadata) => metadata,
+            Err(errno) => return Err(Box::pin(self.fail_lookup((directory, name), caller, errno)).await),
+        };
         let found = self.found(directory, &place, metadata, asked).await;
         if !place.is_in_snapshot() {
             self.context.recent_lookups.keep(&found);

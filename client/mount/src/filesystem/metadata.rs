@@ -183,7 +183,7 @@ impl Filesystem {
         drops_privileges: bool,
         user: u32,
     ) -> Result<Stat> {
-        let author = self.context.locks.admit(user).await?;
+        let author = self.context.locks.admit_to_file([user; 2], node.ino()).await?;
         let mut truncating = None;
         if let Some(length) = length {
             let handle = truncating.insert(match handle {
@@ -293,7 +293,7 @@ impl Filesystem {
 
     /// Sends `change` apart from buffered edits, because a refusal would discard those too.
     async fn change_xattr(&self, node: Node, change: AttributeChange, user: u32) -> Result<()> {
-        let author = self.context.locks.admit(user).await?;
+        let author = self.context.locks.admit_to_file([user; 2], node.ino()).await?;
         let is_about_existing = matches!(change, AttributeChange::Replace { .. } | AttributeChange::Remove { .. });
         let mut update = Update::default();
         update.changes.push(change);

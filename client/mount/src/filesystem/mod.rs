@@ -5,6 +5,7 @@
 //! | [`tables`] | none: what is open |
 //! | [`metadata`] | attributes, extended attributes, free space |
 //! | [`lookup`] | looking up a name |
+//! | [`nested_mounts`] | none: failing a lookup without detaching what is mounted below it |
 //! | [`export`] | looking up a file handle |
 //! | [`names`] | creating and linking |
 //! | [`removal`] | removing |
@@ -32,6 +33,7 @@ mod locks;
 mod lookup;
 mod metadata;
 mod names;
+mod nested_mounts;
 mod notices;
 mod opening;
 mod removal;

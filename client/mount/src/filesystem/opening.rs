@@ -84,14 +84,19 @@ impl Filesystem {
         Ok(handle)
     }
 
-    /// Does what `O_TRUNC` asks for. The truncation waits for the first flush, so that others see the old content or the new one.
+    /// Does what `O_TRUNC` asks for. The truncation is never buffered, because it would erase what other machines write meanwhile.
     async fn truncate_at_open(&self, handle: &Handle, drops_privileges: bool) -> Result<()> {
+        // Other clients wait for the write-back queue, so their writes cannot overtake it.
+        let may_be_queued = self
+            .context
+            .write_back_says(|write_back| write_back.is_new(handle.file.place.base));
         let options = EditOptions {
             drops_privileges,
-            is_durable: !handle.may_write,
+            is_durable: !may_be_queued,
             writer: None,
         };
-        self.edit(handle, Edit::Truncate(0), options).await
+        self.edit(handle, Edit::Truncate(0), options).await?;
+        handle.sync().await
     }
 
     /// Returns a handle of `node`, after at most one round trip. A lease may save that. Fails with

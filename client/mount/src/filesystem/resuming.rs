@@ -41,8 +41,8 @@ impl Filesystem {
         Ok(())
     }
 
-    /// Restores what a predecessor had open, without a query. Unless it was `parked`, its writes and its locks count as lost, and
-    /// this returns its holder.
+    /// Restores what a predecessor had open, without a query. Unless it was `parked`, its buffered writes and its locks count as
+    /// lost, and this returns its holder.
     pub(crate) fn resume(&self, saved: Saved, parked: Option<Parked>) -> Result<Option<HolderId>> {
         let (context, has_crashed) = (&self.context, parked.is_none());
         let mut parked = parked.unwrap_or_else(|| Parked {
@@ -58,10 +58,13 @@ impl Filesystem {
             let node = Node(handle.node);
             // If a crash has cut off an `open` or a release, the kernel may have forgotten the node since.
             if context.nodes.place(node).is_ok() {
-                let file = self
-                    .files
-                    .resume(context, node, &handle.file, parked.files.remove(&node.0))?;
-                handles.push((number, Handle::resume(file, &handle, parked.handles.remove(&number))));
+                let (parked_file, mut parked_handle) = (parked.files.get(&node.0), parked.handles.remove(&number));
+                if let Some((file, handle)) = parked_file.zip(parked_handle.as_mut()) {
+                    // After a lost truncation, appends would follow the old content.
+                    handle.has_overwritten |= file.lost_truncation > handle.losses_before;
+                }
+                let file = self.files.resume(context, node, &handle.file, parked_file.cloned())?;
+                handles.push((number, Handle::resume(file, number, &handle, parked_handle)));
             }
         }
         self.handles.resume(handles, saved.last_handle);
@@ -74,7 +77,10 @@ impl Filesystem {
             (number, listing.into())
         });
         self.listings.resume(listings.collect(), saved.last_handle);
-        context.locks.resume(parked.locks);
+        context.locks.resume(parked.locks, |number| {
+            let handle = self.handles.get(number).ok()?;
+            Some((handle.user, handle.file.node.ino()))
+        });
         for file in self.files.all() {
             if saved.kept.contains(&file.node.0) {
                 file.resume_keeping();

@@ -15,7 +15,6 @@ use crate::attributes::Stat;
 use crate::context::Context;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Handle, OpenFile, OpenFiles};
-use crate::journal::format::Record;
 use crate::nodes::{Node, Place};
 use crate::threads::ThreadNotes;
 
@@ -145,15 +144,11 @@ impl Filesystem {
     /// Returns the number by which the kernel is to name `handle`.
     pub(crate) fn add_handle(&self, handle: Handle) -> u64 {
         let number = self.handles.add(handle);
-        let saved = || {
-            self.handles
-                .get(number)
-                .expect("the kernel does not know the number yet")
-                .saved()
-        };
-        self.context
-            .journal
-            .record(|| Record::Opened(number, Box::new(saved())));
+        let handle = self
+            .handles
+            .get(number)
+            .expect("the kernel does not know the number yet");
+        handle.enter_journal(number);
         number
     }
 

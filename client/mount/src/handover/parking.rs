@@ -9,6 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::device::Descriptor;
 use crate::filesystem::Filesystem;
+use crate::journal::format::Record;
 use crate::keeper::{Link, Standing};
 use crate::session::Gate;
 use crate::write_back::WriteBack;
@@ -26,15 +27,32 @@ pub(crate) struct Parking {
 }
 
 impl Parking {
-    /// Waits until a successor wants the mount, and the mount is ready for that.
-    pub(crate) async fn wanted(&self) {
+    /// Waits until a successor wants the mount, and the mount is ready for that. Returns `false` if the successor must replace it.
+    pub(crate) async fn wanted(&self) -> bool {
         loop {
             self.link.until(|standing| standing == Standing::Wanted).await;
             // The successor may have given up meanwhile.
             if self.prepare().await && self.link.standing() == Standing::Wanted {
-                return;
+                return true;
+            }
+            if self.must_be_replaced() {
+                return false;
             }
             sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Returns whether a successor waits for a mount that has lost its write-back queue, and therefore fails every call.
+    fn must_be_replaced(&self) -> bool {
+        self.link.standing() == Standing::Wanted && self.filesystem.context.write_back_says(WriteBack::has_failed)
+    }
+
+    /// Makes sure that no successor resumes the mount.
+    pub(crate) fn abandon(&self) {
+        match self.must_be_replaced() {
+            // The successor ends the connection once this process has exited. Any earlier, it would find the mount point taken.
+            true => self.filesystem.context.journal.record(|| Record::Queued(true)),
+            false => self.link.discard(),
         }
     }
 

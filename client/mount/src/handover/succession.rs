@@ -124,8 +124,13 @@ impl Succession {
         let (Some(channel), Some(mount)) = (&self.channel, &self.existing) else {
             return Ok(None);
         };
+        let explain = || {
+            note(format_args!(
+                "waiting for the running mount to store its writes; if it hangs, `kill -9` ends the wait and loses those writes"
+            ));
+        };
         channel
-            .claim(mount, self.options.config.wait)
+            .claim(mount, self.options.config.wait, explain)
             .map_err(|error| self.failure(&error))
     }
 
@@ -133,7 +138,11 @@ impl Succession {
         note(format_args!(
             "warning: replacing the previous mount, because {why}; restart the programs that used it"
         ));
-        self.channel.iter().for_each(Channel::discard);
+        if let (Some(channel), Some(mount)) = (&self.channel, &self.existing) {
+            channel.discard();
+            // Once the keeper has answered or ended, it has closed the device.
+            drop(channel.inspect(mount, self.options.config.wait));
+        }
     }
 
     fn failure(&self, error: &io::Error) -> Failure {
@@ -196,12 +205,16 @@ impl Inheritance {
         let parked = saved.parked.take();
         if parked.is_none() {
             note(format_args!(
-                "warning: the previous mount process has crashed; files that were locked or open for writing must be reopened"
+                "warning: the previous mount process has crashed; files that were locked or had buffered writes report errors"
             ));
             for (handle, users) in &saved.lockers {
                 let name = saved.handles.get(handle).map_or("", |handle| &handle.file.entry.name);
+                let effect = match users.is_empty() {
+                    true => "its user cannot change that file".to_owned(),
+                    false => format!("the uids {users:?} can change nothing"),
+                };
                 note(format_args!(
-                    "warning: the lock on {name:?} is lost; the uids {users:?} can change nothing until it is closed"
+                    "warning: the lock on {name:?} is lost; {effect} until it is closed"
                 ));
             }
             saved.last_doubtful_change = saved.last_change;

@@ -12,6 +12,12 @@ use serde::{Deserialize, Serialize};
 /// A process refuses a journal of a later version. Raise it with every change, even a new record.
 pub(super) const VERSION: u64 = 1;
 
+/// A bit of [`SavedHandle::flags`] that says that everything written through the handle is stored. Release 0.3.0 ignores it.
+pub(crate) const ALL_STORED: i32 = 1 << 30;
+
+/// Stands for the users in [`Record::Locked`] if the handle has only shared locks. Release 0.3.0 takes it for a user.
+pub(crate) const ONLY_SHARED: u32 = u32::MAX - 1;
+
 /// What stays the same for as long as the connection to the kernel lasts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Origin {
@@ -39,6 +45,7 @@ pub(crate) type SavedPlace = (Ino, FsPath, Option<(Ino, u32)>);
 pub(crate) enum Record {
     /// Replaces all earlier records.
     All(Box<Saved>),
+    /// A handle has been opened, or its [`ALL_STORED`] has changed.
     Opened(u64, Box<SavedHandle>),
     Released(u64),
     /// A directory's handle has been read from a position on.
@@ -51,7 +58,7 @@ pub(crate) enum Record {
     /// A node in a snapshot has this many lookups left.
     Forgot(u64, u64),
     Registered(HolderId),
-    /// These users answer for a lock that was taken through a handle.
+    /// These users answer for an exclusive lock that was taken through a handle.
     Locked(u64, [u32; 2]),
     /// A handle has no lock left.
     Unlocked(u64),
@@ -73,7 +80,7 @@ pub(crate) struct Saved {
     pub(crate) nodes: BTreeMap<u64, SavedNode>,
     pub(crate) issued_nodes: Option<u64>,
     pub(crate) holder: Option<HolderId>,
-    /// The handles that may have a lock, with their users.
+    /// The handles that may have a lock, with the users of their exclusive locks.
     pub(crate) lockers: BTreeMap<u64, BTreeSet<u32>>,
     pub(crate) has_queue: bool,
     /// The highest id in a [`Record::Changing`].
@@ -87,7 +94,7 @@ pub(crate) struct Saved {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SavedHandle {
     pub(crate) node: u64,
-    /// The flags of `open`.
+    /// The flags of `open`, and [`ALL_STORED`]. Only release 0.3.0 includes `O_TRUNC`, which it may still have buffered.
     pub(crate) flags: i32,
     pub(crate) user: u32,
     /// The file when it was opened. The masters may no longer find it.
@@ -126,6 +133,7 @@ pub(crate) struct ParkedFile {
     pub(crate) has_grown: bool,
     pub(crate) is_written: bool,
     pub(crate) losses: u64,
+    /// The number of the last loss that included a buffered `O_TRUNC`. Only release 0.3.0 has such losses.
     pub(crate) lost_truncation: u64,
     pub(crate) loss: i32,
 }
@@ -147,7 +155,7 @@ pub(crate) struct ParkedLocks {
     /// The holder and its counters.
     pub(crate) holder: Option<(HolderId, [u64; 3])>,
     pub(crate) targets: Vec<ParkedTarget>,
-    /// The handles that have lost a lock, with their users.
+    /// The handles that have lost a lock, with the users of their exclusive locks.
     pub(crate) lost: BTreeMap<u64, BTreeSet<u32>>,
 }
 
@@ -202,6 +210,7 @@ impl Saved {
             Record::Forgot(number, 0) => _ = self.nodes.remove(&number),
             Record::Forgot(number, left) => _ = self.nodes.entry(number).and_modify(|node| node.lookups = left),
             Record::Registered(holder) => self.holder = Some(holder),
+            Record::Locked(handle, [ONLY_SHARED, ONLY_SHARED]) => _ = self.lockers.insert(handle, BTreeSet::new()),
             Record::Locked(handle, users) => self.lockers.entry(handle).or_default().extend(users),
             Record::Unlocked(handle) => _ = self.lockers.remove(&handle),
             Record::Queued(has_queue) => self.has_queue = has_queue,

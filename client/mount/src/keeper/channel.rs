@@ -20,6 +20,8 @@ use rustix::net::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+/// How long a successor waits before it says why.
+const SILENT_WAIT_MAX: Duration = Duration::from_secs(3);
 const MESSAGE_BYTES_MAX: usize = 256;
 const CONTROL_BYTES: usize = rustix::cmsg_space!(ScmRights(3));
 
@@ -95,10 +97,18 @@ impl Channel {
         Ok(Kept::from_descriptors(descriptors).map(|kept| (kept.journal, is_served)))
     }
 
-    /// Waits until this process is the only one that may serve `mount`. Returns `None` if the mount has ended.
-    pub(crate) fn claim(&self, mount: &str, wait: Duration) -> io::Result<Option<Kept>> {
+    /// Waits until this process is the only one that may serve `mount`. Returns `None` if the mount has ended. Calls `explain` if
+    /// the wait is long.
+    pub(crate) fn claim(&self, mount: &str, wait: Duration, explain: impl FnOnce()) -> io::Result<Option<Kept>> {
         self.send(&Request::Claim(mount.to_owned()), &[File::open("/proc/self")?.as_fd()])?;
-        Ok(Kept::from_descriptors(self.receive_within(wait)?.1))
+        let answer = match self.receive_within(wait.min(SILENT_WAIT_MAX)) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                explain();
+                self.receive_within(wait.saturating_sub(SILENT_WAIT_MAX))
+            }
+            answer => answer,
+        };
+        Ok(Kept::from_descriptors(answer?.1))
     }
 
     /// Makes the keeper close the device of the mount that this process has claimed or serves.

@@ -97,12 +97,18 @@ impl Locks {
             Some(_) | None => return Ok(Attempt::NotGranted),
         }
         let is_downgrade = !range.is_exclusive && locks.table.strongest(locker.owner, range) == Some(true);
-        self.journal.record(|| Record::Locked(locker.handle, locker.users));
+        let mut handles = state.note_unlock(target, |other| is_downgrade && other.owner == locker.owner);
+        match range.is_exclusive {
+            true => self.journal.record(|| Record::Locked(locker.handle, locker.users)),
+            false => handles.push(locker.handle),
+        }
+        let locks = state.target(target);
         locks.table.lock(locker, range);
         locks.is_wal_index |= call.is_wal_connection;
         if is_downgrade {
             self.pass_on(target, locks);
         }
+        self.record_weaker_locks(state, target.file, &handles);
         Ok(Attempt::Locked)
     }
 
@@ -201,12 +207,12 @@ impl Locks {
     /// Unlocks the range of `call`. Fails with `EIO` if its handle has lost a lock.
     pub(crate) fn unlock(self: &Arc<Self>, call: &LockCall) -> Result<()> {
         let mut state = self.state.lock();
-        state.note_unlock(call.target, |locker| locker.owner == call.locker.owner);
+        let handles = state.note_unlock(call.target, |locker| locker.owner == call.locker.owner);
         if let Some(locks) = state.targets.get_mut(&call.target)
             && locks.table.unlock(call.locker.owner, call.range.start, call.range.end)
         {
             self.pass_on(call.target, locks);
-            self.record_unlock(&state, call.target.file, call.locker.handle);
+            self.record_weaker_locks(&state, call.target.file, &handles);
         }
         state.check_handle(call.locker.handle)
     }
@@ -217,12 +223,12 @@ impl Locks {
         let (mut state, now) = (self.state.lock(), Instant::now());
         for (class, owner) in [(LockClass::Flock, None), (LockClass::Fcntl, Some(owner))] {
             let target = LockTarget { file, class };
-            state.note_unlock(target, |locker| Some(locker.owner) == owner);
+            let handles = state.note_unlock(target, |locker| Some(locker.owner) == owner);
             if let Some(locks) = state.targets.get_mut(&target)
                 && locks.table.close(handle, owner, now)
             {
                 self.pass_on(target, locks);
-                self.record_unlock(&state, file, handle);
+                self.record_weaker_locks(&state, file, &handles);
             }
         }
         state.losses.close(handle, now);

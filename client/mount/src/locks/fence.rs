@@ -14,16 +14,20 @@ use super::state::{Clients, Locks, RELEASE_TIMEOUT, Registration, State};
 use crate::errors::{Errno, Result};
 
 impl Locks {
-    /// Admits a change by `user`. Fails with `EIO` while the user has a handle that has lost a lock.
+    /// Admits a change of names by `user`. Fails with `EIO` while the user has a handle that has lost an exclusive lock.
     pub(crate) async fn admit(&self, user: u32) -> Result<Author> {
-        self.admit_both([user; 2]).await
+        self.admit_change([user; 2], None).await
     }
 
-    /// Admits a change for which two users answer, as [`Self::admit`] does for one.
-    pub(crate) async fn admit_both(&self, users: [u32; 2]) -> Result<Author> {
+    /// Admits a change of `file` for which two users answer. Fails as [`Self::admit`] does, and also for a shared lock on that file.
+    pub(crate) async fn admit_to_file(&self, users: [u32; 2], file: Ino) -> Result<Author> {
+        self.admit_change(users, Some(file)).await
+    }
+
+    async fn admit_change(&self, users: [u32; 2], file: Option<Ino>) -> Result<Author> {
         loop {
             let forgiven = self.forgiven.notified();
-            let admitted = self.state.lock().losses.admit(users);
+            let admitted = self.state.lock().losses.admit(users, file);
             match admitted {
                 Ok(author) => return Ok(author),
                 Err(None) => return Err(Errno::EIO),
@@ -120,8 +124,15 @@ impl State {
 
     /// Returns whether any lock on `file` was taken through `handle`.
     pub(super) fn has_locks(&self, file: Ino, handle: u64) -> bool {
+        self.strongest_through(file, handle).is_some()
+    }
+
+    /// Returns whether an exclusive lock on `file` was taken through `handle`, or `None` if no lock was.
+    pub(super) fn strongest_through(&self, file: Ino, handle: u64) -> Option<bool> {
         let targets = LockClass::ALL.map(|class| self.targets.get(&LockTarget { file, class }));
-        let mut lockers = targets.into_iter().flatten().flat_map(|locks| locks.table.lockers());
-        lockers.any(|locker| locker.handle == handle)
+        let lockers = targets.into_iter().flatten().flat_map(|locks| locks.table.lockers());
+        lockers
+            .filter_map(|(locker, is_exclusive)| (locker.handle == handle).then_some(is_exclusive))
+            .max()
     }
 }

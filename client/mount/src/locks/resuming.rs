@@ -10,13 +10,17 @@ use super::grants::close;
 use super::losses::Losses;
 use super::state::{Locks, State, TargetLocks};
 use super::table::Table;
-use crate::journal::format::{ParkedLocks, ParkedTarget, Record};
+use crate::journal::format::{ONLY_SHARED, ParkedLocks, ParkedTarget, Record};
 
 impl Locks {
-    /// Records in the journal that a crash would cost `handle` no lock on `file`, if that is so.
-    pub(super) fn record_unlock(&self, state: &State, file: Ino, handle: u64) {
-        if !state.has_locks(file, handle) && !state.losses.has_handle(handle) {
-            self.journal.record(|| Record::Unlocked(handle));
+    /// Records in the journal which of `handles` have no lock on `file`, and which have only shared ones.
+    pub(super) fn record_weaker_locks(&self, state: &State, file: Ino, handles: &[u64]) {
+        for &handle in handles.iter().filter(|handle| !state.losses.has_handle(**handle)) {
+            match state.strongest_through(file, handle) {
+                None => self.journal.record(|| Record::Unlocked(handle)),
+                Some(false) => self.journal.record(|| Record::Locked(handle, [ONLY_SHARED; 2])),
+                Some(true) => {}
+            }
         }
     }
 
@@ -46,9 +50,10 @@ impl Locks {
         }
     }
 
-    pub(crate) fn resume(self: &Arc<Self>, parked: ParkedLocks) {
+    /// `opener` returns the user who has opened a handle, and its file.
+    pub(crate) fn resume(self: &Arc<Self>, parked: ParkedLocks, opener: impl Fn(u64) -> Option<(u32, Ino)>) {
         let state = &mut *self.state.lock();
-        state.losses = Losses::resume(parked.lost);
+        state.losses = Losses::resume(parked.lost, opener);
         for saved in parked.targets {
             // The masters may have granted more, and the predecessor may have promised to report the next unlock.
             let may_have_grant = parked.holder.is_some() && !saved.is_local;

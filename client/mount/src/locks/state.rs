@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::losses::Losses;
+use super::losses::{Losses, LostLock};
 use super::table::{Locker, Table};
 use super::wal::CONNECTION_LOCK;
 use crate::journal::Journal;
@@ -186,12 +186,13 @@ impl Locks {
     /// Records that the masters have ended `holder`, and logs the locks that are lost with it.
     pub(crate) fn lose(&self, holder: HolderId) {
         let lost = self.state.lock().end_registration(holder);
-        for (target, locker) in lost {
+        for lock in lost {
+            let fenced = if lock.is_exclusive { "anything" } else { "that file" };
             tracing::error!(
-                inode = target.file.0,
-                pid = locker.pid,
-                uid = locker.users[0],
-                "lost a file lock because the masters evicted this mount; the user can change nothing until the process \
+                inode = lock.file.0,
+                pid = lock.locker.pid,
+                uid = lock.locker.users[0],
+                "lost a file lock because the masters evicted this mount; the user cannot change {fenced} until the process \
                  closes the file"
             );
         }
@@ -208,33 +209,40 @@ impl State {
         (!registration.ended.is_cancelled()).then(|| self.target(target))
     }
 
-    /// Records that those lockers of `target` for which `is_unlocking` is true are about to give up locks.
-    pub(super) fn note_unlock(&mut self, target: LockTarget, is_unlocking: impl Fn(&Locker) -> bool) {
-        if let Some(locks) = self.targets.get(&target).filter(|locks| !locks.is_local) {
-            locks
-                .table
-                .lockers()
-                .filter(is_unlocking)
-                .for_each(|locker| self.losses.unlock(locker));
+    /// Records that those lockers of `target` for which `is_unlocking` is true are about to give up locks. Returns their handles.
+    pub(super) fn note_unlock(&mut self, target: LockTarget, is_unlocking: impl Fn(&Locker) -> bool) -> Vec<u64> {
+        let mut handles = Vec::new();
+        if let Some(locks) = self.targets.get(&target) {
+            for (locker, is_exclusive) in locks.table.lockers().filter(|(locker, _)| is_unlocking(locker)) {
+                if is_exclusive && !locks.is_local {
+                    self.losses.unlock(locker);
+                }
+                handles.push(locker.handle);
+            }
         }
+        handles
     }
 
     /// Ends the registration as `holder`, if that is the current one. Returns the locks that were in use.
-    pub(super) fn end_registration(&mut self, holder: HolderId) -> Vec<(LockTarget, Locker)> {
+    pub(super) fn end_registration(&mut self, holder: HolderId) -> Vec<LostLock> {
         let Some(registration) = self.registration.take_if(|current| current.holder.id() == holder) else {
             return Vec::new();
         };
         registration.ended.cancel();
         let mut lost = Vec::new();
         for (target, locks) in self.targets.iter_mut().filter(|(_, locks)| !locks.is_local) {
-            lost.extend(locks.table.lockers().map(|locker| (*target, locker)));
+            lost.extend(locks.table.lockers().map(|(locker, is_exclusive)| LostLock {
+                file: target.file,
+                locker,
+                is_exclusive,
+            }));
             *locks = TargetLocks {
                 signals: Arc::clone(&locks.signals),
                 ..TargetLocks::default()
             };
             locks.signals.released.notify_waiters();
         }
-        self.losses.end_holder(lost.iter().map(|(_, locker)| *locker));
+        self.losses.end_holder(&lost);
         lost
     }
 

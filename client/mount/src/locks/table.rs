@@ -65,8 +65,10 @@ impl Table {
         self.0.is_empty()
     }
 
-    pub(super) fn lockers(&self) -> impl Iterator<Item = Locker> {
-        self.0.iter().map(|held| held.locker)
+    /// Returns each locker, and whether it has an exclusive lock.
+    pub(super) fn lockers(&self) -> impl Iterator<Item = (Locker, bool)> {
+        let is_exclusive = |held: &Held| held.ranges.as_slice().iter().any(|range| range.is_exclusive);
+        self.0.iter().map(move |held| (held.locker, is_exclusive(held)))
     }
 
     /// Returns all locked ranges.

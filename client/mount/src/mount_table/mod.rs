@@ -7,8 +7,11 @@
 //! * A dead mount stays until its successor is ready to serve. Root replaces it without a gap.
 //! * When a mount ends, it removes only itself and the dead mount that it has covered.
 
+mod abort;
 mod entries;
+mod nested;
 mod outcome;
+mod probe;
 mod replace;
 
 use std::fs::{File, ReadDir, TryLockError};
@@ -26,9 +29,12 @@ use nix::sys::statvfs::{FsFlags, statvfs};
 
 use crate::device;
 use crate::options::{KernelFlag, MountOptions};
+pub(crate) use abort::AbortSwitch;
 use entries::Entry;
+pub(crate) use nested::NestedMounts;
 pub(crate) use outcome::Announcer;
 use outcome::Outcome;
+pub(crate) use probe::{Condition, condition, leads_into};
 
 /// Longest wait for the lock of a mount point. Gabion holds it only briefly, but any other program can take it too.
 const LOCK_WAIT: Duration = Duration::from_secs(10);
@@ -215,6 +221,7 @@ pub fn unmount(mountpoint: &Path, is_lazy: bool, wait: Duration) -> Result<(), F
             "list the Gabion mounts with `findmnt -t fuse.gabion`",
         ));
     };
+    abort::abort_if_killed(&entry);
     let outcome = (!is_lazy).then(|| Outcome::of(&entry)).flatten();
     remove_top(&path, is_lazy)?;
     while gabion_on_top(&path).is_some() && is_dead(&path) {
@@ -246,6 +253,11 @@ fn remove_top(path: &Path, is_lazy: bool) -> Result<(), Failure> {
         Err(Errno::EBUSY) => "it is in use".to_owned(),
         Err(Errno::EPERM) => {
             let mut helper = Command::new("fusermount3");
+            if let Some(directories) = std::env::var_os("PATH") {
+                // The search would end at a directory in a dead mount, such as `~/bin`.
+                let outside = std::env::split_paths(&directories).filter(|directory| !leads_into(directory, path));
+                helper.env("PATH", std::env::join_paths(outside).unwrap_or_default());
+            }
             let ran = helper.arg(if is_lazy { "-uz" } else { "-u" }).arg(path).output();
             let ran = ran.map_err(|error| Failure::local("start", "fusermount3", &error))?;
             if ran.status.success() {
@@ -281,22 +293,26 @@ fn lock(path: &Path) -> Option<File> {
 
 /// Returns the dead mount at `path`, if there is one. Fails if Gabion is being served there.
 fn require_unserved(path: &Path) -> Result<Option<Entry>, Failure> {
-    match gabion_on_top(path) {
-        Some(_) if !is_dead(path) => Err(Failure::code(
-            ErrorCode::Exists,
-            format!("cannot mount at {}: Gabion is already mounted there", path.display()),
-            format!("unmount it first with `gabion umount {}`", path.display()),
-        )),
-        dead => Ok(dead),
-    }
+    let (Some(entry), shown) = (gabion_on_top(path), path.display()) else {
+        return Ok(None);
+    };
+    let message = format!("cannot mount at {shown}: Gabion is already mounted there");
+    let (message, help) = match probe::condition_after_cleanup(path) {
+        Condition::Dead => return Ok(Some(entry)),
+        Condition::Served => (message, format!("unmount it first with `gabion umount {shown}`")),
+        Condition::Silent => (
+            format!("{message}, but does not answer"),
+            format!(
+                "if it has a keeper, pass that keeper's socket with --keeper; if it hangs although the cluster is healthy, run \
+                 `umount -cfl {shown}` as root, which discards its buffered writes"
+            ),
+        ),
+    };
+    Err(Failure::code(ErrorCode::Exists, message, help))
 }
 
 fn is_dead(path: &Path) -> bool {
-    // The kernel never answers `statfs` from its cache.
-    matches!(
-        nix::sys::statfs::statfs(path),
-        Err(Errno::ENOTCONN | Errno::ECONNABORTED)
-    )
+    condition(path) == Condition::Dead
 }
 
 /// Returns the topmost mount at `path`, if it is a mount of Gabion.

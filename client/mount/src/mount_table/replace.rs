@@ -21,13 +21,20 @@ use crate::options::{KernelFlag, MountOptions};
 const VALUE_BYTES_MAX: usize = 255;
 
 /// Mounts beneath the topmost mount at `path`, or on top of it before Linux 6.5. Returns the FUSE device, or `None` if
-/// this process may not mount by itself or the kernel is older than Linux 5.2. The options have the same effect as in
-/// `Session::mount`.
+/// the kernel does not let this process mount in that way.
 pub(super) fn mount(path: &Path, options: &MountOptions) -> io::Result<Option<OwnedFd>> {
-    let context = match fsopen("fuse", FsOpenFlags::FSOPEN_CLOEXEC) {
-        Err(Errno::PERM | Errno::NOSYS) => return Ok(None),
-        opened => opened?,
-    };
+    // An older kernel or a security policy can refuse any step, with various errors. If mounting is impossible altogether, the
+    // ordinary way reports that. A lack of resources, however, must not cost the dead mount that hides the local directory.
+    let refusals = [Errno::PERM, Errno::ACCESS, Errno::NOSYS, Errno::INVAL, Errno::OPNOTSUPP];
+    match attach_new(path, options) {
+        Err(error) if Errno::from_io_error(&error).is_some_and(|errno| refusals.contains(&errno)) => Ok(None),
+        attached => attached.map(Some),
+    }
+}
+
+/// The options have the same effect as in `Session::mount`.
+fn attach_new(path: &Path, options: &MountOptions) -> io::Result<OwnedFd> {
+    let context = fsopen("fuse", FsOpenFlags::FSOPEN_CLOEXEC)?;
     let device = File::options().read(true).write(true).open("/dev/fuse")?;
     let mut source = format!("gabion:{}", options.directory);
     while source.len() > VALUE_BYTES_MAX {
@@ -67,5 +74,5 @@ pub(super) fn mount(path: &Path, options: &MountOptions) -> io::Result<Option<Ow
         Err(Errno::INVAL) => attach(MoveMountFlags::empty())?,
         attached => attached?,
     }
-    Ok(Some(device.into()))
+    Ok(device.into())
 }

@@ -8,6 +8,7 @@ use gabion_client::terminal::Failure;
 use gabion_client::{Config, FsPath, Settings};
 use gabion_protocol::config::{Size, Span};
 
+use super::own_files::OwnFiles;
 use crate::options::{KernelFlag, MEMORY_BYTES_MIN, MountOptions};
 
 /// A mount waits longer than other commands do, because few programs retry a call that has failed.
@@ -163,12 +164,13 @@ impl Arguments {
     /// Returns how to reach the cluster. Fails as [`Config::with_settings`] does.
     fn config(&self) -> Result<Config, Failure> {
         let is_unset = std::env::var_os("GABION_WAIT").is_none_or(|value| value.is_empty());
-        Ok(Config::with_settings(Settings {
+        let files = OwnFiles::new(self.mountpoint());
+        let settings = Settings {
             masters: (!self.masters.is_empty()).then(|| self.masters.clone()),
             key_file: self.key_file.clone(),
             wait: self.wait.map(|wait| wait.0).or_else(|| is_unset.then_some(WAIT)),
-        })?
-        .with_tls(self.tls))
+        };
+        Ok(Config::with_checked_files(settings, |file| files.check_readable(file))?.with_tls(self.tls))
     }
 }
 

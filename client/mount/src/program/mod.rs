@@ -3,6 +3,8 @@
 mod args;
 mod background;
 mod helper;
+mod own_files;
+mod watcher;
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -23,12 +25,16 @@ use crate::keeper::Keeper;
 use crate::mount_table::{check, remount, unmount};
 use crate::serve::{Connected, Stop};
 use args::Arguments;
+use own_files::OwnFiles;
 
 /// The systemd unit sets this variable to say that `SIGINT` announces a restart.
 const RESTART_ON_SIGINT: &str = "GABION_MOUNT_RESTART_ON_SIGINT";
 
 /// Does what the arguments of this process ask for, and returns the exit code of the process.
 pub fn main() -> ExitCode {
+    if let Some(process) = watcher::watched() {
+        return watcher::run(&process).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    }
     let words: Vec<OsString> = std::env::args_os().collect();
     let is_helper = helper::is_called(&words);
     let ended = match is_helper {
@@ -69,6 +75,9 @@ fn serve(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.keeper.is_none() {
         check(arguments.mountpoint())?;
     }
+    for file in arguments.keeper.iter().chain(&arguments.log) {
+        OwnFiles::new(arguments.mountpoint()).check_outside(file)?;
+    }
     let options = arguments.options()?;
     let (log, directory) = (open_log(arguments)?, options.directory.clone());
     // A signal kills the process while it waits for the cluster. Once it mounts, that would leave a dead mount behind.
@@ -88,6 +97,7 @@ fn serve(arguments: &Arguments) -> Result<(), Failure> {
         }
     }
     announce_start(log, &runtime)?;
+    runtime.spawn(watcher::provide(mount.switch.clone(), mount.keeper_link()));
     mount.serve(stops)
 }
 

@@ -18,15 +18,16 @@ use fuser::{
     ReplyOpen, ReplyPoll, ReplyStatfs, ReplyStatx, ReplyWrite, ReplyXattr, Request, RequestId, StatxMask, TimeOrNow,
     WriteFlags,
 };
+use nix::fcntl::OFlag;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::gate::{Adapters, Gate};
 use super::negotiation::negotiate;
-use super::requests::Requests;
-use crate::filesystem;
+use super::requests::{Requests, open_flags};
 use crate::nodes::Node;
 use crate::options::MountOptions;
+use crate::{errors, filesystem};
 
 /// One program needs two threads, because its next request often arrives before the previous one has returned.
 pub(super) const IN_PLACE_MAX: usize = 2;
@@ -52,6 +53,10 @@ impl Dispatcher {
             places: Semaphore::new(IN_PLACE_MAX),
             runtime: runtime.clone(),
         }
+    }
+
+    fn begin_change(&self, request: &Request) -> bool {
+        self.gate.begin_change(request.request_id(), &self.fs.context.journal)
     }
 
     fn anywhere(&self, lane: &Adapters, run: impl FnOnce(&AsyncAdapter<Requests>)) {
@@ -85,7 +90,7 @@ macro_rules! forward {
             let Some(lane) = self.gate.$lane.enter() else {
                 return leave_unanswered(reply);
             };
-            match $is_repeatable || self.gate.begin_change(request.request_id(), &self.fs.context.journal) {
+            match $is_repeatable || self.begin_change(request) {
                 true => self.$choose(&lane, |adapter| adapter.$method(request, $($name,)* reply)),
                 false => reply.error(Errno::EIO),
             }
@@ -123,7 +128,20 @@ impl Filesystem for Dispatcher {
         self.fs.context.nodes.forget(Node(node.0), lookups);
     }
 
-    /// After a crash, the handle itself refuses a write that is sent again.
+    /// With `O_TRUNC`, this must not run again after a crash.
+    fn open(&self, request: &Request, node: INodeNo, flags: OpenFlags, drops_privileges: bool, reply: ReplyOpen) {
+        match self.gate.calls.enter() {
+            Some(_) if open_flags(flags).contains(OFlag::O_TRUNC) && !self.begin_change(request) => {
+                reply.error(Errno::EIO)
+            }
+            Some(lane) => self.anywhere(&lane, |adapter| {
+                adapter.open(request, node, flags, drops_privileges, reply)
+            }),
+            None => leave_unanswered(reply),
+        }
+    }
+
+    /// With `O_APPEND`, this must not run again after a crash.
     fn write(
         &self,
         request: &Request,
@@ -140,6 +158,12 @@ impl Filesystem for Dispatcher {
             && self.fs.handles.get(handle.0).is_ok_and(|handle| handle.is_direct);
         let lane = if is_direct { &self.gate.calls } else { &self.gate.pages };
         match lane.enter() {
+            Some(_) if open_flags(flags).contains(OFlag::O_APPEND) && !self.begin_change(request) => {
+                if let Ok(handle) = self.fs.handles.get(handle.0) {
+                    handle.refuse_write(errors::Errno::EIO);
+                }
+                reply.error(Errno::EIO);
+            }
             Some(lane) => self.anywhere(&lane, |adapter| {
                 adapter.write(request, node, handle, offset, data, how, flags, owner, reply)
             }),
@@ -152,7 +176,6 @@ impl Filesystem for Dispatcher {
         getattr(node: INodeNo, handle: Option<FileHandle>) -> ReplyAttr;
         access(node: INodeNo, mask: AccessFlags) -> ReplyEmpty;
         readlink(node: INodeNo) -> ReplyData;
-        open(node: INodeNo, flags: OpenFlags, drops_privileges: bool) -> ReplyOpen;
         lseek(node: INodeNo, handle: FileHandle, offset: i64, whence: i32) -> ReplyLseek;
         poll(node: INodeNo, handle: FileHandle, notifier: PollNotifier, events: PollEvents, flags: PollFlags) -> ReplyPoll;
         ioctl(node: INodeNo, handle: FileHandle, flags: IoctlFlags, command: u32, data: &[u8], size: u32) -> ReplyIoctl;

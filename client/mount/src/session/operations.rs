@@ -39,10 +39,10 @@ impl AsyncFilesystem for Requests {
             Ok(found) => Ok(self.entry(&found)),
             // This failure lasts until the mount ends, and the nested mounts end with it.
             Err(error) if self.fs.context.write_back_says(WriteBack::has_failed) => Err(error),
-            Err(error) => Err(errno(kernel::lookup_error(
-                errors::Errno::from_raw(error.code()),
-                *kernel::VERSION,
-            ))),
+            Err(error) => match errors::Errno::from_raw(error.code()) {
+                outage @ (errors::Errno::EIO | errors::Errno::EINTR) => Err(errno(kernel::keeping_mounts(outage))),
+                _ => Err(error),
+            },
         }
     }
 

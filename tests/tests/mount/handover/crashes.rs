@@ -4,12 +4,12 @@ use gabion_tests::{Cluster, DEADLINE, scaled, until};
 use rustix::process::Signal;
 
 use super::{Kept, begin_waiting_for_lock};
-use crate::mount::write_back::{program_in_delegation, small_plan};
+use crate::mount::write_back::{evict, program_in_delegation, small_plan};
 
 #[test]
-fn readers_carry_on_and_writers_fail() {
+fn readers_carry_on_and_writers_learn_of_their_loss() {
     needs_resend!();
-    let cluster = Cluster::borrowed();
+    let mut cluster = small_plan().start();
     let mut kept = Kept::start(&cluster, &[]);
     kept.mount
         .run("mkdir d; echo old > d/f; gabion snapshot create /d@s; echo removed > removed");
@@ -18,17 +18,21 @@ fn readers_carry_on_and_writers_fail() {
     let mut writer = kept.program(
         "unlink('removed'); chdir('d'); f = open('f', O_RDWR); log = open('log', O_CREAT | O_WRONLY | O_APPEND)",
     );
-    writer.run("write(f, b'synced'); fsync(f); write(f, b' and buffered'); write(log, b'buffered')");
+    writer.run("write(f, b'synced'); fsync(f); write(f, b' and buffered'); write(log, b'one '); fsync(log)");
     assert_eq!(reader.run("pread(f, 99, 0)"), "b'synced and buffered'");
+    writer.run("idle = open('f', O_WRONLY)");
+    cluster.pause("c1");
+    writer.run("write(f, b'!'); write(log, b'lost ')");
     kept.crash_and_restart();
+    cluster.resume("c1");
     // A planned restart must not make the handles look healthy.
     for _ in 0..2 {
         for call in [
             "write(f, b'x')",
             "fsync(f)",
             "close(dup(f))",
-            "write(log, b'x')",
-            "fsync(log)",
+            "fsync(idle)",
+            "close(dup(log))",
         ] {
             writer.fails(call, "EIO");
         }
@@ -43,8 +47,39 @@ fn readers_carry_on_and_writers_fail() {
         reader.run("read(old, 9), read(removed, 9)"),
         r"(b'old\n', b'removed\n')"
     );
+    writer.fails("write(log, b'refused ')", "EIO");
+    writer.run("write(log, b'two')");
+    writer.fails("fsync(log)", "EIO");
+    writer.run("fsync(log)");
+    // The append may have been on its way to the chunkserver.
+    assert_eq!(kept.mount.run("gabion cat /d/log").replacen("lost ", "", 1), "one two");
     writer.run("Path('f').write_text('reopened')");
     assert_eq!(kept.mount.run("gabion cat /d/f"), "reopened");
+}
+
+#[test]
+fn programs_that_have_lost_no_write_and_no_exclusive_lock_carry_on() {
+    needs_resend!();
+    let cluster = Cluster::borrowed();
+    let mut kept = Kept::start(&cluster, &[]);
+    let mut program = kept.program("shared, weakened, unlocked = [open(name, O_CREAT | O_RDWR) for name in 'swu']");
+    program.run("flock(shared, LOCK_SH); lockf(weakened, LOCK_EX); lockf(weakened, LOCK_SH)");
+    program.run("lockf(unlocked, LOCK_EX); close(open('u', O_RDONLY))");
+    program.run("files = [unlocked, open('log', O_CREAT | O_TRUNC | O_WRONLY | O_APPEND)]");
+    for restart in [Kept::crash_and_restart, Kept::restart, Kept::crash_and_restart] {
+        program.run("for f in files: write(f, b'x'); fsync(f)");
+        restart(&mut kept);
+        program.run("Path('unrelated').write_text('x'); unlink('unrelated')");
+        for call in [
+            "write(shared, b'x')",
+            "write(weakened, b'x')",
+            "Path('s').write_text('x')",
+        ] {
+            program.fails(call, "EIO");
+        }
+    }
+    program.run("for f in files: write(f, b'.'); close(f)");
+    assert_eq!(kept.mount.run("gabion cat /u /log"), "xxx.xxx.");
 }
 
 #[test]
@@ -137,4 +172,30 @@ fn a_lost_queue_ends_the_mount_but_an_empty_one_does_not() {
             .to_string()
             .contains("its write-back queue was lost")
     );
+}
+
+#[test]
+fn a_restart_replaces_a_running_mount_that_has_lost_its_queue() {
+    needs_resend!();
+    let mut cluster = small_plan().start();
+    let mut kept = Kept::start(&cluster, &["--write-back", "--wait=1h"]);
+    let mut program = program_in_delegation(&cluster, &kept.mount, "d");
+    cluster.pause("c1");
+    program.run("Path('f').write_text('queued')");
+    evict(&cluster);
+    cluster.resume("c1");
+    program.fails("fsync(open('.', O_RDONLY))", "EIO");
+    let restarted = cluster
+        .gabion()
+        .arg("mount")
+        .args(&kept.options)
+        .arg(kept.mount.path())
+        .run()
+        .ok();
+    assert!(
+        restarted.stderr.contains("its write-back queue was lost"),
+        "{restarted}"
+    );
+    assert_ne!(kept.mount.wait().code(), 0);
+    kept.mount.run("echo healed > d/f");
 }

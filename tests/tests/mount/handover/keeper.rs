@@ -74,6 +74,29 @@ fn several_successors_take_turns_and_other_options_replace_a_parked_mount() {
 }
 
 #[test]
+fn a_restart_never_waits_for_the_mount_that_it_restarts() {
+    needs_resend!();
+    let cluster = Cluster::borrowed();
+    let mut kept = Kept::start(&cluster, &[]);
+    let mut program = kept.program("mkdir('home'); f = open('f', O_CREAT | O_WRONLY); write(f, b'a')");
+    let home = kept.directory.path().join("home");
+    std::os::unix::fs::symlink(kept.mount.path().join("home"), &home).unwrap();
+    kept.park();
+    let without_keeper = cluster.gabion().arg("mount").arg(kept.mount.path()).start();
+    for option in ["--keeper", "--log", "--key-file"] {
+        kept.successor()
+            .arg(option)
+            .arg(home.join("file"))
+            .run()
+            .fails(2, &["lies on that mount"]);
+    }
+    without_keeper.wait().fails(4, &["does not answer", "--keeper"]);
+    let successor = kept.successor().without("XDG_CONFIG_HOME").env("HOME", &home);
+    kept.mount.replace_process(successor.start());
+    program.run("write(f, b'b'); close(f)");
+}
+
+#[test]
 fn programs_stop_waiting_if_no_successor_comes() {
     needs_resend!();
     let cluster = Cluster::borrowed();

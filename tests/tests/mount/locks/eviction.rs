@@ -80,7 +80,8 @@ fn a_user_who_has_lost_a_lock_changes_nothing_until_the_file_is_closed() {
         "fchmod(data, 0o600)",
     ];
     let mut programs = changes.map(|_| program_with(&mount, "f"));
-    for program in &mut programs {
+    for (byte, program) in programs.iter_mut().enumerate() {
+        program.run(&format!("lockf(f, LOCK_EX, 1, {byte})"));
         program.run("flock(f, LOCK_SH); data = open('data', O_WRONLY); log = open('log', O_WRONLY | O_APPEND)");
     }
     let mut bystander = mount.program();
@@ -113,6 +114,26 @@ fn a_user_who_has_lost_a_lock_changes_nothing_until_the_file_is_closed() {
     assert_eq!(other.run(state), before);
     assert_eq!(other.run("cat own"), "onetwo");
     mount.run("flock f rm journal");
+}
+
+#[test]
+fn a_lost_shared_lock_fences_only_its_file() {
+    needs!();
+    let cluster = Cluster::plan().masters(1).start();
+    let mount = Mount::start(&cluster, &[]);
+    let mut program = program_with(&mount, "f");
+    program.run("flock(f, LOCK_SH); data = open('data', O_CREAT | O_WRONLY); write(data, b'kept')");
+    evict(&cluster, "/f");
+    for call in [
+        "write(f, b'x'); fsync(f)",
+        "Path('f').write_text('x')",
+        "chmod('f', 0o600)",
+    ] {
+        program.fails(call, "EIO");
+    }
+    program.run("close(data); rename('data', 'renamed')");
+    program.fails("close(f)", "EIO");
+    mount.run("[ $(gabion cat /f /renamed) = kept ]; soon 'echo x > f'");
 }
 
 #[test]

@@ -146,3 +146,15 @@ fn stat_follows_other_clients_after_a_delegation_has_ended() {
         program.run("path.exists('new/b')");
     }
 }
+
+#[test]
+fn a_queued_truncation_comes_before_the_next_write_of_another_client() {
+    needs!();
+    let cluster = small_cluster();
+    let mount = mount(&cluster);
+    let mut program = program_in_delegation(&cluster, &mount, "d");
+    program.run("Path('f').write_bytes(b'old content'); f = open('f', O_WRONLY | O_TRUNC)");
+    cluster.gabion().args(["append", "-", "/d/f"]).run_with(b"other").ok();
+    program.run("write(f, b'O'); fsync(f)");
+    assert_eq!(cluster.gabion().args(["cat", "/d/f"]).run().ok().text(), "Other");
+}

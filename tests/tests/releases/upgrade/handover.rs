@@ -3,6 +3,7 @@
 use gabion_tests::mount::{self, Mount};
 use gabion_tests::released::V0_3_0;
 use gabion_tests::{Cluster, DEADLINE, until};
+use rustix::process::Signal;
 
 #[test]
 fn from_887636e() {
@@ -40,4 +41,23 @@ fn from_887636e() {
     }
     program.fails("flock(open('f', O_RDONLY), LOCK_EX | LOCK_NB)", "EAGAIN");
     assert_eq!(cluster.gabion().args(["cat", "/d/f"]).run().ok().text(), "old new");
+
+    // The release can take the mount back, and a crash of it then counts as a loss of its writes.
+    program.run("flock(f, LOCK_SH)");
+    cluster.use_programs(Some(&old_programs));
+    let successor = mount.command(cluster.gabion(), &[&socket]).start();
+    mount.replace_process(successor).unwrap().wait().ok();
+    program.run("write(removed, b'lost'); Path('log').touch(); log = open('log', O_WRONLY | O_TRUNC | O_APPEND)");
+    mount.signal(Signal::KILL);
+    cluster.use_programs(None);
+    let successor = mount.command(cluster.gabion(), &[&socket]).start();
+    mount.replace_process(successor).unwrap().wait();
+    for call in [
+        "fsync(removed)",
+        "flock(f, LOCK_UN)",
+        "write(log, b'x')",
+        "write(log, b'x')",
+    ] {
+        program.fails(call, "EIO");
+    }
 }

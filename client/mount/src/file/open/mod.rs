@@ -82,8 +82,6 @@ struct State {
     is_written: bool,
     /// How often acknowledged edits were given up.
     losses: u64,
-    /// The number of the last loss that included a truncation.
-    lost_truncation: u64,
     /// Why that happened last.
     loss: Errno,
 }
@@ -145,7 +143,6 @@ impl OpenFiles {
                 flights: VecDeque::new(),
                 is_written: false,
                 losses: 0,
-                lost_truncation: 0,
                 loss: Errno::EIO,
             }),
             handles: HandleCounts::default(),
@@ -254,7 +251,7 @@ impl OpenFile {
         let state = &mut *self.state.lock();
         state.anchor = reader.clone().or_else(|| state.anchor.take());
         let reader = reader.map(|reader| Arc::new(Reader::new(reader)));
-        let is_other = answer.generation != state.view.known.generation;
+        let is_other = answer.generation != state.view.known.generation || state.view.is_gone();
         if state.view.learn(answer, asked) && (is_other || state.reader.is_none()) {
             state.reader.clone_from(&reader);
         }
@@ -318,11 +315,6 @@ impl OpenFile {
             }
         }
         self.drop_stale_pages().await;
-    }
-
-    /// Returns whether the edits that are not stored yet include a truncation.
-    pub(crate) fn has_buffered_truncation(&self) -> bool {
-        self.state.lock().view.is_truncated()
     }
 
     /// Returns the generation that the file was last known to have.

@@ -50,7 +50,7 @@ impl OpenFile {
         let generation = {
             let view = &self.state.lock().view;
             // After an append, the view does not know the generation until it has asked.
-            let counts = |asked: &Instant| !view.is_gone && !self.context.cache.left(*asked).is_zero();
+            let counts = |asked: &Instant| !view.is_gone() && !self.context.cache.left(*asked).is_zero();
             view.asked.filter(counts).map(|_| view.known.generation)?
         };
         let content = self.context.recent_content.read(self.node, generation, range.end)?;
@@ -95,7 +95,7 @@ impl OpenFile {
         }
         let anchor = {
             let state = &mut *self.state.lock();
-            if let Some(reader) = state.reader.clone().filter(|_| state.view.is_gone) {
+            if let Some(reader) = state.reader.clone().filter(|_| state.view.is_gone()) {
                 state.view.removed(None, asked);
                 return Ok(reader);
             }
@@ -110,7 +110,11 @@ impl OpenFile {
         let state = &mut *self.state.lock();
         state.view.removed(last.as_ref().map(FileReader::entry), asked);
         let last = last.unwrap_or_else(|| self.context.client.reader(&state.view.known));
-        Ok(Arc::clone(state.reader.insert(Arc::new(Reader::new(last)))))
+        let reader = Arc::new(Reader::new(last));
+        if state.view.is_gone() {
+            state.reader = Some(Arc::clone(&reader));
+        }
+        Ok(reader)
     }
 
     /// Makes the next read ask the masters again.

@@ -27,7 +27,7 @@ impl OpenFiles {
         if let Some(parked) = parked {
             state.view = View::new(parked.known, Instant::now(), parked.pages);
             (state.view.has_shrunk, state.view.has_grown) = (parked.has_shrunk, parked.has_grown);
-            (state.losses, state.lost_truncation) = (parked.losses, parked.lost_truncation);
+            state.losses = parked.losses;
             (state.loss, state.is_written) = (Errno::from_raw(parked.loss), parked.is_written);
         }
         state.view.asked = None;
@@ -40,6 +40,11 @@ impl OpenFile {
     /// Returns what the masters have last said about the file.
     pub(in crate::file) fn known(&self) -> Metadata {
         self.state.lock().view.known.clone()
+    }
+
+    /// Records that edits may have been lost when the predecessor crashed.
+    pub(in crate::file) fn assume_loss(&self) {
+        self.state.lock().losses = 1;
     }
 
     /// Does what [`Self::settle`] does, and makes all later attempts to drop pages wait for ever.
@@ -57,7 +62,7 @@ impl OpenFile {
             has_grown: state.view.has_grown,
             is_written: state.is_written,
             losses: state.losses,
-            lost_truncation: state.lost_truncation,
+            lost_truncation: 0,
             loss: state.loss as i32,
         }
     }

@@ -33,9 +33,10 @@ impl OpenFile {
         self.state.lock().is_written
     }
 
-    /// Returns whether a truncation was given up after the first `losses` losses.
-    pub(in crate::file) fn has_lost_truncation(&self, losses: u64) -> bool {
-        self.state.lock().lost_truncation > losses
+    /// Returns whether all edits are stored, except for those of the first `losses` losses.
+    pub(in crate::file) fn is_stored(&self, losses: u64) -> bool {
+        let state = self.state.lock();
+        state.batch.is_none() && state.flights.is_empty() && state.losses == losses
     }
 
     /// Fails if edits were given up more than `losses` times.
@@ -231,9 +232,6 @@ impl OpenFile {
                     "discarded buffered writes that could not be stored: {errno}"
                 );
                 (state.losses, state.loss) = (state.losses + 1, errno);
-                if state.view.is_truncated() {
-                    state.lost_truncation = state.losses;
-                }
             }
             state.batch = None;
             state.flights.clear();

@@ -1,0 +1,76 @@
+//! The watcher, a small process that aborts a mount whose own process was killed but cannot exit.
+//!
+//! It runs only while no keeper has the mount. Its standard input is a pipe that closes together with the mount's FUSE device, and its
+//! standard output is the [`AbortSwitch`].
+
+use std::fs::File;
+use std::io;
+use std::mem::ManuallyDrop;
+use std::os::fd::AsFd as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+use crate::device;
+use crate::keeper::{Link, Standing};
+use crate::mount_table::AbortSwitch;
+
+/// In the watcher, this variable holds the mount's directory in `/proc`.
+const WATCHED: &str = "GABION_MOUNT_WATCHED";
+/// The time between two checks.
+const TICK: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
+
+/// Keeps a watcher running whenever the mount has no keeper.
+pub(super) async fn provide(switch: Option<Arc<AbortSwitch>>, link: Option<Arc<Link>>) {
+    loop {
+        if let Some(link) = &link {
+            link.until(|standing| standing == Standing::Alone).await;
+        }
+        let switch = switch
+            .as_ref()
+            .ok_or_else(|| io::Error::other("/sys/fs/fuse/connections is not available"));
+        // The pipe stays open until this process has exited, because an ordinary exit can get stuck too.
+        let watcher = match switch.and_then(|switch| start(switch)) {
+            Ok(watcher) => ManuallyDrop::new(watcher),
+            Err(error) => {
+                return tracing::warn!(%error, "cannot start the watcher; after `kill -9`, the mount may need `umount -f`");
+            }
+        };
+        let Some(link) = &link else { return };
+        link.until(|standing| standing != Standing::Alone).await;
+        let mut watcher = ManuallyDrop::into_inner(watcher);
+        drop(watcher.stdin.take());
+        tokio::task::spawn_blocking(move || watcher.wait());
+    }
+}
+
+fn start(switch: &AbortSwitch) -> io::Result<Child> {
+    // With its own name and process group, the watcher escapes most commands that kill the mount.
+    Command::new("/proc/self/exe")
+        .arg0("gabion-watcher")
+        .process_group(0)
+        .env(WATCHED, Path::new("/proc/self").canonicalize()?)
+        .stdin(Stdio::piped())
+        .stdout(switch.0.try_clone()?)
+        .stderr(Stdio::null())
+        .spawn()
+}
+
+/// Returns the process to watch, if this process is a watcher.
+pub(super) fn watched() -> Option<PathBuf> {
+    std::env::var_os(WATCHED).map(PathBuf::from)
+}
+
+/// Watches `process` until it closes the pipe, or is stuck.
+pub(super) fn run(process: &Path) -> io::Result<()> {
+    let (process, pipe) = (File::open(process)?, io::stdin());
+    while rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(&pipe, PollFlags::IN)], Some(&TICK)))? == 0 {
+        if device::is_killed(&process) {
+            return AbortSwitch(io::stdout().as_fd().try_clone_to_owned()?.into()).abort();
+        }
+    }
+    Ok(())
+}
