@@ -1,7 +1,7 @@
 //! Several clients and one file.
 
 use gabion_tests::mount::Mount;
-use gabion_tests::{Cluster, DEADLINE, until};
+use gabion_tests::{Cluster, DEADLINE, scaled, until};
 
 #[test]
 fn open_sees_what_was_closed_whatever_is_cached() {
@@ -37,6 +37,26 @@ fn a_reader_follows_the_length_of_its_open_file() {
     assert_eq!(reader.run("len(pread(f, 2_000_000, 0))"), "5000");
     mount.run("echo more | gabion append - /f");
     assert_eq!(reader.run("pread(f, 5, 4999)"), "b'xmore'");
+}
+
+#[test]
+fn a_reader_that_races_with_rewrites_gets_only_what_was_written() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mounts = [(); 2].map(|()| Mount::start(&cluster, &[]));
+    let [mut writer, mut reader] = mounts.each_ref().map(Mount::program);
+    writer.run("file = Path('f'); file.touch()");
+    writer.begin(&format!(
+        "for letter in {} * 'ab' + 'z': file.write_text(99 * letter)",
+        scaled(20, 2000)
+    ));
+    reader.run("seen = {''}");
+    until("the reader has seen the last content", DEADLINE, || {
+        reader.begin("while 99 * 'z' not in seen: seen.add(Path('f').read_text())");
+        reader.finish().inspect_err(|errno| assert_eq!(errno, "ESTALE")).ok()
+    });
+    writer.finish().unwrap();
+    assert_eq!(reader.run("seen - {99 * letter for letter in 'abz'}"), "{''}");
 }
 
 #[test]

@@ -162,6 +162,19 @@ impl View {
         self.told.take().filter(|_| self.length() == self.told_length)
     }
 
+    /// Returns whether the kernel may read stale pages without asking for attributes first. If not, it must get no notice during a
+    /// read. A notice makes it fill a short read with zeros, instead of taking that for the end of the file.
+    pub(super) fn may_kernel_use_stale_pages(&self) -> bool {
+        self.stale_from.is_some() && self.told.is_some()
+    }
+
+    /// Records that the kernel has got `length` from the lookup before the file was opened.
+    pub(super) fn looked_up(&mut self, length: u64) {
+        if length != self.told_length && self.stale_from.is_some() {
+            (self.told_length, self.told) = (length, None);
+        }
+    }
+
     /// Returns whether the length has changed in a way that the kernel must learn by asking for attributes.
     pub(super) fn is_resized(&self) -> bool {
         self.has_shrunk || self.has_grown
@@ -492,6 +505,16 @@ mod tests {
         assert!(!answer_kernel(&mut view) && view.notice().is_none());
         assert!(answer_kernel(&mut view) && view.notice().is_some());
         assert_eq!(view.notice(), None, "the kernel has nothing left to drop");
+    }
+
+    #[test]
+    fn the_kernel_gets_no_notice_while_it_may_have_missed_a_truncation() {
+        let mut view = View::new(file(1, 0), Instant::now(), None);
+        view.looked_up(9);
+        let mut stat = view.shown(Node(2), Duration::from_secs(1));
+        view.tell(&mut stat, true);
+        assert!(stat.lifetime.is_zero() && !view.may_kernel_use_stale_pages());
+        assert_eq!(view.notice(), None);
     }
 
     #[test]

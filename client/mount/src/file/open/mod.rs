@@ -74,6 +74,8 @@ struct State {
     view: View,
     /// A reader of the generation that the view knows.
     reader: Option<Arc<Reader>>,
+    /// Whether the known generation has had no reader yet, and is not in the kernel's pages.
+    is_unlocated: bool,
     /// A reader of any generation. While it exists, the masters keep the file even if another client removes it.
     anchor: Option<FileReader>,
     batch: Option<Batch>,
@@ -125,6 +127,9 @@ impl OpenFiles {
         let directory = || context.probable_path(found.parent?);
         let writer = (!place.is_in_snapshot()).then(|| context.writer.file_in(found, directory()));
         let mut view = View::new(found.clone(), asked, context.cache.take_pages(node));
+        if let Some(looked_up) = context.recent_lookups.get(node) {
+            view.looked_up(looked_up.entry.length);
+        }
         if context.cache.has_changed(node, asked) {
             view.expire();
         }
@@ -136,8 +141,10 @@ impl OpenFiles {
             node,
             place,
             state: Mutex::new(State {
+                is_unlocated: view.stale_from.is_some(),
                 view,
                 reader: None,
+
                 anchor: None,
                 batch: None,
                 flights: VecDeque::new(),
@@ -205,6 +212,7 @@ impl OpenFile {
     /// Returns the same as an answer to the kernel, and sees to it that its pages agree. It waits as
     /// [`Self::drop_stale_pages`] does.
     pub(crate) async fn stat_for_kernel(self: &Arc<Self>, is_for_read: bool) -> Stat {
+        self.locate_changes().await;
         let turn = self.dropping.lock().await;
         let mut stat = self.stat();
         let has_several_readers = self.handles.get().readers > 1;
@@ -254,6 +262,7 @@ impl OpenFile {
         let is_other = answer.generation != state.view.known.generation || state.view.is_gone();
         if state.view.learn(answer, asked) && (is_other || state.reader.is_none()) {
             state.reader.clone_from(&reader);
+            state.is_unlocated = reader.is_none() && (is_other || state.is_unlocated);
         }
         reader
     }

@@ -73,10 +73,39 @@ impl OpenFile {
             Err(Errno::ESTALE) => self.outlive_removal(asked).await?,
             Err(errno) => return Err(errno),
         };
-        if self.state.lock().view.stale_from.is_some() {
+        if self.state.lock().view.may_kernel_use_stale_pages() {
             self.context.kernel.drop_attributes(self.node);
         }
         Ok(reader)
+    }
+
+    /// Gets a reader for what another client has changed, before the kernel learns the new length. If the read got it instead, the
+    /// file could have been truncated by then, and [`Self::check_end`] would fail.
+    pub(super) async fn locate_changes(&self) {
+        let counts = self.handles.get();
+        let is_needed = {
+            let state = self.state.lock();
+            state.is_unlocated && state.view.length() > 0 && !state.view.is_gone()
+        };
+        let is_queued = || {
+            self.context
+                .write_back_says(|write_back| write_back.is_pending(self.place.base))
+        };
+        let is_at_hand =
+            || self.recent_content(&(0..0)).is_some() || self.context.files_ahead.fetch_of(self.place.base).is_some();
+        if is_needed
+            && !self.is_in_snapshot()
+            && !is_at_hand()
+            && counts.readers > 0
+            && counts.writers == 0
+            && !is_queued()
+        {
+            let asked = Instant::now();
+            // The read reports an error, if it persists.
+            if let Ok((reader, found)) = Box::pin(self.context.open(&self.place)).await {
+                self.learn(&found, asked, Some(reader));
+            }
+        }
     }
 
     /// Makes the masters keep the file for reading, even if another client removes it.
