@@ -13,6 +13,8 @@ const FOREIGN: &[&str] = &[
     // An argument of Terraform's AWS provider.
     "transition_default_minimum_object_size",
     // Settings of FUSE and of Kubernetes.
+    "ReadOnlyMany",
+    "hostUsers",
     "user_allow_other",
     "publishNotReadyAddresses",
     // The prefix of the kubelet's volume metrics.
