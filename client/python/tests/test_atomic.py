@@ -1,11 +1,13 @@
 """A job that succeeds has stored its files, and one that fails never publishes half a file."""
 
 import asyncio
+import bz2
 import contextlib
 import errno
 import gc
 import gzip
 import io
+import lzma
 import pickle
 import subprocess
 import sys
@@ -251,3 +253,88 @@ def test_an_exception_that_nobody_sees_discards_with_a_warning(fs, path, kind):
     with pytest.warns(gabionfs.DiscardedFileWarning, match="commit"):
         asyncio.run(write())
     assert fs.read_text(path) == "good"
+
+
+RETRIES = {
+    "open": lambda fs, path: fs.open(f"gabion:{path}", "w").write("newer"),
+    "write_text": lambda fs, path: fs.write_text(path, "newer"),
+    "write_many": lambda fs, path: fs.write_many({path: b"newer"}),
+    "replace": lambda fs, path: fs.replace(fs.write_text(path + "~", "newer"), path),
+    "copyfile": lambda fs, path: (fs.copyfile(fs.write_text(path + "~", "newer"), path), fs.remove(path + "~")),
+    "upload": lambda fs, path: fs.upload(__file__, path),
+}
+
+
+@pytest.mark.parametrize("retry", RETRIES.values(), ids=RETRIES)
+def test_a_forgotten_file_does_not_replace_a_newer_one(fs, path, retry):
+    file = fs.open(path, "w")
+    file.write("half")
+    retry(fs, path)
+    with pytest.warns(gabionfs.DiscardedFileWarning, match="newer"):
+        del file
+    assert "newer" in fs.read_text(path)
+
+
+def test_the_finaliser_of_a_wrapper_counts_as_collection(fs, path, monkeypatch):
+    class Wrapper:
+        def __del__(self):
+            file.close()
+
+    file = fs.open(path, "wb")
+    monkeypatch.setattr(sys, "last_value", KeyError(), raising=False)
+    with pytest.warns(gabionfs.DiscardedFileWarning):
+        Wrapper()
+    assert fs.read_text(path) == "good"
+
+
+SURVIVORS = """
+import _thread, io, os, queue, sys
+import gabionfs
+
+fs, root = gabionfs.connect(), sys.argv[1]
+os.log = fs.open(f"{root}/log", "ab").__enter__()
+os.log.write(bytes(1000))
+fs.set_quota(root, max_size=100)
+os.stale = io.TextIOWrapper(fs.open(f"{root}/retried", "wb"))
+fs.write_text(f"{root}/retried", "new")
+opened = queue.Queue()
+_thread.start_new_thread(lambda: opened.put(fs.open(f"{root}/native", "wb")), ())
+os.files = [opened.get(), io.BufferedWriter(fs.open(f"{root}/last", "wb"))]
+for file in os.files:
+    file.write(b"new")
+"""
+
+
+def test_each_survivor_is_ended_separately(fs, root):
+    ended = subprocess.run([sys.executable, "-c", SURVIVORS, root], capture_output=True, text=True)
+    stored = {entry.name: fs.read_text(entry) for entry in fs.scandir(root)}
+    assert stored == {"log": "", "retried": "new", "native": "new", "last": "new"}, ended.stderr
+    assert "quota" in ended.stderr and "Exception ignored" not in ended.stderr
+
+
+@pytest.mark.parametrize("codec", [gzip, bz2, lzma])
+@pytest.mark.parametrize("buffering", [-1, 0])
+def test_a_failed_log_keeps_only_finished_streams(fs, root, codec, buffering):
+    content = bytes(2_500_000)
+    stream = codec.compress(content)
+    with pytest.raises(KeyError), fs.open(f"{root}/log", "ab", buffering) as log:
+        log.write(stream + stream[:20])
+        log.flush()
+        assert (fs.read_bytes(f"{root}/log"), log.tell()) == (stream, len(stream) + 20)
+        log.write(stream[20:] + stream[:-1])
+        raise KeyError
+    assert fs.read_bytes(f"{root}/log") == stream * 2
+
+
+def test_a_log_flushes_text_that_only_starts_like_a_stream(fs, path):
+    with fs.open(path, "a") as log:
+        print("BZh is text", file=log, flush=True)
+        assert fs.read_text(path) == "goodBZh is text\n"
+
+
+def test_a_full_quota_keeps_the_accepted_lines(fs, root, path):
+    fs.set_quota(root, max_size=100)
+    with pytest.raises(OSError, match="quota"), fs.open(path, "a") as log:
+        log.write("fits\n")
+        log.write("x" * 100)
+    assert fs.read_text(path) == "goodfits\n"

@@ -1,7 +1,9 @@
 """What the fsspec file system promises beyond the conformance suite."""
 
 import asyncio
+import contextlib
 import gc
+import gzip
 import io
 import itertools
 import multiprocessing
@@ -352,3 +354,50 @@ def test_a_failed_append_leaves_a_compressed_log_readable(spec, fs, root, by_url
     stored = spec.open(f"{root}/log", compression="gzip").read()
     kept = len(lines) if failure is KeyError else len(stored) // 100_000
     assert stored == b"".join([b"first", *lines[:kept], b"third"])
+
+
+def test_another_appender_cannot_split_a_stream(fs, root):
+    with fsspec.open(f"gabion://{root}/log", "at", compression="gzip") as log:
+        print("mine", file=log, flush=True)
+        fs.append(f"{root}/log", gzip.compress(b"other\n"))
+    assert gzip.decompress(fs.read_bytes(f"{root}/log")) == b"other\nmine\n"
+
+
+def test_an_unrelated_handler_can_finish_a_generator(fs, root):
+    def write(name, divisor):
+        with fsspec.open(f"gabion://{root}/{name}", "w") as file:
+            yield
+            file.write(str(1 / divisor))
+
+    good, bad, stack = write("good", 1), write("bad", 0), contextlib.ExitStack()
+    next(good), next(bad), stack.enter_context(fsspec.open(f"gabion://{root}/half", "w"))
+    try:
+        raise KeyError
+    except KeyError:
+        list(good)
+        with pytest.raises(ZeroDivisionError):
+            list(bad)
+        stack.close()
+    assert fs.listdir(root) == ["good"]
+
+
+@pytest.mark.parametrize("options", [{"trash": False}, {"batch_size": 3}, {"block_size": 9}, {"wait": None}])
+def test_a_condition_does_not_escape_a_transaction(fs, root, options):
+    old = fs.write_text(f"{root}/f", "old")
+    with fsspec.filesystem("gabion", **options).transaction:
+        write_by_url(old.path, if_version=old.version, **options)
+        assert fs.read_text(old) == "old"
+    assert fs.read_text(old) == "new"
+
+
+def test_a_storage_option_is_refused_like_an_argument(fs, root, tmp_path):
+    path = f"{root}/f"
+    spec = fsspec.filesystem("gabion", if_version=fs.write_text(path, "old").version)
+    for call in [
+        lambda: spec.cat_file(path),
+        lambda: spec.cat_ranges([path], 0, 1),
+        lambda: spec.get_file(path, tmp_path / "f"),
+        lambda: asyncio.run(spec._mv_file(path, f"{root}/g")),
+    ]:
+        with pytest.raises(ValueError, match="if_version"):
+            call()

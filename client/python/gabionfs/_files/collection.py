@@ -3,6 +3,7 @@
 import atexit
 import gc
 import io
+import logging
 import sys
 import weakref
 import zipfile
@@ -13,6 +14,7 @@ from .._waiting import run
 from .guard import remember_uncaught
 from .output import Output
 
+_log = logging.getLogger("gabionfs")
 # The file object of each output.
 _files: dict[Output, weakref.ref[object]] = {}
 _last_module = ModuleType("gabionfs._exit")
@@ -49,14 +51,23 @@ def _prepare_exit() -> None:
 def _end_survivors(propagating: BaseException | None) -> None:
     """End the files that are still referenced, at the last moment when Python code can run."""
     for output, file in _files.copy().items():
-        if output.may_be_cut_off or output.guard.has_failed:
-            run(output.abandon("the program exited while the file was being written"))
-        elif not output.has_ended:
-            try:
-                _close_wrappers(file(), set())
-            except Exception as error:
-                run(output.abandon(f"a wrapper could not be closed at exit: {error}"))
-            output.collect()
+        try:
+            _end_survivor(output, file())
+        except Exception as error:
+            _log.error("%s", error)
+
+
+def _end_survivor(output: Output, file: object) -> None:
+    if output.may_be_cut_off or output.guard.has_failed:
+        run(output.abandon("the program exited while the file was being written"))
+    elif not output.has_ended:
+        try:
+            # A wrapper would publish the file by closing it.
+            if not (output.attempt and output.attempt.is_superseded()):
+                _close_wrappers(file, set())
+        except Exception as error:
+            run(output.abandon(f"a wrapper could not be closed at exit: {error}"))
+        output.collect()
 
 
 def _close_wrappers(file: object, seen: set[int]) -> None:

@@ -37,6 +37,7 @@ class CompressedUpload(Output):
 
     def __init__(self, upload: Output, compressor: Compressor) -> None:
         super().__init__(upload.path)
+        self.attempt = upload.attempt
         self._upload = upload
         self._sink = _Sink()
         self._stream = compressor(self._sink, mode="w")
@@ -68,6 +69,12 @@ class CompressedLog(Log):
     def __init__(self, path: str, editor: Editor, size: int, compressor: Compressor) -> None:
         super().__init__(path, editor, size)
         self._compressor = compressor
+
+    async def _flush_finished(self) -> None:
+        await self._flush()
+
+    def _drop_unfinished(self) -> bool:
+        return False
 
     async def _append(self, record: bytes) -> None:
         sink = _Sink()

@@ -2,6 +2,8 @@
 
 import dis
 import errno
+import inspect
+import itertools
 import os
 import sys
 import threading
@@ -14,6 +16,7 @@ from .._errors import build
 _POP_EXCEPT = dis.opmap["POP_EXCEPT"]
 # These functions catch the exception of which a thread or a child process dies.
 _LAST_HANDLERS = ("Thread._bootstrap_inner", "BaseProcess._bootstrap")
+_RESUMABLE = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 
 _uncaught_at_exit: tuple[object, bool] | None = None
 
@@ -62,6 +65,31 @@ def is_ending_block() -> bool:
     return any(frame.f_code.co_name in ("__exit__", "__aexit__") for frame in _callers())
 
 
+def is_finalising() -> bool:
+    """Return whether the caller works for a wrapper that is being collected."""
+    return any(frame.f_code.co_name == "__del__" for frame in _callers())
+
+
+def is_daemon() -> bool:
+    """Return whether this is a daemon thread. Python also uses that name for the threads of native libraries."""
+    thread = threading.current_thread()
+    return thread.daemon and not isinstance(thread, threading._DummyThread)
+
+
+def _is_unrelated(error: BaseException | None) -> bool:
+    """Return whether the handler of `error` has resumed a generator, in which a `with` block is ending normally."""
+    if error is None or error.__traceback__ is None or is_finalising():
+        return False
+    handler = error.__traceback__.tb_frame
+    frames = itertools.takewhile(lambda frame: frame is not handler, _callers())
+    for frame in frames:
+        if frame.f_code.co_name == "__exit__":
+            names, rest, _, values = inspect.getargvalues(frame)
+            arguments = [*(values.get(name, error) for name in names[1:]), *values.get(rest or "", ())]
+            return arguments == [None] * 3 and any(outer.f_code.co_flags & _RESUMABLE for outer in frames)
+    return False
+
+
 class Guard:
     """Knows whether the data of a writable file can be trusted to be complete."""
 
@@ -82,7 +110,8 @@ class Guard:
 
     def is_unwinding(self) -> bool:
         """Return whether this thread is handling, or has died of, an exception that is newer than the file."""
-        return _mark(sys.exception()) not in self._earlier or self.has_died() or _is_dying()
+        is_handling = _mark(sys.exception()) not in self._earlier and not _is_unrelated(sys.exception())
+        return is_handling or self.has_died() or _is_dying()
 
     def distrusts_collection(self, propagating: BaseException | None) -> bool:
         """Return whether an exception may be the reason why the file was never closed."""

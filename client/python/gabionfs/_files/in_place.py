@@ -4,9 +4,9 @@ from .._native import Editor
 from . import BUFFER_BYTES
 from .allowance import Allowance
 from .output import Output
+from .record import Record
 
-# The first bytes of a stream from gzip, bzip2, xz, Zstandard and LZ4.
-_COMPRESSED = (b"\x1f\x8b\x08", b"BZh", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd", b"\x04\x22\x4d\x18")
+_MAX_STREAM_BYTES = 64 * BUFFER_BYTES
 
 
 class Edit(Output):
@@ -57,33 +57,58 @@ class Log(Edit):
     def __init__(self, path: str, editor: Editor, size: int) -> None:
         super().__init__(path, editor, size)
         self.position = size
-        self._record = bytearray()
+        self._record = Record()
 
-    async def _buffer(self, data: bytes | memoryview) -> None:
-        if len(self._record) >= BUFFER_BYTES and self._is_record_due():
-            await self._flush()
-        self._record += data
+    async def _write(self, data: bytes | memoryview) -> None:
+        if self._is_record_due():
+            await self._flush_finished()
+            if len(self._record.data) >= _MAX_STREAM_BYTES:
+                await self._flush()
+        fits = self._allowance.covers(len(data))
+        if not (fits or self._record.is_opaque()):
+            # The accepted writes must not be refused together with this one.
+            await self._flush_finished()
+        self._is_dirty = True
+        self._record.data += data
         self.position = self.size
+        self._advance(len(data))
+        if not fits:
+            await self._flush()
 
     def _is_record_due(self) -> bool:
-        # If only a part of a compressed stream is stored, nothing after it can be read.
-        if self._record.startswith(_COMPRESSED):
-            return len(self._record) >= 64 * BUFFER_BYTES
+        length = len(self._record.data)
+        if length < BUFFER_BYTES:
+            return False
+        if self._record.is_compressed():
+            return length >= _MAX_STREAM_BYTES
         # `print` writes a line in several calls, so a record ends after a newline if there is one soon enough.
-        return self._record.endswith(b"\n") or len(self._record) >= 4 * BUFFER_BYTES
+        return self._record.data.endswith(b"\n") or length >= 4 * BUFFER_BYTES
 
     async def read(self, length: int) -> bytes:
-        await self.flush()
+        self._begin_change()
+        await self._flush()
+        self._end_change()
         return await super().read(length)
 
     async def _flush(self) -> None:
-        record, self._record = bytes(self._record), bytearray()
+        await self._store(self._record.take_all())
+
+    async def _flush_finished(self) -> None:
+        await self._store(self._record.take_finished())
+
+    def _drop_unfinished(self) -> bool:
+        finished = self._record.take_finished()
+        unfinished = self._record.take_all()
+        self._record.data += finished
+        return bool(unfinished)
+
+    async def _store(self, record: bytes) -> None:
         if record:
             await self._append(record)
             self._allowance.forget_buffered()
 
     async def _append(self, record: bytes) -> None:
         was_at_end = self.position == self.size
-        self.size = await self.wait(self._editor.append(record), self.path)
+        self.size = await self.wait(self._editor.append(record), self.path) + len(self._record.data)
         if was_at_end:
             self.position = self.size

@@ -7,6 +7,7 @@ from .._arguments import WriteOptions, remote_file
 from .._settings import Connector
 from .._values import Entry
 from .._waiting import BLOCKING, Waiter, run, wait
+from .attempt import Attempt
 from .compressed import CompressedLog, CompressedUpload, Compressor
 from .in_place import Edit, Log
 from .output import Output
@@ -39,7 +40,8 @@ async def start_reading(connector: Connector, waiter: Waiter, path: str) -> Asyn
 
 
 async def start_upload(connector: Connector, waiter: Waiter, path: str, mode: Mode) -> Upload:
-    return Upload(path, waiter, await waiter(connector.connection().create(remote_file(path), mode.options), path))
+    writer = await waiter(connector.connection().create(remote_file(path), mode.options), path)
+    return Upload(path, waiter, writer, Attempt(connector, path))
 
 
 def _start_output(connector: Connector, path: str, mode: Mode) -> Output:

@@ -4,13 +4,13 @@ import copy
 import errno
 import io
 import logging
-import threading
 
 from .._errors import Error, PreconditionError, build
 from .._values import Entry
 from .._waiting import BLOCKING, Waiter, run
 from . import CLOSED, seek_target
-from .guard import Guard, is_ending_block
+from .attempt import Attempt
+from .guard import Guard, is_daemon, is_ending_block, is_finalising
 
 _log = logging.getLogger("gabionfs")
 
@@ -29,12 +29,13 @@ class Output:
         self.wait = waiter
         self.guard = Guard(path)
         self.entry: Entry | None = None
+        self.attempt: Attempt | None = None
         self.is_closed = False
         self.has_ended = False
         """Whether the data was stored or discarded. A closed file may still be waiting for that."""
         self.needs_commit = False
         """Whether closing leaves the decision to `commit` or `discard`, as in a transaction."""
-        self.may_be_cut_off = threading.current_thread().daemon
+        self.may_be_cut_off = is_daemon()
         """Whether the writer has probably not finished if the file is still in use when the program exits."""
         self._is_complete = False
         self._was_abandoned = False
@@ -59,6 +60,14 @@ class Output:
 
     async def _flush(self) -> None:
         """Store the buffered writes, unless that would publish a new file."""
+
+    async def _flush_finished(self) -> None:
+        """Flush, but keep back the data that would damage the file if nothing followed it."""
+        await self._flush()
+
+    def _drop_unfinished(self) -> bool:
+        """Drop the data that `_flush_finished` keeps back, and return whether there was any."""
+        return False
 
     async def _complete(self) -> None:
         """Write the last bytes of a file that is closed but must wait for `commit`."""
@@ -104,7 +113,7 @@ class Output:
 
     async def flush(self) -> None:
         self._begin_change()
-        await self._flush()
+        await self._flush_finished()
         self._end_change()
 
     async def truncate(self, size: int) -> None:
@@ -155,6 +164,8 @@ class Output:
         """Wrappers and `finally` blocks call this after a failure too, without passing on the exception."""
         if self.guard.is_unwinding():
             await self.abandon("the file was closed during an exception; call commit() to keep the data anyway")
+        elif not self.has_ended and is_finalising() and (reason := self.why_not_collectable()):
+            await self.abandon(reason)
         elif not self.has_ended:
             is_reported = self.guard.has_failed
             try:
@@ -194,11 +205,21 @@ class Output:
             return
         is_intact = not (self.guard.has_failed or self.guard.is_inherited())
         if self.is_log and is_intact:
-            return await self.commit()
-        self._was_abandoned = self._has_unsaved_data()
-        await self.discard()
+            self._was_abandoned = self._drop_unfinished()
+            await self.commit()
+        else:
+            self._was_abandoned = self._has_unsaved_data()
+            await self.discard()
         if warning and is_intact and self._was_abandoned:
             self.guard.warn(warning)
+
+    def why_not_collectable(self, propagating: BaseException | None = None) -> str | None:
+        """Return the reason, if any, to abandon a file that the program has not closed."""
+        if self.guard.distrusts_collection(propagating):
+            return "the file was never closed, and an exception has occurred"
+        if self.attempt and self.attempt.is_superseded():
+            return "the file was never closed, and the program has written a newer one"
+        return None
 
     def collect(self, propagating: BaseException | None = None) -> None:
         """End a file that the program has dropped. No caller could catch an error, so it is logged."""
@@ -208,8 +229,8 @@ class Output:
         try:
             if self.needs_commit or self.guard.has_failed or self.guard.is_inherited():
                 run(self.discard())
-            elif self.guard.distrusts_collection(propagating):
-                run(self.abandon("the file was never closed, and an exception has occurred"))
+            elif reason := self.why_not_collectable(propagating):
+                run(self.abandon(reason))
             else:
                 run(self.commit())
         except Error as error:

@@ -8,15 +8,19 @@ from .._native import Writer
 from .._values import Entry
 from .._waiting import CLEANUP_SECONDS, Waiter
 from . import BUFFER_BYTES
+from .attempt import Attempt
 from .output import Output
 
 
 class Upload(Output):
     """Collects short writes in a window, so that a small file can patch its header without a request."""
 
-    def __init__(self, path: str, waiter: Waiter, writer: Writer) -> None:
+    attempt: Attempt
+
+    def __init__(self, path: str, waiter: Waiter, writer: Writer, attempt: Attempt) -> None:
         super().__init__(path, 0, waiter)
         self.is_seekable = writer.is_seekable
+        self.attempt = attempt
         self._writer = writer
         self._window = bytearray()
         self._window_start = 0
@@ -83,7 +87,8 @@ class Upload(Output):
         await self._send_window()
         if self.size > self._sent_size:
             await self.wait(self._writer.truncate(self.size), self.path)
-        self.entry = Entry(*await self.wait(self._writer.finish(), self.path))
+        with self.attempt:
+            self.entry = Entry(*await self.wait(self._writer.finish(), self.path))
 
     async def _release(self) -> None:
         self._window = bytearray()
@@ -97,6 +102,7 @@ class SpooledUpload(Output):
 
     def __init__(self, upload: Upload) -> None:
         super().__init__(upload.path)
+        self.attempt = upload.attempt
         self._upload = upload
         # A file object would flush or seek when a forked child closes it, and so disturb the parent.
         with tempfile.TemporaryFile() as spool:

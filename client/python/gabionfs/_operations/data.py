@@ -1,10 +1,12 @@
 """Operations that read or write without a file object."""
 
 from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack
 from typing import Any, Literal, overload
 
 from .._arguments import Buffer, Path, WriteOptions, at_least, byte_view, remote, remote_file
 from .._errors import Error
+from .._files.attempt import Attempt
 from .._native import Reader
 from .._progress import ShowProgress, observer
 from .._values import Entry, Progress
@@ -102,7 +104,7 @@ class Data(Operations):
         `parents` creates missing directories.
         """
         path, options = remote_file(path), WriteOptions(overwrite, if_version, parents, replicas)
-        with byte_view(data) as view:
+        with byte_view(data) as view, Attempt(self._connector, path):
             fields = await self._wait.lending(lambda: self._connection().write(path, view, options), path, progress)
         return Entry(*fields)
 
@@ -136,8 +138,11 @@ class Data(Operations):
         """Write files concurrently, each atomically. The first failure stops the batch, and the finished files stay."""
         options, concurrency = WriteOptions(overwrite, None, parents, replicas), at_least(1, "concurrency", concurrency)
         for batch in _batches(files.items() if isinstance(files, Mapping) else files):
-            if failure := await self._wait(self._connection().write_many(batch, options, concurrency)):
-                raise failure
+            with ExitStack() as attempts:
+                for path, _ in batch:
+                    attempts.enter_context(Attempt(self._connector, path))
+                if failure := await self._wait(self._connection().write_many(batch, options, concurrency)):
+                    raise failure
 
     async def append(self, path: Path, data: Buffer) -> int:
         """Append one durable record, and return its offset. A missing file is created. Many clients can append at once."""

@@ -9,6 +9,7 @@ from contextlib import suppress
 
 from .._arguments import LocalPath, Path, at_least, remote, remote_file, utf8
 from .._errors import Error, build
+from .._files.attempt import Attempt
 from .._values import DiskUsage, Entry, Quota, Snapshot, TrashEntry
 from . import Operations
 
@@ -141,13 +142,15 @@ class Names(Operations):
         """Move a file or tree atomically. `dst` must not exist."""
         src, dst = remote(src), remote(dst)
         await self._check_slashes("move", src, dst)
-        await self._wait(self._names().rename(src, dst, False), src)
+        with Attempt(self._connector, dst):
+            await self._wait(self._names().rename(src, dst, False), src)
 
     async def replace(self, src: Path, dst: Path) -> None:
         """Move a file or tree atomically, and replace the file or empty directory at `dst`."""
         src, dst = remote(src), remote(dst)
         await self._check_slashes("move", src, dst)
-        await self._wait(self._names().rename(src, dst, True), src)
+        with Attempt(self._connector, dst):
+            await self._wait(self._names().rename(src, dst, True), src)
 
     async def remove(self, path: Path, *, trash: bool = True, if_version: str | None = None) -> None:
         """Move a file or symlink to the trash. With `trash=False`, delete it permanently."""
@@ -184,7 +187,8 @@ class Names(Operations):
     async def copyfile(self, src: Path, dst: Path, *, parents: bool = False) -> str:
         """Copy a file without moving any data, and return `dst`. A file at `dst` is replaced."""
         src, dst = remote(src), remote_file(dst)
-        await self._wait(self._names().copy(src, dst, parents), src)
+        with Attempt(self._connector, dst):
+            await self._wait(self._names().copy(src, dst, parents), src)
         return dst
 
     async def _destination(self, src: Path, dst: Path) -> str:
@@ -206,7 +210,8 @@ class Names(Operations):
     async def copytree(self, src: Path, dst: Path) -> str:
         """Copy a tree atomically without moving any data, and return `dst`. Symlinks stay symlinks."""
         src, dst = remote(src), remote(dst)
-        await self._wait(self._names().copytree(src, dst), src)
+        with Attempt(self._connector, dst):
+            await self._wait(self._names().copytree(src, dst), src)
         return dst
 
     async def symlink(self, src: LocalPath, dst: Path) -> None:

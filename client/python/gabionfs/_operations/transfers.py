@@ -5,6 +5,7 @@ from collections.abc import Iterable
 
 from .._arguments import SCHEME, LocalPath, Path, TransferOptions, remote, utf8
 from .._errors import combine
+from .._files.attempt import Attempt
 from .._progress import ShowProgress
 from .._values import TransferReport
 from . import Operations
@@ -26,7 +27,8 @@ class Transfers(Operations):
         """Upload a local file or tree. As with `cp -r`, it goes into `dst` if that is a directory or ends in a slash."""
         arguments = os.fsdecode(src), remote(dst)
         options = TransferOptions(True, arguments, _patterns(exclude), preserve, overwrite, resume, parents)
-        return await self._transfer(options, progress)
+        with Attempt(self._connector, remote(dst)):
+            return await self._transfer(options, progress)
 
     async def download(
         self,

@@ -51,7 +51,13 @@ class _Instances(type(AsyncFileSystem)):  # type: ignore[misc]
         # fsspec would keep an instance for every version that a program ever passes to `fsspec.open`.
         if options.get("if_version") is not None:
             options["skip_instance_cache"] = True
-        return super().__call__(*args, **options)
+        instance = super().__call__(*args, **options)
+        # An instance with options for writing shares the connections and the transaction of the one without them.
+        if instance._base is None and not options.keys().isdisjoint(_WRITE_OPTIONS):
+            own = (*_WRITE_OPTIONS, "skip_instance_cache")
+            base = super().__call__(*args, **{name: value for name, value in options.items() if name not in own})
+            instance.client, instance._aio, instance._base = base.client, base._aio, base
+        return instance
 
 
 class _Pending:
@@ -89,9 +95,8 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
         settings = take("file system", options, "trash", *_CLIENT_OPTIONS, *_WRITE_OPTIONS)
         # `fsspec.open` passes its options to the file system instead of to `open`.
         self._write_options = {name: settings.pop(name) for name in _WRITE_OPTIONS if name in settings}
-        # Such an instance shares the connections and the transaction of the one without these options.
-        self._base: GabionFileSystem | None = GabionFileSystem(**settings) if self._write_options else None
-        self.client: Client = self._base.client if self._base else Client(**settings)
+        self._base: GabionFileSystem | None = None
+        self.client: Client = Client(**settings)
         self._aio = self.client.aio
         self._trash = trash
 
@@ -336,6 +341,10 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
         await self._for_each(await self._matches(path), remove)
 
     async def _mv_file(self, path1: str, path2: str) -> None:
+        take("mv", self._with_defaults({}, _CONDITIONS))
+        await self._replace(path1, path2)
+
+    async def _replace(self, path1: str, path2: str) -> None:
         source, target = self._strip_protocol([path1, path2])
         try:
             await self._aio.replace(source, target)
@@ -362,7 +371,7 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
         if len(set(targets)) != len(sources):
             raise ValueError(f"cannot move {path1} to {path2}: each source needs a destination of its own")
         for pair in zip(sources, targets, strict=True):
-            await self._mv_file(*pair)
+            await self._replace(*pair)
 
     async def _cp_file(self, path1: str, path2: str, **kwargs: Any) -> None:
         take("cp", self._with_defaults(kwargs, _CONDITIONS))
@@ -373,7 +382,7 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
 
     async def _cat_file(self, path: str, start: Bound = None, end: Bound = None, **kwargs: Any) -> bytes:
         end_with_call()
-        take("cat", kwargs)
+        take("cat", self._with_defaults(kwargs, ["if_version"]))
         path, start = self._strip_protocol(path), start or 0
         if end is None or min(start, end) >= 0:
             return await self._aio.read_bytes(path, start, None if end is None else max(end - start, 0))
@@ -394,7 +403,7 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
         on_error: str = "return",
         **kwargs: Any,
     ) -> list[bytes | Error]:
-        take("cat_ranges", kwargs)
+        take("cat_ranges", self._with_defaults(kwargs, ["if_version"]))
         if isinstance(paths, str):
             raise TypeError("cat_ranges takes a list of paths")
         bounds = [bound if isinstance(bound, Iterable) else [bound] * len(paths) for bound in (starts, ends)]
@@ -483,7 +492,7 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
         self, rpath: str, lpath: Any = None, callback: Callback = DEFAULT_CALLBACK, outfile: Any = None, **kwargs: Any
     ) -> None:
         end_with_call()
-        options = take("get", kwargs, "overwrite")
+        options = take("get", self._with_defaults(kwargs, ["if_version"]), "overwrite")
         path, outfile = self._strip_protocol(rpath), lpath if isfilelike(lpath) else outfile
         if outfile is not None:
             callback.set_size(await self._size(path))
