@@ -19,7 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, RwLock};
 use super::batch::{Edit, EditOptions};
 use super::open::OpenFile;
 use crate::errors::{Errno, Result, by_inode};
-use crate::journal::format::{ALL_STORED, ParkedHandle, Record, SavedHandle};
+use crate::journal::format::{ALL_STORED, ParkedHandle, REPORTED_LOSS, Record, SavedHandle};
 use crate::locks::Author;
 
 /// How often a read begins again because another client has changed the file under it.
@@ -92,7 +92,7 @@ impl Handle {
             may_read,
             may_write,
             is_direct,
-            flags: flags - OFlag::O_TRUNC - OFlag::from_bits_retain(ALL_STORED),
+            flags: flags - OFlag::O_TRUNC - OFlag::from_bits_retain(ALL_STORED | REPORTED_LOSS),
             losses_before: losses,
             state: Mutex::new(State {
                 appends: is_direct,
@@ -222,14 +222,22 @@ impl Handle {
         }
     }
 
+    /// Records that `O_TRUNC` has not found the file. Even appends keep failing, because the file can return with its old content.
+    pub(crate) fn miss_truncation(&mut self) {
+        self.flags |= OFlag::O_TRUNC;
+        self.state.get_mut().refusal = Some(Errno::ESTALE);
+    }
+
     /// Stores all edits of the file, as `fsync` does. Fails if any was given up.
     pub(crate) async fn sync(&self) -> Result<()> {
         let flushed = self.file.flush().await;
         self.update_journal();
         let (losses, ignored) = (self.file.losses(), self.ignored_losses(|state| state.reported_by_sync)?);
         flushed.and_then(|()| self.file.check(ignored)).inspect_err(|_| {
-            let state = &mut *self.state.lock();
+            let mut state = self.state.lock();
             (state.reported, state.reported_by_sync) = (losses, losses);
+            drop(state);
+            self.update_journal();
         })
     }
 
@@ -245,6 +253,7 @@ impl Handle {
         match flushed.and_then(|()| self.file.check(self.ignored_losses(|_| self.losses_before)?)) {
             // Only someone else's truncation has failed. A write through any handle could have come from a memory map of this one.
             Err(Errno::ESTALE) if !has_edited && !self.file.is_written() => Ok(()),
+            Ok(()) if self.flags.bits() & REPORTED_LOSS != 0 => Err(Errno::EIO),
             closed => closed,
         }
     }
@@ -295,7 +304,12 @@ impl Handle {
     }
 
     fn is_all_stored(&self, state: &State) -> bool {
-        self.may_write && state.refusal.is_none() && self.file.is_stored(self.losses_before)
+        let ignored = if state.continues() {
+            state.reported_by_sync
+        } else {
+            self.losses_before
+        };
+        self.may_write && state.refusal.is_none() && self.file.is_stored(ignored)
     }
 
     /// Records whether a crash would lose writes, unless an edit has just recorded that it would.
@@ -315,9 +329,12 @@ impl Handle {
 
     fn record(&self, state: &State) {
         let Some(number) = state.number else { return };
+        let has_reported_loss = state.reported_by_sync > self.losses_before;
         let saved = SavedHandle {
             node: self.file.node.0,
-            flags: self.flags.bits() | if state.is_all_stored { ALL_STORED } else { 0 },
+            flags: self.flags.bits()
+                | if state.is_all_stored { ALL_STORED } else { 0 }
+                | if has_reported_loss { REPORTED_LOSS } else { 0 },
             user: self.user,
             file: self.file.known(),
         };
@@ -357,6 +374,7 @@ impl Handle {
             refusal: (handle.may_write && flags.contains(OFlag::O_TRUNC)).then_some(Errno::EIO as i32),
             ..ParkedHandle::default()
         });
+        handle.flags |= OFlag::from_bits_retain(saved.flags & REPORTED_LOSS);
         handle.losses_before = parked.losses_before;
         handle.set_closed(parked.is_closed);
         *handle.state.get_mut() = State {

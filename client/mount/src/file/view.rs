@@ -49,6 +49,8 @@ pub(super) struct View {
     pub(super) has_shrunk: bool,
     /// Whether it has become longer than the kernel knows, whose last page of it ends in zeros.
     pub(super) has_grown: bool,
+    /// Whether another client has changed the file while it was open.
+    pub(super) is_contended: bool,
     /// The length at the time when pages were last dropped, until the kernel asks for attributes.
     untold: Option<u64>,
     /// Batches that the masters may have committed without this mount knowing.
@@ -88,6 +90,7 @@ impl View {
             in_flight: 0,
             has_shrunk: false,
             has_grown: false,
+            is_contended: false,
             untold: None,
             hole_bytes: known.hole_bytes(),
             missed: None,
@@ -133,7 +136,9 @@ impl View {
     /// So a file that grows under several readers gets a notice, and the next read gets the length of that moment.
     pub(super) fn length_without_notice(&mut self, has_several_readers: bool, is_for_read: bool) -> Option<u64> {
         let untold = self.untold.take();
-        if self.has_shrunk || (self.has_grown && !has_several_readers) {
+        // The kernel may have its length from a lookup before the file was opened.
+        let is_emptied = self.length() == 0 && self.told_length > 0 && self.stale_from.is_some();
+        if self.has_shrunk || is_emptied || (self.has_grown && !has_several_readers) {
             (self.has_shrunk, self.has_grown) = (false, false);
             return Some(self.length());
         }
@@ -387,7 +392,7 @@ impl View {
         let without_own = self.known.generation.wrapping_sub(self.in_flight);
         let has_other_changes = without_own != self.pages && !is_older(without_own, self.pages);
         if has_other_changes {
-            self.pages = without_own;
+            (self.pages, self.is_contended) = (without_own, true);
         }
         if has_other_changes || self.length() != length {
             self.stale_from = Some(0);
@@ -511,6 +516,7 @@ mod tests {
     fn the_kernel_gets_no_notice_while_it_may_have_missed_a_truncation() {
         let mut view = View::new(file(1, 0), Instant::now(), None);
         view.looked_up(9);
+        assert_eq!(view.length_without_notice(false, true), Some(0));
         let mut stat = view.shown(Node(2), Duration::from_secs(1));
         view.tell(&mut stat, true);
         assert!(stat.lifetime.is_zero() && !view.may_kernel_use_stale_pages());

@@ -67,7 +67,7 @@ impl Filesystem {
     }
 
     /// Brings the kernel's pages of a file that has just been opened up to date, and applies `O_TRUNC`.
-    async fn prepare(&self, handle: Handle, flags: OFlag, drops_privileges: bool) -> Result<Handle> {
+    async fn prepare(&self, mut handle: Handle, flags: OFlag, drops_privileges: bool) -> Result<Handle> {
         if handle.file.is_length_uncertain() {
             // A failure is reported to the writers.
             let _ = handle.file.flush().await;
@@ -77,7 +77,7 @@ impl Filesystem {
         if flags.contains(OFlag::O_TRUNC) {
             match self.truncate_at_open(&handle, drops_privileges).await {
                 // Another client has removed the file. The writes through this handle report that.
-                Err(Errno::ESTALE) => {}
+                Err(Errno::ESTALE) => handle.miss_truncation(),
                 truncated => truncated?,
             }
         }

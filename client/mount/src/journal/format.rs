@@ -14,6 +14,8 @@ pub(super) const VERSION: u64 = 1;
 
 /// A bit of [`SavedHandle::flags`] that says that everything written through the handle is stored. Release 0.3.0 ignores it.
 pub(crate) const ALL_STORED: i32 = 1 << 30;
+/// Marks a handle that continues after `fsync` has reported a loss. Its `close` must still fail.
+pub(crate) const REPORTED_LOSS: i32 = 1 << 29;
 
 /// Stands for the users in [`Record::Locked`] if the handle has only shared locks. Release 0.3.0 takes it for a user.
 pub(crate) const ONLY_SHARED: u32 = u32::MAX - 1;
@@ -94,7 +96,7 @@ pub(crate) struct Saved {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SavedHandle {
     pub(crate) node: u64,
-    /// The flags of `open`, and [`ALL_STORED`]. Only release 0.3.0 includes `O_TRUNC`, which it may still have buffered.
+    /// The flags of `open`, [`ALL_STORED`] and [`REPORTED_LOSS`]. `O_TRUNC` means that the truncation may not be stored.
     pub(crate) flags: i32,
     pub(crate) user: u32,
     /// The file when it was opened. The masters may no longer find it.

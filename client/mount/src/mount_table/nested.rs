@@ -53,10 +53,9 @@ impl NestedMounts {
             let mut seen = HashSet::new();
             children(Path::new("/proc"))
                 .filter(|process| {
-                    process
-                        .join("ns/mnt")
-                        .read_link()
-                        .is_ok_and(|namespace| seen.insert(namespace))
+                    // A table lists only the mounts below the root of its process.
+                    let [namespace, root] = ["ns/mnt", "root"].map(|link| process.join(link).read_link().ok());
+                    namespace.is_some() && seen.insert((namespace, root))
                 })
                 .any(|process| read(&process, &device).contains(&wanted))
         };

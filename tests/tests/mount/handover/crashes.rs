@@ -53,6 +53,12 @@ fn readers_carry_on_and_writers_learn_of_their_loss() {
     writer.run("fsync(log)");
     // The append may have been on its way to the chunkserver.
     assert_eq!(kept.mount.run("gabion cat /d/log").replacen("lost ", "", 1), "one two");
+    // The log loses nothing in further crashes, but `close` still reports the first loss.
+    for _ in 0..2 {
+        kept.crash_and_restart();
+        writer.run("write(log, b'.'); fsync(log)");
+        writer.fails("close(dup(log))", "EIO");
+    }
     writer.run("Path('f').write_text('reopened')");
     assert_eq!(kept.mount.run("gabion cat /d/f"), "reopened");
 }
@@ -80,6 +86,24 @@ fn programs_that_have_lost_no_write_and_no_exclusive_lock_carry_on() {
     }
     program.run("for f in files: write(f, b'.'); close(f)");
     assert_eq!(kept.mount.run("gabion cat /u /log"), "xxx.xxx.");
+}
+
+#[test]
+fn no_append_follows_the_content_that_a_truncation_has_missed() {
+    needs_resend!();
+    let cluster = Cluster::plan().masters(1).start();
+    let mut kept = Kept::start(&cluster, &["--cache=0s"]);
+    let mut program = kept.program("Path('f').write_text('old'); found = open('f', O_PATH)");
+    kept.mount.run("gabion rm /f");
+    program.run("log = open(f'/proc/self/fd/{found}', O_WRONLY | O_TRUNC | O_APPEND)");
+    kept.mount.run("gabion trash restore /f");
+    program.fails("write(log, b'new')", "ESTALE");
+    kept.restart();
+    kept.crash_and_restart();
+    for _ in 0..2 {
+        program.fails("write(log, b'new')", "EIO");
+    }
+    assert_eq!(kept.mount.run("gabion cat /f"), "old");
 }
 
 #[test]

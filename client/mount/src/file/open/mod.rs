@@ -144,7 +144,6 @@ impl OpenFiles {
                 is_unlocated: view.stale_from.is_some(),
                 view,
                 reader: None,
-
                 anchor: None,
                 batch: None,
                 flights: VecDeque::new(),
@@ -184,7 +183,8 @@ impl Drop for OpenFile {
                 None => self.context.cache.forget_answer(self.node),
             }
             table.remove(&self.node);
-            if let Some(generation) = view.pages() {
+            // The pages of a contended file were probably dropped, so the next open must locate the content.
+            if let Some(generation) = view.pages().filter(|_| !view.is_contended) {
                 self.context.cache.keep_pages(self.node, generation);
             }
         }
