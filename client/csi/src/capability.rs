@@ -14,6 +14,8 @@ const ACCESS_ENTRY: &str = "access";
 const EXCLUSIVE: &str = "exclusive";
 /// As that entry, this says that the volume also has a mode that writes.
 const WRITABLE: &str = "writable";
+/// As that entry, this says that all nodes may read the volume, but only one may write it.
+const ONE_WRITER: &str = "one-writer";
 
 /// An access mode of CSI **[format]**.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,9 +111,14 @@ impl Access {
         self.exclusive || self.mode.is_single_node() && says(context, EXCLUSIVE)
     }
 
+    /// Returns whether a node must reserve the volume that has this `context` only in order to write.
+    pub(crate) fn admits_readers(&self, context: &Strings) -> bool {
+        !self.exclusive && self.mode != Mode::MULTI_NODE_MULTI_WRITER && says(context, ONE_WRITER)
+    }
+
     /// Returns the options with which to mount the volume that has this `context`.
     pub(crate) fn mount_options(mut self, context: &Strings) -> Vec<String> {
-        if self.mode.is_read_only() && !says(context, WRITABLE) {
+        if self.mode.is_read_only() && !says(context, WRITABLE) && !says(context, ONE_WRITER) {
             self.options.push(READ_ONLY.to_owned());
         }
         self.options
@@ -132,7 +139,9 @@ pub(crate) fn check_all(capabilities: &[VolumeCapability]) -> Result<Strings, St
     let readers = modes.iter().filter(|mode| mode.is_read_only()).count();
     let access = match modes.iter().all(|mode| mode.is_single_node()) {
         true => Some(EXCLUSIVE),
-        false => (1..modes.len()).contains(&readers).then_some(WRITABLE),
+        false if readers == 0 || readers == modes.len() => None,
+        false if modes.contains(&Mode::MULTI_NODE_MULTI_WRITER) => Some(WRITABLE),
+        false => Some(ONE_WRITER),
     };
     Ok(Strings::from_iter(
         access.map(|access| (ACCESS_ENTRY.to_owned(), access.to_owned())),

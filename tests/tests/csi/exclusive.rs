@@ -6,7 +6,7 @@ use gabion_tests::{DEADLINE, until};
 use serde_json::{Value, json};
 
 use super::api::Api;
-use super::driver::{Driver, READ_WRITE_MANY, READ_WRITE_ONCE, plan, with_key};
+use super::driver::{Driver, READ_ONLY_MANY, READ_WRITE_MANY, READ_WRITE_ONCE, plan, with_key};
 use super::node::{Volume, at, named_node};
 
 const UNSTAGE: &str = "Node/NodeUnstageVolume";
@@ -36,6 +36,15 @@ fn a_second_node_waits_for_the_first_unless_an_old_volume_has_not_opted_in() {
     let mixed = Volume::create(&controller, &api, "b", &[READ_WRITE_ONCE, READ_WRITE_MANY]);
     // A node that cannot mount the volume does not keep it.
     two.fails(&new.with("memory=1KiB").stage(&second), Code::Unavailable, "memory");
+    // A live mount cannot opt in.
+    one.ok(&old.stage(&first));
+    let opted_in = old.with("memory=128MiB,exclusive");
+    one.fails(
+        &opted_in.stage(&first),
+        Code::FailedPrecondition,
+        "access mode has changed",
+    );
+    one.ok(&at(UNSTAGE, &first));
     for (volume, is_exclusive) in [(new, true), (old.with("exclusive"), true), (old, false), (mixed, false)] {
         one.ok(&volume.stage(&first));
         if is_exclusive {
@@ -52,6 +61,46 @@ fn a_second_node_waits_for_the_first_unless_an_old_volume_has_not_opted_in() {
         two.ok(&volume.stage(&second));
         one.ok(&at(UNSTAGE, &first));
         two.ok(&at(UNSTAGE, &second));
+    }
+}
+
+#[test]
+fn a_volume_with_readers_on_all_nodes_has_writers_on_one() {
+    if !is_possible(&[]) {
+        return;
+    }
+    let (cluster, api) = (plan().chunkservers(0).start(), Api::start());
+    let controller = Driver::watchful_controller(&cluster, &api);
+    let [one, two] = ["one", "two"].map(|name| named_node(&cluster, name));
+    for (id, modes, is_lost) in [
+        ("b", [READ_WRITE_ONCE, READ_ONLY_MANY], false),
+        ("a", [READ_ONLY_MANY, READ_WRITE_ONCE], true),
+    ] {
+        let mut volume = Volume::create(&controller, &api, id, &modes);
+        let [first, second, writer, reader, successor] = [(); 5].map(|()| Mount::prepare(&cluster));
+        one.ok(&volume.stage(&first));
+        one.ok(&volume.publish(&first, &writer, false));
+        one.ok(&volume.stage(&first));
+        writer.run("mkdir a");
+        two.ok(&volume.stage(&second));
+        let write = volume.publish(&second, &successor, false);
+        two.fails(&write, Code::FailedPrecondition, "node one");
+        two.ok(&volume.publish(&second, &reader, true));
+        reader.run("test -d a; fails Read-only mkdir b");
+        two.ok(&at("Node/NodeUnpublishVolume", &reader));
+        if is_lost {
+            api.add_volume("a", "/kubernetes/a/data");
+            volume.key = next_key(&api, &volume.key);
+            std::fs::create_dir(writer.path().join("late")).unwrap_err();
+            two.fails(&write, Code::FailedPrecondition, "lost the volume");
+            two.ok(&at(UNSTAGE, &second));
+            two.ok(&volume.stage(&second));
+        } else {
+            one.ok(&at("Node/NodeUnpublishVolume", &writer));
+            one.ok(&at(UNSTAGE, &first));
+        }
+        two.ok(&write);
+        successor.run("rmdir a");
     }
 }
 

@@ -1,6 +1,7 @@
 //! The decisions of the chart's rollout that need no real pods.
 
-use gabion_client::{AdminState, Right};
+use gabion_client::{AdminState, KeyChange, Right};
+use gabion_tests::cluster::fs_path;
 use gabion_tests::process::Process;
 use gabion_tests::{Cluster, DEADLINE, until};
 use serde_json::{Value, json};
@@ -98,4 +99,25 @@ fn a_rollout_grants_without_waiting_for_pods_and_ends_the_maintenance_of_its_pre
     assert!(servers.iter().all(|server| server.condition == AdminState::InService));
     cluster.gabion().args(["ls", "/s3"]).run().fails(6, &[]);
     assert!(actor.wait(DEADLINE).success());
+}
+
+#[test]
+fn only_a_new_release_confines_the_keys_again() {
+    let (cluster, api) = (plan().chunkservers(0).start(), Api::start());
+    let operator = client(&cluster, "operator.key").operator();
+    api.set("configmaps/state", json!({}));
+    for (checksum, grants) in [("1", true), ("1", false), ("2", true)] {
+        for component in ["master", "chunkserver"] {
+            let metadata = json!({ "annotations": { "checksum/release": checksum } });
+            let set = json!({ "metadata": metadata, "spec": { "replicas": 0 } });
+            api.set(&format!("statefulsets/g-{component}"), set);
+            set_pods(&api, component, &[]);
+        }
+        let options = format!("--state=state --confine-keys --gateway-root=/s3 --checksum={checksum}");
+        assert!(rollout(&cluster, &api, &options).wait(DEADLINE).success());
+        let (names, path) = (vec!["gateway".to_owned()], fs_path("/s3"));
+        let withdrawal = operator.change_keys(KeyChange::Withdraw { names, path }, true);
+        let changes = cluster.runtime().block_on(withdrawal).unwrap().changes;
+        assert_eq!(!changes.is_empty(), grants, "{checksum}");
+    }
 }

@@ -158,6 +158,11 @@ fn a_deletion_that_would_leave_the_data_fails() {
     api.add_volume("a", "/former/a/data");
     driver.ok(&create("b", 1));
     run("snapshot create /kubernetes/b/data@manual");
+    let key = api.key("b").unwrap();
+    let list = || with_key(&cluster, &key).args(["ls", "/kubernetes/b/data"]).run();
+    list().ok();
+    driver.fails(&delete("b"), Code::FailedPrecondition, "data@manual");
+    list().fails(6, &[]);
     for (id, words, remedy) in [
         ("a@s", "driver.root", "snapshot rm /former/a/data@s"),
         ("a", "driver.root", "rm -r /former/a"),

@@ -14,18 +14,18 @@ impl Controller {
         let Some(mut record) = self.record(&id).await? else {
             return self.require_gone(&id).await;
         };
-        // Kubernetes would never ask to delete such a snapshot, so the volume would stay for ever.
         let snapshots = self.snapshots_of(&id).await?;
-        if let Some(SnapshotInfo { directory, name, .. }) =
-            snapshots.iter().find(|found| !record.owns_snapshot(&found.name))
-        {
+        let foreign = snapshots.iter().find(|found| !record.owns_snapshot(&found.name));
+        record.state = State::Deleted;
+        self.store(&id, &record).await?;
+        self.clean_up(&id, record).await?;
+        // Kubernetes would never ask to delete such a snapshot, so the volume would stay for ever.
+        if let Some(SnapshotInfo { directory, name, .. }) = foreign {
             return Err(Code::FailedPrecondition.because(format!(
                 "the snapshot {directory}@{name} is not a VolumeSnapshot; remove it and any schedule with `gabion snapshot`"
             )));
         }
-        record.state = State::Deleted;
-        self.store(&id, &record).await?;
-        self.clean_up(&id, record).await
+        Ok(())
     }
 
     /// Succeeds if a volume without a record has no data either.

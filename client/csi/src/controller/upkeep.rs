@@ -43,7 +43,8 @@ impl Controller {
             let key = secrets.get(id).and_then(|secret| secret_entry(secret, KEY_ENTRY));
             let key = key.and_then(|key| KeyFile::from_text(&key).ok());
             let key_name = key.as_ref().map(name_of);
-            let is_single_node = matches!(text(&spec["accessModes"][0]), "ReadWriteOnce" | "ReadWriteOncePod");
+            let is_single_node =
+                elements(&spec["accessModes"]).any(|mode| matches!(text(mode), "ReadWriteOnce" | "ReadWriteOncePod"));
             if (is_single_node || key.is_none())
                 && let Err(error) = self.check_volume(id, key_name).await
             {

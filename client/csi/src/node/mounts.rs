@@ -59,7 +59,7 @@ impl Mounts {
         self.busy.enter(&mount_point.to_string_lossy())
     }
 
-    pub(super) async fn stage(&self, staged: &Staged, key: &str) -> Result<(), Status> {
+    pub(super) async fn stage(&self, mut staged: Staged, key: &str) -> Result<(), Status> {
         let point = &staged.mount_point;
         let _turn = self.turn(point)?;
         if binds::mounted_at(point)?.is_none() {
@@ -73,25 +73,37 @@ impl Mounts {
                 return Err(Code::AlreadyExists.because(message));
             }
             // A fenced mount must never get the new key, because its programs would continue from an outdated state.
-            if old.reservation.is_some() && old.reservation != staged.reservation {
+            // A mount without a reservation must not get one either, because it would look fenced if another node has it.
+            if old.reservation != staged.reservation {
                 let message = "the volume's key or access mode has changed since this node mounted it";
                 return Err(Code::FailedPrecondition.because(format!("{message}; {REMOUNT_ADVICE}")));
             }
+            staged.only_reads = old.only_reads;
         }
-        self.records.store(staged, key)?;
-        let started = self.start(staged).await;
+        self.records.store(&staged, key)?;
+        let started = self.start(&staged).await;
         // The kubelet does not unstage a volume after every failure.
         if started.is_err() && binds::mounted_at(point)?.is_none() {
-            self.forget(point, self.reservation(staged).await?).await?;
+            self.forget(point, self.reservation(&staged).await?).await?;
         }
         started
     }
 
     async fn start(&self, staged: &Staged) -> Result<(), Status> {
-        if let Some(reservation) = self.reservation(staged).await? {
+        if !staged.only_reads
+            && let Some(reservation) = self.reservation(staged).await?
+        {
             reservation.take(&self.owner).await?;
         }
         self.process(staged, Duration::ZERO)?.serving().await
+    }
+
+    /// Reserves a volume that this node has only read so far.
+    pub(super) async fn become_writer(&self, mut staged: Staged) -> Result<(), Status> {
+        let _turn = self.turn(&staged.mount_point)?;
+        staged.only_reads = false;
+        self.start(&staged).await?;
+        self.records.update(&staged)
     }
 
     /// Returns the reservation that `staged` needs, as seen with the key that it was staged with.
@@ -108,8 +120,11 @@ impl Mounts {
         Ok(Some(Reservation { client, directory, id }))
     }
 
-    async fn has_lost(&self, reservation: Option<&Reservation>) -> Result<bool, Status> {
+    async fn has_lost(&self, reservation: Option<&Reservation>, only_reads: bool) -> Result<bool, Status> {
         match reservation {
+            Some(reservation) if only_reads => {
+                Ok(reservation.read().await.is_err_and(|status| status.is_out_of_reach()))
+            }
             Some(reservation) => Ok(!reservation.is_held_by(&self.owner).await?),
             None => Ok(false),
         }
@@ -119,7 +134,8 @@ impl Mounts {
     pub(super) async fn staged(&self, point: &Path) -> Result<Staged, Status> {
         let missing = || Code::FailedPrecondition.because(format!("no volume is staged at {}", point.display()));
         let staged = self.records.load(point)?.ok_or_else(missing)?;
-        if self.has_lost(self.reservation(&staged).await?.as_ref()).await? {
+        let reservation = self.reservation(&staged).await?;
+        if self.has_lost(reservation.as_ref(), staged.only_reads).await? {
             return Err(Code::FailedPrecondition.because(format!("this node has lost the volume; {REMOUNT_ADVICE}")));
         }
         self.process(&staged, Duration::ZERO)?.serving().await?;
@@ -130,11 +146,11 @@ impl Mounts {
     pub(super) async fn unstage(&self, point: &Path) -> Result<(), Status> {
         let _turn = self.turn(point)?;
         // An unreadable record must not keep the volume mounted.
-        let reservation = match self.records.load(point) {
-            Ok(Some(staged)) => self.reservation(&staged).await?,
-            Ok(None) | Err(_) => None,
+        let (reservation, only_reads) = match self.records.load(point) {
+            Ok(Some(staged)) => (self.reservation(&staged).await?, staged.only_reads),
+            Ok(None) | Err(_) => (None, false),
         };
-        let is_fenced = self.has_lost(reservation.as_ref()).await?;
+        let is_fenced = self.has_lost(reservation.as_ref(), only_reads).await?;
         match self.last_process(point) {
             // Unlike a plain unmount, this fails if changes have not been stored yet.
             Some(process) if process.is_serving() && !is_fenced => {

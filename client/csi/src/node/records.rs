@@ -18,9 +18,12 @@ pub(super) struct Staged {
     /// The directory on the cluster.
     pub(super) directory: String,
     pub(super) options: Vec<String>,
-    /// The id of the volume's reservation, if only one node may use it.
+    /// The id of the volume's reservation, if only one node may write it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) reservation: Option<String>,
+    /// Whether the node does without that reservation, because it has published the volume only for reading.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) only_reads: bool,
 }
 
 /// How a volume was published, stored as JSON **[format]**. The mount table cannot tell a successor that, because a remount does
@@ -49,6 +52,10 @@ impl Records {
     pub(super) fn store(&self, staged: &Staged, key: &str) -> Result<(), Status> {
         let key_file = self.key_file(&staged.mount_point);
         durable::replace_file(&key_file, key.as_bytes(), 0o600).map_err(cannot("write", &key_file))?;
+        self.update(staged)
+    }
+
+    pub(super) fn update(&self, staged: &Staged) -> Result<(), Status> {
         write(&self.file(&staged.mount_point, "json"), staged)
     }
 

@@ -88,13 +88,15 @@ impl Node {
         let key =
             KeyFile::from_text(key).map_err(|why| invalid(&format!("cannot use the key in the Secret: {why}")))?;
         let reservation = Reservation::id_for(&request.volume_id, name_of(&key));
+        let only_reads = access.admits_readers(&request.volume_context);
         let staged = Staged {
             mount_point,
             directory: FsPath::parse(directory)?.as_str().to_owned(),
-            reservation: access.is_exclusive(&request.volume_context).then_some(reservation),
+            reservation: (only_reads || access.is_exclusive(&request.volume_context)).then_some(reservation),
+            only_reads,
             options: access.mount_options(&request.volume_context),
         };
-        Box::pin(self.mounts.stage(&staged, &key.to_text())).await
+        Box::pin(self.mounts.stage(staged, &key.to_text())).await
     }
 
     async fn publish(&self, request: NodePublishVolumeRequest) -> Result<(), Status> {
@@ -109,6 +111,9 @@ impl Node {
             .then(|| self.busy.enter(&staging.to_string_lossy()));
         let _volume_turn = only_target.transpose()?;
         let (staged, records) = (self.mounts.staged(&staging).await?, self.mounts.records.clone());
+        if staged.only_reads && !request.readonly && !access.has_read_only_option() {
+            Box::pin(self.mounts.become_writer(staged.clone())).await?;
+        }
         let published = Published {
             staging,
             access,

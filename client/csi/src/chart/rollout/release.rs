@@ -14,7 +14,7 @@ pub(super) struct Release {
     release: String,
     /// Wait until the workloads have this text in their annotation checksum/release
     #[arg(long, value_name = "TEXT")]
-    checksum: Option<String>,
+    pub(super) checksum: Option<String>,
     /// Change nothing, and only wait for another rollout to finish
     #[arg(long)]
     pub(super) observe: bool,

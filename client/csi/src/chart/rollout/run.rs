@@ -52,7 +52,15 @@ pub(crate) async fn run(arguments: RolloutArguments, client: Option<Client>) -> 
         Ok(())
     };
     let mut confine_keys = async || match client.filter(|_| arguments.confine_keys) {
-        Some(client) => grants::advance(client, arguments.gateway_root.as_ref(), release.observe).await,
+        Some(client) => {
+            grants::advance(
+                client,
+                arguments.gateway_root.as_ref(),
+                release,
+                arguments.state.as_deref(),
+            )
+            .await
+        }
         None => Ok(()),
     };
     // Neither may wait for the other: the grants need working masters, and the gateway needs its grant during a long rollout.
