@@ -5,7 +5,7 @@
 # need_https_tools: openssl, which creates certificates, and curl.
 # need_manual_tools DIR: mdBook, which builds the manual's site, and lychee, which checks its links.
 #   It sets `mdbook` and `lychee` to their paths, and fails if one is missing.
-# need_mount_tools DIR: the programs that tests run in a mount; for the full sizes, it installs fsx, pjdfstest and uv in DIR.
+# need_mount_tools: the programs that tests run in a mount.
 # need_fault_tools: what the fault tests use (network namespaces, packet filter, small file systems, failing system
 # calls, wrong clocks); they skip loudly without it.
 
@@ -98,7 +98,10 @@ need_mount_tools() {
     'python3 rsync sqlite3 vim make' 'python3 rsync sqlite vim make' 'python rsync sqlite vim make' \
     'python3 rsync sqlite3 vim make' 'python3 rsync sqlite vim make' \
     || say "note: python3, rsync, sqlite3, vim or make is missing; the tests that need them will be skipped"
-  [ -n "${GABION_TEST_LONG:-}" ] || return 0
+}
+
+# need_mount_exercisers DIR: installs the programs of the mount's long tests into DIR, unless the machine has them.
+need_mount_exercisers() {
   install_once "$1/uv" python uv==0.13.15
   export PATH=$PATH:$1/bin:$1/uv/python/bin
   if have fsx && have pjdfstest; then return; fi

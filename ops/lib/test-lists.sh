@@ -37,14 +37,17 @@ choose_system_tests() {
     matches+=$'\n' extras+=$'\n'$suite$'\n'
   done
   long=$(listed long <<<"$known")
-  [ -n "${GABION_TEST_LONG:-}" ] || matches=$(except "$long" <<<"$matches")
+  if [ -z "${GABION_TEST_LONG:-}" ]; then
+    [ $# -eq 0 ] || among "$long" <<<"$matches" | except "$extras" | sed 's/^/note: runs only with --long: /' >&2
+    matches=$(except "$long" <<<"$matches")
+  fi
   selected=$(among "$matches"$'\n'"$extras" <<<"$known")
   alone=$long$'\n'$(listed real-time <<<"$known")
   mapfile -t crowded < <(except "$alone" <<<"$selected" | grep .)
   mapfile -t uncrowded < <(among "$alone" <<<"$selected")
 }
 
-# The reasons on the long list that make ops/test build or install something.
+# The reasons on the long list that select the tests of `upgrade` and `s3_clients`.
 needs_releases='needs the released programs'
 needs_s3_clients='needs the recent S3 clients'
 

@@ -39,7 +39,7 @@ conclude() {
   skips=$(grep -ac '^skipped: ' "$log" || true)
   passed=$((passed > skips ? passed - skips : 0))
   [ "$failed" -gt 0 ] || failed=$(failed_steps)
-  [ $((passed + failed + skips)) -gt 0 ] || { say "no test has run; those in tests/lists/long.txt need --long"; failed=1; }
+  [ $((passed + failed)) -gt 0 ] || { say "no test has run"; failed=1; }
   echo "$passed passed, $failed failed, $((skips + ignored)) skipped"
   exit $((failed > 0))
 }
