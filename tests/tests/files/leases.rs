@@ -170,6 +170,22 @@ fn a_lease_is_kept_by_who_works_ends_by_time_and_is_lost_for_good() {
 }
 
 #[test]
+fn an_append_that_has_lost_its_lease_reports_a_partial_result() {
+    let cluster = Cluster::borrowed();
+    let client = cluster.runtime().block_on(connect(&cluster.access()));
+    let mut writer = Writer::start(&cluster, "/log", 1);
+    let file = cluster.runtime().block_on(client.open_file(&fs_path("/log"))).unwrap();
+    writer.process.signal(Signal::STOP);
+    until("the lease ends", DEADLINE, || {
+        cluster.runtime().block_on(file.append(OTHER)).ok()
+    });
+    writer.process.signal(Signal::CONT);
+    writer.process.wait().fails(8, &["/log", "the write lease expired"]);
+    let whole = cluster.runtime().block_on(get(&client, "/log")).unwrap();
+    assert!(whole.ends_with(OTHER), "the file changed after the lease was lost");
+}
+
+#[test]
 fn an_exclusive_append_keeps_others_out_until_its_input_ends() {
     let cluster = Cluster::borrowed();
     let line = ["append", "--create", "--exclusive", "-", "/log"];

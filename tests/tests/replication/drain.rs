@@ -282,6 +282,19 @@ fn maintenance_holds_repair_back_and_ends() {
     cluster.assert_clean();
 }
 
+#[test]
+fn maintenance_of_the_last_holder_needs_force_and_is_listed() {
+    let cluster = Cluster::plan().masters(1).start();
+    cluster.gabion().args(["upload", "-", "/file"]).run_with(b"x").ok();
+    cluster.begin_maintenance(&["c2", "c3"]);
+    let begin = || server(&cluster, ["maintenance", "c1", "--for", "10m", "--apply"]);
+    let refused = begin().run();
+    assert!(refused.stderr.contains("only readable replica"), "{refused}");
+    assert_eq!(condition(&cluster, "c1").unwrap(), "in-service");
+    begin().arg("--force").run().ok();
+    assert_eq!(condition(&cluster, "c1").unwrap(), "maintenance");
+}
+
 /// The drain needs c4, which is stopped, so the waiting command is certain to see the leader die in the middle of it.
 #[test]
 fn waiting_for_a_drain_survives_the_leader_and_names_obstacles() {
