@@ -23,7 +23,7 @@ const SHORT_STALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The health of a test cluster must not depend on how full the machine's disk is.
 const NO_SPACE_WARNING: &str = "[health]\nfree_percent = 0";
 
-/// The variable that names the TLS mode of test clusters. It is `require` by default, as in a new cluster.
+/// The variable that names the TLS mode of test clusters. It is `require` by default.
 const TLS_VARIABLE: &str = "GABION_TEST_TLS";
 
 /// `ops/test` sets this variable while it runs several tests on each core.

@@ -169,7 +169,7 @@ fn a_released_gateway_allows_no_more_and_leaves_no_settings_behind() {
     let Some(programs) = FBA1805.programs() else {
         return;
     };
-    let cluster = Cluster::borrowed();
+    let cluster = Cluster::plan().masters(1).plain().start();
     let s3 = Gateway::start(&cluster, &OPEN);
     let old = Gateway::start_program(&cluster, &programs.join("gabion-s3"), &[]);
     s3.create_bucket("data");
