@@ -4,7 +4,7 @@
 const MASTER_SETTINGS: &[&str] = &[
     "reserve=4MiB",
     "cluster.chunk_size=1MiB",
-    "cluster.tls=off",
+    "cluster.tls=require",
     "timing.lost=5s",
     "timing.token=10s",
     "repair.urgent=1s",

@@ -101,10 +101,9 @@ pub(super) async fn replicas_move_between_disks_only_while_rebalancing_runs() {
     fill_disks(second, 0);
     let files = fill(1).await;
     disk::set_faults(second, disk::Faults::default());
-    let before = on_second();
     sleep(SEVERAL_ROUNDS).await;
-    assert_eq!(on_second(), before, "rebalancing is stopped");
+    assert_eq!(on_second(), 0, "rebalancing is stopped");
     operator().start_balance().await.expect("the masters answer");
-    run::until("a replica moves", SEVERAL_ROUNDS, async || on_second() > before).await;
+    run::until("a replica moves", SEVERAL_ROUNDS, async || on_second() > 0).await;
     assert_intact(&files).await;
 }

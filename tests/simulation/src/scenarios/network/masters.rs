@@ -114,7 +114,7 @@ pub(super) async fn only_the_majority_works_when_the_network_splits() {
 }
 
 pub(super) async fn a_new_client_finds_the_leader_and_reports_truthfully_what_it_cannot_reach() {
-    form::<3>(&["cluster.tls=require"]).await;
+    form::<3>(&[]).await;
     let machine = Machine::start("u1").await;
     // Each attempt to connect is answered only after the next one has begun.
     move_away(machine.host, &all_hosts());

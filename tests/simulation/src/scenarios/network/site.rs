@@ -30,12 +30,7 @@ const OF_NETWORK: [&str; 5] = [
 /// The findings about a process that does not respond.
 const OF_PROCESS: [&str; 4] = ["MASTER_DOWN", "SERVER_SUSPECT", "SERVER_LOST", "ADDRESS_UNREACHABLE"];
 /// Rare heartbeats are cheaper to simulate. No chunkserver is lost, so repair cannot hide a missing replica.
-const SETTINGS: &[&str] = &[
-    "cluster.tls=require",
-    "raft.heartbeat=500ms",
-    "timing.suspect=8s",
-    "timing.lost=10m",
-];
+const SETTINGS: &[&str] = &["raft.heartbeat=500ms", "timing.suspect=8s", "timing.lost=10m"];
 const PAUSE: Duration = Duration::from_secs(2);
 const RECORD_BYTES: usize = 3000;
 
