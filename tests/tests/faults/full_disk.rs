@@ -3,9 +3,11 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
+use std::path::Path;
+
 use gabion_protocol::messages::master::ServerInfo;
 use gabion_tests::cluster::Cluster;
-use gabion_tests::command::left_in;
+use gabion_tests::command::{Tool, left_in};
 use gabion_tests::disk::SmallDisk;
 use gabion_tests::files::assert_right;
 use gabion_tests::load::Load;
@@ -316,7 +318,17 @@ fn masters_go_on_after_the_end_of_their_quota() {
     if let Some(why) = syscalls::missing() {
         return skip("masters_go_on_after_the_end_of_their_quota", &why);
     }
-    let mut cluster = Cluster::plan().start();
+    let mut cluster = Cluster::plan().prepare();
+    // The program of m1 is removed while it runs, as in a package upgrade.
+    let old_package = tempfile::tempdir().unwrap();
+    let copy = Tool::new(Path::new("cp")).arg(cluster.program("gabion-master"));
+    copy.arg(old_package.path()).run().ok();
+    cluster.use_programs(Some(old_package.path()));
+    cluster.start("m1");
+    cluster.use_programs(None);
+    cluster.start_all();
+    cluster.wait_ready();
+    drop(old_package);
     let load = Load::start(&cluster, 4);
     load.await_progress(20, DEADLINE);
     let failing = cluster.masters().into_iter().map(|name| {

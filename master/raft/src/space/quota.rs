@@ -77,10 +77,9 @@ pub(super) fn begin_anew(dir: &Path, bytes: u64) -> Error {
 fn replace_process() -> Error {
     use std::os::unix::process::CommandExt as _;
 
-    let program = match std::env::current_exe() {
-        Ok(program) => program,
-        Err(error) => return error,
-    };
+    // A package upgrade removes the file of the running program. The link in /proc still works then, but renames the process.
+    let installed = std::env::current_exe().ok().filter(|program| program.exists());
+    let program = installed.unwrap_or_else(|| "/proc/self/exe".into());
     let mut arguments = std::env::args_os();
     let mut command = std::process::Command::new(program);
     if let Some(name) = arguments.next() {
