@@ -66,6 +66,8 @@ pub use host::encryption;
 #[doc(hidden)]
 pub use host::https;
 #[doc(hidden)]
+pub use host::processor;
+#[doc(hidden)]
 pub use host::settings;
 pub use host::{
     config, durable, http_port, machine, mounts, output, process, reserve, service, setup, text_file, wal_tail,

@@ -3,6 +3,7 @@
 Call `connect` to get a `Client`. Its methods are named as in `os` and `shutil`, and `Client.aio` has them for asyncio.
 """
 
+from . import _processor  # noqa: F401 (it must run before the extension is imported)
 from ._aio import AsyncClient
 from ._client import Client, connect
 from ._errors import Error, OutcomeUnknownError, PreconditionError, TransferError, UnavailableError

@@ -23,6 +23,7 @@ mod convert;
 mod edit;
 mod finaliser;
 mod names;
+mod processor;
 mod read;
 mod runtime;
 mod transfer;

@@ -10,6 +10,7 @@
 //! | `https` | certificates and TLS handshakes for the status port and the S3 gateway |
 //! | [`process`] | the start of every server: logging, limits, panics, signals |
 //! | [`machine`] | the memory that a process may use |
+//! | `processor` | checks that the processor can run this build |
 //! | `logging` | writes the log, and summarises repeated warnings |
 //! | [`service`] | readiness and watchdog messages for a service manager |
 //! | [`output`] | writes data to standard output, and notes to standard error |
@@ -35,6 +36,9 @@ pub mod machine;
 pub mod mounts;
 pub mod output;
 pub mod process;
+// For Gabion's own programs: no part of the stable API.
+#[doc(hidden)]
+pub mod processor;
 pub mod reserve;
 pub mod service;
 // For Gabion's own programs: no part of the stable API.
