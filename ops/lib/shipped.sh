@@ -16,6 +16,10 @@ need_toolchain() {
   # The file `specs` would give every program an RPATH into the toolchain. Without libstdc++.so, the linker takes libstdc++.a.
   # The flag -static-libstdc++ has no effect here, because rustc names the library itself.
   rm -f "$toolchain/lib/gcc/$toolchain_triple"/*/{specs,libstdc++.so}
+  # Profilers and debuggers identify a program by its build ID, which this compiler does not add by default.
+  local gcc=$toolchain/bin/$toolchain_triple-gcc specs
+  specs=$("$gcc" -dumpspecs | sed '/^\*link:$/{n;s/^/--build-id /}')
+  printf '%s\n\n' "$specs" >"$(dirname "$("$gcc" -print-libgcc-file-name)")/specs"
 }
 
 use_toolchain() {

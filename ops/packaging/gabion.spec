@@ -27,11 +27,21 @@ ln -s ../bin/gabion-mount "%{buildroot}/usr/sbin/mount.gabion"
 ln -s ../bin/gabion-mount "%{buildroot}/usr/sbin/mount.fuse.gabion"
 
 %pre
-getent passwd gabion >/dev/null ||
-  useradd --system --user-group --home-dir /nonexistent --shell /usr/sbin/nologin --comment 'Gabion servers' gabion
+if ! getent passwd gabion >/dev/null; then
+  getent group gabion >/dev/null || groupadd --system gabion
+  useradd --system --gid gabion --home-dir /nonexistent --shell /usr/sbin/nologin --comment 'Gabion servers' gabion
+fi
+
+%post
+[ ! -d /run/systemd/system ] || systemctl daemon-reload || true
+[ "$1" = 1 ] || echo "Gabion servers keep running the previous version until you restart them." \
+  "Restart them one at a time; to see which one is next, run: gabion admin upgrade next"
 
 %preun
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then systemctl stop 'gabion-*.timer' 'gabion-*.service' || true; fi
+
+%postun
+[ ! -d /run/systemd/system ] || systemctl daemon-reload || true
 
 %files
 %dir /etc/gabion

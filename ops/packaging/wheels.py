@@ -93,6 +93,10 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as work:
         client = lay_out_client(build, Path(work, "client"))
         server = lay_out_server(build, Path(work, "server"), Distribution.at(client).version)
+        if not arguments.local:
+            licenses = subprocess.check_output(TOP / "ops/packaging/licenses")
+            for metadata in (client, server):
+                (metadata / "licenses/THIRD-PARTY-LICENSES").write_bytes(licenses)
         for wheel in (pack(client), pack(server)):
             if arguments.local:
                 shutil.move(wheel, output / wheel.name)
