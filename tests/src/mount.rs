@@ -68,8 +68,8 @@ pub fn has_kernel((major, minor): (u32, u32)) -> bool {
     has_it
 }
 
-/// A directory to mount at. When it is dropped, or its test takes too long, the mount is aborted, which frees every program
-/// that waits for it.
+/// A directory to mount at. When it is dropped, or its test starts no script for a long time, the mount is aborted. That frees
+/// every program that waits for it.
 #[derive(Debug)]
 pub struct Mount {
     access: Access,
@@ -89,10 +89,11 @@ impl Mount {
         for name in ["mounted", "local"] {
             std::fs::create_dir(top.path().join(name)).expect("a directory can be made");
         }
-        let (path, (alive, dropped)) = (top.path().join("mounted"), mpsc::channel());
+        let (path, (alive, progress)) = (top.path().join("mounted"), mpsc::channel());
         let watchdog = std::thread::spawn(move || {
-            if dropped.recv_timeout(seconds(scaled(600, 7200))) == Err(mpsc::RecvTimeoutError::Timeout) {
-                eprintln!("the test takes too long: aborting the mount at {}", path.display());
+            let mut signs = std::iter::repeat_with(|| progress.recv_timeout(seconds(scaled(600, 7200))));
+            if signs.find_map(Result::err) == Some(mpsc::RecvTimeoutError::Timeout) {
+                eprintln!("the test makes no progress: aborting the mount at {}", path.display());
             }
             // It fails if nothing is mounted.
             let _ = Command::new("umount")
@@ -218,6 +219,10 @@ impl Mount {
     }
 
     fn shell_within(&self, limit: u64, script: &str) -> Tool {
+        if let Some((alive, _)) = &self.watchdog {
+            // This fails if the mount has been aborted, which the script will show.
+            let _ = alive.send(());
+        }
         let functions = r#"
             fails() { local said; if said=$("${@:2}" 2>&1); then return 1; fi; [[ $said == *"$1"* ]]; }
             soon() { local - end=$((SECONDS + 120)); set +x; until eval "$1"; do ((SECONDS < end)); sleep 0.05; done; }
