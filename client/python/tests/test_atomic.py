@@ -313,23 +313,27 @@ def test_each_survivor_is_ended_separately(fs, root):
 
 
 @pytest.mark.parametrize("codec", [gzip, bz2, lzma])
-@pytest.mark.parametrize("buffering", [-1, 0])
-def test_a_failed_log_keeps_only_finished_streams(fs, root, codec, buffering):
-    content = bytes(2_500_000)
-    stream = codec.compress(content)
-    with pytest.raises(KeyError), fs.open(f"{root}/log", "ab", buffering) as log:
-        log.write(stream + stream[:20])
-        log.flush()
-        assert (fs.read_bytes(f"{root}/log"), log.tell()) == (stream, len(stream) + 20)
-        log.write(stream[20:] + stream[:-1])
+def test_a_failed_log_keeps_only_finished_streams(fs, root, codec):
+    stream = codec.compress(bytes(2_500_000))
+    with pytest.raises(KeyError), fs.open(f"{root}/log", "ab") as log:
+        log.write(stream * 2 + stream[:-1])
         raise KeyError
     assert fs.read_bytes(f"{root}/log") == stream * 2
 
 
-def test_a_log_flushes_text_that_only_starts_like_a_stream(fs, path):
-    with fs.open(path, "a") as log:
-        print("BZh is text", file=log, flush=True)
-        assert fs.read_text(path) == "goodBZh is text\n"
+def test_a_flush_stores_an_unfinished_stream(fs, root):
+    with fs.open(f"{root}/log", "ab") as log, gzip.open(log, "wb") as stream:
+        stream.write(b"durable")
+        stream.flush()
+        with gzip.open(fs.open(f"{root}/log", "rb")) as stored:
+            assert stored.read1() == b"durable"
+
+
+def test_a_failed_log_keeps_text_that_only_starts_like_a_stream(fs, path):
+    with pytest.raises(KeyError), fs.open(path, "a") as log:
+        print("BZh is text", file=log)
+        raise KeyError
+    assert fs.read_text(path) == "goodBZh is text\n"
 
 
 def test_a_full_quota_keeps_the_accepted_lines(fs, root, path):

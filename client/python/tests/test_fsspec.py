@@ -356,10 +356,17 @@ def test_a_failed_append_leaves_a_compressed_log_readable(spec, fs, root, by_url
     assert stored == b"".join([b"first", *lines[:kept], b"third"])
 
 
-def test_another_appender_cannot_split_a_stream(fs, root):
-    with fsspec.open(f"gabion://{root}/log", "at", compression="gzip") as log:
-        print("mine", file=log, flush=True)
+def test_another_appender_cannot_split_a_stream(fs, root, monkeypatch):
+    write_trailer = gzip.GzipFile.close
+
+    def close(stream):
+        monkeypatch.undo()
         fs.append(f"{root}/log", gzip.compress(b"other\n"))
+        write_trailer(stream)
+
+    with fsspec.open(f"gabion://{root}/log", "at", compression="gzip") as log:
+        print("mine", file=log)
+        monkeypatch.setattr(gzip.GzipFile, "close", close)
     assert gzip.decompress(fs.read_bytes(f"{root}/log")) == b"other\nmine\n"
 
 

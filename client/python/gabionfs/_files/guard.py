@@ -65,6 +65,11 @@ def is_ending_block() -> bool:
     return any(frame.f_code.co_name in ("__exit__", "__aexit__") for frame in _callers())
 
 
+def is_fsspec_closing() -> bool:
+    """Return whether fsspec is closing a file. It flushes a compressor just before that writes its trailer."""
+    return any(frame.f_code.co_qualname == "OpenFile.close" for frame in _callers())
+
+
 def is_finalising() -> bool:
     """Return whether the caller works for a wrapper that is being collected."""
     return any(frame.f_code.co_name == "__del__" for frame in _callers())

@@ -10,7 +10,7 @@ from .._values import Entry
 from .._waiting import BLOCKING, Waiter, run
 from . import CLOSED, seek_target
 from .attempt import Attempt
-from .guard import Guard, is_daemon, is_ending_block, is_finalising
+from .guard import Guard, is_daemon, is_ending_block, is_finalising, is_fsspec_closing
 
 _log = logging.getLogger("gabionfs")
 
@@ -113,7 +113,7 @@ class Output:
 
     async def flush(self) -> None:
         self._begin_change()
-        await self._flush_finished()
+        await (self._flush_finished() if is_fsspec_closing() else self._flush())
         self._end_change()
 
     async def truncate(self, size: int) -> None:
