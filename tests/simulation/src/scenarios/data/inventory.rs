@@ -149,7 +149,7 @@ pub(super) async fn outdated_masters_delete_nothing_that_they_have_forgotten() {
 
 /// When the lost server returns, the rows show four replicas of each chunk, but its old disk lacks some of them.
 pub(super) async fn no_replica_is_dropped_for_one_that_an_old_disk_lacks() {
-    let [c1, _, _, _] = form_from(
+    let [c1, _, _, c4] = form_from(
         Shape {
             racks: 1,
             ..one_master()
@@ -168,9 +168,12 @@ pub(super) async fn no_replica_is_dropped_for_one_that_an_old_disk_lacks() {
     fill("/old", 8).await;
     let copy = stop_and_copy(c1).await;
     start_all().await;
+    // The client may avoid the server that has just restarted. Without a fourth server, repair then gives it the replicas.
+    begin_maintenance(&[c4]).await;
     let new = fill("/new", 8).await;
     let chunks = join_all(new.iter().map(File::chunks)).await.concat();
     await_exact_replicas().await;
+    end_maintenance(&[c4]).await;
     let before = Rows::read().await;
     roll_back(c1, &copy);
     await_redundancy().await;
