@@ -14,7 +14,8 @@
 //!
 //! | module | task |
 //! |---|---|
-//! | [`program`] | the command line, signals, going into the background, and the watcher |
+//! | [`program`] | the command line, signals, and going into the background |
+//! | [`watcher`] | ending a mount whose process was killed |
 //! | [`options`], [`serve`], [`mount_table`] | the options; the mount from its start to its end; what is mounted where |
 //! | [`session`], [`kernel`], [`device`] | the only modules that name `fuser`: requests of the kernel, notices to it, and resuming its connection |
 //! | [`handover`], [`keeper`], [`journal`] | restarts that programs survive |
@@ -64,6 +65,7 @@ mod space;
 mod threads;
 mod times;
 mod waiting;
+mod watcher;
 mod weighted_lru;
 mod whiteout;
 mod write_back;
@@ -71,4 +73,4 @@ mod write_back;
 pub use mount_table::{remount, unmount};
 pub use options::{KernelFlag, MountOptions};
 pub use program::{command, main};
-pub use serve::{Mount, Stop, mount};
+pub use serve::{Mount, Stop, mount, serve_device};

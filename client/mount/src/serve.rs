@@ -1,5 +1,6 @@
 //! The life of a mount: connect, mount, serve until it is unmounted or stopped, and store what is left.
 
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
@@ -22,16 +23,50 @@ use crate::keeper::Link;
 use crate::mount_table::{self, AbortSwitch, Announcer, Claim, OwnMount};
 use crate::options::{MEMORY_BYTES_MIN, MountOptions};
 use crate::session::Session;
+use crate::watcher::Watcher;
 
 /// Mounts a directory of the cluster, in place of a dead mount if there is one. Programs that use the mount wait until you call
 /// [`Mount::serve`].
 ///
 /// A mount has an async runtime of its own. Both functions block, so do not call them from an async task.
 ///
+/// The program `gabion-mount` should be in `PATH`. It runs as a small child process, which ends the mount if this process is killed.
+/// Without it, programs that use the mount may then hang until you mount or unmount again.
+///
 /// # Errors
 /// If the cluster cannot be reached, the directory does not exist, Gabion is already mounted there, or the kernel refuses.
 pub fn mount(options: MountOptions) -> Result<Mount, Failure> {
-    Connected::new(options, None)?.mount()
+    let mut mount = Connected::new(options, None)?.mount()?;
+    let (session, switch) = (mount.session, mount.switch.clone());
+    mount.session = Box::new(move || {
+        let watcher = Watcher::start("gabion-mount", switch.as_deref());
+        let ended = session();
+        if let Some(watcher) = watcher {
+            watcher.stop();
+        }
+        ended
+    });
+    Ok(mount)
+}
+
+/// Serves the FUSE connection of `device` until `stop` is cancelled, and then stores the buffered writes. It ignores the mount point.
+///
+/// This is for the simulation, which plays the kernel's part. It is not part of the stable interface.
+#[doc(hidden)]
+pub fn serve_device(options: MountOptions, device: OwnedFd, stop: &CancellationToken) -> Result<(), Failure> {
+    let Connected {
+        options,
+        filesystem,
+        runtime,
+        ..
+    } = Connected::start(options, None)?;
+    let session = Session::mount((&filesystem, runtime.handle()), &options, Some(device), false)
+        .map_err(|error| Failure::local("serve", "the FUSE device", &error))?;
+    runtime.spawn_blocking(session.run);
+    runtime.block_on(stop.cancelled());
+    let stored = runtime.block_on(filesystem.finish(std::future::pending()));
+    runtime.shutdown_background();
+    stored.map_err(|errno| Failure::local("store", "the remaining buffered writes", &errno.into()))
 }
 
 /// A request to end a mount. The mount stores its buffered writes first.
@@ -86,6 +121,11 @@ impl Connected {
                 .map_err(|error| Failure::local("mount at", options.mountpoint.display(), &error))?,
             None => mount_table::check(&options.mountpoint)?,
         };
+        Self::start(options, origin)
+    }
+
+    /// Connects to the cluster, and starts the background tasks.
+    fn start(mut options: MountOptions, origin: Option<&Origin>) -> Result<Self, Failure> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(process::byte_threads())
             .enable_all()

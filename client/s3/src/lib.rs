@@ -44,10 +44,15 @@ mod settings;
 mod signature;
 mod store;
 
+use std::io;
 use std::process::ExitCode;
 
 use clap::Parser as _;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
+use gabion_client::Config;
 use gabion_client::terminal::Failure;
+use gabion_protocol::process;
 
 use command::args::{Arguments, Command};
 use command::{keys_command, serve_command};
@@ -61,13 +66,36 @@ pub fn command() -> clap::Command {
 
 /// Runs the command that the arguments of this process name, and returns the exit code of the process.
 pub fn main() -> ExitCode {
-    let Arguments { command, serve, common } = Arguments::parse();
+    let arguments = Arguments::parse();
+    if arguments.command.is_none() {
+        // Unlike in the servers, a panic does not abort the process: it costs one connection, and no state is left behind.
+        process::init_logging();
+    }
     // A thread for each core: unlike other clients, a gateway parses HTTP and verifies a signature for every request.
     let ended = tokio::runtime::Runtime::new()
         .map_err(|error| Failure::local("start", "the async runtime", &error))
-        .and_then(|runtime| match command {
-            Some(Command::Keys(keys)) => runtime.block_on(keys_command::run(&common, keys)),
-            None => runtime.block_on(serve_command::run(&common, serve)),
-        });
+        .and_then(|runtime| runtime.block_on(run(arguments, process::stop_requested().boxed())));
     ExitCode::from(ended.err().map_or(0, Failure::print))
+}
+
+/// Runs a command line against the cluster of `config`. A gateway serves until `stop` has completed.
+///
+/// This is for the simulation, whose hosts share one process. It is not part of the stable interface.
+#[doc(hidden)]
+pub fn run_command<'a>(
+    words: &[String],
+    config: Config,
+    stop: BoxFuture<'a, ()>,
+) -> LocalBoxFuture<'a, Result<(), Failure>> {
+    let mut arguments = Arguments::try_parse_from(words).expect("the command line is valid");
+    arguments.common.given_config = Some(config);
+    run(arguments, stop.map(Ok).boxed()).boxed_local()
+}
+
+async fn run(arguments: Arguments, stop: BoxFuture<'_, io::Result<()>>) -> Result<(), Failure> {
+    let Arguments { command, serve, common } = arguments;
+    match command {
+        Some(Command::Keys(keys)) => Box::pin(keys_command::run(&common, keys)).await,
+        None => Box::pin(serve_command::run(&common, serve, stop)).await,
+    }
 }

@@ -112,11 +112,17 @@ pub(crate) struct Common {
     /// Set to require to refuse connections to the cluster without TLS [env: GABION_TLS] [default: auto]
     #[arg(long, global = true, value_name = "auto|require")]
     tls: Option<gabion_client::ClientTls>,
+    /// Replaces the options that say how to reach the cluster.
+    #[arg(skip)]
+    pub(crate) given_config: Option<Config>,
 }
 
 impl Common {
     /// Returns the configuration of the client. Fails if masters or key are not named anywhere.
     pub(crate) fn config(&self) -> Result<Config, Error> {
+        if let Some(config) = &self.given_config {
+            return Ok(config.clone());
+        }
         Config::with_settings(Settings {
             masters: (!self.masters.is_empty()).then(|| self.masters.clone()),
             key_file: self.key_file.clone(),

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::TryStreamExt as _;
-use futures_util::future::try_join_all;
+use futures_util::future::{BoxFuture, try_join_all};
 use gabion_client::terminal::{Failure, Output};
 use gabion_client::{Client, Error, ErrorCode};
 use gabion_protocol::https::{self, Acceptor, CertificateFiles};
@@ -31,10 +31,8 @@ use crate::settings::{Settings, SettingsCache, Stored};
 use crate::store::removal::Removal;
 use crate::store::{self, Store, uploads};
 
-/// Serves until SIGTERM or SIGINT. Fails if the address is taken, or the cluster is unreachable or too old.
-pub(crate) async fn run(common: &Common, serve: Serve) -> Result<(), Failure> {
-    // Unlike in the servers, a panic does not abort the process: it costs one connection, and no state is left behind.
-    process::init_logging();
+/// Serves until `stop` has completed. Fails if the address is taken, or the cluster is unreachable or too old.
+pub(crate) async fn run(common: &Common, serve: Serve, stop: BoxFuture<'_, io::Result<()>>) -> Result<(), Failure> {
     let chosen_secret = match &serve.secret_file {
         Some(path) => Some(secrets::from_file(path)?),
         None => secrets::from_environment()?,
@@ -97,7 +95,7 @@ pub(crate) async fn run(common: &Common, serve: Serve) -> Result<(), Failure> {
     };
     let server = Server::new(dispatcher, tls, serve.client_timeout.0, budget.connections);
     gabion_protocol::service::notify_ready();
-    let stopped = server.run(listener, process::stop_requested()).await;
+    let stopped = server.run(listener, stop).await;
     stopped.map_err(|error| Failure::local("listen for", "signals", &error))
 }
 
