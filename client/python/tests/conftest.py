@@ -31,12 +31,12 @@ def pytest_terminal_summary(terminalreporter):
 @pytest.fixture(scope="session")
 def new_cluster():
     """Starts a cluster for a test that breaks it."""
-    return lambda **options: gabionfs.testing.cluster(settings=LONG_TIMEOUTS, **options)
+    return lambda **options: gabionfs.testing.cluster(settings=LONG_TIMEOUTS, tls=True, **options)
 
 
 @pytest.fixture(scope="session")
 def gabion_cluster(new_cluster):
-    with new_cluster(chunkservers=3, tls=True) as cluster:
+    with new_cluster(chunkservers=3) as cluster:
         yield cluster
 
 

@@ -11,7 +11,7 @@ SAMPLES = 2000
 
 @pytest.fixture
 def gabion_cluster(new_cluster):
-    with new_cluster(masters=3, chunkservers=4, tls=True) as cluster:
+    with new_cluster(masters=3, chunkservers=4) as cluster:
         yield cluster
 
 
