@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias
 
 from ._errors import build
+from ._exit import program
 from ._values import Entry
 
 LocalPath: TypeAlias = str | os.PathLike[str]
@@ -61,10 +62,15 @@ class TransferOptions:
 
 
 def remote(path: Path) -> str:
-    """Return a path in the cluster as text, without the scheme of a URL."""
+    """Return a path in the cluster as text, without the scheme of a URL.
+
+    Every operation passes its paths through here, so this also stores the closed files that it must be able to see.
+    """
     if not isinstance(path, str):
         path = path.path if isinstance(path, Entry) else os.fsdecode(path)
-    return utf8("/" + path.removeprefix(SCHEME).lstrip("/") if path.startswith(SCHEME) else path)
+    path = utf8("/" + path.removeprefix(SCHEME).lstrip("/") if path.startswith(SCHEME) else path)
+    program().store_closed(path)
+    return path
 
 
 def remote_file(path: Path) -> str:

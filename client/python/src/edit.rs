@@ -9,6 +9,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::call::{Call, Output, Setup};
 use crate::convert::Data;
+use crate::exit::{self, Verdict};
 use crate::runtime::Local;
 
 /// Returns an editor and the file's length. With `create`, a missing file is created.
@@ -76,6 +77,17 @@ impl Editor {
 
     fn quota_left(&self) -> PyResult<Call> {
         self.call(|file| async move { file.quota_left().await })
+    }
+
+    fn flush_at_exit(&self, rank: i64, path: String) -> PyResult<()> {
+        let editor = Arc::clone(self.0.get()?);
+        exit::postpone(rank, path, move |verdict| async move {
+            match verdict {
+                Verdict::Store => editor.lock_owned().await.flush().await,
+                Verdict::Discard => Ok(()),
+            }
+        });
+        Ok(())
     }
 
     fn flush(&self) -> PyResult<Call> {

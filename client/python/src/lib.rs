@@ -7,6 +7,8 @@
 //! | [`call`] | an operation in progress, and how its end reaches a thread or an event loop |
 //! | [`buffer`] | lends Python's memory to the runtime's threads |
 //! | [`finaliser`] | runs Python code when an object is freed |
+//! | [`exit`] | ends the last files when the exit status is known |
+//! | [`destination`] | the version and the quotas at the path of a new file |
 //! | [`convert`] | paths, entries and errors |
 //! | [`connection`] | settings, and the client |
 //! | [`names`], [`read`], [`write`](mod@write), [`edit`], [`transfer`] | the operations |
@@ -20,7 +22,9 @@ mod buffer;
 mod call;
 mod connection;
 mod convert;
+mod destination;
 mod edit;
+mod exit;
 mod finaliser;
 mod names;
 mod processor;
@@ -37,6 +41,8 @@ mod _native {
     use crate::connection::{Connection, Settings};
     #[pymodule_export]
     use crate::edit::Editor;
+    #[pymodule_export]
+    use crate::exit::{record_loss, settle, store_postponed, watch_exit};
     #[pymodule_export]
     use crate::finaliser::Finaliser;
     #[pymodule_export]

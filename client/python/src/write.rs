@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use gabion_client::buffered::Draft;
-use gabion_client::{ChangeOptions, Client, CreateOptions, Error, FsPath};
+use gabion_client::{ChangeOptions, Client, CreateOptions, Error, ErrorCode, FsPath, Precondition};
 use parking_lot::Mutex;
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
@@ -12,6 +13,8 @@ use tokio::task::JoinSet;
 use crate::buffer::{Lender, Loan};
 use crate::call::{Call, Meter, Output, Progress, Setup, task_failed};
 use crate::convert::{self, Data, Entry, Failure, Path};
+use crate::destination::{Destination, file_at};
+use crate::exit::{self, Verdict};
 use crate::runtime::Local;
 
 /// Python's memory is copied in steps that fit into the processor's cache.
@@ -43,11 +46,22 @@ impl Options {
 pub(crate) fn create(client: Client, path: FsPath, options: &Options) -> PyResult<Call> {
     let (options, change) = (options.file(), options.change()?);
     Call::start(async move {
-        let file = Draft::create(&client, &path, options).await?;
+        let is_conditional = !options.replace || change.precondition.is_some();
+        let (file, destination) = tokio::join!(
+            Box::pin(Draft::create(&client, &path, options)),
+            Box::pin(Destination::inspect(&client, &path))
+        );
+        let (file, destination) = (file?, destination?);
+        if !destination.may_have_quota {
+            file.skip_reservations();
+        }
         Ok(Writer {
             is_seekable: file.is_seekable(),
             file: Local::new(Arc::new(Mutex::new(Some(file)))),
+            client: Local::new(client),
             change,
+            is_conditional,
+            unchanged: destination.unchanged,
         })
     })
 }
@@ -149,11 +163,41 @@ impl Steps {
     }
 }
 
+/// Results in the new file, or in `None` if a newer file was kept instead.
+type Publication = BoxFuture<'static, Result<Option<Entry>, Error>>;
+
+async fn publish(file: Box<Draft>, change: ChangeOptions) -> Result<Option<Entry>, Error> {
+    Ok(Some(convert::entry(file.path().clone(), file.finish(change).await?)))
+}
+
+async fn publish_unless_superseded(
+    client: Client,
+    file: Box<Draft>,
+    unchanged: Option<Precondition>,
+) -> Result<Option<Entry>, Error> {
+    let path = file.path().clone();
+    if unchanged.is_none() && file_at(&client, &path).await?.is_some() {
+        return file.abort().await.map(|()| None);
+    }
+    match publish(file, unchanged.map(ChangeOptions::from).unwrap_or_default()).await {
+        // If no other file has taken the path, the data is lost rather than outdated.
+        Err(error) if error.code() == ErrorCode::PreconditionFailed => {
+            file_at(&client, &path).await?.map(|_| None).ok_or(error)
+        }
+        result => result,
+    }
+}
+
 /// A new file. Each call takes the file out and returns it only on success.
 #[pyclass(frozen)]
 pub(crate) struct Writer {
     file: Local<Arc<Mutex<Option<Box<Draft>>>>>,
+    client: Local<Client>,
     change: ChangeOptions,
+    /// Whether the program's own condition already protects a newer file.
+    is_conditional: bool,
+    /// See [`Destination::unchanged`].
+    unchanged: Option<Precondition>,
     #[pyo3(get)]
     is_seekable: bool,
 }
@@ -162,6 +206,24 @@ impl Writer {
     fn take(&self) -> PyResult<Box<Draft>> {
         let file = self.file.get()?.lock().take();
         file.ok_or_else(|| PyRuntimeError::new_err("an earlier write to this file has not completed"))
+    }
+
+    /// Returns the function that publishes the file. A forgotten file replaces only the version that it was opened over, or
+    /// `predecessor`, which an older file of this process has published since.
+    fn publisher(
+        &self,
+        is_forgotten: bool,
+        predecessor: Option<&str>,
+    ) -> PyResult<impl FnOnce(Box<Draft>) -> Publication + Send + use<>> {
+        let (client, change) = (self.client.get()?.clone(), self.change.clone());
+        let unchanged = convert::if_version(predecessor)?.precondition.or(self.unchanged);
+        let yields = is_forgotten && !self.is_conditional;
+        Ok(move |file: Box<Draft>| -> Publication {
+            match yields {
+                true => Box::pin(publish_unless_superseded(client, file, unchanged)),
+                false => Box::pin(publish(file, change)),
+            }
+        })
     }
 
     fn call<T: Output, F>(&self, setup: Setup, work: impl FnOnce(Box<Draft>) -> F) -> PyResult<Call>
@@ -212,9 +274,25 @@ impl Writer {
         })
     }
 
-    fn finish(&self) -> PyResult<Call> {
-        let (file, change) = (self.take()?, self.change.clone());
-        Call::start(async move { Ok(convert::entry(file.path().clone(), file.finish(change).await?)) })
+    fn finish(&self, is_forgotten: bool, predecessor: Option<&str>) -> PyResult<Call> {
+        Call::start(self.publisher(is_forgotten, predecessor)?(self.take()?))
+    }
+
+    fn finish_at_exit(&self, rank: i64, is_forgotten: bool, predecessor: Option<&str>) -> PyResult<()> {
+        let (publish, file) = (self.publisher(is_forgotten, predecessor)?, self.take()?);
+        let path = file.path().clone();
+        exit::postpone(rank, path.to_string(), move |verdict| async move {
+            if matches!(verdict, Verdict::Discard) {
+                return file.abort().await;
+            }
+            if publish(file).await?.is_none() {
+                exit::say(&format!(
+                    "discarded the writes to {path}: the file was never closed, and a newer one has been written"
+                ));
+            }
+            Ok(())
+        });
+        Ok(())
     }
 
     fn abort(&self) -> PyResult<Call> {

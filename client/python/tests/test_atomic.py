@@ -9,10 +9,13 @@ import gzip
 import io
 import lzma
 import pickle
+import random
 import subprocess
 import sys
 
+import lz4.frame
 import pytest
+import zstandard
 
 import gabionfs
 
@@ -94,65 +97,6 @@ def test_an_asyncio_file_is_collected_by_the_same_rules(fs, path):
     with pytest.warns(gabionfs.DiscardedFileWarning), pytest.raises(ZeroDivisionError):
         asyncio.run(write(0))
     assert fs.read_text(path) == "1"
-
-
-UNCLOSED = """
-import atexit, contextlib, gzip, io, multiprocessing, os, sys, threading
-import gabionfs
-
-fs, root = gabionfs.connect(), sys.argv[1]
-
-def start(name, wrap=lambda file: file, data=b"new"):
-    file = wrap(fs.open(f"{root}/{name}", "wb"))
-    file.write(data)
-    return file
-
-def compress(file):
-    return gzip.open(file, "wt")
-
-def die(name):
-    file = start(name)
-    raise KeyError
-
-def outlive(file):
-    threading.main_thread().join()
-    file.close()
-
-for worker in threading.Thread, multiprocessing.get_context("fork").Process:
-    (running := worker(target=die, args=[worker.__name__])).start()
-    running.join()
-threading.Thread(target=outlive, args=[start("other thread")]).start()
-(running := threading.Thread(target=lambda: setattr(os, "cut_off", start("daemon")), daemon=True)).start()
-running.join()
-atexit.register(start("atexit").close)
-atexit.register((stack := contextlib.ExitStack()).close)
-stack.enter_context(start("stack"))
-files = [start("plain"), start("text", io.TextIOWrapper, "new"), start("text.gz", compress, "new")]
-os.survivors = [start("kept"), start("kept text", io.TextIOWrapper, "new"), start("kept.gz", compress, "new")]
-too_late = start("taken")
-fs.mkdir(f"{root}/taken")
-1 / int(sys.argv[2])
-"""
-
-
-@pytest.mark.parametrize("succeeds", [True, False])
-def test_the_end_of_a_program_decides_about_its_unclosed_files(fs, root, succeeds):
-    ended = subprocess.run([sys.executable, "-c", UNCLOSED, root, str(int(succeeds))], capture_output=True, text=True)
-    assert ended.returncode == (0 if succeeds else 1) and "Exception ignored" not in ended.stderr, ended.stderr
-    names = ["other thread"] + [
-        "atexit",
-        "stack",
-        "plain",
-        "text",
-        "text.gz",
-        "kept",
-        "kept text",
-        "kept.gz",
-    ] * succeeds
-    assert fs.listdir(root) == sorted([*names, "taken"]), ended.stderr
-    for name in names:
-        assert (gzip.decompress if name.endswith(".gz") else bytes)(fs.read_bytes(f"{root}/{name}")) == b"new", name
-    assert f"{root}/taken" in ended.stderr and f"{root}/daemon" in ended.stderr
 
 
 def test_a_killed_process_publishes_nothing(fs, path):
@@ -241,15 +185,14 @@ def test_conditions_are_checked_when_the_file_is_published(fs, path, plus):
     assert fs.read_text(path) == "faster"
 
 
-@pytest.mark.parametrize("kind", [SystemExit, GeneratorExit])
-def test_an_exception_that_nobody_sees_discards_with_a_warning(fs, path, kind):
+def test_an_exception_that_nobody_sees_discards_with_a_warning(fs, path):
     async def write():
-        with pytest.raises(kind):
+        with pytest.raises(GeneratorExit):
             async with fs.aio.open(path, "wb"):
-                raise kind
+                raise GeneratorExit
 
-    with pytest.warns(gabionfs.DiscardedFileWarning, match="commit"), pytest.raises(kind), fs.open(path, "w"):
-        raise kind
+    with pytest.warns(gabionfs.DiscardedFileWarning, match="commit"), pytest.raises(GeneratorExit), fs.open(path, "w"):
+        raise GeneratorExit
     with pytest.warns(gabionfs.DiscardedFileWarning, match="commit"):
         asyncio.run(write())
     assert fs.read_text(path) == "good"
@@ -273,6 +216,33 @@ def test_a_forgotten_file_does_not_replace_a_newer_one(fs, path, retry):
     with pytest.warns(gabionfs.DiscardedFileWarning, match="newer"):
         del file
     assert "newer" in fs.read_text(path)
+
+
+@pytest.mark.parametrize("exists", [False, True])
+@pytest.mark.parametrize("name", ["f", "link"])
+def test_a_forgotten_file_does_not_replace_that_of_another_process(fs, root, exists, name):
+    fs.symlink("f", f"{root}/link")
+    fs.open(f"{root}/{name}", "w").write("first")
+    fs.open(f"{root}/{name}", "w").write("second")
+    assert fs.read_text(f"{root}/f") == "second"
+    if not exists:
+        fs.remove(f"{root}/f")
+    forgotten, closed = (fs.open(f"{root}/{name}", "w") for _ in range(2))
+    script = f"import gabionfs; gabionfs.connect().write_text('{root}/f', 'newer')"
+    subprocess.run([sys.executable, "-c", script], check=True)
+    with pytest.warns(gabionfs.DiscardedFileWarning, match="newer"):
+        del forgotten
+    assert fs.read_text(f"{root}/f") == "newer"
+    closed.close()
+    assert fs.read_text(f"{root}/f") == ""
+
+
+def test_a_forgotten_file_replaces_one_that_was_opened_before_it(fs, path):
+    for number in range(4):
+        file = fs.open(path, "w")
+        file.write(str(number))
+    del file
+    assert fs.read_text(path) == "3"
 
 
 def test_the_finaliser_of_a_wrapper_counts_as_collection(fs, path, monkeypatch):
@@ -309,16 +279,27 @@ def test_each_survivor_is_ended_separately(fs, root):
     ended = subprocess.run([sys.executable, "-c", SURVIVORS, root], capture_output=True, text=True)
     stored = {entry.name: fs.read_text(entry) for entry in fs.scandir(root)}
     assert stored == {"log": "", "retried": "new", "native": "new", "last": "new"}, ended.stderr
+    assert ended.returncode == 1
     assert "quota" in ended.stderr and "Exception ignored" not in ended.stderr
 
 
-@pytest.mark.parametrize("codec", [gzip, bz2, lzma])
-def test_a_failed_log_keeps_only_finished_streams(fs, root, codec):
-    stream = codec.compress(bytes(2_500_000))
+COMPRESSORS = {
+    **{codec.__name__: codec.compress for codec in [gzip, bz2, lzma, zstandard, lz4.frame]},
+    "zstandard with checksum": zstandard.ZstdCompressor(write_checksum=True, write_content_size=False).compress,
+    "lz4 with checksums": lambda data: lz4.frame.compress(
+        data, block_checksum=True, content_checksum=True, store_size=False
+    ),
+}
+
+
+@pytest.mark.parametrize("compress", COMPRESSORS.values(), ids=COMPRESSORS)
+def test_a_failed_log_keeps_only_finished_streams(fs, root, compress):
+    finished = b"".join(map(compress, [b"", b"short", bytes(1000), random.randbytes(140_000)]))
+    stream = compress(bytes(2_500_000))
     with pytest.raises(KeyError), fs.open(f"{root}/log", "ab") as log:
-        log.write(stream * 2 + stream[:-1])
+        log.write(finished + stream + stream[:-1])
         raise KeyError
-    assert fs.read_bytes(f"{root}/log") == stream * 2
+    assert fs.read_bytes(f"{root}/log") == finished + stream
 
 
 def test_a_flush_stores_an_unfinished_stream(fs, root):

@@ -3,10 +3,12 @@
 import contextlib
 import errno
 import gzip
+import http.client
 import io
 import os
 import pickle
 import random
+import re
 import tarfile
 import tempfile
 import wave
@@ -197,6 +199,43 @@ def test_write_reports_the_first_byte_beyond_a_quota(fs, root, mode):
             file.write(b"x")
         file.discard()
     assert raised.value.errno == errno.EDQUOT
+
+
+@pytest.mark.parametrize("name", ["limited/missing/below/f", "to directory/f", "to file"])
+def test_write_finds_a_quota_wherever_the_path_leads(fs, root, name):
+    fs.mkdir(f"{root}/limited")
+    fs.symlink("limited", f"{root}/to directory")
+    fs.symlink("limited/f", f"{root}/to file")
+    fs.set_quota(f"{root}/limited", max_size=1000)
+    file = fs.open(f"{root}/{name}", "wb", parents=True)
+    with pytest.raises(OSError, match="quota"):
+        file.write(bytes(1001))
+
+
+def test_only_a_quota_costs_a_third_command(new_cluster):
+    def requests():
+        host, port = cluster.env["GABION_MASTERS"].split(":")
+        with contextlib.closing(http.client.HTTPConnection(host, int(port) + 50)) as master:
+            master.request("GET", "/metrics")
+            metrics = master.getresponse().read().decode()
+        counts = dict(re.findall(r'request_duration_seconds_count\{operation="(\w+)"\} (\d+)', metrics))
+        return int(counts["command"]), int(counts["query"])
+
+    def cost(size):
+        """Returns the commands and queries for one file. The median leaves out the renewals of leases."""
+        costs = []
+        for _ in range(5):
+            before = requests()
+            with fs.open("/d/f", "wb") as file:
+                file.write(bytes(size))
+            costs.append(tuple(new - old for new, old in zip(requests(), before, strict=True)))
+        return sorted(costs)[2]
+
+    with new_cluster() as cluster, cluster.connect() as fs:
+        fs.mkdir("/d")
+        assert cost(100) == cost(2 << 20) == (2, 2)
+        fs.set_quota("/d", max_size=1 << 30)
+        assert cost(100) == (3, 2)
 
 
 def test_open_files_reserve_little_more_than_their_data(fs, root):

@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import gc
-import gzip
 import io
 import itertools
 import multiprocessing
@@ -13,9 +12,11 @@ import signal
 import socket
 import threading
 import zipfile
+import zlib
 
 import fsspec
 import pytest
+import zstandard
 
 import gabionfs
 
@@ -233,6 +234,17 @@ def test_an_archive_that_fsspec_finishes_in_its_finaliser_is_kept(fs, root):
     assert zipfile.ZipFile(fs.open(f"{root}/f", "rb")).read("member") == b"data"
 
 
+@pytest.mark.parametrize("layer, options", [("simplecache", {}), ("zip://member", {"zip": {"mode": "w"}})])
+def test_a_chained_url_publishes_no_half_file(fs, root, layer, options):
+    fs.write_text(f"{root}/f", "old")
+    with pytest.raises(KeyError), fsspec.open(f"{layer}::gabion://{root}/f", "wb", **options) as file:
+        file.write(b"half")
+        raise KeyError
+    del file
+    gc.collect()
+    assert fs.read_bytes(f"{root}/f") == b"old"
+
+
 def test_chained_urls(root):
     with fsspec.open(f"simplecache::gabion://{root}/f", "wb") as file, zipfile.ZipFile(file, "w") as archive:
         archive.writestr("member", b"data")
@@ -337,10 +349,12 @@ def test_every_write_joins_a_transaction(spec, root, write):
 
 @pytest.mark.parametrize("by_url", [False, True])
 @pytest.mark.parametrize("failure", [KeyError, OSError], ids=["exception", "quota"])
-def test_a_failed_append_leaves_a_compressed_log_readable(spec, fs, root, by_url, failure):
+@pytest.mark.parametrize("compression", ["gzip", "zstd", "lz4"])
+def test_a_failed_append_leaves_a_compressed_log_readable(spec, fs, root, compression, by_url, failure):
     def append(*lines, error=None):
-        with (fsspec if by_url else spec).open(f"gabion://{root}/log", "ab", compression="gzip") as log:
-            log.writelines(lines)
+        with (fsspec if by_url else spec).open(f"gabion://{root}/log", "ab", compression=compression) as log:
+            for line in lines:
+                log.write(line)
             if error:
                 raise error
 
@@ -351,23 +365,40 @@ def test_a_failed_append_leaves_a_compressed_log_readable(spec, fs, root, by_url
         append(*lines, error=KeyError)
     fs.remove_quota(root)
     append(b"third")
-    stored = spec.open(f"{root}/log", compression="gzip").read()
+    stored = spec.open(f"{root}/log", compression=compression).read()
     kept = len(lines) if failure is KeyError else len(stored) // 100_000
     assert stored == b"".join([b"first", *lines[:kept], b"third"])
 
 
-def test_another_appender_cannot_split_a_stream(fs, root, monkeypatch):
-    write_trailer = gzip.GzipFile.close
+@pytest.mark.parametrize("compression", ["gzip", "zstd", "lz4"])
+def test_another_appender_cannot_split_a_stream(spec, fs, root, monkeypatch, compression):
+    spec.write_text(f"{root}/other", "other\n", compression=compression)
+    flush = gabionfs.WritableFile.flush
 
-    def close(stream):
-        monkeypatch.undo()
-        fs.append(f"{root}/log", gzip.compress(b"other\n"))
-        write_trailer(stream)
+    def flush_and_interfere(file):
+        flush(file)
+        fs.append(f"{root}/log", fs.read_bytes(f"{root}/other"))
 
-    with fsspec.open(f"gabion://{root}/log", "at", compression="gzip") as log:
+    monkeypatch.setattr(gabionfs.WritableFile, "flush", flush_and_interfere)
+    with fsspec.open(f"gabion://{root}/log", "at", compression=compression) as log:
         print("mine", file=log)
-        monkeypatch.setattr(gzip.GzipFile, "close", close)
-    assert gzip.decompress(fs.read_bytes(f"{root}/log")) == b"other\nmine\n"
+    assert set(spec.read_text(f"{root}/log", compression=compression).split()) == {"mine", "other"}
+
+
+@pytest.mark.parametrize("compression", ["gzip", "zstd"])
+def test_a_flush_by_the_program_is_durable(fs, root, compression):
+    decompressor = zlib.decompressobj(31) if compression == "gzip" else zstandard.ZstdDecompressor().decompressobj()
+    with fsspec.open(f"gabion://{root}/log", "at", compression=compression) as log:
+        print("durable", file=log, flush=True)
+        assert decompressor.decompress(fs.read_bytes(f"{root}/log")) == b"durable\n"
+
+
+@pytest.mark.parametrize("options", [{}, {"auto_mkdir": True}, {"auto_mkdir": False}])
+def test_auto_mkdir_does_not_escape_a_transaction(fs, root, options):
+    with fsspec.filesystem("gabion", **options).transaction:
+        write_by_url(f"{root}/new/f", **options)
+        assert fs.listdir(root) == []
+    assert fs.read_text(f"{root}/new/f") == "new"
 
 
 def test_an_unrelated_handler_can_finish_a_generator(fs, root):

@@ -70,6 +70,12 @@ impl Draft {
         }
     }
 
+    /// Saves the command that reserves quota, for a caller who knows that none applies. The masters still enforce all quotas when
+    /// they grant a chunk or publish the file.
+    pub fn skip_reservations(&self) {
+        self.upload.skip_reservations();
+    }
+
     /// Writes `bytes` at `offset`. A gap before them reads as zeros.
     pub async fn write(mut self: Box<Self>, offset: u64, bytes: &[u8]) -> Result<Box<Self>, Error> {
         self.extend(offset).await?;

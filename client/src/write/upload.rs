@@ -287,6 +287,11 @@ impl Upload {
         Ok(self.reserved.load(Ordering::Relaxed))
     }
 
+    /// Keeps [`Self::reserve`] from asking the masters.
+    pub(super) fn skip_reservations(&self) {
+        self.reserved.store(u64::MAX, Ordering::Relaxed);
+    }
+
     /// Keeps the upload from requesting chunks in advance.
     pub(super) fn for_one_chunk(mut self) -> Self {
         self.chunks_total = Some(1);

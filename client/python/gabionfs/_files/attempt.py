@@ -9,6 +9,7 @@ from .._settings import Connector
 
 class _Target:
     newest_success = 0
+    version: str | None = None
 
 
 _numbers = itertools.count(1)
@@ -22,13 +23,25 @@ class Attempt:
         key = frozenset(connector.settings.masters or ()), posixpath.normpath(path.lstrip("/"))
         self._target = _targets.setdefault(key, _Target())
         self._number = next(_numbers)
+        self._version_before = self._target.version
 
     def is_superseded(self) -> bool:
         return self._target.newest_success > self._number
+
+    def predecessor(self) -> str | None:
+        """Return the version that another file of this process has published since this attempt began.
+
+        A loop that assigns each new file to the same variable publishes one file just after it has opened the next.
+        """
+        return None if self._target.version == self._version_before else self._target.version
+
+    def succeed(self, version: str | None = None) -> None:
+        self._target.newest_success = max(self._target.newest_success, self._number)
+        self._target.version = version
 
     def __enter__(self) -> None:
         pass
 
     def __exit__(self, kind: object, error: object, traceback: object) -> None:
         if kind is None:
-            self._target.newest_success = max(self._target.newest_success, self._number)
+            self.succeed()

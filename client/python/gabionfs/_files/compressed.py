@@ -6,7 +6,7 @@ from typing import Any, TypeAlias
 
 from .._native import Editor
 from .in_place import Log
-from .output import Output
+from .output import Ending, Output
 
 Compressor: TypeAlias = Callable[..., Any]
 
@@ -51,9 +51,9 @@ class CompressedUpload(Output):
         self._stream.close()
         await self._upload.write(self._sink.take())
 
-    async def _finish(self) -> None:
+    async def _finish(self, ending: Ending) -> None:
         await self._complete()
-        await self._upload.commit()
+        await self._upload._finish(ending)
         self.entry = self._upload.entry
 
     async def _release(self) -> None:
@@ -83,6 +83,6 @@ class CompressedLog(Log):
         stream.close()
         await self.wait(self._editor.append(sink.take()), self.path)
 
-    async def _finish(self) -> None:
+    async def _finish(self, ending: Ending) -> None:
         # Most formats do not allow an empty file.
         await (self._flush() if self.size else self._append(b""))

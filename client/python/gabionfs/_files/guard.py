@@ -12,10 +12,9 @@ from collections.abc import Iterator
 from types import FrameType
 
 from .._errors import build
+from .._exit import Stage, is_main_thread, program
 
 _POP_EXCEPT = dis.opmap["POP_EXCEPT"]
-# These functions catch the exception of which a thread or a child process dies.
-_LAST_HANDLERS = ("Thread._bootstrap_inner", "BaseProcess._bootstrap")
 _RESUMABLE = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 
 _uncaught_at_exit: tuple[object, bool] | None = None
@@ -53,11 +52,13 @@ def _callers() -> Iterator[FrameType]:
 
 
 def _is_dying() -> bool:
-    """Return whether this thread is freeing the exception that has ended it or its child process."""
-    return any(
-        frame.f_code.co_qualname in _LAST_HANDLERS and frame.f_code.co_code[frame.f_lasti] == _POP_EXCEPT
-        for frame in _callers()
-    )
+    """Return whether this thread is freeing the exception of which it or its worker process has died."""
+    for frame in _callers():
+        if frame.f_code.co_qualname == "BaseProcess._bootstrap":
+            return bool(frame.f_locals.get("exitcode"))
+        if frame.f_code.co_qualname == "Thread._bootstrap_inner":
+            return frame.f_code.co_code[frame.f_lasti] == _POP_EXCEPT
+    return False
 
 
 def is_ending_block() -> bool:
@@ -70,9 +71,37 @@ def is_fsspec_closing() -> bool:
     return any(frame.f_code.co_qualname == "OpenFile.close" for frame in _callers())
 
 
+def is_fsspec_dropping_archive() -> bool:
+    """Return whether `zip://` is closing its file. It does that only in its finaliser, which hides any exception."""
+    return any(frame.f_code.co_qualname == "ZipFileSystem.__del__" for frame in _callers())
+
+
+def is_fsspec_ending_failed_block() -> bool:
+    """Return whether fsspec itself has made the current call, at the end of a `with` block that has failed."""
+    for frame in _callers():
+        if frame.f_globals.get("__name__", "").partition(".")[0] not in ("fsspec", "gabionfs"):
+            break
+        if frame.f_code.co_name == "__exit__":
+            return any(isinstance(argument, BaseException) for argument in _exit_arguments(frame))
+    return False
+
+
+def _exit_arguments(frame: FrameType) -> list[object]:
+    names, rest, _, values = inspect.getargvalues(frame)
+    return [*(values[name] for name in names[1:] if name in values), *values.get(rest or "", ())]
+
+
 def is_finalising() -> bool:
     """Return whether the caller works for a wrapper that is being collected."""
-    return any(frame.f_code.co_name == "__del__" for frame in _callers())
+    return any(
+        frame.f_code.co_name == "__del__"
+        # The native finaliser of `io.IOBase` sets this attribute before it calls `close`.
+        or (
+            frame.f_code.co_name == "close"
+            and inspect.getattr_static(frame.f_locals.get("self"), "_finalizing", None) is True
+        )
+        for frame in _callers()
+    )
 
 
 def is_daemon() -> bool:
@@ -89,9 +118,8 @@ def _is_unrelated(error: BaseException | None) -> bool:
     frames = itertools.takewhile(lambda frame: frame is not handler, _callers())
     for frame in frames:
         if frame.f_code.co_name == "__exit__":
-            names, rest, _, values = inspect.getargvalues(frame)
-            arguments = [*(values.get(name, error) for name in names[1:]), *values.get(rest or "", ())]
-            return arguments == [None] * 3 and any(outer.f_code.co_flags & _RESUMABLE for outer in frames)
+            is_normal = _exit_arguments(frame) == [None] * 3
+            return is_normal and any(outer.f_code.co_flags & _RESUMABLE for outer in frames)
     return False
 
 
@@ -104,6 +132,16 @@ class Guard:
         self._pid = os.getpid()
         # Earlier exceptions do not count, so that a handler can save a last checkpoint.
         self._earlier = (None, _mark(sys.exception()), _uncaught()[0])
+        self._program = program()
+        self._was_running = self._program.stage() is Stage.RUNNING
+
+    def stage(self) -> Stage:
+        """Return how the main program has ended since the file was opened."""
+        return self._program.stage() if self._was_running and not self.is_inherited() else Stage.RUNNING
+
+    def is_unheard(self) -> bool:
+        """Return whether Python will ignore an error, as it does in finalisers and exit handlers."""
+        return not self.is_inherited() and (is_finalising() or (self.stage() is not Stage.RUNNING and is_main_thread()))
 
     def is_inherited(self) -> bool:
         return os.getpid() != self._pid
@@ -111,7 +149,7 @@ class Guard:
     def has_died(self) -> bool:
         """Return whether this is the main thread, and an exception that is newer than the file has ended it."""
         uncaught, is_fatal = _uncaught()
-        return is_fatal and uncaught not in self._earlier and threading.get_ident() == threading.main_thread().ident
+        return is_fatal and uncaught not in self._earlier and is_main_thread()
 
     def is_unwinding(self) -> bool:
         """Return whether this thread is handling, or has died of, an exception that is newer than the file."""

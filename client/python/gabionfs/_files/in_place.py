@@ -3,7 +3,7 @@
 from .._native import Editor
 from . import BUFFER_BYTES
 from .allowance import Allowance
-from .output import Output
+from .output import Ending, Output
 from .record import Record
 
 _MAX_STREAM_BYTES = 64 * BUFFER_BYTES
@@ -41,6 +41,12 @@ class Edit(Output):
         self._is_dirty = False
         self._allowance.forget_buffered()
 
+    async def _finish(self, ending: Ending) -> None:
+        if ending.exit_rank is not None:
+            self._editor.flush_at_exit(ending.exit_rank, self.path)
+        else:
+            await self._flush()
+
     def _has_unsaved_data(self) -> bool:
         return self._is_dirty
 
@@ -65,7 +71,7 @@ class Log(Edit):
             if len(self._record.data) >= _MAX_STREAM_BYTES:
                 await self._flush()
         fits = self._allowance.covers(len(data))
-        if not (fits or self._record.is_opaque()):
+        if not fits:
             # The accepted writes must not be refused together with this one.
             await self._flush_finished()
         self._is_dirty = True

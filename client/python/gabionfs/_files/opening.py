@@ -40,8 +40,9 @@ async def start_reading(connector: Connector, waiter: Waiter, path: str) -> Asyn
 
 
 async def start_upload(connector: Connector, waiter: Waiter, path: str, mode: Mode) -> Upload:
+    attempt = Attempt(connector, path)
     writer = await waiter(connector.connection().create(remote_file(path), mode.options), path)
-    return Upload(path, waiter, writer, Attempt(connector, path))
+    return Upload(path, waiter, writer, attempt)
 
 
 def _start_output(connector: Connector, path: str, mode: Mode) -> Output:

@@ -3,9 +3,13 @@
 import copy
 import errno
 import io
+import itertools
 import logging
+import sys
+from typing import NamedTuple
 
 from .._errors import Error, PreconditionError, build
+from .._exit import Stage, is_main_thread, is_successful_exit, program, report_loss
 from .._values import Entry
 from .._waiting import BLOCKING, Waiter, run
 from . import CLOSED, seek_target
@@ -13,6 +17,18 @@ from .attempt import Attempt
 from .guard import Guard, is_daemon, is_ending_block, is_finalising, is_fsspec_closing
 
 _log = logging.getLogger("gabionfs")
+_numbers = itertools.count()
+
+_SUPERSEDED = "the file was never closed, and a newer one has been written"
+
+
+class Ending(NamedTuple):
+    """How a file is stored."""
+
+    is_forgotten: bool = False
+    """Whether the program never closed the file. It must not replace a newer one then."""
+    exit_rank: int | None = None
+    """If this is set, the file waits for the exit status. The extension stores such files in the order of their ranks."""
 
 
 class Output:
@@ -37,6 +53,9 @@ class Output:
         """Whether closing leaves the decision to `commit` or `discard`, as in a transaction."""
         self.may_be_cut_off = is_daemon()
         """Whether the writer has probably not finished if the file is still in use when the program exits."""
+        self.is_forgotten = False
+        self._number = next(_numbers)
+        self._is_loss_reported = False
         self._is_complete = False
         self._was_abandoned = False
         self._failure: Error | None = None
@@ -72,8 +91,8 @@ class Output:
     async def _complete(self) -> None:
         """Write the last bytes of a file that is closed but must wait for `commit`."""
 
-    async def _finish(self) -> None:
-        await self._flush()
+    async def _finish(self, ending: Ending) -> None:
+        raise NotImplementedError
 
     async def _release(self) -> None:
         """Free the resources, whether or not the file was finished."""
@@ -139,21 +158,43 @@ class Output:
         return "it is compressed"
 
     async def commit(self) -> None:
+        await self._end(Ending())
+
+    async def _end_normally(self) -> None:
+        """Store a file that shows no sign of a failure. After `sys.exit`, the exit status has the last word."""
+        is_exiting = self.guard.stage() is Stage.RAISED and (self.is_forgotten or is_main_thread())
+        if not is_exiting or self.is_log or not self._has_unsaved_data():
+            await self._end(Ending(self.is_forgotten))
+        elif self.is_forgotten:
+            # Among forgotten files with one path, the first to be published stays. That must be the newest.
+            await self._end(Ending(is_forgotten=True, exit_rank=-self._number))
+        else:
+            rank = next(_numbers)
+            await self._end(Ending(exit_rank=rank))
+            program().note_closed(rank, self.path)
+
+    async def _end(self, ending: Ending) -> None:
         self.guard.check_process()
         if self.has_ended:
             if not self.needs_commit:
                 raise ValueError(CLOSED)
             return self._raise_failure()
+        is_intact = not self.guard.has_failed
         try:
             self.guard.check_writes()
             self.is_closed = self.guard.has_failed = True
-            await self._finish()
+            await self._finish(ending)
         except BaseException as error:
             # A copy has no traceback, which would keep the file object alive.
             self._failure = copy.copy(error) if isinstance(error, Error) else self._interrupted()
+            if is_intact and (self.is_forgotten or self.guard.is_unheard()):
+                self.report_loss(self._failure)
             raise
         finally:
             await self.discard()
+        if self.attempt and self.entry is None and ending.exit_rank is None:
+            self._was_abandoned = True
+            self.guard.warn(_SUPERSEDED)
 
     async def discard(self) -> None:
         had_ended, self.has_ended, self.is_closed = self.has_ended, True, True
@@ -162,9 +203,13 @@ class Output:
 
     async def close(self) -> None:
         """Wrappers and `finally` blocks call this after a failure too, without passing on the exception."""
+        if not self.has_ended and (sys.is_finalizing() or is_finalising()):
+            self.is_forgotten = True
         if self.guard.is_unwinding():
-            await self.abandon("the file was closed during an exception; call commit() to keep the data anyway")
-        elif not self.has_ended and is_finalising() and (reason := self.why_not_collectable()):
+            await self.abandon(
+                "the file was closed during an exception; call commit() to keep the data anyway", sys.exception()
+            )
+        elif not self.has_ended and self.is_forgotten and (reason := self.why_not_collectable()):
             await self.abandon(reason)
         elif not self.has_ended:
             is_reported = self.guard.has_failed
@@ -172,7 +217,9 @@ class Output:
                 await self.end_block(None)
             except Error as error:
                 # Many libraries drop the errors of `close`. A failed condition is an outcome that the caller expects.
-                if not (is_reported or isinstance(error, PreconditionError | FileExistsError)):
+                if not (
+                    is_reported or self._is_loss_reported or isinstance(error, PreconditionError | FileExistsError)
+                ):
                     _log.error("%s", error)
                 raise
         elif is_ending_block():
@@ -181,9 +228,9 @@ class Output:
     async def end_block(self, error: object) -> None:
         """End a `with` block, which has raised `error` unless that is `None`."""
         if error is not None:
-            is_silent = isinstance(error, GeneratorExit) or (isinstance(error, SystemExit) and not error.code)
+            is_silent = isinstance(error, GeneratorExit) or is_successful_exit(error)
             reason = f"{type(error).__name__} ended the `with` block; call commit() first to keep the data"
-            await self.abandon(reason if is_silent else None)
+            await self.abandon(reason if is_silent else None, error)
         elif self.guard.has_died():
             # `atexit` may close an `ExitStack`, whose block has not ended normally.
             await self.close()
@@ -197,9 +244,9 @@ class Output:
             self._is_complete = True
             self._end_change()
         else:
-            await self.commit()
+            await self._end_normally()
 
-    async def abandon(self, warning: str | None) -> None:
+    async def abandon(self, warning: str | None, cause: object = None) -> None:
         """End the file after its program has failed."""
         if self.has_ended or self._is_complete:
             return
@@ -211,30 +258,37 @@ class Output:
             self._was_abandoned = self._has_unsaved_data()
             await self.discard()
         if warning and is_intact and self._was_abandoned:
+            if is_successful_exit(cause):
+                self.report_loss(f"sys.exit interrupted the writing of {self.path}; close the file before you exit")
             self.guard.warn(warning)
+
+    def report_loss(self, message: object) -> None:
+        if not self._is_loss_reported:
+            self._is_loss_reported = True
+            report_loss(message)
 
     def why_not_collectable(self, propagating: BaseException | None = None) -> str | None:
         """Return the reason, if any, to abandon a file that the program has not closed."""
         if self.guard.distrusts_collection(propagating):
             return "the file was never closed, and an exception has occurred"
         if self.attempt and self.attempt.is_superseded():
-            return "the file was never closed, and the program has written a newer one"
+            return _SUPERSEDED
         return None
 
     def collect(self, propagating: BaseException | None = None) -> None:
-        """End a file that the program has dropped. No caller could catch an error, so it is logged."""
+        """End a file that the program has dropped."""
         if self.has_ended:
             return
-        self.wait = BLOCKING
+        self.wait, self.is_forgotten = BLOCKING, True
         try:
             if self.needs_commit or self.guard.has_failed or self.guard.is_inherited():
                 run(self.discard())
             elif reason := self.why_not_collectable(propagating):
-                run(self.abandon(reason))
+                run(self.abandon(reason, propagating or sys.exception()))
             else:
-                run(self.commit())
+                run(self._end_normally())
         except Error as error:
-            _log.error("%s", error)
+            self.report_loss(error)
 
     def _raise_failure(self) -> None:
         if self._failure is not None:

@@ -6,11 +6,15 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from . import BUFFER_BYTES
+from . import BUFFER_BYTES, frames
 
 _GZIP = b"\x1f\x8b\x08"
-_DECOMPRESSORS: dict[bytes, Callable[[], Any]] = {_GZIP: functools.partial(zlib.decompressobj, 31)}
-_INVALID: list[type[Exception]] = [zlib.error, OSError]
+_DECOMPRESSORS: dict[bytes, Callable[[], Any]] = {
+    _GZIP: functools.partial(zlib.decompressobj, 31),
+    frames.ZSTANDARD_MAGIC: functools.partial(frames.FrameScanner, frames.zstandard),
+    frames.LZ4_MAGIC: functools.partial(frames.FrameScanner, frames.lz4),
+}
+_INVALID: list[type[Exception]] = [zlib.error, OSError, ValueError]
 # Some builds of Python lack these modules.
 with suppress(ImportError):
     import bz2
@@ -22,8 +26,6 @@ with suppress(ImportError):
     _DECOMPRESSORS[b"\xfd7zXZ"] = lzma.LZMADecompressor
     _INVALID.append(lzma.LZMAError)
 
-# Python 3.11 cannot decompress Zstandard and LZ4.
-_OPAQUE = (b"\x28\xb5\x2f\xfd", b"\x04\x22\x4d\x18")
 # This bounds the output of zlib, which is at most about a thousand times its input.
 _PIECE_BYTES = 4096
 
@@ -36,11 +38,7 @@ class Record:
         self._scanned = 0
 
     def is_compressed(self) -> bool:
-        return self.data.startswith((*_DECOMPRESSORS, *_OPAQUE))
-
-    def is_opaque(self) -> bool:
-        """Return whether this is a compressed stream whose end cannot be found."""
-        return self.data.startswith(_OPAQUE)
+        return self.data.startswith(tuple(_DECOMPRESSORS))
 
     def take_all(self) -> bytes:
         data, self.data = bytes(self.data), bytearray()

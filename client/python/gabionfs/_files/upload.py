@@ -9,7 +9,7 @@ from .._values import Entry
 from .._waiting import CLEANUP_SECONDS, Waiter
 from . import BUFFER_BYTES
 from .attempt import Attempt
-from .output import Output
+from .output import Ending, Output
 
 
 class Upload(Output):
@@ -83,12 +83,16 @@ class Upload(Output):
             await self.wait(self._writer.truncate(size), self.path)
             self._sent_size = size
 
-    async def _finish(self) -> None:
+    async def _finish(self, ending: Ending) -> None:
         await self._send_window()
         if self.size > self._sent_size:
             await self.wait(self._writer.truncate(self.size), self.path)
-        with self.attempt:
-            self.entry = Entry(*await self.wait(self._writer.finish(), self.path))
+        terms = ending.is_forgotten, self.attempt.predecessor()
+        if ending.exit_rank is not None:
+            self._writer.finish_at_exit(ending.exit_rank, *terms)
+        elif fields := await self.wait(self._writer.finish(*terms), self.path):
+            self.entry = Entry(*fields)
+            self.attempt.succeed(self.entry.version)
 
     async def _release(self) -> None:
         self._window = bytearray()
@@ -125,10 +129,10 @@ class SpooledUpload(Output):
     async def _truncate(self, size: int) -> None:
         os.ftruncate(self._spool, size)
 
-    async def _finish(self) -> None:
+    async def _finish(self, ending: Ending) -> None:
         for piece in self._pieces(0, self.size):
             await self._upload.write(piece)
-        await self._upload.commit()
+        await self._upload._finish(ending)
         self.entry = self._upload.entry
 
     async def _release(self) -> None:

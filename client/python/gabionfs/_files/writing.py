@@ -10,10 +10,12 @@ from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any, BinaryIO, Self
 
 from .._arguments import Buffer, byte_view
+from .._errors import Error
 from .._values import Entry
 from .._waiting import run
 from . import CLOSED, file_offset, url
 from .collection import watch
+from .guard import is_fsspec_dropping_archive
 from .output import Output
 from .reading import BLOCK_BYTES
 
@@ -83,10 +85,20 @@ class WritableFile(_Base):
         with self._own_lock():
             self._cached = _NOTHING_CACHED
             if not self._output.try_write(data):
-                run(self._output.write(data))
+                self._change(self._output.write(data))
             if self._flushes_each_write:
-                run(self._output.flush())
+                self._change(self._output.flush())
         return len(data)
+
+    def _change(self, step: Coroutine[Any, Any, None]) -> None:
+        is_intact = not self._output.guard.has_failed
+        try:
+            run(step)
+        except Error as error:
+            # A wrapper writes its last bytes when it is collected, and drops the error.
+            if is_intact and (self._is_wrapper_collected or self._output.guard.is_unheard()):
+                self._output.report_loss(error)
+            raise
 
     def flush(self) -> None:
         """Make the writes to an existing file durable. This never publishes a new file."""
@@ -96,7 +108,7 @@ class WritableFile(_Base):
             return
         with self._own_lock():
             self._cached = _NOTHING_CACHED
-            run(self._output.flush())
+            self._change(self._output.flush())
 
     def truncate(self, size: int | None = None, /) -> int:
         with self._own_lock():
@@ -158,7 +170,7 @@ class WritableFile(_Base):
 
     def close(self) -> None:
         """Store the data and close the file. During an exception, discard the data with a warning."""
-        if self._is_wrapper_collected:
+        if self._is_wrapper_collected or is_fsspec_dropping_archive():
             # The wrapper's finaliser hides exceptions in both directions. The file's owner or collection decides.
             self._is_wrapper_collected, self._output.is_closed = False, True
         else:

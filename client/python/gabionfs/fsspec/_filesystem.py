@@ -4,6 +4,7 @@ import asyncio
 import inspect
 import os
 import posixpath
+import sys
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import suppress
@@ -15,19 +16,21 @@ from typing import Any, TypeAlias
 from fsspec.asyn import AsyncFileSystem, get_loop
 from fsspec.callbacks import DEFAULT_CALLBACK, Callback
 from fsspec.compression import compr
-from fsspec.core import get_compression
+from fsspec.core import get_compression, open_files
 from fsspec.implementations.local import make_path_posix
 from fsspec.utils import isfilelike, stringify_path
 
 from .. import AsyncWritableFile, Client, Entry, Error, Progress
 from .._arguments import Buffer, remote
+from .._exit import is_successful_exit, report_loss
 from .._files import BUFFER_BYTES
+from .._files.guard import is_fsspec_ending_failed_block
 from .._files.opening import Mode, open_binary, open_text, start_upload
-from .._files.output import Output
-from .._waiting import BLOCKING, IN_LOOP, run
+from .._waiting import IN_LOOP
 from ._blocking import blocking, end_with_call
 from ._omission import OMITTED, Mapper, walk_options
-from ._options import require_one_of, take
+from ._options import IGNORED, require_one_of, take
+from ._transaction import Pending, Transaction
 
 Info: TypeAlias = dict[str, Any]
 Bound: TypeAlias = int | None
@@ -48,6 +51,8 @@ class _Environment:
 
 class _Instances(type(AsyncFileSystem)):  # type: ignore[misc]
     def __call__(cls, *args: Any, **options: Any) -> Any:
+        # An option without an effect must not select another instance, which would have its own transaction.
+        options = {name: value for name, value in options.items() if name not in IGNORED}
         # fsspec would keep an instance for every version that a program ever passes to `fsspec.open`.
         if options.get("if_version") is not None:
             options["skip_instance_cache"] = True
@@ -60,23 +65,6 @@ class _Instances(type(AsyncFileSystem)):  # type: ignore[misc]
         return instance
 
 
-class _Pending:
-    """Lets a transaction, which blocks, end a file that was written in an event loop."""
-
-    def __init__(self, file: AsyncWritableFile) -> None:
-        self._file = file
-
-    def _output(self) -> Output:
-        self._file._output.wait = BLOCKING
-        return self._file._output
-
-    def commit(self) -> None:
-        run(self._output().commit())
-
-    def discard(self) -> None:
-        run(self._output().discard())
-
-
 class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[misc]
     """A Gabion cluster. `gabion://a/b` and `gabion:///a/b` both mean the path `/a/b`.
 
@@ -87,6 +75,7 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
     protocol = "gabion"
     root_marker = "/"
     mirror_sync_methods = False
+    transaction_type = Transaction
     _environment = _Environment()
     _extra_tokenize_attributes = ("_environment",)
 
@@ -236,6 +225,13 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
 
     async def _makedirs(self, path: str, exist_ok: bool = False) -> None:
         await self._aio.makedirs(self._strip_protocol(path), exist_ok=exist_ok)
+
+    _blocking_makedirs = blocking("_makedirs")
+
+    def makedirs(self, path: str, exist_ok: bool = False, **kwargs: Any) -> None:
+        # `fsspec.open` creates a file's directory in advance. In a transaction, it must appear only with the file.
+        if not (self._open_transaction() and sys._getframe(1).f_code is open_files.__code__):
+            self._blocking_makedirs(path, exist_ok, **kwargs)
 
     async def _rmdir(self, path: str) -> None:
         await self._aio.rmdir(self._strip_protocol(path))
@@ -459,7 +455,7 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
         upload.needs_commit = mode.needs_commit
         file = AsyncWritableFile(upload)
         if transaction is not None:
-            transaction.files.append(_Pending(file))
+            transaction.files.append(Pending(file))
         return file
 
     async def _pipe_file(self, path: str, value: Buffer, mode: str = "overwrite", **kwargs: Any) -> None:
@@ -470,6 +466,16 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
                 await file.write(value)
         else:
             await self._aio.write_bytes(self._strip_protocol(path), value, **asdict(parsed.options))
+
+    _blocking_put = blocking("_put")
+
+    def put(self, lpath: Any, rpath: Any, *args: Any, **kwargs: Any) -> Any:
+        # `simplecache` uploads its local copy even if an exception has interrupted the writer.
+        if not is_fsspec_ending_failed_block():
+            return self._blocking_put(lpath, rpath, *args, **kwargs)
+        if is_successful_exit(sys.exception()):
+            report_loss(f"sys.exit interrupted the writing of {rpath}; close the file before you exit")
+        return None
 
     async def _put_file(
         self, lpath: str, rpath: str, callback: Callback = DEFAULT_CALLBACK, mode: str = "overwrite", **kwargs: Any
@@ -565,12 +571,10 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
     isdir = blocking("_isdir")
     isfile = blocking("_isfile")
     ls = blocking("_ls")
-    makedirs = blocking("_makedirs")
     mkdir = blocking("_mkdir")
     mv = blocking("_mv")
     pipe = blocking("_pipe")
     pipe_file = blocking("_pipe_file")
-    put = blocking("_put")
     put_file = blocking("_put_file")
     rm = blocking("_rm")
     rm_file = blocking("_rm_file")

@@ -6,11 +6,13 @@ import warnings
 from collections.abc import Collection
 from typing import Any
 
-# These only tune other file systems, or fsspec passes them on by itself. Ignoring them changes no result.
-_HINTS = frozenset(
-    {"batch_size", "block_size", "blocksize", "cache_options", "cache_type", "callback", "refresh", "size"}
-    | {"asynchronous", "auto_mkdir", "listings_expiry_time", "loop", "max_paths", "use_listings_cache"}
+# These only tune other file systems. Ignoring them changes no result.
+IGNORED = frozenset(
+    {"auto_mkdir", "block_size", "blocksize", "cache_options", "cache_type", "refresh", "size"}
+    | {"listings_expiry_time", "max_paths", "use_listings_cache"}
 )
+# fsspec handles the others, and passes them on by itself.
+_HINTS = IGNORED | {"asynchronous", "batch_size", "callback", "loop"}
 # Ignoring one of these, or a misspelling of it, would use the wrong cluster or destroy data.
 _VITAL = ("masters", "key_file", "key_env", "tls", "if_version", "overwrite")
 _CONDITION = re.compile(r"if_.*|If[A-Z].*|mode|append|exclusive|version_id")

@@ -1,0 +1,171 @@
+"""Status 0 means that a program's files are stored. Any other status publishes no unfinished file."""
+
+import gzip
+import subprocess
+import sys
+
+import pytest
+
+PRELUDE = """
+import atexit, contextlib, gzip, io, multiprocessing, os, sys, threading, zipfile
+import gabionfs
+
+fs, root = gabionfs.connect(), sys.argv[1]
+
+def start(name, wrap=lambda file: file, data=b"new", mode="wb"):
+    file = wrap(fs.open(f"{root}/{name}", mode))
+    file.write(data)
+    return file
+
+def compress(file):
+    return gzip.open(file, "wt")
+
+def start_several(name):
+    return [start(name), start(f"{name}.txt", io.TextIOWrapper, "new"), start(f"{name}.gz", compress, "new")]
+"""
+
+
+@pytest.fixture
+def run_job(fs, root, tmp_path):
+    """Runs a script and checks its exit status. Returns the stored files and the error output."""
+
+    def run(script, status, command=("job.py",)):
+        (tmp_path / "job.py").write_text(PRELUDE + script)
+        ended = subprocess.run([sys.executable, *command, root], capture_output=True, text=True, cwd=tmp_path)
+        print(ended.stderr)
+        assert ended.returncode == status and "panicked" not in ended.stderr
+        stored = {
+            entry.name: (gzip.decompress if entry.name.endswith(".gz") else bytes)(fs.read_bytes(entry)).decode()
+            for entry in fs.scandir(root)
+            if entry.is_file()
+        }
+        return stored, ended.stderr
+
+    return run
+
+
+def several(*names):
+    return [name + suffix for name in names for suffix in ["", ".txt", ".gz"]]
+
+
+UNCLOSED = """
+def die(name):
+    file = start(name)
+    raise KeyError
+
+def outlive(file):
+    threading.main_thread().join()
+    file.close()
+
+def main():
+    files = start_several("local")
+    1 / 0
+
+for worker in threading.Thread, multiprocessing.get_context("fork").Process:
+    (running := worker(target=die, args=[worker.__name__])).start()
+    running.join()
+threading.Thread(target=outlive, args=[start("other thread")]).start()
+(running := threading.Thread(target=lambda: setattr(os, "cut_off", start("daemon")), daemon=True)).start()
+running.join()
+atexit.register(start("atexit").close)
+atexit.register(lambda: start("last words").close())
+atexit.register((stack := contextlib.ExitStack()).close)
+stack.enter_context(start("stack"))
+files = [*start_several("global"), start("binary.gz", lambda file: gzip.open(file, "wb")), start("log", mode="ab"), start("edit", mode="r+b")]
+os.survivors = start_several("kept")
+try:
+    main()
+except Exception:
+    """
+ENDINGS = {"pass": 0, "sys.exit(0)": 0, "raise": 1, "sys.exit(1)": 1, "sys.exit('no')": 1, "raise SystemExit(3)": 3}
+
+
+@pytest.mark.parametrize("ending, status", ENDINGS.items())
+def test_the_end_of_a_program_decides_about_its_unclosed_files(fs, root, run_job, ending, status):
+    fs.write_text(f"{root}/edit", "old")
+    stored, errors = run_job(UNCLOSED + ending, status)
+    names = ["other thread", "last words", "log"]
+    if status == 0:
+        names += ["atexit", "stack", "edit", "binary.gz", *several("local", "global", "kept")]
+    assert stored == {"edit": "old"} | dict.fromkeys(names, "new")
+    assert f"{root}/daemon" in errors and "Exception ignored" not in errors
+    assert (f"{root}/global" in errors) == (status != 0)
+
+
+@pytest.mark.parametrize("status", [0, 2])
+def test_a_module_exits_like_a_script(run_job, status):
+    stored, _ = run_job(f"(lambda file: sys.exit({status}))(start('f'))", status, ["-m", "job"])
+    assert stored == ({} if status else {"f": "new"})
+
+
+WORKER = """
+def work():
+    files, os.survivors = start_several("local"), start_several("kept")
+    {ending}
+
+if __name__ == "__main__":
+    inherited = start("parent")
+    (worker := multiprocessing.get_context({method!r}).Process(target=work)).start()
+    worker.join()
+    inherited.discard()
+    sys.exit(worker.exitcode)
+"""
+
+
+@pytest.mark.parametrize("method", ["fork", "spawn"])
+@pytest.mark.parametrize("ending, status", [("pass", 0), ("sys.exit()", 0), ("sys.exit(2)", 2), ("1 / 0", 1)])
+def test_a_worker_exits_like_a_script(run_job, method, ending, status):
+    stored, _ = run_job(WORKER.format(method=method, ending=ending), status)
+    assert stored == ({} if status else dict.fromkeys(several("local", "kept"), "new"))
+
+
+def test_an_exit_handler_can_use_a_file_that_it_has_closed(run_job):
+    script = "atexit.register(fs.rename, root + '/a', root + '/b'); atexit.register(start('a').close); sys.exit()"
+    assert run_job(script, 0)[0] == {"b": "new"}
+
+
+TAKEN = "file = start('f'); fs.mkdir(root + '/f'); "
+FULL = "fs.set_quota(root, max_size=20); "
+LOSSES = {
+    "collection": TAKEN + "del file",
+    "the end": TAKEN,
+    "sys.exit": TAKEN + "sys.exit(0)",
+    "atexit": TAKEN + "atexit.register(file.close)",
+    "worker": WORKER.format(method="fork", ending=TAKEN),
+    "text wrapper": FULL + "start('f', io.TextIOWrapper, 'x' * 100)",
+    "gzip trailer": FULL + "start('f', lambda file: gzip.open(file, 'wb'), os.urandom(100))",
+    "zip directory": FULL + "zipfile.ZipFile(fs.open(root + '/f', 'wb'), 'w')",
+    "interrupted block": "with start('f'): sys.exit(0)",
+    "interrupted foreign block": "with contextlib.closing(start('f')): sys.exit(0)",
+    "interrupted transaction": "import fsspec\nwith fsspec.filesystem('gabion').transaction as t:"
+    " t.fs.pipe(root + '/f', b'new'); sys.exit(0)",
+}
+
+
+@pytest.mark.parametrize("script", LOSSES.values(), ids=LOSSES)
+def test_a_lost_file_fails_the_program(run_job, script):
+    stored, errors = run_job(script, 1)
+    assert "f" not in stored and "a file was not stored" in errors
+
+
+def test_a_lost_file_does_not_hide_another_status(run_job):
+    run_job(TAKEN + "del file; sys.exit(7)", 7)
+
+
+def test_an_error_that_the_program_has_caught_does_not_fail_it(run_job):
+    handled = "\nwith contextlib.suppress(OSError): "
+    assert run_job(TAKEN + FULL + handled + "file.close()" + handled + "start('g', data=bytes(100))", 0)[0] == {}
+
+
+def test_a_child_does_not_inherit_a_loss(run_job):
+    run_job(TAKEN + "del file; sys.exit(os.fork() and 10 + os.waitstatus_to_exitcode(os.wait()[1]))", 10)
+
+
+@pytest.mark.parametrize("ending", ["pass", "sys.exit()"])
+def test_the_newest_file_wins_at_exit(run_job, ending):
+    script = """
+import subprocess
+os.files = [start("ours", data=b"older"), start("ours"), start("theirs", io.BufferedWriter, b"older")]
+subprocess.run([sys.executable, "-c", f"import gabionfs; gabionfs.connect().write_text('{root}/theirs', 'new')"])
+"""
+    assert run_job(script + ending, 0)[0] == {"ours": "new", "theirs": "new"}
