@@ -219,6 +219,7 @@ impl Nodes {
 
     /// Returns the node of a live inode.
     pub(crate) fn live(&self, ino: Ino) -> Node {
+        debug_assert!(ino.0 < 1 << 63, "{ino:?} stands for a node in a snapshot");
         match ino.0 {
             _ if ino == self.root.base => ROOT,
             number if number < SNAPSHOTS.start => Node(number),
@@ -240,6 +241,10 @@ impl Nodes {
         let identity = identity.map_or_else(|| Arc::clone(&place), Arc::new);
         let table = &mut *self.snapshots.lock();
         let node = table.node(&identity);
+        debug_assert!(
+            table.places.get(&node).is_none_or(|known| known.identity == identity),
+            "{node:?} stands for two files"
+        );
         let lookups = table.places.get(&node).map_or(0, |known| known.lookups) + 1;
         self.journal.record(|| {
             let (place, identity) = (SavedPlace::from(&*place), SavedPlace::from(&*identity));
@@ -271,7 +276,8 @@ impl Nodes {
             known.lookups = known.lookups.saturating_sub(lookups);
             self.journal.record(|| Record::Forgot(node.0, known.lookups));
             if known.lookups == 0 {
-                table.nodes.remove(&known.identity);
+                let removed = table.nodes.remove(&known.identity);
+                debug_assert_eq!(removed, Some(node), "the two tables of nodes disagree");
                 if known.identity != known.place {
                     table.forgotten_links.put(Arc::clone(&known.identity), node);
                 }

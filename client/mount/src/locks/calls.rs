@@ -145,6 +145,7 @@ impl Locks {
                 let mut state = self.state.lock();
                 if let Some(locks) = state.target_of(&registration, call.target) {
                     (locks.granted, locks.version, locks.last_used) = (ranges, Some(version), Instant::now());
+                    debug_assert!(locks.is_covered(), "the new grant misses a lock: {locks:?}");
                 }
                 Ok(matches!(self.try_lock(&mut state, call, true)?, Attempt::Locked))
             }

@@ -74,6 +74,7 @@ impl Locks {
     }
 
     pub(super) fn begin_registration(self: &Arc<Self>, state: &mut State, holder: Holder) -> Arc<Registration> {
+        debug_assert!(state.registration.is_none(), "the mount is a holder already");
         let registration = Arc::new(Registration {
             clients: Clients {
                 holder: Some(holder.id()),
@@ -224,6 +225,7 @@ impl Locks {
                 return Ok(());
             };
             let locks = state.target(target);
+            debug_assert!(locks.is_covered(), "shrinking would enlarge the grant: {locks:?}");
             let (in_use, follows_unlock) = (locks.needed(), std::mem::take(&mut locks.must_shrink));
             // If the masters cannot store so many ranges, the mount keeps the larger grant.
             if in_use != locks.granted && in_use.as_slice().len() <= LOCK_RANGES_MAX {

@@ -155,6 +155,17 @@ impl Default for TargetLocks {
 }
 
 impl TargetLocks {
+    /// Returns whether the grant covers every lock that needs one. It always must.
+    pub(super) fn is_covered(&self) -> bool {
+        self.is_local
+            || self
+                .table
+                .in_use()
+                .as_slice()
+                .iter()
+                .all(|range| self.granted.covers(range))
+    }
+
     /// Returns what the mount must be granted for the locks that are held.
     pub(super) fn needed(&self) -> LockRanges {
         let mut ranges = self.table.in_use();

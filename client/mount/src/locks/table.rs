@@ -113,6 +113,7 @@ impl Table {
 
     /// Locks `range`, in place of what the owner had there. The caller has checked that nothing blocks it.
     pub(super) fn lock(&mut self, locker: Locker, range: LockRange) {
+        debug_assert_eq!(self.blockers(locker.owner, range).next(), None, "{range:?} is locked");
         self.unlock(locker.owner, range.start, range.end);
         let is_same = |held: &Held| (held.locker.owner, held.locker.handle) == (locker.owner, locker.handle);
         let earlier = self.0.iter().position(is_same).map(|position| self.0.remove(position));

@@ -167,6 +167,11 @@ impl WriteBack {
         if needs_number {
             change.mutation.new = state.numbers.next().map(Ino);
         }
+        debug_assert_eq!(needs_number, change.mutation.new.is_some());
+        debug_assert!(
+            state.in_use.contains_key(&root) != state.returning.contains_key(&root),
+            "the delegation of {root:?} must be either in use or on its way back"
+        );
         let path = state.tree.path_of(&change.mutation.mutation.edit);
         let replaced_file = match change.mutation.mutation.edit.options.precondition {
             // A program such as `gzip` relies on its output being stored before its input is removed.

@@ -117,6 +117,7 @@ impl Queue {
 
     /// Adds the change with the next number. Returns whether [`Self::due`] has moved.
     pub(super) fn push(&mut self, item: Item) -> bool {
+        debug_assert_eq!(item.number, self.last + 1, "the changes are not numbered in order");
         self.bytes += item.bytes();
         self.last = item.number;
         self.pending.extend(item.touched.iter().map(|ino| (*ino, item.number)));
@@ -152,7 +153,14 @@ impl Queue {
     /// Removes the `count` oldest changes, which are stored.
     pub(super) fn pop(&mut self, count: usize) {
         self.bytes -= self.items.drain(..count).map(|item| item.bytes()).sum::<u64>();
-        self.stored = self.items.front().map_or(self.last, |oldest| oldest.number - 1);
+        debug_assert_eq!(self.bytes, self.items.iter().map(Item::bytes).sum::<u64>());
+        let stored = self.items.front().map_or(self.last, |oldest| oldest.number - 1);
+        debug_assert!(
+            stored >= self.stored,
+            "change {} was reported as stored, but is still queued",
+            stored + 1
+        );
+        self.stored = stored;
         self.pending.retain(|_, number| *number > self.stored);
     }
 

@@ -191,6 +191,14 @@ impl Sender<'_> {
     }
 
     fn next_step(&self, state: &mut State, now: Instant) -> Step {
+        debug_assert!(
+            state.queue.is_empty() || !(state.has_failed || state.tree.roots.is_empty()),
+            "changes are queued after a loss, or without a delegation"
+        );
+        debug_assert!(
+            state.in_use.keys().all(|root| state.tree.roots.contains_key(root)),
+            "a delegation is in use after its return"
+        );
         let idle = state.in_use.iter().filter(|(_, used)| now >= **used + IDLE_MAX);
         for root in Vec::from_iter(idle.map(|(root, _)| *root)) {
             state.give_back(root);
@@ -243,6 +251,7 @@ impl Sender<'_> {
     }
 
     async fn store(&mut self, batch: &[QueuedChange], user: Option<String>) -> Result<(), Error> {
+        debug_assert!(!batch.is_empty(), "the oldest change fits no command");
         let storing = self.session.store(batch);
         let stored = match user {
             Some(user) => on_behalf_of(&user, storing).await,
@@ -313,6 +322,10 @@ impl Sender<'_> {
     async fn reserve(&mut self) -> Result<(), Error> {
         let reserved = self.session.reserve().await;
         let state = &mut *self.write_back.state.lock();
+        debug_assert!(
+            state.numbers.is_empty(),
+            "the reservation has voided numbers that may be in use"
+        );
         state.numbers = reserved.inspect_err(|_| state.wanted = None)?;
         Ok(())
     }

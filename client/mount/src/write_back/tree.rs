@@ -505,6 +505,7 @@ impl Tree {
     pub(super) fn end_direct(&mut self, concerned: &Concerned) {
         self.moving -= usize::from(concerned.may_move_directory);
         for ino in &concerned.inodes {
+            debug_assert!(self.busy.contains_key(ino), "no direct change of {ino:?} has begun");
             self.busy.entry(*ino).and_modify(|count| *count -= 1);
         }
         self.busy.retain(|_, count| *count > 0);
