@@ -234,6 +234,17 @@ impl ClusterView {
         is_decodable || has_replica(view.id, &view.chunk, &|of| view.reported.contains(of))
     }
 
+    /// Returns whether the chunk has no intact replica and cannot be decoded, even with the servers that are expected back.
+    #[must_use]
+    pub fn is_lost(&self, view: &ChunkView) -> bool {
+        let counts = |server| self.answers(server) || self.standing(server) != ServerAvailability::Gone;
+        let mut live = view.chunk.replicas_in(ReplicaState::Live);
+        // An intact shard is of no use without enough others.
+        let has_replica = !view.chunk.is_shard()
+            && live.any(|replica| counts(replica.server) && !view.damaged.contains(&replica.server));
+        !has_replica && view.stripe.as_deref().is_none_or(|stripe| stripe.worth(counts) == 0)
+    }
+
     /// Returns whether `server` has been there for long enough to drop other replicas because of its own.
     pub fn is_steady(&self, server: ServerId) -> bool {
         // A server that is not in service may be switched off at any time: no other replica is dropped because of it.

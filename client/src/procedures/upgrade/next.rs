@@ -80,7 +80,7 @@ pub(crate) async fn observe(operator: &Operator, began: Instant) -> Result<(Clus
         },
     };
     let Programs { servers, .. } = programs.unwrap_or_default();
-    let chunks = &overview.chunks;
+    let confirmed_damage = overview.servers.iter().map(|server| server.damaged).sum();
     let is_counted = overview.is_from_leader() && is_counted_since_restarts(&overview, &servers);
     let cluster = Cluster {
         level: status.level,
@@ -90,7 +90,7 @@ pub(crate) async fn observe(operator: &Operator, began: Instant) -> Result<(Clus
             .iter()
             .map(|server| chunkserver(server, &status, &overview))
             .collect(),
-        degraded_chunks: is_counted.then_some(chunks.under_replicated.max(chunks.damaged)),
+        degraded_chunks: is_counted.then(|| overview.chunks.at_risk(confirmed_damage)),
     };
     Ok((cluster, overview))
 }
@@ -134,7 +134,8 @@ async fn master_state(operator: &Operator, id: MasterId, status: &Status) -> Sta
     let mut state = State::Down;
     let asking = async {
         while let Ok(own) = operator.status_of(id).await {
-            if own.leader == Some(status.answered_by) && own.applied >= status.applied {
+            // The master that is about to replace this one may answer at the same address.
+            if own.answered_by == id && own.leader == Some(status.answered_by) && own.applied >= status.applied {
                 return State::Ready;
             }
             state = State::CatchingUp;
@@ -220,6 +221,9 @@ fn warning(step: Step<'_>, overview: &Overview) -> Option<&'static str> {
     match step {
         Step::RestartMaster(_) if voters < 3 => {
             Some("with fewer than three masters, clients have to wait until this master has restarted")
+        }
+        Step::RestartChunkserver(_) if overview.chunks.missing > 0 => {
+            Some("some chunks have no intact replica; if that is new, check `gabion admin health` before you continue")
         }
         Step::RestartChunkserver(_) if has_single_replicas => {
             Some("files with a single replica cannot be read while their chunkserver restarts")
@@ -334,5 +338,7 @@ mod tests {
         let (wanted, good, chunks) = (1, 1, 1);
         overview.chunks.groups.push(ChunkGroup { wanted, good, chunks });
         assert_warnings(&overview, ["", "single replica"]);
+        overview.chunks.missing = 1;
+        assert_warnings(&overview, ["", "no intact replica"]);
     }
 }

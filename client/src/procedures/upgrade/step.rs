@@ -62,7 +62,7 @@ pub(crate) struct Cluster {
     pub(crate) leader: Server,
     pub(crate) followers: Vec<Server>,
     pub(crate) chunkservers: Vec<Server>,
-    /// The number of chunks that lack a replica or have a damaged one; `None` until the leader has counted them.
+    /// The number of chunks that a restart would put at risk; `None` until the leader has counted them.
     pub(crate) degraded_chunks: Option<u64>,
 }
 

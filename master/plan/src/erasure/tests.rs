@@ -258,3 +258,16 @@ fn decoding_puts_replicas_into_two_racks_however_busy_the_second_is() {
     assert!(matches!(added(&Progress::default())[..], [4 | 5]));
     assert_eq!(added(&busy).len(), 1);
 }
+
+#[test]
+fn an_intact_shard_is_lost_with_its_stripe() {
+    let (mut machine, chunk) = encoding();
+    let shards = built(&machine, chunk);
+    let first = shards[0].chunk;
+    step(&mut machine, ErasureStep::Commit { chunk, shards }).unwrap();
+    machine.obey();
+    let view = chunk_view(&machine.rows, first).unwrap().unwrap();
+    assert!(cluster((1..=2).map(server)).is_lost(&view));
+    assert!(!cluster((1..=3).map(server)).is_lost(&view));
+    assert!(!cluster((1..=2).map(server).chain([silent(3, 5)])).is_lost(&view));
+}

@@ -17,10 +17,10 @@ impl Master {
         let earliest_ms = wall_ms().saturating_sub_unsigned(within_ms);
         // This read fails with a redirect if another master leads.
         drop(self.view().await?);
-        let counts = self.count_chunks(COUNT_WAIT).await.summary();
-        let is_recent = counts.counted_at_ms >= Some(earliest_ms);
-        Ok(Response::DegradedChunks(
-            is_recent.then_some(counts.under_replicated.max(counts.damaged)),
-        ))
+        let counts = self.count_chunks(COUNT_WAIT).await;
+        let summary = counts.summary();
+        let is_recent = summary.counted_at_ms >= Some(earliest_ms);
+        let at_risk = summary.at_risk(counts.confirmed_damage.values().sum());
+        Ok(Response::DegradedChunks(is_recent.then_some(at_risk)))
     }
 }

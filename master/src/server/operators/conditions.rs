@@ -18,7 +18,7 @@ use gabion_protocol::process::monotonic;
 use super::server_scans::Circumstances;
 use crate::server::access::FleetAtTime;
 use crate::server::shared::{Master, no_such_server, read_many, read_with};
-use gabion_plan::cluster_view::ClusterView;
+use gabion_plan::cluster_view::{ClusterView, ServerAvailability};
 use gabion_plan::search::chunk_view;
 use gabion_raft::store::state_db::View;
 use gabion_state::key::{Condition, Phase, Server};
@@ -329,7 +329,9 @@ fn count(
     if good < usize::from(view.chunk.wanted) {
         note(&mut plan.needed, &mut plan.needed_ids);
     }
-    if !fleet.is_readable_without(&view, server) {
+    // A restart makes a lost chunk no worse. A server that is leaving or gone would take the chunk's remains with it.
+    let is_unaffected = || fleet.standing(server) == ServerAvailability::Present && fleet.is_lost(&view);
+    if !fleet.is_readable_without(&view, server) && !is_unaffected() {
         note(&mut plan.last, &mut plan.last_ids);
     }
     Ok(())

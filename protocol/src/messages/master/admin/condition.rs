@@ -67,7 +67,8 @@ pub struct ServerPlan {
     pub needed: u64,
     /// Examples of these chunks, at most [`PLAN_EXAMPLES_MAX`].
     pub needed_ids: Vec<ChunkId>,
-    /// Number of `chunks` that cannot be read while this server and all servers in maintenance are down.
+    /// Number of `chunks` that cannot be read while this server and all servers in maintenance are down. For a healthy
+    /// server, this leaves out the chunks that are lost already.
     pub last: u64,
     /// Examples of these chunks, at most [`PLAN_EXAMPLES_MAX`].
     pub last_ids: Vec<ChunkId>,

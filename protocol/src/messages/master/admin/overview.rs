@@ -124,6 +124,18 @@ pub struct ChunkSummary {
     pub damaged: u64,
 }
 
+impl ChunkSummary {
+    /// Returns how many chunks the restart of a chunkserver has to wait for. `confirmed_damage` is the number of damaged replicas
+    /// that their servers have confirmed, and that therefore no longer count as good.
+    ///
+    /// Missing chunks are left out, because waiting does not bring them back, and a restart makes them no worse.
+    #[must_use]
+    pub fn at_risk(&self, confirmed_damage: u64) -> u64 {
+        let repairable = self.under_replicated.saturating_sub(self.missing);
+        repairable.max(self.damaged.saturating_sub(confirmed_damage))
+    }
+}
+
 /// The chunks that want and have the same numbers of replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChunkGroup {
