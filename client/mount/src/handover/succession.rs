@@ -45,16 +45,13 @@ impl Succession {
     pub(crate) fn new(socket: &Path, options: &MountOptions) -> Result<Self, Failure> {
         let cannot = |error| Failure::local("connect to the keeper at", socket.display(), &error);
         let socket = std::path::absolute(socket).map_err(cannot)?;
-        let channel = match Channel::connect(&socket) {
-            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => {
-                let shown = socket.display();
-                note(format_args!(
-                    "warning: no keeper is running; open files will not survive a restart until you run `gabion mount --keep {shown}`"
-                ));
-                None
-            }
-            connected => Some(connected.map_err(cannot)?),
-        };
+        let channel = Channel::connect_if_running(&socket).map_err(cannot)?;
+        if channel.is_none() {
+            let shown = socket.display();
+            note(format_args!(
+                "warning: no keeper is running; open files will not survive a restart until you run `gabion mount --keep {shown}`"
+            ));
+        }
         Ok(Self {
             socket,
             channel,

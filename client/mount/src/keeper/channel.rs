@@ -89,6 +89,16 @@ impl Channel {
         Self::new(socket)
     }
 
+    /// Returns `None` if no keeper listens at `path`.
+    pub(crate) fn connect_if_running(path: &Path) -> io::Result<Option<Self>> {
+        match Self::connect(path) {
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => {
+                Ok(None)
+            }
+            connected => connected.map(Some),
+        }
+    }
+
     /// Returns the journal of `mount` and whether a process serves it, if the keeper has that mount.
     pub(crate) fn inspect(&self, mount: &str, wait: Duration) -> io::Result<Option<(File, bool)>> {
         self.send(&Request::Inspect(mount.to_owned()), &[])?;
@@ -100,7 +110,7 @@ impl Channel {
     /// Waits until this process is the only one that may serve `mount`. Returns `None` if the mount has ended. Calls `explain` if
     /// the wait is long.
     pub(crate) fn claim(&self, mount: &str, wait: Duration, explain: impl FnOnce()) -> io::Result<Option<Kept>> {
-        self.send(&Request::Claim(mount.to_owned()), &[File::open("/proc/self")?.as_fd()])?;
+        self.send_claim(mount)?;
         let answer = match self.receive_within(wait.min(SILENT_WAIT_MAX)) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 explain();
@@ -109,6 +119,11 @@ impl Channel {
             answer => answer,
         };
         Ok(Kept::from_descriptors(answer?.1))
+    }
+
+    /// Joins the processes that wait for `mount`. The keeper answers when it is this one's turn.
+    pub(super) fn send_claim(&self, mount: &str) -> io::Result<()> {
+        self.send(&Request::Claim(mount.to_owned()), &[File::open("/proc/self")?.as_fd()])
     }
 
     /// Makes the keeper close the device of the mount that this process has claimed or serves.

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::channel::{Answer, Channel, Kept, Request};
+use crate::device;
 
 /// The pause between two attempts to reach the keeper.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -71,6 +72,11 @@ impl Link {
                     .send_replace(if is_wanted { Standing::Wanted } else { Standing::Kept });
             }
         }
+    }
+
+    /// Returns whether the mount's connection to the kernel still exists.
+    pub(super) fn is_connected(&self) -> bool {
+        device::is_connected(&self.kept.device)
     }
 
     pub(crate) fn standing(&self) -> Standing {

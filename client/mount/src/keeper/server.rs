@@ -128,12 +128,14 @@ impl Keeper {
                 let kept = Kept::from_descriptors(descriptors).ok_or(io::ErrorKind::InvalidData)?;
                 if device::is_connected(&kept.device) {
                     tracing::info!(mount = name, "keeping a mount");
+                    let old = self.mounts.remove(&name).map(|old| (old.successors, old.lingering));
+                    let (successors, lingering) = old.unwrap_or_default();
                     let mount = Mount {
                         kept,
                         server: Some(process?),
                         told: None,
-                        successors: self.mounts.remove(&name).map(|old| old.successors).unwrap_or_default(),
-                        lingering: Vec::new(),
+                        successors,
+                        lingering,
                         last_served: Instant::now(),
                     };
                     self.mounts.insert(name, mount);

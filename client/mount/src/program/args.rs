@@ -112,6 +112,9 @@ pub(crate) struct Arguments {
     /// Change the flags of a running mount, like `mount -o remount`
     #[arg(long, hide = true, conflicts_with = "unmount")]
     pub(crate) remount: bool,
+    /// Hold the mount for the keeper at this socket without serving it, until a successor comes or --wait has passed
+    #[arg(long, hide = true, value_name = "SOCKET", conflicts_with_all = ["keep", "keeper", "unmount", "remount"])]
+    pub(crate) stand_by: Option<PathBuf>,
 }
 
 impl Arguments {

@@ -4,7 +4,6 @@ mod args;
 mod background;
 mod helper;
 mod own_files;
-mod watcher;
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -21,9 +20,10 @@ use gabion_protocol::{process, service};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::keeper::Keeper;
-use crate::mount_table::{check, remount, unmount};
+use crate::keeper::{self, Keeper};
+use crate::mount_table::{check, device_number, remount, unmount};
 use crate::serve::{Connected, Stop};
+use crate::watcher;
 use args::Arguments;
 use own_files::OwnFiles;
 
@@ -57,6 +57,8 @@ fn run(words: &[OsString]) -> Result<u8, Failure> {
         unmount(arguments.mountpoint(), arguments.lazy, arguments.local_wait()).map(|()| 0)
     } else if arguments.remount {
         remount(arguments.mountpoint(), arguments.read_only, &arguments.flags).map(|()| 0)
+    } else if let Some(socket) = &arguments.stand_by {
+        stand_by(socket, &arguments).map(|()| 0)
     } else if arguments.foreground || background::is_child() {
         process::abort_on_panic();
         process::raise_file_limit();
@@ -129,6 +131,17 @@ fn keep(socket: &Path, arguments: &Arguments) -> Result<(), Failure> {
     });
     runtime.shutdown_background();
     ended
+}
+
+/// Holds a mount without serving it. The CSI driver runs this for a volume that it cannot resume yet.
+fn stand_by(socket: &Path, arguments: &Arguments) -> Result<(), Failure> {
+    let Some(mount) = device_number(arguments.mountpoint()) else {
+        return Ok(());
+    };
+    let shown = arguments.mountpoint().display();
+    let announce = || note(format_args!("holding {shown} until a process resumes it"));
+    keeper::stand_by(socket, mount, arguments.local_wait(), announce)
+        .map_err(|error| Failure::local("hold the mount at", &shown, &error))
 }
 
 fn open_log(arguments: &Arguments) -> Result<Option<File>, Failure> {
