@@ -27,6 +27,9 @@ class Rendering(unittest.TestCase):
     def test_other_spellings_still_work(self):
         render({"global.a": 1, "master.replicas": "3", "master.resources": None, "backup.size": 1000, "x-anchor": {}})
 
+    def test_the_node_service_holds_a_mount_as_long_as_the_keeper_does(self):
+        self.assertIn("--keep-for=2h", words(render({"driver.keepFor": "2h"})["DaemonSet/g-node"]))
+
     def test_priority_classes(self):
         released = {"driver.controller": "system-cluster-critical", "driver.node": "system-node-critical"}
         # `None` removes a value, as `--reuse-values` does.

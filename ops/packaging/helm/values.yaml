@@ -73,7 +73,7 @@ driver:
   # The directory that holds the volumes. It cannot be changed later.
   root: /kubernetes
   kubeletDirectory: /var/lib/kubelet
-  # How long pods wait for the node service to return before their volumes fail.
+  # How long pods wait for the node service to resume their volumes before those fail.
   keepFor: 1h
   # Before you change `reclaimPolicy` or `parameters`, delete the StorageClass.
   storageClass:

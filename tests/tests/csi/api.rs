@@ -82,8 +82,12 @@ impl Api {
         self.state.lock().resources.insert(resource.to_owned(), value);
     }
 
-    /// Adds a PersistentVolume.
+    /// Adds a PersistentVolume for one node.
     pub(super) fn add_volume(&self, id: &str, path: &str) {
+        self.add_volume_with_modes(id, path, &["ReadWriteOnce"]);
+    }
+
+    pub(super) fn add_volume_with_modes(&self, id: &str, path: &str, modes: &[&str]) {
         let csi = json!({
             "driver": "gabion",
             "volumeHandle": id,
@@ -96,7 +100,7 @@ impl Api {
             .get_mut("persistentvolumes")
             .and_then(|list| list["items"].as_array_mut());
         list.expect("a list")
-            .push(json!({ "spec": { "accessModes": ["ReadWriteOnce"], "csi": csi } }));
+            .push(json!({ "spec": { "accessModes": modes, "csi": csi } }));
     }
 
     /// Waits for a whole round of a loop that begins by reading `resource`. One request may still come from a killed caller.

@@ -96,6 +96,11 @@ pub(super) fn start(cluster: &Cluster, program: &str, arguments: &[String], key:
     Process::start(program, command, &unique_path(cluster))
 }
 
+/// Waits until the log of `process` contains `words`.
+pub(super) fn says(process: &Process, words: &str) {
+    until(words, DEADLINE, || process.log().contains(words).then_some(()));
+}
+
 /// A running service. Dropping it kills it.
 pub(super) struct Driver<'a> {
     cluster: &'a Cluster,

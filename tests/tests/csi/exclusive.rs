@@ -6,7 +6,7 @@ use gabion_tests::{DEADLINE, until};
 use serde_json::{Value, json};
 
 use super::api::Api;
-use super::driver::{Driver, READ_ONLY_MANY, READ_WRITE_MANY, READ_WRITE_ONCE, plan, with_key};
+use super::driver::{Driver, READ_ONLY_MANY, READ_WRITE_MANY, READ_WRITE_ONCE, READ_WRITE_ONCE_POD, plan, with_key};
 use super::node::{Volume, at, named_node};
 
 const UNSTAGE: &str = "Node/NodeUnstageVolume";
@@ -15,10 +15,8 @@ fn unreachable() -> Value {
     json!({ "status": { "conditions": [{ "type": "Ready", "status": "Unknown" }] } })
 }
 
-fn next_key(api: &Api, old: &str) -> String {
-    until("the key is replaced", DEADLINE, || {
-        api.key("a").filter(|key| key != old)
-    })
+fn next_key(api: &Api, id: &str, old: &str) -> String {
+    until("the key is replaced", DEADLINE, || api.key(id).filter(|key| key != old))
 }
 
 #[test]
@@ -45,7 +43,14 @@ fn a_second_node_waits_for_the_first_unless_an_old_volume_has_not_opted_in() {
         "access mode has changed",
     );
     one.ok(&at(UNSTAGE, &first));
-    for (volume, is_exclusive) in [(new, true), (old.with("exclusive"), true), (old, false), (mixed, false)] {
+    let one_pod = Volume::create(&controller, &api, "c", &[READ_WRITE_ONCE_POD]).with("");
+    for (volume, is_exclusive) in [
+        (new.with(""), true),
+        (one_pod, true),
+        (old.with("exclusive"), true),
+        (old, false),
+        (mixed, false),
+    ] {
         one.ok(&volume.stage(&first));
         if is_exclusive {
             for _ in 0..2 {
@@ -72,10 +77,15 @@ fn a_volume_with_readers_on_all_nodes_has_writers_on_one() {
     let (cluster, api) = (plan().chunkservers(0).start(), Api::start());
     let controller = Driver::watchful_controller(&cluster, &api);
     let [one, two] = ["one", "two"].map(|name| named_node(&cluster, name));
-    for (id, modes, is_lost) in [
-        ("b", [READ_WRITE_ONCE, READ_ONLY_MANY], false),
-        ("a", [READ_ONLY_MANY, READ_WRITE_ONCE], true),
+    let writer_first = ([READ_WRITE_ONCE, READ_ONLY_MANY], ["ReadWriteOnce", "ReadOnlyMany"]);
+    let reader_first = ([READ_ONLY_MANY, READ_WRITE_ONCE], ["ReadOnlyMany", "ReadWriteOnce"]);
+    for (id, (modes, names), is_lost) in [
+        ("a", writer_first, false),
+        ("b", writer_first, true),
+        ("c", reader_first, true),
     ] {
+        api.set("nodes/one", json!({}));
+        api.add_volume_with_modes(id, &format!("/kubernetes/{id}/data"), &names);
         let mut volume = Volume::create(&controller, &api, id, &modes);
         let [first, second, writer, reader, successor] = [(); 5].map(|()| Mount::prepare(&cluster));
         one.ok(&volume.stage(&first));
@@ -85,12 +95,16 @@ fn a_volume_with_readers_on_all_nodes_has_writers_on_one() {
         two.ok(&volume.stage(&second));
         let write = volume.publish(&second, &successor, false);
         two.fails(&write, Code::FailedPrecondition, "node one");
+        // A healthy writer is not fenced, and a reader does not ask for the fence of a lost one.
+        api.await_round("persistentvolumes");
+        api.set("nodes/one", unreachable());
         two.ok(&volume.publish(&second, &reader, true));
+        api.await_round("persistentvolumes");
         reader.run("test -d a; fails Read-only mkdir b");
         two.ok(&at("Node/NodeUnpublishVolume", &reader));
         if is_lost {
-            api.add_volume("a", "/kubernetes/a/data");
-            volume.key = next_key(&api, &volume.key);
+            assert_ne!(two.send(&write).code, 0);
+            volume.key = next_key(&api, id, &volume.key);
             std::fs::create_dir(writer.path().join("late")).unwrap_err();
             two.fails(&write, Code::FailedPrecondition, "lost the volume");
             two.ok(&at(UNSTAGE, &second));
@@ -136,7 +150,7 @@ fn a_lost_node_that_still_runs_can_write_nothing_after_its_successor_has_started
 
     assert_ne!(two.send(&volume.stage(&second)).code, 0);
     let fenced = volume.clone();
-    volume.key = next_key(&api, &fenced.key);
+    volume.key = next_key(&api, "a", &fenced.key);
     two.fails(&fenced.stage(&second), Code::PermissionDenied, "");
     two.ok(&volume.stage(&second));
     second.program().run(&format!("{open}; write(f, b'two'); close(f)"));
@@ -198,9 +212,60 @@ fn each_kind_of_loss_frees_the_volume_even_if_the_controller_crashes() {
         api.set("nodes/one", json!({}));
         api.state.lock().is_read_only = false;
         let _controller = Driver::watchful_controller(&cluster, &api);
-        volume.key = next_key(&api, &volume.key);
+        volume.key = next_key(&api, "a", &volume.key);
         api.await_round("persistentvolumes");
         one.ok(&at(UNSTAGE, &first));
     }
     two.ok(&volume.stage(&second));
+}
+
+#[test]
+fn the_context_of_a_volume_has_a_stable_format() {
+    let (cluster, api) = (plan().chunkservers(0).start(), Api::start());
+    let controller = Driver::controller(&cluster, &api);
+    for (id, modes, access) in [
+        ("a", &[READ_WRITE_ONCE][..], Some("exclusive")),
+        ("b", &[READ_WRITE_ONCE_POD], Some("exclusive")),
+        ("c", &[READ_WRITE_ONCE, READ_ONLY_MANY], Some("one-writer")),
+        ("d", &[READ_ONLY_MANY, READ_WRITE_ONCE], Some("one-writer")),
+        ("e", &[READ_ONLY_MANY, READ_WRITE_MANY], Some("writable")),
+        (
+            "f",
+            &[READ_WRITE_ONCE, READ_ONLY_MANY, READ_WRITE_MANY],
+            Some("writable"),
+        ),
+        ("g", &[READ_WRITE_ONCE, READ_WRITE_MANY], None),
+        ("h", &[READ_WRITE_MANY], None),
+        ("i", &[READ_ONLY_MANY], None),
+    ] {
+        let mut context = Volume::create(&controller, &api, id, modes).context;
+        assert_eq!(context.remove("access").as_deref(), access, "{modes:?}");
+        assert_eq!(json!(context), json!({ "path": format!("/kubernetes/{id}/data") }));
+    }
+}
+
+#[test]
+fn the_record_of_a_reader_has_a_stable_format() {
+    if !is_possible(&[]) {
+        return;
+    }
+    let (cluster, api) = (plan().chunkservers(0).start(), Api::start());
+    let (controller, driver) = (Driver::controller(&cluster, &api), named_node(&cluster, "n"));
+    let mut volume = Volume::create(&controller, &api, "a", &[READ_ONLY_MANY, READ_WRITE_ONCE]).with("");
+    // Unlike the volume's own key, this one has a fixed name.
+    volume.key = std::fs::read_to_string(cluster.issue("client", "ann", "ann.key")).unwrap();
+    let [staging, reader, writer] = [(); 3].map(|()| Mount::prepare(&cluster));
+    driver.ok(&volume.stage(&staging));
+    let common = concat!(
+        r#"{"mount_point":"S","directory":"/kubernetes/a/data","options":[],"#,
+        r#""reservation":"b950955ce5de17c876e409f6dff1c3a3""#,
+    );
+    for (pod, read_only, end) in [(&reader, true, r#","only_reads":true}"#), (&writer, false, "}")] {
+        driver.ok(&volume.publish(&staging, pod, read_only));
+        let record = pod.run(&format!("cat {}/n.state/*.json", cluster.path().display()));
+        assert_eq!(
+            record.replace(staging.path().to_str().unwrap(), "S"),
+            [common, end].concat()
+        );
+    }
 }

@@ -11,43 +11,46 @@ use rustix::process::{Pid, Signal};
 
 use super::api::Api;
 use super::driver::{
-    Driver, READ_ONLY_MANY, READ_WRITE_MANY, READ_WRITE_ONCE, READ_WRITE_ONCE_POD, client, delete, plan, start,
+    Driver, READ_ONLY_MANY, READ_WRITE_MANY, READ_WRITE_ONCE, READ_WRITE_ONCE_POD, client, plan, says, start,
 };
 use super::node::{SIZE, Volume, at, named_node};
 
-fn keeper(cluster: &Cluster) -> Process {
+pub(super) fn keeper(cluster: &Cluster) -> Process {
     let process = start(
         cluster,
         "gabion-mount",
         &["-f".to_owned(), format!("--keep={}/n.keeper", cluster.path().display())],
         None,
     );
-    until("the keeper listens", DEADLINE, || {
-        cluster.path().join("n.keeper").exists().then_some(())
-    });
+    says(&process, "keeping mounts");
     process
 }
 
-fn node(cluster: &Cluster) -> Driver<'_> {
+pub(super) fn node(cluster: &Cluster) -> Driver<'_> {
     named_node(cluster, "n")
 }
 
-fn stop(mut driver: Driver<'_>) {
+pub(super) fn stop(mut driver: Driver<'_>) {
     driver.process.signal(Signal::TERM);
     assert!(driver.process.wait(DEADLINE).success(), "{}", driver.process.log());
 }
 
-/// Kills the mount processes of `driver`, and waits until it can see that they have ended.
-fn kill_mounts(driver: &Driver<'_>) {
+/// Sends `signal` to the mount processes of `driver`, and returns them.
+pub(super) fn signal_mounts(driver: &Driver<'_>, signal: Signal) -> Vec<Pid> {
     let parent = format!("\nPPid:\t{}\n", driver.process.id());
     let entries = std::fs::read_dir("/proc").expect("/proc exists").flatten();
     let is_child =
         |id: &i32| std::fs::read_to_string(format!("/proc/{id}/status")).is_ok_and(|status| status.contains(&parent));
     let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
     let children = Vec::from_iter(ids.filter(is_child).filter_map(Pid::from_raw));
-    let killed = children.iter().filter(|pid| send_signal(**pid, Signal::KILL).is_ok());
-    assert_ne!(killed.count(), 0);
-    for pid in children {
+    let reached = children.iter().filter(|pid| send_signal(**pid, signal).is_ok());
+    assert_ne!(reached.count(), 0);
+    children
+}
+
+/// Kills the mount processes of `driver`, and waits until it can see that they have ended.
+fn kill_mounts(driver: &Driver<'_>) {
+    for pid in signal_mounts(driver, Signal::KILL) {
         let file = format!("/proc/{}/stat", pid.as_raw_nonzero());
         until("the mount has ended", DEADLINE, || {
             let is_running = std::fs::read_to_string(&file).is_ok_and(|stat| !stat.contains(") Z "));
@@ -81,8 +84,6 @@ fn an_open_file_survives_an_update_a_rollback_and_a_restart() {
     stop(node(&cluster));
     program.run("write(f, b'c')");
     drop(keeping);
-    // Otherwise the next keeper would seem to listen before it has started.
-    std::fs::remove_file(cluster.path().join("n.keeper")).unwrap();
     let _keeping = keeper(&cluster);
     stop(second);
     program.begin("write(f, b'd')");
@@ -196,24 +197,6 @@ fn publishing_obeys_the_access_modes_and_refuses_a_repetition_with_other_argumen
         );
         second.run("fails Read-only mkdir b");
     }
-}
-
-#[test]
-fn a_broken_volume_holds_up_neither_an_update_nor_its_own_removal() {
-    if !is_possible(&[]) {
-        return;
-    }
-    let (cluster, api) = (plan().chunkservers(0).start(), Api::start());
-    let (controller, _keeping, first) = (Driver::controller(&cluster, &api), keeper(&cluster), node(&cluster));
-    let volume = Volume::create(&controller, &api, "a", &[READ_WRITE_MANY]);
-    let [staging, pod] = [(); 2].map(|()| Mount::prepare(&cluster));
-    first.ok(&volume.stage(&staging));
-    first.ok(&volume.publish(&staging, &pod, false));
-    controller.ok(&delete("a"));
-    let second = node(&cluster);
-    stop(first);
-    second.ok(&at("Node/NodeUnpublishVolume", &pod));
-    second.ok(&at("Node/NodeUnstageVolume", &staging));
 }
 
 #[test]

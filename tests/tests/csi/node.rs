@@ -11,15 +11,26 @@ use super::driver::{Call, Driver, capability_in, create_with};
 
 pub(super) const SIZE: i64 = 1 << 20;
 
-/// Starts the service of the node `name`, and waits until it is ready.
-pub(super) fn named_node<'a>(cluster: &'a Cluster, name: &str) -> Driver<'a> {
+/// Starts the service of the node `name`.
+pub(super) fn start_node<'a>(cluster: &'a Cluster, name: &str, option: Option<&str>) -> Driver<'a> {
     let file = |option: &str| cluster.path().join(format!("{name}.{option}"));
     let mut options = vec![format!("--node={name}")];
     options.extend(["state", "keeper", "ready-file"].map(|option| format!("--{option}={}", file(option).display())));
-    let driver = Driver::start(cluster, "node", file("socket"), &options, None);
+    options.extend(option.map(str::to_owned));
+    Driver::start(cluster, "node", file("socket"), &options, None)
+}
+
+/// Waits until the newest service of the node `name` is ready.
+pub(super) fn await_ready(cluster: &Cluster, name: &str) {
     until("the service is ready", DEADLINE, || {
-        std::fs::remove_file(file("ready-file")).ok()
+        std::fs::remove_file(cluster.path().join(format!("{name}.ready-file"))).ok()
     });
+}
+
+/// Starts the service of the node `name`, and waits until it is ready.
+pub(super) fn named_node<'a>(cluster: &'a Cluster, name: &str) -> Driver<'a> {
+    let driver = start_node(cluster, name, None);
+    await_ready(cluster, name);
     driver
 }
 
@@ -35,6 +46,7 @@ pub(super) struct Volume {
 }
 
 impl Volume {
+    /// Like csi-provisioner, this sends one capability for each of the claim's `modes`, and keeps the context of the response.
     pub(super) fn create(controller: &Driver<'_>, api: &Api, id: &str, modes: &[i32]) -> Self {
         let capabilities = modes.iter().map(|mode| capability_in(*mode, "")).collect();
         let call = create_with(id, SIZE, |request| request.volume_capabilities = capabilities);

@@ -7,16 +7,12 @@ use gabion_tests::{Cluster, DEADLINE, until};
 use serde_json::{Value, json};
 
 use super::api::Api;
-use super::driver::{client, plan, start};
+use super::driver::{client, plan, says, start};
 
 fn rollout(cluster: &Cluster, api: &Api, options: &str) -> Process {
     let mut arguments = Vec::from_iter(format!("rollout g {options}").split(' ').map(str::to_owned));
     arguments.extend_from_slice(&api.options);
     start(cluster, "gabion-csi", &arguments, Some("operator.key"))
-}
-
-fn says(process: &Process, words: &str) {
-    until(words, DEADLINE, || process.log().contains(words).then_some(()));
 }
 
 /// Sets the pods of a component by their node and revision.

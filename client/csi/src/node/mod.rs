@@ -9,5 +9,6 @@ mod process;
 mod records;
 mod run;
 mod service;
+mod takeover;
 
 pub(crate) use run::{NodeArguments, run};

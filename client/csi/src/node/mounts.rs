@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use gabion_client::{Client, Config, FsPath, Settings};
+use gabion_protocol::config::Span;
 use parking_lot::Mutex;
 use rustix::process::Signal;
 use tokio::process::Command;
@@ -28,9 +29,13 @@ const REMOUNT_ADVICE: &str = "stop all pods that use it on this node, and then s
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Adoption {
     Served,
+    Starting,
+    /// The new process works, but the previous one does not hand the mount over.
+    Waiting,
     /// No service could serve it, because its key, its directory or its record is unusable.
     Broken,
-    Pending,
+    /// It has no process yet, or its process has ended for another reason.
+    Stopped,
 }
 
 pub(super) struct Mounts {
@@ -182,25 +187,42 @@ impl Mounts {
         self.records.remove(point)
     }
 
-    /// Starts a process for each staged mount that this service does not serve, and returns the state of each. The new process
-    /// takes over from a predecessor, whether that is running, has stopped or has crashed.
-    pub(super) fn adopt(&self) -> Result<Vec<(PathBuf, Adoption)>, Status> {
-        let adopt = |(point, _): (PathBuf, String)| self.adopt_one(&point).map(|state| (point, state));
-        Ok(binds::table()?.into_iter().filter_map(adopt).collect())
+    /// Returns the state of each staged mount.
+    pub(super) fn survey(&self) -> Result<BTreeMap<PathBuf, Adoption>, Status> {
+        let with_state = |(point, _): (PathBuf, String)| self.adoption(&point).map(|state| (point, state));
+        Ok(binds::table()?.into_iter().filter_map(with_state).collect())
     }
 
-    fn adopt_one(&self, point: &Path) -> Option<Adoption> {
-        let _turn = self.turn(point).ok()?;
-        let warn = |error: &Status| tracing::warn!(%error, "cannot resume a mount");
-        let Ok(staged) = self.records.load(point).inspect_err(warn) else {
-            return Some(Adoption::Broken);
-        };
-        let was_refused = self.last_process(point).is_some_and(|process| process.was_refused());
-        Some(match self.process(&staged?, RESTART_PERIOD).inspect_err(warn) {
-            Ok(process) if process.is_serving() => Adoption::Served,
-            _ if was_refused => Adoption::Broken,
-            _ => Adoption::Pending,
+    fn adoption(&self, point: &Path) -> Option<Adoption> {
+        let record = self.records.load(point).transpose()?;
+        Some(match self.last_process(point) {
+            Some(process) if process.is_serving() => Adoption::Served,
+            Some(process) if process.is_waiting() => Adoption::Waiting,
+            Some(process) if !process.has_ended() => Adoption::Starting,
+            Some(process) if process.was_refused() => Adoption::Broken,
+            _ if record.is_err() => Adoption::Broken,
+            _ => Adoption::Stopped,
         })
+    }
+
+    /// Starts a process for the mount at `point`, unless a call is changing that mount. The new process takes over from a
+    /// predecessor, whether that is running, has stopped or has crashed.
+    pub(super) fn resume(&self, point: &Path) -> Result<(), Status> {
+        if let Ok(_turn) = self.turn(point)
+            && binds::mounted_at(point)?.is_some()
+            && let Some(staged) = self.records.load(point)?
+        {
+            self.process(&staged, RESTART_PERIOD)?;
+        }
+        Ok(())
+    }
+
+    /// Starts a process that holds the mount at `point` for at most `wait`, without serving it. Dropping the process kills it.
+    pub(super) fn start_standby(&self, point: &Path, wait: Span) -> Result<MountProcess, Status> {
+        let mut command = Command::new(&self.program);
+        command.arg("--stand-by").arg(&self.keeper).arg(point);
+        command.arg(format!("--wait={wait}")).kill_on_drop(true);
+        MountProcess::start(&mut command, "standby".to_owned()).map_err(cannot("run", &self.program))
     }
 
     fn last_process(&self, point: &Path) -> Option<Arc<MountProcess>> {

@@ -16,6 +16,9 @@ use crate::status::{Code, Status};
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Phase {
     Starting,
+    /// It has reached the cluster and the volume, and waits for its predecessor to hand the mount over.
+    Waiting,
+    /// It serves the mount or, if it is a standby, has claimed it.
     Serving,
     /// The process has exited. If it never served, this is what it printed.
     Ended(String),
@@ -45,6 +48,10 @@ impl MountProcess {
         *self.phase.borrow() == Phase::Serving && !self.has_ended()
     }
 
+    pub(super) fn is_waiting(&self) -> bool {
+        *self.phase.borrow() == Phase::Waiting
+    }
+
     /// A killed mount may keep a thread until its successor answers the kernel, so this looks at the main thread.
     pub(super) fn has_ended(&self) -> bool {
         let stat = self
@@ -70,7 +77,10 @@ impl MountProcess {
 
     /// Waits until the process serves its mount.
     pub(super) async fn serving(&self) -> Result<(), Status> {
-        match self.wait_for(|phase| *phase != Phase::Starting).await {
+        match self
+            .wait_for(|phase| matches!(phase, Phase::Serving | Phase::Ended(_)))
+            .await
+        {
             Some(Phase::Ended(output)) => Err(Code::Unavailable.because(format!("gabion-mount has exited: {output}"))),
             _ => Ok(()),
         }
@@ -94,9 +104,15 @@ async fn follow(stderr: ChildStderr, label: String, phase: watch::Sender<Phase>)
     while let Ok(Some(line)) = lines.next_segment().await {
         let line = String::from_utf8_lossy(&line);
         note(format_args!("{label}: {line}"));
-        if line.starts_with("mounted ") || line.starts_with("resumed ") {
+        if ["mounted ", "resumed ", "holding "]
+            .iter()
+            .any(|verb| line.starts_with(verb))
+        {
             phase.send_replace(Phase::Serving);
-        } else if *phase.borrow() == Phase::Starting {
+        } else if *phase.borrow() != Phase::Serving {
+            if line.starts_with("waiting for the running mount") {
+                phase.send_replace(Phase::Waiting);
+            }
             output.push(line.trim().to_owned());
         }
     }

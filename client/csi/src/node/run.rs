@@ -1,16 +1,16 @@
 //! Runs the node service. During an update two of them run on a node, and the one that the socket leads to is in charge.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use gabion_protocol::{durable, process};
 use tokio::net::UnixStream;
 
-use super::mounts::{Adoption, Mounts};
+use super::mounts::Mounts;
 use super::records::Records;
 use super::service::Node;
+use super::takeover::{Takeover, TakeoverArguments};
 use crate::busy::Busy;
 use crate::grpc::Server;
 use crate::reservation::Owner;
@@ -18,8 +18,6 @@ use crate::status::{Code, Status, cannot};
 
 /// How often the service looks for mounts without a process.
 const POLL: Duration = Duration::from_millis(500);
-/// How long single mounts can keep a service from becoming ready that serves other mounts.
-const ADOPTION_TIME_MAX: Duration = Duration::from_secs(60);
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 #[derive(Debug, clap::Args)]
@@ -36,9 +34,8 @@ pub(crate) struct NodeArguments {
     /// Register with the kubelet that watches this directory
     #[arg(long, value_name = "DIR")]
     registry: Option<PathBuf>,
-    /// Create this file once the existing mounts have been taken over
-    #[arg(long, value_name = "FILE")]
-    ready_file: Option<PathBuf>,
+    #[command(flatten)]
+    takeover: TakeoverArguments,
 }
 
 /// Serves at `socket` until a signal arrives, and then leaves the mounts with the keeper.
@@ -48,7 +45,7 @@ pub(crate) async fn run(driver_name: String, socket: PathBuf, arguments: NodeArg
         state,
         keeper,
         registry,
-        ready_file,
+        takeover,
     } = arguments;
     durable::create_dir(&state, 0o700).map_err(cannot("create", &state))?;
     let program = std::env::current_exe().map_err(|error| Code::Internal.because(error))?;
@@ -70,38 +67,14 @@ pub(crate) async fn run(driver_name: String, socket: PathBuf, arguments: NodeArg
     let result = tokio::select! {
         biased;
         stopped = process::stop_requested() => stopped.map_err(|error| Code::Internal.because(error)),
-        failed = serve(&node, registration, ready_file) => failed,
+        failed = serve(&node, registration, takeover) => failed,
     };
     node.mounts.park().await;
     result
 }
 
-/// Decides when the previous service may stop. One broken volume must not hold up the update of all nodes, but a release that
-/// cannot resume any mount must not spread.
-#[derive(Default)]
-struct Readiness {
-    /// A broken mount looks pending during each further attempt.
-    broken: BTreeSet<PathBuf>,
-    first_served: Option<Instant>,
-}
-
-impl Readiness {
-    fn is_reached(&mut self, mounts: &[(PathBuf, Adoption)]) -> bool {
-        let with = |wanted| {
-            mounts
-                .iter()
-                .filter(move |(_, state)| *state == wanted)
-                .map(|(point, _)| point)
-        };
-        self.broken.extend(with(Adoption::Broken).cloned());
-        let serves_any = with(Adoption::Served).next().is_some();
-        with(Adoption::Pending).all(|point| self.broken.contains(point))
-            || serves_any && self.first_served.get_or_insert_with(Instant::now).elapsed() >= ADOPTION_TIME_MAX
-    }
-}
-
-async fn serve(node: &Arc<Node>, registration: Option<PathBuf>, mut ready_file: Option<PathBuf>) -> Result<(), Status> {
-    let mut readiness = Readiness::default();
+async fn serve(node: &Arc<Node>, registration: Option<PathBuf>, takeover: TakeoverArguments) -> Result<(), Status> {
+    let mut takeover = Takeover::new(&node.mounts, takeover);
     loop {
         let server = Server::start(&node.socket, Arc::clone(node))?;
         let _registration = registration
@@ -110,10 +83,7 @@ async fn serve(node: &Arc<Node>, registration: Option<PathBuf>, mut ready_file: 
             .transpose()?;
         tracing::info!(socket = %node.socket.display(), "serving");
         while server.is_current() {
-            let mounts = node.mounts.adopt()?;
-            if let Some(file) = ready_file.take_if(|_| readiness.is_reached(&mounts)) {
-                std::fs::write(&file, "").map_err(cannot("create", &file))?;
-            }
+            takeover.advance().await?;
             tokio::time::sleep(POLL).await;
         }
         // If the update fails or is rolled back, this service takes the mounts back.

@@ -31,6 +31,7 @@ spec:
             - --registry={{ $kubelet }}/plugins_registry
             - --state=/run/gabion/volumes
             - --keeper=/run/gabion/keeper.sock
+            - --keep-for={{ $driver.keepFor }}
             - --ready-file=/run/ready
           env:
             - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}

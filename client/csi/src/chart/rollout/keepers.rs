@@ -1,4 +1,4 @@
-//! Replaces outdated keepers, one at a time. Volumes fail if a node's keeper and its node service stop together.
+//! Replaces outdated keepers, one at a time. A keeper may stop only beside a ready node service, which holds every mount too.
 
 use std::collections::BTreeSet;
 
