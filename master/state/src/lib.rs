@@ -26,7 +26,7 @@
 //! | `history` | the old values of rows that snapshots still see |
 //! | [`read`], `lookup` | queries, and the reads that commands share with them |
 //! | [`key`], [`rows`], `tx` | what is stored, and the transaction in which a command reads and changes it |
-//! | [`check`] | checking the invariants |
+//! | [`check`], `assertions` | checking the invariants, of the whole state and during each command |
 //!
 //! Invariants, checked by [`check`] after every test program:
 //! * a refused command changes nothing but its stored reply: it works in its own batch, which is dropped;
@@ -42,6 +42,7 @@
 //!   a versioned file may add entries beyond it.
 
 pub mod access;
+mod assertions;
 pub mod check;
 mod cluster;
 mod commands;
@@ -260,6 +261,9 @@ fn finish(result: Result<Outcome, ApplyError>, mut tx: Tx<'_>) -> Result<(Reply,
     match result {
         Ok(outcome) => {
             history::preserve::preserve(&mut tx)?;
+            if cfg!(debug_assertions) {
+                assertions::consistent(tx.changes());
+            }
             Ok((Reply(Ok(outcome)), tx.into_changes()))
         }
         Err(ApplyError::Refused(refusal)) => Ok((Reply(Err(refusal)), rows::Changes::new())),

@@ -83,6 +83,10 @@ impl Tail {
         write_all(&self.file, u64::from(self.at.offset), parts).map_err(|e| DiskError::io("write", &path(), e))?;
         // Final, whatever the reason: the kernel may have marked pages clean that never reached the disk.
         rustix::fs::fdatasync(&self.file).map_err(|e| failed(format!("cannot sync: {e}")))?;
+        debug_assert!(
+            framed.after.offset.is_multiple_of(entry::BLOCK_BYTES),
+            "the next entry would share a block with this one"
+        );
         self.at = framed.after;
         Ok(self.at)
     }

@@ -77,7 +77,14 @@ impl Tail {
 
     /// Returns the index of the first cached entry; those below it are only in the database.
     fn cache_start(&self) -> u64 {
-        self.next_index() - self.cached.len() as u64
+        let start = self.next_index() - self.cached.len() as u64;
+        debug_assert!(
+            self.cached
+                .front()
+                .is_none_or(|front| front.stored.entry.log_id.index == start),
+            "the cached entries are not the end of the log"
+        );
+        start
     }
 }
 
@@ -225,7 +232,11 @@ impl Shared {
             on_durable: Box::new(move || {
                 stats.durable_index.store(last_index, Ordering::Relaxed);
                 // Release order: a thread that reads the number also finds the entries in the database.
-                stats.written_append.store(append, Ordering::Release);
+                let previous = stats.written_append.swap(append, Ordering::Release);
+                debug_assert!(
+                    previous < append,
+                    "append {append} became durable after append {previous}"
+                );
                 flushed.io_completed(Ok(()));
             }),
         })

@@ -30,6 +30,7 @@ pub(crate) fn due<K: Key<First = StateTime>>(
     swept: &mut StateTime,
     limit: usize,
 ) -> Result<(Vec<K>, bool), RowsError> {
+    debug_assert!(*swept <= tx.now(), "state time has gone back from {swept}");
     let (from, to) = (K::prefix(*swept), K::prefix(tx.now().plus(1)));
     let mut rows = tx.rows().scan(&from, &to, limit.saturating_add(1))?;
     let first = rows.first().and_then(|(key, _)| Field::read(&mut key.get(1..)?));

@@ -131,6 +131,10 @@ pub(crate) fn remember(
     if matches!(&reply.0, Err(refusal) if refusal.is_transient()) {
         return Ok(reply);
     }
+    debug_assert!(
+        sequence - session.answered_below < REPLY_SLOTS,
+        "reply {sequence} would replace one that the client may still ask for"
+    );
     let answered = Answered { sequence, reply };
     tx.put(&ReplyKey::of(id, sequence), &answered);
     Ok(answered.reply)

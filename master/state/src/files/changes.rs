@@ -313,6 +313,10 @@ fn clear_at_most(tx: &mut Tx<'_>, file: Ino, from: u64, to: u64, limit: usize) -
         let limit = limit as u64;
         return Err(Refusal::TooManyPieces { limit }.into());
     }
+    debug_assert!(
+        inside.is_sorted_by(|(key, extent), (next, _)| key.offset + extent.length <= next.offset),
+        "extents of file {file} overlap"
+    );
     for (key, extent) in inside {
         tx.delete(&key);
         let end = key.offset + extent.length;

@@ -23,6 +23,7 @@ use gabion_protocol::ids::{ChunkId, Ino, ServerId, StateTime};
 use gabion_protocol::limits::{CHUNK_BYTES_MAX, COMPACTION_INPUTS_MAX, COMPACTIONS_MAX};
 use gabion_protocol::messages::master::Seal;
 
+use crate::assertions::deduct;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::history::SnapshotScope;
 use crate::key::{
@@ -266,7 +267,7 @@ fn exchange(tx: &mut Tx<'_>, seal: &Seal) -> Result<(), ApplyError> {
     // Read again: removing references may have changed the inode's count of degraded chunks.
     let mut inode = tx.require(&InodeKey(row.file))?;
     if let Body::File(content) = &mut inode.body {
-        content.extents = content.extents.saturating_sub((old.len() - new.len()) as u64);
+        content.extents = deduct(content.extents, (old.len() - new.len()) as u64);
     }
     inode.since = tx.moment();
     tx.put(&InodeKey(row.file), &inode);

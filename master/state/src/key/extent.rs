@@ -37,6 +37,7 @@ impl Extent {
     /// Returns `length` bytes of the extent, from `skip` on, as an extent that is set at the revision `since`.
     #[must_use]
     pub fn part(&self, skip: u64, length: u64, since: Revision) -> Self {
+        debug_assert!(skip + length <= self.length, "{self:?} has no {length} bytes at {skip}");
         Self {
             chunk: self.chunk,
             chunk_offset: self.chunk_offset + skip,

@@ -7,6 +7,7 @@ use gabion_protocol::path::FsPath;
 
 use super::totals::{self, Weight};
 use super::unlinked;
+use crate::assertions::deduct;
 use crate::commands::reply::Refusal;
 use crate::history::pins;
 use crate::key::{
@@ -123,7 +124,7 @@ pub(crate) fn detach(tx: &mut Tx<'_>, path: &FsPath, ino: Ino) -> Result<(Inode,
     tx.delete(&entry);
     totals::subtract(tx, entry.parent, weight)?;
     if inode.is_directory() {
-        index::count_tree(tx, entry.parent, ino, u64::saturating_sub)?;
+        index::count_tree(tx, entry.parent, ino, deduct)?;
     }
     inode.remove_name(&entry, tx.moment());
     Ok((inode, weight))

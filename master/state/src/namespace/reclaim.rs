@@ -31,6 +31,7 @@ pub(crate) fn reclaim_due(tx: &mut Tx<'_>, swept: &mut StateTime, limit: usize) 
             return Ok(true);
         }
         let inode = tx.require(&InodeKey(row.ino))?;
+        debug_assert!(!inode.has_name(), "an inode with a name is being reclaimed: {inode:?}");
         // A client that began to read it while it could be restored may continue.
         if let Some((removal, _)) = trash::forget(tx, row.ino)?
             && unlinked::keep(tx, row.ino, &inode, Some(&removal.path))?

@@ -136,8 +136,12 @@ pub(super) fn subtract(tx: &mut Tx<'_>, directory: Ino, weight: Weight) -> Resul
         if let Some(change) = change.take() {
             change.record(total);
         }
-        // No decision that cannot be undone depends on totals. So a wrong one, which `check` reports, does not stop the
-        // command.
+        // No irreversible decision depends on totals, so a wrong one does not stop a release build. The bytes are not
+        // asserted, because they may have saturated in a command that `check` is going to refuse.
+        debug_assert!(
+            weight.files <= total.files && weight.directories <= total.directories,
+            "{total:?} does not include {weight:?}"
+        );
         weight.count(total, u64::saturating_sub);
         if total.files == 0 && total.directories == 0 {
             (total.deepest, total.longest) = (0, 0);

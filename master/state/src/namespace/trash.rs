@@ -23,6 +23,7 @@ use super::unlinked;
 use super::{entries, names};
 use crate::access::audit;
 use crate::access::paths::{self, Need};
+use crate::assertions::deduct;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{
     self, ClockKey, DentryKey, Inode, InodeKey, Key as _, KeyOnly, ReclaimKey, TrashKey, TrashPath, TrashPathKey,
@@ -223,8 +224,8 @@ pub(crate) fn empty(tx: &mut Tx<'_>, entries: &[TrashId]) -> Result<Outcome, App
     }
     let after = total(tx.rows())?;
     Ok(Outcome::Removed {
-        files: before.files.saturating_sub(after.files),
-        directories: before.directories.saturating_sub(after.directories),
+        files: deduct(before.files, after.files),
+        directories: deduct(before.directories, after.directories),
         bytes: before.bytes.saturating_sub(after.bytes),
     })
 }

@@ -7,6 +7,7 @@ use gabion_protocol::ids::{ChunkId, Generation, Ino, ReplicaNumber, ServerId, St
 use gabion_protocol::messages::master::Seal;
 
 use super::moves;
+use crate::assertions;
 use crate::cluster::deadlines;
 use crate::commands::reply::{GrantedChunk, Refusal};
 use crate::key::{
@@ -63,6 +64,11 @@ pub(crate) fn index(chunk: ChunkId, row: &Chunk) -> Vec<(RowKey, Vec<u8>)> {
 
 /// Stores the change of a chunk from `old` to `new`, with its index rows. If `new` is `None`, the chunk is deleted.
 pub(crate) fn store(tx: &mut Tx<'_>, id: ChunkId, old: Option<&Chunk>, new: Option<&Chunk>) -> Result<(), RowsError> {
+    if cfg!(debug_assertions)
+        && let Some(old) = old
+    {
+        assertions::chunk_transition(id, old, new);
+    }
     let before = old.map(|chunk| index(id, chunk)).unwrap_or_default();
     let after = new.map(|chunk| index(id, chunk)).unwrap_or_default();
     for (key, _) in &before {
@@ -287,6 +293,7 @@ pub(crate) fn fence(tx: &mut Tx<'_>, id: ChunkId) -> Result<(), RowsError> {
 /// could create the file of a dropped replica again. From [`deadlines::READERS_LEVEL`] on they wait only for the
 /// clients that may still use the chunk.
 fn mark_garbage(tx: &mut Tx<'_>, id: ChunkId, old: &Chunk, users: Users) -> Result<(), RowsError> {
+    debug_assert!(old.references <= 1, "other extents still refer to chunk {id}: {old:?}");
     let settings = tx.world.cluster.settings;
     let wait_ms = match users {
         _ if tx.world.level < deadlines::READERS_LEVEL => settings.token_ms,
@@ -360,6 +367,10 @@ pub(crate) fn waiting(rows: &dyn Rows, limit: usize) -> Result<Vec<GarbageKey>, 
 /// a snapshot or salvage can still revive the chunk until then.
 fn drop_replicas(tx: &mut Tx<'_>, id: ChunkId) -> Result<u64, RowsError> {
     let old = tx.require(&ChunkKey(id))?;
+    debug_assert!(
+        matches!(old.phase, Phase::Garbage { .. }),
+        "chunk {id} is in use: {old:?}"
+    );
     let mut new = old.clone();
     for replica in &mut new.replicas {
         replica.state = ReplicaState::Dropping;

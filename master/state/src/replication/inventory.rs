@@ -19,6 +19,7 @@ use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId, StateTime, VolumeId
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 
 use super::chunk_lookup;
+use crate::assertions::deduct;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{
     self, ChunkKey, ClusterKey, CountersKey, DamageKey, DroppingKey, ForgottenIds, ForgottenIdsKey, Key as _, KeyOnly,
@@ -285,7 +286,7 @@ fn walk(tx: &mut Tx<'_>, server: ServerId, mut doubt: UnknownStats, limit: usize
             Unknown::Kept { until } if *until > tx.now() => doubt.next = doubt.next.min(*until),
             Unknown::Kept { .. } if row_of(tx.rows(), row)?.is_some() => {
                 tx.delete(row);
-                doubt.unknown = doubt.unknown.saturating_sub(1);
+                doubt.unknown = deduct(doubt.unknown, 1);
             }
             Unknown::Kept { .. } => {
                 tx.put(row, &Unknown::Dropping);
@@ -307,7 +308,7 @@ pub(crate) fn release(tx: &mut Tx<'_>, replica: &UnknownKey) -> Result<bool, Row
     if let Some(Unknown::Kept { .. }) = state {
         tx.delete(replica);
         let mut doubt = tx.require(&UnknownStatsKey(replica.server))?;
-        doubt.unknown = doubt.unknown.saturating_sub(1);
+        doubt.unknown = deduct(doubt.unknown, 1);
         store(tx, replica.server, &doubt);
     }
     Ok(state != Some(Unknown::Dropping))
@@ -327,7 +328,7 @@ pub(crate) fn forget_dropped(
     tx.delete(&row);
     tx.delete(&dropping(&row));
     let mut doubt = tx.require(&UnknownStatsKey(server))?;
-    doubt.unknown = doubt.unknown.saturating_sub(1);
+    doubt.unknown = deduct(doubt.unknown, 1);
     store(tx, server, &doubt);
     Ok(())
 }
@@ -344,7 +345,7 @@ pub(crate) fn forget(tx: &mut Tx<'_>, server: ServerId, limit: usize) -> Result<
         if *state == Unknown::Dropping {
             tx.delete(&dropping(row));
         }
-        doubt.unknown = doubt.unknown.saturating_sub(1);
+        doubt.unknown = deduct(doubt.unknown, 1);
     }
     store(tx, server, &doubt);
     Ok(page.len())

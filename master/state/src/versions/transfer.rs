@@ -5,6 +5,7 @@ use gabion_protocol::messages::master::VersionState;
 
 use super::slot::Slot;
 use super::{folders, index};
+use crate::assertions::deduct;
 use crate::commands::reply::Refusal;
 use crate::key::{Deadline, Inode, InodeKey, Version, VersionRole};
 use crate::tx::{ApplyError, Tx};
@@ -66,7 +67,7 @@ pub fn import(tx: &mut Tx<'_>, ino: Ino, state: Option<VersionState>, wall_ms: i
     }
     match (was_versioned, inode.versioning().is_some()) {
         (false, true) => index::count(tx, ino, 1, u64::saturating_add)?,
-        (true, false) => index::count(tx, ino, 1, u64::saturating_sub)?,
+        (true, false) => index::count(tx, ino, 1, deduct)?,
         _ => {}
     }
     tx.put_changed(ino, &mut inode);

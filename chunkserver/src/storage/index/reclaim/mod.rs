@@ -241,6 +241,7 @@ impl Cleaner {
         }
         let flushed = rows.db().flush();
         flushed.map_err(|e| index_error(&self.shared.dir, e.into_string()))?;
+        debug_assert!(self.flushed <= written, "the index has lost rows that it had flushed");
         self.flushed = written;
         Ok(())
     }

@@ -13,14 +13,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use gabion_protocol::process::is_disk_full_message;
 use gabion_protocol::{ChunkId, Epoch};
-use rocksdb::WriteBatch;
+use rocksdb::{ReadOptions, ReadTier, WriteBatch};
 use tokio::sync::mpsc;
 
 use super::change::{Change, CommitRequest};
 use super::database::{DIR_NAME, room_to_flush};
 use super::index_state::{Shared, open_to_read, open_to_write};
 use super::reclaim::CleanerHandle;
-use super::record::{KeyKind, Place, chunk_key, setting_key};
+use super::record::{KeyKind, Place, Record, State, chunk_key, setting_key};
 use super::rows::Rows;
 use crate::storage::disks::reserve_file::ReserveFile;
 use crate::storage::disks::space::Space;
@@ -56,6 +56,15 @@ impl Commit {
     fn add(&mut self, rows: &Rows, change: &Change) -> Result<(), DiskError> {
         match change {
             Change::Put { chunk, record, blob } => {
+                debug_assert!(
+                    blob.as_ref()
+                        .is_none_or(|blob| (record.place, record.length) == (Place::Blob, blob.len() as u64)),
+                    "the bytes of chunk {chunk} do not fit {record:?}"
+                );
+                debug_assert!(
+                    !changes_sealed_replica(rows, *chunk, record),
+                    "the sealed chunk {chunk} changes to {record:?}"
+                );
                 self.batch.put(chunk_key(KeyKind::Record, *chunk), record.encode());
                 blob.iter().for_each(|blob| self.put_blob(*chunk, blob));
             }
@@ -67,6 +76,7 @@ impl Commit {
                 }
             }
             Change::Move { chunk, from, blob } => {
+                debug_assert_eq!(blob.len(), from.length as usize, "a move changes chunk {chunk}");
                 if rows.is_at(*chunk, *from)? {
                     self.put_blob(*chunk, blob);
                     self.unwanted.push(*from);
@@ -78,6 +88,19 @@ impl Commit {
         }
         Ok(())
     }
+}
+
+/// Returns whether `new` would reopen a sealed replica or change its content. Only records in memory are compared.
+fn changes_sealed_replica(rows: &Rows, chunk: ChunkId, new: &Record) -> bool {
+    let mut options = ReadOptions::default();
+    options.set_read_tier(ReadTier::BlockCache);
+    let Ok(Some(row)) = rows.get(&chunk_key(KeyKind::Record, chunk), &options) else {
+        return false;
+    };
+    Record::decode(&row).is_ok_and(|old| {
+        (old.state, old.replica) == (State::Sealed, new.replica)
+            && (new.state == State::Open || (old.length, old.crc) != (new.length, new.crc))
+    })
 }
 
 /// The thread that writes one index, and its state.
@@ -185,6 +208,7 @@ impl Writer {
 
     /// Writes the changes to the log, and then their rows to RocksDB.
     fn commit(&mut self, together: &[CommitRequest]) -> Result<(), DiskError> {
+        debug_assert!(self.failed.is_none(), "the log is written after {:?}", self.failed);
         let tail = self.tail()?;
         let segment = tail.at().segment;
         let entry = tail.begin();
