@@ -11,7 +11,7 @@ use std::time::Duration;
 use gabion_protocol::error::WireError;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{ChangeMembers, Instant as _};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::handle::{HAND_OVER_TIMEOUT, RaftHandle, stopped};
 use crate::types::{MasterNode, ProposeError};
@@ -82,8 +82,8 @@ fn list(masters: &[u64]) -> String {
     names.join(", ")
 }
 
-/// A voter that has answered within this time counts as reachable, unless the lease is longer.
-const ANSWERED: Duration = Duration::from_secs(1);
+/// A voter that answers within this time, or within the lease if that is longer, counts as reachable.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl RaftHandle {
     /// Adds the master `id` at the addresses `node`: it becomes a learner, and a voter once it has caught up. Its program
@@ -121,12 +121,12 @@ impl RaftHandle {
             return Err(MembershipError::NotMember(lost));
         }
         self.add_learner(id, node, level, deadline).await?;
-        // Read after the learner has caught up, because other calls may have changed the members meanwhile.
+        self.check_majority(lost, 1).await?;
+        // Read only now, because other calls may have changed the members meanwhile.
         let mut voters = self.voters();
         if !voters.remove(&lost) {
             return Err(MembershipError::NotMember(lost));
         }
-        self.check_majority(&voters, 1)?;
         voters.insert(id);
         self.change(ChangeMembers::ReplaceAllVoters(voters), deadline).await
     }
@@ -142,8 +142,7 @@ impl RaftHandle {
             if voters.len() == 1 {
                 return Err(MembershipError::Last(id));
             }
-            let left = voters.into_iter().filter(|voter| *voter != id).collect();
-            self.check_majority(&left, 0)?;
+            self.check_majority(id, 0).await?;
             return self.change(ChangeMembers::RemoveVoters([id].into()), deadline).await;
         }
         if !self.nodes().contains_key(&id) {
@@ -153,18 +152,30 @@ impl RaftHandle {
     }
 
     /// Refuses a membership in which no majority can be reached: nothing could be committed in it, so the change could not be
-    /// undone either. `voters` are the remaining ones; `new` more have just caught up and need no check.
-    fn check_majority(&self, voters: &BTreeSet<u64>, new: usize) -> Result<(), MembershipError> {
-        let heard = self.watched().heartbeat.unwrap_or_default();
-        let answers = |id: &u64| {
-            let last = heard.get(id).and_then(Option::as_ref);
-            *id == self.id() || last.is_some_and(|at| at.elapsed() < ANSWERED.max(self.0.timings.lease()))
-        };
-        let silent: Vec<u64> = voters.iter().copied().filter(|id| !answers(id)).collect();
-        if silent.len() * 2 >= voters.len() + new {
-            return Err(MembershipError::Minority(silent));
+    /// undone either. The voter `leaving` does not count, and `new` voters have just caught up and need no check.
+    ///
+    /// Only the answers to heartbeats that are sent from now on count, because a voter may have died a moment ago.
+    async fn check_majority(&self, leaving: u64, new: usize) -> Result<(), MembershipError> {
+        let (began, mut metrics) = (Instant::now(), self.0.raft.metrics());
+        let deadline = began + ANSWER_TIMEOUT.max(self.0.timings.lease());
+        loop {
+            let Some(answered) = self.watched().heartbeat else {
+                return Err(ProposeError::RetrySoon("this master is no longer the leader".to_owned()).into());
+            };
+            let has_answered = |id: &u64| {
+                let sent = answered.get(id).and_then(Option::as_ref);
+                *id == self.id() || sent.is_some_and(|sent| sent.elapsed() <= began.elapsed())
+            };
+            let mut voters = self.voters();
+            voters.remove(&leaving);
+            let silent: Vec<u64> = voters.iter().copied().filter(|id| !has_answered(id)).collect();
+            if silent.len() * 2 < voters.len() + new {
+                return Ok(());
+            }
+            if Instant::now() >= deadline || !matches!(timeout_at(deadline, metrics.changed()).await, Ok(Ok(()))) {
+                return Err(MembershipError::Minority(silent));
+            }
         }
-        Ok(())
     }
 
     pub(crate) fn voters(&self) -> BTreeSet<u64> {
