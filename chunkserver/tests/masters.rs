@@ -178,3 +178,11 @@ async fn a_new_leader_is_obeyed_on_a_full_disk() {
     assert_eq!(node.store.epoch().await.unwrap(), epoch);
     node.stop().await.unwrap();
 }
+
+/// The leader places chunks on a server as soon as that has registered, and the server needs the time to check their tokens.
+#[gabion_simulated_kernel::test]
+async fn a_server_is_ready_without_waiting_for_a_heartbeat_interval() {
+    let began = Instant::now();
+    let _cluster = TestCluster::start(1).await;
+    assert!(began.elapsed() < Duration::from_millis(250), "{:?}", began.elapsed());
+}

@@ -443,8 +443,9 @@ async fn send_heartbeats(
     orders: &mpsc::Sender<Orders>,
     led: &Notify,
 ) -> WireError {
-    // The leader may have missed heartbeats on the previous connection, so it gets the first one immediately.
-    let mut leads = masters.0.leading.lock().as_ref() == Some(&connection.peer().address);
+    // Any master may be the leader until it has answered. The first heartbeat must not wait, because a server that has just
+    // started refuses requests until a reply has set its clock.
+    let mut leads = true;
     let mut ticks = interval(LEADER_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut skipped = false;
