@@ -69,7 +69,7 @@ impl Claimed {
     /// although the directory holds chunks; [`DiskError::MissingMount`] if it is empty and its disk is not mounted.
     pub(crate) fn claim(dir: &Path) -> Result<Self, DiskError> {
         layout::require_mounted(dir)?;
-        std::fs::create_dir_all(dir).map_err(|e| DiskError::io("create", dir, e))?;
+        gabion_protocol::durable::create_dir(dir, 0o777).map_err(|e| DiskError::io("create", dir, e))?;
         let lock = DirLock::acquire(dir)?;
         let identity = DiskIdentity::load(dir)?;
         let holds = |name: &str| dir.join(name).exists();

@@ -17,6 +17,7 @@ use rustix::io::Errno;
 use super::entry::{BLOCK_BYTES, Header, Position};
 use super::segments::Log;
 use crate::storage::chunks::page_cache::{drop_cache, without_read_ahead};
+use crate::storage::disks::durable::sync_parent;
 use crate::storage::error::DiskError;
 
 /// Bytes read at a time in a search for entries.
@@ -86,7 +87,8 @@ impl Log {
                 drop_cache(&file);
             }
         }
-        Ok(())
+        // The process may have been killed while it was creating a segment.
+        sync_parent(&self.path(segment))
     }
 
     /// Reads the entry that begins at `at`; returns `None` if there is no valid one.

@@ -102,8 +102,10 @@ pub(crate) fn list(path: &Path) -> Result<Vec<String>, StoreError> {
     read().map_err(StoreError::file("list", path))
 }
 
-/// Removes the incomplete files and directories that a crash has left in `path`.
+/// Removes the incomplete files and directories that a crash has left in `path`, and makes the other names durable.
+/// The crash may have come between a rename and its sync, and the caller is about to rely on what it finds.
 pub(crate) fn remove_leftovers(path: &Path) -> Result<(), StoreError> {
+    sync_dir(path)?;
     for name in list(path)?.iter().filter(|name| name.ends_with(".tmp")) {
         let leftover = path.join(name);
         if leftover.is_dir() {

@@ -253,3 +253,17 @@ fn the_search_for_later_entries_skips_the_unused_space_of_a_segment() {
     let file = File::open(log.path(first.segment)).unwrap();
     assert_eq!(next_written(&file, SEGMENT / 2), None);
 }
+
+#[gabion_simulated_kernel::test]
+fn a_segment_from_a_killed_process_survives_a_later_power_cut() {
+    for _ in 0..20 {
+        let (dir, after_cut) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (killed, first) = made(dir.path());
+        File::create(killed.path(2)).unwrap().set_len(64 << 10).unwrap();
+        let log = Arc::new(Log::open(dir.path()).unwrap());
+        let end = log.replay(first, |_, _| Ok(())).unwrap();
+        append(&mut Tail::new(log, end).unwrap(), 1..7);
+        gabion_simulated_kernel::disk::move_to_copy(dir.path(), after_cut.path(), true);
+        assert_eq!(replayed(after_cut.path(), first).unwrap().0, all_rows(1..7));
+    }
+}
