@@ -9,9 +9,9 @@ use crate::store::StoreError;
 /// Why Raft cannot continue on this master.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Failure {
-    /// The log is damaged, so another start would fail too.
+    /// The log or the rows are damaged, so a restart would not help.
     #[error("{0}")]
-    DamagedLog(String),
+    Damaged(String),
     /// This master has met a peer of a later timeline.
     #[error("a restore has replaced this master: master {peer} belongs to the restored cluster")]
     Replaced {

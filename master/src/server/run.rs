@@ -355,7 +355,7 @@ impl Running {
                     "free up space on the disk that holds {dir}, then restart this master"
                 ))
             }
-            Failure::DamagedLog(_) => error(ErrorCode::Corrupt).help(REPLACE_MASTER_HELP),
+            Failure::Damaged(_) => error(ErrorCode::Corrupt).help(REPLACE_MASTER_HELP),
             Failure::Replaced { .. } => error(ErrorCode::StaleDirectory).help(gabion_raft::REPLACED_HELP),
             Failure::Newer(_) => error(ErrorCode::WrongVersion).help(NEWER_HELP),
             Failure::Other(_) => {

@@ -106,7 +106,7 @@ impl LogStore {
     /// Returns the failure for an error with this `message`. Its cause is the log if a read has found that damaged.
     pub(crate) fn failure(&self, message: String) -> Failure {
         match self.shared.is_damaged.load(Ordering::Relaxed) {
-            true => Failure::DamagedLog(message),
+            true => Failure::Damaged(message),
             false => Failure::Other(message),
         }
     }
@@ -240,6 +240,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        debug_assert!(
+            self.vote().is_none_or(|old| old.leader_id.term <= vote.leader_id.term),
+            "{vote} is from an earlier term than the stored vote"
+        );
         let rows = vec![(keys::VOTE.to_vec(), codec::encode_vote(vote))];
         self.write(rows, None).await?;
         self.shared.tail.lock().vote = Some(*vote);

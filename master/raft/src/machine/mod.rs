@@ -152,13 +152,17 @@ impl Inner {
     /// Waits until the state machine has failed. If a write for a reader fails, Raft learns of that only with its next entry, and a
     /// master without a leader gets none.
     pub(crate) async fn failed(&self) {
-        // It cannot fail while the sender exists.
-        let _ = self.failure.subscribe().wait_for(Option::is_some).await;
+        let mut failure = self.failure.subscribe();
+        tokio::select! {
+            _ = failure.wait_for(Option::is_some) => {}
+            () = self.states.alarm.raised() => {}
+        }
     }
 
     /// Returns why the state machine has failed, if it has.
     pub(crate) fn failure(&self) -> Option<Failure> {
-        self.failure.borrow().clone()
+        let damage = self.states.alarm.message().map(Failure::Damaged);
+        damage.or_else(|| self.failure.borrow().clone())
     }
 
     /// Records `failure`, after which no job is carried out.

@@ -29,6 +29,7 @@ use crate::network::pipeline::{Pipeline, WINDOW};
 use crate::network::wire::{Append, AppendAnswer, Request, Response, TransferAnswer};
 use crate::snapshots::SnapshotDir;
 use crate::snapshots::sender;
+use crate::store::damage::DamageAlarm;
 use crate::types::{MasterNode, Snapshot, TypeConfig, Vote};
 
 /// Number of consecutive requests without an answer after which a connection is opened anew.
@@ -42,6 +43,7 @@ pub(crate) struct Network {
     pub(crate) links: Arc<PeerConnections>,
     /// Index of the last entry in this master's log, updated after each append.
     pub(crate) readable: watch::Receiver<u64>,
+    pub(crate) alarm: DamageAlarm,
 }
 
 impl Network {
@@ -50,6 +52,7 @@ impl Network {
         Client {
             links: Arc::clone(&self.links),
             readable: self.readable.clone(),
+            alarm: self.alarm.clone(),
             target,
             node: node.clone(),
             purpose,
@@ -78,6 +81,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 pub(crate) struct Client {
     links: Arc<PeerConnections>,
     readable: watch::Receiver<u64>,
+    alarm: DamageAlarm,
     target: u64,
     node: MasterNode,
     purpose: Purpose,
@@ -242,7 +246,13 @@ impl RaftNetworkV2<TypeConfig> for Client {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         // openraft's time limit is meant for one request; the sender has its own limit for each part.
-        let sending = sender::send(&self.links, (self.target, &self.node), vote, &snapshot.snapshot);
+        let sending = sender::send(
+            &self.links,
+            (self.target, &self.node),
+            vote,
+            &snapshot.snapshot,
+            &self.alarm,
+        );
         tokio::select! {
             sent = sending => match sent {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),

@@ -221,6 +221,7 @@ impl StartError {
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Log(error) => error.is_damage(),
+            Self::Stopped(failure) => matches!(failure, Failure::Damaged(_)),
             Self::Store(error) | Self::Directory(DirectoryError::Store(error)) => error.is_damage(),
             Self::Rows(error) => matches!(error, RowsError::Corrupt { .. }),
             // openraft takes errors of the store as those of the system.
@@ -228,7 +229,7 @@ impl StartError {
                 let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<StoreError>());
                 inner.is_some_and(StoreError::is_damage)
             }
-            Self::Directory(_) | Self::Tuning(_) | Self::Forgotten { .. } | Self::Stopped(_) | Self::Raft(_) => false,
+            Self::Directory(_) | Self::Tuning(_) | Self::Forgotten { .. } | Self::Raft(_) => false,
         }
     }
 
@@ -341,6 +342,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
     let network = Network {
         links: Arc::clone(&links),
         readable: log.readable(),
+        alarm: inner.states.alarm.clone(),
     };
     let raft = match Raft::new(options.id, config, network, log.clone(), machine).await {
         Ok(raft) => raft,

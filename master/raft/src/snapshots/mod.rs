@@ -18,7 +18,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::log::codec::AppliedState;
-use crate::store::memory::Memory;
+use crate::store::damage::DamageAlarm;
+use crate::store::memory::{Memory, MemoryLimits};
 use crate::store::state_db::StateDb;
 use crate::store::{StoreError, durable};
 use crate::types::SnapshotMeta;
@@ -117,6 +118,19 @@ impl SnapshotDir {
             files.push(SnapshotFile { name, bytes, crc });
         }
         Ok(self.files.get_or_init(|| files))
+    }
+
+    /// Reads all rows, which verifies their checksums. Damage raises `alarm`.
+    pub(crate) fn verify(&self, alarm: &DamageAlarm) -> std::io::Result<()> {
+        // The shared cache may have intact copies of blocks that were damaged later.
+        let memory = Memory::new(MemoryLimits::default());
+        let db = StateDb::open_read_only(&self.path, &memory).inspect_err(|error| {
+            if error.is_damage() {
+                alarm.raise(error);
+            }
+        })?;
+        let rows = Arc::new(db.with_alarm(alarm)).view();
+        rows.for_each(|_, _| Ok(())).map_err(std::io::Error::other)
     }
 
     fn name(applied: &AppliedState) -> String {

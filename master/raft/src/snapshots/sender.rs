@@ -16,6 +16,7 @@ use crate::blocking::blocking;
 use crate::network::connections::{PeerConnections, Purpose};
 use crate::network::wire::{Request, Response};
 use crate::snapshots::SnapshotDir;
+use crate::store::damage::DamageAlarm;
 use crate::types::{MasterNode, Vote};
 
 /// Size of one part in bytes.
@@ -40,12 +41,13 @@ async fn disk_work<T: Send + 'static>(
 }
 
 /// Sends `snapshot` to the master `to` with the leader's `vote`. Returns the vote that the receiver knows after it has
-/// installed or refused the snapshot.
+/// installed or refused the snapshot. A damaged snapshot raises `alarm`, and is not installed.
 pub(crate) async fn send(
     links: &Arc<PeerConnections>,
     to: (u64, &MasterNode),
     vote: Vote,
     snapshot: &Arc<SnapshotDir>,
+    alarm: &DamageAlarm,
 ) -> Result<Vote, WireError> {
     let measured = Arc::clone(snapshot);
     let files = disk_work(move || measured.files().map(<[_]>::to_vec).map_err(local)).await?;
@@ -83,6 +85,10 @@ pub(crate) async fn send(
             }
         }
     }
+    // The CRCs protect only the transfer, because they were computed from files that may already have been damaged. This slow
+    // check comes last, so that it is not repeated for a master that is down.
+    let (sent, alarm) = (Arc::clone(snapshot), alarm.clone());
+    disk_work(move || sent.verify(&alarm).map_err(local)).await?;
     let install = Request::InstallSnapshot {
         vote: vote.into(),
         last,

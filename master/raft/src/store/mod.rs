@@ -5,12 +5,14 @@
 //! | [`durable`] | the only functions by which files are written, renamed and linked |
 //! | [`memory`] | one memory limit for all RocksDB databases of the process |
 //! | [`state_db`] | the state rows of one directory, and consistent views of them |
+//! | `damage` | the alarm that stops a master whose rows are damaged |
 //! | `entry_stamps` | numbers that show whether the entries of a directory have changed |
 //! | [`staged_write`] | one write of rows while commands put it together |
 //! | `row_cache` | the rows that commands have read or changed lately |
 //! | [`states`] | `state/<n>/` directories and the pointer to the current one |
 //! | [`hash`] | the hash that masters compare at the same log index |
 
+pub(crate) mod damage;
 pub mod durable;
 mod entry_stamps;
 pub mod hash;

@@ -17,6 +17,7 @@ use parking_lot::{Mutex, MutexGuard};
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{DB, Direction, ErrorKind, IteratorMode, ReadOptions, ReadTier, Snapshot, WriteBatch};
 
+use super::damage::DamageAlarm;
 use super::entry_stamps::EntryStamps;
 use super::memory::Memory;
 use super::row_cache::RowCache;
@@ -41,6 +42,7 @@ pub struct StateDb {
     row_cache: Mutex<RowCache>,
     entry_stamps: EntryStamps,
     memory: Memory,
+    alarm: DamageAlarm,
     cleanup: Cleanup,
 }
 
@@ -59,10 +61,6 @@ impl Drop for Cleanup {
             tracing::warn!(%error, "cannot remove an obsolete metadata database");
         }
     }
-}
-
-fn read_error(error: &rocksdb::Error) -> RowsError {
-    RowsError::Read(error.to_string())
 }
 
 impl StateDb {
@@ -98,8 +96,22 @@ impl StateDb {
             row_cache: Mutex::default(),
             entry_stamps: EntryStamps::default(),
             memory: memory.clone(),
+            alarm: DamageAlarm::default(),
             cleanup,
         }
+    }
+
+    /// Makes every read that finds damage raise `alarm`.
+    pub(crate) fn with_alarm(mut self, alarm: &DamageAlarm) -> Self {
+        self.alarm = alarm.clone();
+        self
+    }
+
+    fn read_error(&self, error: &rocksdb::Error) -> RowsError {
+        if error.kind() == ErrorKind::Corruption {
+            self.alarm.raise(error);
+        }
+        RowsError::Read(error.to_string())
     }
 
     /// Returns the directory of the rows.
@@ -201,7 +213,7 @@ impl StateDb {
 
 impl Rows for StateDb {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, RowsError> {
-        self.db.get(key).map_err(|error| read_error(&error))
+        self.db.get(key).map_err(|error| self.read_error(&error))
     }
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Row>, RowsError> {
@@ -209,7 +221,10 @@ impl Rows for StateDb {
             return Ok(Vec::new());
         }
         let rows = self.db.iterator_opt(forward(from), range_options(to));
-        rows.take(limit).map(into_row).collect()
+        let rows = rows
+            .take(limit)
+            .map(|row| row.map(|(key, value)| (key.into(), value.into())));
+        rows.collect::<Result<_, _>>().map_err(|error| self.read_error(&error))
     }
 }
 
@@ -221,13 +236,6 @@ fn range_options(to: &[u8]) -> ReadOptions {
     let mut options = ReadOptions::default();
     options.set_iterate_upper_bound(to);
     options
-}
-
-type RawRow = (Box<[u8]>, Box<[u8]>);
-
-fn into_row(row: Result<RawRow, rocksdb::Error>) -> Result<Row, RowsError> {
-    row.map(|(key, value)| (key.into(), value.into()))
-        .map_err(|error| read_error(&error))
 }
 
 self_cell::self_cell!(
@@ -310,7 +318,7 @@ impl View {
             self.missed.store(true, Ordering::Relaxed);
             return RowsError::NotCached;
         }
-        read_error(error)
+        self.rows.borrow_owner().read_error(error)
     }
 
     /// Calls `each` for every row of the state machine, in key order, without adding the rows to the cache.
@@ -348,12 +356,12 @@ impl View {
             .iterator_opt(forward(from), options)
             .enumerate()
         {
-            let (key, value) = row.map_err(|error| match error.kind() {
-                ErrorKind::Corruption => RowsError::Corrupt {
+            let (key, value) = row.map_err(|error| match self.error(&error) {
+                RowsError::Read(why) if error.kind() == ErrorKind::Corruption => RowsError::Corrupt {
                     key: format!("number {number}"),
-                    why: error.into_string(),
+                    why,
                 },
-                _ => read_error(&error),
+                other => other,
             })?;
             each(&key, &value)?;
         }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 
+use super::damage::DamageAlarm;
 use super::memory::Memory;
 use super::state_db::StateDb;
 use super::{StoreError, durable};
@@ -17,6 +18,7 @@ use super::{StoreError, durable};
 pub struct States {
     root: PathBuf,
     memory: Memory,
+    pub(crate) alarm: DamageAlarm,
     current: RwLock<(u64, Arc<StateDb>)>,
 }
 
@@ -74,10 +76,12 @@ impl States {
                 durable::remove_dir(&root.join(name))?;
             }
         }
-        let db = StateDb::open(&current, memory)?;
+        let alarm = DamageAlarm::default();
+        let db = StateDb::open(&current, memory)?.with_alarm(&alarm);
         Ok(Self {
             root: root.to_owned(),
             memory: memory.clone(),
+            alarm,
             current: RwLock::new((number, Arc::new(db))),
         })
     }
@@ -103,7 +107,7 @@ impl States {
         durable::remove_dir(&target)?;
         durable::clone_database(source, &temporary)?;
         durable::publish(&temporary, &target)?;
-        let db = StateDb::open(&target, &self.memory)?;
+        let db = StateDb::open(&target, &self.memory)?.with_alarm(&self.alarm);
         check(&db)?;
         durable::write_file(&pointer(&self.root), format!("{number}\n").as_bytes())?;
         let mut current = self.current.write();

@@ -1,5 +1,6 @@
 //! Tests of whole Raft groups in virtual time.
 
+mod damaged_rows;
 mod put_off_rows;
 mod succession;
 mod unsynced_entries;
@@ -526,7 +527,7 @@ async fn damage_anywhere_in_the_log_ends_the_master() {
     let master = &cluster.running[&1];
     let why = timeout(HANG_TIMEOUT, master.failed()).await.unwrap();
     assert!(
-        matches!(&why, Failure::DamagedLog(why) if why.contains("entry 157")),
+        matches!(&why, Failure::Damaged(why) if why.contains("entry 157")),
         "{why}"
     );
     cluster.kill(1).await;
@@ -867,8 +868,6 @@ async fn no_member_is_removed_if_a_majority_of_the_others_is_silent() {
     let leader = cluster.leader().await.clone();
     let [dead, alive] = [1, 2].map(|step| (leader.id() + step - 1) % 3 + 1);
     cluster.kill(dead).await;
-    // A member counts as silent after a second without an answer.
-    tokio::time::sleep(Duration::from_millis(1100)).await;
     for kept in [alive, leader.id()] {
         let refused = leader.remove_member(kept, HANG_TIMEOUT).await;
         assert!(
