@@ -1,6 +1,7 @@
 //! A mount that crashes and is restarted never shows the local directory in between, and a mount only unmounts itself.
 
 use gabion_tests::Cluster;
+use gabion_tests::binaries::unshipped_binary;
 use gabion_tests::mount::Mount;
 
 /// `start [COMMAND…]` mounts with `$options` as the process `$pid`, and `crash` kills that. `layers` counts the mounts at
@@ -57,9 +58,7 @@ fn a_mount_that_is_killed_while_it_drops_pages_does_not_hang() {
     let mut cluster = super::write_back::small_plan().start();
     cluster.gabion().args(["upload", "-", "/f"]).run_with(b"content").ok();
     cluster.pause("c1");
-    run(
-        &Mount::prepare(&cluster),
-        r#"waits_for_page() { grep -qsE 'folio_|_page|filemap_' /proc/$1/task/*/wchan; }
+    let script = r#"waits_for_page() { grep -qsE 'folio_|_page|filemap_' /proc/$1/task/*/wchan; }
         block() {
             soon 'watcher=$(grep -lsxP "PPid:\t$pid" /proc/*/status | cut -d / -f 3); [ -n "$watcher" ]'
             cat $M/f & reader=$!; soon 'waits_for_page $reader'
@@ -69,8 +68,11 @@ fn a_mount_that_is_killed_while_it_drops_pages_does_not_hang() {
         block 100; crash; if wait $reader; then exit 1; fi; start
         # If the watcher is killed too, the next command ends the mount.
         block 200; kill -KILL $watcher $pid; start; if wait $reader; then exit 1; fi; ls $M
-        block 300; kill -KILL $watcher $pid; soon 'gabion umount $M'; [ $(layers) = 0 ]"#,
-    );
+        block 300; kill -KILL $watcher $pid; soon 'gabion umount $M'; [ $(layers) = 0 ]
+        "$embedded" $M & pid=$!; soon '[ -e $M/f ]'
+        block 400; crash; if wait $reader; then exit 1; fi"#;
+    let embedded = unshipped_binary("examples/embedded_mount");
+    run(&Mount::prepare(&cluster), &format!("embedded={embedded:?}\n{script}"));
     cluster.resume("c1");
 }
 

@@ -24,32 +24,46 @@ const WATCHED: &str = "GABION_MOUNT_WATCHED";
 const TICK: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
 
 /// Keeps a watcher running whenever the mount has no keeper.
-pub(super) async fn provide(switch: Option<Arc<AbortSwitch>>, link: Option<Arc<Link>>) {
+pub(crate) async fn provide(switch: Option<Arc<AbortSwitch>>, link: Option<Arc<Link>>) {
     loop {
         if let Some(link) = &link {
             link.until(|standing| standing == Standing::Alone).await;
         }
-        let switch = switch
-            .as_ref()
-            .ok_or_else(|| io::Error::other("/sys/fs/fuse/connections is not available"));
-        // The pipe stays open until this process has exited, because an ordinary exit can get stuck too.
-        let watcher = match switch.and_then(|switch| start(switch)) {
-            Ok(watcher) => ManuallyDrop::new(watcher),
-            Err(error) => {
-                return tracing::warn!(%error, "cannot start the watcher; after `kill -9`, the mount may need `umount -f`");
-            }
+        let Some(watcher) = Watcher::start("/proc/self/exe", switch.as_deref()) else {
+            return;
         };
         let Some(link) = &link else { return };
         link.until(|standing| standing != Standing::Alone).await;
-        let mut watcher = ManuallyDrop::into_inner(watcher);
-        drop(watcher.stdin.take());
-        tokio::task::spawn_blocking(move || watcher.wait());
+        tokio::task::spawn_blocking(|| watcher.stop());
     }
 }
 
-fn start(switch: &AbortSwitch) -> io::Result<Child> {
+/// A running watcher. Unless it is stopped, it stays until this process has exited, because an ordinary exit can get stuck too.
+pub(crate) struct Watcher(ManuallyDrop<Child>);
+
+impl Watcher {
+    /// Starts a watcher, or logs why that is impossible. `program` names `gabion-mount`.
+    pub(crate) fn start(program: &str, switch: Option<&AbortSwitch>) -> Option<Self> {
+        let switch = switch.ok_or_else(|| io::Error::other("/sys/fs/fuse/connections is not available"));
+        match switch.and_then(|switch| spawn(program, switch)) {
+            Ok(child) => Some(Self(ManuallyDrop::new(child))),
+            Err(error) => {
+                tracing::warn!(%error, program, "cannot start the watcher; after `kill -9`, the mount may need `umount -f`");
+                None
+            }
+        }
+    }
+
+    /// Ends the watcher, and blocks until it has exited.
+    pub(crate) fn stop(self) {
+        let mut child = ManuallyDrop::into_inner(self.0);
+        drop(child.kill().and_then(|()| child.wait()));
+    }
+}
+
+fn spawn(program: &str, switch: &AbortSwitch) -> io::Result<Child> {
     // With its own name and process group, the watcher escapes most commands that kill the mount.
-    Command::new("/proc/self/exe")
+    Command::new(program)
         .arg0("gabion-watcher")
         .process_group(0)
         .env(WATCHED, Path::new("/proc/self").canonicalize()?)
@@ -60,12 +74,12 @@ fn start(switch: &AbortSwitch) -> io::Result<Child> {
 }
 
 /// Returns the process to watch, if this process is a watcher.
-pub(super) fn watched() -> Option<PathBuf> {
+pub(crate) fn watched() -> Option<PathBuf> {
     std::env::var_os(WATCHED).map(PathBuf::from)
 }
 
 /// Watches `process` until it closes the pipe, or is stuck.
-pub(super) fn run(process: &Path) -> io::Result<()> {
+pub(crate) fn run(process: &Path) -> io::Result<()> {
     let (process, pipe) = (File::open(process)?, io::stdin());
     while rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(&pipe, PollFlags::IN)], Some(&TICK)))? == 0 {
         if device::is_killed(&process) {
