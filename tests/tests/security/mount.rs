@@ -247,3 +247,23 @@ fn a_withdrawn_grant_detaches_no_nested_mount() {
         assert_eq!(program.run("token.read_text()"), "secret", "{directory}");
     }
 }
+
+/// The mount cannot see what such a program has mounted, and `ENOENT` would detach it.
+#[test]
+fn a_withdrawn_name_does_not_look_removed_from_another_pid_namespace() {
+    if !is_possible(&["unshare"]) {
+        return;
+    }
+    let cluster = start(Cluster::plan().masters(1));
+    let (ann, _) = two_teams(&cluster);
+    operate(&cluster, "mkdir -p /teams/a/work/secrets");
+    let (mount, key) = (Mount::prepare(&cluster), &ann.0.key_file);
+    let script = format!("cd /; exec unshare --pid --kill-child gabion-mount -f --key-file {key:?} --cache 1h / $M");
+    let _serving = mount.background_shell(&script).start();
+    until("the mount is there", DEADLINE, || mount.is_mounted().then_some(()));
+    let mut program = mount.program();
+    program.run("chdir('teams/a/work'); stat('secrets'); stat('.')");
+    operate(&cluster, "admin key withdraw ann /teams/a --apply");
+    let errno = if kernel_is_at_least((7, 3)) { "EACCES" } else { "ENOMEM" };
+    program.fails("stat('secrets')", errno);
+}

@@ -3,7 +3,7 @@
 //! The kernel detaches those when it believes that a name is gone. If the name was only out of reach, programs would later write
 //! into the cluster what they meant for another file system.
 
-use gabion_client::AttributeFilter;
+use gabion_client::{AttributeFilter, Right};
 
 use super::tables::Filesystem;
 use crate::errors::Errno;
@@ -25,7 +25,7 @@ impl Filesystem {
             Errno::ENOENT => {
                 (is_known || nested.has_here(&local_name))
                     && !self.is_surely_missing(directory, name).await
-                    && ((may_have_unseen && !self.is_in_reach(ROOT).await) || nested.has_anywhere(&local_name).await)
+                    && ((may_have_unseen && !self.reads_whole_mount().await) || nested.has_anywhere(&local_name).await)
             }
             _ => safe == errno || may_have_unseen || nested.has_anywhere(&local_name).await,
         };
@@ -44,6 +44,15 @@ impl Filesystem {
             Ok(place) if self.is_in_reach(directory).await => matches!(self.find(&place).await, Err(Errno::ENOENT)),
             Ok(_) | Err(_) => self.is_removed_directory(directory).await,
         }
+    }
+
+    /// Returns whether the key may read everything in the mounted directory, so that no grant hides a part of it.
+    async fn reads_whole_mount(&self) -> bool {
+        let Ok(root) = self.context.nodes.place(ROOT) else {
+            return false;
+        };
+        let client = &self.context.client;
+        client.check_right(root.base, &root.path, Right::Read).await.is_ok()
     }
 
     async fn is_in_reach(&self, directory: Node) -> bool {
