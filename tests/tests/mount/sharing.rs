@@ -40,23 +40,32 @@ fn a_reader_follows_the_length_of_its_open_file() {
 }
 
 #[test]
-fn a_reader_that_races_with_rewrites_gets_only_what_was_written() {
+fn readers_that_race_with_rewrites_get_only_what_was_written() {
     needs!();
     let cluster = Cluster::borrowed();
     let mounts = [(); 2].map(|()| Mount::start(&cluster, &[]));
-    let [mut writer, mut reader] = mounts.each_ref().map(Mount::program);
+    let mut writer = mounts[0].program();
     writer.run("file = Path('f'); file.touch()");
-    writer.begin(&format!(
-        "for letter in {} * 'ab' + 'z': file.write_text(99 * letter)",
-        scaled(20, 2000)
-    ));
-    reader.run("seen = {''}");
-    until("the reader has seen the last content", DEADLINE, || {
-        reader.begin("while 99 * 'z' not in seen: seen.add(Path('f').read_text())");
-        reader.finish().inspect_err(|errno| assert_eq!(errno, "ESTALE")).ok()
+    let reopening = "f = open('f', O_RDONLY); seen.add(bytes(set(read(f, 999)))); close(f)";
+    let readers = [
+        reopening,
+        reopening,
+        "seen.add(bytes(set(pread(kept, 999, 0)))); time.sleep(0.001)",
+    ]
+    .map(|step| {
+        let mut reader = mounts[1].program();
+        reader.run("import time; seen = {b''}; kept = open('f', O_RDONLY)");
+        reader.begin(&format!("while b'z' not in seen: {step}"));
+        reader
     });
-    writer.finish().unwrap();
-    assert_eq!(reader.run("seen - {99 * letter for letter in 'abz'}"), "{''}");
+    writer.run(&format!(
+        "for letter in {} * 'ab' + 'z': file.write_text(99 * letter)",
+        scaled(50, 2000)
+    ));
+    for mut reader in readers {
+        reader.finish().unwrap();
+        assert_eq!(reader.run("seen - {b'a', b'b', b'z'}"), "{b''}");
+    }
 }
 
 #[test]

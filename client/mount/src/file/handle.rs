@@ -18,6 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, RwLock};
 
 use super::batch::{Edit, EditOptions};
 use super::open::OpenFile;
+use super::read_turns::ReaderId;
 use crate::errors::{Errno, Result, by_inode};
 use crate::journal::format::{ALL_STORED, ParkedHandle, REPORTED_LOSS, Record, SavedHandle};
 use crate::locks::Author;
@@ -30,6 +31,7 @@ pub(crate) struct Handle {
     pub(crate) file: Arc<OpenFile>,
     /// The user who opened it. Its writes count as that user's, because those from a memory map name nobody.
     pub(crate) user: u32,
+    pub(crate) id: ReaderId,
     may_read: bool,
     pub(crate) may_write: bool,
     /// Whether it passes the kernel's pages by. Appends must: the kernel does not know where they will land, and would
@@ -87,6 +89,7 @@ impl Handle {
         }
         let (losses, is_direct) = (file.losses(), may_write && flags.contains(OFlag::O_APPEND));
         Self {
+            id: file.turns.new_reader(),
             file,
             user,
             may_read,
@@ -123,6 +126,9 @@ impl Handle {
 
     /// Returns the bytes of `range`, or fewer at the end of the file.
     pub(crate) async fn read(&self, range: Range<u64>) -> Result<Bytes> {
+        if !self.is_direct {
+            self.file.begin_read(self.id);
+        }
         let bytes = self.read_once(&range).await?;
         // The kernel fills a short read with zeros, and may have learnt meanwhile that the file is longer.
         let is_outdated = range.start + (bytes.len() as u64) < range.end.min(self.file.length());
@@ -144,7 +150,7 @@ impl Handle {
             bytes = overlay.over(bytes);
         }
         if !self.is_direct && (bytes.len() as u64) < range.end - range.start {
-            self.file.check_end()?;
+            self.file.check_end(self.id, range)?;
         }
         Ok(bytes)
     }
@@ -170,6 +176,11 @@ impl Handle {
         Err(Errno::EIO)
     }
 
+    /// Records that the program makes another call, so its last `read` has returned.
+    pub(crate) fn end_turn(&self) {
+        self.file.turns.end(self.id);
+    }
+
     /// Returns the next offset of data, or else of a hole, among the bytes that are stored.
     pub(crate) async fn seek(&self, offset: u64, wants_data: bool) -> Result<u64> {
         let reader = self.file.reader().await?;
@@ -189,6 +200,7 @@ impl Handle {
         options: EditOptions,
     ) -> Result<()> {
         let is_append = matches!(edit, Edit::Append(_));
+        self.end_turn();
         let _editing = self.editing.read().await;
         {
             let mut state = self.state.lock();
@@ -397,6 +409,7 @@ impl Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
+        self.end_turn();
         self.file.handles.change(|counts| {
             counts.readers -= usize::from(self.may_read);
             counts.writers -= usize::from(self.may_write);

@@ -7,6 +7,7 @@
 //! | [`changes`], [`allocation`] | storing a batch; storing the change that `fallocate` makes |
 //! | [`open`] | what all handles of a file share: its view, and its queue of batches |
 //! | [`reader`] | the stored content, and its holes |
+//! | [`read_turns`] | reading a file that another client has just truncated |
 //! | [`handle`] | one `open` of a program |
 //! | [`handle_counts`] | how many handles of each kind a file has |
 
@@ -16,6 +17,7 @@ mod changes;
 mod handle;
 mod handle_counts;
 mod open;
+mod read_turns;
 mod reader;
 mod view;
 
@@ -23,3 +25,4 @@ pub(crate) use batch::{Edit, EditOptions};
 pub(crate) use changes::Changes;
 pub(crate) use handle::Handle;
 pub(crate) use open::{OpenFile, OpenFiles};
+pub(crate) use read_turns::ReaderId;

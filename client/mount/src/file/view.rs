@@ -18,6 +18,9 @@ use crate::times::Times;
 /// The most changes by which an answer can be behind another when it arrives.
 const GENERATIONS_BEHIND_MAX: u32 = 1 << 20;
 
+/// How long the kernel is assumed to need for taking a shorter length. It silently ignores answers that overlap with others.
+const SHRINKING: Duration = Duration::from_secs(1);
+
 /// Returns whether `generation` came before `other`. Generations wrap around.
 fn is_older(generation: u32, other: u32) -> bool {
     (1..=GENERATIONS_BEHIND_MAX).contains(&other.wrapping_sub(generation))
@@ -47,6 +50,8 @@ pub(super) struct View {
     pub(super) stale_from: Option<u64>,
     /// Whether the file has become shorter than the kernel knows.
     pub(super) has_shrunk: bool,
+    /// When the kernel was last told of a shorter length.
+    told_shorter: Option<Instant>,
     /// Whether it has become longer than the kernel knows, whose last page of it ends in zeros.
     pub(super) has_grown: bool,
     /// Whether another client has changed the file while it was open.
@@ -78,6 +83,7 @@ struct Unstored {
 impl View {
     /// Creates the view for a file that is being opened. `pages` is the generation of the kernel's cached pages.
     pub(super) fn new(known: Metadata, asked: Instant, pages: Option<u32>) -> Self {
+        let is_stale = pages != Some(known.generation);
         Self {
             asked: Some(asked),
             changed: None,
@@ -86,9 +92,11 @@ impl View {
             told: Some(asked),
             unstored: None,
             pages: known.generation,
-            stale_from: (pages != Some(known.generation)).then_some(0),
+            stale_from: is_stale.then_some(0),
             in_flight: 0,
             has_shrunk: false,
+            // The kernel may have a length from before an `O_TRUNC` that happened while the file was closed.
+            told_shorter: (is_stale && known.entry.length == 0).then(Instant::now),
             has_grown: false,
             is_contended: false,
             untold: None,
@@ -136,9 +144,10 @@ impl View {
     /// So a file that grows under several readers gets a notice, and the next read gets the length of that moment.
     pub(super) fn length_without_notice(&mut self, has_several_readers: bool, is_for_read: bool) -> Option<u64> {
         let untold = self.untold.take();
-        // The kernel may have its length from a lookup before the file was opened.
-        let is_emptied = self.length() == 0 && self.told_length > 0 && self.stale_from.is_some();
-        if self.has_shrunk || is_emptied || (self.has_grown && !has_several_readers) {
+        if self.has_shrunk {
+            self.told_shorter = Some(Instant::now());
+        }
+        if self.has_shrunk || (self.has_grown && !has_several_readers) {
             (self.has_shrunk, self.has_grown) = (false, false);
             return Some(self.length());
         }
@@ -151,7 +160,7 @@ impl View {
     /// first answer with a new length. When it asks again, it has that length, and [`Self::notice`] can do no harm.
     pub(super) fn tell(&mut self, stat: &mut Stat, has_asked: bool) {
         let length = stat.metadata.entry.length;
-        if length != self.told_length || self.asked.is_none() {
+        if length != self.told_length || self.asked.is_none() || self.is_shrinking() {
             stat.lifetime = Duration::ZERO;
         }
         if has_asked {
@@ -173,11 +182,18 @@ impl View {
         self.stale_from.is_some() && self.told.is_some()
     }
 
-    /// Records that the kernel has got `length` from the lookup before the file was opened.
+    /// Records that the kernel has got `length` from the last lookup, which may be older or newer than the answer to the `open`.
     pub(super) fn looked_up(&mut self, length: u64) {
-        if length != self.told_length && self.stale_from.is_some() {
+        if length != self.told_length {
+            self.mark_stale(0);
+            self.has_shrunk = self.length() < length;
             (self.told_length, self.told) = (length, None);
         }
+    }
+
+    /// Returns whether the kernel may still expect bytes that another client has cut off. Every read asks for attributes then.
+    pub(super) fn is_shrinking(&self) -> bool {
+        self.has_shrunk || self.told_shorter.is_some_and(|told| told.elapsed() < SHRINKING)
     }
 
     /// Returns whether the length has changed in a way that the kernel must learn by asking for attributes.
@@ -218,9 +234,12 @@ impl View {
 
     /// Takes the answer to a question that was sent at `asked`. Returns `false` if something newer is known.
     pub(super) fn learn(&mut self, answer: &Metadata, asked: Instant) -> bool {
-        let is_overtaken = self.changed.is_some_and(|changed| asked <= changed)
+        let is_newer = is_older(self.known.generation, answer.generation);
+        // A lock or a seek expires the view and asks immediately, so the clock may not have advanced in between.
+        let may_miss = |changed| asked < changed || (asked == changed && !is_newer);
+        let is_overtaken = self.changed.is_some_and(may_miss)
             || (answer.generation == self.known.generation && self.asked.is_some_and(|other| asked < other));
-        if is_overtaken && is_older(self.known.generation, answer.generation) {
+        if is_overtaken && is_newer {
             // The answer is not taken, but it proves that the view is outdated.
             self.asked = None;
         }
@@ -233,6 +252,15 @@ impl View {
         }
         self.replace_known(answer.clone());
         true
+    }
+
+    /// Returns whether `answer` may describe other content than what is known.
+    ///
+    /// After a restore of the masters, a file can reach the same generation with other content. The kernel then drops its pages by
+    /// itself, because the length or the modification time differs.
+    pub(super) fn may_differ_from(&self, answer: &Metadata) -> bool {
+        let traits = |file: &Metadata| (file.generation, file.entry.length, file.entry.modified_ms);
+        self.is_gone() || traits(answer) != traits(&self.known)
     }
 
     /// Returns whether `answer`, to a request that was sent at `asked`, may replace what is known.
@@ -492,6 +520,10 @@ mod tests {
             assert!(view.learn(&file(generation, 10), Instant::now() + Duration::from_secs(1)));
             assert_eq!((view.take_stale(), view.pages()), (Some(0), Some(generation)));
         }
+        let mut rewritten = file(4, 10);
+        assert!(!view.may_differ_from(&rewritten));
+        rewritten.entry.modified_ms += 1;
+        assert!(view.may_differ_from(&rewritten));
     }
 
     #[test]
@@ -514,8 +546,9 @@ mod tests {
 
     #[test]
     fn the_kernel_gets_no_notice_while_it_may_have_missed_a_truncation() {
-        let mut view = View::new(file(1, 0), Instant::now(), None);
+        let mut view = View::new(file(1, 0), Instant::now(), Some(1));
         view.looked_up(9);
+        assert!(view.is_shrinking());
         assert_eq!(view.length_without_notice(false, true), Some(0));
         let mut stat = view.shown(Node(2), Duration::from_secs(1));
         view.tell(&mut stat, true);

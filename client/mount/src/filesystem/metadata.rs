@@ -12,7 +12,7 @@ use super::tables::Filesystem;
 use crate::attributes::{Stat, Update};
 use crate::context::Change;
 use crate::errors::{Errno, Result, by_inode};
-use crate::file::{Edit, EditOptions};
+use crate::file::{Edit, EditOptions, ReaderId};
 use crate::locks::Author;
 use crate::nodes::{Node, ROOT};
 use crate::threads::Caller;
@@ -38,10 +38,10 @@ impl Room {
 
 impl Filesystem {
     /// Returns the attributes of `node` for the kernel, which asks for them before a read or on behalf of a program.
-    pub(crate) async fn stat_for_kernel(&self, node: Node, is_for_read: bool) -> Result<Stat> {
+    pub(crate) async fn stat_for_kernel(&self, node: Node, reader: Option<ReaderId>) -> Result<Stat> {
         let stat = self.stat(node).await?;
         match self.files.get(node) {
-            Some(file) => Ok(file.stat_for_kernel(is_for_read).await),
+            Some(file) => Ok(file.stat_for_kernel(reader).await),
             None => Ok(stat),
         }
     }

@@ -47,8 +47,9 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn getattr(&self, request: &Request, node: INodeNo, handle: Option<FileHandle>) -> Result<AttrResponse> {
+        let reader = handle.and_then(|number| Some(self.handle(number).ok()?.id));
         let stat = self
-            .serve(request, self.fs.stat_for_kernel(Node(node.0), handle.is_some()))
+            .serve(request, self.fs.stat_for_kernel(Node(node.0), reader))
             .await?;
         Ok(AttrResponse::new(stat.lifetime, self.attributes(&stat)))
     }

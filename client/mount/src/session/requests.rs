@@ -175,6 +175,7 @@ impl Requests {
 
     pub(super) async fn set_lock(&self, request: &Request, call: LockCall, kind: LockType, waits: bool) -> Result<()> {
         let handle = self.handle(FileHandle(call.locker.handle))?;
+        handle.end_turn();
         if kind == LockType::Unlock {
             return killable(request, self.fs.unlock(&handle.file, &call).boxed()).await;
         }

@@ -19,9 +19,11 @@ use std::time::{Duration, Instant};
 use futures_util::future::{BoxFuture, Shared};
 use gabion_client::{File, FileReader, HolderId, Ino, KeptOpen, Metadata};
 use parking_lot::Mutex;
+use tokio::sync::OwnedMutexGuard;
 
 use super::batch::Batch;
 use super::handle_counts::HandleCounts;
+use super::read_turns::{ReadTurns, ReaderId};
 use super::reader::Reader;
 use super::view::View;
 use crate::attributes::{Stat, Update};
@@ -49,6 +51,7 @@ pub(crate) struct OpenFile {
     fenced_writer: Mutex<Option<(HolderId, File)>>,
     state: Mutex<State>,
     pub(crate) handles: HandleCounts,
+    pub(super) turns: ReadTurns,
     /// What is known of the space that its quotas leave.
     pub(crate) quota: Allowance,
     /// Held while the masters are asked for a reader, so that they are asked once.
@@ -152,6 +155,7 @@ impl OpenFiles {
                 loss: Errno::EIO,
             }),
             handles: HandleCounts::default(),
+            turns: ReadTurns::default(),
             quota: Allowance::default(),
             locating: tokio::sync::Mutex::default(),
             dropping: Arc::default(),
@@ -210,24 +214,28 @@ impl OpenFile {
     }
 
     /// Returns the same as an answer to the kernel, and sees to it that its pages agree. It waits as
-    /// [`Self::drop_stale_pages`] does.
-    pub(crate) async fn stat_for_kernel(self: &Arc<Self>, is_for_read: bool) -> Stat {
+    /// [`Self::drop_stale_pages`] does. The kernel names a `reader` if it asks at the start of a `read` call.
+    pub(crate) async fn stat_for_kernel(self: &Arc<Self>, reader: Option<ReaderId>) -> Stat {
+        reader.inspect(|reader| self.turns.end(*reader));
         self.locate_changes().await;
-        let turn = self.dropping.lock().await;
+        let guard = self.lock_pages().await;
         let mut stat = self.stat();
         let has_several_readers = self.handles.get().readers > 1;
         let length = self
             .state
             .lock()
             .view
-            .length_without_notice(has_several_readers, is_for_read);
-        drop(turn);
+            .length_without_notice(has_several_readers, reader.is_some());
         match length {
             // The next read asks again, and the notice follows then.
             Some(length) => (Arc::make_mut(&mut stat.metadata).entry.length, stat.lifetime) = (length, Duration::ZERO),
-            None => self.drop_stale_pages().await,
+            None => self.drop_locked_pages(&guard).await,
         }
-        self.state.lock().view.tell(&mut stat, true);
+        let view = &mut self.state.lock().view;
+        view.tell(&mut stat, true);
+        if let Some(reader) = reader {
+            self.turns.begin(reader, view.is_shrinking());
+        }
         stat
     }
 
@@ -236,6 +244,8 @@ impl OpenFile {
     pub(crate) async fn prepare_lookup(self: &Arc<Self>, stat: &mut Stat) {
         self.drop_stale_pages().await;
         let view = &mut self.state.lock().view;
+        // The length may have changed during the wait.
+        Arc::make_mut(&mut stat.metadata).entry.length = view.length();
         if view.is_resized() {
             stat.lifetime = Duration::ZERO;
         }
@@ -259,7 +269,7 @@ impl OpenFile {
         let state = &mut *self.state.lock();
         state.anchor = reader.clone().or_else(|| state.anchor.take());
         let reader = reader.map(|reader| Arc::new(Reader::new(reader)));
-        let is_other = answer.generation != state.view.known.generation || state.view.is_gone();
+        let is_other = state.view.may_differ_from(answer);
         if state.view.learn(answer, asked) && (is_other || state.reader.is_none()) {
             state.reader.clone_from(&reader);
             state.is_unlocated = reader.is_none() && (is_other || state.is_unlocated);
@@ -295,18 +305,34 @@ impl OpenFile {
     /// Requests during which the kernel has locked pages, or holds back their writing, must not wait for this: reads,
     /// cached writes, `setattr`, `fsync` and `flush`.
     pub(crate) async fn drop_stale_pages(self: &Arc<Self>) {
-        let turn = Arc::clone(&self.dropping).lock_owned().await;
+        self.drop_locked_pages(&self.lock_pages().await).await;
+    }
+
+    /// Waits until the kernel may be told about the changes of the file. No other request can do so until the result is dropped.
+    async fn lock_pages(&self) -> Arc<OwnedMutexGuard<()>> {
+        let guard = Arc::clone(&self.dropping).lock_owned().await;
+        let must_wait = {
+            let view = &self.state.lock().view;
+            view.is_shrinking() && (view.stale_from.is_some() || view.is_resized())
+        };
+        if must_wait {
+            self.turns.wait().await;
+        }
         if self.context.is_ending() {
             // A thread that waits in the kernel for a request would keep this process from ending, and with it the mount.
-            drop(turn);
+            drop(guard);
             return std::future::pending().await;
         }
+        Arc::new(guard)
+    }
+
+    async fn drop_locked_pages(self: &Arc<Self>, guard: &Arc<OwnedMutexGuard<()>>) {
         let Some(offset) = self.state.lock().view.take_stale() else {
             return;
         };
-        let file = Arc::clone(self);
+        let (file, guard) = (Arc::clone(self), Arc::clone(guard));
         let dropped = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
+            let _guard = guard;
             file.context.kernel.drop_pages(file.node, offset);
         });
         // It fails only while the process ends.

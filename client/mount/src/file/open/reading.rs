@@ -12,7 +12,9 @@ use gabion_client::{ErrorCode, FileReader};
 use super::{Flight, OpenFile, outcome};
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::batch::Batch;
+use crate::file::read_turns::ReaderId;
 use crate::file::reader::Reader;
+use crate::recent_content::Version;
 
 impl OpenFile {
     /// Returns the edits of `range` that are not sent yet, once all its other edits are stored. Fails if they cannot be.
@@ -36,10 +38,17 @@ impl OpenFile {
         self.state.lock().view.length()
     }
 
-    /// Fails with `ESTALE` if the kernel expects more bytes than the file has: it may fill a short read with zeros.
-    pub(in crate::file) fn check_end(&self) -> Result<()> {
-        if self.state.lock().view.has_shrunk {
-            self.context.kernel.drop_attributes(self.node);
+    /// Records that the kernel reads pages for `reader`, in case a truncation becomes known before they are there.
+    pub(in crate::file) fn begin_read(&self, reader: ReaderId) {
+        if !self.state.lock().view.is_shrinking() {
+            self.turns.begin(reader, false);
+        }
+    }
+
+    /// Fails a short read with `ESTALE` if the kernel could fill it with zeros. The kernel then reads the page once more, and `reader` has a
+    /// turn for that.
+    pub(in crate::file) fn check_end(&self, reader: ReaderId, range: &Range<u64>) -> Result<()> {
+        if self.state.lock().view.is_shrinking() && !self.turns.admits_short_read(reader, range) {
             return Err(Errno::ESTALE);
         }
         Ok(())
@@ -47,13 +56,13 @@ impl OpenFile {
 
     /// Returns the stored bytes of `range` if this mount has written or fetched them recently, and the file has not changed since.
     pub(in crate::file) fn recent_content(&self, range: &Range<u64>) -> Option<Bytes> {
-        let generation = {
+        let version = {
             let view = &self.state.lock().view;
             // After an append, the view does not know the generation until it has asked.
             let counts = |asked: &Instant| !view.is_gone() && !self.context.cache.left(*asked).is_zero();
-            view.asked.filter(counts).map(|_| view.known.generation)?
+            view.asked.filter(counts).map(|_| Version::of(&view.known))?
         };
-        let content = self.context.recent_content.read(self.node, generation, range.end)?;
+        let content = self.context.recent_content.read(self.node, version, range.end)?;
         let within = |offset: u64| offset.min(content.len() as u64) as usize;
         Some(content.slice(within(range.start)..within(range.end)))
     }
