@@ -25,9 +25,7 @@ impl Operator {
     pub async fn overview(&self) -> Result<Overview, Error> {
         let overview = self.best_overview().await?;
         // Without a leader no session is opened, from which a client otherwise learns the masters.
-        let members = overview.masters.iter().map(|master| &master.info);
-        let members: Vec<_> = members.map(|info| (info.id, info.client_address.clone())).collect();
-        self.inner.masters.learn(&members);
+        self.learn_masters(overview.masters.iter().map(|master| &master.info));
         Ok(overview)
     }
 

@@ -98,7 +98,16 @@ impl Operator {
     /// Any error of reaching the masters ([`Error`]). [`Self::status_of`] also works without a leader.
     pub async fn status(&self) -> Result<Status, Error> {
         let answer = self.inner.masters.query(Query::Status).await;
-        unpack!(answer, Response::Status(status) => *status).context(|| "cannot read the cluster's status")
+        let status =
+            unpack!(answer, Response::Status(status) => *status).context(|| "cannot read the cluster's status")?;
+        self.learn_masters(&status.masters);
+        Ok(status)
+    }
+
+    /// Lets the caller address each of these masters, even one that has joined since the session was opened.
+    fn learn_masters<'a>(&self, masters: impl IntoIterator<Item = &'a crate::MasterInfo>) {
+        let members = masters.into_iter().map(|info| (info.id, info.client_address.clone()));
+        self.inner.masters.learn(&Vec::from_iter(members));
     }
 
     /// Sends a request whose reply contains nothing but success. An error begins with `what`.
