@@ -140,6 +140,11 @@ impl Host {
         with(|kernel| kernel.scheduler.machine(self).wall_offset_ms = offset_ms);
     }
 
+    /// Tells the host's processes that they run as root. Otherwise they see the real user, who owns their files.
+    pub fn run_as_root(self) {
+        with(|kernel| kernel.scheduler.machine(self).runs_as_root = true);
+    }
+
     /// Returns whether the host has a process, even one that is hung.
     #[must_use]
     pub fn is_up(self) -> bool {

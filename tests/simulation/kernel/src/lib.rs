@@ -10,11 +10,16 @@
 
 #![expect(unsafe_code, reason = "this crate implements functions of the C library")]
 
+// The attribute for tests refers to this crate by its name.
+#[cfg(test)]
+extern crate self as gabion_simulated_kernel;
+
 #[macro_use]
 mod overrides;
 
 mod calls;
 mod control;
+mod device;
 pub mod disk;
 mod kernel;
 mod network;
@@ -22,6 +27,7 @@ mod runner;
 mod scheduler;
 
 pub use control::{Summary, boot, halt, reset_connections, set_link, summary};
+pub use device::{Device, open_device};
 pub use gabion_simulated_test::test;
 pub use kernel::{now, obey_signals};
 pub(crate) use kernel::{random, wait_for_disk};

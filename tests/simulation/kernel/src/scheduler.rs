@@ -42,6 +42,7 @@ pub(crate) struct Machine {
     pub(crate) state: State,
     /// The number of processes that have ended here.
     pub(crate) generation: u32,
+    pub(crate) runs_as_root: bool,
     pub(crate) wall_offset_ms: i64,
     /// The time that the monotonic clock has missed in earlier suspends.
     pub(crate) slept: Duration,

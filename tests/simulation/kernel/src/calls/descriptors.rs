@@ -6,11 +6,11 @@ use std::time::Duration;
 use libc::{epoll_event, iovec};
 
 use super::sockets::{gather, send_slices};
-use crate::disk;
 use crate::kernel::{wait, with};
 use crate::network::is_simulated;
 use crate::overrides::{fail, outside};
 use crate::scheduler::{Event, Sleep};
+use crate::{device, disk};
 
 override_libc! {
     fn epoll_create1(flags: c_int) -> c_int {
@@ -42,7 +42,8 @@ override_libc! {
 
     fn read(fd: c_int, buffer: *mut c_void, length: usize) -> isize {
         if is_simulated(fd) {
-            return libc::recv(fd, buffer, length, 0);
+            let message = device::call(fd, |device| device.read(std::slice::from_raw_parts_mut(buffer.cast(), length)));
+            return message.unwrap_or_else(|| libc::recv(fd, buffer, length, 0));
         }
         disk::read(fd, || read::real(fd, buffer, length))
     }
@@ -61,7 +62,11 @@ override_libc! {
     fn writev(fd: c_int, vectors: *const iovec, count: c_int) -> isize {
         let slices = gather(vectors, count as usize);
         if is_simulated(fd) {
-            return send_slices(fd, &slices);
+            let written = device::call(fd, |device| {
+                let message = slices.concat();
+                device.write(&message).map(|()| message.len())
+            });
+            return written.unwrap_or_else(|| send_slices(fd, &slices));
         }
         disk::write(fd, slices.iter().map(|slice| slice.len()).sum(), || writev::real(fd, vectors, count))
     }
@@ -98,7 +103,7 @@ override_libc! {
             // Only some file systems support direct I/O.
             libc::F_SETFL if argument as c_int & libc::O_DIRECT != 0 => fail(libc::EINVAL),
             _ if !is_simulated(fd) => fcntl::real(fd, command, argument),
-            // Closing an epoll has no effect, so it can be its own duplicate.
+            // Closing an epoll or a device has no effect, so it can be its own duplicate.
             libc::F_DUPFD_CLOEXEC if !with(|kernel| kernel.network.is_socket(fd)) => fd,
             libc::F_GETFL => libc::O_RDWR | libc::O_NONBLOCK,
             libc::F_SETFL | libc::F_GETFD | libc::F_SETFD => 0,

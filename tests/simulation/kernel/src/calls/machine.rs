@@ -8,6 +8,12 @@ use crate::overrides::fail;
 /// The product also respects the limits of the real control group, so this is less than any group that can build it.
 const MEMORY_BYTES: libc::c_ulong = 1 << 30;
 const OPEN_FILES_MAX: u64 = 65_536;
+/// The version of Linux, to which the mount adapts.
+const RELEASE: &CStr = c"6.18.0";
+
+fn runs_as_root() -> bool {
+    with(|Kernel { scheduler, .. }| scheduler.machine(scheduler.current_host()).runs_as_root)
+}
 
 override_libc! {
     fn getrandom(buffer: *mut u8, length: usize, flags: c_uint) -> isize {
@@ -34,6 +40,14 @@ override_libc! {
         libc::pid_t::MAX
     }
 
+    fn geteuid() -> libc::uid_t {
+        if runs_as_root() { 0 } else { geteuid::real() }
+    }
+
+    fn getegid() -> libc::gid_t {
+        if runs_as_root() { 0 } else { getegid::real() }
+    }
+
     fn gethostname(buffer: *mut c_char, length: usize) -> c_int {
         let name = with(|Kernel { scheduler, .. }| scheduler.machine(scheduler.current_host()).name.clone());
         buffer.write_bytes(0, length);
@@ -43,6 +57,7 @@ override_libc! {
 
     fn uname(system: *mut libc::utsname) -> c_int {
         system.write_bytes(0, 1);
+        (*system).release.as_mut_ptr().copy_from(RELEASE.as_ptr(), RELEASE.count_bytes());
         let name = &mut (*system).nodename;
         gethostname(name.as_mut_ptr(), name.len())
     }
