@@ -43,7 +43,7 @@ Examples:
 /// The arguments of `gabion-master restore`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
-pub(crate) struct RestoreArguments {
+pub struct RestoreArguments {
     /// The configuration file of the master that will run with the restored metadata.
     #[arg(long, env = config::FILE_VARIABLE)]
     pub(crate) config: Option<PathBuf>,
@@ -77,7 +77,10 @@ pub(crate) struct RestoreArguments {
 }
 
 /// Runs the command.
-pub(crate) fn run(arguments: &RestoreArguments, config: &Config) -> Result<(), WireError> {
+///
+/// # Errors
+/// If the source is unusable, a safety check fails, or the directory cannot be written.
+pub fn run(arguments: &RestoreArguments, config: &Config) -> Result<(), WireError> {
     restore(arguments, config).map_err(|Failed(mut error)| {
         error.message = format!("cannot restore: {}", error.message);
         error

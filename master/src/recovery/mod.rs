@@ -9,7 +9,7 @@
 //! | `error` | the errors of all of them |
 
 mod access;
-pub(crate) mod command;
+pub mod command;
 mod error;
 mod source;
 pub mod verify;

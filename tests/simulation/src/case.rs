@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::cluster::{self, Shape};
 use crate::run::{self, Phase};
-use crate::{data, faults, masters, metadata, operators, scenarios, trace};
+use crate::{data, faults, masters, metadata, operators, scenarios, trace, tree};
 
 /// The variable in which a process receives its [`Order`].
 pub(crate) const ORDER_VARIABLE: &str = "GABION_SIMULATION_ORDER";
@@ -34,6 +34,25 @@ pub(crate) struct Case {
     pub(crate) seed: u64,
     /// Without a scenario, the seed also chooses the cluster, the operations and the faults.
     pub(crate) scenario: Option<String>,
+}
+
+/// What a seed runs if it has no scenario.
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Kind {
+    /// The odd seeds, which run all features on one shared tree
+    Tree,
+    /// The even seeds, which run concurrent workloads for data and metadata
+    Parts,
+}
+
+impl Kind {
+    pub(crate) fn of(seed: u64) -> Self {
+        if seed.is_multiple_of(2) {
+            Self::Parts
+        } else {
+            Self::Tree
+        }
+    }
 }
 
 /// Shows the options that select the case.
@@ -76,7 +95,10 @@ impl Order {
                 .find(|scenario| scenario.name == name)
                 .expect("the scenario exists")
                 .run)(),
-            None => Box::pin(explore()),
+            None => match Kind::of(self.case.seed) {
+                Kind::Tree => Box::pin(explore_tree()) as run::Check,
+                Kind::Parts => Box::pin(explore_parts()),
+            },
         };
         let result = runtime.block_on(async { timeout(LIMIT, main).await });
         assert!(
@@ -95,8 +117,38 @@ impl Order {
     }
 }
 
-/// Runs all workloads on a random cluster under random faults.
-async fn explore() {
+async fn inject_faults() {
+    run::enter(Phase::Faults);
+    faults::run(Duration::from_secs(faults::choose(&FAULT_SECONDS))).await;
+    run::enter(Phase::Healed);
+    sleep(HEALED).await;
+    run::enter(Phase::Checks);
+}
+
+/// Runs a random set of features on the shared tree, first under random faults and then on the recovered cluster.
+async fn explore_tree() {
+    faults::disks::choose_sync_time();
+    // Write-back, compaction and erasure coding do not work on small disks.
+    cluster::form(Shape {
+        disk_mib: Shape::default().disk_mib,
+        ..Shape::random()
+    })
+    .await;
+    let audit = data::replicas::audit();
+    let percent = faults::choose(&[25, 40, 60]);
+    let mut tree = tree::Workload::start(|_| fastrand::u8(..100) < percent).await;
+    let (operators, masters) = (operators::start().await, masters::start().await);
+    tree.run_during(inject_faults()).await;
+    operators.await;
+    data::replicas::await_redundancy().await;
+    masters.await;
+    audit.abort();
+    tree.finish().await;
+}
+
+/// Runs the workloads for data and metadata on a random cluster under random faults.
+async fn explore_parts() {
+    faults::disks::choose_sync_time();
     cluster::form(Shape::random()).await;
     // The checks run in this order, and each expects that the earlier workloads have ended.
     let checks = [
@@ -105,14 +157,11 @@ async fn explore() {
         data::start().await,
         masters::start().await,
     ];
-    run::enter(Phase::Faults);
-    faults::run(Duration::from_secs(faults::choose(&FAULT_SECONDS))).await;
-    run::enter(Phase::Healed);
-    sleep(HEALED).await;
-    run::enter(Phase::Checks);
+    inject_faults().await;
     for check in checks {
         check.await;
     }
+    faults::disks::elect_with_very_slow_syncs().await;
 }
 
 /// Fails the case, whether the product or a check has panicked.

@@ -11,11 +11,15 @@ mod case;
 mod cluster;
 mod data;
 mod faults;
+mod gateway;
+mod known;
 mod masters;
 mod metadata;
+mod mount;
 mod operators;
 mod scenarios;
 mod trace;
+mod tree;
 mod workload;
 
 use std::process::ExitCode;

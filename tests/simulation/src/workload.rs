@@ -1,13 +1,12 @@
-//! What the workloads for metadata and operators share: paths, pauses, and the handling of outages.
+//! What the workloads share: paths, pauses, and the handling of outages.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use gabion_client::{Client, CreateOptions, Error, ErrorCode, FsPath, Role};
-use gabion_simulated_kernel::Host;
+use gabion_client::{Client, CreateOptions, Error, ErrorCode, FsPath};
 
-use crate::{cluster, faults, run};
+use crate::{faults, run};
 
 pub(crate) fn path(text: &str) -> FsPath {
     text.parse().expect("the path is valid")
@@ -44,16 +43,20 @@ pub(crate) async fn put(client: &Client, path: &FsPath, content: &[u8]) -> Resul
     writer.finish().await.map(drop)
 }
 
+/// Returns whether faults can cause `error`.
+pub(crate) fn is_outage(error: &Error) -> bool {
+    error.is_retryable()
+        || matches!(
+            error.code(),
+            ErrorCode::OutcomeUnknown | ErrorCode::Fenced | ErrorCode::NoSpace
+        )
+}
+
 /// Returns the value of `result`, or `None` after an error that faults can cause. Any other error fails the seed.
 #[track_caller]
 pub(crate) fn unless_outage<T>(result: Result<T, Error>) -> Option<T> {
     if let Err(error) = &result {
-        let is_outage = error.is_retryable()
-            || matches!(
-                error.code(),
-                ErrorCode::OutcomeUnknown | ErrorCode::Fenced | ErrorCode::NoSpace
-            );
-        assert!(is_outage, "no fault explains this error: {}", error.report());
+        assert!(is_outage(error), "no fault explains this error: {}", error.report());
         assert!(
             !faults::must_succeed(),
             "only one host is faulty, but an operation failed: {}",
@@ -71,21 +74,6 @@ pub(crate) fn is_accepted<T>(result: Result<T, Error>, code: ErrorCode) -> Resul
         Err(error) if error.code() == code => Ok(false),
         Err(error) => Err(error),
     }
-}
-
-/// Starts a host that repeats `round` until the checks begin. An outage or a crash abandons a round.
-pub(crate) fn repeat(
-    name: &str,
-    role: Role,
-    round: impl AsyncFn(&Client) -> Result<(), Error> + Copy + Send + Sync + 'static,
-) -> Host {
-    cluster::add_client(name, move || async move {
-        let client = cluster::connect(cluster::client_config(role, &Host::current().to_string())).await;
-        while !run::is_over() {
-            unless_outage(round(&client).await);
-            pause(1000).await;
-        }
-    })
 }
 
 /// Starts about a third of `parts`, so that seeds differ in which features meet. Returns a check that runs their checks in order.

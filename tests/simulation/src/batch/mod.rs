@@ -3,6 +3,7 @@
 mod process;
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::num::{NonZeroU64, NonZeroUsize};
 use std::time::Instant;
 
@@ -10,9 +11,9 @@ use anyhow::{Context as _, bail, ensure};
 use futures_util::future::try_join_all;
 use gabion_protocol::output;
 
-use crate::case::{Case, SECONDS};
-use crate::scenarios;
+use crate::case::{Case, Kind, SECONDS};
 use crate::trace::{self, Counts};
+use crate::{known, scenarios, tree};
 use process::Outcome;
 
 /// The beginnings of the log messages and counters that show whether the seeds test anything.
@@ -41,13 +42,16 @@ pub(crate) struct Options {
     /// Run only the scenario with this name, or else those whose names contain it
     #[arg(long, value_name = "NAME", conflicts_with = "scenarios")]
     scenario: Option<String>,
+    /// Skip the seeds of the other kind
+    #[arg(long, value_name = "KIND", conflicts_with_all = ["seed", "scenarios", "scenario"])]
+    only: Option<Kind>,
     /// Run each seed twice, and fail if the traces differ
     #[arg(long)]
     twice: bool,
     /// Print the whole trace. RUST_LOG adds to it, as in RUST_LOG=openraft=debug.
     #[arg(long)]
     trace: bool,
-    /// Print how often each rare branch was reached, and fail if one never was
+    /// Print how often each rare branch and each pair of features was reached, and fail if one never was
     #[arg(long)]
     coverage: bool,
     /// Stop after the first failure
@@ -83,6 +87,7 @@ impl Options {
         let first = self.seed.unwrap_or(self.first);
         let last = first.checked_add(self.seeds.map_or(default, NonZeroU64::get) - 1);
         let seeds = first..=last.context("the last seed does not fit into 64 bits")?;
+        let seeds = seeds.filter(|seed| self.only.is_none_or(|kind| kind == Kind::of(*seed)));
         Ok(seeds.flat_map(move |seed| {
             chosen.clone().into_iter().map(move |name| Case {
                 seed,
@@ -98,11 +103,14 @@ struct Report {
     failed: Vec<String>,
     /// The totals of the rare branches.
     reached: Counts,
+    /// The cases that have met each known failure.
+    known: BTreeMap<&'static str, Vec<Case>>,
     seconds: u64,
 }
 
-fn rare_branches() -> impl Iterator<Item = &'static str> {
-    RARE.lines().filter(|line| !line.is_empty() && !line.starts_with('#'))
+fn rare_branches() -> impl Iterator<Item = String> {
+    let listed = RARE.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    listed.map(str::to_owned).chain(tree::pair_counters())
 }
 
 impl Report {
@@ -115,7 +123,12 @@ impl Report {
                 self.passed += 1;
                 self.seconds += trace::sum(&counts, SECONDS);
                 for branch in rare_branches() {
-                    *self.reached.entry(branch.to_owned()).or_default() += trace::sum(&counts, branch);
+                    *self.reached.entry(branch.clone()).or_default() += trace::sum(&counts, &branch);
+                }
+                for known in known::ALL {
+                    if counts.contains_key(&format!("{}{}", known::COUNTER, known.name)) {
+                        self.known.entry(known.name).or_default().push(case.clone());
+                    }
                 }
                 if self.passed.is_multiple_of(PROGRESS_EVERY) {
                     output::note(format!(
@@ -148,6 +161,15 @@ impl Report {
                 output::data(&format!("{count:>9}  {branch}\n"))?;
             }
         }
+        for known in known::ALL {
+            let cases = self.known.get(known.name).map_or(&[][..], Vec::as_slice);
+            let met = match cases.iter().min_by_key(|case| case.seed) {
+                Some(first) => format!("met in {} of {} runs, first with {first}", cases.len(), self.passed),
+                None if options.coverage => "never met".to_owned(),
+                None => continue,
+            };
+            output::data(&format!("{}{} ({met})\n", known::COUNTER, known.name))?;
+        }
         // This is the format of `cargo test`, which ops/test adds up.
         output::data(&format!(
             "test result: {}. {} passed; {} failed; 0 ignored; reached {} of {} rare branches; simulated {} s in {} s\n",
@@ -167,6 +189,10 @@ impl Report {
         ensure!(
             !options.coverage || missed == 0,
             "{missed} of the rare branches were never reached"
+        );
+        ensure!(
+            !options.coverage || self.known.len() == known::ALL.len(),
+            "a known failure was never met; if it is fixed, remove it from tests/simulation/src/known.rs"
         );
         Ok(())
     }

@@ -1,24 +1,27 @@
-//! The simulated cluster. A process has only one, so these are free functions, which any host can call.
+//! The simulated cluster. A process has only one apart from [`second`], so these are free functions, which any host can call.
 
 mod configs;
 mod machine;
 mod nodes;
 mod processes;
+mod restore;
+pub(crate) mod second;
 mod shape;
 
-use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use gabion_client::{Client, Config, Role};
 use gabion_protocol::messages::master::Health;
-use gabion_simulated_kernel::{Host, disk};
+use gabion_simulated_kernel::Host;
 
 pub(crate) use configs::{address, client_config, raft_address, set};
 pub(crate) use machine::Machine;
 use nodes::Program;
 pub(crate) use nodes::{chunkservers, clients, dir, disks, host, leader, masters, number, prepare, raft, shape, store};
-pub(crate) use processes::{crash, cut_power, exit, finished, retire, runtime, start, stop, tolerate_exits};
+use processes::install_disk;
+pub(crate) use processes::{crash, cut_power, exit, finished, life, retire, runtime, start, stop, tolerate_exits};
+pub(crate) use restore::{add_backup_disk, restore_masters};
 pub(crate) use shape::Shape;
 
 use crate::run::until;
@@ -54,11 +57,6 @@ pub(crate) async fn form(shape: Shape) {
         serving.count() as u64 == shape.chunkservers && leader().is_some() && masters().into_iter().all(has_joined)
     })
     .await;
-}
-
-fn install_disk(dir: &Path, capacity: u64) {
-    std::fs::create_dir_all(dir).expect("a directory can be created");
-    disk::mount(dir, capacity);
 }
 
 fn install_master() -> Host {
@@ -97,6 +95,21 @@ pub(crate) fn restart_with_disks(server: Host, are_mounted: bool) {
 
 /// Starts a host that runs `main`. After a crash, [`start`] runs it again, until it has returned once.
 pub(crate) fn add_client<F: Future<Output = ()> + 'static>(
+    name: &str,
+    main: impl Fn() -> F + Send + Sync + 'static,
+) -> Host {
+    add_service(name, move || {
+        let (host, main) = (Host::current(), Box::pin(main()));
+        async move {
+            if life(host).stop.run_until_cancelled(main).await.is_some() {
+                nodes::with(host, |node| node.retired.clone()).cancel();
+            }
+        }
+    })
+}
+
+/// Starts a client host that runs `main` after every [`start`]. It must return by itself when its [`life`] is asked to stop.
+pub(crate) fn add_service<F: Future<Output = ()> + 'static>(
     name: &str,
     main: impl Fn() -> F + Send + Sync + 'static,
 ) -> Host {

@@ -31,6 +31,8 @@ pub(super) struct Site {
 pub(super) enum Program {
     Master,
     Chunkserver,
+    SecondMaster,
+    SecondChunkserver,
     Client(Arc<dyn Fn() -> LocalBoxFuture<'static, ()> + Send + Sync>),
 }
 

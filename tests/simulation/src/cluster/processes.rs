@@ -1,15 +1,18 @@
 //! Starts and ends the processes of the hosts.
 
+use std::path::Path;
 use std::time::Duration;
 
 use gabion_chunkserver::server::Server;
 use gabion_protocol::WireError;
+use gabion_protocol::keys::RootKey;
 use gabion_simulated_kernel::{self as kernel, Host, disk};
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::CancellationToken;
 
 use super::configs::{chunkserver_config, master_config};
 use super::nodes::{self, Program, dir, root_key, site};
+use super::second;
 
 /// The time after which a server that has ended itself is started again, as by systemd.
 const RESTART: Duration = Duration::from_secs(1);
@@ -18,6 +21,28 @@ const RESTART: Duration = Duration::from_secs(1);
 enum Ending {
     Process,
     Power,
+}
+
+/// The current process of a host, or the next one if the host is down.
+pub(crate) struct Life {
+    /// The number of earlier processes.
+    pub(crate) number: u32,
+    /// Cancelled when the process is asked to stop.
+    pub(crate) stop: CancellationToken,
+    pub(crate) ended: CancellationToken,
+}
+
+pub(crate) fn life(host: Host) -> Life {
+    nodes::with(host, |node| Life {
+        number: node.generation,
+        stop: node.process.stop.clone(),
+        ended: node.process.ended.clone(),
+    })
+}
+
+pub(super) fn install_disk(dir: &Path, capacity: u64) {
+    std::fs::create_dir_all(dir).expect("a directory can be created");
+    disk::mount(dir, capacity);
 }
 
 pub(crate) fn runtime() -> Runtime {
@@ -39,12 +64,19 @@ pub(crate) fn start(host: Host) {
         fastrand::seed(seed);
         let runtime = runtime();
         let result = match program {
-            Program::Master => runtime.block_on(run_master(host, stop)),
-            Program::Chunkserver => runtime.block_on(run_chunkserver(host, stop)),
+            Program::Master => runtime.block_on(run_master(host, master_config(host), stop)),
+            Program::SecondMaster => runtime.block_on(run_master(host, second::master_config(host), stop)),
+            Program::Chunkserver => {
+                runtime.block_on(run_chunkserver(host, chunkserver_config(host), &root_key(), stop))
+            }
+            Program::SecondChunkserver => runtime.block_on(run_chunkserver(
+                host,
+                second::chunkserver_config(host),
+                &second::KEY,
+                stop,
+            )),
             Program::Client(main) => {
-                if runtime.block_on(stop.run_until_cancelled(main())).is_some() {
-                    nodes::with(host, |node| node.retired.clone()).cancel();
-                }
+                runtime.block_on(main());
                 Ok(())
             }
         };
@@ -55,8 +87,12 @@ pub(crate) fn start(host: Host) {
     });
 }
 
-async fn run_master(host: Host, stop: CancellationToken) -> Result<(), WireError> {
-    let running = gabion_master::server::start(&master_config(host)).await?;
+async fn run_master(
+    host: Host,
+    config: gabion_master::config::Config,
+    stop: CancellationToken,
+) -> Result<(), WireError> {
+    let running = gabion_master::server::start(&config).await?;
     kernel::obey_signals();
     nodes::with(host, |node| node.process.raft = Some(running.raft().clone()));
     let failure = stop.run_until_cancelled(running.failed()).await;
@@ -68,9 +104,13 @@ async fn run_master(host: Host, stop: CancellationToken) -> Result<(), WireError
     failure.map_or(Ok(()), Err)
 }
 
-async fn run_chunkserver(host: Host, stop: CancellationToken) -> Result<(), WireError> {
-    let config = chunkserver_config(host);
-    let server = Server::open(&config, root_key().issue(&config.identity())).await?;
+async fn run_chunkserver(
+    host: Host,
+    config: gabion_chunkserver::config::Config,
+    key: &RootKey,
+    stop: CancellationToken,
+) -> Result<(), WireError> {
+    let server = Server::open(&config, key.issue(&config.identity())).await?;
     kernel::obey_signals();
     nodes::with(host, |node| node.process.store = Some(server.store()));
     server.run(stop).await

@@ -18,7 +18,7 @@ use gabion_state::key::{Chunk, Damage, DamageKey, Phase, Replica, ReplicaState};
 use gabion_state::read;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::faults::disks::damaged_server;
+use crate::faults::damage::damaged_server;
 use crate::{cluster, trace};
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -99,8 +99,8 @@ impl Rows {
 
 const RECOUNTED: &str = "a change of the replica count succeeded";
 
-/// Starts the audit, which runs until the seed ends.
-pub(crate) fn audit() {
+/// Starts the audit, which runs until the seed ends or it is aborted.
+pub(crate) fn audit() -> tokio::task::AbortHandle {
     tokio::spawn(async {
         let mut audit = Audit::default();
         loop {
@@ -114,7 +114,8 @@ pub(crate) fn audit() {
             }
             sleep(INTERVAL).await;
         }
-    });
+    })
+    .abort_handle()
 }
 
 #[derive(Default)]

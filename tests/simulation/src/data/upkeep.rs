@@ -50,7 +50,10 @@ pub(super) async fn run() {
         tracing::info!(?request, error, "a request for upkeep ended");
     }
     let returned = operator.set_admin_state(server, AdminStateChange::Serve).await;
-    returned.expect("the faults have ended");
+    // With a new disk, the server may have given up that number.
+    if faults::damage::damaged_server() != Some(cluster::host("c1")) {
+        returned.expect("the faults have ended");
+    }
 }
 
 impl Request {

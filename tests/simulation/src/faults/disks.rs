@@ -1,16 +1,15 @@
 //! Faults of the servers' disks.
 
-use std::fs::File;
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use gabion_simulated_kernel::{self as kernel, Host, disk};
 use walkdir::WalkDir;
 
+use super::damage::{damage_disk, damaged_server, flip_bit, mark_damaged, replace_disk};
 use super::victim::{OPERATION_MAX, last_for};
-use crate::cluster;
+use crate::known::{self, Breach};
+use crate::{cluster, trace};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Fault {
@@ -24,6 +23,8 @@ pub(super) enum Fault {
     WriteErrors,
     /// Bits flip in the files of large chunks.
     FlippedBits,
+    /// A bit flips in the log, the index or the identity of a disk.
+    DamagedRecords,
 }
 
 pub(super) const ALL: &[Fault] = &[
@@ -34,21 +35,35 @@ pub(super) const ALL: &[Fault] = &[
     Fault::ReadErrors,
     Fault::WriteErrors,
     Fault::FlippedBits,
+    Fault::DamagedRecords,
 ];
 
-static DAMAGED: OnceLock<Host> = OnceLock::new();
-
-/// Returns the one chunkserver whose replicas a fault may have damaged.
-pub(crate) fn damaged_server() -> Option<Host> {
-    DAMAGED.get().copied()
+/// Gives some seeds the syncs of hard disks, on all servers and from the start.
+pub(crate) fn choose_sync_time() {
+    if fastrand::u8(..6) == 0 {
+        let time = Duration::from_millis(fastrand::u64(5..=40));
+        trace::count("seeds with slow syncs");
+        tracing::info!(?time, "all syncs are slow");
+        disk::set_sync_time(time);
+    }
 }
 
-fn mark_damaged(server: Host) {
-    assert_eq!(
-        *DAMAGED.get_or_init(|| server),
-        server,
-        "only one server may be damaged"
-    );
+/// Ends some seeds with an election on disks that are overloaded.
+pub(crate) async fn elect_with_very_slow_syncs() {
+    let Some(leader) = cluster::leader().filter(|_| fastrand::u8(..16) == 0) else {
+        return;
+    };
+    disk::set_sync_time(Duration::from_millis(400));
+    cluster::crash(leader);
+    let committed = tokio::time::timeout(OPERATION_MAX, cluster::admin().operator().mark_hash()).await;
+    if !matches!(committed, Ok(Ok(_))) {
+        let facts = ["the leader has crashed", "every sync takes 0.4 s"].into();
+        known::report(
+            Breach::Refusal,
+            &facts,
+            format!("the masters commit nothing: {committed:?}"),
+        );
+    }
 }
 
 impl Fault {
@@ -62,7 +77,7 @@ impl Fault {
             Self::Slow | Self::Hang | Self::Full => is_master || is_chunkserver,
             Self::OverQuota => is_chunkserver,
             Self::WriteErrors => is_master || may_be_damaged,
-            Self::ReadErrors | Self::FlippedBits => may_be_damaged,
+            Self::ReadErrors | Self::FlippedBits | Self::DamagedRecords => may_be_damaged,
         }
     }
 
@@ -76,13 +91,14 @@ impl Fault {
             Self::ReadErrors => faults.read_error_percent = fastrand::u8(5..=100),
             Self::WriteErrors => faults.write_error_percent = fastrand::u8(2..=50),
             Self::FlippedBits => return flip_some_bits(host),
+            Self::DamagedRecords => return damage_disk(host, duration).await,
         }
         let has_errors = matches!(self, Self::ReadErrors | Self::WriteErrors);
         let mut dirs = vec![cluster::dir(host)];
         if cluster::chunkservers().contains(&host) {
             dirs.extend(cluster::disks(host));
             if has_errors {
-                DAMAGED.get_or_init(|| host);
+                mark_damaged(host);
             }
         }
         // A server may notice the fault only after it has ended.
@@ -119,22 +135,6 @@ pub(crate) fn chunk_files(host: Host) -> Vec<PathBuf> {
     files
 }
 
-/// Flips a bit in a file of `host`. The `offset` wraps around at the end of the file.
-pub(crate) fn flip_bit(host: Host, path: &Path, offset: u64) {
-    mark_damaged(host);
-    tracing::info!(%host, file = ?path.file_name(), "a bit flips");
-    let flipped = kernel::outside(|| {
-        let file = File::options().read(true).write(true).open(path)?;
-        let Some(offset) = offset.checked_rem(file.metadata()?.len()) else {
-            return Ok(());
-        };
-        let mut byte = [0];
-        file.read_exact_at(&mut byte, offset)?;
-        file.write_all_at(&[byte[0] ^ 1], offset)
-    });
-    flipped.expect("the file is writable");
-}
-
 /// Stops a server, and returns a copy of its directory for [`roll_back`].
 pub(crate) async fn stop_and_copy(server: Host) -> PathBuf {
     // The next process gets a new directory, so this one stays as it is.
@@ -145,24 +145,13 @@ pub(crate) async fn stop_and_copy(server: Host) -> PathBuf {
 
 /// Kills a server, and replaces its directory with an older copy.
 pub(crate) fn roll_back(server: Host, copy: &Path) {
-    destroy(server);
+    cluster::crash(server);
+    mark_damaged(server);
+    std::fs::remove_dir_all(cluster::dir(server)).expect("the directory can be removed");
     disk::move_to_copy(copy, &cluster::dir(server), false);
 }
 
 /// Kills a chunkserver, and gives it empty disks.
 pub(crate) fn wipe(server: Host) {
-    destroy(server);
-    for dir in cluster::disks(server) {
-        kernel::outside(|| std::fs::create_dir_all(&dir)).expect("a directory can be created");
-        disk::mount(&dir, cluster::shape().disk_mib << 20);
-    }
-}
-
-fn destroy(server: Host) {
-    cluster::crash(server);
-    if cluster::chunkservers().contains(&server) {
-        mark_damaged(server);
-    }
-    let dir = cluster::dir(server);
-    kernel::outside(|| std::fs::remove_dir_all(dir)).expect("the directory can be removed");
+    (0..cluster::disks(server).len()).for_each(|disk| replace_disk(server, disk));
 }

@@ -3,8 +3,9 @@
 //! Each seed enables a random subset of the kinds of faults, because a fault that is always present can mask others. In some seeds
 //! all faults hit one [`victim`]. In the others, faults overlap and hit any host.
 //!
-//! Faults that destroy synced data are confined to one chunkserver, so no schedule excuses the loss of acknowledged data.
+//! Faults that destroy synced data are confined to one chunkserver and one master, so no schedule excuses the loss of acknowledged data.
 
+pub(crate) mod damage;
 pub(crate) mod disks;
 pub(crate) mod network;
 mod processes;

@@ -21,7 +21,12 @@ pub(crate) fn has_one_victim() -> bool {
 
 /// Returns whether the operations of the calling host must succeed, because only one other host is faulty.
 pub(crate) fn must_succeed() -> bool {
-    VICTIM.get().is_some_and(|victim| *victim != Host::current())
+    spares(Host::current())
+}
+
+/// Returns whether only one host is faulty, and it is not `host`.
+pub(crate) fn spares(host: Host) -> bool {
+    VICTIM.get().is_some_and(|victim| *victim != host)
 }
 
 /// Returns a guard if the calling host's next operation must succeed. No fault ends while the guard exists.

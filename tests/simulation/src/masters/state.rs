@@ -49,7 +49,7 @@ pub(crate) async fn check() {
     check_rows(cluster::masters()[0]).await.expect("the rows can be read");
 }
 
-fn compare_hashes() {
+pub(crate) fn compare_hashes() {
     for master in cluster::masters() {
         for (index, hash) in cluster::raft(master)
             .map(|raft| raft.state_hashes())

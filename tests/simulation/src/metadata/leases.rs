@@ -1,13 +1,16 @@
-//! Clients read a tree under leases, while one of them keeps raising a version in it by different kinds of change.
+//! A mount and two clients read a tree under leases, while one of the clients keeps raising a version in it by different kinds of change.
 //!
 //! Invariant: once a change has been acknowledged, or anybody has seen it, no later read shows an older state.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use gabion_client::{ChangeOptions, Client, CreateOptions, Error, FsPath, Ino, Leases, Metadata, Role};
 use gabion_protocol::messages::master::{Edit, EditAction, FileTime, MutationTimes};
 use parking_lot::Mutex;
 
+use super::rounds::{Round, repeat};
+use crate::mount::{self, Errno, Mount};
 use crate::run::{self, Check};
 use crate::workload::{below, next_number, one_in, path, pause, unless_outage};
 use crate::{cluster, trace};
@@ -32,11 +35,16 @@ fn learn(tree: u64, change: impl FnOnce(&mut Known)) {
 
 pub(crate) async fn start() -> Check {
     let start = |number| cluster::add_client(&format!("leases{number}"), move || work(number == 0));
-    let hosts: Vec<_> = (0..3).map(start).collect();
+    let hosts: Vec<_> = (0..2).map(start).collect();
+    let mount = Mount::start("leases2", "/", |_| ()).await;
+    let program = repeat(mount.clone(), read_mounted);
     Box::pin(async move {
         for host in hosts {
             cluster::finished(host).await;
         }
+        program.await.expect("a panic ends the process");
+        cluster::stop(mount.host).await;
+        cluster::retire(mount.host);
     })
 }
 
@@ -133,7 +141,7 @@ async fn link(client: &Client, file: &FsPath, name: &FsPath) -> Result<(), Error
     client.mutate(edit, Some(times)).await.map(drop)
 }
 
-/// Resolves `names` one by one, as the kernel does.
+/// Resolves `names` one by one, because a lease covers one directory.
 pub(crate) async fn walk(leases: &Leases, base: Ino, names: &str) -> Result<Option<Metadata>, Error> {
     let mut found: Option<Metadata> = None;
     for name in names.split('/') {
@@ -146,8 +154,32 @@ pub(crate) async fn walk(leases: &Leases, base: Ino, names: &str) -> Result<Opti
     Ok(found)
 }
 
+fn newest() -> Option<(u64, Known)> {
+    TREES.lock().last_key_value().map(|(tree, known)| (*tree, *known))
+}
+
+async fn read_mounted(round: Arc<Round>) -> mount::Result<()> {
+    while let Some((tree, before)) = newest().filter(|_| !run::is_over()) {
+        let version = match round.process.stat(&format!("leases/{tree}/a/b/file")).await {
+            // The writer is replacing `a`.
+            Err(Errno::NOENT) => before.version,
+            file => i64::from(file?.modified.1 / 1_000_000),
+        };
+        let names = round.process.readdir(&format!("leases/{tree}/names")).await?.len();
+        assert!(
+            version >= before.version && names >= before.names,
+            "a mount shows version {version} and {names} names of tree {tree} after {before:?}"
+        );
+        learn(tree, |known| {
+            (known.version, known.names) = (known.version.max(version), known.names.max(names))
+        });
+        pause(if one_in(15) { 2000 } else { 120 }).await;
+    }
+    Ok(())
+}
+
 async fn read(leases: &Leases) -> Result<(), Error> {
-    let Some((tree, before)) = TREES.lock().last_key_value().map(|(tree, known)| (*tree, *known)) else {
+    let Some((tree, before)) = newest() else {
         return Ok(());
     };
     if let Some(removed) = before.removed {

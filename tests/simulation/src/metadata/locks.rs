@@ -1,131 +1,138 @@
-//! Several holders lock overlapping ranges of one file. Each byte guards a counter, which they increment in two steps.
+//! Programs on three mounts lock overlapping ranges of one file, and increment the counters in those ranges.
 //!
-//! Invariants: while a holder trusts its grant, no other is granted a range that conflicts. No increment is lost, even if an
-//! evicted holder continues to write. Once the faults have ended, the whole file can be locked.
+//! Invariants: no two programs hold conflicting locks at the same time. No increment is lost, even if a program continues to write
+//! after its mount was evicted. Once the faults have ended, the whole file can be locked.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
 
-use gabion_client::{Client, CreateOptions, Error, FsPath, Holder, HolderId, Role};
-use gabion_protocol::locks::{LockClass, LockRange, LockRanges, LockTarget};
+use gabion_protocol::locks::LockRange;
 use parking_lot::Mutex;
 
-use super::holder::Mount;
+use super::rounds::{Round, repeat};
+use crate::mount::{File, FlockOperation, Mount, OFlags, Result};
 use crate::run::{self, Check};
-use crate::workload::{one_in, path, pause, repeat};
+use crate::workload::{next_number, one_in, path, pause, put};
 use crate::{cluster, trace};
 
+/// Each counter is one byte, so they share a page of the kernel's cache.
 const COUNTERS: u64 = 2;
 
-/// The range that each holder was last granted. A grant removes those that conflict with it.
-static CLAIMS: Mutex<BTreeMap<HolderId, LockRange>> = Mutex::new(BTreeMap::new());
-/// The acknowledged values of the counters, each with the byte that guards it.
-static WRITTEN: Mutex<BTreeSet<(u64, i64)>> = Mutex::new(BTreeSet::new());
-
-/// Returns the file whose modification time is the counter for `byte`.
-fn counter(byte: u64) -> FsPath {
-    path(&format!("/locks/{byte}"))
-}
+/// The locks that were certainly held, each with its period in terms of [`next_number`].
+static HELD: Mutex<Vec<(LockRange, Range<u64>)>> = Mutex::new(Vec::new());
+/// The acknowledged values of each counter.
+static WRITTEN: Mutex<BTreeMap<u64, Vec<u8>>> = Mutex::new(BTreeMap::new());
 
 pub(super) async fn start() -> Check {
-    let (admin, mut files) = (cluster::admin(), Vec::new());
-    for byte in 0..COUNTERS {
-        let options = CreateOptions {
-            parents: true,
-            modified_ms: Some(0),
-            ..CreateOptions::default()
-        };
-        files.push(
-            admin
-                .create_empty(&counter(byte), options)
-                .await
-                .expect("a counter can be created")
-                .ino,
-        );
+    let created = put(&cluster::admin(), &path("/counters"), &[0; COUNTERS as usize]).await;
+    created.expect("the counters can be created");
+    let mut programs = Vec::new();
+    for name in ["locks1", "locks2", "locks3"] {
+        let mount = Mount::start(name, "/", |_| ()).await;
+        programs.push((repeat(mount.clone(), work), mount));
     }
-    let target = LockTarget {
-        file: files[0],
-        class: LockClass::Fcntl,
-    };
-    let round = async move |client: &Client| {
-        if !Mount::run(client, async |mount| work(client, mount, target).await).await? {
-            trace::count("locks: an evicted holder was refused");
-        }
-        Ok(())
-    };
-    let hosts = ["locks1", "locks2", "locks3"].map(|name| repeat(name, Role::Client, round));
     Box::pin(async move {
-        for host in hosts {
-            cluster::finished(host).await;
-        }
-        let locked = Mount::run(&admin, async |mount| {
-            lock(&mount.holder, target, LockRange::whole(true)).await
-        })
-        .await;
-        assert!(
-            matches!(locked, Ok(true)),
-            "the file cannot be locked after the faults: {locked:?}"
-        );
-        for byte in 0..COUNTERS {
-            let value = admin
-                .stat(&counter(byte))
+        for (program, mount) in programs {
+            program.await.expect("a panic ends the process");
+            check(&mount)
                 .await
-                .expect("the counter exists")
-                .modified_ms;
-            let lost = WRITTEN.lock().range((byte, value + 1)..(byte + 1, 0)).count();
-            assert_eq!(lost, 0, "counter {byte} has gone back to {value}");
+                .expect("the counters can be locked and read after the faults");
+            cluster::stop(mount.host).await;
+            cluster::retire(mount.host);
         }
     })
 }
 
-async fn work(client: &Client, mount: &Mount, target: LockTarget) -> Result<(), Error> {
-    let (holder, fenced) = (&mount.holder, client.fenced_by(&mount.holder));
-    while !run::is_over() {
-        let byte = fastrand::u64(..COUNTERS);
-        let range = LockRange {
-            start: byte,
-            end: fastrand::u64(byte..COUNTERS),
-            is_exclusive: !one_in(4),
-        };
-        lock(holder, target, range).await?;
-        // The answer may be older than an eviction, unless the holder is still trusted.
-        let has_claimed = holder.is_trusted();
-        if has_claimed {
-            let mut claims = CLAIMS.lock();
-            claims.retain(|_, other| !other.conflicts_with(&range));
-            claims.insert(holder.id(), range);
-        }
-        let value = client.stat(&counter(byte)).await?.modified_ms + 1;
-        match one_in(20) && !run::is_over() {
-            true => mount.fall_silent().await,
-            false => pause(400).await,
-        }
-        if has_claimed && holder.is_trusted() {
-            let is_claimed = CLAIMS.lock().contains_key(&holder.id());
-            assert!(
-                is_claimed,
-                "holder {} trusts its lock {range:?}, which another has been granted",
-                holder.id()
-            );
-        }
-        if range.is_exclusive {
-            fenced.set_attributes(&counter(byte), None, Some(value)).await?;
-            let is_new = WRITTEN.lock().insert((byte, value));
-            assert!(is_new, "two holders have incremented counter {byte} to {value}");
-            trace::count("locks: a counter was incremented");
-        }
-        holder.change(target, LockRanges::default()).await?;
-        pause(1000).await;
+async fn check(mount: &Mount) -> Result<()> {
+    mount.ready().await;
+    let file = mount.process(0, 0).open("counters", OFlags::RDWR, 0).await?;
+    file.lock_range(FlockOperation::LockExclusive, 0..=COUNTERS).await?;
+    for counter in 0..COUNTERS {
+        read(&file, counter, last_value(counter)).await?;
     }
-    Ok(())
+    file.close().await
 }
 
-/// Waits in line until `range` is granted.
-async fn lock(holder: &Holder, target: LockTarget, range: LockRange) -> Result<(), Error> {
-    while holder.change(target, LockRanges::from_iter([range])).await?.is_none() {
-        trace::count("locks: a holder waited in line");
-        // A delayed request may have left this holder with a grant that others wait for.
-        holder.change(target, LockRanges::default()).await?;
-        holder.probe(target, range, true).await?;
+fn last_value(counter: u64) -> u8 {
+    WRITTEN
+        .lock()
+        .entry(counter)
+        .or_default()
+        .iter()
+        .copied()
+        .max()
+        .unwrap_or(0)
+}
+
+async fn read(file: &File, counter: u64, least: u8) -> Result<u8> {
+    let value = file.read_at(counter, 1).await?[0];
+    assert!(
+        value >= least,
+        "counter {counter} has gone back from {least} to {value}"
+    );
+    Ok(value)
+}
+
+/// The file stays open from one lock to the next, so only the lock can refresh its cached page.
+async fn work(round: Arc<Round>) -> Result<()> {
+    let file = round.process.open("counters", OFlags::RDWR, 0).await?;
+    let mut result = Ok(());
+    while result.is_ok() && !run::is_over() && !one_in(8) {
+        result = use_lock(&round, &file).await;
+        pause(1000).await;
     }
-    Ok(())
+    result.and(file.close().await)
+}
+
+async fn use_lock(round: &Round, file: &File) -> Result<()> {
+    let counter = fastrand::u64(..COUNTERS);
+    let range = LockRange {
+        start: counter,
+        end: fastrand::u64(counter..COUNTERS),
+        is_exclusive: !one_in(4),
+    };
+    let operation = if range.is_exclusive {
+        FlockOperation::LockExclusive
+    } else {
+        FlockOperation::LockShared
+    };
+    let least = last_value(counter);
+    file.lock_range(operation, range.start..=range.end).await?;
+    let (locked, value) = (next_number(), read(file, counter, least).await?);
+    match one_in(20) && !run::is_over() {
+        true => round.fall_silent().await,
+        false => pause(400).await,
+    }
+    let period = locked..next_number();
+    if range.is_exclusive && value < u8::MAX && !one_in(4) {
+        file.write_at(counter, &[value + 1]).await?;
+        file.fsync().await?;
+        let mut written = WRITTEN.lock();
+        let values = written.entry(counter).or_default();
+        assert!(
+            !values.contains(&(value + 1)),
+            "two programs have incremented counter {counter} from {value}"
+        );
+        values.push(value + 1);
+        trace::count("locks: a counter was incremented");
+    }
+    // Taking a lock again succeeds only if it was never lost.
+    file.lock_range(operation, range.start..=range.end).await?;
+    record(range, period);
+    file.lock_range(FlockOperation::Unlock, range.start..=range.end).await
+}
+
+fn record(range: LockRange, period: Range<u64>) {
+    let mut held = HELD.lock();
+    for (other, _) in held
+        .iter()
+        .filter(|(_, other)| other.start < period.end && period.start < other.end)
+    {
+        assert!(
+            !other.conflicts_with(&range),
+            "two programs have held {other:?} and {range:?} at the same time"
+        );
+    }
+    held.push((range, period));
 }

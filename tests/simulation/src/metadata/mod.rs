@@ -1,10 +1,10 @@
 //! The workloads for names, locks, leases and delegations, each with its invariants.
 
 mod delegations;
-pub(crate) mod holder;
 pub(crate) mod leases;
 mod locks;
 pub(crate) mod names;
+mod rounds;
 
 use crate::run::Check;
 use crate::workload::start_some;

@@ -1,16 +1,18 @@
-//! An operator transfers the leadership, and replaces a master that is either running or lost.
+//! An operator transfers the leadership, and replaces a master that is running, lost or damaged.
 //!
 //! Invariants: an acknowledged change of members lasts, and an interrupted one can be finished by repeating it. The checks in
 //! [`crate::masters`] then cover the new master.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use gabion_client::{Error, MasterId};
 use gabion_simulated_kernel::Host;
+use tokio::time::timeout;
 
 use crate::run::{self, Phase};
 use crate::workload::{one_in, pause, unless_outage};
-use crate::{cluster, faults, trace};
+use crate::{cluster, faults, masters, trace};
 
 fn id(master: Host) -> MasterId {
     MasterId(cluster::number(master))
@@ -25,6 +27,13 @@ pub(super) async fn change() {
     }
     pause(4000).await;
     let old = fastrand::choice(cluster::masters()).expect("there are masters");
+    if !one_in(3) && !faults::has_one_victim() {
+        faults::damage::damage_master(old).await;
+        // If the master still runs, it must have the right rows, and must be fit to lead.
+        unless_outage(operator.mark_hash().await);
+        let _ = timeout(Duration::from_secs(2), operator.transfer_leader(Some(id(old)))).await;
+        masters::state::compare_hashes();
+    }
     let new = cluster::add_master();
     let mut voters = BTreeSet::from_iter(cluster::masters().into_iter().map(id));
     tracing::info!(%old, %new, "replacing a master");

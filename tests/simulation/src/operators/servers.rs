@@ -26,7 +26,9 @@ pub(super) async fn replace() {
         let Some((_, servers)) = unless_outage(operator.servers().await) else {
             continue;
         };
-        let Some(server) = servers.iter().find(|server| server.info.name == old.to_string()) else {
+        // A server whose disk was replaced has several numbers.
+        let numbers = servers.iter().filter(|server| server.info.name == old.to_string());
+        let Some(server) = numbers.max_by_key(|server| server.info.server) else {
             break;
         };
         let change = match server.condition {

@@ -3,10 +3,12 @@
 mod data;
 mod kernel;
 mod masters;
+mod mounts;
 mod namespace;
 mod network;
 mod operations;
 mod reports;
+mod tree;
 
 use crate::run::Scenario;
 
@@ -14,10 +16,12 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Scenario> {
     [
         kernel::ALL,
         masters::ALL,
+        mounts::ALL,
         data::ALL,
         namespace::ALL,
         network::ALL,
         operations::ALL,
+        tree::ALL,
     ]
     .into_iter()
     .flatten()

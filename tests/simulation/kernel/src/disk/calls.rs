@@ -4,17 +4,19 @@
 //! at all. Files outside the simulated disks have no latency and no faults.
 
 use std::ffi::{CStr, OsStr, c_char, c_int, c_uint, c_void};
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
 use libc::{EAGAIN, EIO, ENOSPC, iovec};
-use rustix::fs::{AtFlags, FileType};
+use rustix::fs::FileType;
 
 use super::Faults;
-use super::state::{Descriptor, Disk, File, PAGE_BYTES, reopen, with_disks};
+use super::file::{File, PAGE_BYTES};
+use super::name_calls::change_names;
+use super::state::{Descriptor, Disk, Disks, with_disks};
 use crate::{fail, now, outside, random, wait_for_disk};
 
 /// The size and the free space that are reported outside the simulated disks.
@@ -69,8 +71,8 @@ override_libc! {
     fn copy_file_range(from: c_int, start: *mut i64, to: c_int, offset: *mut i64, length: usize, flags: c_uint) -> isize {
         // The standard library uses this only to fill a new file.
         let copied = read(from, || copy_file_range::real(from, start, to, offset, length, flags));
-        if copied > 0 {
-            with_file(to, |file| file.record_write(to, file.length..file.length + copied as u64));
+        if copied > 0 && let Some(end) = with_file(to, |file| file.length) {
+            record_write(to, end..end + copied as u64);
         }
         copied
     }
@@ -111,21 +113,6 @@ override_libc! {
     fn posix_fadvise64(fd: c_int, _offset: i64, _length: i64, advice: c_int) -> c_int {
         with_file(fd, |file| file.is_cached &= advice != libc::POSIX_FADV_DONTNEED);
         0
-    }
-
-    fn unlink(path: *const c_char) -> c_int {
-        unlinkat(libc::AT_FDCWD, path, 0)
-    }
-
-    fn unlinkat(directory: c_int, path: *const c_char, flags: c_int) -> c_int {
-        forget_name(directory, as_path(path));
-        unlinkat::real(directory, path, flags)
-    }
-
-    fn rename(from: *const c_char, to: *const c_char) -> c_int {
-        forget_name(libc::AT_FDCWD, as_path(to));
-        sync_names_beside(as_path(from));
-        rename::real(from, to)
     }
 
     /// Resolves nothing, because the real location of the files differs in each run.
@@ -172,7 +159,7 @@ override_libc! {
 
 /// # Safety
 /// `path` must be a C string that outlives the result.
-unsafe fn as_path<'a>(path: *const c_char) -> &'a Path {
+pub(super) unsafe fn as_path<'a>(path: *const c_char) -> &'a Path {
     // SAFETY: The caller guarantees it.
     Path::new(OsStr::from_bytes(unsafe { CStr::from_ptr(path) }.to_bytes()))
 }
@@ -214,13 +201,14 @@ fn space_at(path: &Path) -> (u64, u64) {
     })
 }
 
-fn parent_inode(path: &Path) -> Option<u64> {
-    Some(path.parent()?.metadata().ok()?.ino())
-}
-
 fn open_file(path: &Path, flags: c_int, call: impl FnOnce(c_int) -> c_int) -> c_int {
     let is_new = flags & libc::O_CREAT != 0 && outside(|| !path.exists());
-    let fd = call(flags & !libc::O_DIRECT);
+    let call = || call(flags & !libc::O_DIRECT);
+    let fd = if is_new {
+        change_names(&[(libc::AT_FDCWD, path)], call)
+    } else {
+        call()
+    };
     if fd < 0 {
         return fd;
     }
@@ -245,37 +233,12 @@ fn open_file(path: &Path, flags: c_int, call: impl FnOnce(c_int) -> c_int) -> c_
                 .or_insert_with(|| File::synced(length))
                 .resize(length);
         }
-        if is_new && let Some(directory) = parent_inode(path) {
-            disk.unsynced_names.entry(directory).or_default().insert(inode);
-        }
     });
     fd
 }
 
 pub(crate) fn closed(fd: c_int) {
     with_disks(|disks| disks.descriptors.remove(&fd));
-}
-
-/// Frees the space of the file at `path` if that name, which is about to be removed, is its last one.
-fn forget_name(directory: c_int, path: &Path) {
-    with_disks(|disks| {
-        if let Ok(stat) = rustix::fs::statat(borrow(directory), path, AtFlags::SYMLINK_NOFOLLOW)
-            && stat.st_nlink == 1
-        {
-            for disk in &mut disks.mounted {
-                disk.files.remove(&stat.st_ino);
-            }
-        }
-    });
-}
-
-/// Makes the names in the directory of `path` durable. A journaling file system keeps them in order with a later rename.
-fn sync_names_beside(path: &Path) {
-    with_disks(|disks| {
-        if let Some((disk, directory)) = disks.containing(path).zip(parent_inode(path)) {
-            disks.mounted[disk].unsynced_names.remove(&directory);
-        }
-    });
 }
 
 /// Waits for one access to the disk of `fd`, and returns whether it has succeeded.
@@ -323,21 +286,35 @@ fn write_at(fd: c_int, offset: u64, length: usize, call: impl FnOnce() -> isize)
     if !has_space_for(fd, end) {
         return fail(ENOSPC);
     }
-    with_file(fd, |file| {
-        file.record_write(fd, offset..end);
-        file.is_cached &= !is_direct;
-    });
+    record_write(fd, offset..end);
+    with_file(fd, |file| file.is_cached &= !is_direct);
     call()
 }
 
+fn record_write(fd: c_int, range: Range<u64>) {
+    let call = with_disks(Disks::next_call);
+    with_disk(fd, |disk, _| disk.written_bytes += range.end - range.start);
+    with_file(fd, |file| file.record_write(call, fd, range));
+}
+
+/// Makes durable what was written before this call began.
 fn sync(fd: c_int) -> c_int {
-    if descriptor(fd).is_some() && !access(fd, |faults| faults.write_error_percent) {
-        // Linux marks the pages as clean, so a second sync would succeed without storing them.
-        let undone = with_file(fd, |file| file.undo_overwrites(&reopen(fd)?, || true));
-        undone.transpose().expect("the file is writable");
+    let Some(Descriptor { inode, .. }) = descriptor(fd) else {
+        return 0;
+    };
+    let (call, sync_time) = with_disks(|disks| (disks.next_call(), disks.sync_time));
+    let length = with_file(fd, |file| file.length).unwrap_or(0);
+    if !sync_time.is_zero() {
+        wait_for_disk(sync_time);
+    }
+    if !access(fd, |faults| faults.write_error_percent) {
+        // Linux marks the pages as clean, so a second sync would succeed without storing them. They may have been stored anyway.
+        if random(0..4) > 0 {
+            with_file(fd, |file| file.lose_dirty_pages(fd).expect("the file is writable"));
+        }
         return fail(EIO);
     }
-    with_file(fd, File::record_sync);
-    with_disk(fd, |disk, inode| disk.unsynced_names.remove(&inode));
+    with_file(fd, |file| file.record_sync(call, length));
+    with_disks(|disks| disks.names.sync(inode, call));
     0
 }

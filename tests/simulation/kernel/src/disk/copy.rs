@@ -1,7 +1,7 @@
 //! Copies the disks of a host that has crashed, so that its next process shares no file with the previous one.
 //!
-//! A power cut may remove a file whose directory was not synced, cut an unsynced append anywhere, and undo any page of an unsynced
-//! overwrite. Renames, removals and new directories count as durable immediately.
+//! After a power cut, the copy lacks some of the unsynced data and names. After a mere crash it has them all, but they are still
+//! not durable.
 
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
@@ -9,8 +9,9 @@ use std::{fs, io};
 
 use rustix::fs::{SeekFrom, seek};
 
-use super::Faults;
-use super::state::{Disk, Disks, File, with_disks};
+use super::file::File;
+use super::state::{Disk, Disks, with_disks};
+use super::{Faults, names};
 
 /// Copies the directory `from` to `to`, and moves its disks there together with their faults. With `loses_unsynced`, the copy is what
 /// a power cut might leave.
@@ -23,13 +24,17 @@ pub fn move_to_copy(from: &Path, to: &Path, loses_unsynced: bool) {
                 successors.push(Disk {
                     faults: disk.faults,
                     foreign_bytes: disk.foreign_bytes,
+                    written_bytes: std::mem::take(&mut disk.written_bytes),
                     ..Disk::new(to.join(below), disk.capacity)
                 });
                 disk.set_faults(Faults::default());
             }
         }
         disks.mounted.extend(successors);
-        let copied = Copier { disks, power_cut }.copy_directory(from, to);
+        let mut copier = Copier { disks, power_cut };
+        let copied = copier
+            .sync_some_names(from)
+            .and_then(|()| copier.copy_directory(from, to));
         copied.expect("the simulation's directory has enough space");
     });
 }
@@ -41,59 +46,50 @@ struct Copier<'a> {
 }
 
 impl Copier<'_> {
+    /// Decides which names survive a power cut. This precedes the copying, because a rename ties two directories together.
+    fn sync_some_names(&mut self, path: &Path) -> io::Result<()> {
+        let metadata = path.metadata()?;
+        if let Some(random) = self.power_cut.as_mut().filter(|_| metadata.is_dir()) {
+            self.disks.names.sync_some(metadata.ino(), random);
+            for (entry, _) in names::list(path)?.into_values() {
+                self.sync_some_names(&entry)?;
+            }
+        }
+        Ok(())
+    }
+
     fn copy_directory(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         fs::create_dir_all(to)?;
-        let mut entries = fs::read_dir(from)?.collect::<io::Result<Vec<_>>>()?;
-        entries.sort_by_cached_key(fs::DirEntry::file_name);
-        for entry in entries {
-            if entry.file_type()?.is_dir() {
-                self.copy_directory(&entry.path(), &to.join(entry.file_name()))?;
+        let listing = if self.power_cut.is_some() {
+            self.disks.names.list_durable(from)?
+        } else {
+            self.disks.names.transfer(from.metadata()?.ino(), to.metadata()?.ino());
+            names::list(from)?
+        };
+        for (name, (source, last_known)) in listing {
+            if source.is_dir() {
+                self.copy_directory(&source, &to.join(name))?;
             } else {
-                self.copy_file(&entry, to)?;
+                self.copy_file(&source, &to.join(name), last_known)?;
             }
         }
         Ok(())
     }
 
-    fn copy_file(&mut self, entry: &fs::DirEntry, directory: &Path) -> io::Result<()> {
-        let (from, to) = (entry.path(), directory.join(entry.file_name()));
-        let content = copy_with_holes(&from, &to)?;
-        let Some((old, new)) = self.disks.containing(&from).zip(self.disks.containing(&to)) else {
-            return Ok(());
-        };
-        let (old, old_inode) = (&self.disks.mounted[old], entry.metadata()?.ino());
-        let Some(mut file) = old.files.get(&old_inode).cloned() else {
-            return Ok(());
-        };
-        let is_name_synced = !old.unsynced_names.values().any(|names| names.contains(&old_inode));
-        let (new, inode) = (&mut self.disks.mounted[new], content.metadata()?.ino());
-        if let Some(random) = &mut self.power_cut {
-            if !is_name_synced && random.bool() {
-                return fs::remove_file(to);
+    fn copy_file(&mut self, from: &Path, to: &Path, last_known: Option<File>) -> io::Result<()> {
+        let content = copy_with_holes(from, to)?;
+        let file = self.disks.file(from.metadata()?.ino()).cloned().or(last_known);
+        if let Some((mut file, disk)) = file.zip(self.disks.containing(to)) {
+            let metadata = content.metadata()?;
+            // A file can change after its removal.
+            file.resize(metadata.len());
+            if let Some(random) = &mut self.power_cut {
+                file.lose_power(&content, &mut random.fork())?;
             }
-            lose_unsynced_data(&mut file, &content, &mut random.fork())?;
-        } else if !is_name_synced {
-            new.unsynced_names
-                .entry(directory.metadata()?.ino())
-                .or_default()
-                .insert(inode);
+            self.disks.mounted[disk].files.insert(metadata.ino(), file);
         }
-        new.files.insert(inode, file);
         Ok(())
     }
-}
-
-fn lose_unsynced_data(file: &mut File, content: &fs::File, random: &mut fastrand::Rng) -> io::Result<()> {
-    let lost_percent = [0, 30, 100, 100][random.usize(..4)];
-    file.undo_overwrites(content, || random.u8(..100) < lost_percent)?;
-    if file.length > file.synced_length {
-        let torn_length = random.u64(file.synced_length..=file.length);
-        file.resize([file.synced_length, torn_length, file.length][random.usize(..3)]);
-        content.set_len(file.length)?;
-    }
-    file.record_sync();
-    file.is_cached = false;
-    Ok(())
 }
 
 fn copy_with_holes(from: &Path, to: &Path) -> io::Result<fs::File> {

@@ -6,7 +6,12 @@
 
 mod calls;
 mod copy;
+mod file;
+mod name_calls;
+mod names;
 mod state;
+#[cfg(test)]
+mod tests;
 
 use std::path::Path;
 use std::time::Duration;
@@ -43,4 +48,18 @@ pub fn set_faults(dir: &Path, faults: Faults) {
         let affected = disks.mounted.iter_mut().filter(|disk| disk.dir.starts_with(dir));
         affected.for_each(|disk| disk.set_faults(faults));
     });
+}
+
+/// Makes every sync on every disk take `time` longer, whatever faults come and go.
+pub fn set_sync_time(time: Duration) {
+    with_disks(|disks| disks.sync_time = time);
+}
+
+/// Returns how many bytes were ever written to the disks at or below `dir`. The count moves with a disk to its copy.
+#[must_use]
+pub fn written_bytes(dir: &Path) -> u64 {
+    with_disks(|disks| {
+        let below = disks.mounted.iter().filter(|disk| disk.dir.starts_with(dir));
+        below.map(|disk| disk.written_bytes).sum()
+    })
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use rustix::process::{Signal, set_parent_process_death_signal};
+use rustix::process::{Resource, Signal, getrlimit, set_parent_process_death_signal, setrlimit};
 
 use super::{PASSED, REAL_SECONDS_MAX, ROOT};
 use crate::{Host, boot, disk, halt, outside};
@@ -16,6 +16,10 @@ pub(super) fn simulate(seed: u64, body: fn()) -> ! {
     set_parent_process_death_signal(Some(Signal::KILL)).expect("the signal is valid");
     // SAFETY: The function has no preconditions.
     unsafe { libc::alarm(REAL_SECONDS_MAX) };
+    // A removed file stays open until its directory is synced.
+    let mut open_files = getrlimit(Resource::Nofile);
+    open_files.current = open_files.maximum;
+    setrlimit(Resource::Nofile, open_files).expect("a soft limit can be raised");
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         outside(|| report(panic));

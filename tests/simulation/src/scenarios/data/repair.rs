@@ -9,7 +9,8 @@ use tokio::time::{Instant, sleep};
 use super::steps::*;
 use crate::data::content::{KIB, MIB};
 use crate::data::replicas::{Rows, await_redundancy};
-use crate::faults::disks::{chunk_files, flip_bit};
+use crate::faults::damage::flip_bit;
+use crate::faults::disks::chunk_files;
 use crate::{cluster, run, trace};
 
 /// Crashes one holder of a file with two chunks, and waits until both are being copied, one from each remaining holder. Then `strike`

@@ -9,7 +9,8 @@ use tokio::time::{Instant, sleep};
 use super::steps::*;
 use crate::data::content::{KIB, MIB};
 use crate::data::replicas::Rows;
-use crate::faults::disks::{chunk_files, flip_bit};
+use crate::faults::damage::flip_bit;
+use crate::faults::disks::chunk_files;
 use crate::{cluster, run, trace};
 
 /// Waits for the server's next report.

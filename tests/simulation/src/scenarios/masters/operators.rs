@@ -13,7 +13,7 @@ use crate::faults::network::set_links;
 use crate::masters::witness;
 use crate::scenarios::data::steps::{DEADLINE, await_leader, form};
 use crate::workload::path;
-use crate::{cluster, run};
+use crate::{cluster, run, trace};
 
 fn grant() -> KeyChange {
     let (names, path, right) = (vec!["user".to_owned()], path("/d"), Right::Write);
@@ -129,4 +129,35 @@ pub(super) async fn a_change_of_members_succeeds_although_its_leader_crashes() {
         })
         .await;
     }
+}
+
+pub(super) async fn an_old_client_reaches_each_master_that_the_status_names() {
+    form::<3>(&[]).await;
+    // The client learns the founders when it opens its session.
+    mkdir("/d").await;
+    let (operator, new) = (cluster::admin().operator(), cluster::add_master());
+    let added = operator.add_master(
+        MasterId(cluster::number(new)),
+        cluster::raft_address(new),
+        cluster::address(new),
+        None,
+    );
+    added.await.expect("the master can be added");
+    for master in operator.status().await.expect("the leader answers").masters {
+        operator
+            .status_of(master.id)
+            .await
+            .expect("the client knows the master");
+    }
+}
+
+pub(super) async fn a_transfer_to_a_dead_master_causes_no_election() {
+    form::<3>(&[]).await;
+    let dead = masters_except(await_leader().await)[0];
+    let elections = trace::counted("became leader");
+    cluster::crash(dead);
+    let operator = cluster::admin().operator();
+    let refused = operator.transfer_leader(Some(MasterId(cluster::number(dead)))).await;
+    let report = refused.expect_err("a dead master cannot lead").report();
+    assert_eq!(trace::counted("became leader"), elections, "{report}");
 }

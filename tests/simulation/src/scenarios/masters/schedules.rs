@@ -2,20 +2,19 @@
 
 use std::time::Duration;
 
-use gabion_client::{Period, Role, ScheduleRule};
+use gabion_client::{Period, ScheduleRule};
 use gabion_simulated_kernel as kernel;
 
 use super::steps::{heal, mkdir};
 use crate::data::replicas::Rows;
-use crate::metadata::holder::Mount;
-use crate::operators::schedules;
+
 use crate::scenarios::data::steps::{DEADLINE, assert_clean, crash_leader, form};
 use crate::workload::{path, put};
 use crate::{cluster, run};
 
 const LIFETIME: Duration = Duration::from_secs(300);
 
-async fn set_schedule() {
+pub(crate) async fn set_schedule() {
     let rule = ScheduleRule {
         period: Period::Minutes(5),
         keep_ms: LIFETIME.as_millis() as u64,
@@ -27,7 +26,7 @@ async fn set_schedule() {
         .expect("the schedule is valid");
 }
 
-async fn names() -> Vec<String> {
+pub(crate) async fn names() -> Vec<String> {
     let snapshots = cluster::admin()
         .snapshots(None)
         .await
@@ -35,7 +34,7 @@ async fn names() -> Vec<String> {
     snapshots.into_iter().map(|snapshot| snapshot.name).collect()
 }
 
-fn skip_a_day() {
+pub(crate) fn skip_a_day() {
     cluster::masters()
         .into_iter()
         .for_each(|master| master.shift_wall_clock(86_400_000));
@@ -71,60 +70,4 @@ pub(super) async fn a_snapshot_expires_on_time_despite_a_failover_and_wrong_cloc
     })
     .await;
     assert_clean().await;
-}
-
-pub(super) async fn a_snapshot_stays_locked_when_all_clocks_jump() {
-    form::<3>(&[]).await;
-    mkdir("/d").await;
-    let client = cluster::admin();
-    let is_locked = async || {
-        let all = client
-            .snapshot_details(None)
-            .await
-            .expect("the snapshots can be listed");
-        all.iter()
-            .any(|one| one.expires_ms.is_none() && one.locked_until_ms.is_some())
-    };
-    let jump = async {
-        run::until("a manual snapshot is locked", DEADLINE, is_locked).await;
-        skip_a_day();
-    };
-    let (round, ()) = tokio::join!(Box::pin(schedules::round(&client, path("/d"))), Box::pin(jump));
-    round.expect("no operation fails");
-    schedules::check(&client)
-        .await
-        .expect("the locked snapshot can be read");
-}
-
-pub(super) async fn a_snapshot_that_a_mount_holds_up_is_reported() {
-    form::<3>(&[]).await;
-    let is_overdue = async || {
-        let overview = cluster::admin()
-            .operator()
-            .overview()
-            .await
-            .expect("the leader answers");
-        overview
-            .findings
-            .iter()
-            .any(|finding| finding.code == "SNAPSHOT_OVERDUE")
-    };
-    let client = cluster::connect(cluster::client_config(Role::Client, "mount")).await;
-    let held = Mount::run(&client, async |mount| {
-        let directory = client.create_dir_all(&path("/d/busy")).await?.ino;
-        let mut session = client.write_back(&mount.holder);
-        session.delegate(directory).await?;
-        set_schedule().await;
-        skip_a_day();
-        run::until("the snapshot is overdue", DEADLINE, &is_overdue).await;
-        run::until("the delegation is recalled", DEADLINE, async || {
-            mount.is_recalled.take()
-        })
-        .await;
-        assert!(names().await.is_empty(), "the snapshot has not waited for the mount");
-        session.give_back(vec![directory]).await
-    });
-    assert!(held.await.expect("nothing fails"), "the mount was evicted");
-    run::until("the finding ends", DEADLINE, async || !is_overdue().await).await;
-    assert!(!names().await.is_empty());
 }

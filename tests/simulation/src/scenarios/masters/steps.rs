@@ -116,14 +116,14 @@ pub(crate) fn metrics(master: Host) -> Metrics {
     cluster::raft(master).map(|raft| raft.metrics()).unwrap_or_default()
 }
 
-pub(super) async fn await_successor(old: Host) {
+pub(crate) async fn await_successor(old: Host) {
     run::until("another master leads", DEADLINE, async || {
         cluster::leader().is_some_and(|leader| leader != old)
     })
     .await;
 }
 
-pub(super) async fn make_leader(master: Host) {
+pub(crate) async fn make_leader(master: Host) {
     let id = MasterId(cluster::number(master));
     cluster::admin()
         .operator()

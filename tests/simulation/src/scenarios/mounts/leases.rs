@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use gabion_client::{ChangeOptions, Client, DirOptions, Ino, Leases, Role};
-use tokio::task::JoinHandle;
+use gabion_client::{ChangeOptions, DirOptions, Ino, Role};
 use tokio::time::{Instant, sleep};
 
-use super::steps::{all_hosts, cut, heal, mkdir};
+use super::steps::WAIT;
 use crate::metadata::leases::walk;
+use crate::mount::{Errno, Mount};
 use crate::run::{self, Phase};
-use crate::scenarios::data::steps::{await_leader, form};
+use crate::scenarios::data::steps::{DEADLINE, await_leader, form};
+use crate::scenarios::masters::steps::{all_hosts, cut, heal, mkdir};
 use crate::workload::path;
 use crate::{cluster, metadata};
 
@@ -17,33 +18,33 @@ use crate::{cluster, metadata};
 const PROMPT: Duration = Duration::from_millis(300);
 const DELAY_MAX: Duration = Duration::from_secs(3);
 
-/// Returns a mount that has listed `directories`, and the task that renews its leases.
-async fn mount(directories: &[&str]) -> (Leases, JoinHandle<()>) {
-    let client = cluster::connect(cluster::client_config(Role::Client, "mount")).await;
-    lease(&client, directories).await
-}
-
-async fn lease(client: &Client, directories: &[&str]) -> (Leases, JoinHandle<()>) {
-    let leases = client.leases();
-    let renewing = leases.clone();
-    let task = tokio::spawn(async move { renewing.keep(1 << 20).await });
-    sleep(Duration::from_secs(1)).await;
+/// Starts a mount, and makes it take the leases of `directories`.
+async fn mount(name: &str, directories: &[&str]) -> Mount {
+    let mount = Mount::start(name, "/", |options| {
+        (options.config.wait, options.cache) = (WAIT, DEADLINE)
+    })
+    .await;
     for directory in directories {
-        let found = leases
-            .stat(Ino::ROOT, &path(&format!("/{directory}")))
-            .await
-            .expect("the directory exists");
-        assert!(!sees(&leases, &format!("{directory}/missing")).await);
-        assert!(leases.known(found.entry.ino).is_some(), "{directory} is leased");
+        assert!(denies(&mount, &format!("{directory}/missing")).await);
     }
-    (leases, task)
+    mount
 }
 
-async fn sees(leases: &Leases, names: &str) -> bool {
-    walk(leases, Ino::ROOT, names)
-        .await
-        .expect("the masters answer")
-        .is_some()
+/// Returns a mount that has the leases of `directories`, and is cut off.
+async fn silent_mount(directories: &[&str]) -> Mount {
+    let mount = mount("silent", directories).await;
+    cut(mount.host, &all_hosts());
+    for directory in directories {
+        assert!(
+            denies(&mount, &format!("{directory}/missing")).await,
+            "{directory} is not leased"
+        );
+    }
+    mount
+}
+
+async fn denies(mount: &Mount, path: &str) -> bool {
+    mount.process(0, 0).stat(path).await == Err(Errno::NOENT)
 }
 
 async fn timed_mkdir(directory: &str) -> Duration {
@@ -57,9 +58,8 @@ pub(super) async fn a_silent_mount_delays_only_its_directories_and_only_once() {
     for directory in ["/a", "/b", "/c", "/c/unread"] {
         mkdir(directory).await;
     }
-    let (leases, renewals) = mount(&["a", "b"]).await;
+    let mount = silent_mount(&["a", "b"]).await;
     let other = cluster::connect(cluster::client_config(Role::Client, "other")).await;
-    renewals.abort();
     let new = path("/a/new");
     let meanwhile = async {
         sleep(PROMPT).await;
@@ -72,7 +72,7 @@ pub(super) async fn a_silent_mount_delays_only_its_directories_and_only_once() {
         // Neither a query nor a refusal may reveal the change while the mount denies it.
         let query = async {
             other.stat(&new).await.expect("the directory has been created");
-            assert!(sees(&leases, "a/new").await, "a query has overtaken a recall");
+            assert!(!denies(&mount, "a/new").await, "a query has overtaken a recall");
         };
         let refusal = async {
             let again = other
@@ -80,7 +80,7 @@ pub(super) async fn a_silent_mount_delays_only_its_directories_and_only_once() {
                 .create_dir(&new, DirOptions::default(), ChangeOptions::default())
                 .await;
             assert!(again.is_err(), "the directory has been created");
-            assert!(sees(&leases, "a/new").await, "a refusal has overtaken a recall");
+            assert!(!denies(&mount, "a/new").await, "a refusal has overtaken a recall");
         };
         tokio::join!(query, refusal);
     };
@@ -97,25 +97,38 @@ pub(super) async fn a_mount_never_waits_for_its_own_leases() {
     form::<3>(&[]).await;
     mkdir("/a").await;
     let client = cluster::connect(cluster::client_config(Role::Client, "mount")).await;
-    let (leases, renewals) = lease(&client, &["a"]).await;
-    renewals.abort();
+    let leases = client.leases();
+    let exists = async |names: &str| walk(&leases, Ino::ROOT, names).await.expect("the masters answer");
+    let leasing = async {
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(exists("a/missing").await, None);
+        assert!(
+            exists("a")
+                .await
+                .is_some_and(|found| leases.known(found.entry.ino).is_some()),
+            "the directory is not leased"
+        );
+    };
+    tokio::select! {
+        () = leasing => {}
+        () = leases.keep(1 << 20) => unreachable!("the client never leaves"),
+    }
     for (writer, name) in [(client.clone(), "a/own"), (client.sibling(), "a/sibling")] {
         let began = Instant::now();
         let created = writer.create_dir(&path(&format!("/{name}"))).await;
         created.expect("the masters answer");
         assert!(began.elapsed() < PROMPT, "{name} had to wait");
-        assert!(sees(&leases, name).await, "a lease hides {name}");
+        assert!(exists(name).await.is_some(), "a lease hides {name}");
     }
 }
 
 pub(super) async fn a_new_leader_honours_the_leases_of_a_silent_mount() {
     form::<3>(&[]).await;
     mkdir("/a").await;
-    let (leases, renewals) = mount(&["a"]).await;
-    renewals.abort();
+    let mount = silent_mount(&["a"]).await;
     cluster::crash(await_leader().await);
     mkdir("/a/new").await;
-    assert!(sees(&leases, "a/new").await, "a lease has outlasted its leader");
+    assert!(!denies(&mount, "a/new").await, "a lease has outlasted its leader");
 }
 
 pub(super) async fn healthy_mounts_delay_neither_a_writer_nor_a_failover() {
@@ -123,7 +136,7 @@ pub(super) async fn healthy_mounts_delay_neither_a_writer_nor_a_failover() {
     mkdir("/a").await;
     let mut mounts = Vec::new();
     for round in 0..6 {
-        mounts.push(mount(&["a"]).await.0);
+        mounts.push(mount(&format!("mount{round}"), &["a"]).await);
         let old = await_leader().await;
         match round % 3 {
             0 => {}
@@ -138,8 +151,12 @@ pub(super) async fn healthy_mounts_delay_neither_a_writer_nor_a_failover() {
             delay < PROMPT,
             "healthy mounts delayed a writer by {delay:?} in round {round}"
         );
-        for leases in &mounts {
-            assert!(sees(leases, &format!("a/{round}")).await);
+        for mount in &mounts {
+            mount
+                .process(0, 0)
+                .stat(&format!("a/{round}"))
+                .await
+                .expect("no lease hides the directory");
         }
         heal().await;
         sleep(DELAY_MAX).await;
@@ -149,7 +166,7 @@ pub(super) async fn healthy_mounts_delay_neither_a_writer_nor_a_failover() {
 pub(super) async fn leases_hide_no_change_while_mounts_hang_and_leaders_crash() {
     form::<3>(&[]).await;
     let check = metadata::leases::start().await;
-    for name in ["leases0", "leases1"] {
+    for name in ["leases0", "leases1", "leases2"] {
         sleep(DELAY_MAX).await;
         let host = cluster::host(name);
         host.hang();

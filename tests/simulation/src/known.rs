@@ -1,0 +1,171 @@
+//! Broken promises, and the list of those that are known and await a fix.
+//!
+//! A seed continues after a known failure. Give each entry all the facts that cause it, so that it hides no other fault, and delete
+//! it together with the fault.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+
+/// The beginning of the log message that names a known failure.
+pub(crate) const COUNTER: &str = "known failure: ";
+
+/// Phrases that describe a call and its circumstances, such as `rename`, `versions` and `a file has several names`.
+pub(crate) type Facts = BTreeSet<&'static str>;
+
+/// The ways in which a promise to users can be broken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Breach {
+    MissingEntry,
+    ExtraEntry,
+    WrongContent,
+    WrongPermissions,
+    /// Somebody can read more than before, although the user has not asked for that and was not warned.
+    WiderAccess,
+    /// A call has failed, although neither a fault nor the manual's table of exceptions explains that.
+    Refusal,
+    /// A file cannot be brought back.
+    Unrecoverable,
+    /// The space or the writes are out of proportion to what users have done.
+    Waste,
+    /// Health or another report hides something that users rely on.
+    WrongReport,
+}
+
+pub(crate) struct Known {
+    pub(crate) name: &'static str,
+    breach: Breach,
+    /// All of these must hold.
+    facts: &'static [&'static str],
+}
+
+pub(crate) const ALL: &[Known] = &[
+    Known {
+        name: "only close reports that a file with hard links exceeds the quota",
+        breach: Breach::WrongContent,
+        facts: &[
+            "only close failed",
+            "EDQUOT",
+            "a file has several names",
+            "the change does not fit the quota",
+        ],
+    },
+    Known {
+        name: "only close reports that a version exceeds the quota",
+        breach: Breach::WrongContent,
+        facts: &[
+            "versions",
+            "only close failed",
+            "EDQUOT",
+            "the old version does not fit the quota",
+        ],
+    },
+    Known {
+        name: "only close reports that a hard link cannot be versioned",
+        breach: Breach::WrongContent,
+        facts: &["versions", "only close failed", "EXDEV", "a file has several names"],
+    },
+    Known {
+        name: "only close reports that a long name cannot be versioned",
+        breach: Breach::WrongContent,
+        facts: &[
+            "versions",
+            "only close failed",
+            "ENAMETOOLONG",
+            "a name has more than 238 bytes",
+        ],
+    },
+    Known {
+        name: "mv of a versioned directory loses later writes to its open files",
+        breach: Breach::WrongContent,
+        facts: &["versions", "mv has copied the open file"],
+    },
+    Known {
+        name: "suspended versioning turns off the trash",
+        breach: Breach::Unrecoverable,
+        facts: &["versioning is suspended", "remove", "the trash has nothing"],
+    },
+    Known {
+        name: "the trash denies a file of a removed directory",
+        breach: Breach::Unrecoverable,
+        facts: &["remove", "its directory is in the trash", "ENOENT"],
+    },
+    Known {
+        name: "a copy of a tree reveals old versions",
+        breach: Breach::ExtraEntry,
+        facts: &["versions", "copy the tree", "the entry is the archive of versions"],
+    },
+    Known {
+        name: "the preview of a grant omits old versions",
+        breach: Breach::WiderAccess,
+        facts: &["grant", "the key can read old versions"],
+    },
+    Known {
+        name: "a snapshot that is restored elsewhere opens its private directory",
+        breach: Breach::WiderAccess,
+        facts: &["restore a snapshot elsewhere", "only the top directory differs"],
+    },
+    Known {
+        name: "a restored version opens its private directory",
+        breach: Breach::WiderAccess,
+        facts: &[
+            "restore a version",
+            "its directory was removed",
+            "the file has kept its permissions",
+        ],
+    },
+    Known {
+        name: "an upload opens the private file that it replaces",
+        breach: Breach::WiderAccess,
+        facts: &["upload", "the file has the default permissions"],
+    },
+    Known {
+        name: "df ignores a quota below the mounted directory",
+        breach: Breach::WrongReport,
+        facts: &["statfs", "the quota is below the mounted directory"],
+    },
+    Known {
+        name: "a mirror needs more quota than its source",
+        breach: Breach::Refusal,
+        facts: &["mirror a tree that fits the quota", "EDQUOT"],
+    },
+    Known {
+        name: "a failback locks the whole tree for one retained file",
+        breach: Breach::Waste,
+        facts: &["fail back", "a snapshot was locked unasked", "Object Lock"],
+    },
+    Known {
+        name: "health omits that both sites are writable",
+        breach: Breach::WrongReport,
+        facts: &["health", "both sites are writable"],
+    },
+    Known {
+        name: "health omits that all rounds of a mirror fail",
+        breach: Breach::WrongReport,
+        facts: &["health", "the source refuses the mirror's key"],
+    },
+    Known {
+        name: "a few overwrites make compaction rewrite a large file",
+        breach: Breach::Waste,
+        facts: &["overwrite", "the file was compacted once"],
+    },
+    Known {
+        name: "masters with very slow syncs elect no leader",
+        breach: Breach::Refusal,
+        facts: &["the leader has crashed", "every sync takes 0.4 s"],
+    },
+];
+
+/// Fails the seed, unless this failure is known.
+#[track_caller]
+pub(crate) fn report(breach: Breach, facts: &Facts, details: impl Display) {
+    let matches = |known: &&Known| known.breach == breach && known.facts.iter().all(|fact| facts.contains(fact));
+    match ALL.iter().find(matches) {
+        Some(known) => tracing::warn!(%details, "{COUNTER}{}", known.name),
+        None => panic!("{breach:?}: {details}\nthe facts are {facts:?}"),
+    }
+}
+
+/// Returns `facts` together with `more`.
+pub(crate) fn with(facts: &Facts, more: impl IntoIterator<Item = &'static str>) -> Facts {
+    facts.iter().copied().chain(more).collect()
+}

@@ -1,0 +1,106 @@
+//! Other clients see everything that a mount has queued, and see it once.
+
+use gabion_client::Role;
+use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
+use gabion_simulated_kernel::Link;
+use tokio::time::sleep;
+
+use super::steps::{WAIT, delegate};
+use crate::faults::network::set_links;
+use crate::mount::Errno;
+use crate::scenarios::data::steps::{DEADLINE, form};
+use crate::scenarios::masters::schedules::{names, set_schedule, skip_a_day};
+use crate::scenarios::masters::steps::{cut, heal};
+use crate::workload::path;
+use crate::{cluster, run};
+
+pub(super) async fn a_recall_waits_for_the_queue() {
+    let chunkservers = form::<3>(&[]).await;
+    let (mount, process) = delegate("d").await;
+    cut(mount.host, &chunkservers);
+    assert_eq!(process.write_file("d/file", b"queued").await, Ok(()));
+    let reading = tokio::spawn(async { cluster::admin().read(&path("/d/file")).await });
+    sleep(2 * WAIT).await;
+    heal().await;
+    let read = reading.await.expect("a panic ends the process");
+    assert_eq!(read.expect("the file was closed"), b"queued"[..]);
+}
+
+pub(super) async fn a_snapshot_that_a_mount_holds_up_is_reported() {
+    let chunkservers = form::<3>(&[]).await;
+    let is_overdue = async || {
+        let overview = cluster::admin()
+            .operator()
+            .overview()
+            .await
+            .expect("the leader answers");
+        overview
+            .findings
+            .iter()
+            .any(|finding| finding.code == "SNAPSHOT_OVERDUE")
+    };
+    let (mount, process) = delegate("d/busy").await;
+    cut(mount.host, &chunkservers);
+    assert_eq!(process.write_file("d/busy/file", b"queued").await, Ok(()));
+    set_schedule().await;
+    skip_a_day();
+    run::until("the snapshot is overdue", DEADLINE, &is_overdue).await;
+    assert!(names().await.is_empty(), "the snapshot has not waited for the mount");
+    heal().await;
+    run::until("the finding ends", DEADLINE, async || !is_overdue().await).await;
+    let kept = process
+        .read_file(&format!("d/{SNAPSHOT_DIRECTORY}/{}/busy/file", names().await[0]))
+        .await;
+    assert_eq!(kept, Ok(b"queued".to_vec()));
+}
+
+/// The outage outlasts the retries of the client library, so the mount sends the same changes in a new command.
+pub(super) async fn a_queue_is_stored_once_although_its_answer_is_lost() {
+    form::<3>(&[]).await;
+    let (mount, process) = delegate("d").await;
+    assert_eq!(process.mkdir("d/new", 0o755).await, Ok(()));
+    set_links(
+        &cluster::masters(),
+        &[mount.host],
+        Link {
+            is_cut: true,
+            ..Link::default()
+        },
+    );
+    sleep(WAIT).await;
+    assert!(
+        process.sync_directory("").await == Err(Errno::IO),
+        "the queue was stored before the outage"
+    );
+    heal().await;
+    let listed = cluster::admin().list_all(&path("/d")).await;
+    assert_eq!(listed.expect("the mount returns its delegation").len(), 1);
+    assert_eq!(process.sync_directory("d").await, Ok(()));
+}
+
+/// A session refuses its own late commands. The director therefore sends the late step, as if from an earlier session of the mount.
+pub(super) async fn a_late_return_does_not_end_a_newer_delegation() {
+    form::<3>(&[]).await;
+    let (_mount, process) = delegate("d").await;
+    let directory = cluster::admin()
+        .stat(&path("/d"))
+        .await
+        .expect("the directory exists")
+        .ino;
+    let holders = cluster::admin()
+        .operator()
+        .holders(None)
+        .await
+        .expect("the masters answer");
+    let earlier = cluster::connect(cluster::client_config(Role::Client, "writer")).await;
+    let returned = earlier
+        .write_back(&earlier.adopt_holder(holders[0].id, [0; 3]))
+        .give_back(vec![directory])
+        .await;
+    assert_eq!(process.mkdir("d/new", 0o755).await, Ok(()));
+    cluster::admin()
+        .stat(&path("/d/new"))
+        .await
+        .expect("the query recalls the delegation");
+    returned.expect_err("a later step has overtaken this one");
+}

@@ -1,0 +1,63 @@
+//! The shared tree with chosen features, and with faults at moments that few seeds would hit.
+
+use crate::run::{self, Scenario};
+use crate::scenarios::data::steps::{DEADLINE, await_leader, form};
+use crate::scenarios::masters::steps::heal;
+use crate::tree::Workload;
+use crate::{cluster, trace};
+
+const YEAR_MS: i64 = 365 * 86_400_000;
+
+pub(crate) const ALL: &[Scenario] = scenarios![
+    a_snapshot_stays_locked_when_all_clocks_jump,
+    versions_survive_a_failover_and_a_jump_of_all_clocks,
+    a_mirror_fails_back_despite_interruptions_and_a_failover,
+];
+
+async fn a_snapshot_stays_locked_when_all_clocks_jump() {
+    work_during(&["locked snapshots"], async {
+        await_next("tree: a snapshot was locked").await;
+        skip_a_year();
+        await_next("tree: the lock of a snapshot has ended").await;
+    })
+    .await;
+}
+
+async fn versions_survive_a_failover_and_a_jump_of_all_clocks() {
+    work_during(&["versions", "Object Lock"], async {
+        await_next("tree: uploads have competed").await;
+        cluster::crash(await_leader().await);
+        await_next("tree: a version was retained").await;
+        skip_a_year();
+        await_next("tree: a retention has expired").await;
+    })
+    .await;
+}
+
+async fn a_mirror_fails_back_despite_interruptions_and_a_failover() {
+    work_during(&["a mirror"], async {
+        await_next("tree: a procedure of a mirror was interrupted").await;
+        cluster::crash(await_leader().await);
+        await_next("tree: a mirror has failed back").await;
+    })
+    .await;
+}
+
+async fn work_during(features: &[&str], faults: impl Future<Output = ()>) {
+    form::<3>(&[]).await;
+    let mut tree = Workload::start(|name| features.contains(&name)).await;
+    tree.run_during(faults).await;
+    heal().await;
+    tree.check().await;
+}
+
+async fn await_next(message: &str) {
+    let earlier = trace::counted(message);
+    run::until(message, DEADLINE, async || trace::counted(message) > earlier).await;
+}
+
+fn skip_a_year() {
+    cluster::masters()
+        .into_iter()
+        .for_each(|master| master.shift_wall_clock(YEAR_MS));
+}

@@ -1,0 +1,56 @@
+//! Makes calls with the client library, as the command line does.
+
+use gabion_client::{AttributeChange, Client, DirOptions, Error};
+use rustix::io::Errno;
+
+use crate::data::content::{self, MIB};
+use crate::tree::model::call::{Action, Call, DIRECTORY_MODE};
+use crate::tree::model::exceptions::errno;
+use crate::tree::model::image::{Image, is_listing};
+use crate::tree::site::{at, insist};
+
+pub(crate) async fn call(client: &Client, call: &Call, image: &Image) -> Result<bool, Errno> {
+    insist(async || attempt(client, call, image).await)
+        .await
+        .map_err(|error| {
+            tracing::info!(%error, "the library has refused a call");
+            errno(&error)
+        })
+}
+
+async fn attempt(client: &Client, call: &Call, image: &Image) -> Result<bool, Error> {
+    let path = &at(&call.path);
+    match &call.action {
+        Action::Read => return Ok(Some(&client.read(path).await?) == image.content(&call.path)),
+        Action::List => {
+            let names = client.list_all(path).await?.into_iter().map(|entry| entry.name);
+            return Ok(is_listing(image, &call.path, names.collect()));
+        }
+        Action::Upload(bytes) => content::upload(client, path, bytes, 2 * MIB).await?,
+        Action::Append(bytes) => drop(client.open_file(path).await?.append(bytes.clone()).await?),
+        Action::Overwrite(offsets, bytes) => {
+            let file = client.open_file(path).await?;
+            for &offset in offsets {
+                file.write_at(offset as u64, bytes.clone()).await?;
+            }
+        }
+        Action::Truncate(length) => client.open_file(path).await?.truncate(*length as u64).await?,
+        Action::MakeDirectory => drop(
+            client
+                .create_dir_with(path, DirOptions::default().mode(DIRECTORY_MODE))
+                .await?,
+        ),
+        Action::Remove => drop(client.move_all_to_trash(path).await?),
+        Action::Rename(to) => drop(client.move_over(path, &at(to)).await?),
+        Action::SetMode(mode) => drop(client.set_attributes(path, Some(*mode), None).await?),
+        Action::SetOwner(owner) => {
+            let change = AttributeChange::Owner {
+                owner: Some(owner.to_string()),
+                group: None,
+            };
+            client.change_attributes(path, change).await?;
+        }
+        Action::Rewrite(_) | Action::Link(_) => unreachable!("the library does not offer {call}"),
+    }
+    Ok(true)
+}

@@ -1,0 +1,266 @@
+//! The tree is mirrored to a second cluster, which sometimes takes over and hands back.
+//!
+//! A target refuses writes, and has the source's files, permissions and versions after a round. A promoted target has those of a
+//! complete round. A failback keeps the changes of both ends. Health says so if the mirror stops protecting the tree.
+
+use std::time::Duration;
+
+use gabion_client::procedures::Control;
+use gabion_client::procedures::mirror::{self, End, Goal};
+use gabion_client::{Client, Error, ErrorCode, QuotaLimits, Right, Role};
+
+use crate::cluster::{self, second};
+use crate::known::{self, Breach};
+use crate::tree::doors::{Door, library};
+use crate::tree::feature::Feature;
+use crate::tree::model::call::{Action, Call};
+use crate::tree::model::exceptions;
+use crate::tree::model::image::Image;
+use crate::tree::site::{Site, at, connect, insist, must, top};
+use crate::tree::state::Tree;
+use crate::workload::{one_in, pause};
+
+/// The name of the mirror, and of its key at the source.
+const MIRROR: &str = "mirror";
+const MAX_LAG: Duration = Duration::from_secs(3600);
+/// The mirror's service retries at this interval, and health must report a problem after [`RETRIES`] of them.
+const RETRY: Duration = Duration::from_secs(10);
+const RETRIES: u32 = 4;
+
+#[derive(Default)]
+pub(super) struct Mirror(Option<Link>);
+
+struct Link {
+    /// The mirror's client of the first cluster.
+    source: Client,
+    second: Site,
+}
+
+impl Feature for Mirror {
+    const NAME: &'static str = "a mirror";
+
+    async fn step(&mut self, tree: &mut Tree) {
+        let link = match &mut self.0 {
+            Some(link) => link,
+            none => none.insert(Link::create(tree).await),
+        };
+        link.round(tree).await;
+        tree.meet(Self::NAME, "");
+        if one_in(3) {
+            Box::pin(link.fail_over(tree)).await;
+        } else if tree.is_calm && one_in(20) {
+            tree.site.grant(MIRROR, None).await;
+            link.expect_finding(tree, &link.second, "the source refuses the mirror's key")
+                .await;
+            tree.site.grant(MIRROR, Some(Right::Manage)).await;
+        }
+    }
+}
+
+impl Link {
+    async fn create(tree: &Tree) -> Self {
+        second::form();
+        tree.site.grant(MIRROR, Some(Right::Manage)).await;
+        let source = connect(cluster::client_config(Role::Client, MIRROR)).await;
+        let second = Site::create(second::client_config).await;
+        must(async || mirror::create(MIRROR, (&source, &top()), (&second.admin, &top()), MAX_LAG).await).await;
+        Self { source, second }
+    }
+
+    /// Returns the ends in the first and the second cluster.
+    async fn ends(&self) -> Result<(End, End), Error> {
+        Ok((
+            End::find(&self.source, MIRROR).await?,
+            End::find(&self.second.admin, MIRROR).await?,
+        ))
+    }
+
+    async fn update(&self) -> Result<(), Error> {
+        let (mut source, mut target) = self.ends().await?;
+        mirror::update(&mut source, &mut target, &Control::new())
+            .await
+            .map(drop)
+    }
+
+    async fn fail_back(&self) -> Result<(), Error> {
+        let (first, second) = self.ends().await?;
+        mirror::plan_switch(first, second, Goal::Failback)?
+            .apply(&Control::new())
+            .await
+            .map(drop)
+    }
+
+    async fn round(&mut self, tree: &Tree) {
+        if one_in(3) {
+            interrupt(self.update()).await;
+        }
+        // Both sites have the same quota, so that it would hold after a promotion.
+        let used = tree.site.quota().await;
+        if used.bytes_left() != Some(0) && used.entries_left() != Some(0) {
+            self.second.set_quota(used.limits).await;
+        }
+        let result = complete(async || self.update().await).await;
+        self.second.set_quota(QuotaLimits::default()).await;
+        if let Err(error) = result {
+            assert_eq!(error.code(), ErrorCode::QuotaExceeded, "{}", error.report());
+            known::report(
+                Breach::Refusal,
+                &tree.facts(["mirror a tree that fits the quota", "EDQUOT"]),
+                error,
+            );
+            complete(async || self.update().await)
+                .await
+                .expect("a round succeeds without a quota");
+        }
+        self.second
+            .observe()
+            .await
+            .check(&tree.image, &tree.facts(["read the target"]));
+        self.compare_versions(tree).await;
+        let call = Call::random(&tree.image, "");
+        if Door::Library.offers(&call, &tree.image) && !matches!(call.action, Action::Read | Action::List) {
+            let result = library::call(&self.second.team, &call, &tree.image).await;
+            let mut facts = tree.facts(["mirrors", "the directory is the target"]);
+            facts.extend(call.facts(&tree.image));
+            exceptions::check(&facts, result.expect_err("the target refuses changes"), call);
+        }
+    }
+
+    async fn compare_versions(&self, tree: &Tree) {
+        if tree.settings.contains("versions") {
+            let [first, second] = [tree.site.versions("").await, self.second.versions("").await].map(|versions| {
+                Vec::from_iter(
+                    versions
+                        .into_iter()
+                        .map(|(file, version)| (file, version.id(), version.retention)),
+                )
+            });
+            assert_eq!(first, second, "the sites have different versions");
+        }
+    }
+
+    /// Promotes the target during a round, works at both sites, and fails back.
+    async fn fail_over(&mut self, tree: &mut Tree) {
+        let (older, mut target) = (tree.image.clone(), must(async || self.ends().await).await.1);
+        let received = target.info().state.received.clone();
+        tree.work(3).await;
+        interrupt(self.update()).await;
+        let promote = async || {
+            target.refresh().await?;
+            mirror::promote(&mut target, &Control::new()).await
+        };
+        complete(promote).await.expect("the target can be promoted");
+        let common = if target.info().state.received == received {
+            older
+        } else {
+            tree.image.clone()
+        };
+        tree.work(2).await;
+        if tree.is_calm && one_in(10) {
+            self.expect_finding(tree, &tree.site, "both sites are writable").await;
+        }
+        let diverged = tree.image.clone();
+        let locked = locked_snapshots(&tree.site).await;
+        let saved = must(async || self.ends().await?.0.diverged_snapshots().await).await;
+        Box::pin(self.work_at_second_site(tree, common.clone())).await;
+
+        // The second site had no quota, so its files may not fit.
+        let limits = tree.site.quota().await.limits;
+        tree.site.set_quota(QuotaLimits::default()).await;
+        interrupt(self.fail_back()).await;
+        complete(async || self.fail_back().await)
+            .await
+            .expect("a failback succeeds");
+        tree.site.set_quota(limits).await;
+        tree.verify("fail back").await;
+        self.compare_versions(tree).await;
+        let snapshots = must(async || self.ends().await?.0.diverged_snapshots().await).await;
+        let kept = match snapshots.iter().find(|name| !saved.contains(name)) {
+            Some(name) => tree.site.read(&at(&format!("/.snapshot/{name}"))).await,
+            None => common,
+        };
+        kept.check(&diverged, &tree.facts(["read the changes that were never mirrored"]));
+        if let Some(name) = locked_snapshots(&tree.site)
+            .await
+            .iter()
+            .find(|name| !locked.contains(name))
+        {
+            known::report(
+                Breach::Waste,
+                &tree.facts(["fail back", "a snapshot was locked unasked"]),
+                name,
+            );
+        }
+        tracing::info!("tree: a mirror has failed back");
+    }
+
+    async fn work_at_second_site(&mut self, tree: &mut Tree, expected: Image) {
+        tree.rewind(expected);
+        let records = tree.records.len();
+        std::mem::swap(&mut tree.site, &mut self.second);
+        tree.is_away = true;
+        tree.verify("promote the target").await;
+        tree.work(4).await;
+        tree.is_away = false;
+        std::mem::swap(&mut tree.site, &mut self.second);
+        // The other features know only the first site's inodes and settings.
+        tree.records.truncate(records);
+        // A failback may send any file again.
+        tree.written += tree.image.bytes();
+    }
+
+    /// Keeps trying rounds, as the service does, and checks that the health of `site` reports the `problem`.
+    async fn expect_finding(&self, tree: &Tree, site: &Site, problem: &'static str) {
+        for _ in 0..RETRIES {
+            insist(async || self.update().await).await.expect_err(problem);
+            tokio::time::sleep(RETRY).await;
+            let overview = must(async || site.admin.operator().overview().await).await;
+            if overview
+                .findings
+                .iter()
+                .any(|finding| finding.code.starts_with("MIRROR"))
+            {
+                return;
+            }
+        }
+        known::report(
+            Breach::WrongReport,
+            &tree.facts(["health", problem]),
+            "no finding mentions the mirror",
+        );
+    }
+}
+
+/// Abandons `procedure` at a random moment. Sometimes the second site then loses power.
+async fn interrupt(procedure: impl Future<Output = Result<(), Error>>) {
+    tokio::select! {
+        biased;
+        // If this is not an outage, the next attempt meets the same error.
+        _ = Box::pin(procedure) => return,
+        () = pause(1 << fastrand::u8(4..9)) => tracing::info!("tree: a procedure of a mirror was interrupted"),
+    }
+    if one_in(8) {
+        second::cycle_power();
+    }
+}
+
+/// Repeats `procedure` if a late request of an interrupted one has taken the mirror over, or has changed a role.
+async fn complete(mut procedure: impl AsyncFnMut() -> Result<(), Error>) -> Result<(), Error> {
+    for _ in 0..3 {
+        match insist(&mut procedure).await {
+            Err(error) if matches!(error.code(), ErrorCode::HolderEnded | ErrorCode::Conflict) => pause(1000).await,
+            result => return result,
+        }
+    }
+    insist(procedure).await
+}
+
+/// Returns the locked snapshots, except those of a schedule.
+async fn locked_snapshots(site: &Site) -> Vec<String> {
+    let all = must(async || site.admin.snapshot_details(Some(&top())).await).await;
+    let locked = all.into_iter().filter(|snapshot| snapshot.locked_until_ms.is_some());
+    locked
+        .map(|snapshot| snapshot.info.name)
+        .filter(|name| !name.starts_with("auto-"))
+        .collect()
+}

@@ -1,0 +1,166 @@
+//! An operator enables and suspends versioning.
+//!
+//! While it is enabled, a file that is replaced or removed leaves a version, and each upload leaves exactly one. An id always returns
+//! the same bytes. A paged listing returns each version once and in order, even while others are added.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use gabion_client::versions::{Governance, VersionChange, VersionId};
+use gabion_client::{ChangeOptions, Client, ErrorCode, Ino};
+
+use crate::known::{self, Breach};
+use crate::tree::feature::Feature;
+use crate::tree::model::call::{Action, new_content};
+use crate::tree::site::{at, insist, must, top};
+use crate::tree::state::{Record, Tree};
+use crate::workload::{is_accepted, one_in, put};
+
+const SUSPENDED: &str = "versioning is suspended";
+
+#[derive(Default)]
+pub(super) struct Versions {
+    /// The paths and contents for which the next audit must find a version.
+    promised: Vec<(String, Bytes)>,
+    /// The permanent versions that have been read, by path and number.
+    seen: BTreeMap<(String, u64), Bytes>,
+}
+
+pub(super) async fn change(tree: &Tree, change: VersionChange) {
+    tracing::info!(?change, "changing the versioning");
+    must(async || tree.site.admin.at(Ino::ROOT).update(&top(), change.into()).await).await;
+}
+
+pub(super) async fn enable(tree: &mut Tree) {
+    change(tree, VersionChange::Enable).await;
+    tree.settings.insert(Versions::NAME);
+    tree.settings.remove(SUSPENDED);
+}
+
+impl Feature for Versions {
+    const NAME: &'static str = "versions";
+
+    async fn step(&mut self, tree: &mut Tree) {
+        if !tree.settings.contains(Self::NAME) || tree.settings.contains(SUSPENDED) {
+            enable(tree).await;
+        } else if !tree.settings.contains("Object Lock") && one_in(2) {
+            self.audit(tree).await;
+            change(tree, VersionChange::Suspend).await;
+            tree.settings.insert(SUSPENDED);
+        } else {
+            self.compete(tree).await;
+        }
+    }
+
+    fn notice(
+        &mut self,
+        tree: &mut Tree,
+        Record {
+            call,
+            facts,
+            before,
+            has_succeeded,
+            ..
+        }: &Record,
+    ) {
+        if !has_succeeded || !facts.contains(Self::NAME) || facts.contains(SUSPENDED) {
+            return;
+        }
+        if facts.contains("write") || facts.contains("upload") {
+            tree.meet(Self::NAME, &call.path);
+        }
+        let replaced = match &call.action {
+            Action::Upload(_) | Action::Rewrite(_) | Action::Remove => &call.path,
+            Action::Rename(to) => to,
+            _ => return,
+        };
+        for (path, node) in before.files(replaced).filter(|(_, node)| node.length() > 0) {
+            self.promised
+                .extend(node.content.clone().map(|content| (path.clone(), content)));
+        }
+        if let Action::Upload(content) = &call.action {
+            self.promised.push((call.path.clone(), content.clone()));
+        }
+    }
+
+    async fn check(&mut self, tree: &mut Tree) {
+        for ((file, number), content) in self.seen.iter().filter(|(_, content)| !tree.purged.contains(content)) {
+            let found = tree.site.read_version(file, VersionId::Number(*number)).await;
+            assert!(found == content, "version {number} of {file} has changed");
+        }
+        if tree.settings.contains(Self::NAME) {
+            self.audit(tree).await;
+        }
+    }
+}
+
+impl Versions {
+    /// Checks that no version is missing, and returns the paths and contents of all.
+    async fn audit(&mut self, tree: &Tree) -> Vec<(String, Bytes)> {
+        let (mut found, mut earlier) = (Vec::new(), std::mem::take(&mut self.seen));
+        for (file, version) in tree
+            .site
+            .versions("")
+            .await
+            .into_iter()
+            .filter(|(_, version)| !version.is_marker)
+        {
+            let key = (file.clone(), version.number);
+            let content = match earlier.remove(&key) {
+                Some(content) => content,
+                None => tree.site.read_version(&file, version.id()).await,
+            };
+            if version.id() != VersionId::Null && !version.is_draft {
+                self.seen.insert(key, content.clone());
+            }
+            found.push((file, content));
+        }
+        let broken = self.promised.drain(..).filter(|promise| !found.contains(promise));
+        for (file, content) in broken.chain(earlier.into_iter().map(|((file, _), content)| (file, content))) {
+            if !tree.purged.contains(&content) {
+                let details = format!("{file} lacks a version of {} bytes", content.len());
+                known::report(Breach::Unrecoverable, &tree.facts(["list versions"]), details);
+            }
+        }
+        found
+    }
+
+    /// Lets two clients replace the same file while the versions are listed.
+    async fn compete(&mut self, tree: &mut Tree) {
+        let file = "/f";
+        let (first, second, _) = tokio::join!(
+            upload(&tree.site.team, file),
+            upload(&tree.site.admin, file),
+            self.audit(tree)
+        );
+        let (versions, mut possible) = (self.audit(tree).await, Vec::new());
+        for content in [first, second].into_iter().flatten() {
+            let count = versions.iter().filter(|(_, other)| *other == content).count();
+            assert_eq!(count, 1, "an upload must leave exactly one version");
+            tree.written += content.len() as u64;
+            possible.extend(Action::Upload(content).at(file).states(&tree.image, 0));
+        }
+        if !possible.is_empty() {
+            tree.image = tree.site.observe().await;
+            tree.image.check_among(&possible, &tree.facts(["concurrent uploads"]));
+            tracing::info!("tree: uploads have competed for a versioned file");
+        }
+    }
+}
+
+/// Returns the uploaded content, unless it exceeds the quota. Sometimes it also removes the file, and undoes that.
+async fn upload(client: &Client, file: &str) -> Option<Bytes> {
+    let (content, path, names, options) = (new_content(), at(file), client.at(Ino::ROOT), ChangeOptions::default);
+    let is_stored = must(async || is_accepted(put(client, &path, &content).await, ErrorCode::QuotaExceeded)).await;
+    if is_stored && one_in(3) {
+        match insist(async || names.add_delete_marker(&path, options()).await).await {
+            Ok(marker) => {
+                let id = marker.version_info().expect("a marker is a version").id();
+                must(async || names.delete_version(&path, id, Governance::Respect, options()).await).await;
+            }
+            // The other client has removed the file already, so this marker needs room.
+            Err(error) => assert_eq!(error.code(), ErrorCode::QuotaExceeded, "{error}"),
+        }
+    }
+    is_stored.then_some(content)
+}

@@ -1,0 +1,186 @@
+//! The state of a tree at one moment, as its users see it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use bytes::Bytes;
+use gabion_client::versions::VERSIONS_DIRECTORY;
+
+use crate::known::{self, Breach, Facts};
+use crate::workload::next_number;
+
+pub(crate) const SUPERUSER: u32 = 0;
+/// The ordinary users. All modes give the group the same rights as others, so groups do not matter.
+pub(crate) const USERS: [u32; 2] = [1001, 1002];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Permissions {
+    pub(crate) owner: u32,
+    pub(crate) mode: u32,
+}
+
+impl fmt::Debug for Permissions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:o} of user {}", self.mode, self.owner)
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Node {
+    /// All names of a file have the same id. It is the inode number once the file has been observed.
+    pub(crate) id: u64,
+    /// A directory has none.
+    pub(crate) content: Option<Bytes>,
+    /// This is `None` in an expectation that leaves them open.
+    pub(crate) permissions: Option<Permissions>,
+}
+
+impl Node {
+    pub(crate) fn new(content: Option<Bytes>, permissions: Option<Permissions>) -> Self {
+        Self {
+            id: u64::MAX - next_number(),
+            content,
+            permissions,
+        }
+    }
+
+    pub(crate) fn length(&self) -> usize {
+        self.content.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.content {
+            Some(bytes) => write!(f, "{} bytes with CRC {:08x}", bytes.len(), crc32fast::hash(bytes))?,
+            None => write!(f, "a directory")?,
+        }
+        self.permissions
+            .map_or(Ok(()), |permissions| write!(f, ", {permissions:?}"))
+    }
+}
+
+/// The entries by their paths, such as `/a/f`. The top directory has the empty path.
+#[derive(Clone, Default)]
+pub(crate) struct Image(pub(crate) BTreeMap<String, Node>);
+
+/// Returns the directories above `path`, the nearest first.
+pub(crate) fn ancestors(path: &str) -> impl Iterator<Item = &str> {
+    path.rmatch_indices('/').map(|(at, _)| &path[..at])
+}
+
+pub(crate) fn is_within(path: &str, top: &str) -> bool {
+    path.strip_prefix(top)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+impl Image {
+    pub(crate) fn content(&self, path: &str) -> Option<&Bytes> {
+        self.0.get(path)?.content.as_ref()
+    }
+
+    pub(crate) fn is_directory(&self, path: &str) -> bool {
+        self.0.get(path).is_some_and(|node| node.content.is_none())
+    }
+
+    /// Returns the entry `top` and all below it, each directory before its entries.
+    pub(crate) fn within<'a>(&'a self, top: &'a str) -> impl DoubleEndedIterator<Item = (&'a String, &'a Node)> {
+        self.0.iter().filter(move |(path, _)| is_within(path, top))
+    }
+
+    pub(crate) fn files<'a>(&'a self, top: &'a str) -> impl Iterator<Item = (&'a String, &'a Node)> {
+        self.within(top).filter(|(_, node)| node.content.is_some())
+    }
+
+    pub(crate) fn names(&self, id: u64) -> impl Iterator<Item = &String> {
+        self.0
+            .iter()
+            .filter(move |(_, node)| node.id == id)
+            .map(|(path, _)| path)
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.0.values().map(|node| node.length() as u64).sum()
+    }
+
+    pub(crate) fn any_file(&self, top: &str) -> Option<String> {
+        fastrand::choice(Vec::from_iter(self.files(top))).map(|(path, _)| path.clone())
+    }
+
+    pub(crate) fn any_directory(&self, top: &str) -> Option<String> {
+        let directories = self.within(top).filter(|(_, node)| node.content.is_none());
+        fastrand::choice(Vec::from_iter(directories)).map(|(path, _)| path.clone())
+    }
+
+    /// Returns whether `user` has the permission `bits` on `path`, if it exists, and on all directories above it.
+    pub(crate) fn allows(&self, user: u32, path: &str, bits: u32) -> bool {
+        let grants = |Permissions { owner, mode }| (if owner == user { mode >> 6 } else { mode }) & bits == bits;
+        let mut nodes = ancestors(path).chain([path]).filter_map(|path| self.0.get(path));
+        nodes.all(|node| node.permissions.is_some_and(grants))
+    }
+
+    /// Returns whether some user can read the file at `path` who could not read it `before`.
+    pub(crate) fn is_wider(&self, before: &Self, path: &str) -> bool {
+        let gains = |user| self.allows(user, path, 0o4) && !before.allows(user, path, 0o4);
+        self.content(path).is_some() && before.content(path).is_some() && USERS.into_iter().any(gains)
+    }
+
+    /// Checks that this observed image is the `expected` one.
+    #[track_caller]
+    pub(crate) fn check(&self, expected: &Self, facts: &Facts) {
+        self.check_among(std::slice::from_ref(expected), facts);
+    }
+
+    /// Checks that each entry is as in one of the `possible` images, or is a file on its way from one to the next.
+    #[track_caller]
+    pub(crate) fn check_among(&self, possible: &[Self], facts: &Facts) {
+        for path in BTreeSet::from_iter(possible.iter().chain([self]).flat_map(|image| image.0.keys())) {
+            let (found, expected) = (
+                self.0.get(path),
+                Vec::from_iter(possible.iter().map(|image| image.0.get(path))),
+            );
+            if let Some(breach) = judge(found, &expected) {
+                let archive = path
+                    .ends_with(VERSIONS_DIRECTORY)
+                    .then_some("the entry is the archive of versions");
+                let details = format!("{path:.30} is {found:?}, but should be among {expected:?}");
+                known::report(breach, &known::with(facts, archive), details);
+            }
+        }
+    }
+}
+
+fn judge(found: Option<&Node>, expected: &[Option<&Node>]) -> Option<Breach> {
+    let Some(found) = found else {
+        return expected.iter().all(Option::is_some).then_some(Breach::MissingEntry);
+    };
+    let nodes = Vec::from_iter(expected.iter().flatten());
+    let is_partial = |pair: &[&&Node]| match (&found.content, &pair[0].content, &pair[1].content) {
+        (Some(found), Some(old), Some(new)) => pair[0].id == pair[1].id && is_between(found, old, new),
+        _ => false,
+    };
+    if nodes.is_empty() {
+        Some(Breach::ExtraEntry)
+    } else if !nodes.iter().any(|node| node.content == found.content) && !nodes.windows(2).any(is_partial) {
+        Some(Breach::WrongContent)
+    } else {
+        let differs = |node: &&&Node| node.permissions.is_some() && node.permissions != found.permissions;
+        nodes.iter().all(differs).then_some(Breach::WrongPermissions)
+    }
+}
+
+/// Returns whether `found` can result from a part of the writes that turn `old` into `new`.
+fn is_between(found: &[u8], old: &[u8], new: &[u8]) -> bool {
+    let is_known = |(at, byte)| new.get(at) == Some(byte) || old.get(at) == Some(byte);
+    (old.len()..=new.len()).contains(&found.len()) && found.iter().enumerate().all(is_known)
+}
+
+/// Returns whether `names` are exactly the entries of `directory`.
+pub(crate) fn is_listing(image: &Image, directory: &str, mut names: Vec<String>) -> bool {
+    let entries = image.0.keys().filter_map(|path| path.rsplit_once('/'));
+    names.sort();
+    entries
+        .filter(|(parent, _)| *parent == directory)
+        .map(|(_, name)| name)
+        .eq(&names)
+}

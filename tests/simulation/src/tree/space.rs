@@ -1,0 +1,46 @@
+//! Invariant: the space that chunks take, and the bytes that chunkservers write, stay proportional to what programs have written.
+
+use gabion_simulated_kernel::disk;
+
+use super::state::Tree;
+use crate::cluster;
+use crate::data::replicas::Rows;
+use crate::known::{self, Breach};
+
+/// Three replicas, and up to three more generations of them from compaction, encoding and decoding.
+const FACTOR: u64 = 12;
+/// Indexes, and the padding of small chunks to whole blocks.
+const WRITE_OVERHEAD: u64 = 2 << 20;
+
+/// The bytes that the chunkservers had written when the repairs had ended.
+pub(super) struct Meter(u64);
+
+fn written() -> u64 {
+    cluster::chunkservers()
+        .into_iter()
+        .map(|server| disk::written_bytes(&cluster::dir(server)))
+        .sum()
+}
+
+impl Meter {
+    pub(super) fn start() -> Self {
+        Self(written())
+    }
+
+    pub(super) async fn check(self, tree: &Tree) {
+        let stored: u64 = Rows::read()
+            .await
+            .chunks
+            .values()
+            .map(|chunk| chunk.length * chunk.live() as u64)
+            .sum();
+        let (written, changed) = (written() - self.0, tree.written);
+        tracing::info!(changed, stored, written, "tree: the space was measured");
+        if stored > FACTOR * changed || written > FACTOR * changed + WRITE_OVERHEAD {
+            let details = format!(
+                "the chunkservers store {stored} bytes and have written {written}, for {changed} bytes of changes"
+            );
+            known::report(Breach::Waste, &tree.settings, details);
+        }
+    }
+}

@@ -1,0 +1,344 @@
+//! The shared tree: it makes each call, and compares the result with the model.
+//!
+//! Calls take turns, so the model always knows the one right answer. After each call, the observed state becomes the model. That is
+//! how a seed continues after an unknown outcome or a known failure.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use gabion_client::Error;
+use rustix::io::Errno;
+
+use super::doors::mounted::{MV_COPIED, ONLY_CLOSE_FAILED, is_outage};
+use super::doors::{Door, Doors};
+use super::model::call::{Action, Call, DIRECTORY_MODE, FILE_MODE, facts_about};
+use super::model::exceptions;
+use super::model::image::{Image, Permissions, SUPERUSER, ancestors, is_within};
+use super::pairs::Pairs;
+use super::site::{Site, must, top};
+use crate::known::{self, Breach, Facts};
+use crate::run::{self, Phase};
+use crate::workload::one_in;
+use crate::{cluster, faults};
+
+/// The time in which healthy masters carry out the requests that they have received.
+const DRAIN: Duration = Duration::from_secs(3);
+
+/// Calls are short, so the seed's faults rarely hit one. After the faults, one of this many calls has its mount or gateway killed.
+const KILL_ONE_IN: u32 = 80;
+const KILLED: &str = "the door's process was killed";
+
+/// A call that has ended.
+pub(super) struct Record {
+    pub(super) call: Call,
+    pub(super) door: Door,
+    pub(super) facts: Facts,
+    pub(super) has_succeeded: bool,
+    pub(super) before: Image,
+    pub(super) after: Image,
+}
+
+pub(super) struct Tree {
+    pub(super) site: Site,
+    pub(super) doors: Doors,
+    pub(super) image: Image,
+    /// The facts that hold for the whole tree, such as `versions`.
+    pub(super) settings: Facts,
+    /// The calls that the features have not been told about yet.
+    pub(super) records: Vec<Record>,
+    /// The contents of the versions that users have deleted on purpose.
+    pub(super) purged: Vec<Bytes>,
+    /// The bytes that programs have tried to write.
+    pub(super) written: u64,
+    /// Whether the cluster has recovered from the faults, so that nothing excuses an outage.
+    pub(super) is_calm: bool,
+    /// Whether `site` is the second cluster, which only the library can reach.
+    pub(super) is_away: bool,
+    /// Whether a restore of the masters has lost files, as the manual allows. That ends the seed.
+    pub(super) needs_salvage: bool,
+    pairs: Pairs,
+}
+
+impl Tree {
+    pub(super) async fn create(has_write_back: bool) -> Self {
+        let mut site = Site::create(cluster::client_config).await;
+        must(async || site.admin.set_attributes(&top(), Some(DIRECTORY_MODE), None).await).await;
+        Self {
+            doors: Doors::start(has_write_back).await,
+            image: site.observe().await,
+            site,
+            settings: Facts::new(),
+            records: Vec::new(),
+            purged: Vec::new(),
+            written: 0,
+            is_calm: false,
+            is_away: false,
+            needs_salvage: false,
+            pairs: Pairs::default(),
+        }
+    }
+
+    pub(super) fn facts(&self, more: impl IntoIterator<Item = &'static str>) -> Facts {
+        known::with(&self.settings, more)
+    }
+
+    /// Records that `feature` has acted on the files at and below `path`.
+    pub(super) fn meet(&mut self, feature: &'static str, path: &str) {
+        self.image
+            .files(path)
+            .for_each(|(_, node)| self.pairs.add(node.id, feature));
+    }
+
+    /// Makes `count` random calls.
+    pub(super) async fn work(&mut self, count: usize) {
+        for _ in 0..count {
+            self.call(&Call::random(&self.image, "")).await;
+        }
+    }
+
+    /// Chooses a running door that offers `call`.
+    pub(super) fn choose_door(&self, call: &Call) -> Option<Door> {
+        let is_open = |door: &Door| (*door == Door::Library || !self.is_away) && self.doors.host(*door).is_up();
+        let doors = Door::ALL
+            .into_iter()
+            .filter(|door| is_open(door) && door.offers(call, &self.image));
+        fastrand::choice(Vec::from_iter(doors))
+    }
+
+    /// Makes a call through any door, checks its result, and returns whether it has succeeded.
+    pub(super) async fn call(&mut self, call: &Call) -> bool {
+        match self.choose_door(call) {
+            Some(door) => self.call_through(door, call).await,
+            None => false,
+        }
+    }
+
+    pub(super) async fn call_through(&mut self, door: Door, call: &Call) -> bool {
+        let mut attempt = self.begin(door, call);
+        let result = self.send(&mut attempt).await;
+        self.conclude(attempt, result).await
+    }
+
+    /// Prepares a call. The caller makes it, with [`Self::send`] or in its own way, and then calls [`Self::conclude`].
+    pub(super) fn begin(&mut self, door: Door, call: &Call) -> Attempt {
+        let (user, incarnation) = match door {
+            Door::Mount(number) => (
+                call.choose_user(&self.image),
+                self.doors.mounts[number].mount.incarnation(),
+            ),
+            Door::Gateway | Door::Library => (SUPERUSER, 0),
+        };
+        tracing::info!(%call, ?door, user, "tree: a call begins");
+        self.written += call.action.bytes() as u64;
+        Attempt {
+            call: call.clone(),
+            door,
+            user,
+            incarnation,
+            facts: self.facts(call.facts(&self.image)),
+            queued: Vec::new(),
+        }
+    }
+
+    pub(super) async fn send(&self, attempt: &mut Attempt) -> Result<bool, Errno> {
+        let caller = (attempt.door, attempt.user);
+        let call = self
+            .doors
+            .call(caller, &attempt.call, &self.site, &self.image, &mut attempt.facts);
+        if !(self.is_calm && attempt.door != Door::Library && one_in(KILL_ONE_IN)) {
+            return call.await;
+        }
+        let (result, ()) = tokio::join!(call, self.doors.kill_soon(attempt.door));
+        attempt.facts.insert(KILLED);
+        tokio::time::sleep(DRAIN).await;
+        result
+    }
+
+    /// Compares the tree with what the program was told, and returns whether the call has succeeded.
+    pub(super) async fn conclude(&mut self, attempt: Attempt, result: Result<bool, Errno>) -> bool {
+        let Attempt {
+            call,
+            door,
+            user,
+            incarnation,
+            mut facts,
+            queued,
+        } = attempt;
+        let before = self.image.clone();
+        let mut states = call.states(&before, user);
+        let expected = states.last().expect("a call has a result").clone();
+        let mut found = self.site.observe().await;
+        let has_error = result.is_err() || facts.contains(ONLY_CLOSE_FAILED);
+        let is_interrupted = result.is_err_and(is_outage) || self.has_mount_failed(door, incarnation, has_error).await;
+        if is_interrupted && !facts.contains(KILLED) {
+            self.recover(door).await;
+            found = self.site.observe().await;
+        } else if has_error {
+            facts.extend(self.quota_facts(&found, &expected, &call.paths()).await);
+        }
+        match result {
+            _ if is_interrupted => {}
+            Ok(true) => {}
+            Ok(false) => known::report(Breach::WrongContent, &facts, format!("{call} returns something else")),
+            Err(errno) => exceptions::check(&facts, errno, &call),
+        }
+
+        let has_succeeded = result.is_ok() && !is_interrupted;
+        if has_succeeded {
+            states = vec![expected];
+        } else {
+            if facts.contains(MV_COPIED) {
+                states.insert(0, with_empty_copies(expected, call.paths()[1]));
+            }
+            states.insert(0, before.clone());
+        }
+        if is_interrupted {
+            states.splice(..0, queued);
+        }
+        if let (Door::Gateway, Action::Remove, Some(last)) = (door, &call.action, states.last_mut()) {
+            // The gateway removes a directory together with its last object.
+            for directory in ancestors(&call.path).filter(|directory| !found.is_directory(directory)) {
+                last.0.remove(directory);
+            }
+        }
+        found.check_among(&states, &facts);
+        if matches!(call.action, Action::Upload(_)) && found.is_wider(&before, &call.path) {
+            let is_default = found.0[&call.path].permissions
+                == Some(Permissions {
+                    owner: SUPERUSER,
+                    mode: FILE_MODE,
+                });
+            facts.extend(is_default.then_some("the file has the default permissions"));
+            known::report(Breach::WiderAccess, &facts, &call);
+        }
+        if facts.contains(MV_COPIED) {
+            self.written += before
+                .files(&call.path)
+                .map(|(_, node)| node.length() as u64)
+                .sum::<u64>();
+        }
+        self.image = found.clone();
+        self.records.push(Record {
+            call,
+            door,
+            facts,
+            has_succeeded,
+            before,
+            after: found,
+        });
+        has_succeeded
+    }
+
+    /// Returns whether `door` is a mount that has ended or was evicted. Only with write-back can that undo a call without an error.
+    async fn has_mount_failed(&self, door: Door, incarnation: u64, has_error: bool) -> bool {
+        let Door::Mount(number) = door else { return false };
+        let mounted = &self.doors.mounts[number];
+        let has_lost_queue = mounted.has_write_back && mounted.superuser().sync_directory("").await.is_err();
+        has_lost_queue || (has_error || mounted.has_write_back) && mounted.mount.incarnation() != incarnation
+    }
+
+    /// Checks that a fault explains an outage of `door`, and waits until its unfinished call can have no further effect.
+    pub(super) async fn recover(&self, door: Door) {
+        let is_excused = !self.is_calm && door != Door::Library && !faults::victim::spares(self.doors.host(door));
+        assert!(
+            is_excused && run::phase() > Phase::Setup,
+            "no fault explains the outage of {door:?}"
+        );
+        tracing::info!(?door, "tree: a fault has interrupted a call");
+        run::reach(Phase::Healed).await;
+        self.doors.restart(door);
+        tokio::time::sleep(DRAIN).await;
+    }
+
+    /// Says whether the quota is in the way of changing `paths` from the state `found` to the `expected` one.
+    async fn quota_facts(&self, found: &Image, expected: &Image, paths: &[&str]) -> Facts {
+        let quota = self.site.quota().await;
+        tracing::info!(?quota, "tree: a call was refused");
+        let exceeds = |bytes: u64, entries: usize| {
+            quota.bytes_left().is_some_and(|left| left < bytes)
+                || quota.entries_left().is_some_and(|left| left < entries as u64)
+        };
+        let (bytes, entries) = (
+            expected.bytes().saturating_sub(found.bytes()),
+            expected.0.len().saturating_sub(found.0.len()),
+        );
+        // If the old content stays, all of the new content needs room.
+        let new = Vec::from_iter(paths.iter().flat_map(|path| expected.within(path)));
+        let new_bytes = new.iter().map(|(_, node)| node.length() as u64).sum();
+        // The archive of versions repeats the directories, and is one itself.
+        let archived = paths.iter().flat_map(|path| ancestors(path)).count();
+        let facts = [
+            Some("quotas"),
+            exceeds(bytes, entries).then_some("the change does not fit the quota"),
+            exceeds(new_bytes, new.len() + archived).then_some("the old version does not fit the quota"),
+        ];
+        facts.into_iter().flatten().collect()
+    }
+
+    /// Checks the `result` of a procedure that should bring `path` into the `expected` state, and returns whether it has succeeded.
+    pub(super) async fn conclude_restore(&mut self, path: &str, expected: Image, result: Result<(), Error>) -> bool {
+        let (found, mut facts) = (self.site.observe().await, self.facts(["restore", "any change"]));
+        match &result {
+            Ok(()) => found.check(&expected, &facts),
+            Err(error) => {
+                // A restore removes a file before it brings the older one back, and sets the permissions last.
+                let (mut cleared, mut unfinished) = (self.image.clone(), expected.clone());
+                cleared.0.retain(|path, node| {
+                    node.content.is_none() || found.0.contains_key(path) || !expected.0.contains_key(path)
+                });
+                unfinished.0.values_mut().for_each(|node| node.permissions = None);
+                // It may run out of quota before it has removed the newer files.
+                let mut fullest = self.image.clone();
+                for (path, node) in &expected.0 {
+                    if fullest.0.get(path).is_none_or(|other| other.length() < node.length()) {
+                        fullest.0.insert(path.clone(), node.clone());
+                    }
+                }
+                facts.extend(
+                    [&self.image, &expected]
+                        .into_iter()
+                        .flat_map(|image| facts_about(image, &[path])),
+                );
+                facts.extend(self.quota_facts(&found, &fullest, &[path]).await);
+                exceptions::check(&facts, exceptions::errno(error), error);
+                found.check_among(&[cleared, unfinished], &facts);
+            }
+        }
+        self.image = found;
+        result.is_ok()
+    }
+
+    /// Returns to an earlier `image` from this step, as a failover or a restore of the masters does. The step's calls promise nothing.
+    pub(super) fn rewind(&mut self, image: Image) {
+        self.records.iter_mut().for_each(|record| record.has_succeeded = false);
+        self.image = image;
+    }
+
+    /// Reads every file again, and checks that `occasion` has changed nothing.
+    pub(super) async fn verify(&mut self, occasion: &'static str) {
+        let found = self.site.read(&top()).await;
+        found.check(&self.image, &self.facts([occasion]));
+        self.image = found;
+    }
+}
+
+/// A call in progress.
+pub(super) struct Attempt {
+    call: Call,
+    door: Door,
+    pub(super) user: u32,
+    /// The mount's incarnation before the first call that it may have queued.
+    pub(super) incarnation: u64,
+    pub(super) facts: Facts,
+    /// The earlier states to which the tree may return if a write-back mount loses its queue.
+    pub(super) queued: Vec<Image>,
+}
+
+/// Returns the state in which `mv` has created the entries within `top`, but has neither filled them nor set their permissions.
+fn with_empty_copies(mut image: Image, top: &str) -> Image {
+    for (_, node) in image.0.iter_mut().filter(|(path, _)| is_within(path, top)) {
+        node.content.iter_mut().for_each(Bytes::clear);
+        node.permissions = None;
+    }
+    image
+}
