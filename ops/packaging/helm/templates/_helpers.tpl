@@ -35,6 +35,9 @@ annotations: {checksum/release: {{ include "gabion.checksum" (first .) | quote }
 {{- .Values.external.masters | default $own | join "," }}
 {{- end }}
 
+{{/* Takes a string or a number. Helm reads numbers as floats, and would print a million as 1e+06. */}}
+{{- define "gabion.text" }}{{ ternary . (toJson .) (kindIs "string" .) }}{{ end }}
+
 {{- define "gabion.anyAddress" }}{{ ternary "[::]" "0.0.0.0" .Values.ipv6 }}{{ end }}
 
 {{/* The volumes' Secrets have a namespace of their own, so that the controller has no rights where the root key is. */}}
@@ -94,7 +97,7 @@ volumeMounts:
 {{/* Takes the values with the class and size. */}}
 {{- define "gabion.claim" -}}
 accessModes: [ReadWriteOnce]
-resources: {requests: {storage: {{ .size }}}}
+resources: {requests: {storage: {{ include "gabion.text" .size }}}}
 {{- with .storageClass }}
 storageClassName: {{ . | quote }}
 {{- end }}

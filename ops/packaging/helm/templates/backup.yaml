@@ -35,7 +35,7 @@ template:
         command:
           - sh
           - -c
-          - gabion admin backup create /data/backups --keep {{ .Values.backup.keep }} --wait 10m && gabion-verify backup /data/backups
+          - gabion admin backup create /data/backups --keep {{ include "gabion.text" .Values.backup.keep }} --wait 10m && gabion-verify backup /data/backups
         {{- include "gabion.client" . | nindent 8 }}
           - {name: data, mountPath: /data}
           - {name: tmp, mountPath: /tmp}

@@ -22,7 +22,7 @@ parameters:
   {{- if and (eq $key "mode") (kindIs "float64" $value) }}
   {{- fail "put the parameter `mode` in quotes, because YAML changes a number such as 0770" }}
   {{- end }}
-  {{ $key }}: {{ ternary $value (toJson $value) (kindIs "string" $value) | quote }}
+  {{ $key }}: {{ include "gabion.text" $value | quote }}
   {{- end }}
 {{- if .Capabilities.APIVersions.Has "snapshot.storage.k8s.io/v1" }}
 ---

@@ -19,7 +19,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata: {{- include "gabion.metadata" $this | nindent 2 }}
 spec:
-  replicas: {{ $values.replicas }}
+  replicas: {{ include "gabion.text" $values.replicas }}
   selector: {matchLabels: {{ include "gabion.labels" $this }}}
   template:
     metadata:

@@ -20,5 +20,5 @@ spec:
         - name: keys
           {{- include "gabion.image" . | nindent 10 }}
           {{- include "gabion.confined" . | nindent 10 }}
-          command: [gabion-csi, keys, {{ .Release.Name | quote }}, --namespace={{ .Release.Namespace }}, --chunkservers={{ .Values.chunkserver.replicas }}]
+          command: [gabion-csi, keys, {{ .Release.Name | quote }}, --namespace={{ .Release.Namespace }}, --chunkservers={{ include "gabion.text" .Values.chunkserver.replicas }}]
 {{- end }}

@@ -41,7 +41,7 @@ kind: StatefulSet
 metadata: {{- include "gabion.workloadMetadata" $this | nindent 2 }}
 spec:
   serviceName: {{ $name }}
-  replicas: {{ $values.replicas }}
+  replicas: {{ include "gabion.text" $values.replicas }}
   ordinals: {start: 1}
   podManagementPolicy: Parallel
   # The rollout replaces outdated pods.
