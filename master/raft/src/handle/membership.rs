@@ -153,9 +153,24 @@ impl RaftHandle {
 
     /// Refuses a membership in which no majority can be reached: nothing could be committed in it, so the change could not be
     /// undone either. The voter `leaving` does not count, and `new` voters have just caught up and need no check.
-    ///
-    /// Only the answers to heartbeats that are sent from now on count, because a voter may have died a moment ago.
     async fn check_majority(&self, leaving: u64, new: usize) -> Result<(), MembershipError> {
+        self.await_answers(|mut silent| {
+            silent.retain(|id| *id != leaving);
+            let remaining = self.voters().iter().filter(|id| **id != leaving).count();
+            match silent.len() * 2 < remaining + new {
+                true => Ok(()),
+                false => Err(MembershipError::Minority(silent)),
+            }
+        })
+        .await
+    }
+
+    /// Waits briefly until `judge` accepts the list of voters that are silent. Only the answers to heartbeats that are sent from
+    /// now on count, because a voter may have died a moment ago.
+    async fn await_answers(
+        &self,
+        judge: impl Fn(Vec<u64>) -> Result<(), MembershipError>,
+    ) -> Result<(), MembershipError> {
         let (began, mut metrics) = (Instant::now(), self.0.raft.metrics());
         let deadline = began + ANSWER_TIMEOUT.max(self.0.timings.lease());
         loop {
@@ -166,14 +181,10 @@ impl RaftHandle {
                 let sent = answered.get(id).and_then(Option::as_ref);
                 *id == self.id() || sent.is_some_and(|sent| sent.elapsed() <= began.elapsed())
             };
-            let mut voters = self.voters();
-            voters.remove(&leaving);
-            let silent: Vec<u64> = voters.iter().copied().filter(|id| !has_answered(id)).collect();
-            if silent.len() * 2 < voters.len() + new {
-                return Ok(());
-            }
-            if Instant::now() >= deadline || !matches!(timeout_at(deadline, metrics.changed()).await, Ok(Ok(()))) {
-                return Err(MembershipError::Minority(silent));
+            let verdict = judge(self.voters().into_iter().filter(|id| !has_answered(id)).collect());
+            let is_final = verdict.is_ok() || Instant::now() >= deadline;
+            if is_final || !matches!(timeout_at(deadline, metrics.changed()).await, Ok(Ok(()))) {
+                return verdict;
             }
         }
     }
@@ -287,6 +298,20 @@ impl RaftHandle {
             Ok(Err(_)) => Err(ProposeError::Fatal("raft has stopped".to_owned()).into()),
             Err(_) => Err(ProposeError::RetrySoon(format!("master {to} did not take over as leader in time")).into()),
         }
+    }
+
+    /// As [`Self::transfer_leader`], but only if `to` responds. A transfer to a dead master stops all commands until the next
+    /// election.
+    ///
+    /// # Errors
+    /// As [`Self::transfer_leader`].
+    pub async fn transfer_leader_if_reachable(&self, to: u64) -> Result<(), MembershipError> {
+        self.await_answers(|silent| match silent.contains(&to) {
+            true => Err(ProposeError::RetrySoon(format!("master {to} is not responding to the leader")).into()),
+            false => Ok(()),
+        })
+        .await?;
+        self.transfer_leader(to).await
     }
 
     /// If this master leads, hands leadership over to the best successor.

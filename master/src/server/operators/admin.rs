@@ -140,7 +140,7 @@ impl Master {
             )
             .action(Action::GiveUp));
         };
-        let transferred = self.raft.transfer_leader(successor).await;
+        let transferred = self.raft.transfer_leader_if_reachable(successor).await;
         self.changed(&format!("cannot make master {successor} the leader"), transferred)
     }
 

@@ -41,6 +41,7 @@ async fn a_query_that_finds_damage_stops_the_master() {
     damage_leader(&cluster);
     cluster.view().await.scan(&[1], &[2], usize::MAX).unwrap_err();
     assert_leader_stops(&mut cluster).await;
+    cluster.stop().await;
 }
 
 #[gabion_simulated_kernel::test]
@@ -54,4 +55,5 @@ async fn a_damaged_snapshot_does_not_spread() {
     cluster.propose_to_all("").await;
     let rows = cluster.running[&3].stale_view().await.scan(&[1], &[2], usize::MAX);
     assert_eq!(rows.unwrap().len(), 400);
+    cluster.stop().await;
 }

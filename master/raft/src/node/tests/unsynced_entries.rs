@@ -18,7 +18,8 @@ async fn a_skipped_snapshot_is_not_acknowledged_before_the_log_is_durable() {
     cluster.wait_metrics(leader.id(), |now| now.snapshot >= index).await;
     let snapshot = leader.0.machine.snapshots.current().unwrap();
     let to = (follower, &cluster.members[&follower]);
-    let mut sending = Box::pin(sender::send(&leader.0.links, to, leader.watched().vote, &snapshot));
+    let (vote, alarm) = (leader.watched().vote, &leader.0.machine.states.alarm);
+    let mut sending = Box::pin(sender::send(&leader.0.links, to, vote, &snapshot, alarm));
     let early = timeout(Duration::from_secs(2), &mut sending).await;
     drop(stalled_disk);
     assert!(early.is_err(), "acknowledged with entries in memory only: {early:?}");
