@@ -1,8 +1,11 @@
 //! A volume that the new node service cannot resume holds up no update, and the update does not end it.
 
+use std::process::Command;
+
 use gabion_client::{KeyChange, Right};
 use gabion_tests::cluster::fs_path;
 use gabion_tests::mount::{Mount, has_kernel, is_possible};
+use gabion_tests::process::Process;
 use gabion_tests::{Cluster, DEADLINE, until};
 use rustix::process::Signal;
 
@@ -40,6 +43,19 @@ fn set_right(cluster: &Cluster, right: Option<Right>) {
         .expect("the grant changes");
 }
 
+/// Applies a sed script to the record of the staged volume.
+fn edit_record(cluster: &Cluster, script: &str) {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!("sed -i '{script}' n.state/*.json")]);
+    assert!(shell.current_dir(cluster.path()).status().expect("sh runs").success());
+}
+
+fn await_standby(keeping: &Process) {
+    until("the standby has the mount", DEADLINE, || {
+        keeping.log().matches("keeping a mount").nth(1).map(drop)
+    });
+}
+
 #[test]
 fn a_broken_volume_holds_up_neither_an_update_nor_its_own_removal() {
     if !is_possible(&[]) {
@@ -68,9 +84,7 @@ fn a_mount_without_a_process_survives_updates_that_replace_its_keeper() {
     set_right(&cluster, None);
     for _ in 0..2 {
         stop(std::mem::replace(&mut driver, node(&cluster)));
-        until("the standby has the mount", DEADLINE, || {
-            keeping.log().matches("keeping a mount").nth(1).map(drop)
-        });
+        await_standby(&keeping);
         drop(keeping);
         keeping = keeper(&cluster);
         says(&keeping, "keeping a mount");
@@ -98,6 +112,26 @@ fn programs_stop_waiting_for_a_volume_that_stays_broken() {
 }
 
 #[test]
+fn a_standby_makes_way_for_the_replacement_of_an_incompatible_mount() {
+    let Some(cluster) = cluster() else { return };
+    let (keeping, first) = (keeper(&cluster), node(&cluster));
+    let [staging, pod] = mount(&cluster, &first);
+    let mut program = pod.program();
+    program.run("mkdir('a')");
+    stop(first);
+    program.begin("mkdir('b')");
+    // The new service starts a standby for a record that it cannot read.
+    edit_record(&cluster, "s/mount_point/damaged/");
+    let second = node(&cluster);
+    await_standby(&keeping);
+    edit_record(&cluster, "s/damaged/mount_point/; s/--memory=128MiB/--local-locks/");
+    says(&second.process, "replacing the previous mount");
+    assert!(["ENOTCONN", "ECONNABORTED"].contains(&program.finish().unwrap_err().as_str()));
+    says(&second.process, "mounted /kubernetes/a/data");
+    staging.run("rmdir a");
+}
+
+#[test]
 fn the_only_volume_of_a_node_hangs_and_the_update_heals_it() {
     let Some(cluster) = cluster() else { return };
     let (_keeping, first) = (keeper(&cluster), node(&cluster));
@@ -113,17 +147,19 @@ fn the_only_volume_of_a_node_hangs_and_the_update_heals_it() {
 
 #[test]
 fn a_release_that_cannot_resume_mounts_leaves_them_with_its_predecessor() {
-    let Some(cluster) = cluster() else { return };
-    let (_keeping, first) = (keeper(&cluster), node(&cluster));
-    let [_staging, pod] = mount(&cluster, &first);
-    pod.run(&format!(
-        "sed -i s/--memory/--unknown/ {}/n.state/*.json",
-        cluster.path().display()
-    ));
-    let second = start_node(&cluster, "n", Some("--takeover-wait=1ms"));
-    until("the second attempt has failed", DEADLINE, || {
-        second.process.log().matches("unexpected argument").nth(1).map(drop)
-    });
-    assert!(!cluster.path().join("n.ready-file").exists());
-    pod.run("mkdir a");
+    for (option, refusal) in [
+        ("--unknown", "unexpected argument"),
+        ("--local-locks", "cannot take over"),
+    ] {
+        let Some(cluster) = cluster() else { return };
+        let (_keeping, first) = (keeper(&cluster), node(&cluster));
+        let [_staging, pod] = mount(&cluster, &first);
+        edit_record(&cluster, &format!("s/--memory=128MiB/{option}/"));
+        let second = start_node(&cluster, "n", Some("--takeover-wait=1ms"));
+        until("the second attempt has failed", DEADLINE, || {
+            second.process.log().matches(refusal).nth(1).map(drop)
+        });
+        assert!(!cluster.path().join("n.ready-file").exists());
+        pod.run("mkdir a");
+    }
 }

@@ -34,6 +34,8 @@ pub(super) enum Adoption {
     Waiting,
     /// No service could serve it, because its key, its directory or its record is unusable.
     Broken,
+    /// Its journal or its options do not suit the new process, which replaces it once no other process holds it.
+    Incompatible,
     /// It has no process yet, or its process has ended for another reason.
     Stopped,
 }
@@ -201,6 +203,7 @@ impl Mounts {
             Some(process) if !process.has_ended() => Adoption::Starting,
             Some(process) if process.was_refused() => Adoption::Broken,
             _ if record.is_err() => Adoption::Broken,
+            Some(process) if process.was_incompatible() => Adoption::Incompatible,
             _ => Adoption::Stopped,
         })
     }

@@ -63,12 +63,23 @@ impl MountProcess {
 
     /// Returns whether the process has exited because the cluster refuses the volume's key or lacks its directory.
     pub(super) fn was_refused(&self) -> bool {
+        let refusals = [ErrorCode::NotFound, ErrorCode::WrongKey, ErrorCode::WrongRole];
+        refusals.into_iter().any(|refusal| self.has_exited_with(refusal))
+    }
+
+    /// Returns whether the process has exited because it can only replace the mount, which another process still holds.
+    pub(super) fn was_incompatible(&self) -> bool {
+        // Other errors have the same exit code.
+        self.has_exited_with(ErrorCode::Exists)
+            && matches!(&*self.phase.borrow(), Phase::Ended(output) if output.contains("cannot take over the mount"))
+    }
+
+    fn has_exited_with(&self, error: ErrorCode) -> bool {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         let code = self
             .pid()
             .and_then(|pid| waitid(WaitId::Pid(pid), options).ok()??.exit_status());
-        let refusals = [ErrorCode::NotFound, ErrorCode::WrongKey, ErrorCode::WrongRole];
-        refusals.iter().any(|refusal| code == Some(refusal.exit_code().into()))
+        code == Some(error.exit_code().into())
     }
 
     fn pid(&self) -> Option<Pid> {

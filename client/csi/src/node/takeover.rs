@@ -56,7 +56,7 @@ impl<'a> Takeover<'a> {
         self.is_ready |= becomes_ready;
         self.start_standbys(&states, becomes_ready).await;
         for (point, state) in &states {
-            if matches!(state, Adoption::Broken | Adoption::Stopped)
+            if matches!(state, Adoption::Broken | Adoption::Incompatible | Adoption::Stopped)
                 && let Err(error) = self.mounts.resume(point)
             {
                 tracing::warn!(%error, "cannot resume a mount");
@@ -86,12 +86,18 @@ impl<'a> Takeover<'a> {
 
     /// Returns once the standbys have sent their claims. One that came after the next process would take the mount away from it.
     async fn start_standbys(&mut self, states: &BTreeMap<PathBuf, Adoption>, becomes_ready: bool) {
-        let is_unserved = |point: &PathBuf| states.get(point).is_some_and(|state| *state != Adoption::Served);
+        // The keeper takes a standby for a serving process, so an incompatible mount cannot be replaced while it has one.
+        let may_stay = |point: &PathBuf| {
+            !matches!(
+                states.get(point),
+                None | Some(Adoption::Served | Adoption::Incompatible)
+            )
+        };
         self.standbys
-            .retain(|point, standby| is_unserved(point) && !standby.has_ended());
+            .retain(|point, standby| may_stay(point) && !standby.has_ended());
         for (point, state) in states {
             let is_needed = match state {
-                Adoption::Served | Adoption::Waiting => false,
+                Adoption::Served | Adoption::Waiting | Adoption::Incompatible => false,
                 // After that moment, a standby is started before each process, and ends only to make way for it.
                 Adoption::Starting => becomes_ready,
                 // Until this service is ready, its predecessor should keep serving.
