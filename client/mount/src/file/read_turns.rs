@@ -66,21 +66,18 @@ impl ReadTurns {
         self.turns.send_if_modified(|turns| turns.remove(&reader).is_some());
     }
 
-    /// Waits until no reader has a turn.
+    /// Waits until no reader has a turn, or for the length of one turn.
     pub(super) async fn wait(&self) {
-        let mut changes = self.turns.subscribe();
+        let (mut changes, deadline) = (self.turns.subscribe(), Instant::now() + TURN_MAX);
         loop {
-            let mut last = None;
-            self.turns.send_if_modified(|turns| {
-                turns.retain(|_, turn| turn.limit > Instant::now());
-                last = turns.values().map(|turn| turn.limit).max();
-                false
-            });
-            let Some(last) = last else {
-                return self.refused.lock().clear();
-            };
-            drop(timeout_at(last, changes.changed()).await);
+            let last = changes.borrow_and_update().values().map(|turn| turn.limit).max();
+            match last.map(|last| last.min(deadline)) {
+                Some(end) if end > Instant::now() => drop(timeout_at(end, changes.changed()).await),
+                Some(_) | None => break,
+            }
         }
+        self.turns.send_modify(HashMap::clear);
+        self.refused.lock().clear();
     }
 }
 

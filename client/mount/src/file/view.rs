@@ -323,6 +323,8 @@ impl View {
     pub(super) fn edit(&mut self, edit: &Edit, now: FileTime) {
         let before = self.length();
         self.untold = None;
+        // A file that was merely opened while empty must not slow its own writers down.
+        self.told_shorter.take_if(|_| !self.is_contended);
         let length = edit.length_after(before);
         if matches!(edit, Edit::Append(_)) {
             // Appends pass the kernel's pages by, and the last of those ends in zeros.

@@ -48,7 +48,12 @@ impl OpenFile {
     /// Fails a short read with `ESTALE` if the kernel could fill it with zeros. The kernel then reads the page once more, and `reader` has a
     /// turn for that.
     pub(in crate::file) fn check_end(&self, reader: ReaderId, range: &Range<u64>) -> Result<()> {
-        if self.state.lock().view.is_shrinking() && !self.turns.admits_short_read(reader, range) {
+        let view = &self.state.lock().view;
+        if view.has_shrunk {
+            // The truncation is newer than the turn, so other callers may have got the old length during this read.
+            self.turns.begin(reader, false);
+        }
+        if view.is_shrinking() && !self.turns.admits_short_read(reader, range) {
             return Err(Errno::ESTALE);
         }
         Ok(())
