@@ -187,7 +187,14 @@ impl<'a> Upload<'a> {
 
     /// Refuses a part for which the bucket has no room. The masters count parts only when they become an object.
     async fn apply_quota(&self, payload: &mut Payload) -> S3Result {
-        payload.limit(self.bucket.free_bytes(&self.bucket.path).await?, errors::over_quota)
+        let mut free = self.bucket.free_bytes(&self.bucket.path).await?;
+        if free < u64::MAX {
+            // The object that the upload replaces makes room for it.
+            let replaced = self.bucket.lookup(self.object).await?;
+            let replaced = replaced.filter(|found| found.entry.is_file());
+            free = free.saturating_add(replaced.map_or(0, |found| found.entry.length));
+        }
+        payload.limit(free, errors::over_quota)
     }
 
     /// Returns the parts whose numbers are greater than `after`, in order.

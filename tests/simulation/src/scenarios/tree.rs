@@ -1,9 +1,13 @@
-//! The shared tree with chosen features, and with faults at moments that few seeds would hit.
+//! The shared tree with chosen features, and with faults at moments that few seeds would hit. It also keeps what seeds have found.
 
+use gabion_client::{QuotaChange, QuotaLimits};
+
+use crate::gateway::Gateway;
 use crate::run::{self, Scenario};
 use crate::scenarios::data::steps::{DEADLINE, await_leader, form};
 use crate::scenarios::masters::steps::heal;
 use crate::tree::Workload;
+use crate::workload::path;
 use crate::{cluster, trace};
 
 const YEAR_MS: i64 = 365 * 86_400_000;
@@ -12,6 +16,7 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     a_snapshot_stays_locked_when_all_clocks_jump,
     versions_survive_a_failover_and_a_jump_of_all_clocks,
     a_mirror_fails_back_despite_interruptions_and_a_failover,
+    a_multipart_upload_replaces_an_object_that_fills_the_quota,
 ];
 
 async fn a_snapshot_stays_locked_when_all_clocks_jump() {
@@ -41,6 +46,22 @@ async fn a_mirror_fails_back_despite_interruptions_and_a_failover() {
         await_next("tree: a mirror has failed back").await;
     })
     .await;
+}
+
+async fn a_multipart_upload_replaces_an_object_that_fills_the_quota() {
+    form::<3>(&[]).await;
+    let (admin, bucket) = (cluster::admin(), path("/s3/full"));
+    let quota = QuotaChange::Set(QuotaLimits {
+        bytes: Some(100),
+        entries: None,
+    });
+    admin.create_dir_all(&bucket).await.expect("the cluster is healthy");
+    admin.set_quota(&bucket, quota).await.expect("the cluster is healthy");
+    let s3 = Gateway::start("gateway", "/s3", &[]).await.client();
+    for (length, refusal) in [(100, None), (100, None), (101, Some("QuotaExceeded"))] {
+        let result = s3.put_in_parts("full/f", &[&vec![1; length]], &[]).await;
+        assert_eq!(result.as_ref().err().map(|error| error.code()), refusal);
+    }
 }
 
 async fn work_during(features: &[&str], faults: impl Future<Output = ()>) {
