@@ -2,11 +2,12 @@
 
 import dis
 import enum
+import functools
 import logging
 import sys
 import threading
 from pathlib import PurePosixPath
-from types import FrameType
+from types import FrameType, TracebackType
 
 from . import _process
 from ._errors import Error
@@ -38,6 +39,35 @@ def report_loss(message: object) -> None:
     _log.error("%s", message)
 
 
+def report_loss_unless_caught(error: BaseException) -> None:
+    """Count `error` as a loss if it escapes from a finaliser or an exit handler, where Python would only print it."""
+    vars(error)["_gabionfs_is_loss"] = True
+    _watch_ignored_errors()
+
+
+@functools.cache
+def _watch_ignored_errors() -> None:
+    print_unraisable, print_uncaught = sys.unraisablehook, sys.excepthook
+
+    def check(error: BaseException | None) -> None:
+        while error is not None:
+            if "_gabionfs_is_loss" in vars(error):
+                report_loss(error)
+            error = error.__context__
+
+    def on_unraisable(event: "sys.UnraisableHookArgs") -> None:
+        check(event.exc_value)
+        print_unraisable(event)
+
+    # `weakref.finalize` uses this hook at exit.
+    def on_uncaught(kind: type[BaseException], error: BaseException, traceback: TracebackType | None) -> None:
+        if program().stage() is not Stage.RUNNING and error is not getattr(sys, "last_value", None):
+            check(error)
+        print_uncaught(kind, error, traceback)
+
+    sys.unraisablehook, sys.excepthook = on_unraisable, on_uncaught
+
+
 def _entry_frame() -> FrameType | None:
     frame = sys._getframe() if is_main_thread() else sys._current_frames().get(threading.main_thread().ident or 0)
     while frame and frame.f_back:
@@ -52,6 +82,8 @@ class Program:
         self._frame = _entry_frame()
         self._stage = Stage.RUNNING
         self._closed_files: dict[int, str] = {}
+        self._forgotten_files: dict[object, int] = {}
+        self._losses: dict[object, str] = {}
 
     def stage(self) -> Stage:
         if (frame := self._frame) and not hasattr(sys, "ps1"):
@@ -69,9 +101,29 @@ class Program:
         if self.stage() is Stage.RUNNING:
             # An embedded interpreter has no command line, and its host may continue for a long time.
             self._stage, self._frame = Stage.RAISED if sys.orig_argv else Stage.RETURNED, None
+        while self._losses:
+            report_loss(self._losses.popitem()[1])
+
+    def note_loss(self, target: object, message: str) -> None:
+        """Make the program fail at its end, unless it tries to write `target` again."""
+        if self.stage() is Stage.RUNNING:
+            self._losses[target] = message
+        else:
+            report_loss(message)
+
+    def note_attempt(self, target: object) -> None:
+        self._losses.pop(target, None)
+
+    def note_success(self, target: object) -> None:
+        if (rank := self._forgotten_files.pop(target, None)) is not None:
+            _process.current().extension().supersede_postponed(rank)
+
+    def note_forgotten(self, rank: int, target: object) -> None:
+        """Note that a forgotten file waits for the exit status. The next success for `target` supersedes it."""
+        self._forgotten_files[target] = rank
 
     def note_closed(self, rank: int, path: str) -> None:
-        """Note that an exit handler has closed a file, which now waits for the exit status."""
+        """Note that `atexit` itself has closed a file, which now waits for the exit status."""
         self._closed_files[rank] = path
 
     def store_closed(self, used: str) -> None:

@@ -59,6 +59,15 @@ pub(crate) fn store_postponed(rank: i64) -> PyResult<Call> {
     })
 }
 
+/// Arranges for a postponed file to be discarded, because this process has written a newer one.
+#[pyfunction]
+pub(crate) fn supersede_postponed(rank: i64) {
+    let file = POSTPONED.lock().remove(&rank);
+    if let Some((path, end)) = file {
+        postpone(rank, path, |_| discard(end).map(Ok));
+    }
+}
+
 /// Keeps the process from exiting with status 0.
 #[pyfunction]
 pub(crate) fn record_loss(message: String) {
@@ -97,13 +106,17 @@ async fn end_all(files: BTreeMap<i64, (String, End)>, status: c_int) {
             say(&format!(
                 "discarded the writes to {path}: the program exited with status {status}"
             ));
-            // A failure does not matter, because an upload also ends when its lease does.
-            let _ = tokio::time::timeout(CLEANUP_TIMEOUT, end(Verdict::Discard)).await;
+            discard(end).await;
         } else if let Err(error) = end(Verdict::Store).await {
             say(&error.to_string());
             record_loss(error.to_string());
         }
     }
+}
+
+async fn discard(end: End) {
+    // A failure does not matter, because an upload also ends when its lease does.
+    let _ = tokio::time::timeout(CLEANUP_TIMEOUT, end(Verdict::Discard)).await;
 }
 
 /// Prints a message when Python's logging may no longer exist.

@@ -42,7 +42,7 @@ mod _native {
     #[pymodule_export]
     use crate::edit::Editor;
     #[pymodule_export]
-    use crate::exit::{record_loss, settle, store_postponed, watch_exit};
+    use crate::exit::{record_loss, settle, store_postponed, supersede_postponed, watch_exit};
     #[pymodule_export]
     use crate::finaliser::Finaliser;
     #[pymodule_export]

@@ -163,7 +163,7 @@ impl Steps {
     }
 }
 
-/// Results in the new file, or in `None` if a newer file was kept instead.
+/// Results in the new file, or in `None` if another writer's file was kept instead.
 type Publication = BoxFuture<'static, Result<Option<Entry>, Error>>;
 
 async fn publish(file: Box<Draft>, change: ChangeOptions) -> Result<Option<Entry>, Error> {
@@ -286,9 +286,9 @@ impl Writer {
                 return file.abort().await;
             }
             if publish(file).await?.is_none() {
-                exit::say(&format!(
-                    "discarded the writes to {path}: the file was never closed, and a newer one has been written"
-                ));
+                let loss = format!("{path} was never closed, and another writer has changed it");
+                exit::say(&loss);
+                exit::record_loss(loss);
             }
             Ok(())
         });

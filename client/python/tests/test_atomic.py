@@ -37,6 +37,14 @@ def path(fs, root):
     assert fs.listdir(root) == ["f"]
 
 
+@pytest.fixture
+def losses(monkeypatch):
+    """Expects the test to lose a file, and keeps that from changing the exit status of pytest."""
+    monkeypatch.setattr(gabionfs._exit.program(), "_losses", noted := {})
+    yield
+    assert noted
+
+
 def write_half(file):
     file.write(("h" if isinstance(file, io.TextIOBase) else b"h") * 1_200_000)
     file.flush()
@@ -75,7 +83,7 @@ def test_garbage_collection_publishes(fs, path, opener, in_cycle):
 
 
 @each_opener
-def test_garbage_collection_during_an_exception_discards(fs, path, opener):
+def test_garbage_collection_during_an_exception_discards(fs, path, losses, opener):
     with pytest.warns(gabionfs.DiscardedFileWarning), pytest.raises(ZeroDivisionError):
         opener(fs, path).write(1 / 0)
     with pytest.warns(gabionfs.DiscardedFileWarning), pytest.raises(TypeError):
@@ -185,7 +193,7 @@ def test_conditions_are_checked_when_the_file_is_published(fs, path, plus):
     assert fs.read_text(path) == "faster"
 
 
-def test_an_exception_that_nobody_sees_discards_with_a_warning(fs, path):
+def test_an_exception_that_nobody_sees_discards_with_a_warning(fs, path, losses):
     async def write():
         with pytest.raises(GeneratorExit):
             async with fs.aio.open(path, "wb"):
@@ -220,7 +228,7 @@ def test_a_forgotten_file_does_not_replace_a_newer_one(fs, path, retry):
 
 @pytest.mark.parametrize("exists", [False, True])
 @pytest.mark.parametrize("name", ["f", "link"])
-def test_a_forgotten_file_does_not_replace_that_of_another_process(fs, root, exists, name):
+def test_a_forgotten_file_does_not_replace_that_of_another_process(fs, root, losses, exists, name):
     fs.symlink("f", f"{root}/link")
     fs.open(f"{root}/{name}", "w").write("first")
     fs.open(f"{root}/{name}", "w").write("second")
@@ -230,7 +238,7 @@ def test_a_forgotten_file_does_not_replace_that_of_another_process(fs, root, exi
     forgotten, closed = (fs.open(f"{root}/{name}", "w") for _ in range(2))
     script = f"import gabionfs; gabionfs.connect().write_text('{root}/f', 'newer')"
     subprocess.run([sys.executable, "-c", script], check=True)
-    with pytest.warns(gabionfs.DiscardedFileWarning, match="newer"):
+    with pytest.warns(gabionfs.DiscardedFileWarning, match="another writer"):
         del forgotten
     assert fs.read_text(f"{root}/f") == "newer"
     closed.close()

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 PRELUDE = """
-import atexit, contextlib, gzip, io, multiprocessing, os, sys, threading, zipfile
+import atexit, contextlib, gzip, io, multiprocessing, os, sys, threading, weakref, zipfile
 import gabionfs
 
 fs, root = gabionfs.connect(), sys.argv[1]
@@ -124,6 +124,29 @@ def test_an_exit_handler_can_use_a_file_that_it_has_closed(run_job):
     assert run_job(script, 0)[0] == {"b": "new"}
 
 
+@pytest.mark.parametrize("status", [0, 143])
+def test_an_exit_handler_has_stored_a_file_when_close_returns(run_job, status):
+    script = f"file = start('f'); atexit.register(lambda: (file.close(), os._exit(9))); sys.exit({status})"
+    assert run_job(script, 9)[0] == {"f": "new"}
+
+
+def test_a_finaliser_can_write_its_own_file(run_job):
+    script = """
+class Saver(str):
+    def __del__(self):
+        file = start(self)
+        fs.write_text(f"{root}/{self}", "older")
+        file.close()
+
+Saver("early")
+saver = Saver("at exit")
+"""
+    assert run_job(script, 0)[0] == {"early": "new", "at exit": "new"}
+
+
+CAUGHT = "file = start('f')\ntry: raise {0}\nexcept {0}: file.close()\n"
+PASSED_ON = "file = start('f')\nwith contextlib.suppress({0}):\n try: raise {0}\n finally: file.close()\n"
+GENERATOR = "def write():\n file = start('f')\n {}\nnext(writer := write()); writer.close()"
 TAKEN = "file = start('f'); fs.mkdir(root + '/f'); "
 FULL = "fs.set_quota(root, max_size=20); "
 LOSSES = {
@@ -131,6 +154,13 @@ LOSSES = {
     "the end": TAKEN,
     "sys.exit": TAKEN + "sys.exit(0)",
     "atexit": TAKEN + "atexit.register(file.close)",
+    "exit handler": TAKEN + "atexit.register(lambda: file.close())",
+    "weakref.finalize": TAKEN + "weakref.finalize(os, lambda: file.close())",
+    "finaliser": TAKEN + "type('Owner', (), {'__del__': lambda self: file.commit()})()",
+    **{f"except {name}": CAUGHT.format(name) for name in ["StopIteration", "KeyboardInterrupt", "EOFError"]},
+    "cancellation": "import asyncio\n" + PASSED_ON.format("asyncio.CancelledError"),
+    "generator with a block": GENERATOR.format("with file: yield"),
+    "generator with finally": GENERATOR.format("try: yield\n finally: file.close()"),
     "worker": WORKER.format(method="fork", ending=TAKEN),
     "text wrapper": FULL + "start('f', io.TextIOWrapper, 'x' * 100)",
     "gzip trailer": FULL + "start('f', lambda file: gzip.open(file, 'wb'), os.urandom(100))",
@@ -157,6 +187,27 @@ def test_an_error_that_the_program_has_caught_does_not_fail_it(run_job):
     assert run_job(TAKEN + FULL + handled + "file.close()" + handled + "start('g', data=bytes(100))", 0)[0] == {}
 
 
+@pytest.mark.parametrize("call", ["atexit.register(__del__)", "type('Owner', (), {'__del__': __del__})()"])
+def test_an_error_that_a_handler_has_caught_does_not_fail_the_program(run_job, call):
+    run_job(TAKEN + "\ndef __del__(*_):\n with contextlib.suppress(OSError): file.commit()\n" + call, 0)
+
+
+SURVIVED = {
+    "finally": PASSED_ON.format("KeyError"),
+    "raise": PASSED_ON.format("KeyError").replace("finally: file.close()", "except KeyError: file.close(); raise"),
+    "block": "with contextlib.suppress(KeyError), start('f', io.BufferedWriter): raise KeyError",
+}
+
+
+@pytest.mark.parametrize("script", SURVIVED.values(), ids=SURVIVED)
+def test_a_program_can_survive_a_writer_that_has_failed(run_job, script):
+    assert run_job(script, 0)[0] == {}
+
+
+def test_a_retry_makes_up_for_a_discarded_file(run_job):
+    assert run_job(CAUGHT.format("OSError") + "file = start('f', data=b'retry')", 0)[0] == {"f": "retry"}
+
+
 def test_a_child_does_not_inherit_a_loss(run_job):
     run_job(TAKEN + "del file; sys.exit(os.fork() and 10 + os.waitstatus_to_exitcode(os.wait()[1]))", 10)
 
@@ -164,8 +215,23 @@ def test_a_child_does_not_inherit_a_loss(run_job):
 @pytest.mark.parametrize("ending", ["pass", "sys.exit()"])
 def test_the_newest_file_wins_at_exit(run_job, ending):
     script = """
+os.files = [start("f", data=b"older"), start("f")]
+atexit.register(fs.write_text, root + "/g", "new")
+
+def main():
+    file = start("g", data=b"older")
+    {}
+
+main()
+"""
+    assert run_job(script.format(ending), 0)[0] == {"f": "new", "g": "new"}
+
+
+@pytest.mark.parametrize("ending", ["del file", "pass", "sys.exit()"])
+def test_a_forgotten_file_that_yields_to_another_process_is_a_loss(run_job, ending):
+    script = """
 import subprocess
-os.files = [start("ours", data=b"older"), start("ours"), start("theirs", io.BufferedWriter, b"older")]
+file = start("theirs", io.BufferedWriter, b"ours")
 subprocess.run([sys.executable, "-c", f"import gabionfs; gabionfs.connect().write_text('{root}/theirs', 'new')"])
 """
-    assert run_job(script + ending, 0)[0] == {"ours": "new", "theirs": "new"}
+    assert run_job(script + ending, 1)[0] == {"theirs": "new"}

@@ -245,6 +245,30 @@ def test_a_chained_url_publishes_no_half_file(fs, root, layer, options):
     assert fs.read_bytes(f"{root}/f") == b"old"
 
 
+@pytest.mark.parametrize("way", ["open", "open_files", "transaction"])
+def test_simplecache_obeys_the_mode_x(fs, root, way):
+    cache, _ = fsspec.url_to_fs(url := f"simplecache::gabion://{root}", skip_instance_cache=True)
+
+    def create(name):
+        if way == "transaction":
+            with cache.transaction, cache.open(f"{root}/{name}", "xb") as file:
+                file.write(b"new")
+        elif way == "open":
+            with fsspec.open(f"{url}/{name}", "xb") as file:
+                file.write(b"new")
+        else:
+            with fsspec.open_files([f"{url}/{name}"], "xb") as (file,):
+                file.write(b"new")
+
+    create("free")
+    fs.write_text(f"{root}/taken", "old")
+    with pytest.raises(FileExistsError):
+        create("taken")
+    assert [fs.read_text(f"{root}/{name}") for name in ["free", "taken"]] == ["new", "old"]
+    with fsspec.open(f"{url}/taken") as file:
+        assert file.read() == b"old"
+
+
 def test_chained_urls(root):
     with fsspec.open(f"simplecache::gabion://{root}/f", "wb") as file, zipfile.ZipFile(file, "w") as archive:
         archive.writestr("member", b"data")

@@ -4,6 +4,7 @@ import itertools
 import posixpath
 import weakref
 
+from .._exit import program
 from .._settings import Connector
 
 
@@ -20,10 +21,11 @@ class Attempt:
     """An attempt to create or replace a file. As a context manager, it succeeds if its block does."""
 
     def __init__(self, connector: Connector, path: str) -> None:
-        key = frozenset(connector.settings.masters or ()), posixpath.normpath(path.lstrip("/"))
-        self._target = _targets.setdefault(key, _Target())
+        self.key = frozenset(connector.settings.masters or ()), posixpath.normpath(path.lstrip("/"))
+        self._target = _targets.setdefault(self.key, _Target())
         self._number = next(_numbers)
         self._version_before = self._target.version
+        program().note_attempt(self.key)
 
     def is_superseded(self) -> bool:
         return self._target.newest_success > self._number
@@ -38,6 +40,12 @@ class Attempt:
     def succeed(self, version: str | None = None) -> None:
         self._target.newest_success = max(self._target.newest_success, self._number)
         self._target.version = version
+        program().note_success(self.key)
+
+    def postpone(self, rank: int) -> None:
+        """Let a forgotten file supersede the older ones while it waits for the exit status."""
+        self.succeed(self._target.version)
+        program().note_forgotten(rank, self.key)
 
     def __enter__(self) -> None:
         pass

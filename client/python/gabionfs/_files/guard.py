@@ -10,12 +10,14 @@ import threading
 import warnings
 from collections.abc import Iterator
 from types import FrameType
+from typing import Any
 
 from .._errors import build
-from .._exit import Stage, is_main_thread, program
+from .._exit import Stage, is_main_thread, is_successful_exit, program
 
 _POP_EXCEPT = dis.opmap["POP_EXCEPT"]
 _RESUMABLE = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
+_NOT_THE_PROGRAM = sys.stdlib_module_names | {"fsspec", "gabionfs"}
 
 _uncaught_at_exit: tuple[object, bool] | None = None
 
@@ -51,6 +53,15 @@ def _callers() -> Iterator[FrameType]:
         frame = frame.f_back
 
 
+def _package(frame: FrameType) -> str:
+    return str(frame.f_globals.get("__name__")).partition(".")[0]
+
+
+def is_program_calling() -> bool:
+    """Return whether any code of the program awaits the result. None does after `atexit.register(file.close)`."""
+    return any(_package(frame) not in _NOT_THE_PROGRAM for frame in _callers())
+
+
 def _is_dying() -> bool:
     """Return whether this thread is freeing the exception of which it or its worker process has died."""
     for frame in _callers():
@@ -79,11 +90,24 @@ def is_fsspec_dropping_archive() -> bool:
 def is_fsspec_ending_failed_block() -> bool:
     """Return whether fsspec itself has made the current call, at the end of a `with` block that has failed."""
     for frame in _callers():
-        if frame.f_globals.get("__name__", "").partition(".")[0] not in ("fsspec", "gabionfs"):
+        if _package(frame) not in ("fsspec", "gabionfs"):
             break
         if frame.f_code.co_name == "__exit__":
             return any(isinstance(argument, BaseException) for argument in _exit_arguments(frame))
     return False
+
+
+def cached_files() -> list[Any]:
+    """Return the file objects whose local copies a cache of fsspec is uploading, if it has made the current call."""
+    for frame in _callers():
+        match frame.f_code.co_qualname:
+            case "LocalTempFile.commit":
+                return [frame.f_locals["self"]]
+            case "WriteCachedTransaction.complete":
+                return list(frame.f_locals["self"].files)
+            case "WholeFileCacheFileSystem.commit_many":
+                return list(frame.f_locals["open_files"])
+    return []
 
 
 def _exit_arguments(frame: FrameType) -> list[object]:
@@ -91,15 +115,16 @@ def _exit_arguments(frame: FrameType) -> list[object]:
     return [*(values[name] for name in names[1:] if name in values), *values.get(rest or "", ())]
 
 
-def is_finalising() -> bool:
-    """Return whether the caller works for a wrapper that is being collected."""
+def _is_finalising() -> bool:
+    """Return whether the caller works for an object that is being collected."""
+    return any(frame.f_code.co_name == "__del__" for frame in _callers()) or is_finalising_stream()
+
+
+def is_finalising_stream() -> bool:
+    """Return whether the native finaliser of `io.IOBase` has called `close`. It drops errors without any report."""
     return any(
-        frame.f_code.co_name == "__del__"
-        # The native finaliser of `io.IOBase` sets this attribute before it calls `close`.
-        or (
-            frame.f_code.co_name == "close"
-            and inspect.getattr_static(frame.f_locals.get("self"), "_finalizing", None) is True
-        )
+        frame.f_code.co_name == "close"
+        and inspect.getattr_static(frame.f_locals.get("self"), "_finalizing", None) is True
         for frame in _callers()
     )
 
@@ -112,7 +137,7 @@ def is_daemon() -> bool:
 
 def _is_unrelated(error: BaseException | None) -> bool:
     """Return whether the handler of `error` has resumed a generator, in which a `with` block is ending normally."""
-    if error is None or error.__traceback__ is None or is_finalising():
+    if error is None or error.__traceback__ is None or _is_finalising():
         return False
     handler = error.__traceback__.tb_frame
     frames = itertools.takewhile(lambda frame: frame is not handler, _callers())
@@ -120,6 +145,39 @@ def _is_unrelated(error: BaseException | None) -> bool:
         if frame.f_code.co_name == "__exit__":
             is_normal = _exit_arguments(frame) == [None] * 3
             return is_normal and any(outer.f_code.co_flags & _RESUMABLE for outer in frames)
+    return False
+
+
+def hides_loss(error: object) -> bool:
+    """Return whether the program may believe that a file is stored, although `error` has discarded it."""
+    if isinstance(error, GeneratorExit) or is_successful_exit(error):
+        return True
+    handled = sys.exception()
+    if handled is None or handled is not error or handled.__traceback__ is None or is_ending_block():
+        return False
+    handler = handled.__traceback__.tb_frame
+    if dis.opname[handler.f_code.co_code[handler.f_lasti]] == "WITH_EXCEPT_START":
+        return False
+    is_failure = isinstance(error, Exception) and not isinstance(error, StopIteration | StopAsyncIteration)
+    return not is_failure or _may_swallow(handler)
+
+
+def _may_swallow(handler: FrameType) -> bool:
+    """Return whether the running `except` or `finally` clause can end without raising an exception."""
+    code = list(dis.get_instructions(handler.f_code))
+    starts, seen = [handler.f_lasti], set()
+    while starts:
+        start = starts.pop()
+        for step in (step for step in code if step.offset >= start):
+            if step.opcode == _POP_EXCEPT:
+                return True
+            if step.offset in seen or step.opname in ("RERAISE", "RAISE_VARARGS"):
+                break
+            seen.add(step.offset)
+            if step.opcode in dis.hasjrel:
+                starts.append(step.argval)
+            if step.opname.startswith(("JUMP_FORWARD", "JUMP_BACKWARD")):
+                break
     return False
 
 
@@ -134,14 +192,19 @@ class Guard:
         self._earlier = (None, _mark(sys.exception()), _uncaught()[0])
         self._program = program()
         self._was_running = self._program.stage() is Stage.RUNNING
+        self._began_in_finaliser = sys.is_finalizing() or _is_finalising()
 
     def stage(self) -> Stage:
         """Return how the main program has ended since the file was opened."""
         return self._program.stage() if self._was_running and not self.is_inherited() else Stage.RUNNING
 
+    def is_collected(self) -> bool:
+        """Return whether the caller is the finaliser of a wrapper, rather than one that writes its own file."""
+        return not self._began_in_finaliser and (sys.is_finalizing() or _is_finalising())
+
     def is_unheard(self) -> bool:
-        """Return whether Python will ignore an error, as it does in finalisers and exit handlers."""
-        return not self.is_inherited() and (is_finalising() or (self.stage() is not Stage.RUNNING and is_main_thread()))
+        """Return whether Python will ignore an uncaught error, as it does in finalisers and exit handlers."""
+        return _is_finalising() or (program().stage() is not Stage.RUNNING and is_main_thread())
 
     def is_inherited(self) -> bool:
         return os.getpid() != self._pid

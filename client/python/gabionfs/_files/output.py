@@ -9,17 +9,23 @@ import sys
 from typing import NamedTuple
 
 from .._errors import Error, PreconditionError, build
-from .._exit import Stage, is_main_thread, is_successful_exit, program, report_loss
+from .._exit import Stage, is_main_thread, is_successful_exit, program, report_loss, report_loss_unless_caught
 from .._values import Entry
 from .._waiting import BLOCKING, Waiter, run
 from . import CLOSED, seek_target
 from .attempt import Attempt
-from .guard import Guard, is_daemon, is_ending_block, is_finalising, is_fsspec_closing
+from .guard import (
+    Guard,
+    hides_loss,
+    is_daemon,
+    is_ending_block,
+    is_finalising_stream,
+    is_fsspec_closing,
+    is_program_calling,
+)
 
 _log = logging.getLogger("gabionfs")
 _numbers = itertools.count()
-
-_SUPERSEDED = "the file was never closed, and a newer one has been written"
 
 
 class Ending(NamedTuple):
@@ -161,13 +167,17 @@ class Output:
         await self._end(Ending())
 
     async def _end_normally(self) -> None:
-        """Store a file that shows no sign of a failure. After `sys.exit`, the exit status has the last word."""
-        is_exiting = self.guard.stage() is Stage.RAISED and (self.is_forgotten or is_main_thread())
+        """Store a file that shows no sign of a failure. After `sys.exit`, one that no code relies on awaits the status."""
+        is_exiting = self.guard.stage() is Stage.RAISED and (
+            self.is_forgotten or (is_main_thread() and not is_program_calling())
+        )
         if not is_exiting or self.is_log or not self._has_unsaved_data():
             await self._end(Ending(self.is_forgotten))
         elif self.is_forgotten:
-            # Among forgotten files with one path, the first to be published stays. That must be the newest.
+            # Forgotten files go first, so that a closed file with the same path replaces them.
             await self._end(Ending(is_forgotten=True, exit_rank=-self._number))
+            if self.attempt:
+                self.attempt.postpone(-self._number)
         else:
             rank = next(_numbers)
             await self._end(Ending(exit_rank=rank))
@@ -187,14 +197,16 @@ class Output:
         except BaseException as error:
             # A copy has no traceback, which would keep the file object alive.
             self._failure = copy.copy(error) if isinstance(error, Error) else self._interrupted()
-            if is_intact and (self.is_forgotten or self.guard.is_unheard()):
-                self.report_loss(self._failure)
+            if is_intact:
+                self.note_failure(error, self.is_forgotten)
             raise
         finally:
             await self.discard()
         if self.attempt and self.entry is None and ending.exit_rank is None:
             self._was_abandoned = True
-            self.guard.warn(_SUPERSEDED)
+            reason = "the file was never closed, and another writer has changed it"
+            self._note_loss(reason)
+            self.guard.warn(reason)
 
     async def discard(self) -> None:
         had_ended, self.has_ended, self.is_closed = self.has_ended, True, True
@@ -203,11 +215,11 @@ class Output:
 
     async def close(self) -> None:
         """Wrappers and `finally` blocks call this after a failure too, without passing on the exception."""
-        if not self.has_ended and (sys.is_finalizing() or is_finalising()):
+        if not self.has_ended and self.guard.is_collected():
             self.is_forgotten = True
         if self.guard.is_unwinding():
             await self.abandon(
-                "the file was closed during an exception; call commit() to keep the data anyway", sys.exception()
+                "the file was closed during an exception; call commit() to keep the data, or discard()", sys.exception()
             )
         elif not self.has_ended and self.is_forgotten and (reason := self.why_not_collectable()):
             await self.abandon(reason)
@@ -258,9 +270,21 @@ class Output:
             self._was_abandoned = self._has_unsaved_data()
             await self.discard()
         if warning and is_intact and self._was_abandoned:
-            if is_successful_exit(cause):
-                self.report_loss(f"sys.exit interrupted the writing of {self.path}; close the file before you exit")
+            if hides_loss(cause):
+                self._note_loss(warning)
             self.guard.warn(warning)
+
+    def _note_loss(self, reason: str) -> None:
+        if not (self.attempt and self.attempt.is_superseded()):
+            target = self.attempt.key if self.attempt else self.path
+            program().note_loss(target, f"discarded the writes to {self.path}: {reason}")
+
+    def note_failure(self, error: BaseException, is_collected: bool) -> None:
+        """Make the program fail if `error`, which is about to be raised, never reaches it."""
+        if is_collected or is_finalising_stream() or (self.guard.is_unheard() and not is_program_calling()):
+            self.report_loss(self._failure or error)
+        else:
+            report_loss_unless_caught(error)
 
     def report_loss(self, message: object) -> None:
         if not self._is_loss_reported:
@@ -272,7 +296,7 @@ class Output:
         if self.guard.distrusts_collection(propagating):
             return "the file was never closed, and an exception has occurred"
         if self.attempt and self.attempt.is_superseded():
-            return _SUPERSEDED
+            return "the file was never closed, and a newer one has been written"
         return None
 
     def collect(self, propagating: BaseException | None = None) -> None:

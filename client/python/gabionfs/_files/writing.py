@@ -96,8 +96,8 @@ class WritableFile(_Base):
             run(step)
         except Error as error:
             # A wrapper writes its last bytes when it is collected, and drops the error.
-            if is_intact and (self._is_wrapper_collected or self._output.guard.is_unheard()):
-                self._output.report_loss(error)
+            if is_intact:
+                self._output.note_failure(error, self._is_wrapper_collected or self._output.guard.is_collected())
             raise
 
     def flush(self) -> None:

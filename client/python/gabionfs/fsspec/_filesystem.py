@@ -22,9 +22,9 @@ from fsspec.utils import isfilelike, stringify_path
 
 from .. import AsyncWritableFile, Client, Entry, Error, Progress
 from .._arguments import Buffer, remote
-from .._exit import is_successful_exit, report_loss
+from .._exit import report_loss
 from .._files import BUFFER_BYTES
-from .._files.guard import is_fsspec_ending_failed_block
+from .._files.guard import cached_files, hides_loss, is_fsspec_ending_failed_block
 from .._files.opening import Mode, open_binary, open_text, start_upload
 from .._waiting import IN_LOOP
 from ._blocking import blocking, end_with_call
@@ -471,10 +471,23 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
 
     def put(self, lpath: Any, rpath: Any, *args: Any, **kwargs: Any) -> Any:
         # `simplecache` uploads its local copy even if an exception has interrupted the writer.
-        if not is_fsspec_ending_failed_block():
+        if is_fsspec_ending_failed_block():
+            if hides_loss(error := sys.exception()):
+                report_loss(f"{type(error).__name__} interrupted the writing of {rpath}; close the file first")
+            return None
+        # It also does not pass on the mode `x`.
+        files = cached_files()
+        if not any("x" in file.mode for file in files):
             return self._blocking_put(lpath, rpath, *args, **kwargs)
-        if is_successful_exit(sys.exception()):
-            report_loss(f"sys.exit interrupted the writing of {rpath}; close the file before you exit")
+        for file in files:
+            try:
+                # `open_files` uploads each file twice, before and after it is closed.
+                if file.closed or not file.autocommit:
+                    self.put_file(file.fn, file.path, mode="create" if "x" in file.mode else "overwrite", **kwargs)
+            except FileExistsError:
+                # The cache would serve the refused content to later readers.
+                os.remove(file.fn)
+                raise
         return None
 
     async def _put_file(

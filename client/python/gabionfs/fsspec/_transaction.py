@@ -3,15 +3,16 @@
 import fsspec.transaction
 
 from .. import AsyncWritableFile
-from .._exit import is_successful_exit, report_loss
+from .._exit import report_loss
+from .._files.guard import hides_loss
 from .._files.output import Output
 from .._waiting import BLOCKING, run
 
 
 class Transaction(fsspec.transaction.Transaction):  # type: ignore[misc]
     def __exit__(self, kind: object, error: object, traceback: object) -> None:
-        if self.files and is_successful_exit(error):
-            report_loss("discarded the files of a transaction, because sys.exit interrupted it")
+        if self.files and hides_loss(error):
+            report_loss(f"discarded the files of a transaction, because {type(error).__name__} interrupted it")
         super().__exit__(kind, error, traceback)
 
 
