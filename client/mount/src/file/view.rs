@@ -34,6 +34,8 @@ pub(super) struct View {
     learnt: Instant,
     /// When they were asked for it; `None` if it is known to be outdated.
     pub(super) asked: Option<Instant>,
+    /// Whether an answer with newer content could not be taken, because it overlapped with another call on this mount.
+    pub(super) is_behind: bool,
     /// When this mount last changed the file in the cluster. Answers to earlier questions may lack that.
     changed: Option<Instant>,
     /// When the leader last reported a change by another client. Answers to earlier questions are taken, but do not count.
@@ -86,6 +88,7 @@ impl View {
         let is_stale = pages != Some(known.generation);
         Self {
             asked: Some(asked),
+            is_behind: false,
             changed: None,
             noticed: None,
             told_length: known.entry.length,
@@ -234,14 +237,16 @@ impl View {
 
     /// Takes the answer to a question that was sent at `asked`. Returns `false` if something newer is known.
     pub(super) fn learn(&mut self, answer: &Metadata, asked: Instant) -> bool {
-        let is_newer = is_older(self.known.generation, answer.generation);
+        // A generation can jump far ahead.
+        let is_newer =
+            answer.generation != self.known.generation && !is_older(answer.generation, self.known.generation);
         // A lock or a seek expires the view and asks immediately, so the clock may not have advanced in between.
         let may_miss = |changed| asked < changed || (asked == changed && !is_newer);
         let is_overtaken = self.changed.is_some_and(may_miss)
             || (answer.generation == self.known.generation && self.asked.is_some_and(|other| asked < other));
         if is_overtaken && is_newer {
             // The answer is not taken, but it proves that the view is outdated.
-            self.asked = None;
+            (self.asked, self.is_behind) = (None, true);
         }
         if is_overtaken || !self.accepts(answer, asked) {
             return false;
@@ -275,7 +280,7 @@ impl View {
             self.pages = answer.generation.wrapping_sub(self.in_flight);
             self.mark_stale(0);
         }
-        self.learnt = Instant::now();
+        (self.learnt, self.is_behind) = (Instant::now(), false);
         self.keeping_pages_true(|view| view.known = answer);
     }
 
@@ -490,6 +495,19 @@ mod tests {
                 told
             });
             assert_eq!(told, expected);
+        }
+    }
+
+    #[test]
+    fn newer_content_is_taken_after_an_expiry_or_leaves_the_view_behind() {
+        for generation in [6, u32::MAX / 2] {
+            let mut view = View::new(file(5, 10), Instant::now(), Some(5));
+            view.expire();
+            let expired = view.changed.unwrap();
+            assert!(!view.learn(&file(generation, 20), expired - Duration::from_millis(1)));
+            assert_eq!((view.length(), view.is_behind), (10, true));
+            assert!(view.learn(&file(generation, 20), expired));
+            assert_eq!((view.length(), view.is_behind), (20, false));
         }
     }
 

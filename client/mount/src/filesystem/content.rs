@@ -8,8 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use gabion_protocol::messages::master::Allocation;
 
+use super::removal::ATTEMPTS;
 use super::tables::Filesystem;
-use crate::attributes::Update;
+use crate::attributes::{Stat, Update};
 use crate::errors::{Errno, Result};
 use crate::file::{Edit, EditOptions, Handle, OpenFile};
 use crate::locks::Author;
@@ -34,14 +35,25 @@ impl Filesystem {
         handle.read(range).await
     }
 
+    /// Returns attributes that include everything that other machines have stored up to now.
+    pub(super) async fn stat_afresh(&self, file: &OpenFile) -> Result<Stat> {
+        file.expire();
+        for _ in 1..ATTEMPTS {
+            let stat = self.stat(file.node).await?;
+            if !file.is_behind() {
+                return Ok(stat);
+            }
+        }
+        self.stat(file.node).await
+    }
+
     /// Returns the next offset of data, or else of a hole, as `lseek` does. Programs skip what this calls a hole, so it
     /// counts every byte that a read could return: those in memory maps, in buffers, and from other machines.
     pub(crate) async fn seek(&self, handle: &Handle, offset: u64, wants_data: bool) -> Result<u64> {
         let file = &handle.file;
         let are_holes_known = file.collect_mapped_writes(offset).await;
         file.flush().await?;
-        file.expire();
-        let length = self.stat(file.node).await?.metadata.entry.length;
+        let length = self.stat_afresh(file).await?.metadata.entry.length;
         file.drop_stale_pages().await;
         match are_holes_known {
             true => handle.seek(offset, wants_data).await,

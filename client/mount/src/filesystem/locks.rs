@@ -111,8 +111,7 @@ impl Filesystem {
         let _ = file.flush().await;
         // The lock may guard other files too.
         self.context.cache.expire_all();
-        file.expire();
-        let generation = Some(self.stat(file.node).await?.metadata.generation);
+        let generation = Some(self.stat_afresh(file).await?.metadata.generation);
         file.drop_doubtful_pages().await;
         // A needless notice would make the kernel ignore an answer with the new length that another lock's holder is waiting for.
         if *announced != generation {

@@ -290,6 +290,11 @@ impl OpenFile {
         last.is_none_or(|last| self.context.cache.left(last).is_zero())
     }
 
+    /// Returns whether the masters have reported newer content than [`Self::stat`] shows.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.state.lock().view.is_behind
+    }
+
     /// Returns whether only a flush can tell how long the file is.
     pub(crate) fn is_length_uncertain(&self) -> bool {
         self.state.lock().view.is_length_uncertain()
