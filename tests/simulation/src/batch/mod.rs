@@ -4,7 +4,7 @@ mod process;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::num::{NonZeroU64, NonZeroUsize};
+use std::num::NonZeroUsize;
 use std::time::Instant;
 
 use anyhow::{Context as _, bail, ensure};
@@ -28,8 +28,8 @@ const PROGRESS_EVERY: u64 = 100;
 #[command(bin_name = "ops/simulate")]
 pub(crate) struct Options {
     /// Run this many seeds [default: 20, or 1 for each scenario]
-    #[arg(long, value_name = "N")]
-    seeds: Option<NonZeroU64>,
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    seeds: Option<u64>,
     /// Begin with this seed
     #[arg(long, value_name = "S", default_value_t = 1)]
     first: u64,
@@ -85,7 +85,7 @@ impl Options {
             DEFAULT_SEEDS
         };
         let first = self.seed.unwrap_or(self.first);
-        let last = first.checked_add(self.seeds.map_or(default, NonZeroU64::get) - 1);
+        let last = first.checked_add(self.seeds.unwrap_or(default) - 1);
         let seeds = first..=last.context("the last seed does not fit into 64 bits")?;
         let seeds = seeds.filter(|seed| self.only.is_none_or(|kind| kind == Kind::of(*seed)));
         Ok(seeds.flat_map(move |seed| {
@@ -155,6 +155,10 @@ impl Report {
     }
 
     fn conclude(&self, options: &Options, began: Instant) -> anyhow::Result<()> {
+        ensure!(
+            self.passed > 0 || !self.failed.is_empty(),
+            "none of these seeds is of the chosen kind"
+        );
         let missed = self.reached.values().filter(|&&count| count == 0).count();
         if options.coverage {
             for (branch, count) in &self.reached {
@@ -170,10 +174,15 @@ impl Report {
             };
             output::data(&format!("{}{} ({met})\n", known::COUNTER, known.name))?;
         }
+        let has_gaps = options.coverage && (missed > 0 || self.known.len() < known::ALL.len());
         // This is the format of `cargo test`, which ops/test adds up.
         output::data(&format!(
-            "test result: {}. {} passed; {} failed; 0 ignored; reached {} of {} rare branches; simulated {} s in {} s\n",
-            if self.failed.is_empty() { "ok" } else { "FAILED" },
+            "test result: {}. {} passed; {} failed; 0 ignored; reached {} of {} rare branches and pairs; simulated {} s in {} s\n",
+            if self.failed.is_empty() && !has_gaps {
+                "ok"
+            } else {
+                "FAILED"
+            },
             self.passed,
             self.failed.len(),
             self.reached.len() - missed,
@@ -188,7 +197,7 @@ impl Report {
         );
         ensure!(
             !options.coverage || missed == 0,
-            "{missed} of the rare branches were never reached"
+            "{missed} of the rare branches and pairs were never reached"
         );
         ensure!(
             !options.coverage || self.known.len() == known::ALL.len(),

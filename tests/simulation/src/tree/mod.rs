@@ -7,6 +7,7 @@
 //! | [`state`] | compares the result of each call with the model |
 //! | [`features`] | has one file for each feature, with its operations and promises |
 
+mod access;
 mod doors;
 mod feature;
 mod features;
@@ -73,11 +74,14 @@ impl Workload {
     /// Takes further steps on a cluster that has recovered from all faults, and then checks it.
     pub(crate) async fn finish(mut self) {
         self.tree.is_calm = true;
-        let meter = space::Meter::start();
+        let meter = space::Meter::start(&self.tree);
         for _ in 0..CALM_STEPS {
             self.step().await;
             if self.tree.needs_salvage {
                 return;
+            }
+            if one_in(40) {
+                access::check(&self.tree).await;
             }
         }
         meter.check(&self.tree).await;

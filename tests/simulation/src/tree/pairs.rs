@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::model::image::Image;
 use crate::trace;
 
 /// Returns the name under which a pair is counted.
@@ -14,7 +15,17 @@ pub(super) fn counter(a: &str, b: &str) -> String {
 pub(super) struct Pairs(BTreeMap<u64, BTreeSet<&'static str>>);
 
 impl Pairs {
-    pub(super) fn add(&mut self, file: u64, feature: &'static str) {
+    /// Records that `feature` has acted on the files that `image` has at and below `path`.
+    pub(super) fn add_within(&mut self, image: &Image, path: &str, feature: &'static str) {
+        image.files(path).for_each(|(_, node)| self.add(node.id, feature));
+    }
+
+    /// Records that `feature` no longer applies to `file`, so that later features do not meet it there.
+    pub(super) fn remove(&mut self, file: u64, feature: &'static str) {
+        self.0.entry(file).or_default().remove(feature);
+    }
+
+    fn add(&mut self, file: u64, feature: &'static str) {
         let features = self.0.entry(file).or_default();
         if !features.contains(feature) {
             features.iter().for_each(|other| trace::count(&counter(feature, other)));

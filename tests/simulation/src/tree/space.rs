@@ -12,8 +12,13 @@ const FACTOR: u64 = 12;
 /// Indexes, and the padding of small chunks to whole blocks.
 const WRITE_OVERHEAD: u64 = 2 << 20;
 
-/// The bytes that the chunkservers had written when the repairs had ended.
-pub(super) struct Meter(u64);
+/// The counts at the time when the repairs had ended.
+pub(super) struct Meter {
+    /// The bytes that the chunkservers had written.
+    written: u64,
+    /// The bytes that programs had written, and that were no longer in the tree. They justify no further writes.
+    obsolete: u64,
+}
 
 fn written() -> u64 {
     cluster::chunkservers()
@@ -23,8 +28,11 @@ fn written() -> u64 {
 }
 
 impl Meter {
-    pub(super) fn start() -> Self {
-        Self(written())
+    pub(super) fn start(tree: &Tree) -> Self {
+        Self {
+            written: written(),
+            obsolete: tree.written.saturating_sub(tree.image.bytes()),
+        }
     }
 
     pub(super) async fn check(self, tree: &Tree) {
@@ -34,9 +42,9 @@ impl Meter {
             .values()
             .map(|chunk| chunk.length * chunk.live() as u64)
             .sum();
-        let (written, changed) = (written() - self.0, tree.written);
+        let (written, changed) = (written() - self.written, tree.written);
         tracing::info!(changed, stored, written, "tree: the space was measured");
-        if stored > FACTOR * changed || written > FACTOR * changed + WRITE_OVERHEAD {
+        if stored > FACTOR * changed || written > FACTOR * (changed - self.obsolete) + WRITE_OVERHEAD {
             let details = format!(
                 "the chunkservers store {stored} bytes and have written {written}, for {changed} bytes of changes"
             );

@@ -10,7 +10,7 @@ use gabion_client::Error;
 use rustix::io::Errno;
 
 use super::doors::mounted::{MV_COPIED, ONLY_CLOSE_FAILED, is_outage};
-use super::doors::{Door, Doors};
+use super::doors::{Door, Doors, library};
 use super::model::call::{Action, Call, DIRECTORY_MODE, FILE_MODE, facts_about};
 use super::model::exceptions;
 use super::model::image::{Image, Permissions, SUPERUSER, ancestors, is_within};
@@ -56,7 +56,7 @@ pub(super) struct Tree {
     pub(super) is_away: bool,
     /// Whether a restore of the masters has lost files, as the manual allows. That ends the seed.
     pub(super) needs_salvage: bool,
-    pairs: Pairs,
+    pub(super) pairs: Pairs,
 }
 
 impl Tree {
@@ -84,9 +84,7 @@ impl Tree {
 
     /// Records that `feature` has acted on the files at and below `path`.
     pub(super) fn meet(&mut self, feature: &'static str, path: &str) {
-        self.image
-            .files(path)
-            .for_each(|(_, node)| self.pairs.add(node.id, feature));
+        self.pairs.add_within(&self.image, path, feature);
     }
 
     /// Makes `count` random calls.
@@ -137,15 +135,19 @@ impl Tree {
             incarnation,
             facts: self.facts(call.facts(&self.image)),
             queued: Vec::new(),
+            is_synced: false,
         }
     }
 
     pub(super) async fn send(&self, attempt: &mut Attempt) -> Result<bool, Errno> {
+        if self.is_calm && attempt.door == Door::Library {
+            return Box::pin(library::call_once(&self.site.team, &attempt.call, &self.image)).await;
+        }
         let caller = (attempt.door, attempt.user);
         let call = self
             .doors
             .call(caller, &attempt.call, &self.site, &self.image, &mut attempt.facts);
-        if !(self.is_calm && attempt.door != Door::Library && one_in(KILL_ONE_IN)) {
+        if !(self.is_calm && one_in(KILL_ONE_IN)) {
             return call.await;
         }
         let (result, ()) = tokio::join!(call, self.doors.kill_soon(attempt.door));
@@ -163,10 +165,11 @@ impl Tree {
             incarnation,
             mut facts,
             queued,
+            is_synced,
         } = attempt;
         let before = self.image.clone();
         let mut states = call.states(&before, user);
-        let expected = states.last().expect("a call has a result").clone();
+        let mut expected = states.last().expect("a call has a result").clone();
         let mut found = self.site.observe().await;
         let has_error = result.is_err() || facts.contains(ONLY_CLOSE_FAILED);
         let is_interrupted = result.is_err_and(is_outage) || self.has_mount_failed(door, incarnation, has_error).await;
@@ -177,31 +180,46 @@ impl Tree {
             facts.extend(self.quota_facts(&found, &expected, &call.paths()).await);
         }
         match result {
-            _ if is_interrupted => {}
-            Ok(true) => {}
-            Ok(false) => known::report(Breach::WrongContent, &facts, format!("{call} returns something else")),
-            Err(errno) => exceptions::check(&facts, errno, &call),
+            Ok(false) if !is_interrupted || queued.is_empty() => {
+                known::report(Breach::WrongContent, &facts, format!("{call} returns something else"));
+            }
+            Err(errno) if !is_interrupted => exceptions::check(&facts, errno, &call),
+            _ => {}
         }
 
-        let has_succeeded = result.is_ok() && !is_interrupted;
-        if has_succeeded {
-            states = vec![expected];
-        } else {
-            if facts.contains(MV_COPIED) {
-                states.insert(0, with_empty_copies(expected, call.paths()[1]));
-            }
-            states.insert(0, before.clone());
-        }
-        if is_interrupted {
-            states.splice(..0, queued);
-        }
-        if let (Door::Gateway, Action::Remove, Some(last)) = (door, &call.action, states.last_mut()) {
+        let mut is_atomic = call.is_atomic(&before);
+        if let (Door::Gateway, Action::Remove) = (door, &call.action) {
             // The gateway removes a directory together with its last object.
             for directory in ancestors(&call.path).filter(|directory| !found.is_directory(directory)) {
-                last.0.remove(directory);
+                expected.0.remove(directory);
+                states.push(expected.clone());
             }
         }
-        found.check_among(&states, &facts);
+        states.insert(0, before.clone());
+        let may_lose_queue = is_interrupted && !queued.is_empty();
+        if may_lose_queue {
+            states.splice(..0, queued);
+            is_atomic = false;
+        }
+        // No known failure excuses a state through which the call does not even pass, so these checks omit the call's facts.
+        if facts.contains(MV_COPIED) {
+            states.insert(states.len() - 1, with_empty_copies(expected.clone(), call.paths()[1]));
+            found.check_among(&states, &self.settings);
+            if !may_lose_queue {
+                found.check_moved(&before, &call.path, call.paths()[1], &self.settings);
+            }
+        } else if is_atomic && result.is_err() && !is_interrupted {
+            found.check(&before, &self.settings);
+        } else {
+            found.check_stage(&states, is_atomic, &self.settings);
+        }
+        let has_succeeded = result.is_ok() && !is_interrupted;
+        if has_succeeded || (result.is_ok() && is_synced) {
+            found.check(&expected, &facts);
+            if !facts.contains(MV_COPIED) {
+                found.check_links(&expected, &facts);
+            }
+        }
         if matches!(call.action, Action::Upload(_)) && found.is_wider(&before, &call.path) {
             let is_default = found.0[&call.path].permissions
                 == Some(Permissions {
@@ -332,6 +350,8 @@ pub(super) struct Attempt {
     pub(super) facts: Facts,
     /// The earlier states to which the tree may return if a write-back mount loses its queue.
     pub(super) queued: Vec<Image>,
+    /// Whether the program has also synced the file, so that no fault excuses the loss of a successful call.
+    pub(super) is_synced: bool,
 }
 
 /// Returns the state in which `mv` has created the entries within `top`, but has neither filled them nor set their permissions.

@@ -9,13 +9,20 @@ use crate::tree::model::exceptions::errno;
 use crate::tree::model::image::{Image, is_listing};
 use crate::tree::site::{at, insist};
 
+/// Repeats the call after outages.
 pub(crate) async fn call(client: &Client, call: &Call, image: &Image) -> Result<bool, Errno> {
     insist(async || attempt(client, call, image).await)
         .await
-        .map_err(|error| {
-            tracing::info!(%error, "the library has refused a call");
-            errno(&error)
-        })
+        .map_err(|error| refusal(&error))
+}
+
+pub(crate) async fn call_once(client: &Client, call: &Call, image: &Image) -> Result<bool, Errno> {
+    attempt(client, call, image).await.map_err(|error| refusal(&error))
+}
+
+fn refusal(error: &Error) -> Errno {
+    tracing::info!(%error, "the library has refused a call");
+    errno(error)
 }
 
 async fn attempt(client: &Client, call: &Call, image: &Image) -> Result<bool, Error> {

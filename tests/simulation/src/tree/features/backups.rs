@@ -3,8 +3,10 @@
 //! The tree is as it was at the backup, except for the files that the restore reports as missing. No client key works until the
 //! operator has reviewed the access. The mounts and the gateway then continue without a restart.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use gabion_client::ChunkId;
 use gabion_client::procedures::{Control, backup};
 use tokio::time::timeout;
 
@@ -28,9 +30,11 @@ impl Feature for Backups {
             return;
         }
         let (admin, directory, saved) = (tree.site.admin.clone(), cluster::add_backup_disk(), tree.image.clone());
+        let saved_chunks = chunks_by_file(tree).await;
         let backup = must(async || backup::create(&admin, &directory, None, &Control::new()).await).await;
         tracing::info!(backup.index, "tree: the masters were backed up");
         tree.work(fastrand::usize(..5)).await;
+        let last_chunks = chunks_by_file(tree).await;
         cluster::restore_masters(&directory).await;
         tree.rewind(saved);
 
@@ -43,25 +47,43 @@ impl Feature for Backups {
         let early = timeout(Duration::from_secs(1), tree.site.team.list_all(&top())).await;
         assert!(!matches!(early, Ok(Ok(_))), "a client key works before the review");
         must(async || operator.resume_keys(true).await).await;
-        tree.meet(Self::NAME, "");
 
         let missing = must(async || operator.all_missing_files().await).await;
         if missing.is_empty() {
             tree.verify("restore the masters").await;
+            tree.meet(Self::NAME, "");
             must(async || operator.finish_restore().await).await;
             return tracing::info!("tree: the masters were restored");
         }
         tracing::info!(?missing, "tree: a restore of the masters has lost files");
         tree.needs_salvage = true;
         for (file, node) in tree.image.files("") {
-            if !tree
-                .image
-                .names(node.id)
-                .any(|name| missing.iter().any(|lost| lost.path == at(name).as_str()))
+            // A file can be missing only if the cluster had a reason to delete its chunks.
+            if last_chunks.get(file) == saved_chunks.get(file)
+                || !tree
+                    .image
+                    .names(node.id)
+                    .any(|name| missing.iter().any(|lost| lost.path == at(name).as_str()))
             {
                 let found = must(async || admin.read(&at(file)).await).await;
                 assert!(Some(found) == node.content, "{file} differs from the backup");
             }
         }
     }
+}
+
+/// Returns the chunks of each file, and whether they are encoded.
+async fn chunks_by_file(tree: &Tree) -> BTreeMap<String, Vec<(ChunkId, bool)>> {
+    let mut chunks = BTreeMap::new();
+    for (file, _) in tree.image.files("") {
+        let (_, extents) = must(async || tree.site.admin.locate_stored(&at(file)).await).await;
+        chunks.insert(
+            file.clone(),
+            extents
+                .iter()
+                .map(|stored| (stored.extent.chunk, stored.is_encoded))
+                .collect(),
+        );
+    }
+    chunks
 }

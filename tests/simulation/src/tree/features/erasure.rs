@@ -36,6 +36,7 @@ impl Feature for Erasure {
             if one_in(3) && self.0.take().is_some() {
                 must(async || operator.clear_erasure_policy(&top()).await).await;
                 must(async || operator.decode(&top()).await).await;
+                tree.pairs.remove(tree.image.0[&file].id, Self::NAME);
                 tracing::info!("tree: files were decoded");
             }
         }

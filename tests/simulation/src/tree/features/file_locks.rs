@@ -32,7 +32,8 @@ async fn hand_over(tree: &mut Tree, path: &str, number: usize) -> Result<()> {
     // The reader's mount now has the old content in its cache.
     reader.read_at(0, 100).await?;
     let call = Action::Append(new_content()).at(path);
-    let attempt = tree.begin(Door::Mount(1 - number), &call);
+    let mut attempt = tree.begin(Door::Mount(1 - number), &call);
+    attempt.is_synced = true;
     let result = match tree.doors.mounts[1 - number].open(path, flags(&call.action)).await {
         Ok(writer) => write_locked(&writer, &call.action, &reader)
             .await

@@ -2,7 +2,7 @@
 
 use crate::tree::feature::Feature;
 use crate::tree::model::call::{Action, file_path};
-use crate::tree::state::Tree;
+use crate::tree::state::{Record, Tree};
 
 #[derive(Default)]
 pub(super) struct HardLinks;
@@ -17,6 +17,14 @@ impl Feature for HardLinks {
             && tree.call(&Action::Link(free).at(&file)).await
         {
             tree.meet(Self::NAME, &file);
+        }
+    }
+
+    fn notice(&mut self, tree: &mut Tree, record: &Record) {
+        for (_, node) in record.after.files("") {
+            if record.after.names(node.id).count() == 1 {
+                tree.pairs.remove(node.id, Self::NAME);
+            }
         }
     }
 }

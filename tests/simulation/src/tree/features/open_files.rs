@@ -37,6 +37,7 @@ impl Feature for OpenFiles {
             } else {
                 // The program has synced each write, so this can only repeat an error.
                 let _ = open.file.close().await;
+                tree.pairs.remove(open.id, Self::NAME);
             }
         }
         for _ in self.0.len()..OPEN_MAX {
@@ -120,7 +121,11 @@ impl Open {
             .facts
             .extend(self.facts.iter().chain(&["the file has stayed open"]));
         let result = write(&self.file, &action).await.and(self.file.fsync().await);
-        tree.meet(OpenFiles::NAME, &path);
-        tree.conclude(attempt, result.map(|()| true)).await
+        attempt.is_synced = true;
+        let has_succeeded = tree.conclude(attempt, result.map(|()| true)).await;
+        if has_succeeded {
+            tree.meet(OpenFiles::NAME, &path);
+        }
+        has_succeeded
     }
 }

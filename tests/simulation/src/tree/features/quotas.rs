@@ -1,6 +1,6 @@
 //! An operator keeps the tree's quota tight.
 //!
-//! The usage is that of the tree, and no call takes it beyond a limit. Competing writers get exactly the room that is left. `df`
+//! The usage is that of the tree, and no call takes it beyond a limit. Competing writers get at most the room that is left. `df`
 //! shows the limit, and all reservations are released in the end.
 
 use std::time::Duration;
@@ -51,7 +51,7 @@ impl Feature for Quotas {
         }: &Record,
     ) {
         if self.0 != QuotaLimits::default() && after.bytes() != before.bytes() {
-            tree.meet(Self::NAME, &call.path);
+            tree.pairs.add_within(after, &call.path, Self::NAME);
         }
         let fits =
             |limit: Option<u64>, before: u64, after: u64| after <= before || limit.is_none_or(|limit| after <= limit);

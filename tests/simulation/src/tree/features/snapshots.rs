@@ -129,7 +129,7 @@ impl Snapshot {
         if let Some(file) = found
             .0
             .keys()
-            .find(|file| warnings.is_empty() && found.is_wider(&self.image, file))
+            .find(|file| !warnings.contains(copy.as_str()) && found.is_wider(&self.image, file))
         {
             known::report(
                 Breach::WiderAccess,

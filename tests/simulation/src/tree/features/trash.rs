@@ -41,8 +41,11 @@ impl Feature for Trash {
             door => door.unwrap_or(Door::Library),
         };
         let older = must(async || tree.site.team.trash_all().await).await.entries;
-        tree.meet(Self::NAME, &file);
-        if !tree.call_through(door, &call).await || restore_version(tree, &file, &before).await {
+        if !tree.call_through(door, &call).await {
+            return;
+        }
+        tree.pairs.add_within(&before, &file, Self::NAME);
+        if restore_version(tree, &file, &before).await {
             return;
         }
         let mut entries = must(async || tree.site.team.trash_all().await).await.entries;

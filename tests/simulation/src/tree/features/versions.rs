@@ -59,6 +59,7 @@ impl Feature for Versions {
             call,
             facts,
             before,
+            after,
             has_succeeded,
             ..
         }: &Record,
@@ -67,7 +68,7 @@ impl Feature for Versions {
             return;
         }
         if facts.contains("write") || facts.contains("upload") {
-            tree.meet(Self::NAME, &call.path);
+            tree.pairs.add_within(after, &call.path, Self::NAME);
         }
         let replaced = match &call.action {
             Action::Upload(_) | Action::Rewrite(_) | Action::Remove => &call.path,

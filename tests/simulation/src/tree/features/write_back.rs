@@ -29,6 +29,7 @@ impl Feature for WriteBack {
         mount.ready().await;
         let directory = tree.image.any_directory("").expect("the top directory exists");
         let (incarnation, mut queued) = (mount.incarnation(), Vec::new());
+        let mut changed = Vec::new();
         for left in (0..fastrand::u8(8..16)).rev() {
             let mut calls = std::iter::repeat_with(|| Call::random(&tree.image, &directory));
             let call = calls
@@ -42,9 +43,13 @@ impl Feature for WriteBack {
                 (attempt.incarnation, attempt.queued) = (incarnation, queued);
                 tree.conclude(attempt, result).await;
                 if holders.iter().any(|holder| holder.delegations > 0) {
-                    tree.meet(Self::NAME, &directory);
+                    changed.retain(|path: &String| !tree.image.is_directory(path));
+                    changed.iter().for_each(|file| tree.meet(Self::NAME, file));
                 }
                 return;
+            }
+            if facts.contains("any change") {
+                changed.extend(call.paths().into_iter().map(str::to_owned));
             }
             let mut states = call.states(&tree.image, attempt.user);
             let after = states.pop().expect("a call has a result");

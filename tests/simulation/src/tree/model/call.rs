@@ -163,6 +163,15 @@ impl Call {
         }
     }
 
+    /// Returns whether the call must take effect completely or not at all.
+    pub(crate) fn is_atomic(&self, image: &Image) -> bool {
+        match self.action {
+            Action::Rewrite(_) | Action::Append(_) | Action::Overwrite(..) => false,
+            Action::Remove => !image.is_directory(&self.path),
+            _ => true,
+        }
+    }
+
     /// Chooses a user whose permissions suffice for the call.
     pub(crate) fn choose_user(&self, image: &Image) -> u32 {
         let user = choose(&USERS);

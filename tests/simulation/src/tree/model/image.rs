@@ -1,12 +1,10 @@
 //! The state of a tree at one moment, as its users see it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
-use gabion_client::versions::VERSIONS_DIRECTORY;
 
-use crate::known::{self, Breach, Facts};
 use crate::workload::next_number;
 
 pub(crate) const SUPERUSER: u32 = 0;
@@ -42,6 +40,11 @@ impl Node {
             content,
             permissions,
         }
+    }
+
+    fn grants(&self, user: u32, bits: u32) -> bool {
+        let grants = |Permissions { owner, mode }| (if owner == user { mode >> 6 } else { mode }) & bits == bits;
+        self.permissions.is_some_and(grants)
     }
 
     pub(crate) fn length(&self) -> usize {
@@ -114,65 +117,21 @@ impl Image {
 
     /// Returns whether `user` has the permission `bits` on `path`, if it exists, and on all directories above it.
     pub(crate) fn allows(&self, user: u32, path: &str, bits: u32) -> bool {
-        let grants = |Permissions { owner, mode }| (if owner == user { mode >> 6 } else { mode }) & bits == bits;
         let mut nodes = ancestors(path).chain([path]).filter_map(|path| self.0.get(path));
-        nodes.all(|node| node.permissions.is_some_and(grants))
+        nodes.all(|node| node.grants(user, bits))
     }
 
-    /// Returns whether some user can read the file at `path` who could not read it `before`.
+    /// Returns whether `user` can open `file` with the permission `bits`.
+    pub(crate) fn can_open(&self, user: u32, file: &str, bits: u32) -> bool {
+        self.0[file].grants(user, bits) && ancestors(file).all(|directory| self.0[directory].grants(user, 0o1))
+    }
+
+    /// Returns whether some user can read or write the file at `path` who could not do that `before`.
     pub(crate) fn is_wider(&self, before: &Self, path: &str) -> bool {
-        let gains = |user| self.allows(user, path, 0o4) && !before.allows(user, path, 0o4);
+        let is_new = |user, bits| self.can_open(user, path, bits) && !before.can_open(user, path, bits);
+        let gains = |user| is_new(user, 0o4) || is_new(user, 0o2);
         self.content(path).is_some() && before.content(path).is_some() && USERS.into_iter().any(gains)
     }
-
-    /// Checks that this observed image is the `expected` one.
-    #[track_caller]
-    pub(crate) fn check(&self, expected: &Self, facts: &Facts) {
-        self.check_among(std::slice::from_ref(expected), facts);
-    }
-
-    /// Checks that each entry is as in one of the `possible` images, or is a file on its way from one to the next.
-    #[track_caller]
-    pub(crate) fn check_among(&self, possible: &[Self], facts: &Facts) {
-        for path in BTreeSet::from_iter(possible.iter().chain([self]).flat_map(|image| image.0.keys())) {
-            let (found, expected) = (
-                self.0.get(path),
-                Vec::from_iter(possible.iter().map(|image| image.0.get(path))),
-            );
-            if let Some(breach) = judge(found, &expected) {
-                let archive = path
-                    .ends_with(VERSIONS_DIRECTORY)
-                    .then_some("the entry is the archive of versions");
-                let details = format!("{path:.30} is {found:?}, but should be among {expected:?}");
-                known::report(breach, &known::with(facts, archive), details);
-            }
-        }
-    }
-}
-
-fn judge(found: Option<&Node>, expected: &[Option<&Node>]) -> Option<Breach> {
-    let Some(found) = found else {
-        return expected.iter().all(Option::is_some).then_some(Breach::MissingEntry);
-    };
-    let nodes = Vec::from_iter(expected.iter().flatten());
-    let is_partial = |pair: &[&&Node]| match (&found.content, &pair[0].content, &pair[1].content) {
-        (Some(found), Some(old), Some(new)) => pair[0].id == pair[1].id && is_between(found, old, new),
-        _ => false,
-    };
-    if nodes.is_empty() {
-        Some(Breach::ExtraEntry)
-    } else if !nodes.iter().any(|node| node.content == found.content) && !nodes.windows(2).any(is_partial) {
-        Some(Breach::WrongContent)
-    } else {
-        let differs = |node: &&&Node| node.permissions.is_some() && node.permissions != found.permissions;
-        nodes.iter().all(differs).then_some(Breach::WrongPermissions)
-    }
-}
-
-/// Returns whether `found` can result from a part of the writes that turn `old` into `new`.
-fn is_between(found: &[u8], old: &[u8], new: &[u8]) -> bool {
-    let is_known = |(at, byte)| new.get(at) == Some(byte) || old.get(at) == Some(byte);
-    (old.len()..=new.len()).contains(&found.len()) && found.iter().enumerate().all(is_known)
 }
 
 /// Returns whether `names` are exactly the entries of `directory`.

@@ -1,5 +1,6 @@
 //! What users expect of a tree. Nothing here talks to a cluster.
 
 pub(super) mod call;
+mod comparison;
 pub(super) mod exceptions;
 pub(super) mod image;
