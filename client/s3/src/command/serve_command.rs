@@ -22,6 +22,7 @@ use crate::command::secrets;
 use crate::http::address::Domain;
 use crate::http::server::Server;
 use crate::memory::Budget;
+use crate::objects::hashing::HashThreads;
 use crate::pipeline::dispatch::Dispatcher;
 use crate::pipeline::gatekeeper::Gatekeeper;
 use crate::pipeline::screen::Screen;
@@ -70,6 +71,7 @@ pub(crate) async fn run(common: &Common, serve: Serve, stop: BoxFuture<'_, io::R
         is_region_fixed: common.region.is_some(),
         removal,
         part_bytes_min: serve.min_part_size.0,
+        hash_threads: HashThreads::default(),
     };
 
     let expiry = Expiry {

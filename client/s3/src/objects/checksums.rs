@@ -16,7 +16,7 @@ use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 use crate::documents::xml_output::Xml;
 use crate::errors;
 use crate::http::headers::{header, is_aws_chunked, value};
-use crate::objects::hashing::Digest;
+use crate::objects::hashing::{Digest, HashThreads};
 
 const HEADER_PREFIX: &str = "x-amz-checksum-";
 
@@ -278,13 +278,13 @@ impl Verifier {
         })
     }
 
-    pub(crate) async fn update(&mut self, bytes: &Bytes) {
-        self.md5.add(bytes).await;
+    pub(crate) async fn update(&mut self, bytes: &Bytes, threads: &HashThreads) {
+        self.md5.add(bytes, threads).await;
         if let Some((_, hasher)) = &mut self.signed {
-            hasher.add(bytes).await;
+            hasher.add(bytes, threads).await;
         }
         if let Some((_, hasher)) = &mut self.hasher {
-            hasher.add(bytes).await;
+            hasher.add(bytes, threads).await;
         }
     }
 
@@ -424,7 +424,7 @@ mod tests {
 
     fn part(algorithm: Algorithm, bytes: &[u8]) -> (Digests, u64) {
         let mut verifier = Verifier::new(&HeaderMap::new(), Some(algorithm)).unwrap();
-        at_once(verifier.update(&Bytes::copy_from_slice(bytes)));
+        at_once(verifier.update(&Bytes::copy_from_slice(bytes), &HashThreads::default()));
         (at_once(verifier.finish(None)).unwrap(), bytes.len() as u64)
     }
 

@@ -2,7 +2,7 @@
 //!
 //! MD5 and SHA-256 are each about as slow as the rest of an upload, and neither can be split. So each digest has its own queue.
 
-use std::sync::LazyLock;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ring::digest;
@@ -24,9 +24,17 @@ const QUEUE_PIECES: usize = REQUEST_BYTES as usize / 2 / PIECE_BYTES;
 /// Pieces after which a digest gives its thread to the next one that waits.
 const TURN_PIECES: usize = 64;
 
-/// The threads that may hash at the same time. One upload has up to three digests.
-static THREADS: LazyLock<Semaphore> =
-    LazyLock::new(|| Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).max(3)));
+/// Limits how many threads of a gateway hash at the same time. Clones share the limit.
+#[derive(Clone)]
+pub(crate) struct HashThreads(Arc<Semaphore>);
+
+impl Default for HashThreads {
+    fn default() -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        // One upload has up to three digests.
+        Self(Arc::new(Semaphore::new(cores.max(3))))
+    }
+}
 
 /// The state of a digest.
 pub(crate) trait Hasher: Send + 'static {
@@ -69,10 +77,10 @@ impl<H: Hasher> Digest<H> {
     }
 
     /// Adds `bytes`. Waits while too many earlier bytes have not been hashed. Not cancel-safe.
-    pub(crate) async fn add(&mut self, bytes: &Bytes) {
+    pub(crate) async fn add(&mut self, bytes: &Bytes, threads: &HashThreads) {
         self.length += bytes.len() as u64;
         if let Some(hasher) = self.inline.take_if(|_| self.length > INLINE_BYTES) {
-            self.background = Some(Background::start(hasher));
+            self.background = Some(Background::start(hasher, threads.clone()));
         }
         if let Some(hasher) = &mut self.inline {
             hasher.add(bytes);
@@ -97,11 +105,11 @@ struct Background<H> {
 }
 
 impl<H: Hasher> Background<H> {
-    fn start(mut hasher: Box<H>) -> Self {
+    fn start(mut hasher: Box<H>, threads: HashThreads) -> Self {
         let (queue, mut pieces) = mpsc::channel::<Bytes>(QUEUE_PIECES);
         let task = tokio::spawn(async move {
             while let Some(first) = pieces.recv().await {
-                let thread = THREADS.acquire().await;
+                let thread = Arc::clone(&threads.0).acquire_owned().await;
                 let drain = move || {
                     let _thread = thread;
                     let waiting = std::iter::from_fn(|| pieces.try_recv().ok());
@@ -141,12 +149,12 @@ mod tests {
     async fn the_digest_does_not_depend_on_how_the_bytes_arrive() {
         let numbers = 0..3 * INLINE_BYTES as u32 / 4 + 1;
         let all = Bytes::from_iter(numbers.flat_map(u32::to_le_bytes));
-        let inline = INLINE_BYTES as usize;
+        let (inline, threads) = (INLINE_BYTES as usize, HashThreads::default());
         for length in [0, 1, inline, inline + 1, all.len()] {
             for piece_bytes in [997, PIECE_BYTES, PIECE_BYTES + 1, all.len()] {
                 let mut digest = Digest::new(Md5::new());
                 for piece in all[..length].chunks(piece_bytes) {
-                    digest.add(&all.slice_ref(piece)).await;
+                    digest.add(&all.slice_ref(piece), &threads).await;
                 }
                 assert_eq!(digest.background.is_some(), length > inline);
                 let found = digest.finish().await.unwrap().finalize();
@@ -173,7 +181,7 @@ mod tests {
         use futures_util::FutureExt as _;
         let (gate, waiting) = std::sync::mpsc::channel();
         let (background, piece) = (
-            Background::start(Box::new(Gated(waiting))),
+            Background::start(Box::new(Gated(waiting)), HashThreads::default()),
             Bytes::from(vec![0; PIECE_BYTES]),
         );
         // This completes only if the hasher has taken the first piece on another thread.

@@ -19,6 +19,7 @@ use crate::http::headers::{body_length, parameter};
 use crate::http::request::RequestState;
 use crate::objects::attributes;
 use crate::objects::checksums::{Algorithm, Checksum, Digests, Verifier};
+use crate::objects::hashing::HashThreads;
 use crate::pipeline::verified::Verified;
 
 /// The longest body. S3 takes 5 GiB in one request; nothing here needs a limit below the 5 TiB of its objects.
@@ -36,12 +37,18 @@ pub(crate) struct Payload {
     bytes_read: u64,
     crc: crc32fast::Hasher,
     verifier: Verifier,
+    threads: HashThreads,
     /// The state of the request that the bytes come from, which receives their trailer.
     request: Option<Arc<RequestState>>,
 }
 
 impl Payload {
-    fn new(length: Option<u64>, bytes: BoxStream<'static, S3Result<Bytes>>, verifier: Verifier) -> Self {
+    fn new(
+        length: Option<u64>,
+        bytes: BoxStream<'static, S3Result<Bytes>>,
+        verifier: Verifier,
+        threads: &HashThreads,
+    ) -> Self {
         Self {
             length,
             bytes_max: u64::MAX,
@@ -50,6 +57,7 @@ impl Payload {
             bytes_read: 0,
             crc: crc32fast::Hasher::new(),
             verifier,
+            threads: threads.clone(),
             request: None,
         }
     }
@@ -58,9 +66,10 @@ impl Payload {
     fn of_body(request: &Arc<Verified>, verifier: Verifier) -> S3Result<Self> {
         let confirmation = stream::once(Arc::clone(request).authorize_again()).map_ok(|()| Bytes::new());
         let bytes = request.take_body().chain(confirmation).boxed();
+        let threads = &request.gateway.hash_threads;
         Ok(Self {
             request: Some(Arc::clone(&request.state)),
-            ..Self::new(body_length(&request.headers)?, bytes, verifier)
+            ..Self::new(body_length(&request.headers)?, bytes, verifier, threads)
         })
     }
 
@@ -98,12 +107,13 @@ impl Payload {
         reader: Option<FileReader>,
         range: Range<u64>,
         required: Option<Algorithm>,
+        threads: &HashThreads,
     ) -> S3Result<Self> {
         let length = range.end - range.start;
         let bytes = reader.map(|reader| reader.stream_range(range.start, length).into_bytes_stream());
         let bytes = stream::iter(bytes).flatten().map_err(from_cluster).boxed();
         let verifier = Verifier::new(&HeaderMap::new(), required)?;
-        Ok(Self::new(Some(length), bytes, verifier))
+        Ok(Self::new(Some(length), bytes, verifier, threads))
     }
 
     /// Refuses more than `bytes_max` bytes with the error `too_long`: now if the length is known, or else when they
@@ -203,7 +213,7 @@ impl Payload {
         let bytes = self.bytes.try_next().await?;
         if let Some(bytes) = &bytes {
             self.bytes_read += bytes.len() as u64;
-            self.verifier.update(bytes).await;
+            self.verifier.update(bytes, &self.threads).await;
             self.crc.update(bytes);
         }
         match self.length {

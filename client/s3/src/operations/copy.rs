@@ -129,7 +129,8 @@ async fn try_copy(source: Source, target: &Object, request: &Verified) -> S3Resu
     let algorithm = header(headers, "x-amz-checksum-algorithm").filter(|name| !name.is_empty());
     let algorithm = algorithm.map(Algorithm::parse).transpose()?;
     let needs_checksum = algorithm.is_some() && algorithm != digests.checksum.as_ref().map(|sum| sum.algorithm);
-    let whole = Payload::of_object(source.reader, 0..attributes::length(&source.found), algorithm)?;
+    let range = 0..attributes::length(&source.found);
+    let whole = Payload::of_object(source.reader, range, algorithm, &request.gateway.hash_threads)?;
     let is_itself = source.object.path == target.path && source.object.version.is_none();
     let has_directory = target.is_directory() || source.object.is_directory();
     // An object that is rewritten from its own bytes must not replace a newer one.

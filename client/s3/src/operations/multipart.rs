@@ -123,7 +123,8 @@ pub(crate) async fn copy_part(request: &Verified) -> S3Result<HttpResponse> {
         }
     };
     let headers = source.version_headers();
-    let (part, digests) = upload.copy_part(number, source, range).await?;
+    let threads = &request.gateway.hash_threads;
+    let (part, digests) = upload.copy_part(number, source, range, threads).await?;
     let result = Xml::default()
         .etag(&digests.etag)
         .text("LastModified", attributes::xml_time(part.entry.modified_ms))

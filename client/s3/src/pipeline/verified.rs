@@ -17,6 +17,7 @@ use crate::errors::{self, from_cluster};
 use crate::http::headers::{is_true, parameters};
 use crate::http::normalize;
 use crate::http::request::{RequestBody, RequestState};
+use crate::objects::hashing::HashThreads;
 use crate::objects::versions;
 use crate::settings::SettingsCache;
 use crate::store::removal::Removal;
@@ -32,6 +33,7 @@ pub(crate) struct Gateway {
     pub(crate) is_region_fixed: bool,
     pub(crate) removal: Removal,
     pub(crate) part_bytes_min: u64,
+    pub(crate) hash_threads: HashThreads,
 }
 
 /// A request whose signature is valid, or that has none.

@@ -23,6 +23,7 @@ use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 use crate::errors::{self, from_cluster};
 use crate::objects::attributes;
 use crate::objects::checksums::{Digests, Scheme};
+use crate::objects::hashing::HashThreads;
 use crate::objects::part_sizes::{PARTS_MAX, check_part_number};
 use crate::objects::payload::Payload;
 use crate::operations::copy::Source;
@@ -142,9 +143,10 @@ impl<'a> Upload<'a> {
         number: i32,
         source: Source,
         range: Range<u64>,
+        threads: &HashThreads,
     ) -> S3Result<(Metadata, Digests)> {
         let (path, algorithm) = (self.part_path(number)?, self.scheme().map(|scheme| scheme.algorithm));
-        let bytes = || Payload::of_object(source.reader.clone(), range.clone(), algorithm);
+        let bytes = || Payload::of_object(source.reader.clone(), range.clone(), algorithm, threads);
         if self.replicas() == Some(source.found.entry.replicas) {
             let (offset, length) = (range.start, range.end - range.start);
             let mut payload = bytes()?;
