@@ -148,7 +148,12 @@ impl SnapshotReceiver {
                     format!("{} was corrupted in transit", file.name),
                 ));
             }
-            durable::sync_file(&path).map_err(disk)?;
+            if let Err(error) = durable::sync_file(&path) {
+                // The page cache may keep bytes that the disk has lost. The next transfer would find the right CRC there, and
+                // its sync would succeed without writing them.
+                std::fs::remove_file(&path).map_err(disk)?;
+                return Err(disk(error));
+            }
         }
         durable::sync_dir(&self.dir).map_err(disk)?;
         let snapshot = snapshots.adopt_received(&self.dir).map_err(disk)?;
@@ -235,6 +240,34 @@ mod tests {
         assert!(0 < again && again < rest + 3, "only the damaged file is sent again");
         let received = receiver.finish(applied.last, &snapshots).unwrap();
         assert_eq!(received.applied(), &applied);
+    }
+
+    #[gabion_simulated_kernel::test]
+    fn a_file_whose_sync_has_failed_is_sent_again() {
+        use gabion_simulated_kernel::disk::{Faults, mount, set_faults};
+
+        let dir = tempfile::tempdir().unwrap();
+        mount(dir.path(), 1 << 20);
+        let memory = Memory::new(MemoryLimits::default());
+        let snapshots = Snapshots::open(&dir.path().join("snapshots"), &memory).unwrap();
+        let mut receiver = SnapshotReceiver::new(dir.path().join("incoming"));
+        let file = SnapshotFile {
+            name: "a.sst".into(),
+            bytes: 3,
+            crc: crc32fast::hash(b"abc"),
+        };
+        let faults = Faults {
+            write_error_percent: 100,
+            ..Faults::default()
+        };
+        // The bytes stay readable after only some of the failures.
+        for _ in 0..40 {
+            assert_eq!(receiver.offer(None, vec![file.clone()]).unwrap(), [0]);
+            receiver.store(0, 0, file.crc, b"abc").unwrap();
+            set_faults(dir.path(), faults);
+            let error = receiver.finish(None, &snapshots).unwrap_err();
+            assert_eq!(error.code, ErrorCode::DiskFailed);
+        }
     }
 
     #[test]
