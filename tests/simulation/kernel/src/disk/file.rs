@@ -97,11 +97,13 @@ impl File {
             let mut bytes = vec![0; (range.end - range.start) as usize];
             bytes[..previous.len()].copy_from_slice(&previous);
             bytes.truncate(self.length.saturating_sub(range.start) as usize);
-            let page_bytes = PAGE_BYTES as usize;
-            for (offset, page) in range.step_by(page_bytes).zip(bytes.chunks(page_bytes)) {
+            let (mut offset, mut rest) = (range.start, bytes.as_slice());
+            while !rest.is_empty() {
+                let (page, later) = rest.split_at(rest.len().min((PAGE_BYTES - offset % PAGE_BYTES) as usize));
                 if is_lost() {
                     content.write_all_at(page, offset)?;
                 }
+                (offset, rest) = (offset + page.len() as u64, later);
             }
         }
         Ok(())

@@ -82,6 +82,16 @@ fn a_sync_covers_only_earlier_writes() {
 }
 
 #[crate::test]
+fn a_short_overwrite_can_tear_at_the_end_of_a_page() {
+    let padding = ".".repeat(file::PAGE_BYTES as usize - 1);
+    let outcomes = ["ab", "Ab", "aB", "AB"].map(|end| format!("f={padding}{end}"));
+    assert_outcomes(&outcomes.each_ref().map(String::as_str), |dir| {
+        let file = store(&dir.join("f"), &format!("{padding}ab"));
+        file.write_all_at(b"AB", padding.len() as u64).unwrap();
+    });
+}
+
+#[crate::test]
 fn a_sync_covers_only_earlier_names() {
     assert_outcomes(&["early()", "early() late()"], |dir| {
         fs::create_dir(dir.join("early")).unwrap();
