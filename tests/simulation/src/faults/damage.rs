@@ -123,18 +123,29 @@ pub(crate) async fn damage_master(master: Host) {
     });
 }
 
+fn files_below(dir: &Path) -> Vec<PathBuf> {
+    kernel::outside(|| {
+        let entries = WalkDir::new(dir).sort_by_file_name().into_iter().flatten();
+        let paths = entries.map(walkdir::DirEntry::into_path);
+        paths.filter(|path| path.is_file()).collect()
+    })
+}
+
+/// Flips a bit in the first copy of `content` that `server` has stored below `dir`.
+pub(crate) fn flip_bit_in(server: Host, dir: &Path, content: &[u8]) {
+    let found = files_below(dir).into_iter().find_map(|path| {
+        let bytes = kernel::outside(|| std::fs::read(&path)).expect("the file is readable");
+        Some((path, bytes.windows(content.len()).position(|part| part == content)?))
+    });
+    let (path, start) = found.expect("the server has stored the content");
+    flip_bit(server, &path, (start + fastrand::usize(..content.len())) as u64);
+}
+
 /// Flips a bit of the data in one of the `parts` of `dir`.
 fn flip_stored_bit(server: Host, dir: &Path, parts: &[&str]) {
-    let entries = WalkDir::new(dir.join(super::choose(parts))).sort_by_file_name();
-    let mut files: Vec<PathBuf> = kernel::outside(|| {
-        entries
-            .into_iter()
-            .flatten()
-            .map(walkdir::DirEntry::into_path)
-            .collect()
-    });
+    let mut files = files_below(&dir.join(super::choose(parts)));
     // RocksDB never reads the options that it has recorded.
-    files.retain(|path| path.is_file() && !path.to_string_lossy().contains("OPTIONS"));
+    files.retain(|path| !path.to_string_lossy().contains("OPTIONS"));
     fastrand::shuffle(&mut files);
     // Tables and write-ahead logs hold most of the data, but are few among many small files.
     if fastrand::bool() {
