@@ -234,6 +234,26 @@ impl Entry {
         &self.bytes
     }
 
+    /// Returns whether any block of the entry except the first begins with the magic of a header.
+    pub(super) fn imitates_header(&self, rows: &[u8]) -> bool {
+        let parts = Vec::from_iter(self.bytes.iter().map(|part| &part[..]).chain([rows]));
+        let mut next_block = BLOCK_BYTES as usize - HEADER_BYTES;
+        for (index, part) in parts.iter().enumerate() {
+            while next_block < part.len() {
+                // The magic may be spread over several chunks.
+                let rest = part[next_block..]
+                    .iter()
+                    .chain(parts[index + 1..].iter().copied().flatten());
+                if rest.take(MAGIC.len()).eq(&MAGIC) {
+                    return true;
+                }
+                next_block += BLOCK_BYTES as usize;
+            }
+            next_block -= part.len();
+        }
+        false
+    }
+
     /// Returns the parts before and after the chunks' bytes, with `rows`; `None` if the entry is longer than a segment can be.
     pub(super) fn frame(&self, rows: &[u8]) -> Option<Framed> {
         let header = Header {

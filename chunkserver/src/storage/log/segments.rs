@@ -1,6 +1,6 @@
 //! The segment files of a log, and how many bytes of each are live.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::IoSliceMut;
 use std::os::unix::fs::FileExt as _;
@@ -49,6 +49,10 @@ struct Files {
     open: BTreeMap<u32, Arc<File>>,
     /// The segment that is written to.
     last: u32,
+    /// The full segments that may be recycled once they are no longer needed.
+    recyclable: BTreeSet<u32>,
+    /// The segments after the last one that were recycled, so all their blocks have been written.
+    recycled: BTreeSet<u32>,
 }
 
 /// Size and live bytes of one segment.
@@ -144,7 +148,7 @@ impl Log {
             // Until a `Tail` is opened, no segment counts as created in advance.
             last: segments.last_key_value().map_or(0, |(number, _)| *number),
             segments,
-            open: BTreeMap::new(),
+            ..Files::default()
         };
         Ok(log)
     }
@@ -178,7 +182,7 @@ impl Log {
     }
 
     fn make_locked(&self, number: u32) -> Result<(), DiskError> {
-        if self.files.lock().segments.contains_key(&number) {
+        if self.exists(number) {
             return Ok(());
         }
         let path = self.path(number);
@@ -210,7 +214,7 @@ impl Log {
     /// Opens the segment `number` for the [`super::Tail`] and returns its file and the offset from which on it takes no further
     /// entry. With `make`, a missing segment is created.
     pub(super) fn to_write(&self, number: u32, make: bool) -> Result<(Arc<File>, u64), DiskError> {
-        // From here on it is the last one, and `remove_next` must not remove it.
+        // From here on it is the last one, and `remove_spares` must not remove it.
         let _one_at_a_time = self.making.lock();
         if make {
             self.make_locked(number)?;
@@ -227,10 +231,25 @@ impl Log {
     }
 
     /// Records that the last entry of the segment `number` ends at `end`.
-    pub(super) fn filled(&self, number: u32, end: u64) {
-        if let Some(segment) = self.files.lock().segments.get_mut(&number) {
+    pub(super) fn filled(&self, number: u32, end: u64, is_recyclable: bool) {
+        let mut files = self.files.lock();
+        if let Some(segment) = files.segments.get_mut(&number) {
             segment.size = segment.size.max(end);
         }
+        if is_recyclable && end >= self.segment_bytes {
+            files.recyclable.insert(number);
+        }
+    }
+
+    /// Returns whether the segment `number`, which the tail has just reached, is a recycled one.
+    pub(super) fn take_recycled(&self, number: u32) -> bool {
+        self.files.lock().recycled.remove(&number)
+    }
+
+    /// Returns whether the segment `number` still exists. A reader must check this after it has read, because the file may have
+    /// been recycled and overwritten meanwhile.
+    fn exists(&self, number: u32) -> bool {
+        self.files.lock().segments.contains_key(&number)
     }
 
     /// Returns the file of the segment `number`; `None` if there is no such segment.
@@ -272,6 +291,9 @@ impl Log {
         };
         let mut bytes = vec![0; spot.length as usize];
         let read = file.read_exact_at(&mut bytes, u64::from(spot.offset));
+        if !self.exists(spot.segment) {
+            return Ok(None);
+        }
         read.map_err(|e| DiskError::io("read", &self.path(spot.segment), e))?;
         Ok(Some(Bytes::from(bytes)))
     }
@@ -282,7 +304,7 @@ impl Log {
         let mut bytes = vec![0; spot.length as usize];
         let into = &mut [IoSliceMut::new(&mut bytes)];
         let read = rustix::io::preadv2(&file, into, u64::from(spot.offset), ReadWriteFlags::NOWAIT);
-        matches!(read, Ok(read) if read == bytes.len()).then(|| Bytes::from(bytes))
+        (read == Ok(bytes.len()) && self.exists(spot.segment)).then(|| Bytes::from(bytes))
     }
 
     /// Asks the kernel to drop the log from its page cache, so that it is read from the disk again.
@@ -308,10 +330,11 @@ impl Log {
         }
     }
 
-    /// Returns the bytes of garbage in the segments that are full.
+    /// Returns the bytes of garbage in the segments that are full, and of the spare segments that a full disk gives up.
     pub(crate) fn garbage(&self) -> u64 {
         let last = self.files.lock().last;
-        self.held(last).iter().map(SegmentUsage::garbage).sum()
+        let spares = self.from(last + 2).len() as u64 * self.segment_bytes;
+        spares + self.held(last).iter().map(SegmentUsage::garbage).sum::<u64>()
     }
 
     /// Returns the usage of the segments before `number`.
@@ -320,35 +343,76 @@ impl Log {
         files.segments.range(..number).map(|(_, usage)| *usage).collect()
     }
 
-    /// Removes the segment `number`, which must not be needed. Readers that have it open can finish.
+    /// Retires the segment `number`, which must not be needed. It becomes a spare segment if it can be recycled and there are
+    /// fewer than `spares_max`. Otherwise it is removed.
     ///
     /// # Errors
-    /// [`DiskError`] if the file cannot be removed.
-    pub(crate) fn remove(&self, number: u32) -> Result<(), DiskError> {
+    /// [`DiskError`] if the file cannot be renamed or removed.
+    pub(crate) fn retire(&self, number: u32, spares_max: u32) -> Result<(), DiskError> {
         let _one_at_a_time = self.making.lock();
-        self.remove_locked(number)
+        let spare = {
+            let files = self.files.lock();
+            let vacant = (files.last + 1..=files.last + spares_max).find(|next| !files.segments.contains_key(next));
+            vacant.filter(|_| files.recyclable.contains(&number))
+        };
+        match spare {
+            Some(spare) => self.recycle_locked(number, spare),
+            None => self.remove_locked(number),
+        }
+    }
+
+    fn recycle_locked(&self, number: u32, spare: u32) -> Result<(), DiskError> {
+        self.forget(number);
+        let path = self.path(number);
+        let renamed = File::options().write(true).open(&path).and_then(|file| {
+            // The writer vouches only for the blocks up to here.
+            file.set_len(self.segment_bytes)?;
+            file.sync_data()?;
+            // Cached pages would only displace useful ones, because they are overwritten as a whole.
+            drop_cache(&file);
+            std::fs::rename(&path, self.path(spare))
+        });
+        if let Err(error) = renamed {
+            tracing::warn!(path = %path.display(), %error, "cannot recycle a log segment; removing it");
+            return self.remove_locked(number);
+        }
+        // A start would not find the new entries if a power cut brought the old name back.
+        sync_dir(&self.dir)?;
+        let mut files = self.files.lock();
+        files
+            .segments
+            .insert(spare, SegmentUsage::empty(spare, self.segment_bytes));
+        files.recycled.insert(spare);
+        Ok(())
     }
 
     fn remove_locked(&self, number: u32) -> Result<(), DiskError> {
-        {
-            let files = &mut *self.files.lock();
-            files.open.remove(&number);
-            files.segments.remove(&number);
-        }
-        self.handles.close_unused();
+        self.forget(number);
         let path = self.path(number);
         std::fs::remove_file(&path).map_err(|e| DiskError::io("remove", &path, e))
     }
 
-    /// Removes the segments that were created in advance, which frees their blocks.
+    /// Hides the segment `number` from readers.
+    fn forget(&self, number: u32) {
+        {
+            let files = &mut *self.files.lock();
+            files.open.remove(&number);
+            files.segments.remove(&number);
+            files.recyclable.remove(&number);
+            files.recycled.remove(&number);
+        }
+        self.handles.close_unused();
+    }
+
+    /// Removes the segments that the tail has not reached yet, except for the first `kept` ones.
     ///
     /// # Errors
     /// [`DiskError`] if a file cannot be removed.
-    pub(crate) fn remove_next(&self) -> Result<(), DiskError> {
+    pub(crate) fn remove_spares(&self, kept: u32) -> Result<(), DiskError> {
         let _one_at_a_time = self.making.lock();
         let last = self.files.lock().last;
-        let next = self.from(last + 1);
-        next.into_iter().try_for_each(|number| self.remove_locked(number))
+        let spares = self.from(last + 1 + kept);
+        spares.into_iter().try_for_each(|number| self.remove_locked(number))
     }
 }
 

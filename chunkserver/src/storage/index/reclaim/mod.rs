@@ -1,10 +1,10 @@
-//! Log garbage collection: it frees the space of removed small chunks. Segments of the log that are not needed are removed, and
-//! those with few live bytes are emptied first.
+//! Log garbage collection: it frees the space of removed small chunks. Segments of the log that are not needed are recycled or
+//! removed, and those with few live bytes are emptied first.
 //!
 //! A segment is needed by the chunks whose bytes are in it, and by every start until RocksDB has flushed the rows of its entries.
 //! Most garbage is in segments that hold nothing else, because what is written together is often removed together. From the
-//! others the live bytes are moved to the end of the log once a third of the whole log is garbage. So a freed byte costs at most
-//! two that are written again; more on a disk whose free space is smaller than that garbage. Known garbage is reported to the
+//! others the live bytes are moved to the end of the log once half of the whole log is garbage. So a freed byte costs at most
+//! one that is written again; more on a disk whose free space is smaller than that garbage. Known garbage is reported to the
 //! masters as free space: otherwise they would move chunks away in vain.
 //!
 //! Invariants: a segment is removed only when no chunk's bytes are in it and no start would read it; bytes are moved by the one
@@ -30,6 +30,10 @@ use crate::storage::log::{BlobLocation, SegmentUsage};
 
 /// RocksDB is flushed after so many segments were filled: a start replays no more than these.
 const SEGMENTS_TO_REPLAY: u32 = 4;
+/// Most segments that one round empties. More could not all be recycled, and their successors would need zeros.
+const EMPTIED_MAX: usize = 4;
+/// Most segments that wait for their reuse: those that a flush of RocksDB and a round can free together.
+const SPARES_MAX: u64 = SEGMENTS_TO_REPLAY as u64 + EMPTIED_MAX as u64;
 /// Most bytes that one round moves before the segments are selected anew.
 const MOVED_MAX: u64 = 128 << 20;
 /// Most bytes and chunks moved with one sync: other commits wait for it.
@@ -106,10 +110,10 @@ fn select_segments(held: &[SegmentUsage], free: u64, least: u64, is_full: bool) 
     let total: u64 = held.iter().map(|held| held.size).sum();
     let garbage: u64 = held.iter().map(SegmentUsage::garbage).sum();
     let is_crowded = is_full || garbage >= free;
-    if garbage < least || !(garbage >= total / 3 || is_crowded) {
+    if garbage < least || !(garbage >= total / 2 || is_crowded) {
         return BTreeSet::new();
     }
-    let is_worth_it = |held: &&SegmentUsage| is_crowded && held.garbage() > 0 || held.garbage() >= held.size / 3;
+    let is_worth_it = |held: &&SegmentUsage| is_crowded && held.garbage() > 0 || held.garbage() >= held.size / 2;
     let mut worth: Vec<_> = held.iter().filter(is_worth_it).collect();
     // Those with the largest fraction of garbage come first.
     worth.sort_by(|a, b| (b.garbage() * a.size).cmp(&(a.garbage() * b.size)));
@@ -119,7 +123,7 @@ fn select_segments(held: &[SegmentUsage], free: u64, least: u64, is_full: bool) 
         room = room.saturating_sub(held.live);
         fits
     });
-    fits.map(|held| held.segment).collect()
+    fits.take(EMPTIED_MAX).map(|held| held.segment).collect()
 }
 
 /// The thread that frees the space of one disk's log.
@@ -182,6 +186,9 @@ impl Cleaner {
             self.stuck.extend(left.filter(|segment| chosen.contains(segment)));
             tracing::info!(dir = %self.shared.dir.display(), bytes, removed, "reclaimed log segments");
         }
+        if room_wanted {
+            self.shared.log.remove_spares(1)?;
+        }
         Ok(())
     }
 
@@ -193,10 +200,6 @@ impl Cleaner {
             return Ok(());
         }
         let last = self.written()?;
-        if self.free() / 16 > self.shared.log.segment_bytes() {
-            // In advance, so that no commit waits for it.
-            self.shared.log.make_segment(last + 1)?;
-        }
         let held = self.shared.log.held(last);
         let wins_room = held.iter().any(|held| held.live == 0 && held.segment >= self.flushed);
         if (room_wanted && wins_room) || last >= self.flushed + SEGMENTS_TO_REPLAY {
@@ -207,7 +210,17 @@ impl Cleaner {
             }
             self.remove_dead()?;
         }
+        if self.free() / 16 > self.shared.log.segment_bytes() {
+            // In advance, so that no commit waits for it. This comes last, because a recycled segment is better.
+            self.shared.log.make_segment(last + 1)?;
+        }
         Ok(())
+    }
+
+    /// Returns how many segments may wait for their reuse. They take only a small part of the free space.
+    fn spares_max(&self) -> u32 {
+        let affordable = self.free() / 8 / self.shared.log.segment_bytes();
+        affordable.min(SPARES_MAX) as u32
     }
 
     /// Returns the free bytes of the disk; 0 if that is unknown.
@@ -231,7 +244,7 @@ impl Cleaner {
         let rows = self.shared.rows()?;
         let room = room_to_flush(rows.db());
         if self.free() < room {
-            self.shared.log.remove_next()?;
+            self.shared.log.remove_spares(0)?;
         }
         // On a full disk RocksDB would refuse all later writes.
         if self.free() < room && !(wins_room && self.kept.release() && self.free() >= room) {
@@ -246,11 +259,11 @@ impl Cleaner {
         Ok(())
     }
 
-    /// Removes the segments that are not needed and returns how many there were.
+    /// Recycles or removes the segments that are not needed and returns how many there were.
     fn remove_dead(&self) -> Result<usize, DiskError> {
         let held = self.shared.log.held(self.flushed);
         let dead = held.iter().filter(|held| held.live == 0);
-        dead.map(|held| self.shared.log.remove(held.segment))
+        dead.map(|held| self.shared.log.retire(held.segment, self.spares_max()))
             .try_fold(0, |count, removed| removed.map(|()| count + 1))
     }
 

@@ -30,14 +30,14 @@ fn a_full_disk_is_cleaned_of_garbage_that_would_otherwise_stay() {
 fn little_garbage_is_left_and_much_is_taken_where_it_costs_least() {
     assert_eq!(chosen(&[], 100 * GIB), [0; 0]);
     assert_eq!(chosen(&[64, 64, 32, 48], 100 * GIB), [0; 0], "less than a segment");
-    assert_eq!(chosen(&[64, 64, 64, 64, 0], 100 * GIB), [0; 0], "less than a third");
-    assert_eq!(chosen(&[64, 60, 10, 12, 40], 100 * GIB), [3, 4, 5]);
-    // Each of these gives back a segment for less than 64 MiB that are moved: two of them at a time.
-    assert_eq!(chosen(&[40, 42, 41, 42, 42, 40], 100 * GIB), [1, 3, 6]);
+    assert_eq!(chosen(&[64, 64, 64, 0, 0], 100 * GIB), [0; 0], "less than half");
+    assert_eq!(chosen(&[64, 40, 10, 12, 30], 100 * GIB), [3, 4, 5]);
+    // One round moves at most 128 MiB.
+    assert_eq!(chosen(&[30, 32, 31, 32, 31, 30], 100 * GIB), [1, 3, 5, 6]);
     assert_eq!(
-        chosen(&[43, 43, 43, 43, 0], 100 * GIB),
+        chosen(&[33, 33, 33, 33, 0], 100 * GIB),
         [5],
-        "moving two thirds for one is too dear"
+        "the others would cost more than they free"
     );
 }
 

@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::super::{BlobLocation, Tail};
+use super::super::{BlobLocation, Entry, Tail};
 use super::*;
 
 /// A log of small segments: four entries of [`blob`] fill one.
@@ -86,7 +86,7 @@ fn entries_come_back_in_order_from_any_place() {
     assert_eq!(replayed(dir.path(), first).unwrap().0, all_rows(1..13));
     assert_eq!(log.read(spots[0]).unwrap(), Some(blob(9)));
     assert_eq!(log.read_cached(spots[3]), Some(blob(12)));
-    log.remove(1).unwrap();
+    log.retire(1, 0).unwrap();
     assert_eq!(replayed(dir.path(), places[5]).unwrap().0, all_rows(6..13));
     let error = replayed(dir.path(), first).unwrap_err();
     assert!(
@@ -202,7 +202,7 @@ fn what_a_start_finds_is_not_there_for_later() {
     let dir = tempfile::tempdir().unwrap();
     let (log, first) = made(dir.path());
     append(&mut Tail::new(log, first).unwrap(), 1..9);
-    Log::open(dir.path()).unwrap().remove_next().unwrap();
+    Log::open(dir.path()).unwrap().remove_spares(0).unwrap();
     assert_eq!(replayed(dir.path(), first).unwrap().0, all_rows(1..9));
 }
 
@@ -230,10 +230,10 @@ fn a_segment_goes_alone() {
     let spots = append(&mut tail, 1..9);
     let second = tail.at();
     log.make_segment(3).unwrap();
-    log.remove_next().unwrap();
+    log.remove_spares(0).unwrap();
     assert!(!log.path(3).exists());
     assert_eq!(replayed(dir.path(), first).unwrap(), (all_rows(1..9), second));
-    log.remove(1).unwrap();
+    log.retire(1, 0).unwrap();
     assert!(!log.path(1).exists());
     assert_eq!((log.read(spots[0]).unwrap(), log.read_cached(spots[0])), (None, None));
     assert_eq!(log.read(spots[7]).unwrap(), Some(blob(8)));
@@ -265,5 +265,51 @@ fn a_segment_from_a_killed_process_survives_a_later_power_cut() {
         append(&mut Tail::new(log, end).unwrap(), 1..7);
         gabion_simulated_kernel::disk::move_to_copy(dir.path(), after_cut.path(), true);
         assert_eq!(replayed(after_cut.path(), first).unwrap().0, all_rows(1..7));
+    }
+}
+
+#[test]
+fn a_recycled_segment_replays_only_its_new_entries() {
+    let dir = tempfile::tempdir().unwrap();
+    let (log, first) = made(dir.path());
+    let mut tail = Tail::new(Arc::clone(&log), first).unwrap();
+    let spots = append(&mut tail, 1..6);
+    let (from, old) = (tail.at(), std::fs::read(log.path(1)).unwrap());
+    log.retire(1, 1).unwrap();
+    assert!(std::fs::read(log.path(3)).unwrap() == old[..64 << 10]);
+    assert_eq!(log.read(spots[0]).unwrap(), None);
+    // All entries have the same length, so an old one begins exactly where the log ends.
+    for number in 6..13 {
+        assert_eq!(replayed(dir.path(), from).unwrap(), (all_rows(6..number), tail.at()));
+        append(&mut tail, number..number + 1);
+    }
+}
+
+/// The data has everything right, even the secret id of the log, to pass for an entry after its segment has become the third.
+#[test]
+fn data_that_imitates_a_future_entry_is_never_replayed() {
+    for split in 0..5 {
+        let dir = tempfile::tempdir().unwrap();
+        let (log, first) = made(dir.path());
+        let future = Position {
+            number: 9,
+            segment: 3,
+            offset: 5 * BLOCK_BYTES,
+            ..first
+        };
+        let imitation = Entry::new(future).frame(b"imitated rows").unwrap();
+        let padding = vec![1; future.offset as usize - imitation.head.len()];
+        let mut data = Bytes::from([&padding[..], &imitation.head, &imitation.rows].concat());
+        let mut tail = Tail::new(Arc::clone(&log), first).unwrap();
+        let mut entry = tail.begin().unwrap();
+        entry.push(data.split_to(padding.len() + split));
+        entry.push(data);
+        tail.append(&entry, &rows(1)).unwrap();
+        append(&mut tail, 2..5);
+        let from = tail.at();
+        log.retire(1, 1).unwrap();
+        append(&mut tail, 5..9);
+        assert_eq!(tail.at(), future);
+        assert_eq!(replayed(dir.path(), from).unwrap(), (all_rows(5..9), future));
     }
 }
