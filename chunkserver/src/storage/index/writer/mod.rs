@@ -5,6 +5,8 @@
 //! of chunks are moved only if they were neither changed nor removed meanwhile, which is certain here because no other thread
 //! writes.
 
+mod batches;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,11 +29,9 @@ use crate::storage::disks::space::Space;
 use crate::storage::error::{DiskError, is_resource_error_text};
 use crate::storage::log::{BlobLocation, Entry, Position, Tail};
 use crate::storage::start::parallel::ProgressCounter;
+use batches::Batches;
+pub(super) use batches::QUEUE_MAX;
 
-/// Most changes queued for the writer; senders of further ones wait.
-pub(super) const QUEUE_MAX: usize = 1024;
-/// Most bytes of chunks in one entry: bounds the memory of a burst and the wait of its first change.
-const ENTRY_BYTES_MAX: usize = 8 << 20;
 /// Time between two attempts to open the index again after the disk was full, if free space alone does not show when (with a
 /// quota, for example).
 const REOPEN_AGAIN: Duration = Duration::from_secs(5);
@@ -142,27 +142,16 @@ impl Writer {
         }
     }
 
-    /// Commits requests until all senders are gone. Those that wait are committed together, up to [`ENTRY_BYTES_MAX`].
-    pub(in crate::storage) fn run(mut self, mut waiting: mpsc::Receiver<CommitRequest>) {
-        let mut next = waiting.blocking_recv();
-        while let Some(first) = next.take() {
-            let (mut bytes, alone) = (first.blob_len(), first.reads_rows());
-            let mut together = vec![first];
-            while !alone && bytes < ENTRY_BYTES_MAX && together.len() < QUEUE_MAX {
-                let Ok(queued) = waiting.try_recv() else { break };
-                if queued.reads_rows() {
-                    next = Some(queued);
-                    break;
-                }
-                bytes += queued.blob_len();
-                together.push(queued);
-            }
+    /// Commits batches of requests until all senders are gone.
+    pub(in crate::storage) fn run(mut self, waiting: mpsc::Receiver<CommitRequest>) {
+        let (mut batches, mut queued) = (Batches::new(waiting), 0);
+        while let Some(together) = batches.next(queued, self.tail.as_ref().and_then(Tail::slow_sync_time)) {
             let result = self.write(&together);
-            for queued in together {
+            queued = batches.queued();
+            for request in together {
                 // The caller may have stopped waiting.
-                drop(queued.done.send(result.clone()));
+                drop(request.done.send(result.clone()));
             }
-            next = next.or_else(|| waiting.blocking_recv());
         }
     }
 
