@@ -43,8 +43,8 @@ async fn what_is_written_down_a_chain_is_on_every_server() {
         assert_eq!(write_chunk(&head, cluster.spec(counter), &bytes).await, sealed(&bytes));
         for (n, node) in cluster.nodes.iter().enumerate() {
             assert_eq!(
-                std::fs::read(data_file(&node.dir, counter)).unwrap(),
-                bytes,
+                std::fs::read(data_file(&node.dir, counter)).ok(),
+                (len >= MIB).then(|| bytes.to_vec()),
                 "on disk before the answer"
             );
             let connection = cluster.connect(n).await;

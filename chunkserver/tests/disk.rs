@@ -5,25 +5,26 @@ use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
 use crate::common::*;
-use gabion_chunkserver::storage::{DiskError, NewChunk, Packet, Store};
+use gabion_chunkserver::storage::{Data, DiskError, NewChunk, Packet, Store};
 use gabion_protocol::checksum::{block_crcs, crc};
 use gabion_protocol::messages::data::ReplicaCheck;
 use gabion_protocol::{Epoch, Generation, MasterId, ReplicaNumber, ServerId};
 
-const LENGTHS: [usize; 9] = [
+const LENGTHS: [usize; 10] = [
     1,
     511,
     4096,
     65_535,
     65_536,
     65_537,
+    (1 << 20) - 1,
     1 << 20,
     (1 << 20) + 1,
     (3 << 20) + 70_001,
 ];
 
 #[tokio::test]
-async fn what_is_sealed_is_read_back_and_lies_in_its_file() {
+async fn what_is_sealed_is_read_back_and_has_a_file_if_it_is_large() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     for (n, len) in LENGTHS.into_iter().enumerate() {
@@ -31,8 +32,8 @@ async fn what_is_sealed_is_read_back_and_lies_in_its_file() {
         write(&store, new, &bytes).await.unwrap();
         assert_eq!(read(&store, new).await.unwrap(), bytes);
         assert_eq!(
-            std::fs::read(data_file(dir.path(), n as u64)).unwrap(),
-            bytes,
+            std::fs::read(data_file(dir.path(), n as u64)).ok(),
+            (len >= 1 << 20).then(|| bytes.to_vec()),
             "exactly the file's bytes"
         );
         let verdict = store.verify(new.chunk, new.replica).await.unwrap();
@@ -85,7 +86,7 @@ async fn writes_are_fenced_by_generation_replica_and_seal() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let new = new_chunk(1);
-    let open_chunk = store.open_write(new).await.unwrap();
+    let open_chunk = begin_file(&store, new).await;
     assert!(matches!(store.open_write(new).await, Err(DiskError::InUse { .. })));
     assert!(matches!(read(&store, new).await, Err(DiskError::Unsealed { .. })));
     drop(open_chunk);
@@ -120,11 +121,33 @@ async fn an_open_chunk_is_written_again_from_scratch() {
 }
 
 #[gabion_simulated_kernel::test]
+async fn a_stream_of_short_packets_stays_in_memory_until_it_needs_a_file() {
+    const BLOCK: usize = 64 << 10;
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    for blocks in [15, 20] {
+        let (new, bytes) = (new_chunk(blocks), content(blocks, blocks as usize * BLOCK));
+        let (mut stream, mut writes) = (store.open_write(new).await.unwrap(), Vec::new());
+        for part in bytes.chunks(BLOCK).map(|part| bytes.slice_ref(part)) {
+            let offset = stream.length();
+            stream.append(&Packet::computed(offset, part.clone())).unwrap();
+            writes.push(stream.write(offset, vec![part]));
+        }
+        futures_util::future::try_join_all(writes).await.unwrap();
+        assert_eq!(data_file(dir.path(), blocks).exists(), blocks == 20);
+        stream.seal(bytes.len() as u64, crc(&bytes)).await.unwrap();
+        assert!(read(&store, new).await.unwrap() == bytes);
+    }
+    let third = store.read(chunk(15), new_chunk(15).replica, 2 * BLOCK as u64, 1).await;
+    assert!(matches!(third.unwrap().data, Data::Bytes(bytes) if bytes == content(15, 3 * BLOCK)[2 * BLOCK..]));
+}
+
+#[gabion_simulated_kernel::test]
 async fn a_seal_that_does_not_fit_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let new = new_chunk(1);
-    let chunk = store.open_write(new).await.unwrap();
+    let chunk = begin_file(&store, new).await;
     assert!(matches!(chunk.seal(1, 0).await, Err(DiskError::Mismatch { .. })));
     assert!(matches!(read(&store, new).await, Err(DiskError::Unsealed { .. })));
 }
@@ -134,7 +157,7 @@ async fn a_dropped_replica_is_not_written_again() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let (large, small, late) = (new_chunk(1), new_chunk(2), new_chunk(3));
-    write(&store, large, &content(1, 300_000)).await.unwrap();
+    write(&store, large, &content(1, FILE_LEN)).await.unwrap();
     put_small(&store, small, &content(2, 3000)).await.unwrap();
     // The last one was never here: its writer comes after the order.
     let orders = [large, small, late].map(|new| (new.chunk, new.replica));
@@ -148,7 +171,7 @@ async fn a_dropped_replica_is_not_written_again() {
         replica: ReplicaNumber(77),
         ..late
     };
-    write(&store, another, &content(3, 300_000)).await.unwrap();
+    write(&store, another, &content(3, FILE_LEN)).await.unwrap();
     assert_eq!(store.load().chunks, 1);
 }
 
@@ -173,7 +196,7 @@ async fn drops_name_their_replica_and_leave_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let (large, small) = (new_chunk(1), new_chunk(2));
-    write(&store, large, &content(1, 300_000)).await.unwrap();
+    write(&store, large, &content(1, FILE_LEN)).await.unwrap();
     put_small(&store, small, &content(2, 3000)).await.unwrap();
     let wrong_replica = (large.chunk, ReplicaNumber(9));
     let never_here = (chunk(99), ReplicaNumber(3));
@@ -192,7 +215,7 @@ async fn drops_name_their_replica_and_leave_nothing() {
         assert!(matches!(read(&store, new).await, Err(DiskError::Missing { .. })));
     }
     assert_eq!(store.load().chunks, 0);
-    let writing = store.open_write(new_chunk(3)).await.unwrap();
+    let writing = begin_file(&store, new_chunk(3)).await;
     let order = [(chunk(3), new_chunk(3).replica)];
     assert!(
         store.drop_replicas(&order).await.is_empty(),
@@ -237,7 +260,7 @@ async fn a_lost_identity_or_index_is_not_an_empty_disk() {
     for lost in ["disk.id", "index"] {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());
-        write(&store, new_chunk(1), &content(1, 300_000)).await.unwrap();
+        write(&store, new_chunk(1), &content(1, FILE_LEN)).await.unwrap();
         store.close().await;
         drop(store);
         let path = dir.path().join(lost);
@@ -288,7 +311,7 @@ async fn a_flipped_bit_in_a_data_file_is_found_and_the_replica_set_aside() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let new = new_chunk(1);
-    write(&store, new, &content(1, 1_000_000)).await.unwrap();
+    write(&store, new, &content(1, FILE_LEN)).await.unwrap();
     flip(&data_file(dir.path(), 1), 700_000);
     assert!(read(&store, new).await.is_err(), "the reader sees it");
     let verdict = store.verify(new.chunk, new.replica).await.unwrap();
@@ -319,7 +342,7 @@ async fn a_cut_or_lost_file_is_damage_not_absence() {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());
         let new = new_chunk(1);
-        write(&store, new, &content(1, 1_000_000)).await.unwrap();
+        write(&store, new, &content(1, FILE_LEN)).await.unwrap();
         store.close().await;
         drop(store);
         let path = data_file(dir.path(), 1);
@@ -355,7 +378,7 @@ async fn filled(dir: &Path) -> (Store, Vec<(u64, usize)>) {
     let store = open(dir);
     let mut held = Vec::new();
     for n in 0..12 {
-        let len = if n % 3 == 0 { 300_000 } else { 9_000 };
+        let len = if n % 3 == 0 { FILE_LEN } else { 9_000 };
         if n % 3 == 0 {
             write(&store, new_chunk(n), &content(n, len)).await.unwrap();
         } else {

@@ -7,10 +7,10 @@ use gabion_chunkserver::storage::DiskError;
 
 async fn stopped(dir: &std::path::Path) {
     let store = open(dir);
-    write(&store, new_chunk(1), &content(1, 300_000)).await.unwrap();
-    write(&store, new_chunk(2), &content(2, 200_000)).await.unwrap();
+    write(&store, new_chunk(1), &content(1, 1_300_000)).await.unwrap();
+    write(&store, new_chunk(2), &content(2, 1_200_000)).await.unwrap();
     put_small(&store, new_chunk(3), &content(3, 50_000)).await.unwrap();
-    drop(store.open_write(new_chunk(4)).await.unwrap());
+    drop(begin_file(&store, new_chunk(4)).await);
     assert!(
         matches!(verify(dir), Err(DiskError::Locked { .. })),
         "a running server's directory is not checked"
@@ -41,7 +41,7 @@ async fn a_clean_directory_is_clean_and_each_damage_has_its_name() {
     );
     stopped(dir.path()).await;
     let report = verify(dir.path()).unwrap();
-    assert_eq!((report.sealed, report.open, report.bytes_good), (3, 1, 550_000));
+    assert_eq!((report.sealed, report.open, report.bytes_good), (3, 1, 2_550_000));
     assert_eq!(report.findings, []);
 
     overwrite(&data_file(dir.path(), 1), 70_000);

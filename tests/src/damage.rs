@@ -61,6 +61,19 @@ pub fn log_files(dir: &Path) -> Vec<(PathBuf, u64)> {
     files(&dir.join("log"), |_| true)
 }
 
+/// Flips a bit at `offset` of the chunk that has this `content`, in the log of the disk in `dir`.
+///
+/// # Panics
+/// If the log has no such chunk.
+pub fn flip_logged_bit(dir: &Path, content: &[u8], offset: u64) {
+    let found = log_files(dir).into_iter().find_map(|(path, _)| {
+        let log = std::fs::read(&path).expect("the log can be read");
+        Some((log.windows(content.len()).position(|part| part == content)?, path))
+    });
+    let (start, path) = found.expect("the log has the chunk");
+    flip_bit(&path, start as u64 + offset);
+}
+
 /// Bytes of all files below `dir`.
 #[must_use]
 pub fn bytes_below(dir: &Path) -> u64 {

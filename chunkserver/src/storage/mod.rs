@@ -14,9 +14,9 @@
 //!
 //! Order of writes, so that a crash between any two leaves an open chunk or a sealed one, never a half:
 //!
-//! * *open*: the record (open, synced) before any byte is acknowledged, so that a drop order finds whatever is left;
+//! * *open*: the record (open, synced) before any byte is written to a file, so that a drop order finds whatever is left;
 //! * *seal*: the file's data and length, then its directory, then the record (sealed, synced), then the answer;
-//! * *small chunk*: bytes and record (sealed) in one synced entry of the log;
+//! * *small chunk*, of less than 1 MiB: bytes and record (sealed) in one synced entry of the log;
 //! * *drop*: the record, then the file, then its directory, then the answer: a record never outlives its bytes, and a
 //!   file that outlives its record goes when the masters repeat the order (chunks/removal.rs).
 //!
@@ -30,26 +30,32 @@
 //! | `start` | decides which directories are this server's disks, and recovers them after a crash |
 //! | `chunks` | writes, reads and removes chunks |
 //! | `checks` | verifies and lists the stored replicas |
+//! | `classes` | chooses between SSDs and hard disks |
 //! | `disks` | one disk: its identity, space, threads and state |
+//! | `scheduler` | orders the requests of a hard disk, and measures the speed of any disk |
 //! | `index` | the record of each chunk on a disk, and the thread that changes the records |
 //! | `log` | the write-ahead log of an index, which also stores small chunks |
 
 mod checks;
 mod chunks;
+mod classes;
 mod disks;
 mod error;
 mod index;
 mod log;
 mod options;
+mod scheduler;
 mod start;
 mod store;
 #[cfg(test)]
 pub(crate) mod testing;
 
+pub use chunks::open_chunk::OpenChunk;
 pub use chunks::read::{Blocks, Data};
-pub use chunks::write::{HintedChunk, NewChunk, OpenChunk, Packet};
+pub use chunks::write::{HintedChunk, NewChunk, Packet};
 pub use disks::identity::DiskIdentity;
 pub use disks::space::Space;
+pub(crate) use disks::speed::DiskObserver;
 pub use disks::threads::DISK_TIMEOUT;
 pub use error::DiskError;
 pub use index::record::{Place, Record, State};
@@ -66,4 +72,5 @@ pub(crate) use chunks::data_dirs::{chunk_path, for_each_file};
 pub(crate) use disks::disk::Disk;
 pub(crate) use disks::lock::DirLock;
 pub(crate) use index::Index;
+pub(crate) use scheduler::{TURN_BYTES, Usage};
 pub(crate) use start::layout::nested_in_own_files;

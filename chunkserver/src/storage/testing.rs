@@ -56,18 +56,32 @@ pub(crate) fn open(dirs: &[&Path]) -> Store {
 /// Opens a store that considers a disk hung after `timeout`.
 pub(crate) fn open_with_timeout(dirs: &[&Path], timeout: Duration) -> Store {
     let options = StoreOptions {
+        patience: timeout,
+        ..options(dirs)
+    };
+    Store::open(&options).unwrap().0
+}
+
+pub(crate) fn options(dirs: &[&Path]) -> StoreOptions {
+    StoreOptions {
         dirs: dirs.iter().map(|dir| dir.to_path_buf()).collect(),
         cluster: ClusterId([7; 16]),
         reserve: Some(0),
         direct_io: true,
         allow_shared_disks: true,
+        classes: [].into(),
         pool: Pool::new(4 << 20),
-        patience: timeout,
-    };
-    Store::open(&options).unwrap().0
+        patience: DISK_TIMEOUT,
+    }
 }
 
-/// Stores a large chunk of one packet.
+/// Begins a chunk in a file, and abandons it.
+pub(crate) async fn abandon(store: &Store, new: NewChunk) {
+    let writer = store.open_write(new).await.unwrap();
+    writer.write(0, vec![vec![3; 1 << 20].into()]).await.unwrap();
+}
+
+/// Stores a chunk as a stream of one packet.
 pub(crate) async fn write(store: &Store, new: NewChunk, packet: &Packet) {
     let mut writer = store.open_write(new).await.unwrap();
     writer.append(packet).unwrap();

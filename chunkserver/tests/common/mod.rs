@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "each program of tests uses its part")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+pub(crate) mod churn;
 pub(crate) mod cluster;
 #[path = "../../../tests/src/loopback.rs"]
 pub(crate) mod loopback;
@@ -13,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use bytes::Bytes;
-use gabion_chunkserver::storage::{DISK_TIMEOUT, Data, DiskError, NewChunk, Packet, Store, StoreOptions};
+use gabion_chunkserver::storage::{DISK_TIMEOUT, Data, DiskError, NewChunk, OpenChunk, Packet, Store, StoreOptions};
 use gabion_protocol::buffer::Pool;
 use gabion_protocol::checksum::block_crcs;
 use gabion_protocol::limits::PACKET_BYTES;
@@ -67,6 +68,7 @@ pub(crate) fn options(dir: &Path) -> StoreOptions {
         reserve: Some(0),
         direct_io: true,
         allow_shared_disks: true,
+        classes: [].into(),
         pool: Pool::new(16 << 20),
         patience: DISK_TIMEOUT,
     }
@@ -83,7 +85,17 @@ pub(crate) fn data_file(dir: &Path, counter: u64) -> PathBuf {
         .join(id.to_string())
 }
 
-/// Writes and seals a large chunk.
+/// A length with which a chunk gets a file of its own.
+pub(crate) const FILE_LEN: usize = 1_100_000;
+
+/// Begins a chunk, and writes enough of it that it has a file and an open record.
+pub(crate) async fn begin_file(store: &Store, new: NewChunk) -> OpenChunk {
+    let open = store.open_write(new).await.unwrap();
+    open.write(0, vec![content(1, PACKET_BYTES)]).await.unwrap();
+    open
+}
+
+/// Writes and seals a chunk as a stream.
 pub(crate) async fn write(store: &Store, new: NewChunk, bytes: &Bytes) -> Result<(), DiskError> {
     let mut open = store.open_write(new).await?;
     let mut at = 0;
@@ -197,7 +209,7 @@ impl Drop for SmallDisk {
     }
 }
 
-/// An ext4 in a file, mounted through a loop device.
+/// A file system in a file, mounted through a loop device.
 pub(crate) struct LoopDisk {
     image: PathBuf,
     pub(crate) mount: PathBuf,
@@ -205,7 +217,7 @@ pub(crate) struct LoopDisk {
     dir: tempfile::TempDir,
 }
 
-/// `EXT4_IOC_SHUTDOWN` without flushing the journal.
+/// `EXT4_IOC_SHUTDOWN` without flushing the journal. XFS has the same call.
 const SHUTDOWN: &str = "import fcntl, os, struct, sys
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587d, struct.pack('I', 2))";
 
@@ -215,7 +227,14 @@ pub(crate) fn succeeds(command: &mut Command) -> bool {
 }
 
 impl LoopDisk {
+    pub(crate) const EXT4: &str = "mkfs.ext4 -q -F -b 4096 -E lazy_itable_init=0,lazy_journal_init=0";
+    pub(crate) const XFS: &str = "mkfs.xfs -q";
+
     pub(crate) fn make() -> Option<Self> {
+        Self::make_with(Self::EXT4)
+    }
+
+    pub(crate) fn make_with(mkfs: &str) -> Option<Self> {
         let dir = tempfile::tempdir().unwrap();
         let disk = Self {
             image: dir.path().join("image"),
@@ -224,7 +243,8 @@ impl LoopDisk {
         };
         std::fs::create_dir(&disk.mount).unwrap();
         std::fs::File::create(&disk.image).unwrap().set_len(512 << 20).unwrap();
-        let made = succeeds(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&disk.image));
+        let mut words = mkfs.split(' ');
+        let made = succeeds(Command::new(words.next()?).args(words).arg(&disk.image));
         (made && disk.mount()).then_some(disk)
     }
 
@@ -242,6 +262,14 @@ impl LoopDisk {
         Frozen(self.mount.clone())
     }
 
+    /// Returns how often the device has flushed its cache.
+    pub(crate) fn flushes(&self) -> u64 {
+        let device = rustix::fs::stat(&self.mount).unwrap().st_dev;
+        let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+        let counters = std::fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat")).unwrap();
+        counters.split_whitespace().nth(15).unwrap().parse().unwrap()
+    }
+
     pub(crate) fn cut_power(&self) {
         assert!(
             succeeds(Command::new("python3").args(["-c", SHUTDOWN]).arg(&self.mount)),
@@ -249,8 +277,12 @@ impl LoopDisk {
         );
     }
 
-    pub(crate) fn remount(&mut self) {
-        assert!(succeeds(Command::new("umount").arg(&self.mount)));
+    pub(crate) async fn remount(&mut self) {
+        // A child of another test holds this process's files until it has started its program.
+        cluster::until("the disk is unmounted", || {
+            succeeds(Command::new("umount").arg(&self.mount))
+        })
+        .await;
         assert!(self.mount(), "the file system comes back");
     }
 }

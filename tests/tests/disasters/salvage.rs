@@ -329,9 +329,8 @@ fn a_chunk_comes_back_from_the_intact_blocks_of_its_quarantined_replicas() {
     let plan = Cluster::plan().masters(1).master_tables("[cluster]\nlevel = 3\n");
     let mut cluster = plan.start();
     let (path, bytes) = upload(&cluster, "/damaged", MIB - 1);
-    let chunk = cluster.locate(&path).extents[0].chunk;
     for (block, server) in (0..).zip(["c1", "c2", "c3"]) {
-        damage::flip_bit(&cluster.chunk_file(server, chunk).unwrap(), block * BLOCK_BYTES as u64);
+        damage::flip_logged_bit(&cluster.node(server).dir, &bytes, block * BLOCK_BYTES as u64);
     }
     assert_eq!(cluster.verify().arg("replicas").run().code(), 7);
     until("all replicas are quarantined", DEADLINE, || {

@@ -85,7 +85,7 @@ fn await_decoded(cluster: &Cluster, path: &str) {
 #[track_caller]
 fn await_stored(cluster: &Cluster, count: usize) {
     until(&format!("{count} chunks and shards are stored"), DEADLINE, || {
-        (cluster.chunk_files() == count).then_some(())
+        (cluster.chunks_held() == count as u64).then_some(())
     });
 }
 

@@ -70,7 +70,7 @@ fn damaged_shards_are_read_around_and_replaced() {
 fn a_stripe_with_bad_blocks_in_every_shard_is_read_and_rebuilt() {
     const BLOCK: u64 = 64 << 10;
     let cluster = plan(5).start();
-    let files = encoded(&cluster, 1, ("2+2", 4), 2 * MIB - 70_001);
+    let files = encoded(&cluster, 1, ("2+2", 4), 4 * MIB - 70_001);
     let names = cluster.chunkservers();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     // No server may take a rebuilt shard yet.
@@ -131,7 +131,7 @@ fn a_drain_beside_a_failed_disk_and_balancing_keeps_each_shard_on_its_own_server
         cluster.start(name);
     }
     cluster.wait_ready();
-    let files = encoded(&cluster, scaled(3, 30), ("3+2", 5), THREE_SHARDS);
+    let files = encoded(&cluster, scaled(3, 30), ("3+2", 5), 3 * MIB);
     let refused = run(&cluster, "admin server drain c1 --apply");
     assert!(
         refused.code() != 0 && refused.to_string().contains("--force"),

@@ -42,18 +42,7 @@ fn damage_large(cluster: &Cluster, (path, bytes): &File) {
 /// Damages the first of the two blocks of a small chunk on two servers, and the second block on the third.
 fn damage_small(cluster: &Cluster, (_, bytes): &File) {
     for (server, offset) in HOLDERS.into_iter().zip([100, 200, BLOCK_BYTES + 100]) {
-        let marker = &bytes[offset..offset + 32];
-        let found = damage::log_files(&cluster.node(server).dir)
-            .into_iter()
-            .find_map(|(log, _)| {
-                let at = std::fs::read(&log)
-                    .unwrap()
-                    .windows(32)
-                    .position(|window| window == marker)?;
-                Some((log, at as u64))
-            });
-        let (log, at) = found.unwrap();
-        damage::flip_bit(&log, at);
+        damage::flip_logged_bit(&cluster.node(server).dir, bytes, offset as u64);
     }
 }
 

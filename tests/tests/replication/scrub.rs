@@ -80,21 +80,6 @@ fn set_aside(cluster: &Cluster, server: &str) -> BTreeSet<String> {
     lines.filter_map(chunk).collect()
 }
 
-/// Flips a bit of a small chunk's bytes where they lie in the log of a stopped server.
-fn flip_blob(cluster: &Cluster, server: &str, bytes: &[u8]) {
-    let dir = &cluster.node(server).dir;
-    let mut flipped = 0;
-    for (path, _) in damage::log_files(dir) {
-        let held = std::fs::read(&path).unwrap();
-        let first = &bytes[..64];
-        if let Some(at) = held.windows(first.len()).position(|window| window == first) {
-            damage::flip_bit(&path, at as u64 + 30_000);
-            flipped += 1;
-        }
-    }
-    assert_eq!(flipped, 1, "{server} holds the bytes in its log, once");
-}
-
 /// Bits flip in many replicas on two servers: in files while the server runs, and in the index while it is down. One pass,
 /// begun under one leader and ended under another, finds each, sets it aside and tells the masters, and none of the good
 /// ones; the files are right all the time. A scrub that trusts the page cache's owner, skips small chunks or forgets the
@@ -109,7 +94,7 @@ fn every_flipped_bit_is_found_within_one_pass_and_nothing_else() {
     cluster.stop("c2");
     let mut bad_small = BTreeSet::new();
     for (path, bytes) in files.iter().filter(|(path, _)| path.starts_with("/small-1")) {
-        flip_blob(&cluster, "c2", bytes);
+        damage::flip_logged_bit(&cluster.node("c2").dir, bytes, 30_000);
         bad_small.insert(cluster.locate(path).extents[0].chunk.to_string());
     }
     cluster.start("c2");
@@ -124,7 +109,7 @@ fn every_flipped_bit_is_found_within_one_pass_and_nothing_else() {
         }
     }
     let counts: Vec<_> = bad.iter().map(|(_, bad)| bad.len()).collect();
-    assert_eq!(counts, [5, 19, 0], "what was to be damaged is there");
+    assert_eq!(counts, [4, 17, 0], "what was to be damaged is there");
 
     let before = start(&cluster);
     cluster.make_leader(&cluster.follower());
@@ -166,7 +151,7 @@ fn one_pass_finds_and_repairs_a_bit_in_each_of_many_copies() {
         let local = cluster.scratch(&format!("half-{half}"));
         std::fs::create_dir(&local).unwrap();
         for seed in half * count / 2..(half + 1) * count / 2 {
-            let bytes = content::bytes(seed, 150_000 + seed);
+            let bytes = content::bytes(seed, MIB + seed);
             std::fs::write(local.join(format!("f{seed}")), &bytes).unwrap();
             files.push((format!("/half-{half}/f{seed}"), bytes));
         }

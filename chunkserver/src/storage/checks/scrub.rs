@@ -89,7 +89,7 @@ mod tests {
 
     use super::*;
     use crate::storage::Store;
-    use crate::storage::testing::{chunk, new, open, packet, write};
+    use crate::storage::testing::{abandon, chunk, new, open, packet, write};
 
     const LONG: Duration = Duration::from_secs(3600);
 
@@ -98,7 +98,7 @@ mod tests {
         store.put_small(new(1, 1), packet(1, 5000)).await.unwrap();
         write(&store, new(2, 2), &packet(2, 1 << 20)).await;
         // Its writer never comes back.
-        drop(store.open_write(new(3, 3)).await.unwrap());
+        abandon(&store, new(3, 3)).await;
         store
     }
 

@@ -184,7 +184,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_replica_is_repaired_on_a_full_disk() {
-        const LENGTH: usize = 200_001;
+        const LENGTH: usize = 1_200_001;
         let (base, replica) = (tempfile::tempdir().unwrap(), ReplicaNumber(1));
         let dir = base.path().join("disk");
         let store = open(&[&dir]);
@@ -202,6 +202,7 @@ mod tests {
             reserve: Some(1 << 60),
             direct_io: true,
             allow_shared_disks: true,
+            classes: [].into(),
             pool: Pool::new(4 << 20),
             patience: DISK_TIMEOUT,
         };

@@ -41,11 +41,7 @@ impl Found {
         let read = move |index: &Index| {
             let bytes = match place {
                 Place::File => read_file(&path, &range).map_err(|error| DiskError::io("read", &path, error))?,
-                Place::Blob => {
-                    let blob = index.blob(chunk)?;
-                    let within = |offset: u64| blob.len().min(offset as usize);
-                    blob.slice(within(range.start)..within(range.end))
-                }
+                Place::Blob => index.blob_range(chunk, &range)?,
             };
             Packet::verify(chunk, range.start, crcs, bytes)
         };

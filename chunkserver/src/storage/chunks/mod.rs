@@ -3,11 +3,12 @@
 //! | module | subject |
 //! |---|---|
 //! | `placement` | chooses the disk for a new chunk |
-//! | `write`, `write_small` | writes a large chunk into its own file; writes small chunks into the log |
+//! | `write` | describes new replicas and their packets |
+//! | `open_chunk`, `write_small` | writes a stream into the log or into its own file; writes whole chunks into the log |
 //! | `file`, `data_dirs` | the file of a large chunk; the directories of these files |
 //! | `lock` | lets one operation at a time change a chunk |
 //! | `lookup` | finds a chunk on the disks of a server |
-//! | `read` | reads sealed chunks with their stored CRCs |
+//! | `read`, `load` | reads sealed chunks with their stored CRCs; brings their files into the page cache |
 //! | `checked`, `block_repair` | reads the intact blocks of a damaged replica; rewrites its bad blocks |
 //! | `moves` | moves replicas to another disk of the same server |
 //! | `handle_cache`, `page_cache`, `open_files` | cached records and handles; the kernel's cache; files that async code uses |
@@ -19,9 +20,11 @@ pub(super) mod data_dirs;
 pub(super) mod dropped;
 pub(super) mod file;
 pub(super) mod handle_cache;
+mod load;
 pub(super) mod lock;
 pub(super) mod lookup;
 pub(super) mod moves;
+pub(super) mod open_chunk;
 pub(super) mod open_files;
 pub(super) mod page_cache;
 pub(super) mod placement;

@@ -34,7 +34,7 @@ impl OpenFiles {
 mod tests {
     use std::path::Path;
 
-    use crate::storage::testing::{new, open, packet, write};
+    use crate::storage::testing::{abandon, new, open, packet, write};
     use crate::storage::{Data, chunk_path};
 
     fn is_open(path: &Path) -> bool {
@@ -52,10 +52,10 @@ mod tests {
         let (sealed, left) = (new(1, 1), new(2, 2));
         let paths = [sealed, left].map(|new| chunk_path(dir.path(), new.chunk));
 
-        write(&store, sealed, &packet(1, 300_000)).await;
+        write(&store, sealed, &packet(1, 1_300_000)).await;
         assert!(!is_open(&paths[0]), "the thread that synced it has closed it");
 
-        drop(store.open_write(left).await.unwrap());
+        abandon(&store, left).await;
         assert!(is_open(&paths[1]), "closed where its writer went away");
         disk.maintain_free_space().unwrap();
         assert!(!is_open(&paths[1]));

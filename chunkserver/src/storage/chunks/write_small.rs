@@ -21,12 +21,12 @@ use crate::storage::store::Store;
 type Sealed = (u64, u32);
 
 /// A small chunk that may be written, and is locked until it is.
-struct Prepared {
-    _claim: Arc<ChunkLock>,
-    disk: Arc<Disk>,
-    chunk: ChunkId,
-    record: Arc<Record>,
-    bytes: Bytes,
+pub(super) struct Prepared {
+    pub(super) _claim: Arc<ChunkLock>,
+    pub(super) disk: Arc<Disk>,
+    pub(super) chunk: ChunkId,
+    pub(super) record: Arc<Record>,
+    pub(super) bytes: Bytes,
 }
 
 impl Store {
@@ -82,7 +82,7 @@ impl Store {
         if !new.is_missing(&record, found.as_ref().map(|found| &*found.record))? {
             return Ok(((length, crc), None));
         }
-        let disk = self.disk_for(chunk)?;
+        let disk = self.disk_for(chunk, new.class, length)?;
         disk.ask_room(length).await?;
         let prepared = Prepared {
             _claim: claim,
@@ -96,7 +96,7 @@ impl Store {
 }
 
 /// Makes `chunks` durable on `disk`.
-async fn commit(disk: Arc<Disk>, chunks: Vec<Prepared>) -> Result<(), DiskError> {
+pub(super) async fn commit(disk: Arc<Disk>, chunks: Vec<Prepared>) -> Result<(), DiskError> {
     let changes = chunks.iter().map(|prepared| Change::Put {
         chunk: prepared.chunk,
         record: Arc::clone(&prepared.record),

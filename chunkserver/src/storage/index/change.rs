@@ -34,7 +34,7 @@ pub(crate) enum Change {
 }
 
 impl Change {
-    fn blob_len(&self) -> usize {
+    pub(in crate::storage) fn blob_len(&self) -> usize {
         match self {
             Self::Put { blob: Some(blob), .. } | Self::Move { blob, .. } => blob.len(),
             _ => 0,

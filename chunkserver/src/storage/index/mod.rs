@@ -23,6 +23,7 @@ pub(super) mod rows;
 pub(super) mod summary;
 pub(super) mod writer;
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -212,10 +213,12 @@ impl Index {
         }
     }
 
-    /// Returns the bytes of the small chunk `chunk` if they are in memory. It does not wait for a read of the disk.
-    pub(crate) fn blob_in_memory(&self, chunk: ChunkId) -> Option<Bytes> {
+    /// Returns a `range` of the small chunk `chunk` if it is in memory. It does not wait for a read of the disk.
+    pub(crate) fn blob_in_memory(&self, chunk: ChunkId, range: &Range<u64>) -> Option<Bytes> {
         let spot = self.in_memory(&chunk_key(KeyKind::Spot, chunk))??;
-        self.shared.log.read_cached(BlobLocation::decode(&spot)?)
+        self.shared
+            .log
+            .read_cached(part_of(BlobLocation::decode(&spot)?, range))
     }
 
     /// Looks a row up in memory: `Some(None)` if there is certainly none, `None` if that would take a read of the disk, a wait or
@@ -235,9 +238,14 @@ impl Index {
     /// [`DiskError::Damaged`] or [`DiskError::SetAside`] if they are gone or cannot be read: this is damage of the chunk and not
     /// of the disk, because nothing else depends on these bytes. Other errors are those of the index.
     pub(crate) fn blob(&self, chunk: ChunkId) -> Result<Bytes, DiskError> {
+        self.blob_range(chunk, &(0..u64::MAX))
+    }
+
+    /// As [`Self::blob`], but reads only the bytes in `range`.
+    pub(crate) fn blob_range(&self, chunk: ChunkId, range: &Range<u64>) -> Result<Bytes, DiskError> {
         let mut last = None;
         loop {
-            let spot = self.rows()?.spot(chunk)?;
+            let spot = self.rows()?.spot(chunk)?.map(|whole| part_of(whole, range));
             let bytes = spot.map_or(Ok(None), |spot| self.logged_blob(chunk, spot))?;
             match bytes {
                 Some(bytes) => return Ok(bytes),
@@ -415,6 +423,16 @@ impl Index {
         if self.writer.take().is_some_and(|writer| writer.join().is_err()) {
             tracing::error!(dir = %self.shared.dir.display(), "the index writer thread panicked");
         }
+    }
+}
+
+/// Returns the location of a `range` of the chunk at `whole`, as far as the chunk goes.
+fn part_of(whole: BlobLocation, range: &Range<u64>) -> BlobLocation {
+    let [start, end] = [range.start, range.end].map(|offset| offset.min(whole.length.into()) as u32);
+    BlobLocation {
+        offset: whole.offset + start,
+        length: end - start,
+        ..whole
     }
 }
 

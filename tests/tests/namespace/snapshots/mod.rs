@@ -239,7 +239,7 @@ fn a_snapshot_shows_one_moment_until_it_is_removed() {
     cluster.wait_ready();
     // Longer than every token: whoever took a chunk for garbage would have dropped it.
     check_during(&cluster, PAST_SHORT_TOKENS, || {
-        assert!(cluster.chunk_files() > 0, "the snapshots' chunks are gone")
+        assert!(cluster.chunks_held() > 0, "the snapshots' chunks are gone")
     });
     assert!(
         surveys(&cluster) == shown,

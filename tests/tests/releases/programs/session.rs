@@ -22,6 +22,19 @@ use gabion_tests::command::{Outcome, Tool};
 use gabion_tests::{long, mount, own_host};
 use serde_json::{Map, Value};
 
+/// Recorded commands that inject a fault through the private layout of a disk, and their replacements. These two need a chunk that
+/// has a file, and chunks below 1 MiB are now stored in the log.
+const REPLACED: [(&str, &str); 2] = [
+    (
+        "for file in /damaged /broken; do head -c 200000 /dev/urandom | gabion upload - $file; done",
+        "for file in /damaged /broken; do head -c 1234567 /dev/urandom | gabion upload - $file; done",
+    ),
+    (
+        r#"find .gabion/c*/data -type f -size +190k -size -300k >copies && test "$(wc -l <copies)" = 6"#,
+        r#"find .gabion/c*/data -type f -size 1234567c >copies && test "$(wc -l <copies)" = 6"#,
+    ),
+];
+
 /// A command and what it said.
 #[derive(Default)]
 struct Step {
@@ -37,9 +50,10 @@ fn steps(session: &'static str) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     for (number, line) in session.lines().enumerate() {
         if let Some((prompt @ ("$" | "$$" | "M$"), command)) = line.split_once(' ') {
+            let replaced = REPLACED.iter().find(|(recorded, _)| *recorded == command);
             steps.push(Step {
                 line: number + 1,
-                command,
+                command: replaced.map_or(command, |(_, replacement)| replacement),
                 takes_long: prompt == "$$",
                 needs_mount: prompt == "M$",
                 ..Step::default()

@@ -1,7 +1,7 @@
 use gabion_protocol::inventory::{BLOCK_IDS, Digests};
 
 use super::*;
-use crate::storage::testing::{chunk, new, open, packet, write};
+use crate::storage::testing::{abandon, chunk, new, open, packet, write};
 
 async fn put(store: &Store, counter: u64) {
     store
@@ -61,9 +61,8 @@ async fn digests_follow_every_change_and_survive_a_restart() {
     put(&store, 2).await;
     assert_holds(&store, &[1, 2, 3, BLOCK_IDS, BLOCK_IDS + 1, far + 5, far - 1]).await;
     // Open ones do not count, a sealed large one does.
-    let left = store.open_write(new(far + 7, 7)).await.unwrap();
-    drop(left);
-    write(&store, new(4, 4), &packet(4, 200_000)).await;
+    abandon(&store, new(far + 7, 7)).await;
+    write(&store, new(4, 4), &packet(4, 1_200_000)).await;
     store.set_aside(chunk(3), ReplicaNumber(3), "test").await;
     store.set_aside(chunk(3), ReplicaNumber(3), "once more").await;
     // Only the replica that is named goes.

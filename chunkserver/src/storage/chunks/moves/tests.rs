@@ -16,7 +16,7 @@ const REPLICA: ReplicaNumber = ReplicaNumber(1);
 const CHUNKS: u64 = 6;
 
 fn length(counter: u64) -> usize {
-    if counter % 2 == 1 { 70_000 } else { 200_001 }
+    if counter % 2 == 1 { 70_000 } else { 1_100_001 }
 }
 
 fn throttle() -> Throttle {

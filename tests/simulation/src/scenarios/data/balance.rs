@@ -99,7 +99,11 @@ pub(super) async fn replicas_move_between_disks_only_while_rebalancing_runs() {
     // The stop of rebalancing takes effect with the next report about the disks.
     sleep(SEVERAL_ROUNDS).await;
     fill_disks(second, 0);
-    let files = fill(1).await;
+    let mut files = Vec::new();
+    for number in 0..16 {
+        let file = File::try_upload(&cluster::admin(), &format!("/{number}"), 1024 * KIB, 1).await;
+        files.push(file.expect("the first disk has space"));
+    }
     disk::set_faults(second, disk::Faults::default());
     sleep(SEVERAL_ROUNDS).await;
     assert_eq!(on_second(), 0, "rebalancing is stopped");

@@ -157,7 +157,7 @@ pub(super) async fn repair_passes_over_a_damaged_source() {
 /// The reader finds only the damaged replica at first, and must wait for an intact one.
 pub(super) async fn a_reader_refuses_a_damaged_block() {
     let [c1, c2, c3] = form(&[]).await;
-    let file = File::upload("/file", 300 * KIB).await;
+    let file = File::upload("/file", MIB).await;
     flip_bit(c1, &chunk_files(c1)[0], 7);
     cluster::crash(c2);
     cluster::crash(c3);

@@ -52,9 +52,9 @@ pub(super) async fn a_scrub_resumes_after_a_crash() {
     const CHUNKS: u64 = 30;
     // The scrub reads one chunk a second, and saves its position every five seconds.
     const UNSAVED_MAX: u64 = 6;
-    let (server, mut files) = (form_scrubbing_at("192KiB").await, Vec::new());
+    let (server, mut files) = (form_scrubbing_at("1MiB").await, Vec::new());
     for number in 0..CHUNKS {
-        files.push(File::upload(&format!("/{number}"), 192 * KIB).await);
+        files.push(File::upload(&format!("/{number}"), MIB).await);
     }
     let last = Rows::read()
         .await
