@@ -41,7 +41,7 @@ async fn two_disks_are_one_store() {
     let mut both = options(dirs[0].path());
     both.dirs.push(dirs[1].path().to_owned());
     let (store, _) = Store::open(&both).unwrap();
-    write(&store, new_chunk(1), &content(1, 300_000)).await.unwrap();
+    write(&store, new_chunk(1), &content(1, FILE_LEN)).await.unwrap();
     let text = |at: usize| std::fs::read_to_string(dirs[at].path().join("disk.id")).unwrap();
     let shared = |text: String| {
         let own = |line: &&str| line.starts_with("disk ") || line.starts_with("crc32");
@@ -69,7 +69,7 @@ async fn two_disks_are_one_store() {
         Err(DiskError::Failed { .. })
     ));
     // New chunks go to the disk that is left.
-    write(&store, new_chunk(2), &content(2, 300_000)).await.unwrap();
+    write(&store, new_chunk(2), &content(2, FILE_LEN)).await.unwrap();
     put_small(&store, new_chunk(3), &content(3, 3000)).await.unwrap();
     assert!(data_file(dirs[1 - holder].path(), 2).exists());
 }
@@ -93,7 +93,7 @@ fn put_back(away: &Path, dir: &Path) {
 async fn a_disk_that_is_not_mounted_is_unavailable_and_its_directory_no_new_disk() {
     let (_base, a, b) = two_disks().await;
     let store = Store::open(&on(&[&b])).unwrap().0;
-    write(&store, new_chunk(1), &content(1, 300_000)).await.unwrap();
+    write(&store, new_chunk(1), &content(1, FILE_LEN)).await.unwrap();
     close(store).await;
     let away = take_away(&b);
     for _ in 0..2 {
@@ -110,7 +110,7 @@ async fn a_disk_that_is_not_mounted_is_unavailable_and_its_directory_no_new_disk
             store.drop_replicas(&order).await.is_empty(),
             "nobody knows whether it is there"
         );
-        write(&store, new_chunk(2), &content(2, 300_000)).await.unwrap();
+        write(&store, new_chunk(2), &content(2, FILE_LEN)).await.unwrap();
         let order = [(chunk(2), new_chunk(2).replica)];
         assert_eq!(store.drop_replicas(&order).await, order);
         assert!(!b.join("disk.id").exists() && !b.join("data").exists());
@@ -119,7 +119,7 @@ async fn a_disk_that_is_not_mounted_is_unavailable_and_its_directory_no_new_disk
     put_back(&away, &b);
     let store = Store::open(&on(&[&a, &b])).unwrap().0;
     assert_eq!(disks(&store), (2, 0));
-    assert_eq!(read(&store, new_chunk(1)).await.unwrap(), content(1, 300_000));
+    assert_eq!(read(&store, new_chunk(1)).await.unwrap(), content(1, FILE_LEN));
 }
 
 #[gabion_simulated_kernel::test]
@@ -182,7 +182,7 @@ async fn an_empty_disk_that_is_mounted_is_a_new_disk() {
 /// A chunk that was begun on a disk and left.
 async fn begin(dir: &Path, new: NewChunk) {
     let store = Store::open(&on(&[dir])).unwrap().0;
-    drop(store.open_write(new).await.unwrap());
+    drop(begin_file(&store, new).await);
     close(store).await;
 }
 
@@ -195,7 +195,7 @@ async fn sealed_on(dir: &Path, new: NewChunk, bytes: &bytes::Bytes) {
 #[gabion_simulated_kernel::test]
 async fn of_two_records_the_sealed_one_counts() {
     let (_base, a, b) = two_disks().await;
-    let (new, bytes) = (new_chunk(1), content(1, 300_000));
+    let (new, bytes) = (new_chunk(1), content(1, FILE_LEN));
     let newer = NewChunk {
         generation: Generation(2),
         ..new
@@ -250,7 +250,7 @@ async fn replicas_of_two_numbers_are_two_replicas() {
             ..new_chunk(1)
         },
     );
-    let bytes = content(1, 300_000);
+    let bytes = content(1, FILE_LEN);
     sealed_on(&a, old, &bytes).await;
     sealed_on(&b, young, &bytes).await;
     let store = Store::open(&on(&[&a, &b])).unwrap().0;
@@ -273,7 +273,7 @@ async fn a_drop_cut_short_is_finished_and_no_damage() {
     let (new, file) = (new_chunk(1), data_file(dir.path(), 1));
     let order = [(new.chunk, new.replica)];
     let store = open(dir.path());
-    write(&store, new, &content(1, 300_000)).await.unwrap();
+    write(&store, new, &content(1, FILE_LEN)).await.unwrap();
     // Something that cannot be unlinked lies in the file's place: that step fails.
     std::fs::remove_file(&file).unwrap();
     std::fs::create_dir(&file).unwrap();
@@ -283,10 +283,12 @@ async fn a_drop_cut_short_is_finished_and_no_damage() {
     );
     assert!(matches!(read(&store, new).await, Err(DiskError::Missing { .. })));
     close(store).await;
+    // The removal had already moved it.
+    let file = dir.path().join("data").join(new.chunk.to_string());
     std::fs::remove_dir(&file).unwrap();
-    std::fs::write(&file, content(1, 300_000)).unwrap();
+    std::fs::write(&file, content(1, FILE_LEN)).unwrap();
     let (store, recovered) = Store::open(&options(dir.path())).unwrap();
-    assert_eq!((recovered[0].damaged.len(), recovered[0].orphans), (0, 1));
+    assert_eq!(recovered[0].damaged, []);
     assert_eq!(store.damage(), []);
     assert_eq!(store.drop_replicas(&order).await, order);
     assert!(!file.exists());
@@ -300,7 +302,7 @@ async fn a_drop_cut_short_is_finished_and_no_damage() {
 async fn a_sealed_record_without_its_file_is_damage() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
-    write(&store, new_chunk(1), &content(1, 300_000)).await.unwrap();
+    write(&store, new_chunk(1), &content(1, FILE_LEN)).await.unwrap();
     close(store).await;
     std::fs::remove_file(data_file(dir.path(), 1)).unwrap();
     let (store, recovered) = Store::open(&options(dir.path())).unwrap();
@@ -324,7 +326,7 @@ async fn a_start_does_not_wait_for_a_disk_that_hangs() {
     assert_eq!(disks(&store), (2, 0));
     let mut on_disks = [Vec::new(), Vec::new()];
     for n in 0.. {
-        write(&store, new_chunk(n), &content(n, 300_000)).await.unwrap();
+        write(&store, new_chunk(n), &content(n, FILE_LEN)).await.unwrap();
         on_disks[usize::from(data_file(b.path(), n).exists())].push(n);
         if on_disks.iter().all(|chunks| !chunks.is_empty()) {
             break;
@@ -347,13 +349,13 @@ async fn a_start_does_not_wait_for_a_disk_that_hangs() {
     let store = timeout(limit, opening).await.expect("it starts").unwrap();
     assert_eq!(disks(&store), (1, 1));
     let bytes = read(&store, new_chunk(healthy[0])).await.unwrap();
-    assert_eq!(bytes, content(healthy[0], 300_000));
+    assert_eq!(bytes, content(healthy[0], FILE_LEN));
     let missed = read(&store, new_chunk(hanging[0])).await.unwrap_err();
     assert!(
         matches!(missed, DiskError::Failed { .. }),
         "unavailable, not absent: {missed}"
     );
-    write(&store, new_chunk(1000), &content(1000, 300_000)).await.unwrap();
+    write(&store, new_chunk(1000), &content(1000, FILE_LEN)).await.unwrap();
     close(store).await;
 
     disk::set_faults(a.path(), Faults::default());
@@ -366,7 +368,7 @@ async fn a_start_does_not_wait_for_a_disk_that_hangs() {
     .await;
     let store = opened.unwrap();
     let bytes = read(&store, new_chunk(hanging[0])).await.unwrap();
-    assert_eq!(bytes, content(hanging[0], 300_000));
+    assert_eq!(bytes, content(hanging[0], FILE_LEN));
     close(store).await;
 }
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use gabion_protocol::ChunkId;
 
-use crate::storage::disks::durable::sync_dir;
+use crate::storage::disks::durable::{remove_if_there, sync_dir, sync_parent};
 use crate::storage::error::DiskError;
 
 /// Directory of the chunks' files in a disk's directory.
@@ -13,6 +13,20 @@ pub(in crate::storage) const DATA: &str = "data";
 /// Returns the path of the file of `chunk` on the disk in `dir`.
 pub(crate) fn chunk_path(dir: &Path, chunk: ChunkId) -> PathBuf {
     data_dir(dir, chunk.counter as u8).join(chunk.to_string())
+}
+
+/// Removes the file of `chunk`, if there is one. Returns whether [`DATA`] has changed, which the caller must then sync.
+///
+/// The file passes through that directory, so that one sync covers the removals from all 256 others. On a busy disk, each of their
+/// own syncs would commit the journal again.
+pub(super) fn unlink_chunk(dir: &Path, chunk: ChunkId) -> Result<bool, DiskError> {
+    let (path, passing) = (chunk_path(dir, chunk), dir.join(DATA).join(chunk.to_string()));
+    let renamed = std::fs::rename(&path, &passing);
+    // A full disk may have no space for the new name.
+    if renamed.is_err() && remove_if_there(&path)? {
+        sync_parent(&path)?;
+    }
+    remove_if_there(&passing)
 }
 
 fn data_dir(dir: &Path, low: u8) -> PathBuf {

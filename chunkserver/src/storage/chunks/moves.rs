@@ -30,7 +30,7 @@ use crate::throttle::{Priority, Throttle};
 /// The name of the list in the target's directory.
 const INCOMING: &str = "incoming";
 /// A batch ends with the replica that takes it to this many bytes. Small chunks share its syncs.
-const BATCH_BYTES: u64 = 1 << 20;
+const BATCH_BYTES: u64 = 4 << 20;
 /// Most records that one batch examines.
 const BATCH_RECORDS: usize = 256;
 
@@ -75,7 +75,7 @@ impl Store {
     }
 
     /// Gives the disk `to` a sealed copy of the `chosen` replicas, and returns their bytes.
-    async fn copy_batch(
+    pub(in crate::storage) async fn copy_batch(
         &self,
         (from, to): (&Arc<Disk>, &Arc<Disk>),
         chosen: Vec<(ChunkId, Record)>,
@@ -169,9 +169,9 @@ impl Store {
                 .filter(|other| other.record.replica == arrived.record.replica);
             for original in originals {
                 if is_whole(chunk, arrived).await? {
-                    self.remove(original, chunk, &claim).await?;
+                    self.remove(original, &claim).await?;
                 } else if original.record.state == State::Sealed {
-                    self.remove(arrived, chunk, &claim).await?;
+                    self.remove(arrived, &claim).await?;
                     break;
                 }
             }
@@ -181,7 +181,7 @@ impl Store {
         }
         let has_record = |disk: &Arc<Disk>| seen.found.iter().any(|found| Arc::ptr_eq(&found.disk, disk));
         for disk in self.disks().iter().filter(|disk| !has_record(disk)) {
-            remove_file(disk, chunk, Arc::clone(&claim)).await?;
+            remove_file(disk, &claim).await?;
         }
         Ok(())
     }
@@ -228,15 +228,11 @@ async fn copy(leaving: &Leaving, to: &Arc<Disk>, throttle: &Throttle) -> Result<
         let Some(packet) = read.filter(|_| !leaving.claim.cancelled.is_cancelled()) else {
             return Ok(None);
         };
-        let file = Arc::clone(&file);
-        let store = move |to: &Disk| {
-            to.allocate_space(&file, end)?;
-            file.write(&to.pool, offset, std::slice::from_ref(packet.bytes()))
-        };
-        to.write(Some(&leaving.claim), store).await?;
+        let parts = vec![packet.bytes().clone()];
+        to.write_data(&leaving.claim, Arc::clone(&file), offset, parts).await?;
         offset = end;
     }
-    to.write(Some(&leaving.claim), move |_| file.finish(length)).await?;
+    to.finish_file(&leaving.claim, file, length).await?;
     Ok(Some(put(chunk, record)))
 }
 
