@@ -5,6 +5,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use crate::common::churn::{Churn, log_ends_in_recycled_segment};
 use crate::common::*;
 use gabion_chunkserver::storage::Store;
 
@@ -125,7 +126,51 @@ async fn a_power_cut_loses_nothing_acked() {
         }
         child.wait().unwrap();
         assert_eq!(acked.len() as u64, 25 * (round + 1));
-        disk.remount();
+        disk.remount().await;
         check(&disk.mount, &acked).await;
+    }
+}
+
+#[tokio::test]
+async fn a_recycled_log_survives_power_cuts_on_ext4_and_xfs() {
+    let python = succeeds(Command::new("python3").arg("--version"));
+    for mkfs in [LoopDisk::EXT4, LoopDisk::XFS] {
+        let Some(mut disk) = LoopDisk::make_with(mkfs).filter(|_| python) else {
+            skip(
+                "a_recycled_log_survives_power_cuts_on_ext4_and_xfs",
+                "needs root, loop devices, mkfs.ext4, mkfs.xfs and python3",
+            );
+            continue;
+        };
+        let (churn, mut cuts_in_recycled_segments) = (Churn::default(), 0);
+        // The first cut hits a new segment, and the others come after enough chunks for recycling.
+        for chunks in [40, 1000, 1050, 1100] {
+            let (store, goal) = (churn.recover(&disk.mount).await, churn.begun() + chunks);
+            let cut = async {
+                while churn.begun() < goal {
+                    let before = churn.begun();
+                    cluster::until("more chunks are written", || churn.begun() > before).await;
+                }
+                // The writers keep running meanwhile.
+                tokio::task::spawn_blocking(move || {
+                    disk.cut_power();
+                    disk
+                })
+                .await
+            };
+            disk = tokio::join!(churn.run(&store), cut).1.unwrap();
+            store.close().await;
+            drop(store);
+            disk.remount().await;
+            cuts_in_recycled_segments += u32::from(log_ends_in_recycled_segment(&disk.mount));
+            if cuts_in_recycled_segments > 0 && !is_long() {
+                break;
+            }
+        }
+        churn.recover(&disk.mount).await.close().await;
+        assert!(
+            cuts_in_recycled_segments > 0,
+            "inconclusive: no cut hit a recycled segment"
+        );
     }
 }

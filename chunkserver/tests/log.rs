@@ -7,6 +7,7 @@ use crate::common::cluster::{HANG_TIMEOUT, until};
 use crate::common::*;
 use gabion_chunkserver::storage::{DiskError, Packet, Store, StoreOptions};
 use gabion_protocol::checksum::block_crcs;
+use gabion_simulated_kernel::disk;
 
 const LEN: usize = 100_000;
 
@@ -152,4 +153,71 @@ async fn small_chunks_go_from_a_disk_that_others_filled() {
     assert_there(&store, &(390..400).chain(2000..2100).collect::<Vec<_>>()).await;
     store.close().await;
     drop(store);
+}
+
+#[gabion_simulated_kernel::test]
+async fn a_log_writes_few_zeros_while_it_is_little_used() {
+    let dir = tempfile::tempdir().unwrap();
+    disk::mount(dir.path(), 8 << 30);
+    let store = open(dir.path());
+    write(&store, new_chunk(1), &content(1, 256 << 10)).await.unwrap();
+    assert!(disk::written_bytes(dir.path()) < 512 << 10);
+}
+
+/// Chunks are replaced at random, so that hardly any segment dies as a whole.
+#[gabion_simulated_kernel::test]
+async fn cleaning_writes_no_more_than_the_users_and_bounds_dead_space() {
+    const LIVE: u64 = 200;
+    let dir = tempfile::tempdir().unwrap();
+    disk::mount(dir.path(), 128 << 20);
+    let (store, mut live, mut before) = (open(dir.path()), Vec::new(), 0);
+    for n in 0..10 * LIVE {
+        if n == 5 * LIVE {
+            before = disk::written_bytes(dir.path());
+        }
+        put_small(&store, new_chunk(n), &content(n, LEN)).await.unwrap();
+        live.push(n);
+        if n >= LIVE {
+            let victim = block_crcs(&content(n, 8))[0] as usize % live.len();
+            drop_all(&store, std::iter::once(live.swap_remove(victim))).await;
+        }
+    }
+    let live_bytes = (LIVE * LEN as u64) as f64;
+    let amplification = (disk::written_bytes(dir.path()) - before) as f64 / (5.0 * live_bytes);
+    let segments = std::fs::read_dir(dir.path().join("log")).unwrap();
+    let size: u64 = segments
+        .flatten()
+        .filter_map(|entry| Some(entry.metadata().ok()?.len()))
+        .sum();
+    println!("each byte was written {amplification:.2} times, and the log has {size} bytes");
+    assert!(amplification < 2.0);
+    // Some segments of 2 MiB wait for the index or for their reuse.
+    assert!((size as f64) < 2.0 * live_bytes + f64::from(18 << 20));
+    assert_there(&store, &live).await;
+}
+
+#[gabion_simulated_kernel::test]
+async fn writers_share_the_syncs_of_a_slow_disk_and_a_lone_one_never_waits() {
+    const SYNC: Duration = Duration::from_millis(20);
+    const ROUNDS: u32 = 40;
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    disk::set_sync_time(SYNC);
+    let writer = async |writer: u64| {
+        for round in 0..ROUNDS {
+            let new = new_chunk(writer * 1000 + u64::from(round));
+            put_small(&store, new, &content(1, 4096)).await.unwrap();
+            // Writers that return at different times would otherwise miss every second sync.
+            tokio::time::sleep(Duration::from_millis(writer % 4)).await;
+        }
+    };
+    for writers in [0..1, 1..9, 12..13] {
+        let began = tokio::time::Instant::now();
+        futures_util::future::join_all(writers.clone().map(&writer)).await;
+        let each = began.elapsed() / ROUNDS;
+        assert!(
+            each < SYNC * 3 / 2,
+            "a write takes {each:?} with the writers {writers:?}"
+        );
+    }
 }

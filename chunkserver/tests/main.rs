@@ -12,6 +12,7 @@ mod inventory;
 mod log;
 mod masters;
 mod offline;
+mod power_cuts;
 mod real_time;
 mod replication;
 mod scrub;

@@ -5,4 +5,5 @@
 pub mod binaries;
 mod common;
 mod crash;
+mod flushes;
 mod process;

@@ -54,11 +54,11 @@ need_check_tools() {
 }
 
 need_fault_tools() {
-  { have ip && have nft && have mkfs.ext4 && have strace && have faketime; } || install_packages 'for the fault tests' \
-    'iproute2 nftables e2fsprogs strace faketime' 'iproute iproute-tc nftables e2fsprogs strace libfaketime' \
-    'iproute2 nftables e2fsprogs strace libfaketime' 'iproute2 nftables e2fsprogs strace libfaketime' \
-    'iproute2 nftables e2fsprogs strace libfaketime' \
-    || say "note: ip, nft, mkfs.ext4, strace or faketime is missing; the tests that need them will be skipped"
+  { have ip && have nft && have mkfs.ext4 && have mkfs.xfs && have strace && have faketime; } || install_packages 'for the fault tests' \
+    'iproute2 nftables e2fsprogs xfsprogs strace faketime' 'iproute iproute-tc nftables e2fsprogs xfsprogs strace libfaketime' \
+    'iproute2 nftables e2fsprogs xfsprogs strace libfaketime' 'iproute2 nftables e2fsprogs xfsprogs strace libfaketime' \
+    'iproute2 nftables e2fsprogs xfsprogs strace libfaketime' \
+    || say "note: ip, nft, mkfs.ext4, mkfs.xfs, strace or faketime is missing; the tests that need them will be skipped"
 }
 
 need_https_tools() {
