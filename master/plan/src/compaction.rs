@@ -1,29 +1,18 @@
-//! Compaction: which runs of a file's extents are replaced by one large chunk.
+//! Compaction: which extents of a file are copied into one new chunk.
 //!
-//! Rules:
-//! * a run consists of neighbours without a gap, of at least [`RunLimits::least`] and at most [`RunLimits::most`]
-//!   extents, and fits into one chunk;
-//! * none of them is longer than all others together. So the extent that holds a byte is at least twice as long after
-//!   each compaction, and a byte is written again at most as often as a chunk can be halved: a million appends cost
-//!   some ten times their bytes, however they come;
-//! * an extent that cannot be compacted at the moment (its chunk lacks replicas, or a compaction of it is in progress)
-//!   ends a run.
+//! [`sweep`] scans the files. [`budget`] chooses the runs of small extents to merge, and [`census`] finds the chunks that have
+//! mostly been overwritten. Both copy only in proportion to what users have written, and [`sharing`] keeps them away from shared
+//! data. [`decide`] says what becomes of a compaction in progress.
 //!
-//! A file that changes all the time is compacted in long runs only, and where very many extents follow each other; one
-//! that has not changed for [`QUIET_MS`], in short ones too. Each run leaves one extent of eight at least, so that the
-//! compactions of a file that does not change come to an end.
-//!
-//! [`decide`] says what becomes of a compaction in progress. [`sweep`] scans the files, and [`census`] finds their chunks that
-//! have mostly been overwritten.
-//!
-//! Pure: extents are arguments, and runs are returned.
+//! A file that changes all the time is merged only if it has very many extents, and only in long runs. Short runs follow once it
+//! has not changed for [`QUIET_MS`].
 
+mod budget;
 mod census;
 mod round;
+mod sharing;
 pub mod sweep;
 mod walk;
-
-use std::ops::Range;
 
 use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 use gabion_protocol::messages::master::Seal;
@@ -34,65 +23,6 @@ use gabion_state::key::{Chunk, Compaction};
 pub const QUIET_MS: u64 = 3_000;
 /// Fewest extents of a run in a file that is being changed: the next extents may be compacted together with it.
 pub const BUSY_RUN_MIN: usize = 64;
-
-/// An extent of a file as this planner sees it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RunExtent {
-    /// Its position in the file, in bytes.
-    pub offset: u64,
-    /// Its length in bytes.
-    pub length: u64,
-    /// Whether it can be compacted at the moment.
-    pub is_free: bool,
-}
-
-/// Limits for a run of extents.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RunLimits {
-    /// Fewest extents.
-    pub least: usize,
-    /// Most extents.
-    pub most: usize,
-    /// Most bytes.
-    pub bytes_max: u64,
-}
-
-/// Returns the runs to compact, as index ranges of `parts`, in file order and without overlap. `parts` are neighbouring
-/// extents of a file, in order.
-#[must_use]
-pub fn runs(parts: &[RunExtent], terms: &RunLimits) -> Vec<Range<usize>> {
-    let mut runs = Vec::new();
-    let mut begin = 0;
-    while begin < parts.len() {
-        match longest(parts, begin, terms) {
-            Some(end) => {
-                runs.push(begin..end);
-                begin = end;
-            }
-            None => begin += 1,
-        }
-    }
-    runs
-}
-
-/// Returns the end of the longest run that begins at the index `begin`; `None` if there is none.
-fn longest(parts: &[RunExtent], begin: usize, terms: &RunLimits) -> Option<usize> {
-    let (mut sum, mut longest, mut next) = (0u64, 0u64, parts.get(begin)?.offset);
-    let mut end = None;
-    for (at, part) in parts.iter().enumerate().skip(begin).take(terms.most) {
-        sum = sum.saturating_add(part.length);
-        longest = longest.max(part.length);
-        if !part.is_free || part.offset != next || sum > terms.bytes_max {
-            break;
-        }
-        next = part.offset.saturating_add(part.length);
-        let count = at + 1 - begin;
-        if count >= terms.least && longest <= sum / 2 {
-            end = Some(at + 1);
-        }
-    }
-    end
-}
 
 /// The result that a chunkserver reported for its replica of a large chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

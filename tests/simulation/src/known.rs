@@ -143,16 +143,6 @@ pub(crate) const ALL: &[Known] = &[
         breach: Breach::WrongReport,
         facts: &["health", "the source refuses the mirror's key"],
     },
-    Known {
-        name: "a few overwrites make compaction rewrite a large file",
-        breach: Breach::Waste,
-        facts: &["overwrite", "the file was compacted once"],
-    },
-    Known {
-        name: "masters with very slow syncs elect no leader",
-        breach: Breach::Refusal,
-        facts: &["the leader has crashed", "every sync takes 0.4 s"],
-    },
 ];
 
 /// Fails the seed, unless this failure is known.

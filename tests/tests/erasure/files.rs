@@ -162,9 +162,11 @@ fn a_file_with_many_edits_is_compacted_from_its_shards() {
             .open_file(&fs_path("/cold/file"))
             .await
             .unwrap();
-        for offset in (0..THREE_SHARDS - 10).step_by(30_000) {
-            opened.write_at(offset, "edit").await.unwrap();
-            file.1[offset as usize..][..4].copy_from_slice(b"edit");
+        // A file is compacted once more than half of it has been overwritten.
+        let edit = b"edit".repeat(4500);
+        for offset in (0..THREE_SHARDS - 18_000).step_by(30_000) {
+            opened.write_at(offset, edit.clone()).await.unwrap();
+            file.1[offset as usize..][..edit.len()].copy_from_slice(&edit);
         }
     });
     // The compaction has to decode this shard, unless repair is faster.

@@ -1,18 +1,26 @@
 //! Finds the chunks of a file that have mostly been overwritten. Copying the rest of such a chunk frees its space.
 //!
-//! A chunk's row counts its references but not its used bytes, so the census adds those up from the file's extents. A chunk
-//! that a snapshot or another file uses as well is left alone, because copying from it would free nothing.
+//! A chunk's row counts its references but not its used bytes, so the census adds those up from the file's extents.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 
 use gabion_protocol::ids::ChunkId;
 
-use gabion_state::key::{Chunk, Extent, Phase, Revision};
+use gabion_state::key::{Chunk, Extent, Phase};
 
 /// The most chunks that one census counts. A file with more chunks gets several censuses, in the order of the chunks' ids.
 pub(super) const CHUNKS_MAX: usize = 1 << 16;
 /// The fewest unused bytes that are worth compacting a file for.
 const WASTE_MIN: u64 = 64 << 10;
+/// A chunk is nearly dead if it is this many times as long as its used bytes.
+const NEARLY_DEAD: u64 = 8;
+
+/// How much of a wasteful chunk the file no longer uses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Waste {
+    Most,
+    NearlyAll,
+}
 
 /// The used bytes of some of a file's chunks.
 #[derive(Debug, Default)]
@@ -23,8 +31,12 @@ pub(super) struct Census {
     until: Option<ChunkId>,
     limit: usize,
     uses: BTreeMap<ChunkId, Use>,
-    wasteful: HashSet<ChunkId>,
-    wasted_bytes: u64,
+    /// The chunks that are less than half in use, each with its length and its used bytes.
+    candidates: Vec<(ChunkId, u64, u64)>,
+    /// The total length of the chunks that have been judged.
+    stored_bytes: u64,
+    /// The bytes that the file uses in those chunks.
+    used_bytes: u64,
 }
 
 /// How a file uses a chunk.
@@ -32,8 +44,6 @@ pub(super) struct Census {
 pub(super) struct Use {
     extents: u64,
     bytes: u64,
-    /// A snapshot adds a reference only when an extent changes, so the chunk's row does not show this.
-    is_in_snapshot: bool,
 }
 
 impl Census {
@@ -46,18 +56,22 @@ impl Census {
         }
     }
 
-    /// Counts an extent of the file. `snapshot` is the revision of the newest snapshot that contains the file.
-    pub(super) fn count(&mut self, extent: &Extent, snapshot: Option<Revision>) {
+    /// Counts an extent of the file.
+    pub(super) fn count(&mut self, extent: &Extent) {
         if Some(extent.chunk) < self.from || self.until.is_some_and(|until| extent.chunk >= until) {
             return;
         }
         let used = self.uses.entry(extent.chunk).or_default();
         used.extents += 1;
         used.bytes += extent.length;
-        used.is_in_snapshot |= Some(extent.since) <= snapshot;
         if self.uses.len() > self.limit {
             self.until = self.uses.pop_last().map(|(chunk, _)| chunk);
         }
+    }
+
+    /// Returns the number of extents that have been counted in each chunk.
+    pub(super) fn extents(&self) -> impl Iterator<Item = (ChunkId, u64)> {
+        self.uses.iter().map(|(chunk, used)| (*chunk, used.extents))
     }
 
     /// Removes and returns the next chunk to [`judge`](Self::judge), once all extents have been counted.
@@ -65,24 +79,32 @@ impl Census {
         self.uses.pop_first()
     }
 
-    /// Decides whether to empty `chunk`. In a file that `is_busy`, the rest of a chunk is likely to be overwritten soon, so it
-    /// may take three times its used bytes. Otherwise it may take 1.2 times.
-    pub(super) fn judge(&mut self, (id, used): (ChunkId, Use), chunk: &Chunk, is_busy: bool) {
-        let allowed = used.bytes + if is_busy { 2 * used.bytes } else { used.bytes / 5 };
-        // Extents may have been overwritten since they were counted, so the chunk can have fewer references.
-        let is_shared = used.is_in_snapshot || chunk.references > used.extents;
-        if chunk.phase == Phase::Sealed && !is_shared && chunk.length > allowed {
-            self.wasteful.insert(id);
-            self.wasted_bytes += chunk.length - used.bytes;
+    /// Compares the length of `chunk` with its used bytes.
+    pub(super) fn judge(&mut self, (id, used): (ChunkId, Use), chunk: &Chunk) {
+        self.stored_bytes += chunk.length;
+        self.used_bytes += used.bytes;
+        if chunk.phase == Phase::Sealed && chunk.length > 2 * used.bytes {
+            self.candidates.push((id, chunk.length, used.bytes));
         }
     }
 
     /// Returns the chunks to empty, and the chunk at which the next census begins if one is needed.
-    pub(super) fn finish(&mut self) -> (HashSet<ChunkId>, Option<ChunkId>) {
-        if self.wasted_bytes < WASTE_MIN {
-            self.wasteful.clear();
+    ///
+    /// A chunk may take three times its used bytes, because the rest is likely to be overwritten or merged anyway. That falls to
+    /// twice if an idle file as a whole takes more than twice its data. Freeing a byte thus costs at most one copied byte.
+    pub(super) fn finish(&mut self, is_busy: bool) -> (HashMap<ChunkId, Waste>, Option<ChunkId>) {
+        if is_busy || self.stored_bytes <= 2 * self.used_bytes {
+            self.candidates.retain(|&(_, length, used)| length > 3 * used);
         }
-        (std::mem::take(&mut self.wasteful), self.until)
+        let wasted_bytes: u64 = self.candidates.iter().map(|&(_, length, used)| length - used).sum();
+        if wasted_bytes < WASTE_MIN {
+            self.candidates.clear();
+        }
+        let wasteful = self.candidates.drain(..).map(|(id, length, used)| {
+            let is_nearly_dead = length >= NEARLY_DEAD * used;
+            (id, if is_nearly_dead { Waste::NearlyAll } else { Waste::Most })
+        });
+        (wasteful.collect(), self.until)
     }
 }
 
@@ -91,6 +113,7 @@ mod tests {
     use gabion_protocol::ids::{Timeline, VolumeId};
 
     use super::*;
+    use gabion_state::key::Revision;
 
     #[test]
     fn successive_censuses_count_each_chunk_once_and_in_full() {
@@ -111,12 +134,12 @@ mod tests {
         loop {
             let mut census = Census::new(from, 7);
             for extent in &extents {
-                census.count(extent, None);
+                census.count(extent);
                 assert!(census.uses.len() <= 7);
             }
             counted
                 .extend(std::iter::from_fn(|| census.pop()).map(|(id, used)| (id.counter, used.extents, used.bytes)));
-            (_, from) = census.finish();
+            (_, from) = census.finish(false);
             if from.is_none() {
                 break;
             }

@@ -2,8 +2,11 @@
 
 #![allow(clippy::single_range_in_vec_init, reason = "a run is a range, and there may be one")]
 
+use std::ops::Range;
+
 use proptest::prelude::*;
 
+use super::budget::{DISK_BLOCK, RunExtent, RunLimits, next_run};
 use super::*;
 
 const CHUNK: u64 = 1 << 20;
@@ -11,7 +14,12 @@ const TERMS: RunLimits = RunLimits {
     least: 8,
     most: 256,
     bytes_max: CHUNK,
+    allowance: DISK_BLOCK,
 };
+
+fn runs(parts: &[RunExtent], limits: &RunLimits) -> Vec<Range<usize>> {
+    std::iter::successors(next_run(parts, 0, limits), |run| next_run(parts, run.end, limits)).collect()
+}
 
 /// Extents one after the other, each with whether a gap follows it.
 fn parts(lengths: &[(u64, bool)]) -> Vec<RunExtent> {
@@ -21,6 +29,7 @@ fn parts(lengths: &[(u64, bool)]) -> Vec<RunExtent> {
             offset,
             length: *length,
             is_free: true,
+            is_written: true,
         };
         offset += length + u64::from(*gap);
         part
@@ -79,6 +88,29 @@ fn what_is_large_is_left_alone() {
 }
 
 #[test]
+fn writes_pay_for_as_many_bytes_of_remnants() {
+    let limits = RunLimits {
+        bytes_max: 64 * CHUNK,
+        ..TERMS
+    };
+    let overwritten = |remnant| {
+        let mut extents = parts(&[(8192, false), (remnant, false)].repeat(128));
+        extents
+            .iter_mut()
+            .skip(1)
+            .step_by(2)
+            .for_each(|part| part.is_written = false);
+        extents
+    };
+    assert_eq!(runs(&overwritten(8192), &limits), [0..256]);
+    assert!(runs(&overwritten(8193), &limits).is_empty());
+    assert!(
+        runs(&overwritten(8192)[1..], &limits).is_empty(),
+        "the run can still grow"
+    );
+}
+
+#[test]
 fn gaps_and_what_may_not_be_merged_end_a_run() {
     let mut extents = vec![(10, false); 20];
     extents[9].1 = true;
@@ -98,6 +130,7 @@ fn a_file_that_grows_for_long_costs_its_bytes_some_times() {
                 offset,
                 length: 50,
                 is_free: true,
+                is_written: true,
             });
             offset += 50;
             if count % every == 0 {
@@ -228,7 +261,7 @@ proptest! {
     ) {
         let lengths: Vec<_> = lengths.into_iter().map(|(length, gap)| (1 + length / small, gap)).collect();
         let parts = parts(&lengths);
-        let terms = RunLimits { least, most, bytes_max: CHUNK };
+        let terms = RunLimits { least, most, ..TERMS };
         let mut last = 0;
         for run in runs(&parts, &terms) {
             let of = &parts[run.clone()];

@@ -1,18 +1,20 @@
 //! One scan of one file, which may take many rounds.
 //!
-//! The scan of an overwritten file begins with a [`Census`] of its chunks. Every scan then reads the extents page by page. It
+//! A scan begins with a [`Census`] of the file's chunks, and then reads the extents page by page. It
 //! merges runs of small extents, and gathers the extents of wasteful chunks into new ones.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use gabion_protocol::ids::{ChunkId, Ino, StateTime};
 use gabion_protocol::limits::{CHUNK_BYTES_DEFAULT, COMPACTION_INPUTS_MAX};
 
-use super::census::{CHUNKS_MAX, Census};
+use super::budget::{DISK_BLOCK, RunExtent, RunLimits, next_run, urgent_allowance};
+use super::census::{CHUNKS_MAX, Census, Waste};
 use super::round::{Obstacle, Round};
-use super::{BUSY_RUN_MIN, QUIET_MS, RunExtent, RunLimits, runs};
+use super::sharing::{Sharing, is_scrap};
+use super::{BUSY_RUN_MIN, QUIET_MS};
 use gabion_state::compaction::{self, RUN_MIN};
 use gabion_state::key::{Content, Extent, Fragmented};
 use gabion_state::read;
@@ -22,8 +24,8 @@ use gabion_state::rows::RowsError;
 pub(super) const PAGE: usize = 2048;
 /// The runs that one scan merges in a file that is being overwritten. More would delay the work that frees its space.
 const BUSY_RUNS_MAX: usize = 4;
-/// In a busy file, a longer remnant of an overwritten extent is not merged, because a few writes would cause a large copy.
-const BUSY_REMNANT_MAX: u64 = 256 << 10;
+/// The largest allowance of a busy file. More costly merges wait for a pause, because the next writes would undo them.
+const BUSY_ALLOWANCE_MAX: u64 = 256 << 10;
 /// The shortest rest between two scans of a file, unless compaction is behind.
 const REST: Duration = Duration::from_secs(1);
 /// The rest for each extent of the file, which limits the share of time that the leader spends on a large one.
@@ -56,6 +58,7 @@ pub(super) struct Walk {
     /// State time of the file's last change before the scan began.
     changed: StateTime,
     stage: Stage,
+    sharing: Sharing,
     /// The offset in the file at which the stage continues.
     next: u64,
     /// The offset before which no run is merged any more.
@@ -82,7 +85,7 @@ enum Stage {
 /// The extents of wasteful chunks that are being collected for the next new chunk.
 #[derive(Debug, Default)]
 struct Batch {
-    wasteful: HashSet<ChunkId>,
+    wasteful: HashMap<ChunkId, Waste>,
     /// The chunk at which the next census of this scan begins.
     next_census: Option<ChunkId>,
     ranges: Vec<Range<u64>>,
@@ -108,6 +111,19 @@ impl Subject<'_> {
         self.content.chunk_bytes.min(CHUNK_BYTES_DEFAULT)
     }
 
+    /// Returns the larger allowance of a file whose writers would soon fail at a limit of extents.
+    fn urgent_allowance(&self, round: &Round<'_>) -> Result<Option<u64>, RowsError> {
+        let most = if self.is_busy(round) {
+            BUSY_ALLOWANCE_MAX
+        } else {
+            u64::MAX
+        };
+        Ok(match urgent_allowance(self.content, self.bytes_max()) {
+            Some(allowance) if compaction::is_versioned(round.rows, self.file)? => Some(allowance.min(most)),
+            Some(_) | None => None,
+        })
+    }
+
     /// Returns the page of extents that begins at the offset `from`.
     fn page(&self, round: &mut Round<'_>, from: u64) -> Result<Vec<(u64, Extent)>, RowsError> {
         let extents = compaction::extents(round.rows, self.file, from, PAGE)?;
@@ -121,10 +137,8 @@ impl Walk {
     pub(super) fn new(round: &Round<'_>, subject: Subject<'_>, runs_from: u64) -> Self {
         Self {
             changed: subject.mark.changed,
-            stage: match subject.may_have_waste(round) {
-                true => Stage::Counting(Census::new(None, CHUNKS_MAX)),
-                false => Stage::Planning(Batch::default()),
-            },
+            stage: Stage::Counting(Census::new(None, CHUNKS_MAX)),
+            sharing: Sharing::default(),
             next: 0,
             runs_from: if subject.is_busy(round) { runs_from } else { 0 },
             runs: 0,
@@ -139,26 +153,31 @@ impl Walk {
     /// Continues the scan for as long as the round allows.
     pub(super) fn advance(&mut self, round: &mut Round<'_>, subject: Subject<'_>) -> Result<Progress, RowsError> {
         self.was_busy |= subject.is_busy(round);
+        self.sharing.begin_round(round, subject.file)?;
         while round.rows_left > 0 {
             match &mut self.stage {
                 Stage::Counting(census) => {
                     let extents = subject.page(round, self.next)?;
-                    let snapshot = compaction::newest_snapshot(round.rows, subject.file)?;
-                    extents.iter().for_each(|(_, extent)| census.count(extent, snapshot));
+                    extents.iter().for_each(|(_, extent)| census.count(extent));
                     match extents.get(PAGE - 1) {
                         Some((offset, _)) => self.next = offset + 1,
-                        None => self.stage = Stage::Judging(std::mem::take(census)),
+                        None => {
+                            self.sharing.record(census.extents());
+                            self.stage = Stage::Judging(std::mem::take(census));
+                        }
                     }
                 }
                 Stage::Judging(census) => {
                     round.rows_left -= 1;
-                    if let Some(used) = census.pop() {
+                    if subject.may_have_waste(round)
+                        && let Some(used) = census.pop()
+                    {
                         if let Some(chunk) = read::chunk(round.rows, used.0)? {
-                            census.judge(used, &chunk, self.was_busy);
+                            census.judge(used, &chunk);
                         }
                         continue;
                     }
-                    let (wasteful, next_census) = census.finish();
+                    let (wasteful, next_census) = census.finish(self.was_busy);
                     self.next = 0;
                     self.stage = Stage::Planning(Batch {
                         wasteful,
@@ -210,11 +229,8 @@ impl Walk {
         let taken = round.taken(subject.file);
         let part = |(offset, extent): &(u64, Extent)| {
             let before = taken.range(..offset + extent.length).next_back();
-            RunExtent {
-                offset: *offset,
-                length: extent.length,
-                is_free: before.is_none_or(|(_, end)| end <= offset),
-            }
+            let is_free = before.is_none_or(|(_, end)| end <= offset);
+            RunExtent::new(*offset, extent, subject.content, is_free)
         };
         let mut parts: Vec<RunExtent> = extents.iter().map(part).collect();
         // Extents that are being compacted may be compacted further afterwards.
@@ -254,24 +270,30 @@ impl Walk {
         if is_busy && waiting < PAGE as u64 {
             return Ok(());
         }
+        let urgent = subject.urgent_allowance(round)?;
         let limits = RunLimits {
             least: if is_busy { BUSY_RUN_MIN } else { RUN_MIN },
-            most: COMPACTION_INPUTS_MAX,
+            most: subject.content.extents.min(COMPACTION_INPUTS_MAX as u64) as usize,
             bytes_max: subject.bytes_max(),
+            allowance: urgent.unwrap_or(DISK_BLOCK),
         };
         let mut candidates = parts.to_vec();
-        for (candidate, (offset, extent)) in candidates.iter_mut().zip(extents) {
-            let is_long_remnant = extent.crc.is_none() && extent.length > BUSY_REMNANT_MAX;
-            candidate.is_free &= *offset >= self.runs_from && !(is_busy && is_long_remnant);
-        }
+        let mut from = parts.partition_point(|part| part.offset < self.runs_from);
         while !(is_overwritten && self.runs >= BUSY_RUNS_MAX)
-            && let Some(run) = runs(&candidates, &limits).into_iter().next()
+            && let Some(run) = next_run(&candidates, from, &limits)
         {
+            from = run.start;
+            // These checks read the chunks' rows, so they come last.
             for at in run.clone() {
-                candidates[at].is_free = round.is_sound(extents[at].1.chunk)?;
+                let (offset, extent) = &extents[at];
+                let is_exempt = is_scrap(extent, subject.content);
+                let may_copy = urgent.is_some()
+                    || self
+                        .sharing
+                        .may_copy(round, subject.file, (*offset, extent), is_exempt)?;
+                candidates[at].is_free = may_copy && self.is_readable(round, extent)?;
             }
             if candidates[run.clone()].iter().any(|part| !part.is_free) {
-                self.held_up = true;
                 continue;
             }
             let last = parts[run.end - 1];
@@ -285,6 +307,13 @@ impl Walk {
         Ok(())
     }
 
+    /// Returns whether the chunk of `extent` has enough replicas. If it has not, the file is scanned again later.
+    fn is_readable(&mut self, round: &mut Round<'_>, extent: &Extent) -> Result<bool, RowsError> {
+        let is_sound = round.is_sound(extent.chunk)?;
+        self.held_up |= !is_sound;
+        Ok(is_sound)
+    }
+
     /// Adds an extent to `batch` if its chunk is wasteful.
     fn collect(
         &mut self,
@@ -294,11 +323,19 @@ impl Walk {
         (offset, extent): (u64, &Extent),
     ) -> Planned {
         let fits = extent.length <= compaction::bytes_max(subject.content);
-        if offset < batch.end || !fits || !batch.wasteful.contains(&extent.chunk) {
+        let Some(waste) = batch
+            .wasteful
+            .get(&extent.chunk)
+            .filter(|_| fits && offset >= batch.end)
+        else {
             return Ok(());
-        }
-        if !round.is_sound(extent.chunk)? {
-            self.held_up = true;
+        };
+        let is_exempt = *waste == Waste::NearlyAll;
+        if !(self
+            .sharing
+            .may_copy(round, subject.file, (offset, extent), is_exempt)?
+            && self.is_readable(round, extent)?)
+        {
             return Ok(());
         }
         if batch.ranges.len() == COMPACTION_INPUTS_MAX || batch.bytes + extent.length > subject.bytes_max() {

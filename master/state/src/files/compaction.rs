@@ -30,10 +30,12 @@ use crate::key::{
     self, Body, ChunkKey, Compaction, CompactionKey, Content, Extent, ExtentKey, Fragmented, FragmentedKey, Gathered,
     InodeKey, InputExtent, Key as _, Revision,
 };
+use crate::lookup;
 use crate::namespace::names;
 use crate::replication::chunks;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
+use crate::versions::Slot;
 
 pub use crate::commands::plans::{CompactionPlan, CompactionStep, GatherPlan};
 
@@ -344,4 +346,25 @@ pub fn extents(rows: &dyn Rows, file: Ino, from: u64, limit: usize) -> Result<Ve
 pub fn newest_snapshot(rows: &dyn Rows, file: Ino) -> Result<Option<Revision>, RowsError> {
     let newest = SnapshotScope::new(rows)?.newest(file, Revision(0)..Revision::MAX)?;
     Ok(newest.map(|pin| pin.moment))
+}
+
+/// Returns the chunk that held the byte at `offset` of `file` in the snapshot of the revision `at`.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn chunk_in_snapshot(rows: &dyn Rows, file: Ino, at: Revision, offset: u64) -> Result<Option<ChunkId>, RowsError> {
+    let before = lookup::extent_before(rows, file, Some(at), offset + 1)?;
+    let holding = before.filter(|(key, extent)| key.offset + extent.length > offset);
+    Ok(holding.map(|(_, extent)| extent.chunk))
+}
+
+/// Returns whether `file` is a current version, so that a write may have to copy all its extents in one command.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn is_versioned(rows: &dyn Rows, file: Ino) -> Result<bool, RowsError> {
+    let Some(inode) = key::get(rows, &InodeKey(file))? else {
+        return Ok(false);
+    };
+    Ok(Slot::of_names(rows, inode.names())?.is_some_and(|slot| !slot.is_in_archive()))
 }

@@ -53,7 +53,7 @@ impl Writer {
     /// Appends so many small chunks to `file` that the masters compact them.
     pub(super) async fn fragment(&mut self, path: FsPath, file: Ino) -> Result<()> {
         let (chunks, avoid) = (16, Vec::new());
-        let (upload, generation, seals) = self.upload(path, PlacementRequest { chunks, avoid }, 4096).await?;
+        let (upload, generation, seals) = self.upload(path, PlacementRequest { chunks, avoid }, 1024).await?;
         let what = Change::Splice {
             upload,
             generation,

@@ -17,6 +17,8 @@ use gabion_state::compaction::CompactionStep;
 use gabion_state::{ClientCommand, Command, read};
 use gabion_state_tests::{Client, Machine, SETTINGS, remove};
 
+mod amplification;
+mod image;
 mod overwrites;
 
 const SERVERS: u32 = 4;

@@ -53,12 +53,9 @@ impl Feature for LargeFiles {
             tree.image.0[&file].length() as u64,
         );
         if written > length / 4 {
-            let compactions = must(async || tree.site.admin.operator().compaction_status().await).await;
-            let mut facts = tree.facts(["overwrite"]);
-            facts.extend((compactions.done > 0 && written < 2 * length).then_some("the file was compacted once"));
             known::report(
                 Breach::Waste,
-                &facts,
+                &tree.facts(["overwrite"]),
                 format!("{call} has caused {written} bytes of new chunks"),
             );
         }
