@@ -13,7 +13,7 @@ use gabion_protocol::erasure::PROXY;
 use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::STREAMS_PER_CONNECTION_MAX;
-use gabion_protocol::messages::data::{ReplicaRecord, Request, Response};
+use gabion_protocol::messages::data::{ReplicaRecord, Request, Response, deferral};
 use gabion_protocol::messages::{Answer, encode};
 use gabion_protocol::net::{Connection, Incoming, Outgoing};
 use gabion_protocol::token::{Grant, Mode, Token};
@@ -24,7 +24,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::counters::Operation;
 use crate::erasure::{Proxy, Purpose};
-use crate::pipeline::{AppendRequest, Inbox, MemoryShare, Pipeline, Sender, Writer, probe_peer, stopping};
+use crate::pipeline::{AppendRequest, Inbox, MemoryShare, Pipeline, Queueing, Sender, Writer, probe_peer, stopping};
 use crate::storage::{Data, DiskError};
 use crate::throttle::Priority;
 
@@ -42,7 +42,7 @@ pub(crate) async fn serve(
     let mut retired = std::pin::pin!(masters.wait_until_retired(&connection.peer().introduction.identity));
     let mut restored = std::pin::pin!(restored);
     let mut session = ConnectionHandler {
-        share: pipeline.share(),
+        share: pipeline.memory.share(),
         proxy: Arc::new(Proxy::new(pipeline.stripes.clone())),
         pipeline: Arc::new(pipeline),
         connection: connection.clone(),
@@ -74,6 +74,13 @@ pub(crate) async fn serve(
         }
     }
     connection.close();
+}
+
+/// What a read does if its replica is on a disk that is avoided.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum SlowDisk {
+    Read,
+    Defer,
 }
 
 /// One connection with its open streams.
@@ -146,10 +153,14 @@ impl ConnectionHandler {
         // The server before this one carries the writes of all its clients, and has limited the share of each already.
         let sender_share = || match sender {
             Sender::Client => self.share.clone(),
-            Sender::Chunkserver => self.pipeline.share(),
+            Sender::Chunkserver => self.pipeline.memory.share(),
+        };
+        let queueing = match request {
+            Request::QueueWrite { wait_ms, is_short, .. } => Some(Queueing::new(wait_ms, is_short)),
+            _ => None,
         };
         match request {
-            Request::OpenWrite(spec) => {
+            Request::OpenWrite(spec) | Request::QueueWrite { spec, .. } => {
                 let share = sender_share();
                 self.streams.retain(|_, inbox| !inbox.is_closed());
                 let (inbox, reader) = Inbox::new();
@@ -160,6 +171,7 @@ impl ConnectionHandler {
                     connection: self.connection.clone(),
                     stream,
                     share,
+                    queueing,
                 };
                 self.tasks.spawn(async move {
                     let _room = room;
@@ -202,10 +214,13 @@ impl ConnectionHandler {
                     Sender::Chunkserver => Purpose::Background,
                     Sender::Client => Purpose::Client,
                 };
-                self.spawn_read(room, stream, (token, offset, length), purpose);
+                self.spawn_read(room, stream, (token, offset, length), purpose, SlowDisk::Read);
             }
             Request::ReadForClient { token, offset, length } => {
-                self.spawn_read(room, stream, (token, offset, length), Purpose::Client);
+                self.spawn_read(room, stream, (token, offset, length), Purpose::Client, SlowDisk::Read);
+            }
+            Request::ReadUnlessSlow { token, offset, length } => {
+                self.spawn_read(room, stream, (token, offset, length), Purpose::Client, SlowDisk::Defer);
             }
             Request::Verify { token } => {
                 let proxy = self.proxy.clone();
@@ -275,11 +290,22 @@ impl ConnectionHandler {
     }
 
     /// Runs a read, and holds its `room` until its reply is sent.
-    fn spawn_read(&self, room: OwnedSemaphorePermit, stream: u64, wanted: (Token, u64, u32), purpose: Purpose) {
+    fn spawn_read(
+        &self,
+        room: OwnedSemaphorePermit,
+        stream: u64,
+        wanted: (Token, u64, u32),
+        purpose: Purpose,
+        slow_disk: SlowDisk,
+    ) {
         let (pipeline, proxy, connection) = (self.pipeline.clone(), self.proxy.clone(), self.connection.clone());
         let working = (purpose == Purpose::Client).then(|| pipeline.clients.begin());
         self.tasks.spawn(async move {
             let _held = (room, working);
+            if slow_disk == SlowDisk::Defer && is_on_slow_disk(&pipeline, &wanted.0).await {
+                let answer = Err(deferral("the replica is on a slow disk"));
+                return ignore_lost(reply(&connection, stream, &answer).await);
+            }
             // The reading server knows how urgent the replica is, and limits how often it asks. A proxy must not take the turn,
             // because it needs one to read its own shard.
             let _turn = if purpose == Purpose::Background && wanted.0.grant.replica != PROXY {
@@ -377,6 +403,14 @@ async fn read(
             len,
         },
     })
+}
+
+/// Returns whether `token` allows reading a replica that is on an avoided disk.
+async fn is_on_slow_disk(pipeline: &Pipeline, token: &Token) -> bool {
+    let Grant { chunk, replica, .. } = token.grant;
+    pipeline.store.avoids_a_disk()
+        && reading(pipeline, token).is_ok()
+        && Box::pin(pipeline.store.is_on_avoided_disk(chunk, replica)).await
 }
 
 /// Returns the reply for a replica that cannot be read. One that was dropped is not reported as missing: the masters know where

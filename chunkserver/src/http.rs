@@ -78,7 +78,13 @@ impl Source for ChunkserverSource {
                 "gabion_chunkserver_write_memory_free_bytes",
                 "Unused part of the write_memory budget, in bytes",
             )
-            .is(self.pipeline.memory_left());
+            .is(self.pipeline.memory.free());
+        scrape
+            .gauge(
+                "gabion_chunkserver_queued_writes",
+                "Number of chunks that are waiting for write memory",
+            )
+            .is(self.pipeline.memory.queue_length());
         scrape
             .gauge(
                 "gabion_heartbeat_timestamp_seconds",

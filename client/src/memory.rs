@@ -88,10 +88,15 @@ impl Memory {
     pub(crate) fn end_oldest_chunk(&self) {
         let mut state = self.state.lock();
         let oldest = state.chunks.iter().find(|(_, chunk)| chunk.length > 0);
-        let oldest = oldest.map(|(number, _)| *number);
-        if let Some(chunk) = oldest.and_then(|number| state.remove(number)) {
-            chunk.end.send_replace(Some(chunk.length));
+        if let Some(number) = oldest.map(|(number, _)| *number) {
+            state.end(number);
         }
+    }
+
+    /// Returns whether a writer would have to wait for the memory of another packet.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        let state = self.state.lock();
+        state.held + OWN_BYTES > state.limit(self.bytes_max)
     }
 
     fn try_take(self: &Arc<Self>, bytes: u64) -> Option<Held> {
@@ -144,9 +149,14 @@ impl State {
             let Some((&number, _)) = longest.filter(|(_, chunk)| chunk.length > 0) else {
                 return;
             };
-            if let Some(chunk) = self.remove(number) {
-                chunk.end.send_replace(Some(chunk.length));
-            }
+            self.end(number);
+        }
+    }
+
+    /// Ends a growing chunk at its current length.
+    fn end(&mut self, number: u64) {
+        if let Some(chunk) = self.remove(number) {
+            chunk.end.send_replace(Some(chunk.length));
         }
     }
 
@@ -200,7 +210,15 @@ impl OpenFile {
             memory: Arc::clone(&self.memory),
             number,
         };
-        (chunk, EarlyEnd(is_told))
+        let memory = Arc::clone(&self.memory);
+        (
+            chunk,
+            EarlyEnd {
+                memory,
+                number,
+                is_told,
+            },
+        )
     }
 }
 
@@ -277,12 +295,21 @@ impl Drop for GrowingChunk {
 
 /// The side of a growing chunk that belongs to the task that sends it.
 #[derive(Debug)]
-pub(crate) struct EarlyEnd(watch::Receiver<Option<u64>>);
+pub(crate) struct EarlyEnd {
+    memory: Arc<Memory>,
+    number: u64,
+    is_told: watch::Receiver<Option<u64>>,
+}
 
 impl EarlyEnd {
+    /// Ends the chunk, which must not be empty, at its current length.
+    pub(crate) fn request(&self) {
+        self.memory.state.lock().end(self.number);
+    }
+
     /// Waits until the chunk is ended early with exactly `length` bytes. Cancel-safe.
     pub(crate) async fn at(&mut self, length: u64) {
-        if self.0.wait_for(|end| *end == Some(length)).await.is_err() {
+        if self.is_told.wait_for(|end| *end == Some(length)).await.is_err() {
             // The writer ends the chunk itself, or it is longer.
             std::future::pending::<()>().await;
         }

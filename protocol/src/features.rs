@@ -124,10 +124,16 @@ features! {
         WithoutSymlinks,
     }
     5 {
+        /// Writers queue for a chunkserver's memory, and slow disks are reported and avoided.
+        BusyDisks,
         /// The directory of an S3 key that ends in a slash can be locked.
         FolderLocks,
+        /// Masters write zeros ahead of the end of their Raft log. Older releases can mistake a torn write there for damage.
+        PrewrittenRaftLog,
         /// An S3 object loses its `Content-Encoding` when it is rewritten in place.
         RewrittenObjects,
+        /// The leader tells SSDs from hard disks, and directories can have storage policies.
+        StorageClasses,
         /// The writer of an upload can reserve quota as it writes, and can overwrite, truncate and read what it has sent. An append
         /// reserves less than a chunk.
         UploadChanges,

@@ -79,7 +79,7 @@ impl Masters {
             _ => return Err(unexpected(connection)),
         }
         reports.leaving = next;
-        Ok(())
+        self.report_disk_speeds(connection, server).await
     }
 
     /// Executes orders about draining. Those that fail are repeated by the leader.

@@ -12,7 +12,9 @@
 
 mod addresses;
 mod chunks;
+mod classes;
 mod clock;
+mod disk_speeds;
 mod disks;
 mod handle;
 mod heartbeats;

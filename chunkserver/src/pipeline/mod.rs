@@ -1,7 +1,9 @@
 //! Writing along a chain: what the upstream side sends is checked, forwarded and stored at the same time.
 //!
 //! * [`open`] decides whether a stream may begin: first the token, then memory, then the disk and the next hop in parallel;
+//! * [`memory`] limits the data in flight, and lets streams queue;
 //! * [`stream`] runs it: packets go downstream, acks upstream, and one seal ends it;
+//! * [`disk_wait`] tells a busy disk from one that hangs;
 //! * [`small`] writes a whole small chunk along the chain in one request;
 //! * [`merge`] lets the small chunks of several clients share that request;
 //! * [`shared`] does so with records that several writers append;
@@ -10,8 +12,10 @@
 //! Invariants: nothing touches a disk before its token was checked; nothing is stored or forwarded before its CRCs were; a reply
 //! goes upstream only after this server's own part is durable *and* the reply from downstream has come, so the head's reply
 //! speaks for the whole chain; memory is reserved when a stream opens, and a peer that sends beyond it loses its stream, so no
-//! stream can make another wait.
+//! open stream waits for the memory of another.
 
+mod disk_wait;
+mod memory;
 mod merge;
 mod next_hop;
 mod open;
@@ -27,7 +31,6 @@ use gabion_protocol::limits::{CHAIN_HOPS_MAX, CHUNK_BYTES_MAX, HINT_BYTES_MAX};
 use gabion_protocol::messages::data::WriteSpec;
 use gabion_protocol::token::{Grant, Mode};
 use gabion_protocol::{ErrorCode, ServerId, WireError};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::task::TaskTracker;
 
 use crate::counters::RequestCounters;
@@ -38,18 +41,15 @@ use crate::peers::Peers;
 use crate::storage::{HintedChunk, NewChunk, Store};
 use crate::throttle::Throttle;
 
+pub(crate) use memory::MemoryShare;
+use memory::{Reserved, WriteMemory};
 pub(crate) use next_hop::probe_peer;
-pub(crate) use open::Inbox;
+pub(crate) use open::{Inbox, Queueing};
 pub(crate) use shared::AppendRequest;
 pub(crate) use small::Sender;
 pub(crate) use stream::Writer;
 
-/// Memory is counted in units of this many bytes, because a semaphore's permits are 32-bit numbers.
-const UNIT_BYTES: u64 = 1 << 10;
-/// A client's connection holds at most this fraction of the memory, so that one that stalls leaves some for others.
-const SHARES: usize = 4;
-
-/// Shortest pause between pieces sent to servers that create replicas while clients are served: at most 64 MiB a second. Reading
+/// Shortest pause between pieces sent to servers that create replicas while clients are served. Reading
 /// from the page cache takes no time that could be measured, and sending is the network's work.
 const SENDING_REST: Duration = Duration::from_millis(2);
 
@@ -72,27 +72,12 @@ pub(crate) struct Pipeline {
     /// Small chunks that wait for a disk although their request has timed out. Their memory is not reserved any more, so no
     /// others are let in behind them.
     overdue: TaskTracker,
-    memory: Arc<Semaphore>,
-    /// Units of memory that one connection may hold.
-    share_units: usize,
-}
-
-/// The part of the memory for packets that one connection may take.
-#[derive(Debug, Clone)]
-pub(crate) struct MemoryShare(Arc<Semaphore>);
-
-/// Reserved memory for packets, released when this is dropped.
-#[derive(Debug)]
-pub(crate) struct Reserved {
-    _all: OwnedSemaphorePermit,
-    _share: OwnedSemaphorePermit,
+    pub(crate) memory: Arc<WriteMemory>,
 }
 
 impl Pipeline {
     /// Returns a pipeline whose streams together hold at most `memory` bytes of packets.
     pub(crate) fn new(store: Store, masters: Masters, memory: u64) -> Self {
-        let units = usize::try_from(memory / UNIT_BYTES).unwrap_or(Semaphore::MAX_PERMITS);
-        let units = units.min(Semaphore::MAX_PERMITS);
         let clients = Arc::new(Foreground::default());
         let peers = Peers::new(masters.clone());
         Self {
@@ -106,47 +91,8 @@ impl Pipeline {
             records: Arc::default(),
             chunks: Arc::default(),
             overdue: TaskTracker::new(),
-            memory: Arc::new(Semaphore::new(units)),
-            // This is at least one packet: the configuration requires memory for four or more.
-            share_units: units / SHARES,
+            memory: WriteMemory::new(memory),
         }
-    }
-
-    /// Returns the memory share of a new connection.
-    pub(crate) fn share(&self) -> MemoryShare {
-        MemoryShare(Arc::new(Semaphore::new(self.share_units)))
-    }
-
-    /// Reserves `bytes` of memory from `share` and from the memory of all connections.
-    ///
-    /// # Errors
-    /// [`ErrorCode::Busy`] if either has too little left.
-    fn reserve(&self, share: &MemoryShare, bytes: u64) -> Result<Reserved, WireError> {
-        let units = u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX);
-        let take = |from: &Arc<Semaphore>, whose: &str| {
-            Arc::clone(from).try_acquire_many_owned(units).map_err(|_| {
-                WireError::new(
-                    ErrorCode::Busy,
-                    format!("cannot accept more writes at the moment: the write buffer memory{whose} is exhausted"),
-                )
-                .help("try again when other writes have finished, or use another chunkserver")
-            })
-        };
-        Ok(Reserved {
-            _share: take(&share.0, " for this connection")?,
-            _all: take(&self.memory, "")?,
-        })
-    }
-
-    /// Returns the number of bytes that no stream has reserved.
-    pub(crate) fn memory_left(&self) -> u64 {
-        self.memory.available_permits() as u64 * UNIT_BYTES
-    }
-
-    /// Returns the number of bytes that a stream with this share could reserve.
-    fn memory_free(&self, share: &MemoryShare) -> u64 {
-        let units = self.memory.available_permits().min(share.0.available_permits());
-        units as u64 * UNIT_BYTES
     }
 
     /// Checks that a write is well-formed and that its token allows it, before any IO.

@@ -1,4 +1,7 @@
 //! Opening a write stream.
+//!
+//! A stream holds its memory here while it waits for memory on the next server. To rule out a deadlock, it may wait there only if
+//! that server has a higher number. A writer that has to queue therefore sorts its chain.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,13 +10,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::limits::{BLOCK_BYTES, PACKET_BYTES};
-use gabion_protocol::messages::data::{Request, Response, ToServer, WriteSpec};
+use gabion_protocol::messages::data::{Request, Response, ToServer, WriteSpec, is_deferral};
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::Stream;
-use gabion_protocol::{ErrorCode, ServerId, WireError};
+use gabion_protocol::{ErrorCode, Feature, ServerId, WireError};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
+use super::disk_wait::{STALL, disk_timeout};
+use super::memory::Window;
 use super::progress::Progress;
 use super::stream::{WriteStream, Writer};
 use super::{Pipeline, from_below, new_chunk, next_hop, rest_of};
@@ -24,10 +29,32 @@ use crate::peers::unexpected;
 const WINDOW_BYTES: u64 = 4 << 20;
 /// The smallest window worth opening: one packet.
 const WINDOW_BYTES_MIN: u64 = PACKET_BYTES as u64;
-/// Timeout for the disk, and for the next hop, to open the stream.
+/// Timeout for the next hop to open the stream.
 const OPEN: Duration = Duration::from_secs(5);
+/// The longest wait for memory within one request. It must leave most of [`OPEN`] for the rest.
+const QUEUE_WAIT_MAX: Duration = Duration::from_secs(2);
 /// Most acks of the next hop that may wait: more than a window of the smallest packets can cause.
 const ACKS_MAX: usize = 1024;
+
+/// The options of a [`Request::QueueWrite`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Queueing {
+    /// The end of the wait for memory, or `None` if the writer does not want to wait.
+    until: Option<Instant>,
+    is_short: bool,
+}
+
+impl Queueing {
+    pub(crate) fn new(wait_ms: u32, is_short: bool) -> Self {
+        let wait = Duration::from_millis(wait_ms.into()).min(QUEUE_WAIT_MAX);
+        let until = (wait_ms > 0).then(|| Instant::now() + wait);
+        Self { until, is_short }
+    }
+
+    fn time_left(self) -> Duration {
+        self.until.map_or(Duration::ZERO, |until| until - Instant::now())
+    }
+}
 
 /// The queue in which a connection's reader puts the frames of one stream. It is bounded in frames and bytes and never blocks.
 #[derive(Debug, Clone)]
@@ -83,7 +110,9 @@ impl Pipeline {
     pub(crate) async fn write(self, spec: WriteSpec, writer: Writer, inbox: InboxReader) {
         let began = Instant::now();
         let opened = Box::pin(self.open(&spec, writer.clone(), inbox)).await;
-        self.counters.record(Operation::OpenWrite, began.into_std(), &opened);
+        if !opened.as_ref().is_err_and(is_deferral) {
+            self.counters.record(Operation::OpenWrite, began.into_std(), &opened);
+        }
         let answer = opened.as_ref().map(|(_, window)| Response::Opened {
             window_bytes: *window as u32,
         });
@@ -110,17 +139,23 @@ impl Pipeline {
         writer: Writer,
         inbox: InboxReader,
     ) -> Result<(WriteStream, u64), WireError> {
-        let grant = self.admit(spec)?;
-        // When memory is short, windows get smaller before writers are refused.
-        let window = (self.memory_free(&writer.share) / 4).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES);
-        let memory = self.reserve(&writer.share, window)?;
+        let mut grant = self.admit(spec)?;
+        let memory = self.reserve_window(spec, &writer).await?;
+        let may_wait = writer.queueing.is_some_and(|queueing| queueing.until.is_some());
+        if may_wait {
+            // The token may have expired in the queue.
+            grant = self.admit(spec)?;
+        }
+        let window = memory.bytes;
+        let (own_number, _) = self.masters.standing()?;
         let own = async {
+            let class = self.masters.class_for(spec.chunk).await;
             // A disk that hangs must not hold the stream's memory. What the disk does later is undone when the replica is
             // dropped; until then the chunk stays locked.
-            let opening = tokio::time::timeout(OPEN, self.store.open_write(new_chunk(spec, &grant)));
+            let opening = tokio::time::timeout(STALL, self.store.open_write(new_chunk(spec, &grant).in_class(class)));
             tokio::select! {
                 opened = opening => {
-                    opened.map_or_else(|_| Err(disk_too_slow(spec)), |opened| Ok(opened?))
+                    opened.map_or_else(|_| Err(disk_timeout(spec.chunk)), |opened| Ok(opened?))
                 }
                 // The writer is gone and does not wait for the reply.
                 () = writer.connection.closed() => {
@@ -132,7 +167,8 @@ impl Pipeline {
         let below = async {
             match rest_of(spec) {
                 Some((server, rest)) => {
-                    let opened = self.open_below(server, rest).await;
+                    let queueing = writer.queueing.filter(|_| !may_wait || own_number < server);
+                    let opened = self.open_below(server, rest, queueing).await;
                     opened.map(Some).map_err(|error| from_below(server, error))
                 }
                 None => Ok(None),
@@ -152,18 +188,47 @@ impl Pipeline {
         Ok((stream, window))
     }
 
+    /// Reserves the memory of a stream. One that cannot queue gets the smallest window if memory is short.
+    async fn reserve_window(&self, spec: &WriteSpec, writer: &Writer) -> Result<Window, WireError> {
+        let reserve = |bytes, wait| self.memory.window(&writer.share, spec.chunk, bytes, wait);
+        let whole = spec.bytes_max.clamp(WINDOW_BYTES_MIN, WINDOW_BYTES);
+        match writer.queueing {
+            Some(queueing) if queueing.is_short => reserve(WINDOW_BYTES_MIN, queueing.time_left()).await,
+            Some(queueing) => reserve(whole, queueing.time_left()).await,
+            None => match reserve(whole, Duration::ZERO).await {
+                Ok(window) => Ok(window),
+                Err(_) => reserve(WINDOW_BYTES_MIN, Duration::ZERO).await,
+            },
+        }
+    }
+
     /// Opens the stream on the next hop, and returns it with the window that this hop grants.
-    async fn open_below(&self, server: ServerId, rest: WriteSpec) -> Result<(Stream, u64), WireError> {
+    async fn open_below(
+        &self,
+        server: ServerId,
+        rest: WriteSpec,
+        queueing: Option<Queueing>,
+    ) -> Result<(Stream, u64), WireError> {
         let deadline = Instant::now() + OPEN;
         let failed = |code, what: &str| WireError::new(code, format!("chunkserver number {server} {what}"));
         let late = || failed(ErrorCode::Timeout, "did not open the write stream within 5 s");
         let gone = || failed(ErrorCode::Unreachable, "disconnected before it opened the write stream");
         let connected = timeout_at(deadline, next_hop::connect(&self.peers, server)).await;
         let connection = connected.unwrap_or_else(|_| Err(late()))?;
+        let request = match queueing {
+            Some(queueing) if connection.peer().introduction.level >= Feature::BusyDisks.level() => {
+                Request::QueueWrite {
+                    spec: rest,
+                    wait_ms: queueing.time_left().as_millis() as u32,
+                    is_short: queueing.is_short,
+                }
+            }
+            _ => Request::OpenWrite(rest),
+        };
         let exchange = async {
             let mut stream = connection.open_stream(ACKS_MAX)?;
             stream
-                .send(Kind::DataRequest, &Request::OpenWrite(rest).with_hints(), Bytes::new())
+                .send(Kind::DataRequest, &request.with_hints(), Bytes::new())
                 .await?;
             let answer = stream.receive().await.ok_or_else(gone)?;
             match decode::<Answer<Response>>(&answer.message) {
@@ -175,13 +240,4 @@ impl Pipeline {
         let opened = timeout_at(deadline, exchange).await.unwrap_or_else(|_| Err(late()));
         opened.inspect_err(|error| self.peers.drop_timed_out(server, &connection, error))
     }
-}
-
-fn disk_too_slow(spec: &WriteSpec) -> WireError {
-    let within = OPEN.as_secs();
-    WireError::new(
-        ErrorCode::Timeout,
-        format!("timed out after {within} s while creating chunk {} on disk", spec.chunk),
-    )
-    .help("write the data to a new chunk on other chunkservers, and check this chunkserver's disks")
 }

@@ -77,7 +77,7 @@ impl Pipeline {
             );
             return Err(WireError::new(ErrorCode::InvalidArgument, message));
         }
-        let memory = self.reserve(share, payload.len() as u64)?;
+        let memory = self.memory.reserve(share, payload.len() as u64)?;
         // They are checked once, here, before anything is forwarded.
         let packet = Packet::verify(spec.chunk, 0, crcs, payload)?;
         Ok((Admitted { spec, grant, packet }, memory))

@@ -4,7 +4,7 @@
 //! input and output has become possible. The stream never waits for one neighbour while another has a message: sending
 //! downstream, sending upstream and storing each have at most one pending future, which is kept in the state between rounds.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,16 +13,19 @@ use futures_util::StreamExt as _;
 use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::stream::FuturesOrdered;
 use gabion_protocol::frame::{Frame, Kind};
-use gabion_protocol::messages::data::{FromServer, ToServer};
+use gabion_protocol::limits::PACKET_BYTES;
+use gabion_protocol::messages::data::{FromServer, Notice, ToServer};
 use gabion_protocol::messages::{decode, encode};
 use gabion_protocol::net::{Connection, Outgoing, Stream};
 use gabion_protocol::{ChunkId, ErrorCode, WireError};
+use tokio::time::{Instant, sleep_until};
 
-use super::open::InboxReader;
+use super::disk_wait::{DiskState, DiskWait, disk_timeout};
+use super::memory::{MemoryShare, Window};
+use super::open::{InboxReader, Queueing};
 use super::progress::Progress;
-use super::{MemoryShare, Reserved};
 use crate::foreground::{Foreground, ForegroundGuard};
-use crate::storage::{DiskError, OpenChunk, Packet};
+use crate::storage::{DiskError, DiskObserver, OpenChunk, Packet};
 
 /// Most writes of one stream on the disk at a time: one is in progress while the next is prepared.
 const WRITES_MAX: usize = 2;
@@ -40,6 +43,8 @@ pub(crate) struct Writer {
     pub(crate) connection: Connection,
     pub(crate) stream: u64,
     pub(crate) share: MemoryShare,
+    /// `None` if the writer can neither queue nor receive notices.
+    pub(crate) queueing: Option<Queueing>,
 }
 
 impl Writer {
@@ -93,6 +98,10 @@ enum Event {
     Sealed(Result<(), DiskError>),
     /// The masters ordered this replica dropped.
     Cancelled,
+    /// Another stream waits for the memory of this one.
+    MemoryWanted,
+    /// The disk has kept the stream waiting.
+    DiskLate,
     /// There was no event for too long.
     Idle,
 }
@@ -139,7 +148,12 @@ pub(super) struct WriteStream {
     clients: Arc<Foreground>,
     /// Held while this server works for the stream.
     working: Option<ForegroundGuard>,
-    _memory: Reserved,
+    memory: Window,
+    disk: DiskObserver,
+    disk_wait: Option<DiskWait>,
+    to_notify: BTreeSet<Notice>,
+    /// The notices that are not sent a second time.
+    notified: BTreeSet<Notice>,
 }
 
 impl WriteStream {
@@ -152,10 +166,11 @@ impl WriteStream {
         downstream: Option<Stream>,
         progress: Progress,
         clients: Arc<Foreground>,
-        memory: Reserved,
+        memory: Window,
     ) -> Self {
         Self {
             id,
+            disk: chunk.observe_disk(),
             chunk: Some(chunk),
             upstream,
             inbox,
@@ -174,7 +189,10 @@ impl WriteStream {
             own_seal: None,
             clients,
             working: None,
-            _memory: memory,
+            memory,
+            disk_wait: None,
+            to_notify: BTreeSet::new(),
+            notified: BTreeSet::new(),
         }
     }
 
@@ -182,6 +200,9 @@ impl WriteStream {
     pub(super) async fn run(mut self) {
         loop {
             let event = self.select().await;
+            if matches!(event, Event::Above(_) | Event::Below(_) | Event::Stored(_)) {
+                self.memory.mark_active();
+            }
             match self.apply(event) {
                 Ok(Flow::GoOn) => self.start(),
                 Ok(Flow::Done) => return,
@@ -201,6 +222,7 @@ impl WriteStream {
     async fn select(&mut self) -> Event {
         let below = OptionFuture::from(self.downstream.as_mut().map(Stream::receive));
         let cancelled = OptionFuture::from(self.chunk.as_ref().map(OpenChunk::cancelled));
+        let disk_late = OptionFuture::from(self.disk_wait.as_ref().map(|wait| sleep_until(wait.next_check)));
         tokio::select! {
             Some(stored) = self.storing.next(), if !self.storing.is_empty() => Event::Stored(stored),
             Some(forwarded) = OptionFuture::from(self.forwarding.as_mut()) => Event::Forwarded(forwarded),
@@ -210,6 +232,8 @@ impl WriteStream {
             frame = self.inbox.next() => Event::Above(frame),
             () = self.upstream.connection.closed() => Event::Above(None),
             Some(()) = cancelled => Event::Cancelled,
+            () = self.memory.wanted.cancelled(), if !self.notified.contains(&Notice::MemoryWanted) => Event::MemoryWanted,
+            Some(()) = disk_late => Event::DiskLate,
             () = tokio::time::sleep(IDLE) => Event::Idle,
         }
     }
@@ -224,7 +248,12 @@ impl WriteStream {
                 let error = WireError::new(ErrorCode::Unreachable, "the next chunkserver in the chain disconnected");
                 return Err(Failure::below(error));
             }
-            Event::Stored(end) => self.progress.store(end?),
+            Event::Stored(end) => {
+                self.disk_wait = None;
+                self.progress.store(end?);
+            }
+            Event::MemoryWanted => self.notify(Notice::MemoryWanted),
+            Event::DiskLate => self.check_disk()?,
             Event::Forwarded(sent) => {
                 self.forwarding = None;
                 sent.map_err(Failure::below)?;
@@ -254,6 +283,35 @@ impl WriteStream {
             }
         }
         Ok(Flow::GoOn)
+    }
+
+    /// Queues a notice for the writer.
+    fn notify(&mut self, notice: Notice) {
+        let is_news = notice == Notice::DiskBusy || self.notified.insert(notice);
+        if is_news && self.upstream.queueing.is_some() {
+            self.to_notify.insert(notice);
+        }
+    }
+
+    /// Reports a disk that is only busy, and fails if it stalls before it has stored a packet. If it stalls later, the writer
+    /// sees that from the acks, and decides how long to wait.
+    fn check_disk(&mut self) -> Result<(), Failure> {
+        let work_done = self.disk.work_done();
+        match self
+            .disk_wait
+            .as_mut()
+            .map(|wait| wait.check(work_done, Instant::now()))
+        {
+            Some(DiskState::Busy) => {
+                self.memory.mark_active();
+                self.notify(Notice::DiskBusy);
+            }
+            Some(DiskState::Stalled) if self.progress.stored() < PACKET_BYTES as u64 => {
+                return Err(Failure::own(disk_timeout(self.id)));
+            }
+            Some(DiskState::Stalled | DiskState::Undecided) | None => {}
+        }
+        Ok(())
     }
 
     fn handle_upstream(&mut self, frame: Frame) -> Result<Flow, Failure> {
@@ -321,6 +379,10 @@ impl WriteStream {
                 Ok(())
             }
             FromServer::Sealed { .. } => Err(wrong(&"it sealed the chunk with a different length or checksum")),
+            FromServer::Notice(notice) => {
+                self.notify(notice);
+                Ok(())
+            }
             FromServer::Failed { hop, error } => Err(Failure {
                 hop: hop.saturating_add(1),
                 error,
@@ -330,9 +392,19 @@ impl WriteStream {
 
     /// Begins the input and output that has become possible.
     fn start(&mut self) {
+        if self.disk.is_avoided() {
+            self.notify(Notice::DiskSlow);
+        }
         self.start_what_can();
+        if self.storing.is_empty() && self.own_seal.is_none() {
+            self.disk_wait = None;
+        } else if self.disk_wait.is_none() {
+            // A chunk of less than a packet goes into a log, perhaps on another disk, and does not wait behind bulk data.
+            let has_file = self.progress.received() >= PACKET_BYTES as u64;
+            self.disk_wait = Some(DiskWait::new(has_file.then(|| self.disk.work_done()), Instant::now()));
+        }
         // A writer that pauses does not count as foreground work; one that waits for the disk does.
-        let works = !self.storing.is_empty() || self.own_seal.is_some() || self.forwarding.is_some();
+        let works = self.disk_wait.is_some() || self.forwarding.is_some();
         if works != self.working.is_some() {
             self.working = works.then(|| self.clients.begin());
         }
@@ -350,7 +422,8 @@ impl WriteStream {
                 self.sealing.answered = true;
                 self.next_reply = Some(FromServer::Sealed { length, crc });
             } else if self.replying.is_none() {
-                self.next_reply = self.progress.ack().map(|stored| FromServer::Ack { stored });
+                let notice = self.to_notify.pop_first().map(FromServer::Notice);
+                self.next_reply = notice.or_else(|| self.progress.ack().map(|stored| FromServer::Ack { stored }));
             }
         }
         if self.replying.is_none()
@@ -409,7 +482,9 @@ impl WriteStream {
     }
 
     /// Notifies the neighbours that the stream has ended. What was stored stays until the masters order it dropped.
-    async fn close(self, failure: Option<Failure>) {
+    async fn close(mut self, failure: Option<Failure>) {
+        // Writes that still wait for their turn must leave the queue of the disk.
+        self.storing = FuturesOrdered::new();
         let down = async {
             if let Some(stream) = &self.downstream {
                 // If this message is lost, the next hop notices by itself.

@@ -261,10 +261,14 @@ impl FakeMaster {
             | master::Request::Traffic(_)
             | master::Request::Program(_)
             | master::Request::Envelope(master::Envelope {
-                call: master::Call::Encryption(_),
+                call: master::Call::Encryption(_) | master::Call::Storage(_),
                 ..
             })
             | master::Request::Revocations(_) => master::Response::Done,
+            master::Request::Envelope(master::Envelope {
+                call: master::Call::Chunkserver(master::ChunkserverCall::DiskSpeeds(_)),
+                ..
+            }) => master::Response::AvoidedDisks(Vec::new()),
             master::Request::Addresses(_) => master::Response::Reachability { failure: None },
             master::Request::Append(records) => {
                 let place = |order: &master::SignedAppend| {
@@ -345,6 +349,8 @@ impl Node {
             client_connections: None,
             direct_io: true,
             allow_shared_disks: false,
+            ssd_dirs: Vec::new(),
+            hdd_dirs: Vec::new(),
             write_memory: Some(Size(32 << 20)),
             scrub_period: Span::from_millis(3600 * 1000),
             scrub_rate: Size(64 << 20),

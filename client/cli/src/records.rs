@@ -234,8 +234,8 @@ impl Totals {
         }
         let have = if self.degraded == 1 { "has" } else { "have" };
         note(format_args!(
-            "degraded: {} {have} fewer replicas than requested, because too few chunkservers were available; check \
-             `gabion admin status`",
+            "degraded: {} {have} fewer replicas than requested, because too few chunkservers could store the data; \
+             check `gabion admin health`",
             text::count(self.degraded, "file")
         ));
         Err(Failure::Told { exit_code: PARTIAL })

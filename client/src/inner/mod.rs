@@ -21,8 +21,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use gabion_protocol::ids::{HolderId, ServerId};
-use gabion_protocol::limits::UPLOAD_LEASE_MS;
+use gabion_protocol::limits::{STREAMS_PER_CONNECTION_MAX, UPLOAD_LEASE_MS};
 use gabion_protocol::net::Dialer;
+use tokio::sync::Semaphore;
 
 use crate::Config;
 use crate::bandwidth::Bandwidth;
@@ -50,6 +51,8 @@ pub(crate) struct Inner {
     pub(crate) servers: Servers,
     pub(crate) memory: Arc<Memory>,
     pub(crate) bandwidth: Bandwidth,
+    /// Limits the chunks that queue at chunkservers, so that they cannot use up the streams of a connection.
+    pub(crate) queue_places: Semaphore,
     pub(crate) leases: Arc<Leases>,
     pub(crate) open_readers: OpenReaders,
     pub(crate) chunk_pools: ChunkPools,
@@ -100,6 +103,7 @@ impl Inner {
             bandwidth: Bandwidth::new(config.bandwidth),
             leases: Arc::default(),
             open_readers: OpenReaders::default(),
+            queue_places: Semaphore::new(STREAMS_PER_CONNECTION_MAX / 4),
             chunk_pools: ChunkPools::default(),
             chunk_batches: Arc::default(),
             record_batches: Arc::default(),

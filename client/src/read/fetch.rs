@@ -19,10 +19,10 @@ use gabion_protocol::checksum::{block_crcs, first_bad_block};
 use gabion_protocol::frame::Kind;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::limits::{BLOCK_BYTES, SMALL_CHUNK_BYTES};
-use gabion_protocol::messages::data::{Request, Response};
+use gabion_protocol::messages::data::{Request, Response, is_deferral};
 use gabion_protocol::messages::master::{Direction, Extent, FailureReport, Replica};
 use gabion_protocol::net::timeout_for;
-use gabion_protocol::{Action, ErrorCode, WireError};
+use gabion_protocol::{Action, ErrorCode, Feature, WireError};
 
 use super::locate::is_hole;
 use super::{Distrust, FileReader, PIECE_BYTES, Piece};
@@ -227,12 +227,21 @@ impl<'a> Fetch<'a> {
         let mut asks_now = true;
         // Chunkservers that were asked and have not answered, in the order of asking.
         let mut silent = Vec::new();
+        // The replicas that may answer that their disk is slow. They are then asked again after the other good ones.
+        let mut deferrable = self.deferrable(&waiting);
         loop {
             if std::mem::take(&mut asks_now)
                 && let Some(replica) = waiting.pop_front()
             {
                 silent.push(replica.server);
-                asked.push(ask(self.reader, self.piece.clone(), blocks_of(&self.piece), replica));
+                let may_defer = deferrable.len() > 1 && deferrable.contains(&replica);
+                asked.push(ask(
+                    self.reader,
+                    self.piece.clone(),
+                    blocks_of(&self.piece),
+                    replica,
+                    may_defer,
+                ));
             }
             tokio::select! {
                 biased;
@@ -246,7 +255,13 @@ impl<'a> Fetch<'a> {
                     }
                     Err(refusal) => {
                         silent.retain(|asked| *asked != server);
-                        self.refused(server, refusal);
+                        match deferrable.iter().position(|replica| replica.server == server) {
+                            Some(position) if is_deferral(&refusal) => {
+                                let better = waiting.iter().take_while(|other| deferrable.contains(other)).count();
+                                waiting.insert(better, deferrable.remove(position));
+                            }
+                            _ => self.refused(server, refusal),
+                        }
                         asks_now = true;
                     }
                 },
@@ -258,6 +273,19 @@ impl<'a> Fetch<'a> {
                 else => return None,
             }
         }
+    }
+
+    /// Returns those of `replicas` that are good enough to take a read from a slow disk.
+    fn deferrable(&self, replicas: &VecDeque<Replica>) -> Vec<Replica> {
+        if !self.reader.0.inner.masters.has_reached(Feature::BusyDisks.level()) {
+            return Vec::new();
+        }
+        let is_troubled = |replica: &Replica| self.reader.0.inner.servers.record(replica.server).0;
+        replicas
+            .iter()
+            .take_while(|replica| replica.healthy && !is_troubled(replica))
+            .cloned()
+            .collect()
     }
 
     /// Waits until another replica should be asked in addition to `server`, which has just been asked.
@@ -318,7 +346,7 @@ impl<'a> Fetch<'a> {
         for _ in 0..replicas.len() {
             let replica = replicas.pop_front()?;
             self.reader.0.inner.bandwidth.take_now(block.end - block.start);
-            let (server, answer) = ask(self.reader, self.piece.clone(), block.clone(), replica.clone()).await;
+            let (server, answer) = ask(self.reader, self.piece.clone(), block.clone(), replica.clone(), false).await;
             match answer {
                 Ok(found) => {
                     replicas.push_front(replica);
@@ -364,7 +392,18 @@ impl<'a> Fetch<'a> {
             .collect();
         // By chunk, so that a stream stays with one chunkserver and its read-ahead.
         let lot = (extent.chunk.counter ^ *PROCESS_SEED).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        order(&candidates, lot)
+        let mut positions = order(&candidates, lot);
+        if is_bulk {
+            // Waiting for a turn of its disk makes a server look slower than an idle one, but it has already read ahead.
+            let mut current = self.reader.0.streaming_from.lock();
+            let replica_at = |position: &usize| (extent.chunk, trusted[*position].server);
+            positions.sort_by_key(|position| {
+                let Candidate { healthy, troubled, .. } = candidates[*position];
+                troubled || !healthy || *current != Some(replica_at(position))
+            });
+            *current = positions.first().map(replica_at);
+        }
+        positions
             .into_iter()
             .map(|position| trusted[position])
             .chain(self.with_distrust(Some(Distrust::Blocks)))
@@ -439,15 +478,17 @@ async fn ask(
     piece: Piece,
     blocks: Range<u64>,
     replica: Replica,
+    may_defer: bool,
 ) -> (ServerId, Result<Blocks, WireError>) {
     let server = replica.server;
     let servers = &reader.0.inner.servers;
     let asked = Instant::now();
     let answer = async {
-        let request = Request::Read {
-            token: replica.token,
-            offset: blocks.start,
-            length: u32::try_from(blocks.end - blocks.start).map_err(|_| unexpected_from_master())?,
+        let (token, offset) = (replica.token, blocks.start);
+        let length = u32::try_from(blocks.end - blocks.start).map_err(|_| unexpected_from_master())?;
+        let request = match may_defer {
+            true => Request::ReadUnlessSlow { token, offset, length },
+            false => Request::Read { token, offset, length },
         };
         let masters = &reader.0.inner.masters;
         let lane = is_bulk(&blocks).then(|| servers.lane(masters, server)).flatten();

@@ -947,7 +947,9 @@ fn data_answer(
             Mood::Dead => refused(WireError::new(ErrorCode::Unreachable, "connection refused")),
         },
         data::Request::Probe => Some((Ok(data::Response::Alive), Bytes::new())),
-        data::Request::Hints(_) => panic!("these masters report no feature level"),
+        data::Request::QueueWrite { .. } | data::Request::ReadUnlessSlow { .. } | data::Request::Hints(_) => {
+            panic!("these masters report no feature level")
+        }
         data::Request::Describe { .. }
         | data::Request::DescribeReplica { .. }
         | data::Request::ReadForClient { .. } => {

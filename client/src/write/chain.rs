@@ -31,7 +31,7 @@ pub(super) struct Failure {
     pub(super) hop: Option<Hop>,
     /// Whether no other chain can help.
     pub(super) is_final: bool,
-    /// Whether one chunkserver did not reach another in time, although all of them answer this client.
+    /// Whether one chunkserver timed out on its disk or on another one, although all of them answer this client.
     pub(super) is_delay: bool,
 }
 
@@ -72,6 +72,8 @@ pub(super) struct Chain<'a> {
     pub(super) grant: &'a ChunkGrant,
     pub(super) servers: Vec<ServerId>,
     pub(super) began: Instant,
+    /// How long the chunkservers may keep the first request in their queues. That time is no sign of trouble.
+    pub(super) queue_time: Duration,
 }
 
 impl<'a> Chain<'a> {
@@ -89,6 +91,7 @@ impl<'a> Chain<'a> {
             grant,
             servers: grant.replicas.iter().map(|replica| replica.server).collect(),
             began: Instant::now(),
+            queue_time: Duration::ZERO,
         }
     }
 
@@ -187,10 +190,11 @@ impl<'a> Chain<'a> {
         let Inner { servers, masters, .. } = &**self.inner;
         // Reads say nothing about a chunkserver that this client only writes to.
         let usual = self.patience().min(servers.chain_patience());
-        let mut patience = timeout_for(usual, servers.round_trip(masters, &[]));
+        let mut patience = self.queue_time + timeout_for(usual, servers.round_trip(masters, &[]));
         // On a slow link, even a small request can queue for seconds behind the streams of others. If the link was already known
         // to be slow, the masters had no better chain.
         let may_leave = servers.slow_among(&self.servers).is_none();
+        let waited = || self.began.elapsed().saturating_sub(self.queue_time);
         let mut probing = None;
         let answered = loop {
             tokio::select! {
@@ -199,19 +203,21 @@ impl<'a> Chain<'a> {
                 failure = self.until_slow(), if may_leave => return Err(failure),
                 Some(pulses) = OptionFuture::<&mut Probing<'_>>::from(probing.as_mut()) => {
                     probing = None;
-                    self.conclude(&pulses, &vec![0; pulses.len()], self.began.elapsed())?;
+                    self.conclude(&pulses, &vec![0; pulses.len()], waited())?;
                     patience = patience.max(self.began.elapsed() / 2);
                 }
                 () = tokio::time::sleep(patience), if probing.is_none() => probing = Some(self.probe()),
             }
         };
         match answered {
+            Ok(value) if !self.queue_time.is_zero() => Ok(value),
             Ok(value) => {
                 let took = self.began.elapsed();
                 servers.chain_answered(took);
                 self.inner.test_speed_if_late(&self.servers, took);
                 Ok(value)
             }
+            Err(error) if data::is_deferral(&error) => Err(Failure::of(error)),
             // Each chunkserver that passed the error up the chain has added a line.
             Err(error) => Err(self.blame(error.tried.len(), error, probing).await),
         }
@@ -287,9 +293,10 @@ impl<'a> Chain<'a> {
         probing: Option<Probing<'_>>,
     ) -> Failure {
         match self.culprit(position, error.code) {
-            Some(server) if is_the_servers(error.code) && error.code != ErrorCode::Unreachable => {
-                Failure::blaming(vec![server], error)
-            }
+            Some(server) if is_the_servers(error.code) && error.code != ErrorCode::Unreachable => Failure {
+                is_delay: error.code == ErrorCode::Timeout,
+                ..Failure::blaming(vec![server], error)
+            },
             _ => self.blame(position, error, probing).await,
         }
     }

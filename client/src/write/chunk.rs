@@ -12,40 +12,30 @@ use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use gabion_protocol::checksum::RunningCrc;
 use gabion_protocol::frame::{Frame, Kind};
-use gabion_protocol::hint::Origin;
+use gabion_protocol::hint::{Origin, Position};
 use gabion_protocol::ids::{ChunkId, Ino, UploadGeneration};
 use gabion_protocol::limits::PACKET_BYTES;
-use gabion_protocol::messages::data::{FromServer, Request, Response, ToServer};
-use gabion_protocol::messages::master::{Direction, FailureReport, RecordPosition, Seal, SignedAppend};
-use gabion_protocol::messages::{Answer, decode};
-use gabion_protocol::net::Stream;
+use gabion_protocol::messages::data::{FromServer, Notice, Request, Response, ToServer, is_deferral};
+use gabion_protocol::messages::master::{RecordPosition, Seal, SignedAppend};
 use gabion_protocol::{Action, ErrorCode, WireError};
 use tokio_util::sync::CancellationToken;
 
-use super::chain::{Chain, Failure, Probing, is_no_answer};
+use super::admission::{Admission, OpenStream, lost, read};
+use super::attempts::Attempts;
+use super::chain::{Chain, Failure, Probing};
 use super::chunk_batcher::write_chunk;
 use super::packet::{Feed, Packet};
-use super::tried::Tried;
 use super::upload::Upload;
 use crate::Error;
 use crate::bandwidth::{Bandwidth, Turn};
 use crate::error::unexpected_from_chunkserver;
-use crate::inner::Inner;
-use crate::policy::chain::{ProbeResult, request_timeout, tolerates_delay};
-use crate::policy::troubles::{self, Evidence};
-use crate::random;
-use crate::servers::{FLOWING_BYTES, Lane};
+use crate::policy::chain::{ProbeResult, request_timeout};
+use crate::servers::FLOWING_BYTES;
 
-/// Frames that may wait to be received: acks for each packet of a generous window.
-const ACKS: usize = 256;
-/// For so long, a chunkserver may be too busy for a chunk before others are used instead: it has memory again when another
-/// write ends, and with fewer servers the file would have fewer replicas.
-const BUSY_MAX: Duration = Duration::from_secs(1);
-/// A chunk fails once this many chains in a row have had no space for it. The masters usually stop granting chunks long before,
-/// but they do not see every reason why a disk is full.
-const FULL_CHAINS_MAX: u32 = 20;
-/// The pause after a tolerated delay. Without it, a refused connection between two chunkservers would cause a busy loop.
-const DELAY_PAUSE: Duration = Duration::from_millis(500);
+/// While other writers wait for its memory, a stream may be idle for this long in total. Its chunk then ends early.
+const IDLE_MAX: Duration = Duration::from_millis(250);
+/// If a grant is this new when its disk is reported as slow, the masters knew that and had no better chain.
+const INFORMED: Duration = Duration::from_secs(2);
 /// Longest wait for a free place in a connection's queue before the chunkservers are probed.
 const QUEUE: Duration = Duration::from_secs(1);
 
@@ -64,23 +54,32 @@ pub(super) async fn put_large(
     let mut attempts = Attempts::new(&upload.inner);
     let (mut credited, mut has_left_slow_chain) = (0, false);
     feed.wait_for_bytes().await?;
+    let is_short = feed.is_short()
+        || matches!(origin.position, Position::Upload { length: Some(length) }
+            if (file_offset..=file_offset + PACKET_BYTES as u64).contains(&length));
+    let mut admission = Admission::new(&upload);
+    let mut is_first_chain = true;
     loop {
-        let grant = upload.grant().await?;
-        let chain = upload.chain(&grant, &origin);
+        let grant = admission.grant(&mut feed).await?;
+        let mut chain = upload.chain(&grant, &origin);
+        chain.queue_time = admission.queue_time;
         if servers.slow_among(&chain.servers).is_some() {
             upload.needs_slow_server.store(true, Ordering::Relaxed);
         }
         let may_leave = !has_left_slow_chain && !upload.needs_slow_server.load(Ordering::Relaxed);
         predecessor.take_if(|done| done.is_cancelled());
         let pushing = async {
-            let push = Push::open(&upload, &chain, &mut feed, file_offset, &mut credited).await?;
-            if predecessor.is_some() && push.window < 2 * PACKET_BYTES as u64 {
+            let open = admission.open(&chain, &mut feed, file_offset, is_short).await?;
+            if predecessor.is_some() && !is_short && open.window < upload.chunk_bytes.min(2 * PACKET_BYTES as u64) {
                 return Err(Failure::of(WireError::new(
                     ErrorCode::Busy,
                     "the write buffer memory is short",
                 )));
             }
-            push.run().await
+            let granted_at = is_first_chain.then_some(admission.granted_at);
+            Push::new(&upload, &chain, &mut feed, file_offset, &mut credited, open, granted_at)
+                .run()
+                .await
         };
         let failure = tokio::select! {
             biased;
@@ -93,175 +92,19 @@ pub(super) async fn put_large(
                 failure
             }
         };
+        if predecessor.is_none() && is_deferral(&failure.error) {
+            admission.deferred(&chain, &mut feed, &mut attempts).await;
+            feed.rewind();
+            continue;
+        }
+        admission.leave();
+        is_first_chain = false;
         upload.abandon(grant.chunk).await;
         match &predecessor {
             Some(done) if failure.error.code == ErrorCode::Busy => done.cancelled().await,
             _ => attempts.failed(&chain, failure, credited).await?,
         }
         feed.rewind();
-    }
-}
-
-/// What was tried so far for one chunk, and how long it has made no progress.
-pub(super) struct Attempts {
-    inner: Arc<Inner>,
-    trouble: Trouble,
-    /// The failures that were only delays. Within the stall timeout, they do not count as trouble.
-    delays: Trouble,
-    count: u32,
-    /// How many of the last attempts have failed for lack of space.
-    full_chains: u32,
-    tried: Tried,
-}
-
-impl Attempts {
-    pub(super) fn new(inner: &Arc<Inner>) -> Self {
-        Self {
-            inner: Arc::clone(inner),
-            trouble: Trouble::default(),
-            delays: Trouble::default(),
-            count: 0,
-            full_chains: 0,
-            tried: Tried::default(),
-        }
-    }
-
-    /// Records that `chain` failed when the attempts together had stored `stored` bytes.
-    ///
-    /// # Errors
-    /// The reason to stop: `failure` is final, the chunkservers stay full, or there was no progress for [`crate::Config::wait`].
-    pub(super) async fn failed(&mut self, chain: &Chain<'_>, failure: Failure, stored: u64) -> Result<(), Error> {
-        let servers = &self.inner.servers;
-        let is_tolerated =
-            failure.is_delay && tolerates_delay(self.delays.since(stored, Instant::now()).0, servers.stall_timeout());
-        if let Some(hop) = failure.hop {
-            let evidence = match failure.error.action {
-                _ if is_tolerated => Evidence::Suspected,
-                // A chunkserver sets this action if it cannot open a new connection.
-                Action::Refresh => Evidence::Broken,
-                _ => Evidence::Interrupted(chain.began),
-            };
-            servers.hop_failed(hop, evidence);
-        }
-        if is_tolerated {
-            tracing::debug!(chunk = %chain.grant.chunk, error = %failure.error, "write to a replica chain is delayed");
-            tokio::time::sleep(DELAY_PAUSE).await;
-            return Ok(());
-        }
-        // All tasks leave a chunkserver that is silent or gone. One that answers that it is busy or full can still
-        // serve others.
-        let is_gone = is_no_answer(&failure.error);
-        let (trouble, is_new) = self.trouble.since(stored, Instant::now());
-        let is_busy = failure.error.code == ErrorCode::Busy && trouble < BUSY_MAX;
-        if failure.error.code == ErrorCode::Busy && !is_busy {
-            self.inner.memory.end_oldest_chunk();
-        }
-        // If a whole chain falls silent, the client's own network is the likely cause, and later chains must not be shortened.
-        let is_cut_off = is_gone && failure.blame.len() >= chain.servers.len().max(3);
-        for server in &failure.blame {
-            if is_cut_off {
-                servers.suspect(*server, troubles::Trouble::Late);
-            } else if is_gone {
-                servers.avoid(*server);
-            } else if !is_busy {
-                servers.failed(*server);
-            }
-        }
-        let blamed = match failure.hop {
-            Some(hop) => hop.from.into_iter().chain([hop.to]).collect(),
-            None if failure.blame.is_empty() => chain.servers.clone(),
-            None => failure.blame,
-        };
-        let labels: Vec<_> = blamed.iter().map(|id| servers.label(*id)).collect();
-        let who = match (failure.hop, &labels[..]) {
-            (Some(_), [to]) => format!("from this client to {to}"),
-            (Some(_), [from, to]) => format!("from {from} to {to}"),
-            _ => labels.join(", "),
-        };
-        tracing::debug!(chunk = %chain.grant.chunk, %who, error = %failure.error, "write to a replica chain failed");
-        self.tried.record(&blamed, who, &failure.error);
-        if is_new {
-            (self.count, self.full_chains) = (0, 0);
-        }
-        self.full_chains = match failure.error.code {
-            ErrorCode::NoSpace => self.full_chains + 1,
-            _ => 0,
-        };
-        let report = FailureReport {
-            direction: Direction::Write,
-            code: failure.error.code,
-            servers: blamed,
-        };
-        if failure.is_final || trouble > self.inner.config.wait || self.full_chains == FULL_CHAINS_MAX {
-            // A final failure is this client's own.
-            if !failure.is_final {
-                self.inner.masters.report_failure(report).await;
-            }
-            let mut error = self.tried.add_to(failure.error);
-            if is_cut_off {
-                "the chunkservers are not responding to this client".clone_into(&mut error.message);
-            }
-            if is_gone && !failure.is_final && error.help.is_none() {
-                error = error.help(
-                    "run `gabion admin status` to find stopped chunkservers; if they are alive, check the firewalls \
-                     and routes on the way to these addresses",
-                );
-            }
-            return Err(error.into());
-        }
-        self.inner.masters.report_stall(trouble, report).await;
-        self.count += 1;
-        if self.count > 1 || is_busy {
-            // The first retry is immediate unless the server needs time; after that, pauses protect a cluster that has problems already.
-            let most = u64::from(self.count.min(10)) * 50;
-            tokio::time::sleep(Duration::from_millis(20 + random() % most)).await;
-        }
-        Ok(())
-    }
-}
-
-/// Measures how long a chunk has made no progress. Time before the first failure does not count: a source may be slow.
-#[derive(Debug, Default)]
-struct Trouble {
-    began: Option<Instant>,
-    stored: u64,
-}
-
-impl Trouble {
-    /// Records that an attempt has failed when `stored` bytes were stored at most. Returns for how long attempts have
-    /// failed without progress, and whether that time begins with this failure.
-    fn since(&mut self, stored: u64, now: Instant) -> (Duration, bool) {
-        let has_progressed = stored > self.stored;
-        self.stored = self.stored.max(stored);
-        match self.began {
-            Some(began) if !has_progressed => (now - began, false),
-            _ => {
-                self.began = Some(now);
-                (Duration::ZERO, true)
-            }
-        }
-    }
-}
-
-/// A write stream that is aborted when it is dropped unsealed, so that the chunkservers free its memory.
-struct OpenStream {
-    stream: Stream,
-    is_sealed: bool,
-    _lane: Option<Lane>,
-}
-
-impl Drop for OpenStream {
-    fn drop(&mut self) {
-        if !self.is_sealed
-            && let Ok(runtime) = tokio::runtime::Handle::try_current()
-        {
-            let (connection, id) = (self.stream.connection().clone(), self.stream.id());
-            runtime.spawn(async move {
-                connection
-                    .send_message(Kind::ToServer, id, &ToServer::Abort, Bytes::new())
-                    .await
-            });
-        }
     }
 }
 
@@ -274,7 +117,10 @@ struct Push<'a> {
     /// Bytes of this chunk that were reported as progress, over all attempts.
     credited: &'a mut u64,
     open: OpenStream,
-    window: u64,
+    /// When the chunk was granted, or `None` if it has already left a chain, and does not leave another for a slow disk.
+    granted_at: Option<Instant>,
+    /// How much longer the stream may be idle, once other writers wait for its memory.
+    idle_left: Option<Duration>,
     sent: u64,
     stored: Vec<u64>,
     crc: RunningCrc,
@@ -293,43 +139,24 @@ struct Push<'a> {
 }
 
 impl<'a> Push<'a> {
-    async fn open(
+    fn new(
         upload: &'a Upload,
         chain: &'a Chain<'a>,
         feed: &'a mut Feed,
         file_offset: u64,
         credited: &'a mut u64,
-    ) -> Result<Self, Failure> {
-        let opening = async {
-            let Inner { servers, masters, .. } = &**chain.inner;
-            let lane = chain.servers.first().and_then(|head| servers.lane(masters, *head));
-            let stream = chain.connect(lane.as_ref()).await?.open_stream(ACKS)?;
-            let mut open = OpenStream {
-                stream,
-                is_sealed: false,
-                _lane: lane,
-            };
-            let stream = &mut open.stream;
-            let request = Request::OpenWrite(chain.spec(file_offset)?);
-            stream
-                .send(Kind::DataRequest, &request.with_hints(), Bytes::new())
-                .await?;
-            stream.connection().welcomed().await?;
-            let frame = stream.receive().await.ok_or_else(lost)?;
-            match read::<Answer<Response>>(&frame)?? {
-                Response::Opened { window_bytes } => Ok((open, u64::from(window_bytes))),
-                _ => Err(unexpected_from_chunkserver()),
-            }
-        };
-        let (open, window) = chain.watch(opening).await?;
-        Ok(Self {
+        open: OpenStream,
+        granted_at: Option<Instant>,
+    ) -> Self {
+        Self {
             upload,
             chain,
             feed,
             file_offset,
             credited,
             open,
-            window,
+            granted_at,
+            idle_left: None,
             sent: 0,
             stored: vec![0; chain.servers.len()],
             crc: RunningCrc::default(),
@@ -340,14 +167,15 @@ impl<'a> Push<'a> {
             delivered: None,
             flowed: Instant::now(),
             waiting: None,
-        })
+        }
     }
 
     async fn run(mut self) -> Result<Seal, Failure> {
         loop {
             let owed = self.sealing || self.sent > self.acked();
             let in_flight = self.sent - self.acked();
-            let room = in_flight == 0 || in_flight + PACKET_BYTES as u64 <= self.window;
+            let room = in_flight == 0 || in_flight + PACKET_BYTES as u64 <= self.open.window;
+            let idle = self.idle_left.filter(|_| !owed).map(|left| Instant::now() + left);
             tokio::select! {
                 biased;
                 frame = self.open.stream.receive() => {
@@ -369,6 +197,13 @@ impl<'a> Push<'a> {
                     self.conclude(&pulses)?;
                 }
                 () = tokio::time::sleep_until(self.next_probe.into()), if owed && self.probing.is_none() => self.check(),
+                Some(()) = OptionFuture::from(idle.map(|until| tokio::time::sleep_until(until.into()))) => {
+                    self.idle_left = None;
+                    self.feed.end_early();
+                }
+            }
+            if let (Some(left), Some(until)) = (&mut self.idle_left, idle) {
+                *left = until.saturating_duration_since(Instant::now());
             }
         }
     }
@@ -444,11 +279,30 @@ impl<'a> Push<'a> {
                 }
                 Ok(None)
             }
+            FromServer::Notice(notice) => self.handle_notice(notice).await.map(|()| None),
             FromServer::Sealed { length, crc } => self.sealed(length, crc).map(Some),
             FromServer::Failed { hop, error } => {
                 Err(self.chain.stream_failed(hop.into(), error, self.probing.take()).await)
             }
         }
+    }
+
+    async fn handle_notice(&mut self, notice: Notice) -> Result<(), Failure> {
+        let needs_slow_disk = &self.upload.needs_slow_disk;
+        match notice {
+            Notice::DiskBusy => self.progressed(),
+            Notice::MemoryWanted => self.idle_left = Some(IDLE_MAX),
+            Notice::DiskSlow if self.granted_at.is_none_or(|at| at.elapsed() < INFORMED) => {
+                needs_slow_disk.store(true, Ordering::Relaxed);
+            }
+            Notice::DiskSlow if needs_slow_disk.load(Ordering::Relaxed) => {}
+            Notice::DiskSlow => {
+                self.upload.abandon_ready().await;
+                let message = "one of the disks is much slower than the others";
+                return Err(Failure::of(WireError::new(ErrorCode::Timeout, message)));
+            }
+        }
+        Ok(())
     }
 
     fn sealed(&mut self, length: u64, crc: u32) -> Result<Seal, Failure> {
@@ -577,45 +431,4 @@ pub(super) async fn push_record(
 
 fn misunderstood() -> WireError {
     unexpected_from_chunkserver().action(Action::Refresh)
-}
-
-fn lost() -> WireError {
-    WireError::new(
-        ErrorCode::Unreachable,
-        "lost the connection to the first chunkserver in the chain",
-    )
-}
-
-fn read<M: serde::de::DeserializeOwned>(frame: &Frame) -> Result<M, WireError> {
-    decode(&frame.message).map_err(|error| {
-        WireError::new(
-            ErrorCode::Protocol,
-            format!("cannot decode a chunkserver's response: {error}"),
-        )
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn trouble_counts_from_its_beginning_and_ends_with_progress() {
-        let begun = Instant::now();
-        let at = |seconds| begun + Duration::from_secs(seconds);
-        let mut trouble = Trouble::default();
-        assert_eq!(
-            trouble.since(100, at(1000)),
-            (Duration::ZERO, true),
-            "a slow source is no trouble"
-        );
-        assert_eq!(trouble.since(100, at(1020)), (Duration::from_secs(20), false));
-        assert_eq!(
-            trouble.since(40, at(1025)),
-            (Duration::from_secs(25), false),
-            "known bytes are no progress"
-        );
-        assert_eq!(trouble.since(101, at(1060)), (Duration::ZERO, true));
-        assert_eq!(trouble.since(101, at(1070)), (Duration::from_secs(10), false));
-    }
 }

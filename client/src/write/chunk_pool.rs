@@ -19,8 +19,9 @@ use gabion_protocol::messages::master::{
 use gabion_protocol::process::write_time_us;
 use gabion_protocol::{ErrorCode, FsPath};
 
+use super::attempts::Attempts;
 use super::chain::Chain;
-use super::chunk::{Attempts, push_record, push_small};
+use super::chunk::{push_record, push_small};
 use super::packet::Packet;
 use super::upload::{self, Needs, appeared};
 use crate::Error;

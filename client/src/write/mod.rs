@@ -8,6 +8,8 @@
 //! | `draft` | writes a new file in any order |
 //! | `packet` | cuts packets, and has them ready to be sent again |
 //! | `chunk` | sends the packets of one chunk, and seals it |
+//! | `admission` | opens the stream of a chunk, and queues for it at busy chunkservers |
+//! | `attempts` | decides whether a chunk is tried again after a failure |
 //! | `chain` | decides which chunkserver of a chain has failed |
 //! | `upload` | talks to the masters about one upload |
 //! | `seals` | puts sealed chunks into file order |
@@ -25,8 +27,10 @@
 //! by the chunks in flight, and together with all other files by [`crate::memory`]. Nothing appears before
 //! [`FileWriter::finish`] has succeeded.
 
+mod admission;
 mod append_progress;
 mod appender;
+mod attempts;
 mod chain;
 mod chunk;
 mod chunk_batcher;

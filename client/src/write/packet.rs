@@ -129,14 +129,37 @@ impl Feed {
         self
     }
 
-    /// Waits until a chunk that may be ended early has its first packet. An empty one cannot be ended, so it must not
+    /// Waits until a chunk that keeps its packets has the first one. An empty chunk cannot be ended early, so it must not
     /// hold a stream while its writer waits for memory.
     pub(super) async fn wait_for_bytes(&mut self) -> Result<(), Error> {
-        if self.early_end.is_some() {
+        if matches!(self.replay, Replay::Kept(_)) {
             self.next().await?;
             self.rewind();
         }
         Ok(())
+    }
+
+    /// Returns whether the chunk is known to be shorter than a full packet.
+    pub(super) fn is_short(&self) -> bool {
+        (1..PACKET_BYTES as u64).contains(&self.received)
+    }
+
+    /// Ends the chunk with the packets that it has, if it may be ended early.
+    pub(super) fn end_early(&self) {
+        if let Some(early_end) = &self.early_end {
+            early_end.request();
+        }
+    }
+
+    /// Frees the memory of the packets that arrive, if they can be read again. Cancel-safe.
+    pub(super) async fn discard_arrivals(&mut self) {
+        while matches!(self.replay, Replay::File { .. }) && !self.ended {
+            match self.live.recv().await {
+                Some(Piece::Packet(packet)) => self.received += packet.bytes.len() as u64,
+                Some(Piece::End) => self.ended = true,
+                None => return,
+            }
+        }
     }
 
     /// Begins again with the first packet.

@@ -46,6 +46,10 @@ pub(super) struct Upload {
     pub(super) chunk_length: u64,
     /// Whether the masters have granted a chain with a chunkserver that is known to be slow, so that leaving it is of no use.
     pub(super) needs_slow_server: AtomicBool,
+    /// The same for a disk that is known to be slow.
+    pub(super) needs_slow_disk: AtomicBool,
+    /// When the masters last granted chunks.
+    pub(super) granted_at: Mutex<Instant>,
     /// Number of chunks that it will take in all, if its length is known.
     chunks_total: Option<u64>,
     /// Whether the masters keep the upload for the next client when this one fails.
@@ -206,6 +210,8 @@ impl Upload {
             lanes,
             chunk_length: long_link::chunk_length(lanes, length, needs.chunk_bytes.max(1)),
             needs_slow_server: AtomicBool::new(false),
+            needs_slow_disk: AtomicBool::new(false),
+            granted_at: Mutex::new(Instant::now()),
             chunks_total: None,
             is_resumable: false,
             grants: tokio::sync::Mutex::default(),
@@ -373,6 +379,14 @@ impl Upload {
         }
     }
 
+    /// Abandons the chunks that were granted in advance, so that the masters place the next one with what they know now.
+    pub(super) async fn abandon_ready(&self) {
+        let mut grants = self.grants.lock().await;
+        while let Some(grant) = grants.ready.pop_front() {
+            grants.abandon(grant.chunk);
+        }
+    }
+
     /// Returns how many more chunks to request, at most `most`.
     fn wanted(&self, grants: &Grants, most: u64) -> u64 {
         let left = self
@@ -419,6 +433,7 @@ impl Upload {
             Ok(Response::Chunks { chunks, servers }) if !chunks.is_empty() => {
                 self.inner.servers.learn(servers);
                 grants.add(chunks);
+                *self.granted_at.lock() = Instant::now();
                 Ok(())
             }
             Ok(_) => Err(unexpected_from_master().into()),

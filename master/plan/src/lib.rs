@@ -5,6 +5,7 @@
 //! | [`placement`] | which chunkservers get the replicas of a new chunk, or one more replica of an old one |
 //! | [`draw`] | the same for new chunks in a large cluster, from a few servers that are drawn at random |
 //! | [`balance`] | which replicas move from full chunkservers to emptier ones |
+//! | [`classes`] | which replicas move between SSDs and hard disks |
 //! | [`cluster_view`] | what they all see: chunkservers and chunks, and which replicas count |
 //! | [`repair`] | which replicas of sealed chunks are made, abandoned and dropped |
 //! | [`damaged`] | when repair falls back on the intact blocks of damaged replicas |
@@ -19,9 +20,11 @@
 //! | [`replacements`] | whether a chunkserver with empty directories may take over a known name |
 //! | [`room`] | how much space has to be freed so that new chunks fit |
 //! | [`search`] | finds the chunks that need repair, in bounded steps |
+//! | [`slow_disks`] | which disks are much slower than others of their kind, and when they are avoided |
 //! | [`verified_replicas`] | for which replicas of a chunkserver others may be dropped |
 
 pub mod balance;
+pub mod classes;
 pub mod cluster_view;
 pub mod compaction;
 pub mod damaged;
@@ -38,4 +41,5 @@ pub mod repair;
 pub mod replacements;
 pub mod room;
 pub mod search;
+pub mod slow_disks;
 pub mod verified_replicas;

@@ -139,6 +139,12 @@ checks! {
         "A chunkserver's disk is failing or out of service.",
         "The disk gets no new chunks, and its chunks are re-replicated to other chunkservers.",
         "Remount or replace the disk, and then restart its chunkserver.";
+    DISK_SLOW: Warning, exit EXIT_WARNING, grace 0,
+        "A chunkserver's disk takes over four times as long as other disks of its kind for the same work.",
+        "The disk may be about to fail. Reads and new chunks avoid it, unless that would cost a replica or break the rack \
+         rules. Its replicas stay where they are.",
+        "Check the disk with `smartctl` and in the kernel's log, and look for other programs that use it. To replace it, \
+         run `gabion admin disk drain`.";
     DISK_SHARED: Warning, exit EXIT_WARNING, grace 0,
         "Several of a chunkserver's directories are on the same file system.",
         "A disk may not be mounted where you expect it. The space on the shared file system is counted only once.",
@@ -246,6 +252,11 @@ checks! {
         "No snapshot protects the recent changes in that directory.",
         "Find the directory with `gabion snapshot schedule list`. The finding WORKER_FAILING gives the cause, such as a \
          mount whose queued changes cannot be stored.";
+    STORAGE_MISPLACED: Warning, exit EXIT_WARNING, grace 600,
+        "Some replicas are in the wrong storage class, because too few chunkservers or racks have room in the right one.",
+        "No data is at risk. Files that belong on SSDs are slower, and files that belong on hard disks take space on SSDs.",
+        "Compare `gabion storage status` with `gabion df`. Add disks of the class that is full, or change the policies with \
+         `gabion storage set`.";
     MIRROR_BEHIND: Warning, exit EXIT_WARNING, grace 0,
         "The newest state that both ends of a mirror have is older than the mirror's maximum lag. Both clusters report this.",
         "If you lose the source, you lose all changes since then. The source also keeps deleted data for the mirror.",

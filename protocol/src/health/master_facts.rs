@@ -4,7 +4,7 @@ use super::checks::*;
 use super::observations::Subjects;
 use super::rules::{about, finding, shorten};
 use crate::messages::master::{Finding, Overview};
-use crate::text::count;
+use crate::text::{count, size};
 
 /// The fewest masters that tolerate the loss of one.
 const TOLERANT: usize = 3;
@@ -31,6 +31,10 @@ pub struct MasterFacts {
     pub configured_masters: usize,
     /// The mirrors whose lag exceeds its limit.
     pub late_mirrors: Subjects,
+    /// The bytes of the replicas for which their storage class has no room.
+    pub misplaced_bytes: u64,
+    /// The disks that are much slower than others of their kind.
+    pub slow_disks: Subjects,
 }
 
 impl MasterFacts {
@@ -64,6 +68,10 @@ impl MasterFacts {
         let summary = count(chunks, "chunk") + " with all replicas in one rack";
         add(&CHUNKS_ONE_RACK, chunks, &summary, Vec::new(), "admin server list");
 
+        if self.misplaced_bytes > 0 {
+            let summary = size(self.misplaced_bytes) + " of replicas cannot move to their storage class";
+            add(&STORAGE_MISPLACED, 1, &summary, Vec::new(), "storage status");
+        }
         if !self.uncounted_losses.is_empty() {
             let summary = "replicas have been lost; the affected chunks are still being counted";
             add(&COUNTS_OUTDATED, 1, summary, self.uncounted_losses, detail);
@@ -76,6 +84,7 @@ impl MasterFacts {
         }
         let words = ("server", "without confirmed disk encryption");
         found.extend(about(&DISK_NOT_ENCRYPTED, words, self.unencrypted, detail));
+        found.extend(about(&DISK_SLOW, ("disk", "slow"), self.slow_disks, detail));
         let words = ("background worker", &*format!("failing on m{}", overview.made_by));
         found.extend(about(&WORKER_FAILING, words, self.failing_workers, detail));
         found.extend(about(

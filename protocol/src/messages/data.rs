@@ -8,7 +8,7 @@ mod hints;
 
 use serde::{Deserialize, Serialize};
 
-use crate::error::WireError;
+use crate::error::{Action, ErrorCode, WireError};
 use crate::hint::Hint;
 use crate::ids::{ChunkId, Generation, Ino, ReplicaNumber, ServerId, UploadGeneration};
 use crate::messages::master::{RecordPosition, SignedAppend};
@@ -150,6 +150,26 @@ pub enum Request {
         token: Token,
         /// The chunkserver to probe.
         server: ServerId,
+    },
+    /// As [`Self::OpenWrite`], but the stream waits in a queue if memory is short, and its writer receives each [`Notice`]. If its
+    /// turn does not come in time, the answer is a [`deferral`]. Servers know it from [`crate::Feature::BusyDisks`] on.
+    QueueWrite {
+        /// The chunk and its chain. The stream can wait only as far down the chain as the servers' numbers ascend.
+        spec: WriteSpec,
+        /// How long the stream may wait on all servers together, in milliseconds.
+        wait_ms: u32,
+        /// Whether the writer expects to send only one packet.
+        is_short: bool,
+    },
+    /// As [`Self::Read`], from a reader that has another replica to ask. If the disk is known to be slow, the answer is a
+    /// [`deferral`]. Servers know it from [`crate::Feature::BusyDisks`] on.
+    ReadUnlessSlow {
+        /// The right to read the chunk.
+        token: Token,
+        /// Offset in the chunk of the first byte wanted.
+        offset: u64,
+        /// Number of bytes wanted.
+        length: u32,
     },
 }
 
@@ -331,4 +351,30 @@ pub enum FromServer {
         /// Why the hop failed.
         error: WireError,
     },
+    /// News from any hop. It is sent only on streams that [`Request::QueueWrite`] has opened.
+    Notice(Notice),
+}
+
+/// What a chunkserver tells the writer of a stream besides its progress.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Notice {
+    /// The stream waits for a disk that is completing other work, so the disk does not hang.
+    DiskBusy,
+    /// The chunk is on a disk that new chunks now avoid, so another chain may be faster.
+    DiskSlow,
+    /// Other writers wait for the stream's memory. A writer that has no data to send should seal its chunk.
+    MemoryWanted,
+}
+
+/// Returns the error with which a working chunkserver puts a request off. The client may ask again, and must not count it as a
+/// failure of that server. Older clients see an ordinary [`ErrorCode::Busy`].
+#[must_use]
+pub fn deferral(message: &str) -> WireError {
+    WireError::new(ErrorCode::Busy, message).action(Action::Retry { after_ms: 0 })
+}
+
+/// Returns whether `error` is a [`deferral`].
+#[must_use]
+pub fn is_deferral(error: &WireError) -> bool {
+    error.code == ErrorCode::Busy && error.action == Action::Retry { after_ms: 0 }
 }

@@ -5,11 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use gabion_protocol::buffer::Pool;
 use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
-use gabion_protocol::{ChunkId, DiskId};
+use gabion_protocol::{ChunkId, DiskId, StorageClass};
 use parking_lot::Mutex;
 
+use super::class::{self, Promises};
+use super::device::Device;
 use super::drain::{is_draining, store_draining};
 use super::durable::{remove_leftover, sync_dir};
 use super::identity::{DiskIdentity, FILE_NAME};
@@ -17,6 +20,7 @@ use super::lock::DirLock;
 use super::presence::Presence;
 use super::reserve_file::ReserveFile;
 use super::space::{Gauge, Space};
+use super::speed::Speed;
 use super::threads::ThreadPool;
 use crate::counters::DiskCounters;
 use crate::foreground::Foreground;
@@ -25,13 +29,13 @@ use crate::storage::chunks::data_dirs::{DATA, chunk_path, make_data_dirs};
 use crate::storage::chunks::file::ChunkFile;
 use crate::storage::chunks::lock::ChunkLock;
 use crate::storage::chunks::open_files::OpenFiles;
-use crate::storage::chunks::page_cache::kernel_reads_ahead;
 use crate::storage::error::DiskError;
 use crate::storage::index::Index;
 use crate::storage::index::change::Change;
 use crate::storage::index::database;
 use crate::storage::index::record::Record;
 use crate::storage::options::StoreOptions;
+use crate::storage::scheduler::{Scheduler, Work};
 use crate::storage::start::layout;
 use crate::storage::start::parallel::ProgressCounter;
 use crate::storage::start::recover::{Recovered, recover};
@@ -124,7 +128,14 @@ impl Claimed {
             started.map_err(|e| DiskError::io("start threads for", &dir, e))
         };
         let foreground = Arc::new(Foreground::default());
+        let device = Device::probe(&dir, options.classes.get(&dir).copied());
+        let known_class = options.classes.get(&dir).copied().or_else(|| class::detect(&dir));
+        let class = known_class.map_or_else(|| "unknown".to_owned(), |class| class.to_string());
+        tracing::info!(dir = %dir.display(), class, scheduled = device.is_hard_disk, "determined the storage class of a disk");
         let disk = Disk {
+            known_class,
+            promises: Promises::default(),
+            scheduler: Scheduler::new(device.is_hard_disk, options.patience),
             writes: threads("disk-write", WRITE_THREADS)?.before_background(&foreground),
             reads: threads("disk-read", READ_THREADS)?.before_background(&foreground),
             scrubs: threads("disk-scrub", 1)?,
@@ -134,6 +145,7 @@ impl Claimed {
             holdings,
             has_unchecked_files: recovered.has_unchecked_files.into(),
             counters: DiskCounters::default(),
+            speed: Speed::default(),
             identity: Mutex::new(identity),
             failed: Mutex::new(None),
             hangs: AtomicBool::new(false),
@@ -149,9 +161,9 @@ impl Claimed {
             direct_io: options.direct_io,
             device: layout::device(&dir),
             presence: Presence::open(&dir)?,
-            kernel_reads_ahead: kernel_reads_ahead(&dir),
+            kernel_reads_ahead: device.kernel_reads_ahead,
             dir,
-            _lock: self.lock,
+            lock: self.lock,
         };
         Ok((disk, recovered))
     }
@@ -170,10 +182,14 @@ fn is_mount_point(dir: &Path) -> Result<bool, DiskError> {
 #[derive(Debug)]
 pub(crate) struct Disk {
     pub(crate) dir: PathBuf,
+    pub(crate) scheduler: Scheduler,
     pub(crate) writes: ThreadPool,
     pub(crate) reads: ThreadPool,
     /// Threads of their own for the scrub, so that foreground jobs never queue behind its reads.
     pub(crate) scrubs: ThreadPool,
+    /// Its class, if that is configured or the kernel reports it.
+    pub(in crate::storage) known_class: Option<StorageClass>,
+    pub(in crate::storage) promises: Promises,
     /// The device number of its file system, by which disks that share one are recognised.
     pub(in crate::storage) device: Option<u64>,
     /// The free space of its file system.
@@ -182,6 +198,7 @@ pub(crate) struct Disk {
     pub(crate) foreground: Arc<Foreground>,
     pub(crate) chunks: AtomicU64,
     pub(crate) counters: DiskCounters,
+    pub(in crate::storage) speed: Speed,
     /// Digests and number of its sealed replicas.
     pub(crate) holdings: DiskInventory,
     /// Whether its files have not all been compared with their records since the start.
@@ -209,7 +226,7 @@ pub(crate) struct Disk {
     room: Mutex<()>,
     /// Taken by `close`, when nothing uses the index.
     index: Mutex<Option<Arc<Index>>>,
-    _lock: DirLock,
+    lock: DirLock,
 }
 
 impl Disk {
@@ -358,7 +375,12 @@ impl Disk {
 
     /// Applies `changes` to the index and returns when they are durable.
     pub(crate) async fn commit(&self, changes: Vec<Change>) -> Result<(), DiskError> {
-        let _working = self.foreground.begin();
+        let bytes = changes.iter().map(|change| change.blob_len() as u64).sum();
+        if bytes > 0 {
+            self.scheduler.add_small_write();
+        }
+        let _working = (self.foreground.begin(), self.scheduler.small());
+        let _measured = self.scheduler.measure(Work::Commit(bytes));
         let began = Instant::now();
         let result = self.index()?.commit(changes).await;
         self.counters.commits.record(began.elapsed());
@@ -372,7 +394,7 @@ impl Disk {
 
     /// Returns the bytes above the reserve that only small chunks may use. They are not reported as free, so the masters stop placing
     /// chunks before they are used up. A mount can then still store small writes that it has already acknowledged.
-    pub(super) fn headroom(&self) -> u64 {
+    pub(in crate::storage) fn headroom(&self) -> u64 {
         // A small disk with a large reserve would otherwise have little space left for files.
         HEADROOM_MAX.min(self.reserve / 2).min(self.space.last().total / 16)
     }
@@ -486,6 +508,47 @@ impl Disk {
             job(&disk)
         });
         locked.await.inspect_err(|error| self.record_write_error(error))
+    }
+
+    /// Waits for the turn of the chunk of `claim`, and writes `parts` at `offset` of its `file`.
+    pub(in crate::storage) async fn write_data(
+        self: &Arc<Self>,
+        claim: &Arc<ChunkLock>,
+        file: Arc<ChunkFile>,
+        offset: u64,
+        parts: Vec<Bytes>,
+    ) -> Result<(), DiskError> {
+        let bytes = parts.iter().map(|part| part.len() as u64).sum();
+        let slot = self.scheduler.turn(claim.chunk, bytes).await?;
+        let job = move |disk: &Self| {
+            let _working = (slot, disk.scheduler.measure(Work::Transfer(bytes)));
+            disk.allocate_space(&file, offset + bytes)?;
+            file.write(&disk.pool, offset, &parts)?;
+            if disk.scheduler.add_bulk_write(bytes) {
+                disk.lock
+                    .flush_drive()
+                    .map_err(|e| DiskError::io("sync", &disk.dir, e))?;
+            }
+            Ok(())
+        };
+        self.write(Some(claim), job).await
+    }
+
+    /// Cuts the `file` of the chunk of `claim` to `length` bytes, and makes it durable.
+    pub(in crate::storage) async fn finish_file(
+        self: &Arc<Self>,
+        claim: &Arc<ChunkLock>,
+        file: Arc<ChunkFile>,
+        length: u64,
+    ) -> Result<(), DiskError> {
+        let job = move |disk: &Self| {
+            let _working = (disk.scheduler.small(), disk.scheduler.measure(Work::FileSync));
+            let finished = file.finish(length);
+            drop(file);
+            disk.open_files.close_unused();
+            finished
+        };
+        self.write(Some(claim), job).await
     }
 
     /// Creates the file of a large chunk. It blocks: do not call it on a runtime thread.

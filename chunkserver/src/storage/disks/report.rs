@@ -83,7 +83,8 @@ impl Disk {
         let garbage = self.index().ok()?.garbage();
         let space = self.space.last();
         let used = space.total.saturating_sub(space.free + garbage);
-        (!self.is_failing() && !self.is_draining() && space.total > 0).then_some((self.device?, space.total, used))
+        let is_healthy = !self.is_failing() && !self.speed.is_avoided();
+        (is_healthy && !self.is_draining() && space.total > 0).then_some((self.device?, space.total, used))
     }
 
     /// Describes the disk. `warning` is reported as the reason if the disk is serving.

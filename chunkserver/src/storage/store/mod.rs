@@ -15,7 +15,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{Damage, Load};
-use gabion_protocol::{ChunkId, Epoch, ReplicaNumber, ServerId};
+use gabion_protocol::{ChunkId, Epoch, ReplicaNumber, ServerId, StorageClass};
 use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
@@ -402,13 +402,17 @@ impl Store {
 
     /// Chooses the disk for the new chunk `chunk` by rendezvous hashing, weighted by free space. Disks that take new chunks come
     /// first; if there is none, the write to the chosen disk returns the reason.
-    pub(super) fn disk_for(&self, chunk: ChunkId) -> Result<Arc<Disk>, DiskError> {
+    /// The chunk has at most `length` bytes, and its file wants `class`.
+    pub(super) fn disk_for(&self, chunk: ChunkId, class: StorageClass, length: u64) -> Result<Arc<Disk>, DiskError> {
+        let is_mixed = self.is_mixed();
         let rank = |disk: &&Arc<Disk>| {
             let space = disk.space.last();
             let score = placement::rendezvous_score(chunk, disk.id(), disk.usable(space));
             // If all disks are full, a small chunk goes to the one with the most headroom left.
             (
                 disk.writable(space.free),
+                !self.passes_over(disk),
+                is_mixed.then(|| disk.fit(class, length)),
                 score,
                 space.free.saturating_sub(disk.left_free()),
             )
@@ -416,10 +420,15 @@ impl Store {
         self.serving().max_by_key(rank).cloned().ok_or(DiskError::NoDisk)
     }
 
+    /// Returns whether the server has both SSDs and hard disks.
+    pub(crate) fn is_mixed(&self) -> bool {
+        self.0.disks.windows(2).any(|pair| pair[0].class() != pair[1].class())
+    }
+
     /// Returns the position of the disk that would receive the new chunk `chunk`, or 0 if no disk is in service.
-    pub(crate) fn position_of_disk_for(&self, chunk: ChunkId) -> usize {
+    pub(crate) fn position_of_disk_for(&self, chunk: ChunkId, class: StorageClass, length: u64) -> usize {
         let position = |chosen: Arc<Disk>| self.0.disks.iter().position(|disk| Arc::ptr_eq(disk, &chosen));
-        self.disk_for(chunk).ok().and_then(position).unwrap_or(0)
+        self.disk_for(chunk, class, length).ok().and_then(position).unwrap_or(0)
     }
 
     /// Runs `work` on a task of its own, to its end also if the caller stops waiting: a change of disk and index is never left
@@ -446,6 +455,7 @@ impl Store {
         let tending = self.0.disks.iter().map(|disk| self.tend(disk));
         tokio::join!(
             self.watch_time(),
+            self.measure_speeds(),
             self.check_files(),
             futures_util::future::join_all(tending)
         );

@@ -52,6 +52,16 @@ impl Detours {
         detours
     }
 
+    /// Also avoids `servers`, whose disks are slow. To their users, that is the same as a narrow link.
+    #[must_use]
+    pub fn with_slow_servers(mut self, servers: impl IntoIterator<Item = ServerId>) -> Self {
+        for server in servers {
+            let worst = self.culprits.entry(server).or_insert(Fault::Narrow);
+            *worst = Fault::Narrow.max(*worst);
+        }
+        self
+    }
+
     /// Adds both directions, because writers may reorder a chain.
     fn add_link(&mut self, one: &Host, other: &Host, fault: Fault) {
         for (from, to) in [(one, other), (other, one)] {

@@ -9,6 +9,7 @@
 //! | `highest_ids` | keeps new ids above all ids that chunkservers report |
 //! | `scrub` | the progress of scrubs, and requests to start one |
 //! | `disks` | the state of disks, and requests to drain one |
+//! | `slow_disks` | the speeds of disks, and the finding about slow ones |
 //! | `peer_heartbeats` | asks the other masters how long each chunkserver has been unresponsive |
 //! | `degraded` | tells a restarted chunkserver whether repair has finished |
 //! | `memory` | what this master remembers of all that |
@@ -22,4 +23,5 @@ pub(super) mod inventory;
 pub(super) mod memory;
 pub(super) mod peer_heartbeats;
 pub(super) mod scrub;
+mod slow_disks;
 pub(super) mod suspect_replicas;

@@ -279,7 +279,9 @@ impl Master {
         facts.configured_masters = self.configured_masters(overview);
         if overview.is_from_leader() {
             facts.unencrypted = self.unencrypted_servers(log).await?;
+            facts.slow_disks = self.slow_disks().await?;
             facts.late_mirrors = self.late_mirrors().await?;
+            facts.misplaced_bytes = self.memory.classes.lock().stuck_bytes();
             facts.chunks_in_one_rack = counts.in_one_rack;
             let overdue = self.read_stale(|view| gabion_state::schedules::overdue(view, wall_ms()));
             facts.overdue_schedules = overdue.await?.len() as u64;

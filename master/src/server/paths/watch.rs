@@ -47,10 +47,12 @@ impl Worker for PathWatch {
             self.own.delivered(&news);
         }
         let paths = master.bad_paths().await?;
-        if paths.is_empty() && master.memory.paths.detours().is_none() {
+        let slow_servers = master.judge_disk_speeds();
+        if paths.is_empty() && slow_servers.is_empty() && master.memory.paths.detours().is_none() {
             return Ok(());
         }
-        master.memory.paths.set_detours(Detours::around(&paths));
+        let detours = Detours::around(&paths).with_slow_servers(slow_servers);
+        master.memory.paths.set_detours(detours);
         master.publish_unreachable();
         self.next_update = monotonic() + REST_PER_PATH * paths.len() as u32;
         if master.epoch().is_some() && master.settings().health.probe_addresses {

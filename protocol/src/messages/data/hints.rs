@@ -53,7 +53,10 @@ impl Request {
     /// Returns the chunks that the request writes.
     fn specs(&self) -> Vec<&WriteSpec> {
         match self {
-            Self::OpenWrite(spec) | Self::PutSmall { spec, .. } | Self::PutShared { spec, .. } => vec![spec],
+            Self::OpenWrite(spec)
+            | Self::QueueWrite { spec, .. }
+            | Self::PutSmall { spec, .. }
+            | Self::PutShared { spec, .. } => vec![spec],
             Self::PutEach(chunks) => chunks.iter().map(|chunk| &chunk.spec).collect(),
             _ => Vec::new(),
         }
@@ -61,7 +64,10 @@ impl Request {
 
     fn specs_mut(&mut self) -> Vec<&mut WriteSpec> {
         match self {
-            Self::OpenWrite(spec) | Self::PutSmall { spec, .. } | Self::PutShared { spec, .. } => vec![spec],
+            Self::OpenWrite(spec)
+            | Self::QueueWrite { spec, .. }
+            | Self::PutSmall { spec, .. }
+            | Self::PutShared { spec, .. } => vec![spec],
             Self::PutEach(chunks) => chunks.iter_mut().map(|chunk| &mut chunk.spec).collect(),
             _ => Vec::new(),
         }

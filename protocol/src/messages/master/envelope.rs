@@ -137,6 +137,8 @@ pub enum Call {
     Encryption(super::EncryptionCall),
     /// A mount's request about its leases on directories. Answer: see each [`LeaseRequest`].
     Leases(LeaseRequest),
+    /// A request about storage classes. Answer: `Response::Storage`.
+    Storage(super::StorageCall),
 }
 
 impl Call {
@@ -210,4 +212,6 @@ pub enum ChunkserverCall {
         /// The count must have begun at most this many milliseconds ago.
         within_ms: u64,
     },
+    /// Reports how fast the disks are. Answer: `Response::AvoidedDisks`.
+    DiskSpeeds(super::DiskSpeedReport),
 }

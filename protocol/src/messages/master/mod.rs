@@ -105,7 +105,11 @@ pub use security::keys::{
 pub use security::roots::{HeldRoots, MasterRoots, OldKey, RootId, RootRequest, RootStatus};
 pub use security::tls::{PlainKey, TlsStatus};
 pub use servers::addresses::AddressReport;
-pub use servers::disk::{DiskInfo, DiskOrder, DiskReport, DiskState, ServerDisks};
+pub use servers::classes::{
+    ClassReport, ClassSpace, SpaceByClass, SsdPage, StorageAnswer, StorageCall, StorageDirectory, StorageRequest,
+    StorageUsage,
+};
+pub use servers::disk::{DiskInfo, DiskOrder, DiskReport, DiskSpeed, DiskSpeedReport, DiskState, ServerDisks};
 pub use servers::erasure::{
     DirectoryPolicy, EncodeOrder, ErasureAnswer, ErasurePolicy, ErasureRequest, ErasureSavings, ErasureUsage,
     FoundShard, FoundStripe, LostStripe, SHARD_GENERATION, ShardInfo, StripeInfo, StripeState,

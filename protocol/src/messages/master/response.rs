@@ -423,6 +423,10 @@ pub enum Response {
         /// The length up to which the file may grow without another reservation.
         length: u64,
     },
+    /// The answer to a request about storage classes.
+    Storage(super::StorageAnswer),
+    /// The ids of the chunkserver's disks that reads and new chunks should avoid, because they are slow.
+    AvoidedDisks(Vec<[u8; 16]>),
 }
 
 /// A master's answer with its optional fields **[format]**.

@@ -12,6 +12,7 @@ pub(in crate::server) mod suspect_replicas;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use gabion_plan::slow_disks::DiskSpeeds;
 use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 use gabion_protocol::messages::master::EncryptionReport;
 use parking_lot::Mutex;
@@ -20,6 +21,7 @@ use parking_lot::Mutex;
 #[derive(Debug, Default)]
 pub(crate) struct ServerMemory {
     pub(crate) disks: disks::Disks,
+    pub(crate) disk_speeds: Mutex<DiskSpeeds>,
     pub(crate) encryption: Mutex<BTreeMap<ServerId, EncryptionReport>>,
     pub(crate) highest_ids: highest_ids::HighestIds,
     pub(crate) inventories: inventories::Inventories,

@@ -76,3 +76,34 @@ pub struct ServerDisks {
     /// The disks as of that report.
     pub disks: Vec<DiskInfo>,
 }
+
+/// How fast a disk has been recently.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskSpeed {
+    /// The id stored on the disk.
+    pub disk: [u8; 16],
+    /// Whether it is a hard disk.
+    pub is_hard_disk: bool,
+    /// Whether it accepts new chunks.
+    pub is_writable: bool,
+    /// Its latest service times, oldest first, in percent of the time that a typical hard disk needs for the same work.
+    pub samples: Vec<u32>,
+    /// The age of the last sample in milliseconds.
+    pub age_ms: u64,
+}
+
+impl DiskSpeed {
+    /// The most samples in a report.
+    pub const SAMPLES: usize = 4;
+}
+
+/// The speeds of a chunkserver's disks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskSpeedReport {
+    /// The reporting chunkserver.
+    pub server: ServerId,
+    /// The incarnation of its directories.
+    pub incarnation: Incarnation,
+    /// Its disks that are in service; at most [`crate::limits::DISKS_MAX`].
+    pub disks: Vec<DiskSpeed>,
+}

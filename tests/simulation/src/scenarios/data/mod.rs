@@ -2,7 +2,10 @@
 
 mod appends;
 mod balance;
+mod busy_disks;
+mod classes;
 mod compaction;
+mod disks;
 mod erasure;
 mod expiry;
 mod file;
@@ -20,7 +23,10 @@ mod writes;
 use crate::run::Scenario;
 use appends::*;
 use balance::*;
+use busy_disks::*;
+use classes::*;
 use compaction::*;
+use disks::*;
 use erasure::*;
 use expiry::*;
 use inventory::*;
@@ -38,10 +44,25 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     a_record_of_unknown_outcome_appears_at_most_once,
     an_empty_server_fills_up_despite_failovers_and_a_stop,
     replicas_move_between_disks_only_while_rebalancing_runs,
+    many_writers_queue_for_busy_disks,
+    idle_writers_make_room_for_those_that_queue,
+    a_disk_with_a_long_queue_is_not_taken_for_a_hung_one,
+    a_stream_leaves_a_disk_that_hangs,
+    a_dying_disk_is_named_and_avoided_until_it_recovers,
+    a_server_uses_its_dying_disk_only_for_the_last_replica,
+    new_replicas_and_shards_begin_in_their_class,
+    files_age_within_their_servers_despite_power_cuts_and_a_failover,
+    full_ssds_spill_over_and_snapshots_make_way,
+    replicas_change_servers_for_their_class_and_rebalancing_leaves_them_there,
     compaction_survives_the_crash_of_a_builder,
     compaction_is_invisible_despite_a_failover,
     a_file_is_compacted_while_it_grows,
     an_overwritten_sparse_file_shrinks_to_its_data,
+    a_cluster_forms_and_stores_a_file_on_hard_disks,
+    failed_syncs_during_a_start_do_not_damage_a_master,
+    a_master_with_a_damaged_name_stops,
+    a_scrub_gets_a_damaged_chunk_in_the_log_repaired,
+    a_power_cut_brings_no_dropped_replica_back,
     lost_data_and_parity_are_rebuilt,
     hung_servers_do_not_stop_a_read_of_a_stripe,
     the_leader_crashes_at_each_step_of_a_stripe,
