@@ -114,9 +114,8 @@ settings! {
         /// after downtime. A master that needs even older entries receives a full snapshot. If you change `raft.keep_log`, this
         /// setting defaults to zero.
         keep_log_size: Option<Size> = None => otherwise("256 MiB, or an eighth of the disk if that is less"),
-        /// The interval between the leader's heartbeats. A failed leader is replaced within about ten intervals. Disk syncs should
-        /// take no longer than two and a half intervals. If they do, the master logs a warning that recommends a new value. Set
-        /// that value on all masters.
+        /// The interval between the leader's heartbeats. A failed leader is replaced within about ten intervals. Raise it on
+        /// all masters if the round trip between them exceeds 100 ms. Slow disks need no higher value.
         heartbeat: Span = Span(Timings::SHORTEST) => within(Span(Timings::SHORTEST), Span(Timings::LONGEST)),
         /// If a majority of the masters has responded within the last 0.2 s, the leader serves reads without contacting them
         /// again. If a hypervisor pauses the leader's machine, reads may be stale for up to 0.2 s after it resumes. Set this to

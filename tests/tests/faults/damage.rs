@@ -212,8 +212,10 @@ fn a_bit_in_a_masters_log(cluster: &mut Cluster, files: &[(String, Vec<u8>)]) {
         path.extension().is_some_and(|extension| extension == "log")
             && path.components().any(|part| part.as_os_str() == "raft")
     };
-    let (path, _) = damage::files(&cluster.node(&victim).dir, is_log).remove(0);
-    flip_in(&path);
+    // An older file only waits to be reused, and the newest one may end in stale bytes.
+    let logs = damage::files(&cluster.node(&victim).dir, is_log);
+    let (path, _) = logs.into_iter().max().unwrap();
+    damage::flip_bit(&path, 2000);
     let outcome = cluster.verify().arg("offline").arg(&cluster.node(&victim).dir).run();
     cluster.start(&victim);
     let (success, log) = cluster.wait_ended(&victim, DEADLINE);

@@ -69,7 +69,7 @@ fn every_master_can_be_restarted_in_turn() {
     cluster.assert_clean();
 }
 
-/// Syncs of the leader's log take longer than Raft's times allow. Its own log says so, with what was measured and what helps.
+/// Syncs of the leader's log are slow. Its own log says so, with what was measured and what helps.
 #[test]
 fn a_disk_too_slow_for_the_times_is_told_of() {
     if let Some(why) = syscalls::missing() {
@@ -86,12 +86,7 @@ fn a_disk_too_slow_for_the_times_is_told_of() {
             .map(str::to_owned)
     });
     drop(late);
-    for part in [
-        "raft.heartbeat = 75ms",
-        "set raft.heartbeat to at least",
-        "slowest=",
-        "sync_max=187.5ms",
-    ] {
+    for part in ["slowest=", "a faster disk"] {
         assert!(warned.contains(part), "{part:?} is not in {warned}");
     }
 }

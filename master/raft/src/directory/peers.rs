@@ -34,10 +34,13 @@ type Seen = BTreeMap<u64, (u64, Incarnation)>;
 #[derive(Debug)]
 pub(crate) struct Peers {
     path: PathBuf,
+    /// This is never locked during a sync, because the threads that send heartbeats read it.
     state: Mutex<State>,
+    /// Held while the list or its file changes.
+    writing: Mutex<()>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct State {
     enforced: bool,
     seen: Seen,
@@ -79,15 +82,17 @@ impl Peers {
         Ok(Self {
             path,
             state: Mutex::new(state),
+            writing: Mutex::default(),
         })
     }
 
     /// Makes this master refuse stale directories from here on. The list of peers is durable when this returns.
     pub(crate) fn enforce(&self) -> Result<(), StoreError> {
-        let mut state = self.state.lock();
+        let _writing = self.writing.lock();
+        let state = self.state.lock().clone();
         if !state.enforced {
             durable::write_file(&self.path, render(&state.seen).as_bytes())?;
-            state.enforced = true;
+            self.state.lock().enforced = true;
         }
         Ok(())
     }
@@ -112,19 +117,24 @@ impl Peers {
     /// # Errors
     /// As [`Self::check`], and `DiskFailed` if the list of peers cannot be written.
     pub(crate) fn remember(&self, from: &PeerInfo) -> Result<(), WireError> {
-        let mut state = self.state.lock();
-        let id = judge(&state, from)?;
-        state.levels.insert(id, from.level);
-        let mut seen = state.seen.clone();
-        if seen.insert(id, (from.boot, from.incarnation)) == Some((from.boot, from.incarnation)) {
+        let (id, start) = (self.check(from)?, (from.boot, from.incarnation));
+        self.state.lock().levels.insert(id, from.level);
+        if self.state.lock().seen.get(&id) == Some(&start) {
+            return Ok(());
+        }
+        let _writing = self.writing.lock();
+        // Another connection may have changed the list meanwhile.
+        self.check(from)?;
+        let State { enforced, mut seen, .. } = self.state.lock().clone();
+        if seen.insert(id, start) == Some(start) {
             return Ok(());
         }
         // The file is written before the memory is changed: if writing fails, it is tried again when the peer connects again.
-        if state.enforced {
+        if enforced {
             durable::write_file(&self.path, render(&seen).as_bytes())
                 .map_err(|error| WireError::new(ErrorCode::DiskFailed, error.to_string()))?;
         }
-        state.seen = seen;
+        self.state.lock().seen = seen;
         Ok(())
     }
 }

@@ -4,20 +4,26 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use gabion_protocol::Feature;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::Program;
 use tokio::time::timeout;
 
+use crate::LOG_DIR;
+use crate::blocking::blocking;
 use crate::handle::RaftHandle;
 use crate::handle::membership::MembershipError;
+use crate::log::wal::stamp::enable_recycling;
 use crate::types::MasterNode;
-use gabion_state::LEVEL_FIRST;
+use gabion_state::{LEVEL_FIRST, read};
 
 /// Longest wait for one answer of a master that is to be added.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// Wait between two requests to a master that does not answer.
 const PAUSE: Duration = Duration::from_millis(200);
+/// How often a master checks whether the cluster's feature level has risen.
+const LEVEL_CHECK: Duration = Duration::from_secs(1);
 
 /// The feature level that another master's program knows.
 #[derive(Debug, Clone)]
@@ -29,6 +35,29 @@ pub struct PeerLevel {
 }
 
 impl RaftHandle {
+    /// Waits until no older release can use this master's directory any more. The log then recycles its files from the next start.
+    pub async fn recycle_log_after_upgrade(self) {
+        loop {
+            let view = self.stale_view().await;
+            let level = blocking(move || read::level(&view)).await;
+            if matches!(level, Ok(Ok(level)) if level >= Feature::PrewrittenRaftLog.level()) {
+                break;
+            }
+            tokio::time::sleep(LEVEL_CHECK).await;
+        }
+        let dir = self
+            .0
+            .parts
+            .lock()
+            .as_ref()
+            .map(|(_, parts)| parts.directory.join(LOG_DIR));
+        if let Some(dir) = dir
+            && let Ok(Err(error)) = blocking(move || enable_recycling(&dir)).await
+        {
+            tracing::warn!(%error, "cannot enable the recycling of the raft log; the next start will try again");
+        }
+    }
+
     /// Asks all other members, voters and learners, at the same time, and returns their feature levels by master id. A member
     /// that does not answer within `deadline` is reported with the level that it named last.
     pub async fn peer_levels(&self, deadline: Duration) -> BTreeMap<u64, PeerLevel> {

@@ -4,3 +4,4 @@ pub(crate) mod fitness;
 pub(crate) mod succession;
 pub(crate) mod suspend;
 pub(crate) mod timings;
+pub(crate) mod truce;

@@ -1,5 +1,5 @@
-//! Raft's time settings. All follow from one, the heartbeat interval, which must suit the slowest disk of the masters:
-//! a follower acknowledges entries after it has synced them, so syncs decide how long a leader must be able to wait.
+//! Raft's time settings. All follow from one, the heartbeat interval. None depends on the disks: heartbeats need no sync, and
+//! elections wait for their syncs (module `truce`).
 //!
 //! **Leases.** A follower that receives a leader's message votes for no other candidate for a while, which is the
 //! lease. So a leader to which a majority has just answered knows that there is no other leader, and may answer reads
@@ -47,9 +47,6 @@ const LEASE: u32 = ELECTION.end;
 /// votes and their syncs.
 const SILENCE: u32 = 3;
 
-/// Recommended heartbeat intervals are multiples of this, in milliseconds.
-const ROUND_MS: u128 = 25;
-
 impl Timings {
     /// The shortest heartbeat interval, and the default.
     pub const SHORTEST: Duration = Duration::from_millis(SHORTEST_MS);
@@ -93,20 +90,6 @@ impl Timings {
     pub(crate) fn silence(&self) -> Duration {
         self.lease() * SILENCE
     }
-
-    /// The longest sync with which this master accepts commands without interruption. An append may have to wait for
-    /// the sync that runs, and its own sync must still end within the lease.
-    pub(crate) fn sync_max(&self) -> Duration {
-        self.lease() / 2
-    }
-
-    /// Returns the shortest settings with which syncs may take as long as `sync`; [`Self::LONGEST`] if none are long
-    /// enough.
-    pub(crate) fn for_syncs_of(sync: Duration) -> Self {
-        let heartbeat = sync.as_millis() * 2 / u128::from(LEASE);
-        let round = u64::try_from(heartbeat / ROUND_MS + 1).unwrap_or(u64::MAX);
-        Self::new(Duration::from_millis(round.saturating_mul(ROUND_MS as u64)))
-    }
 }
 
 impl Default for Timings {
@@ -133,12 +116,8 @@ mod tests {
                 timings.lease() + timings.election().start > Timings::LONGEST,
                 "{timings:?}"
             );
-            let needed = Timings::for_syncs_of(timings.sync_max());
-            assert!(needed.sync_max() >= timings.sync_max(), "{timings:?} {needed:?}");
         }
         assert_eq!(Timings::TRUSTED, Duration::from_micros(187_500));
-        let needed = Timings::for_syncs_of(Duration::from_millis(300));
-        assert_eq!(needed.heartbeat(), Duration::from_millis(125));
         assert_eq!(Timings::default().lease(), Duration::from_millis(375));
     }
 }

@@ -46,6 +46,22 @@ pub enum LogError {
         /// What is wrong with it.
         source: io::Error,
     },
+    /// RocksDB's write-ahead log is damaged or inaccessible.
+    #[error("cannot use the raft log in {path}: {source}")]
+    Wal {
+        /// The file or its directory.
+        path: PathBuf,
+        /// What is wrong with it.
+        source: io::Error,
+    },
+    /// The stale bytes at the end of a recycled file look like a record, and must be removed before RocksDB reads it.
+    #[error("the raft log in {path} has stale data after byte {offset}; start this master once to remove it")]
+    StaleRecord {
+        /// The file.
+        path: PathBuf,
+        /// Where its real records end.
+        offset: u64,
+    },
     /// A thread that writes or reads the log could not be started.
     #[error("cannot start a thread for the raft log: {0}")]
     Thread(io::Error),
@@ -77,7 +93,8 @@ impl LogError {
                 source.kind(),
                 io::ErrorKind::InvalidData | io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof
             ),
-            Self::Thread(_) => false,
+            Self::Wal { source, .. } => source.kind() == io::ErrorKind::InvalidData,
+            Self::StaleRecord { .. } | Self::Thread(_) => false,
         }
     }
 }

@@ -3,6 +3,8 @@
 /// A key of the log's database with its value.
 pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
+/// This key never has a value.
+pub(crate) const UNUSED: [u8; 1] = [0x00];
 pub(crate) const VOTE: [u8; 1] = [0x01];
 pub(crate) const COMMITTED: [u8; 1] = [0x02];
 pub(crate) const PURGED: [u8; 1] = [0x03];

@@ -10,4 +10,5 @@ pub(crate) mod scan;
 pub(crate) mod sizes;
 pub(crate) mod store;
 pub(crate) mod tail;
+pub(crate) mod wal;
 pub(crate) mod writer;

@@ -3,7 +3,6 @@
 
 use std::path::Path;
 
-use gabion_protocol::wal_tail;
 use rocksdb::{DB, IteratorMode, ReadOptions};
 
 use crate::log::chain::{Chain, LogError};
@@ -11,6 +10,7 @@ use crate::log::codec;
 use crate::log::journal::Journal;
 use crate::log::keys::{self, Row};
 use crate::log::tail::Tail;
+use crate::log::wal;
 use crate::types::Entry;
 
 /// A log that is open only for reading.
@@ -28,12 +28,7 @@ impl ReadOnlyLog {
     /// [`LogError`] if its database or its journal cannot be used.
     pub(crate) fn open(path: &Path) -> Result<Self, LogError> {
         let journal = Journal::read(path);
-        let mut options = rocksdb::Options::default();
-        options.set_paranoid_checks(true);
-        // The same as when a master opens the log: with the default a flipped bit in the WAL would count as its end, and
-        // the entries before it as a valid log.
-        options.set_wal_recovery_mode(rocksdb::DBRecoveryMode::TolerateCorruptedTailRecords);
-        let db = DB::open_for_read_only(&options, path, false).map_err(LogError::database(path))?;
+        let db = wal::open_read_only(path)?;
         Ok(Self {
             journalled: journal.rows_after(&db)?.unwrap_or_default(),
             db,
@@ -96,20 +91,4 @@ pub(crate) fn scan(db: &DB, journalled: &[Row], from: u64, each: &mut dyn FnMut(
         each(&stored.entry);
     }
     Ok(tail)
-}
-
-/// Calls `open`. If that finds damage and the log in `path` ends in zeros, removes the zeros and calls it again. Only a power
-/// cut during a write that was never acknowledged leaves such an end.
-pub(crate) fn open_trimming_zeros<T>(path: &Path, open: impl Fn() -> Result<T, LogError>) -> Result<T, LogError> {
-    let opened = open();
-    if opened.as_ref().is_err_and(LogError::is_damage)
-        && let Ok(Some(cut)) = wal_tail::trim_zero_tail(path)
-    {
-        tracing::warn!(
-            ?cut,
-            "removed trailing zeros from the raft log, probably left by a power failure; reopening the log"
-        );
-        return open();
-    }
-    opened
 }

@@ -11,17 +11,19 @@ use std::thread::JoinHandle;
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
-use rocksdb::{DB, Options};
+use rocksdb::Options;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 
 use crate::failure::Failure;
 use crate::log::chain::LogError;
 use crate::log::codec;
 use crate::log::journal;
 use crate::log::keys::{self, Row};
-use crate::log::scan::{open_trimming_zeros, scan};
+use crate::log::scan::scan;
 use crate::log::sizes::LogSizes;
 use crate::log::tail::Shared;
+use crate::log::wal;
 use crate::log::writer::{self, Operation, WriterStats};
 use crate::space::Space;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
@@ -69,12 +71,13 @@ impl LogStore {
         cache_bytes_max: usize,
         space: Option<Arc<Space>>,
     ) -> Result<(Self, Writer), LogError> {
-        let db = open_trimming_zeros(path, || DB::open(options, path).map_err(LogError::database(path)))?;
+        let (db, stamp) = wal::open(path, options)?;
         journal::import(&db, space.as_deref())?;
         let tail = scan(&db, &[], verify_from, &mut |_| ())?;
         let stats = Arc::new(WriterStats::default());
         let shared = Arc::new(Shared {
             db,
+            stamp,
             tail: Mutex::new(tail),
             stats,
             cache_bytes_max,
@@ -86,11 +89,21 @@ impl LogStore {
         let thread = std::thread::Builder::new()
             .name("raft-log".to_owned())
             .spawn(move || {
-                writer::run(&owned.db, space.as_deref(), operations, &owned.stats);
+                writer::run(&owned.db, stamp, space.as_deref(), operations, &owned.stats);
                 owned.store_committed();
             })
             .map_err(LogError::Thread)?;
         Ok((Self { shared, queue }, Writer(thread)))
+    }
+
+    /// Gives a log that recycles its files some to begin with. Call this before the first write. It waits for the disk.
+    pub(crate) fn warm_up(&self, buffer_bytes: usize) {
+        if let Some(stamp) = self.shared.stamp
+            && let Err(error) = wal::warm_up::run(&self.shared.db, stamp, buffer_bytes)
+        {
+            // RocksDB reports the same error to the first commit, which handles it.
+            tracing::warn!(%error, "cannot prepare the files of the raft log");
+        }
     }
 
     /// Queues `operation` for the writer thread. Waits while the queue is full.
@@ -117,7 +130,7 @@ impl LogStore {
         tail.vote.is_none() && tail.last.is_none()
     }
 
-    /// Returns the vote that is on disk.
+    /// Returns the vote. Its term and its candidate are on disk.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.shared.tail.lock().vote
     }
@@ -197,6 +210,11 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
 }
 
 impl LogReader {
+    /// Returns when this process last finished syncing a vote.
+    pub(crate) fn voted_at(&self) -> Option<Instant> {
+        self.0.tail.lock().voted_at
+    }
+
     /// Returns as many of the entries with `start <= index < end` as fit into a message, and at least one if the log has any.
     ///
     /// # Errors
@@ -245,7 +263,19 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             "{vote} is from an earlier term than the stored vote"
         );
         let rows = vec![(keys::VOTE.to_vec(), codec::encode_vote(vote))];
-        self.write(rows, None).await?;
+        if self.vote().is_some_and(|old| old.leader_id == vote.leader_id) {
+            // The only news is that the candidate has won, and a crash may safely lose that. Raft neither sends nor answers
+            // heartbeats until this function returns, so a slow sync would use up the new leader's lease.
+            let operation = Operation {
+                rows,
+                removed: None,
+                on_durable: Box::new(|| ()),
+            };
+            self.push(operation).await?;
+        } else {
+            self.write(rows, None).await?;
+            self.shared.tail.lock().voted_at = Some(Instant::now());
+        }
         self.shared.tail.lock().vote = Some(*vote);
         Ok(())
     }

@@ -17,11 +17,13 @@ use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
 use rocksdb::{DB, IteratorMode, ReadOptions};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::log::chain::{Chain, LogError};
 use crate::log::codec::{self, StoredEntry};
 use crate::log::keys;
 use crate::log::sizes::LogSizes;
+use crate::log::wal::stamp::{Stamp, new_batch};
 use crate::log::writer::{Operation, WriterStats};
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
@@ -29,6 +31,8 @@ use crate::types::{Entry, LogId, TypeConfig, Vote};
 #[derive(Default)]
 pub(crate) struct Tail {
     pub(crate) vote: Option<Vote>,
+    /// When the vote became durable, unless that was before the log was opened.
+    pub(crate) voted_at: Option<Instant>,
     pub(crate) committed: Option<LogId>,
     /// Whether `committed` has changed since it was last handed to the writer.
     pub(crate) committed_is_new: bool,
@@ -91,6 +95,8 @@ impl Tail {
 /// What the log store, its readers and its writer thread share.
 pub(crate) struct Shared {
     pub(crate) db: DB,
+    /// Present if the database recycles its write-ahead log.
+    pub(crate) stamp: Option<Stamp>,
     pub(crate) tail: Mutex<Tail>,
     pub(crate) stats: Arc<WriterStats>,
     pub(crate) cache_bytes_max: usize,
@@ -180,7 +186,9 @@ impl Shared {
         let Some(value) = self.tail.lock().new_committed() else {
             return;
         };
-        if let Err(error) = self.db.put(keys::COMMITTED, value) {
+        let mut batch = new_batch(&self.db, self.stamp);
+        batch.put(keys::COMMITTED, value);
+        if let Err(error) = self.db.write(batch) {
             tracing::warn!(%error, path = %self.db.path().display(), "cannot save the position of the last committed raft \
                  log entry");
         }

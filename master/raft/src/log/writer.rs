@@ -20,12 +20,15 @@ use rocksdb::{DB, WriteBatch, WriteOptions};
 use tokio::sync::mpsc;
 
 use crate::log::keys::Row;
+use crate::log::wal::stamp::{Stamp, new_batch};
 use crate::space::Space;
 
 /// A batch that has reached this many bytes is written although more is queued: a larger sync would only add latency.
 const BATCH_BYTES_MAX: usize = 4 << 20;
 /// Most operations in the queue. When a disk hangs the log store waits for a free place, so memory stays bounded.
 pub(crate) const QUEUE_MAX: usize = 1024;
+/// The operator is warned of syncs that take this long.
+const SLOW_SYNC: Duration = Duration::from_millis(200);
 
 /// One atomic change of the log's database.
 pub(crate) struct Operation {
@@ -42,10 +45,8 @@ pub(crate) struct Operation {
 pub(crate) struct WriterStats {
     /// How long each synced write took.
     pub(crate) sync_durations: Durations,
-    /// The duration in microseconds at which a synced write is too slow for Raft's time settings; 0 disables the count.
-    pub(crate) slow_from: AtomicU64,
-    /// Number of writes that were too slow since [`Self::take_slow`] was last called, and microseconds of the slowest.
-    slow: Mutex<(u64, u64)>,
+    /// Number of writes that were too slow since [`Self::take_slow`] was last called, and how long the slowest took.
+    slow: Mutex<(u64, Duration)>,
     /// Number of the last append that is in the database: its entries need not stay cached.
     pub(crate) written_append: AtomicU64,
     /// Index of the last entry made durable.
@@ -59,19 +60,16 @@ pub(crate) struct WriterStats {
 
 impl WriterStats {
     fn sync(&self, took: Duration) {
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         self.sync_durations.record(took);
-        let slow_from = self.slow_from.load(Ordering::Relaxed);
-        if slow_from > 0 && micros >= slow_from {
+        if took >= SLOW_SYNC {
             let mut slow = self.slow.lock();
-            *slow = (slow.0 + 1, slow.1.max(micros));
+            *slow = (slow.0 + 1, slow.1.max(took));
         }
     }
 
     /// Returns how many syncs were too slow since the last call, and how long the slowest took.
     pub(crate) fn take_slow(&self) -> (u64, Duration) {
-        let (count, micros) = std::mem::take(&mut *self.slow.lock());
-        (count, Duration::from_micros(micros))
+        std::mem::take(&mut *self.slow.lock())
     }
 
     /// Returns for how long the write in progress has been running; zero if there is none.
@@ -84,11 +82,17 @@ impl WriterStats {
 }
 
 /// Writes the operations in `queue`, until the queue is closed and empty.
-pub(super) fn run(db: &DB, space: Option<&Space>, mut queue: mpsc::Receiver<Operation>, stats: &WriterStats) {
+pub(super) fn run(
+    db: &DB,
+    stamp: Option<Stamp>,
+    space: Option<&Space>,
+    mut queue: mpsc::Receiver<Operation>,
+    stats: &WriterStats,
+) {
     while let Some(first) = queue.blocking_recv() {
         #[cfg(test)]
         drop(stats.gate.blocking_lock());
-        let (mut batch, mut callbacks) = (WriteBatch::default(), Vec::new());
+        let (mut batch, mut callbacks) = (new_batch(db, stamp), Vec::new());
         for operation in std::iter::once(first).chain(std::iter::from_fn(|| queue.try_recv().ok())) {
             operation.rows.iter().for_each(|(key, value)| batch.put(key, value));
             if let Some(removed) = operation.removed {
@@ -101,7 +105,7 @@ pub(super) fn run(db: &DB, space: Option<&Space>, mut queue: mpsc::Receiver<Oper
         }
         let (started, since) = (Instant::now(), Span(monotonic()).millis());
         stats.writing_since.store(since.max(1), Ordering::Relaxed);
-        if let Err(error) = write_synced(db, &batch, space) {
+        if let Err(error) = write_synced(db, &batch, space).and_then(|()| confirm(db, stamp, space)) {
             tracing::error!(%error, path = %db.path().display(), "cannot write the raft log; aborting the process");
             std::process::abort();
         }
@@ -109,6 +113,16 @@ pub(super) fn run(db: &DB, space: Option<&Space>, mut queue: mpsc::Receiver<Oper
         stats.writing_since.store(0, Ordering::Relaxed);
         callbacks.into_iter().for_each(|callback| callback());
     }
+}
+
+/// Logs a stamp which proves that the last write was durable, so that damage to it cannot pass for a torn write. The stamp reaches
+/// the disk with the next commit.
+fn confirm(db: &DB, stamp: Option<Stamp>, space: Option<&Space>) -> Result<(), rocksdb::Error> {
+    if stamp.is_none() {
+        return Ok(());
+    }
+    let write = || db.write(new_batch(db, stamp));
+    space.map_or_else(write, |space| space.retry_when_full(write))
 }
 
 /// Writes and syncs `batch`. If the disk is full, `space` releases its reserve and the write is repeated.

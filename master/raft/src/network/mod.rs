@@ -3,6 +3,7 @@
 
 pub(crate) mod addresses;
 pub(crate) mod connections;
+mod patience;
 pub(crate) mod pipeline;
 pub(crate) mod second_opinion;
 pub(crate) mod service;
@@ -24,7 +25,9 @@ use openraft::raft::{
 };
 use tokio::sync::watch;
 
+use crate::leadership::truce::Truce;
 use crate::network::connections::{PeerConnections, Purpose};
+use crate::network::patience::{Patience, SYNC_TIMEOUT_MAX};
 use crate::network::pipeline::{Pipeline, WINDOW};
 use crate::network::wire::{Append, AppendAnswer, Request, Response, TransferAnswer};
 use crate::snapshots::SnapshotDir;
@@ -44,6 +47,7 @@ pub(crate) struct Network {
     /// Index of the last entry in this master's log, updated after each append.
     pub(crate) readable: watch::Receiver<u64>,
     pub(crate) alarm: DamageAlarm,
+    pub(crate) truce: Truce,
 }
 
 impl Network {
@@ -53,10 +57,12 @@ impl Network {
             links: Arc::clone(&self.links),
             readable: self.readable.clone(),
             alarm: self.alarm.clone(),
+            truce: self.truce.clone(),
             target,
             node: node.clone(),
             purpose,
             silent: 0,
+            patience: Patience::default(),
         }
     }
 }
@@ -82,11 +88,13 @@ pub(crate) struct Client {
     links: Arc<PeerConnections>,
     readable: watch::Receiver<u64>,
     alarm: DamageAlarm,
+    truce: Truce,
     target: u64,
     node: MasterNode,
     purpose: Purpose,
     /// Number of consecutive requests that were not answered.
     silent: u32,
+    patience: Patience,
 }
 
 /// Translates an error for openraft, which waits before the next attempt after `Unreachable`, and retries at once after
@@ -109,8 +117,13 @@ impl Client {
             Request::Append(_) => self.purpose,
             _ => Purpose::Control,
         };
+        let deadline = match request {
+            // The voter syncs before it answers. A late vote still counts, and waiting for it does not delay the next election.
+            Request::Vote(_) => SYNC_TIMEOUT_MAX,
+            _ => option.soft_ttl(),
+        };
         let to = (self.target, &self.node);
-        let result = self.links.ask(to, purpose, &request, payload, option.soft_ttl()).await;
+        let result = self.links.ask(to, purpose, &request, payload, deadline).await;
         match &result {
             Ok(_) => self.silent = 0,
             Err(_) => self.silent += 1,
@@ -197,18 +210,17 @@ impl RaftNetworkV2<TypeConfig> for Client {
             let connection = self.links.connect(self.target, &self.node, self.purpose).await;
             let exchange = connection.and_then(|connection| connection.open_stream(WINDOW));
             let exchange = exchange.map_err(|error| as_rpc_error(&error))?;
-            let client = &*self;
-            let pipeline = Pipeline::new(exchange, input, client.readable.clone());
-            let answers = futures_util::stream::unfold(Some(pipeline), move |pipeline| async move {
-                let mut pipeline = pipeline?;
-                match pipeline.next().await? {
+            let pipeline = Pipeline::new(exchange, input, self.readable.clone());
+            let answers = futures_util::stream::unfold(Some((self, pipeline)), |state| async move {
+                let (client, mut pipeline) = state?;
+                match pipeline.next(&mut client.patience).await? {
                     Ok(answer) => {
                         let result = match pipeline.vote() {
                             Some(vote) => client.note_answer(vote, answer),
                             None => Ok(answer.into()),
                         };
                         // The follower ends the stream with the first append that it does not accept.
-                        let next = matches!(&result, Ok(Ok(_))).then_some(pipeline);
+                        let next = matches!(&result, Ok(Ok(_))).then_some((client, pipeline));
                         Some((result, next))
                     }
                     Err(error) => {
@@ -235,6 +247,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        self.truce.ended().await;
         self.ask_vote(Request::PreVote(rpc.into()), &option).await
     }
 

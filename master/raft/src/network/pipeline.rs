@@ -1,6 +1,6 @@
 //! Sends appends to one peer on one stream, without waiting for each answer.
 //!
-//! Up to [`WINDOW`] appends are in flight, and answers come in order. A peer that gives no answer for [`PROGRESS_TIMEOUT`] is
+//! Up to [`WINDOW`] appends are in flight, and answers come in order. A peer that outlasts the leader's [`Patience`] is
 //! unreachable: openraft then waits before it tries again.
 //!
 //! Entries are sent at once; the news that they are committed can wait. A peer needs it only to apply them, which matters
@@ -22,13 +22,12 @@ use openraft::raft::AppendEntriesRequest;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use crate::network::patience::Patience;
 use crate::network::wire::{Append, AppendAnswer};
 use crate::types::{LogId, TypeConfig, Vote};
 
 /// Most appends in flight to one peer.
 pub(crate) const WINDOW: usize = 64;
-/// Longest wait for the answer to the oldest append in flight: longer than any healthy disk's sync.
-const PROGRESS_TIMEOUT: Duration = Duration::from_millis(2000);
 /// Time between two updates of the commit index while there are entries to send. Followers apply entries this much later, or,
 /// if nothing follows, up to one heartbeat interval later, which is longer. Entries that are applied together wake the
 /// apply thread once, and find its rows in the processor's cache.
@@ -104,8 +103,9 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<S> {
     /// # Errors
     /// `Unreachable` if the connection has ended or the peer makes no progress; `Protocol` if an answer does not decode; the
     /// peer's own error.
-    pub(crate) async fn next(&mut self) -> Option<Result<AppendAnswer, WireError>> {
-        let give_up = sleep(PROGRESS_TIMEOUT);
+    pub(crate) async fn next(&mut self, patience: &mut Patience) -> Option<Result<AppendAnswer, WireError>> {
+        let mut waiting_since = Instant::now();
+        let give_up = sleep(patience.timeout());
         tokio::pin!(give_up);
         loop {
             let in_flight = self.in_flight;
@@ -121,22 +121,24 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<S> {
                 biased;
                 frame = self.exchange.receive(), if in_flight > 0 => {
                     self.in_flight -= 1;
+                    patience.record_answer(waiting_since.elapsed());
                     return Some(read_answer(&self.exchange, frame));
                 }
-                () = &mut give_up, if in_flight > 0 => return Some(Err(no_progress(&self.exchange))),
+                () = &mut give_up, if in_flight > 0 => return Some(Err(no_progress(&self.exchange, patience))),
                 request = next_append(&mut self.input, &mut self.readable, self.sent, self.news.due()),
                     if !self.input_ended && !is_retired && in_flight < WINDOW => match request {
                     Some(mut request) => {
                         let sent = Instant::now();
                         if in_flight == 0 {
-                            give_up.as_mut().reset(sent + PROGRESS_TIMEOUT);
+                            waiting_since = sent;
+                            give_up.as_mut().reset(sent + patience.timeout());
                         }
                         self.vote = Some(request.vote);
                         let brings_entries = !request.entries.is_empty();
                         request.leader_commit = self.news.commit_to_send(request.leader_commit, brings_entries, sent);
                         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
                         self.sent = last.map(|last| last.index);
-                        if let Err(error) = send(&self.exchange, request).await {
+                        if let Err(error) = send(&self.exchange, request, patience).await {
                             return Some(Err(error));
                         }
                         self.in_flight += 1;
@@ -164,21 +166,27 @@ async fn next_append<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin>
     input.next().await
 }
 
-fn no_progress(exchange: &Exchange) -> WireError {
+/// Records that the timeout has expired, and returns the error for that.
+fn no_progress(exchange: &Exchange, patience: &mut Patience) -> WireError {
     let peer = exchange.connection().peer();
-    let millis = PROGRESS_TIMEOUT.as_millis();
+    let millis = patience.timeout().as_millis();
+    patience.record_timeout();
     WireError::new(
         ErrorCode::Unreachable,
         format!("{peer} has not responded to an append request for {millis} ms"),
     )
 }
 
-async fn send(exchange: &Exchange, request: AppendEntriesRequest<TypeConfig>) -> Result<(), WireError> {
+async fn send(
+    exchange: &Exchange,
+    request: AppendEntriesRequest<TypeConfig>,
+    patience: &mut Patience,
+) -> Result<(), WireError> {
     let (message, payload) =
         Append::encode(request).map_err(|error| WireError::new(ErrorCode::Internal, error.to_string()))?;
     let sending = exchange.send(Kind::RaftDown, &message, payload);
-    let sent = timeout(PROGRESS_TIMEOUT, sending).await;
-    sent.unwrap_or_else(|_| Err(no_progress(exchange)))
+    let sent = timeout(patience.timeout(), sending).await;
+    sent.unwrap_or_else(|_| Err(no_progress(exchange, patience)))
 }
 
 fn read_answer(exchange: &Exchange, frame: Option<Frame>) -> Result<AppendAnswer, WireError> {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -34,10 +34,12 @@ use crate::leadership::fitness::probes;
 use crate::leadership::succession::Succession;
 use crate::leadership::suspend::SuspendDetector;
 use crate::leadership::timings::Timings;
+use crate::leadership::truce::Truce;
 use crate::log::chain::LogError;
 use crate::log::old_entries;
 use crate::log::retention::{self, Retention};
 use crate::log::store::{LogStore, Writer};
+use crate::log::wal::stamp::enable_recycling;
 use crate::machine::replay::replay_committed;
 use crate::machine::{Machine, StateMachine};
 use crate::network::Network;
@@ -293,7 +295,12 @@ fn open(options: &RaftOptions) -> Result<Opened, StartError> {
     let covered = snapshot.min(states.current().applied()?.last).map_or(0, |id| id.index);
     let verify_from = covered.saturating_sub(options.tuning.keep_entries);
     let log_dir = directory.join(LOG_DIR);
+    // The founders of a cluster need not wait for its feature level, which would take effect only at their next start.
+    if !log_dir.exists() && !options.members.is_empty() {
+        enable_recycling(&log_dir)?;
+    }
     let (log, writer) = LogStore::open(&log_dir, &memory.log_options(), verify_from, cache, space.clone())?;
+    log.warm_up(limits.write_buffer_bytes);
     directory.mark_complete()?;
     let machine = StateMachine::new(Arc::clone(&options.machine), states, snapshots, true, space)?;
     let peers = Arc::new(Peers::open(directory.join("peers"))?);
@@ -342,6 +349,7 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
     let network = Network {
         links: Arc::clone(&links),
         readable: log.readable(),
+        truce: Truce::new(log.reader(), timings),
         alarm: inner.states.alarm.clone(),
     };
     let raft = match Raft::new(options.id, config, network, log.clone(), machine).await {
@@ -391,8 +399,6 @@ async fn start_inside(options: RaftOptions) -> Result<(Node, Parts), StartError>
         batch: options.tuning.purge_batch,
     };
     tokio::spawn(retention::run(raft.clone(), log.clone(), space, retention));
-    let slow_from = u64::try_from(timings.sync_max().as_micros()).unwrap_or(u64::MAX);
-    log.stats().slow_from.store(slow_from, Ordering::Relaxed);
     tokio::spawn(bootstrap(
         raft.clone(),
         log.clone(),

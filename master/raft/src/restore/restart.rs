@@ -15,8 +15,9 @@ use crate::directory::{self, COMPLETE};
 use crate::log::chain::LogError;
 use crate::log::codec::{self, AppliedState};
 use crate::log::keys;
-use crate::log::scan::{ReadOnlyLog, open_trimming_zeros};
+use crate::log::scan::ReadOnlyLog;
 use crate::log::tail::Tail;
+use crate::log::wal::open_trimming_tail;
 use crate::log::writer::write_synced;
 use crate::node::StartError;
 use crate::restore::installation;
@@ -79,7 +80,7 @@ impl Survivor {
         let (applied, rows) =
             newest.ok_or_else(|| StoreError::damaged(&root, "it contains no metadata, and there is no snapshot"))?;
         let log_path = path.join(LOG_DIR);
-        let open_log = || open_trimming_zeros(&log_path, || ReadOnlyLog::open(&log_path));
+        let open_log = || open_trimming_tail(&log_path, || ReadOnlyLog::open(&log_path));
         Ok(Self {
             id: directory::owner(path)?,
             rows,

@@ -135,7 +135,8 @@ impl Memory {
         options.set_level_zero_slowdown_writes_trigger(32);
         options.set_level_zero_stop_writes_trigger(64);
         // A record that a crash has cut short at the very end was never acknowledged. Anything else that does not
-        // verify is damage, and opening fails then, instead of giving a shorter log.
+        // verify is damage, and opening fails then, instead of giving a shorter log. A recycled log needs other checks, which
+        // `log::wal` adds.
         options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
         options.set_track_and_verify_wals_in_manifest(true);
         options

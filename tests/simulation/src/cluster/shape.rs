@@ -3,6 +3,7 @@
 /// Short periods, so that leases expire and repairs begin within a run.
 const MASTER_SETTINGS: &[&str] = &[
     "reserve=4MiB",
+    "memory.write_buffer=2MiB",
     "cluster.chunk_size=1MiB",
     "cluster.tls=require",
     "timing.lost=5s",
@@ -21,6 +22,8 @@ pub(crate) struct Shape {
     pub(crate) disks: usize,
     /// Each disk has between one and two times this size.
     pub(crate) disk_mib: u64,
+    /// One in this many disks of the cluster is an SSD, beginning with the first. With zero, their classes are unknown.
+    pub(crate) ssd_every: usize,
     /// With zero, the chunkservers name no rack.
     pub(crate) racks: u64,
     /// Settings in the form of `--set`. A later one overrides an earlier one.
@@ -36,6 +39,7 @@ impl Default for Shape {
             chunkservers: 4,
             disks: 1,
             disk_mib: 400,
+            ssd_every: 0,
             racks: 0,
             master_settings: owned(MASTER_SETTINGS),
             chunkserver_settings: owned(CHUNKSERVER_SETTINGS),
@@ -51,6 +55,7 @@ impl Shape {
             disks: pick(&[1, 1, 1, 2]),
             // On small disks, a few files cause rebalancing and log cleaning. Encoding and compaction need large ones.
             disk_mib: pick(&[32, 400, 400]),
+            ssd_every: pick(&[0, 2, 2, 3]),
             racks: pick(&[0, 0, 3]),
             ..Self::default()
         };

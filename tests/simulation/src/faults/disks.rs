@@ -8,7 +8,6 @@ use walkdir::WalkDir;
 
 use super::damage::{damage_disk, damaged_server, flip_bit, mark_damaged, replace_disk};
 use super::victim::{OPERATION_MAX, last_for};
-use crate::known::{self, Breach};
 use crate::{cluster, trace};
 
 #[derive(Debug, Clone, Copy)]
@@ -56,14 +55,10 @@ pub(crate) async fn elect_with_very_slow_syncs() {
     disk::set_sync_time(Duration::from_millis(400));
     cluster::crash(leader);
     let committed = tokio::time::timeout(OPERATION_MAX, cluster::admin().operator().mark_hash()).await;
-    if !matches!(committed, Ok(Ok(_))) {
-        let facts = ["the leader has crashed", "every sync takes 0.4 s"].into();
-        known::report(
-            Breach::Refusal,
-            &facts,
-            format!("the masters commit nothing: {committed:?}"),
-        );
-    }
+    assert!(
+        matches!(committed, Ok(Ok(_))),
+        "the masters commit nothing: {committed:?}"
+    );
 }
 
 impl Fault {

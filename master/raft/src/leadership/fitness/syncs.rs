@@ -1,9 +1,6 @@
-//! Detects a disk on which the log's syncs take longer than Raft's time settings allow, and warns the operator of the reason
-//! why writes are refused at times.
+//! Warns the operator of a disk on which the log's syncs are slow.
 
 use std::time::Duration;
-
-use crate::leadership::timings::Timings;
 
 /// Fewer slow syncs than this within [`PERIOD`] count as chance.
 const SLOW_MIN: u64 = 3;
@@ -50,29 +47,13 @@ impl SlowSyncs {
 }
 
 impl Slow {
-    /// Logs a warning that says which setting or disk would help.
-    pub(super) fn warn(&self, timings: &Timings) {
+    pub(super) fn warn(&self) {
         let Self { count, slowest } = self;
-        let (heartbeat, sync_max) = (timings.heartbeat(), timings.sync_max());
-        let needed = Timings::for_syncs_of(*slowest).heartbeat();
-        if needed > heartbeat {
-            tracing::warn!(
-                count,
-                ?slowest,
-                ?sync_max,
-                "raft log syncs are too slow for raft.heartbeat = {heartbeat:?}, so writes may occasionally be \
-                 rejected; move this master's directory to a faster disk, or set raft.heartbeat to at least {needed:?} \
-                 on all masters"
-            );
-        } else {
-            tracing::warn!(
-                count,
-                ?slowest,
-                ?sync_max,
-                "raft log syncs are too slow for any value of raft.heartbeat, so writes may occasionally be rejected; \
-                 move this master's directory to a faster disk"
-            );
-        }
+        tracing::warn!(
+            count,
+            ?slowest,
+            "raft log syncs are too slow, which delays changes and elections; move this master's directory to a faster disk"
+        );
     }
 }
 

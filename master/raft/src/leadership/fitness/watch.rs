@@ -54,7 +54,7 @@ impl RaftHandle {
             timer.tick().await;
             let (slow, slowest) = self.0.stats.take_slow();
             if let Some(slow) = slow_syncs.record(slow, slowest, monotonic()) {
-                slow.warn(&self.0.timings);
+                slow.warn();
             }
             let is_stalled = detector.is_only_this_disk_stalled(self.log_progress());
             let Some(mut situation) = self.situation(current_from) else {

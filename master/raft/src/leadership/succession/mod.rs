@@ -25,6 +25,7 @@ use tokio::time::{sleep, timeout};
 
 use self::departure::{Contact, Departure};
 use crate::leadership::timings::Timings;
+use crate::leadership::truce::Truce;
 use crate::log::store::LogStore;
 use crate::machine::StateMachine;
 use crate::network::connections::{PeerConnections, Purpose};
@@ -45,6 +46,7 @@ pub(crate) struct Succession {
     raft: Raft,
     log: LogStore,
     timings: Timings,
+    truce: Truce,
     /// Held from a decision to vote early until Raft has the vote. No leader can renew its lease in between, because each of its
     /// messages is recorded here first.
     departure: Mutex<Departure>,
@@ -59,6 +61,7 @@ pub(crate) struct Succession {
 impl Succession {
     pub(crate) fn new(raft: Raft, log: LogStore, timings: Timings) -> Self {
         Self {
+            truce: Truce::new(log.reader(), timings),
             raft,
             log,
             timings,
@@ -133,7 +136,10 @@ impl Succession {
             return Ok(VoteResponse::<TypeConfig>::new(own, last, true).into());
         }
         drop(departure);
-        Ok(self.raft.pre_vote(request).await?.into())
+        let mut response = self.raft.pre_vote(request).await?;
+        // This is checked last, because the request may have waited for the sync of a vote.
+        response.vote_granted &= !self.truce.holds();
+        Ok(response.into())
     }
 
     /// Answers a request for this master's vote.

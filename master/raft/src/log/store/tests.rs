@@ -5,6 +5,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use openraft::EntryPayload;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftSnapshotBuilder as _, RaftStateMachine as _};
 use openraft::testing::log::{StoreBuilder, Suite};
+use rocksdb::DB;
 use tempfile::TempDir;
 
 use super::*;

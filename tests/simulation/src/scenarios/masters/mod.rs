@@ -4,6 +4,7 @@ mod failover;
 mod leases;
 mod operators;
 pub(super) mod schedules;
+mod slow_disks;
 pub(super) mod steps;
 
 use crate::run::Scenario;
@@ -11,6 +12,7 @@ use failover::*;
 use leases::*;
 use operators::*;
 use schedules::*;
+use slow_disks::*;
 
 pub(crate) const ALL: &[Scenario] = scenarios![
     a_crashed_leader_is_not_noticed,
@@ -18,6 +20,10 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     a_leader_that_only_clients_reach_is_not_noticed,
     a_leader_that_only_one_other_hears_is_replaced,
     a_leader_whose_disk_hangs_is_replaced,
+    masters_with_slow_syncs_elect_a_leader_and_keep_it,
+    five_masters_with_syncs_of_seconds_elect_a_leader_and_keep_it,
+    one_slow_follower_delays_a_failover_only_by_its_syncs,
+    a_leader_with_a_slow_disk_stays_while_a_follower_restarts,
     a_follower_catches_up_by_snapshot,
     a_command_runs_once_across_a_failover,
     a_repeated_grant_does_not_undo_its_withdrawal,

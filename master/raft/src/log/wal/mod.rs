@@ -1,0 +1,128 @@
+//! Makes it safe for RocksDB to recycle the files of its write-ahead log (WAL).
+//!
+//! A sync of a growing file also commits the file system's journal, whereas a sync of a reused file takes one flush. But a reused file
+//! has stale bytes after its last record. RocksDB must therefore take any bad record for the end of the log, even if it is damage. It
+//! also replays stale bytes that look like a record, and users can put such bytes into their commands.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `stamp` | marks each write as ours, and records what was durable before it |
+//! | `records` | reads a file as RocksDB will, to find records that it must not replay |
+//! | `warm_up` | provides files to reuse from the start |
+
+mod records;
+pub(crate) mod stamp;
+#[cfg(test)]
+mod tests;
+pub(super) mod warm_up;
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use gabion_protocol::wal_tail;
+use rocksdb::{DB, DBRecoveryMode, Options};
+
+use self::records::Flaw;
+use self::stamp::Stamp;
+use crate::log::chain::LogError;
+
+/// Opens the database in `dir`. It recycles its files if it has a [`Stamp`], with which every write must then begin.
+///
+/// # Errors
+/// [`LogError`] if the database is damaged or cannot be opened.
+pub(super) fn open(dir: &Path, options: &Options) -> Result<(DB, Option<Stamp>), LogError> {
+    if !files(dir).map_err(error(dir))?.is_empty() {
+        // This comes first, because opening for writing destroys the evidence.
+        open_trimming_tail(dir, || open_read_only(dir))?;
+    }
+    let (stamp, mut options) = (Stamp::read(dir)?, options.clone());
+    if stamp.is_some() {
+        options.set_recycle_log_file_num(1);
+        // In the stricter modes, RocksDB silently turns recycling off.
+        options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
+    }
+    Ok((DB::open(&options, dir).map_err(LogError::database(dir))?, stamp))
+}
+
+/// Opens the database in `dir` without changing it, and verifies that RocksDB has recovered neither too little nor too much.
+///
+/// # Errors
+/// As [`open`].
+pub(super) fn open_read_only(dir: &Path) -> Result<DB, LogError> {
+    let stamp = Stamp::read(dir)?;
+    // In files of the ordinary format, this mode detects damage itself.
+    let (mut mode, mut durable) = (DBRecoveryMode::TolerateCorruptedTailRecords, 0);
+    for (number, path) in files(dir).map_err(error(dir))? {
+        let bytes = fs::read(&path).map_err(error(&path))?;
+        durable = durable.max(stamp.map_or(0, |stamp| stamp.highest_in(&bytes)));
+        if records::is_recyclable(&bytes) {
+            mode = DBRecoveryMode::PointInTime;
+            let stamp = stamp.ok_or_else(|| damaged(dir, format!("the file {} is missing", stamp::FILE_NAME)))?;
+            match records::find_flaw(&bytes, number, stamp) {
+                Some(Flaw::Gap(at)) => return Err(damaged(&path, format!("records are missing at byte {at}"))),
+                Some(Flaw::StaleRecord(offset)) => return Err(LogError::StaleRecord { path, offset }),
+                None => {}
+            }
+        }
+    }
+    let mut options = Options::default();
+    options.set_paranoid_checks(true);
+    options.set_wal_recovery_mode(mode);
+    let db = DB::open_for_read_only(&options, dir, false).map_err(LogError::database(dir))?;
+    let recovered = db.latest_sequence_number();
+    if recovered < durable {
+        let why = format!("it is damaged after change {recovered}, although {durable} changes were synced");
+        return Err(damaged(dir, why));
+    }
+    Ok(db)
+}
+
+/// Calls `open`. If that fails because of what a crash has left after the last record of the log in `dir`, removes that and calls it
+/// again.
+pub(crate) fn open_trimming_tail<T>(dir: &Path, open: impl Fn() -> Result<T, LogError>) -> Result<T, LogError> {
+    let mut opened = open();
+    while let Err(LogError::StaleRecord { path, offset }) = &opened {
+        tracing::warn!(path = %path.display(), offset, "removing stale bytes from the end of the raft log");
+        let file = File::options().write(true).open(path).map_err(error(path))?;
+        file.set_len(*offset)
+            .and_then(|()| file.sync_all())
+            .map_err(error(path))?;
+        opened = open();
+    }
+    if matches!(&opened, Err(error @ LogError::Database { .. }) if error.is_damage())
+        && let Ok(Some(cut)) = wal_tail::trim_zero_tail(dir)
+    {
+        tracing::warn!(
+            ?cut,
+            "removed trailing zeros from the raft log, probably left by a power failure; reopening the log"
+        );
+        return open();
+    }
+    opened
+}
+
+/// Returns the numbers and paths of the WAL's files in `dir`, oldest first.
+fn files(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
+    let mut files = Vec::new();
+    if dir.try_exists()? {
+        let number = |path: &Path| path.file_name()?.to_str()?.strip_suffix(".log")?.parse::<u64>().ok();
+        for entry in fs::read_dir(dir)? {
+            let path = entry?.path();
+            files.extend(number(&path).map(|number| (number, path)));
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+fn error(path: &Path) -> impl Fn(io::Error) -> LogError {
+    move |source| LogError::Wal {
+        path: path.to_owned(),
+        source,
+    }
+}
+
+fn damaged(path: &Path, why: String) -> LogError {
+    error(path)(io::Error::new(ErrorKind::InvalidData, why))
+}
