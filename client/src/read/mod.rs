@@ -72,6 +72,8 @@ struct Shared {
     located: Mutex<ContentState>,
     /// The most pieces that one stream has in flight. It grows on a long link.
     window: Mutex<usize>,
+    /// The replica that was chosen for the last long read.
+    streaming_from: Mutex<Option<(ChunkId, ServerId)>>,
     /// Replicas that this reader has found damaged.
     distrusted: Mutex<HashMap<(ChunkId, ServerId), Distrust>>,
 }
@@ -171,6 +173,7 @@ impl FileReader {
             fields,
             map: Mutex::new(map),
             window: Mutex::new(inner.config.reads_in_flight.max(1)),
+            streaming_from: Mutex::default(),
             distrusted: Mutex::default(),
         };
         Self(Arc::new(shared))

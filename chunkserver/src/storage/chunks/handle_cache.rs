@@ -7,8 +7,10 @@ use std::sync::Arc;
 use gabion_protocol::ChunkId;
 use lru::LruCache;
 use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
 
 use super::lookup::Found;
+use crate::storage::scheduler::read_ahead::ReadAhead;
 
 /// Most chunks whose record and file handle are cached: bounds open files and memory (16 KiB of CRCs at most each).
 const ENTRIES_MAX: NonZeroUsize = NonZeroUsize::new(512).unwrap();
@@ -21,6 +23,8 @@ pub(in crate::storage) struct Entry {
     pub(in crate::storage) file: Option<Arc<File>>,
     /// Where the last long read of the file has ended. It is locked while such a read is loaded into the page cache.
     pub(in crate::storage) streamed_to: Arc<tokio::sync::Mutex<Option<u64>>>,
+    /// The read-ahead, unless it is left to the kernel. A window's token is cancelled when its load has ended.
+    pub(in crate::storage) read_ahead: Arc<Mutex<ReadAhead<CancellationToken>>>,
 }
 
 /// A cache of the records and file handles of the chunks read last.

@@ -3,45 +3,45 @@
 
 use std::fs::File;
 use std::io::IoSliceMut;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::num::NonZeroU64;
+use std::ops::Range;
 
 use bytes::Bytes;
 use gabion_protocol::buffer::Pool;
-use gabion_protocol::limits::BLOCK_BYTES;
+use gabion_protocol::limits::{BLOCK_BYTES, PACKET_BYTES};
 use rustix::fs::Advice;
 use rustix::io::ReadWriteFlags;
 
 /// Ranges up to this length are copied from the page cache at once if they are there: one call to read and one to send, against
 /// two to check and two to send. For longer ones, sending without a copy is cheaper.
 const COPY_BYTES_MAX: usize = 16 << 10;
-/// Bytes loaded into the page cache beyond a cold read: the rest of a sequential reader's next requests.
-pub(super) const READ_AHEAD_BYTES: u64 = 4 << 20;
-/// The least read-ahead with which a rotating disk does not mostly seek. For a file that is read in order, the kernel keeps up to
-/// two requests of twice this size in flight.
-const ROTATING_READ_AHEAD_KIB: u64 = 512;
-/// The same for a device that does not seek. This is the kernel's default.
-const SOLID_STATE_READ_AHEAD_KIB: u64 = 128;
+/// The kernel silently shortens advice to the device's largest request or its read-ahead, which is this by default.
+const ADVICE_BYTES: u64 = 128 << 10;
 
-/// Returns whether the kernel's own read-ahead is enough on the device that holds `dir`.
-pub(in crate::storage) fn kernel_reads_ahead(dir: &Path) -> bool {
-    let Ok(meta) = std::fs::metadata(dir) else {
-        return false;
-    };
-    let (major, minor) = (rustix::fs::major(meta.dev()), rustix::fs::minor(meta.dev()));
-    let device = Path::new("/sys/dev/block").join(format!("{major}:{minor}"));
-    let setting = |name: &str| {
-        // A partition has the queue of its disk.
-        ["queue", "../queue"].into_iter().find_map(|queue| {
-            let text = std::fs::read_to_string(device.join(queue).join(name)).ok()?;
-            text.trim().parse::<u64>().ok()
-        })
-    };
-    let enough_kib = match setting("rotational") {
-        Some(0) => SOLID_STATE_READ_AHEAD_KIB,
-        _ => ROTATING_READ_AHEAD_KIB,
-    };
-    setting("read_ahead_kb").is_some_and(|kib| kib >= enough_kib)
+/// Asks the kernel to read `range` with as few requests as possible, without waiting for the data.
+fn request_pages(file: &File, range: Range<u64>) {
+    for start in range.clone().step_by(ADVICE_BYTES as usize) {
+        // If the advice is ignored, the pages are read when they are needed.
+        let _ = rustix::fs::fadvise(file, start, NonZeroU64::new(range.end - start), Advice::WillNeed);
+    }
+}
+
+/// Works like [`load_into_page_cache`] for a file without the kernel's read-ahead.
+///
+/// A drive serves the nearest request first, so it may work through a long queue backwards and lose a rotation each time. The first
+/// packet is therefore read alone, and then two are in flight.
+pub(super) fn load_in_order(file: &File, nowhere: &File, from: u64, to: u64) -> Result<(), (u64, std::io::Error)> {
+    let packet = |start: u64| start..to.min(start + PACKET_BYTES as u64);
+    for current in (from..to).step_by(PACKET_BYTES).map(packet) {
+        if current.start <= packet(from).end {
+            request_pages(file, current.clone());
+        }
+        if current.start > from {
+            request_pages(file, packet(current.end));
+        }
+        load_into_page_cache(file, nowhere, current.start, current.end)?;
+    }
+    Ok(())
 }
 
 /// Returns a short range if all of it is in the page cache; `None` otherwise.

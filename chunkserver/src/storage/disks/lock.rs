@@ -23,6 +23,11 @@ impl Drop for DirLock {
 }
 
 impl DirLock {
+    /// Asks the drive to flush its write cache. The lock file never changes, so syncing it commits no journal.
+    pub(super) fn flush_drive(&self) -> std::io::Result<()> {
+        self.file.sync_data()
+    }
+
     /// Locks `dir` and writes the process id to its `lock` file.
     ///
     /// # Errors

@@ -1,0 +1,156 @@
+//! Decides which bulk request may use a hard disk next. This module has no side effects, and times are its arguments.
+//!
+//! Invariants:
+//!
+//! * All running bulk requests belong to one stream, and a stream's requests start in the order of their arrival.
+//! * A turn is limited in bytes and time. The next turn goes to the stream that has waited longest.
+//! * A small request never waits here. Bulk requests wait for it as soon as they have had [`OVERTAKING_BYTES`] in its round.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use gabion_protocol::ChunkId;
+
+use super::usage::{SEEK, transfer_time};
+
+/// The size of a turn. A hard disk then spends about an eighth of its time on seeks.
+pub(crate) const TURN_BYTES: u64 = 8 << 20;
+/// A turn accepts no more requests after this time, so that a slow stream cannot keep the disk.
+const TURN_TIME: Duration = Duration::from_millis(100);
+/// How much bulk data may start in a round, before the streams pause for its small requests.
+/// With none, steady small requests would starve the streams.
+const OVERTAKING_BYTES: u64 = 4 << 20;
+/// The longest time for which a small request holds bulk requests back. It may be waiting for something other than the disk.
+const HOLD_MAX: Duration = Duration::from_millis(500);
+
+/// Identifies a request. Later requests have higher numbers.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Ticket(u64);
+
+#[derive(Debug)]
+struct Bulk {
+    ticket: Ticket,
+    stream: ChunkId,
+    bytes: u64,
+    arrived: Duration,
+}
+
+#[derive(Debug)]
+struct Small {
+    arrived: Duration,
+    /// The value of [`Turns::started_bytes`] at the beginning of its round.
+    round: u64,
+}
+
+#[derive(Debug)]
+struct Turn {
+    stream: ChunkId,
+    bytes_left: u64,
+    deadline: Duration,
+    /// The disk waits for the stream's next request until this time.
+    reserved_until: Duration,
+}
+
+impl Turn {
+    fn accepts(&self, request: &Bulk) -> bool {
+        request.stream == self.stream && request.bytes <= self.bytes_left && request.arrived < self.deadline
+    }
+}
+
+/// The requests of one disk.
+#[derive(Debug, Default)]
+pub(super) struct Turns {
+    last_ticket: Ticket,
+    waiting: VecDeque<Bulk>,
+    /// The size of each running bulk request.
+    running: BTreeMap<Ticket, u64>,
+    small: BTreeMap<Ticket, Small>,
+    turn: Option<Turn>,
+    /// The total size of all bulk requests that have started.
+    started_bytes: u64,
+    /// The round that the next small request joins.
+    round: u64,
+}
+
+impl Turns {
+    /// Records that a small request has started.
+    pub(super) fn add_small(&mut self, arrived: Duration) -> Ticket {
+        let (ticket, round) = (self.new_ticket(), self.round);
+        self.small.insert(ticket, Small { arrived, round });
+        if self.started_bytes - round >= OVERTAKING_BYTES {
+            self.round = self.started_bytes;
+        }
+        ticket
+    }
+
+    /// Queues a bulk request for `bytes` of the chunk `stream`.
+    pub(super) fn add_bulk(&mut self, stream: ChunkId, bytes: u64, arrived: Duration) -> Ticket {
+        let ticket = self.new_ticket();
+        self.waiting.push_back(Bulk {
+            ticket,
+            stream,
+            bytes,
+            arrived,
+        });
+        ticket
+    }
+
+    /// Returns the request that starts next unless something changes, and the earliest time for that.
+    pub(super) fn next(&self) -> Option<(Ticket, Duration)> {
+        let (oldest, held_until) = (self.waiting.front()?, self.held_until());
+        let Some(turn) = &self.turn else {
+            return Some((oldest.ticket, held_until));
+        };
+        match self.waiting.iter().find(|request| request.stream == turn.stream) {
+            Some(own) if turn.accepts(own) => Some((own.ticket, held_until)),
+            _ if !self.running.is_empty() => None,
+            None if turn.bytes_left > 0 => Some((oldest.ticket, held_until.max(turn.reserved_until))),
+            _ => Some((oldest.ticket, held_until)),
+        }
+    }
+
+    /// Starts the request that [`Self::next`] has returned.
+    pub(super) fn start(&mut self, ticket: Ticket, now: Duration) {
+        let request = self.dequeue(ticket).expect("the next request is queued");
+        self.turn.take_if(|turn| !turn.accepts(&request));
+        let turn = self.turn.get_or_insert(Turn {
+            stream: request.stream,
+            bytes_left: TURN_BYTES,
+            deadline: now + TURN_TIME,
+            reserved_until: now,
+        });
+        turn.bytes_left = turn.bytes_left.saturating_sub(request.bytes);
+        self.started_bytes += request.bytes;
+        self.running.insert(ticket, request.bytes);
+    }
+
+    /// Removes a request that has finished or was cancelled.
+    pub(super) fn remove(&mut self, ticket: Ticket, now: Duration) {
+        self.small.remove(&ticket);
+        self.dequeue(ticket);
+        if let (Some(bytes), Some(turn)) = (self.running.remove(&ticket), &mut self.turn) {
+            // Waiting pays only if it is shorter than a seek, and if the stream keeps up with the disk.
+            turn.reserved_until = turn.deadline.min(now + SEEK.min(transfer_time(bytes)));
+        }
+    }
+
+    /// Returns the time until which small requests hold all bulk requests back.
+    fn held_until(&self) -> Duration {
+        let is_overtaken = |small: &&Small| self.started_bytes - small.round >= OVERTAKING_BYTES;
+        let newest = self.small.values().take_while(is_overtaken).last();
+        newest.map_or(Duration::ZERO, |small| small.arrived + HOLD_MAX)
+    }
+
+    fn dequeue(&mut self, ticket: Ticket) -> Option<Bulk> {
+        let position = self.waiting.binary_search_by_key(&ticket, |request| request.ticket);
+        self.waiting.remove(position.ok()?)
+    }
+
+    fn new_ticket(&mut self) -> Ticket {
+        self.last_ticket.0 += 1;
+        self.last_ticket
+    }
+}
+
+#[cfg(test)]
+mod tests;
