@@ -63,6 +63,7 @@ impl Server {
         let http = HttpPort::open(&config.http_settings()).await?;
         let options = StoreOptions {
             dirs: config.dirs.clone(),
+            classes: config.classes(),
             cluster: key.cluster,
             reserve: config.reserve.map(|size| size.0),
             direct_io: config.direct_io,
@@ -178,13 +179,14 @@ impl Server {
         let watching = async move { watched.watch().await };
         background.spawn(finished.clone().run_until_cancelled_owned(watching));
         let (peers, stripes) = (self.pipeline.peers.clone(), self.pipeline.stripes.clone());
-        let writing = throttle().with_lanes(store.disks().len());
+        let writing = throttle().with_disks(store.disks().iter().map(|disk| disk.scheduler.is_hard_disk()));
         let balancing = balance::run(store.clone(), masters.clone(), writing.clone());
         background.spawn(stop.clone().run_until_cancelled_owned(balancing));
-        let context = RepairContext::new(store.clone(), peers, stripes, writing);
+        let context = RepairContext::new(store.clone(), masters.clone(), peers, stripes, writing);
         let repairing = repair::run(masters.repair_orders(), context);
         background.spawn(stop.clone().run_until_cancelled_owned(repairing));
         background.spawn(stop.clone().run_until_cancelled_owned(masters.clone().watch_paths()));
+        background.spawn(stop.clone().run_until_cancelled_owned(masters.clone().report_classes()));
         background.spawn(scrub::run(store.clone(), masters.clone(), self.scrub, stop.clone()));
         self.listen(&stop, &finished, &tasks).await;
         tasks.close();

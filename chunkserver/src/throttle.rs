@@ -4,7 +4,7 @@
 //! A pause is a multiple of the time that the last piece took. So background work uses a fixed fraction of the server's time,
 //! whatever its disks can do, and slows down by itself when clients' work makes each piece slower. Pieces are small, so that a
 //! client's request waits for little when it meets one. There is a minimum speed, because a repair that never ends protects no
-//! data.
+//! data. A hard disk would do little but seek for such pieces, so there a piece is a whole turn of the disk's scheduler.
 //!
 //! A server has one lane for each disk, so more disks repair more. A new replica uses the lane of the disk that receives it, because
 //! an empty disk receives most of them. Replicas that are read lie on all disks, and their lanes follow from their ids.
@@ -21,11 +21,14 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, sleep_until};
 
 use crate::foreground::Foreground;
+use crate::storage::TURN_BYTES;
 
 /// Size of a piece while clients are served: a fraction of a millisecond's work for a disk or a network.
 const PIECE_BYTES: usize = 128 << 10;
 /// Longest pause: at least 4 MiB a second move, which is enough for all replicas that a master has a server create at a time.
 const REST_MAX: Duration = Duration::from_millis(30);
+/// The longest pause on a hard disk. It is a little shorter than a turn, so that repair keeps a third of the disk's rate.
+const HARD_DISK_REST_MAX: Duration = Duration::from_millis(45);
 /// The pause after a piece of encoding. Each piece also makes other servers read several times as much.
 const ENCODING_REST: Duration = Duration::from_millis(120);
 
@@ -36,19 +39,19 @@ pub(crate) enum Priority {
     Normal,
     /// Half: only one replica is left, and losing it is worse than slowing clients down.
     LastReplica,
-    /// About a MiB a second: encoding only saves space, and occupies many servers at the same time.
+    /// About eight pieces a second: encoding only saves space, and occupies many servers at the same time.
     Encoding,
 }
 
 impl Priority {
-    /// Returns the pause after a piece that took `took`, of at least `least`.
-    fn rest(self, took: Duration, least: Duration) -> Duration {
+    /// Returns the pause after a piece that took `took`, between `least` and `most`.
+    fn rest(self, took: Duration, least: Duration, most: Duration) -> Duration {
         let times = match self {
             Self::Normal => 7,
             Self::LastReplica => 1,
             Self::Encoding => return ENCODING_REST,
         };
-        (took * times).max(least).min(REST_MAX)
+        (took * times).max(least).min(most)
     }
 }
 
@@ -66,14 +69,19 @@ pub(crate) struct Throttle {
 /// The lanes of one disk, each with the earliest time for its next piece.
 #[derive(Debug)]
 struct DiskLanes {
+    is_hard_disk: bool,
     usual: Arc<Mutex<Instant>>,
     encoding: Arc<Mutex<Instant>>,
 }
 
 impl DiskLanes {
-    fn new() -> Self {
+    fn new(is_hard_disk: bool) -> Self {
         let [usual, encoding] = [(); 2].map(|()| Arc::new(Mutex::new(Instant::now())));
-        Self { usual, encoding }
+        Self {
+            is_hard_disk,
+            usual,
+            encoding,
+        }
     }
 
     fn of(&self, share: Priority) -> &Arc<Mutex<Instant>> {
@@ -91,12 +99,13 @@ pub(crate) struct ThrottlePermit {
     began: Instant,
     share: Priority,
     least: Duration,
+    most: Duration,
 }
 
 impl Drop for ThrottlePermit {
     fn drop(&mut self) {
         let now = Instant::now();
-        *self.next = now + self.share.rest(now - self.began, self.least);
+        *self.next = now + self.share.rest(now - self.began, self.least, self.most);
     }
 }
 
@@ -106,7 +115,7 @@ impl Throttle {
     pub(crate) fn new(clients: &Arc<Foreground>, least: Duration) -> Self {
         Self {
             clients: Arc::clone(clients),
-            lanes: Arc::new([DiskLanes::new()]),
+            lanes: Arc::new([DiskLanes::new(false)]),
             lane: 0,
             least,
         }
@@ -114,7 +123,12 @@ impl Throttle {
 
     /// Returns this throttle with one lane for each of so many `disks`.
     pub(crate) fn with_lanes(self, disks: usize) -> Self {
-        let lanes = (0..disks.max(1)).map(|_| DiskLanes::new());
+        self.with_disks(vec![false; disks.max(1)])
+    }
+
+    /// Returns this throttle with lanes for writing to disks. `hard_disks` says for each disk whether it is a hard disk.
+    pub(crate) fn with_disks(self, hard_disks: impl IntoIterator<Item = bool>) -> Self {
+        let lanes = hard_disks.into_iter().map(DiskLanes::new);
         Self {
             lanes: lanes.collect(),
             ..self
@@ -134,9 +148,22 @@ impl Throttle {
         }
     }
 
-    /// Returns the size in bytes of the next piece.
+    fn is_hard_disk(&self) -> bool {
+        self.lanes[self.lane].is_hard_disk
+    }
+
+    /// Returns how many packets of a replica to collect, and then write with one permit.
+    pub(crate) fn packets_per_write(&self) -> usize {
+        if self.is_hard_disk() {
+            TURN_BYTES as usize / PACKET_BYTES
+        } else {
+            1
+        }
+    }
+
+    /// Returns how many bytes to read at a time.
     pub(crate) fn piece_bytes(&self) -> usize {
-        if self.clients.is_busy() {
+        if self.clients.is_busy() && !self.is_hard_disk() {
             PIECE_BYTES
         } else {
             PACKET_BYTES
@@ -157,6 +184,7 @@ impl Throttle {
                 began: Instant::now(),
                 share,
                 least: self.least,
+                most: if self.is_hard_disk() { HARD_DISK_REST_MAX } else { REST_MAX },
             }),
         }
     }
@@ -175,16 +203,16 @@ mod tests {
 
     #[test]
     fn rests_grow_with_what_a_piece_took_and_have_an_end() {
-        assert_eq!(Priority::Normal.rest(ms(1), NONE), ms(7));
+        assert_eq!(Priority::Normal.rest(ms(1), NONE, REST_MAX), ms(7));
         assert_eq!(
-            Priority::Normal.rest(ms(2), NONE),
+            Priority::Normal.rest(ms(2), NONE, REST_MAX),
             ms(14),
             "slower clients, slower replicas"
         );
-        assert_eq!(Priority::LastReplica.rest(ms(2), NONE), ms(2));
-        assert_eq!(Priority::Normal.rest(ms(500), NONE), REST_MAX);
-        assert_eq!(Priority::Normal.rest(NONE, ms(2)), ms(2));
-        assert_eq!(Priority::Encoding.rest(NONE, NONE), ENCODING_REST);
+        assert_eq!(Priority::LastReplica.rest(ms(2), NONE, REST_MAX), ms(2));
+        assert_eq!(Priority::Normal.rest(ms(500), NONE, REST_MAX), REST_MAX);
+        assert_eq!(Priority::Normal.rest(NONE, ms(2), REST_MAX), ms(2));
+        assert_eq!(Priority::Encoding.rest(NONE, NONE, REST_MAX), ENCODING_REST);
     }
 
     /// Moves `count` pieces of some milliseconds in each of four replicas at once; when each began and ended.
@@ -239,6 +267,22 @@ mod tests {
         assert!(tokio::time::timeout(ms(20), turn(4)).await.is_err());
         drop(moving);
         assert!(turn(4).await.is_some());
+    }
+
+    #[gabion_simulated_kernel::test]
+    async fn repair_gets_a_third_to_a_half_of_a_busy_hard_disk() {
+        let clients = Arc::new(Foreground::default());
+        let throttle = Throttle::new(&clients, NONE).with_disks([false, true]).for_disk(1);
+        let (_working, began, mut transferring) = (clients.begin(), Instant::now(), NONE);
+        for _ in 0..50 {
+            let _turn = throttle.turn(Priority::Normal).await;
+            let transfer = ms((throttle.packets_per_write() * throttle.piece_bytes()) as u64 / 150_000);
+            // The disk also seeks twice and flushes.
+            tokio::time::sleep(transfer + ms(24)).await;
+            transferring += transfer;
+        }
+        let share = transferring.div_duration_f64(began.elapsed());
+        assert!((0.34..0.5).contains(&share), "{share}");
     }
 
     #[gabion_simulated_kernel::test]

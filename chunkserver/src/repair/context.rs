@@ -1,16 +1,18 @@
 //! What every creation of a replica shares: writing bytes that come from elsewhere, and the result to report.
 
+use std::mem::{replace, take};
 use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use gabion_protocol::limits::SMALL_CHUNK_BYTES;
 use gabion_protocol::messages::master::{OrderResult, ReplicateOrder};
-use gabion_protocol::{ChunkId, Ino, checksum};
+use gabion_protocol::{ChunkId, Ino, StorageClass, checksum};
 
 use super::orders::Key;
 use super::small_replicas::SmallReplicaBatcher;
 use crate::erasure::Stripes;
+use crate::masters::Masters;
 use crate::peers::Peers;
 use crate::sources::Failure;
 use crate::storage::{HintedChunk, NewChunk, Packet, Store};
@@ -21,6 +23,9 @@ use crate::throttle::{Priority, Throttle};
 pub(crate) struct RepairContext {
     /// Where the replicas are stored.
     pub(super) store: Store,
+    masters: Masters,
+    /// The class for the replica that this clone works on.
+    class: StorageClass,
     /// The servers to read from.
     pub(super) peers: Peers,
     /// The stripes to decode.
@@ -38,10 +43,12 @@ pub(super) trait PacketSource: Send {
 }
 
 impl RepairContext {
-    pub(crate) fn new(store: Store, peers: Peers, stripes: Stripes, throttle: Throttle) -> Self {
+    pub(crate) fn new(store: Store, masters: Masters, peers: Peers, stripes: Stripes, throttle: Throttle) -> Self {
         let small = Arc::new(SmallReplicaBatcher::new(store.clone(), throttle.clone()));
         Self {
             store,
+            masters,
+            class: StorageClass::default(),
             peers,
             stripes,
             throttle,
@@ -49,10 +56,17 @@ impl RepairContext {
         }
     }
 
-    /// Returns a clone for the work on `chunk`.
-    pub(super) fn for_chunk(&self, chunk: ChunkId) -> Self {
+    /// Returns a clone for the work on `chunk`, which has `length` bytes.
+    pub(super) async fn for_chunk(&self, chunk: ChunkId, length: u64) -> Self {
+        let class = match length {
+            ..=SMALL_CHUNK_BYTES => StorageClass::Ssd,
+            _ => self.masters.class_for(chunk).await,
+        };
         Self {
-            throttle: self.throttle.for_disk(self.store.position_of_disk_for(chunk)),
+            class,
+            throttle: self
+                .throttle
+                .for_disk(self.store.position_of_disk_for(chunk, class, length)),
             ..self.clone()
         }
     }
@@ -78,21 +92,23 @@ impl RepairContext {
             self.small.put(priority, new, packet).await?;
             return Ok((length, crc));
         }
-        let opening = self.throttle.turn(priority).await;
-        let mut chunk = self.store.open_write(new).await?;
-        drop(opening);
+        let mut chunk = self.store.open_write(new.in_class(self.class)).await?;
         let piece = |offset: u64| offset..length.min(offset + self.throttle.piece_bytes() as u64);
         let mut next = Some(source.packet(piece(0)).await?);
+        let (mut written, mut unwritten) = (0, Vec::new());
         while let Some(packet) = next {
-            let at = chunk.length();
             let appended = chunk.append(&packet);
             appended.map_err(|error| Failure::Wrong(error.to_string()))?;
-            let storing = async {
-                let _turn = self.throttle.turn(priority).await;
-                chunk.write(at, vec![packet.bytes().clone()]).await
-            };
+            unwritten.push(packet.bytes().clone());
             let end = chunk.length();
-            // Each packet is stored while the next one is read.
+            let storing = async {
+                if end < length && unwritten.len() < self.throttle.packets_per_write() {
+                    return Ok(());
+                }
+                let _turn = self.throttle.turn(priority).await;
+                chunk.write(replace(&mut written, end), take(&mut unwritten)).await
+            };
+            // The next packet is read during the write.
             let step = async {
                 if end == length {
                     storing.await?;
