@@ -1,5 +1,7 @@
 //! The orders to build and check the shards of new stripes.
 
+use std::cmp::Reverse;
+
 use gabion_protocol::ids::{ChunkId, ServerId};
 use gabion_protocol::messages::master::{EncodeOrder, Order};
 use parking_lot::Mutex;
@@ -68,10 +70,13 @@ fn encode_order(
         return Ok(None);
     };
     let mut sources = access.sources(&view, signer)?;
-    // The shards of a stripe begin with different replicas, unless their server has one itself.
-    let turn = shard.index % sources.len().max(1);
-    sources.rotate_left(turn);
-    sources.sort_by_key(|source| (!source.healthy, source.server != access.target));
+    // All shards are built from the same replica, so that one disk reads the chunk once. Parity comes last in a stripe and needs the
+    // whole chunk, so a replica on its server saves the most traffic.
+    let builds_on = |server| move |shard: &Shard| target(shard).is_some_and(|replica| replica.server == server);
+    sources.sort_by_key(|source| {
+        let own_shard = stripe.shards.iter().rposition(builds_on(source.server));
+        (!source.healthy, Reverse(own_shard), source.server)
+    });
     Ok(Some(EncodeOrder {
         shard: shard.id,
         replica: replica.number,
