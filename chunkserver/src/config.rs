@@ -2,13 +2,14 @@
 //!
 //! Checked once, at start: [`Config::check`] refuses what could only fail later, and says which key is wrong.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 
 use gabion_protocol::config::{self, ConfigError, Override, Size, Span};
-use gabion_protocol::http_port;
 use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role};
 use gabion_protocol::net::names_loopback;
+use gabion_protocol::{StorageClass, http_port};
 use gabion_status::HttpSettings;
 
 use crate::storage;
@@ -25,6 +26,11 @@ gabion_protocol::settings! {
         name: String,
         /// The data directories, one per disk.
         dirs: Vec<PathBuf>,
+        /// The directories in `dirs` that count as SSDs, whatever the kernel reports. Virtual disks and RAID controllers often claim
+        /// to rotate.
+        ssd_dirs: Vec<PathBuf> = Vec::new(),
+        /// The directories in `dirs` that count as hard disks, whatever the kernel reports.
+        hdd_dirs: Vec<PathBuf> = Vec::new(),
         /// Do not warn if several directories in `dirs` are on the same file system. Each file system's space is counted only once,
         /// regardless of this setting.
         allow_shared_disks: bool = false,
@@ -101,6 +107,13 @@ impl Config {
     pub fn write_memory(&self) -> Size {
         let default = || default_write_memory(self.dirs.len(), gabion_protocol::machine::memory_bytes());
         self.write_memory.unwrap_or_else(default)
+    }
+
+    /// Returns the directories whose storage class is configured.
+    pub(crate) fn classes(&self) -> BTreeMap<PathBuf, StorageClass> {
+        let ssds = self.ssd_dirs.iter().map(|dir| (dir.clone(), StorageClass::Ssd));
+        ssds.chain(self.hdd_dirs.iter().map(|dir| (dir.clone(), StorageClass::Hdd)))
+            .collect()
     }
 
     /// Who this server is.
@@ -198,6 +211,7 @@ impl Config {
             }
             (None, true) | (Some(_), false) => {}
         }
+        self.check_classes()?;
         self.check_addresses()?;
         let ranges = self.check_each_range();
         ranges.or_else(|error| wrong(error.key, format!("must be {}, but is {}", error.range, error.value)))
@@ -216,6 +230,24 @@ impl Config {
                 self.address()
             )
         })
+    }
+
+    fn check_classes(&self) -> Result<(), SettingsError> {
+        for (key, listed) in [("ssd_dirs", &self.ssd_dirs), ("hdd_dirs", &self.hdd_dirs)] {
+            if let Some(dir) = listed.iter().find(|dir| !self.dirs.contains(dir)) {
+                return wrong(
+                    key,
+                    format!("lists {dir:?}, which is not in `dirs`; list it there too, with the same spelling"),
+                );
+            }
+        }
+        match self.ssd_dirs.iter().find(|dir| self.hdd_dirs.contains(dir)) {
+            Some(dir) => wrong(
+                "ssd_dirs",
+                format!("lists {dir:?}, which is also in `hdd_dirs`; remove it from one of them"),
+            ),
+            None => Ok(()),
+        }
     }
 
     fn check_addresses(&self) -> Result<(), SettingsError> {
@@ -349,6 +381,11 @@ mod tests {
         assert_eq!(wrong(|c| c.listen = "nohost".into()), "listen");
         assert_eq!(wrong(|c| c.advertise = Some("[::]:5".into())), "advertise");
         assert_eq!(wrong(|c| c.scrub_period = Span::from_millis(10)), "scrub_period");
+        assert_eq!(wrong(|c| c.hdd_dirs = vec!["/elsewhere".into()]), "hdd_dirs");
+        assert_eq!(
+            wrong(|c| (c.ssd_dirs, c.hdd_dirs) = (c.dirs.clone(), c.dirs.clone())),
+            "ssd_dirs"
+        );
         assert_eq!(wrong(|c| c.scrub_rate = Size(0)), "scrub_rate");
         assert_eq!(wrong(|c| c.masters.clear()), "masters");
         assert_eq!(wrong(|c| c.masters.push("m".into())), "masters");

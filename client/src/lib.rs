@@ -139,6 +139,7 @@ pub use deprecated::{LinkTold, Merges, Resumed, Verdict};
 pub use error::Error;
 pub use file::File;
 pub use gabion_protocol::access::{DirectoryGrant, Right, Rights};
+pub use gabion_protocol::classes::{StorageClass, StoragePolicy};
 pub use gabion_protocol::error::Tried;
 pub use gabion_protocol::health;
 pub use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, Role};
@@ -159,6 +160,7 @@ pub use gabion_protocol::messages::master::{
     KeyInfo, KeyList, KeyPlan, KeyUse, OwnRights,
 };
 pub use gabion_protocol::messages::master::{Capacity, HolderInfo};
+pub use gabion_protocol::messages::master::{ClassSpace, SpaceByClass, StorageDirectory, StorageUsage};
 pub use gabion_protocol::messages::master::{HeldRoots, MasterRoots, OldKey, RootId, RootStatus};
 pub use gabion_protocol::messages::master::{KeyPage, KeyQuery, ListedKey};
 pub use gabion_protocol::messages::master::{LockEnd, Period, ScheduleInfo, ScheduleRule, SnapshotDetails};

@@ -8,6 +8,7 @@
 //! | [`limits`] | every maximum, each with its reason |
 //! | [`path`] | the one path parser, for authorisation and for storage |
 //! | [`checksum`] | CRC-32 per 64 KiB block, combined to chunk and file |
+//! | [`classes`] | SSDs and hard disks, and the policies that choose between them |
 //! | [`erasure`] | how a chunk is cut into shards, and how their parity is computed |
 //! | [`error`] | errors that tell the caller what to do, and the exit-code table |
 //! | [`frame`] | the one frame on every connection, as a codec |
@@ -35,6 +36,7 @@ pub mod backup;
 pub mod batcher;
 pub mod buffer;
 pub mod checksum;
+pub mod classes;
 pub mod erasure;
 pub mod error;
 pub mod features;
@@ -58,6 +60,7 @@ mod timeline;
 pub mod tls;
 pub mod token;
 
+pub use classes::{StorageClass, StoragePolicy};
 pub use error::{Action, ErrorCode, WireError};
 pub use features::Feature;
 #[doc(hidden)]

@@ -111,6 +111,8 @@ pub const PARITY_SHARDS_MAX: u8 = 4;
 pub const ENCODINGS_MAX: usize = 256;
 /// Directories with an erasure-coding policy **[format]**: the leader scans each of them in turn.
 pub const ERASURE_POLICIES_MAX: usize = 1000;
+/// Directories with a storage policy **[format]**: the leader scans all of them in each pass.
+pub const STORAGE_POLICIES_MAX: usize = 1000;
 /// Stripes that one command of salvage adopts: with twenty shards each, they fit a message.
 pub const SALVAGED_STRIPES_MAX: usize = 100;
 /// Digests in one inventory report, except for the first one to a leader, which has all: together with the heartbeat

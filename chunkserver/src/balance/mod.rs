@@ -1,11 +1,16 @@
-//! Evens out the disks of this server, so that a new disk does not stay empty beside full ones.
+//! Evens out the disks of this server, so that a new disk does not stay empty beside full ones. Each storage class is
+//! balanced by itself, and [`classes`] moves replicas from one to the other.
 //!
 //! [`plan`] decides what moves, and the store carries that out. Replicas move only while the leader's heartbeat replies allow it. They
 //! use the same throttle as repair, so the two together take no more time from clients than repair alone.
 
+mod classes;
 mod plan;
 
 use std::time::Duration;
+
+use gabion_protocol::StorageClass;
+use tokio::time::Instant;
 
 use crate::masters::Masters;
 use crate::storage::{DiskError, Store};
@@ -45,8 +50,21 @@ async fn balance(store: &Store, masters: &Masters, throttle: &Throttle) -> Resul
     let Some(threshold_ppm) = threshold(store, masters) else {
         return Ok(LOOK);
     };
+    classes::move_all(store, masters, throttle, || threshold(store, masters).is_some()).await?;
+    let within = |class| plan::transfers(usage(store, class), threshold_ppm);
+    let transfers = [StorageClass::Ssd, StorageClass::Hdd].map(within).concat();
+    for transfer in &transfers {
+        if carry_out(store, masters, throttle, *transfer).await? > 0 {
+            return Ok(LOOK);
+        }
+    }
+    Ok(if transfers.is_empty() { LOOK } else { REST })
+}
+
+/// Returns the disks of `class` that take part.
+fn usage(store: &Store, class: StorageClass) -> Vec<Usage> {
     let usage = store.disks().iter().enumerate().filter_map(|(position, disk)| {
-        let (device, total, used) = disk.usage()?;
+        let (device, total, used) = disk.usage().filter(|_| disk.class() == class)?;
         Some(Usage {
             disk: position,
             device,
@@ -54,13 +72,7 @@ async fn balance(store: &Store, masters: &Masters, throttle: &Throttle) -> Resul
             used,
         })
     });
-    let transfers = plan::transfers(usage.collect(), threshold_ppm);
-    for transfer in &transfers {
-        if carry_out(store, masters, throttle, *transfer).await? > 0 {
-            return Ok(LOOK);
-        }
-    }
-    Ok(if transfers.is_empty() { LOOK } else { REST })
+    usage.collect()
 }
 
 /// Returns the threshold if replicas may move now. They do not while a disk is out of service or has not been checked.
@@ -86,7 +98,13 @@ async fn carry_out(
             })
     };
     let (throttle, mut after, mut bytes) = (throttle.for_disk(transfer.to), None, 0);
-    while threshold(store, masters).is_some() && is_downhill() {
+    let (may_move, mut looked) = (|| threshold(store, masters).is_some(), Instant::now());
+    while may_move() && is_downhill() {
+        // Filling a new disk can take days, and the SSDs must not fill up meanwhile.
+        if looked.elapsed() >= LOOK {
+            classes::move_all(store, masters, &throttle, may_move).await?;
+            looked = Instant::now();
+        }
         let moved = store
             .move_batch((from, to), after, transfer.bytes - bytes, &throttle)
             .await?;

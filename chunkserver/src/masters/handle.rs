@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -95,6 +95,8 @@ pub(super) struct Inner {
     pub(super) paths: PathLog,
     /// The threshold for balancing the disks, and when it was received, if the leader's last reply allowed that.
     pub(super) disk_balance: Mutex<Option<(u32, Instant)>>,
+    /// Whether the leader has storage policies, and answers questions about them.
+    pub(super) asks_for_classes: AtomicBool,
     pub(super) counters: Arc<RequestCounters>,
     /// When this server started.
     pub(super) started: Instant,
@@ -141,6 +143,7 @@ impl Masters {
             scrub: ScrubTracker::default(),
             paths: PathLog::default(),
             disk_balance: Mutex::default(),
+            asks_for_classes: AtomicBool::new(false),
             counters: Arc::default(),
             started: Instant::now(),
             repair_progress: Mutex::default(),

@@ -47,8 +47,8 @@ pub(crate) async fn run(orders: Arc<RepairOrders>, context: RepairContext) {
     let mut tasks = JoinSet::new();
     let next = || orders.queue.lock().start(RUNNING_WEIGHT);
     loop {
-        while let Some(((chunk, _), latest)) = next() {
-            tasks.spawn(execute(Arc::clone(&orders), context.for_chunk(chunk), latest));
+        while let Some((_, latest)) = next() {
+            tasks.spawn(execute(Arc::clone(&orders), context.clone(), latest));
         }
         // The tasks return nothing, and a panic ends the process.
         while tasks.try_join_next().is_some() {}
@@ -60,6 +60,7 @@ pub(crate) async fn run(orders: Arc<RepairOrders>, context: RepairContext) {
 async fn execute(orders: Arc<RepairOrders>, context: RepairContext, latest: Latest) {
     let order = latest.borrow().clone();
     let (key, suspects) = (order.key(), &mut Vec::new());
+    let context = context.for_chunk(key.0, order.length()).await;
     let report = |created| context.result(key, created);
     let result = match &order {
         RepairOrder::Replicate(order) => report(Box::pin(pull::run(&context, order, &latest, suspects)).await),

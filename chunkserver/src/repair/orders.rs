@@ -60,6 +60,20 @@ pub(super) fn compacted_length(order: &CompactOrder) -> u64 {
 }
 
 impl RepairOrder {
+    /// Returns the length of the replica that the order creates, or 0 if it creates none.
+    pub(super) fn length(&self) -> u64 {
+        match self {
+            Self::Replicate(order) => order.length,
+            Self::Compact(order) => order
+                .pieces
+                .iter()
+                .map(|piece| piece.length)
+                .fold(0, u64::saturating_add),
+            Self::Encode(order) => order.layout.shard_bytes(),
+            Self::Check(_) => 0,
+        }
+    }
+
     /// Returns the replica to create. A check creates none, so its key has a number that no replica has.
     pub(super) fn key(&self) -> Key {
         match self {

@@ -1,16 +1,19 @@
 //! The settings of a store and its disks.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use gabion_protocol::ClusterId;
 use gabion_protocol::buffer::Pool;
+use gabion_protocol::{ClusterId, StorageClass};
 
 /// The settings a store is opened with.
 #[derive(Debug, Clone)]
 pub struct StoreOptions {
     /// The data directories, one per disk.
     pub dirs: Vec<PathBuf>,
+    /// The directories whose class is configured, and not detected.
+    pub classes: BTreeMap<PathBuf, StorageClass>,
     /// The cluster the directories must belong to.
     pub cluster: ClusterId,
     /// Bytes kept free on each disk; `None` for 1 GiB or a twentieth of the disk, whichever is less.

@@ -31,6 +31,7 @@ mod schedule;
 mod server;
 mod sibling;
 mod snapshot;
+pub(crate) mod storage;
 pub(crate) mod tls;
 mod transfer;
 mod trash;
@@ -180,6 +181,9 @@ pub(crate) enum Verb {
     /// Save space by erasure-coding files that no longer change
     #[command(subcommand)]
     Ec(erasure::Erasure),
+    /// Choose which directories are stored on SSDs and which on hard disks
+    #[command(subcommand)]
+    Storage(storage::Storage),
     /// Change the permissions of files and directories
     Chmod(ChangeMode),
     /// Change the owner and group of files and directories

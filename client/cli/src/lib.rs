@@ -24,6 +24,7 @@ mod namespace;
 mod print;
 mod records;
 mod sibling;
+mod storage;
 mod transfer;
 mod whoami;
 
@@ -148,6 +149,7 @@ async fn run(arguments: Arguments, stop: Control) -> Result<(), Failure> {
         Verb::Quota(Quota::Clear(clear)) => Box::pin(quota::clear(&context, clear)),
         Verb::Mirror(command) => mirror::run(&context, command),
         Verb::Versions(command) => Box::pin(versions::run(&context, command)),
+        Verb::Storage(command) => Box::pin(storage::run(&context, command)),
         Verb::Ec(command) => Box::pin(erasure::run(&context, command)),
         Verb::Chmod(change) => Box::pin(attributes::change_mode(&context, change)),
         Verb::Chown(change) => Box::pin(attributes::change_owner(&context, change)),

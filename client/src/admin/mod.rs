@@ -1,6 +1,7 @@
 //! Calls for operators.
 
 mod access;
+mod classes;
 mod disks;
 mod encryption;
 mod erasure;

@@ -14,6 +14,8 @@
 //!   servers that send heartbeats. Unhealthy chunks are left to repair, and nothing is moved while repair has work;
 //! * a server never gets a second replica of a chunk, and the replicas of a chunk are in as many racks afterwards as
 //!   before;
+//! * in a cluster with both storage classes, the servers that have only SSDs are a group with a mean of its own. No replica
+//!   leaves its group or its class;
 //! * a shard moves only while its stripe is healthy, and never to a worse place (`erasure::repair`);
 //! * replicas in progress from one server, and to one, fit the budget;
 //! * servers that are drained, in maintenance, removed, silent, flapping or have a failed disk are neither emptied nor
@@ -33,7 +35,7 @@ use super::cluster_view::{ChunkView, ClusterView};
 use super::placement::Candidate;
 use super::repair::{fits, weight};
 use gabion_state::balance::ReplicaMove;
-use gabion_state::key::{Phase, ReplicaState};
+use gabion_state::key::{Phase, Replica, ReplicaState};
 use gabion_state::repair::REPLICAS_MAX;
 
 /// A server's whole space, in millionths of it.
@@ -54,6 +56,8 @@ pub struct ServerUsage {
     bytes_most: u64,
     /// Why replicas are moved neither from the server nor to it; `None` if it takes part.
     pub aside: Option<&'static str>,
+    /// Whether it has only SSDs, although the cluster has hard disks.
+    pub is_ssd_server: bool,
 }
 
 impl ServerUsage {
@@ -71,6 +75,7 @@ impl ServerUsage {
             bytes_least: used.saturating_sub(flow.outgoing).saturating_sub(flow.freed),
             bytes_most,
             aside,
+            is_ssd_server: false,
         }
     }
 
@@ -78,6 +83,11 @@ impl ServerUsage {
     #[must_use]
     pub fn ppm(&self) -> u32 {
         self.share_of(self.bytes_used)
+    }
+
+    /// Returns the index of the group of servers within which it is balanced.
+    fn group(&self) -> usize {
+        usize::from(self.is_ssd_server)
     }
 
     fn share_of(&self, bytes: u64) -> u32 {
@@ -104,25 +114,31 @@ fn share(used: u128, total: u128) -> u32 {
 #[derive(Debug, Clone)]
 pub struct ClusterUsage {
     fills: BTreeMap<ServerId, ServerUsage>,
-    mean_ppm: u32,
+    /// The mean of each group.
+    means_ppm: [u32; 2],
 }
 
 impl ClusterUsage {
     /// Returns the usage of these servers. Those with `aside` set do not count in the mean.
     #[must_use]
     pub fn new(fills: Vec<ServerUsage>) -> Self {
-        let taking_part = || fills.iter().filter(|fill| fill.aside.is_none());
-        let used = taking_part().map(|fill| u128::from(fill.bytes_used)).sum();
-        let total = taking_part().map(|fill| u128::from(fill.bytes_total)).sum();
-        let mean_ppm = share(used, total);
+        let means_ppm = [0, 1].map(|group| {
+            let taking_part = || {
+                fills
+                    .iter()
+                    .filter(|fill| fill.aside.is_none() && fill.group() == group)
+            };
+            let used = taking_part().map(|fill| u128::from(fill.bytes_used)).sum();
+            share(used, taking_part().map(|fill| u128::from(fill.bytes_total)).sum())
+        });
         let fills = fills.into_iter().map(|fill| (fill.candidate.server, fill)).collect();
-        Self { fills, mean_ppm }
+        Self { fills, means_ppm }
     }
 
-    /// Returns the mean used share, in millionths.
+    /// Returns the mean used share, in millionths. SSD servers in a mixed cluster do not count.
     #[must_use]
     pub fn mean_ppm(&self) -> u32 {
-        self.mean_ppm
+        self.means_ppm[0]
     }
 
     /// Returns the usage of each server.
@@ -138,16 +154,21 @@ impl ClusterUsage {
     /// Returns whether every server that takes part is within `ppm` millionths of the mean.
     #[must_use]
     pub fn are_within(&self, ppm: u32) -> bool {
-        self.taking_part().all(|fill| fill.ppm().abs_diff(self.mean_ppm) <= ppm)
+        self.taking_part()
+            .all(|fill| fill.ppm().abs_diff(self.means_ppm[fill.group()]) <= ppm)
     }
 
-    /// Returns the server that takes part, `is_open`, and is the emptiest after it has received one more byte.
-    fn emptiest(&self, is_open: impl Fn(ServerId) -> bool) -> Option<ServerId> {
+    /// Returns each group's server that takes part, `is_open`, and is the emptiest after it has received one more byte.
+    fn emptiest(&self, is_open: impl Fn(ServerId) -> bool) -> [Option<ServerId>; 2] {
         let scaled =
             |fill: &ServerUsage, by: &ServerUsage| (u128::from(fill.bytes_most) + 1) * u128::from(by.bytes_total);
-        let open = self.taking_part().filter(|fill| is_open(fill.candidate.server));
-        let emptiest = open.min_by(|one, other| scaled(one, other).cmp(&scaled(other, one)))?;
-        Some(emptiest.candidate.server)
+        [0, 1].map(|group| {
+            let open = self
+                .taking_part()
+                .filter(|fill| fill.group() == group && is_open(fill.candidate.server));
+            let emptiest = open.min_by(|one, other| scaled(one, other).cmp(&scaled(other, one)))?;
+            Some(emptiest.candidate.server)
+        })
     }
 
     /// Returns whether moving a replica of `bytes` from `from` to `to` brings servers closer to within `aim` millionths
@@ -155,11 +176,12 @@ impl ClusterUsage {
     fn is_better(&self, from: &ServerUsage, to: &ServerUsage, bytes: u64, aim: u32) -> bool {
         let left = from.bytes_least.saturating_sub(bytes);
         let taken = to.bytes_most.saturating_add(bytes);
-        let (high, low) = (self.mean_ppm.saturating_add(aim), self.mean_ppm.saturating_sub(aim));
+        let mean_ppm = self.means_ppm[from.group()];
+        let (high, low) = (mean_ppm.saturating_add(aim), mean_ppm.saturating_sub(aim));
         let relieves = from.least_ppm() > high && to.share_of(taken) <= high;
         let fills = to.most_ppm() < low && from.share_of(left) >= low;
         let evens = u128::from(taken) * u128::from(from.bytes_total) <= u128::from(left) * u128::from(to.bytes_total);
-        (relieves || fills) && evens
+        from.group() == to.group() && (relieves || fills) && evens
     }
 
     /// Counts a replica of `bytes` as moved.
@@ -198,8 +220,8 @@ pub struct Balancer<'a> {
     planned: BTreeSet<ChunkId>,
     /// Sources whose next replica does not fit into a budget yet.
     waiting: BTreeSet<ServerId>,
-    /// The emptiest server that has budget left. If it cannot take a replica from a source, no other server can.
-    emptiest: Option<ServerId>,
+    /// Each group's emptiest server that has budget left. If it cannot take a replica from a source, no other server can.
+    emptiest: [Option<ServerId>; 2],
 }
 
 /// The decision about a replica that might be moved.
@@ -250,25 +272,24 @@ impl<'a> Balancer<'a> {
 
     /// Returns the fullest server that may give a replica away and is not passed over.
     fn next_source(&self, is_passed_over: impl Fn(ServerId) -> bool) -> Option<ServerId> {
-        let (sources, target) = (self.levels.taking_part(), self.levels.fills.get(&self.emptiest?)?);
-        let able = sources.filter(|fill| self.may_give(fill, target) && !is_passed_over(fill.candidate.server));
+        let sources = self.levels.taking_part();
+        let able = sources.filter(|fill| self.may_give(fill) && !is_passed_over(fill.candidate.server));
         let fullest = able.max_by_key(|fill| (fill.least_ppm(), std::cmp::Reverse(fill.candidate.server)))?;
         Some(fullest.candidate.server)
     }
 
-    /// Returns whether a server may give a replica away, and `to` may take it.
-    fn may_give(&self, from: &ServerUsage, to: &ServerUsage) -> bool {
+    /// Returns whether a server may give a replica away, and another one may take it.
+    fn may_give(&self, from: &ServerUsage) -> bool {
+        let to = self.emptiest[from.group()].and_then(|to| self.levels.fills.get(&to));
         let server = from.candidate.server;
         !self.waiting.contains(&server)
             && has_room(&self.busy.from, server, self.budget)
-            && self.levels.is_better(from, to, 1, self.aim)
+            && to.is_some_and(|to| self.levels.is_better(from, to, 1, self.aim))
     }
 
     /// Returns whether more replicas may be moved from `from`.
     fn takes_more_from(&self, from: ServerId) -> bool {
-        let fill = |server| self.levels.fills.get(&server);
-        let both = fill(from).zip(self.emptiest.and_then(fill));
-        both.is_some_and(|(from, to)| self.may_give(from, to))
+        self.levels.fills.get(&from).is_some_and(|from| self.may_give(from))
     }
 
     /// Decides whether the replica that `from` has of the chunk `view` is moved, and counts it if so.
@@ -302,19 +323,16 @@ impl<'a> Balancer<'a> {
     fn target(&self, from: ServerId, view: &ChunkView) -> Option<ServerId> {
         let source = self.levels.fills.get(&from).filter(|fill| fill.aside.is_none())?;
         let holders: BTreeSet<ServerId> = view.chunk.replicas.iter().map(|replica| replica.server).collect();
-        if !self.is_at_rest(view) || self.planned.contains(&unit(view)) || !holders.contains(&from) {
+        if !is_at_rest(self.fleet, view) || self.planned.contains(&unit(view)) || !holders.contains(&from) {
             return None;
         }
         let length = view.chunk.length;
         let able = self.levels.taking_part().filter(|to| {
             let server = to.candidate.server;
-            !holders.contains(&server)
-                && !self.avoid.contains(&(view.id, server))
-                && to.candidate.bytes_free >= length
-                && to.candidate.may_hold(view.chunk.wanted)
+            !self.avoid.contains(&(view.id, server))
                 && self.levels.is_better(source, to, length, self.aim)
-                && self.racks_stay(&holders, from, server)
-                && self.fleet.stripe_allows_move(view, from, server)
+                && may_move(self.fleet, view, from, &to.candidate)
+                && self.fleet.classes.allows_move(view.id, length, (from, server))
         });
         let best = able.min_by_key(|to| {
             let server = to.candidate.server;
@@ -322,31 +340,34 @@ impl<'a> Balancer<'a> {
         })?;
         Some(best.candidate.server)
     }
+}
 
-    /// Returns whether a chunk is healthy and none of its replicas is being made, dropped or moved.
-    fn is_at_rest(&self, view: &ChunkView) -> bool {
-        let chunk = &view.chunk;
-        let is_well = |replica: &gabion_state::key::Replica| {
-            replica.state == ReplicaState::Live && self.fleet.is_steady(replica.server)
-        };
-        chunk.phase == Phase::Sealed
-            && chunk.replicas.len() == usize::from(chunk.wanted)
-            && chunk.replicas.len() < REPLICAS_MAX
-            && chunk.replicas.iter().all(is_well)
-            && view.reported.is_empty()
-            && view.leaving.is_empty()
-            && view.moving.is_none()
-    }
+/// Returns whether a chunk is healthy and none of its replicas is being made, dropped or moved.
+pub(crate) fn is_at_rest(fleet: &ClusterView, view: &ChunkView) -> bool {
+    let chunk = &view.chunk;
+    let is_well = |replica: &Replica| replica.state == ReplicaState::Live && fleet.is_steady(replica.server);
+    chunk.phase == Phase::Sealed
+        && chunk.replicas.len() == usize::from(chunk.wanted)
+        && chunk.replicas.len() < REPLICAS_MAX
+        && chunk.replicas.iter().all(is_well)
+        && view.reported.is_empty()
+        && view.leaving.is_empty()
+        && view.moving.is_none()
+}
 
-    /// Returns whether the replicas are in at least as many racks if the one on `from` moves to `to`.
-    fn racks_stay(&self, holders: &BTreeSet<ServerId>, from: ServerId, to: ServerId) -> bool {
-        let after = holders.iter().copied().filter(|of| *of != from).chain([to]);
-        self.fleet.count_racks(after) >= self.fleet.count_racks(holders.iter().copied())
-    }
+/// Returns whether `to` can take the replica of `from`, and the chunk then survives as many lost servers and racks as before.
+pub(crate) fn may_move(fleet: &ClusterView, view: &ChunkView, from: ServerId, to: &Candidate) -> bool {
+    let holders = || view.chunk.replicas.iter().map(|replica| replica.server);
+    let after = holders().filter(|holder| *holder != from).chain([to.server]);
+    holders().all(|holder| holder != to.server)
+        && to.bytes_free >= view.chunk.length
+        && to.may_hold(view.chunk.wanted)
+        && fleet.count_racks(after) >= fleet.count_racks(holders())
+        && fleet.stripe_allows_move(view, from, to.server)
 }
 
 /// Returns the chunk of which only one replica or shard may move in a round.
-fn unit(view: &ChunkView) -> ChunkId {
+pub(crate) fn unit(view: &ChunkView) -> ChunkId {
     view.stripe.as_ref().map_or(view.id, |stripe| stripe.id)
 }
 

@@ -3,12 +3,14 @@
 //! Pure: rows and the state of the fleet are arguments.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
 use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
 use gabion_protocol::messages::master::{AdminState, Health};
 
+use super::classes::view::ClassView;
 use super::hold_back::held_back;
 use super::paths::Route;
 use super::placement::{Candidate, racks_of_cluster};
@@ -100,6 +102,8 @@ pub struct ClusterView {
     pub(super) failed_disks: BTreeSet<ServerId>,
     /// The bad network paths to avoid.
     pub(super) route: Route,
+    /// What is known about storage classes.
+    pub classes: Arc<ClassView>,
 }
 
 impl ClusterView {
@@ -116,6 +120,7 @@ impl ClusterView {
             has_several_racks,
             failed_disks: BTreeSet::new(),
             route: Route::default(),
+            classes: Arc::default(),
         }
     }
 
@@ -129,6 +134,12 @@ impl ClusterView {
     #[must_use]
     pub fn with_route(self, route: Route) -> Self {
         Self { route, ..self }
+    }
+
+    /// Returns this view with what is known about storage classes.
+    #[must_use]
+    pub fn with_classes(self, classes: Arc<ClassView>) -> Self {
+        Self { classes, ..self }
     }
 
     /// Returns this view, in which the budgets of each server grow with its disks if `follows_disks` is true.

@@ -49,6 +49,7 @@ pub fn draw(
                 let is_too_close = leaves_racks && chain.iter().any(|taken| taken.rack == drawn.rack);
                 let is_avoided = drawn.is_unreachable
                     || avoid.contains(&drawn.server)
+                    || request.unsuited.contains(&drawn.server)
                     || request.route.to(drawn.server).is_some()
                     || chain
                         .iter()

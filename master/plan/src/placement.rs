@@ -3,7 +3,8 @@
 //! Rules, strongest first: never two replicas on one server; no server that is suspect, lost, retired, drained, in
 //! maintenance or full; a chunk's only replica never on an unconfirmed server; at least min(2, wanted) replicas, else
 //! nothing is placed; servers that the writer avoids or that are behind a broken path come last; replicas in
-//! several racks ([`wants_new_rack`]); no lossy or slow path. Among equals, two are drawn at random, and the one
+//! several racks ([`wants_new_rack`]); no lossy or slow path; room in the chunk's storage class.
+//! Among equals, two are drawn at random, and the one
 //! with fewer streams, or else more free space, is taken. That spreads the load.
 //!
 //! The time is linear in the number of servers. [`super::draw`] is a shortcut for large clusters.
@@ -12,6 +13,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::ids::ServerId;
@@ -104,6 +106,8 @@ pub struct Placement {
     pub avoid: Vec<ServerId>,
     /// The bad network paths to avoid.
     pub route: Route,
+    /// Servers without room in the chunks' storage class. They are taken only if the others would break a stronger rule.
+    pub unsuited: Arc<BTreeSet<ServerId>>,
     /// The random seed.
     pub seed: u64,
 }
@@ -280,6 +284,7 @@ fn grow<'a>(
                 doubts,
                 needs_rack && used.contains(of.candidate.rack.as_str()),
                 fault.filter(|fault| *fault < Fault::Broken),
+                request.unsuited.contains(&of.candidate.server),
             )
         };
         let mut best = Vec::from_iter((0..usable.len()).filter(|at| !chain.contains(&usable[*at].candidate.server)));
@@ -346,6 +351,7 @@ pub(super) mod tests {
             chunk_bytes: CHUNK,
             avoid: Vec::new(),
             route: Route::default(),
+            unsuited: Arc::default(),
             seed: 7,
         }
     }
@@ -405,11 +411,12 @@ pub(super) mod tests {
             mut candidates in proptest::collection::vec(any_candidate(), 0..12),
             wanted in 1u8..5, count in 0usize..6, seed: u64,
             avoid in proptest::collection::vec(0u32..12, 0..4),
+            unsuited in proptest::collection::btree_set((0u32..12).prop_map(ServerId), 0..10),
         ) {
             candidates.sort_by_key(|c| c.server);
             candidates.dedup_by_key(|c| c.server);
             let avoid: Vec<ServerId> = avoid.into_iter().map(ServerId).collect();
-            let request = Placement { wanted, count, chunk_bytes: CHUNK, avoid: avoid.clone(), route: Route::default(), seed };
+            let request = Placement { avoid: avoid.clone(), unsuited: Arc::new(unsuited), seed, ..request(wanted, count) };
             let good: Vec<&Candidate> = candidates
                 .iter()
                 .filter(|c| c.health == Health::Alive && c.disks_ok > 0 && c.bytes_free >= CHUNK)

@@ -341,6 +341,10 @@ impl Planner<'_> {
             chunk_bytes: chunk.length,
             avoid: avoided.map(|(_, server)| *server).collect(),
             route: self.fleet.route.clone(),
+            unsuited: self
+                .fleet
+                .classes
+                .unsuited(self.fleet.classes.wanted(*id), chunk.length, chunk.wanted),
             seed: self.seed ^ id.counter,
         };
         let is_free = |candidate: &Candidate| {
@@ -461,10 +465,12 @@ impl Planner<'_> {
         let racks: Vec<&str> = good.iter().filter_map(|of| self.fleet.rack(*of)).collect();
         let neighbours = |of: ServerId| racks.iter().filter(|rack| Some(**rack) == self.fleet.rack(of)).count();
         let free = |of: ServerId| self.fleet.candidate(of).map_or(0, |of| of.bytes_free);
+        let class = self.fleet.classes.wanted(view.id).for_length(view.chunk.length);
+        let lacks_class = |of: ServerId| self.fleet.classes.lacks(of, class);
         let usual = good
             .iter()
             .copied()
-            .max_by_key(|of| (neighbours(*of), std::cmp::Reverse(free(*of)), *of))?;
+            .max_by_key(|of| (neighbours(*of), lacks_class(*of), std::cmp::Reverse(free(*of)), *of))?;
         let racks_without = |gone| self.fleet.count_racks(good.iter().copied().filter(|of| *of != gone));
         let moved = view.moving.filter(|row| {
             let both = good.contains(&row.from) && good.contains(&row.to);

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::chunkservers::memory::ServerMemory;
+use super::classes::memory::Classes;
 use super::keys::memory::KeyMemory;
 use super::leases::memory::Leases;
 use super::levels::memory::Levels;
@@ -52,6 +53,7 @@ pub(crate) struct Memory {
     pub(crate) repairs: Repairs,
     /// Wakes the balancer when a copy has ended, because another one may begin then.
     pub(crate) balance: Notify,
+    pub(crate) classes: Mutex<Classes>,
     pub(crate) compactions: Compactions,
     pub(crate) encodings: Arc<Encodings>,
     pub(crate) reclaims: Reclaims,

@@ -14,6 +14,8 @@
 //! | `levels` | raises the feature level, and refuses commands that need a higher one |
 //! | `recovery` | backups, the work after a restore, salvage, and masters with outdated metadata |
 //! | `erasure` | answers requests about stripes and policies |
+//! | `classes` | keeps replicas on SSDs or on hard disks |
+//! | `policies` | what `erasure` and `classes` have in common |
 //! | `paths` | collects reports of bad network paths, and steers around them |
 //! | `keys` | enforces and changes what keys may do |
 //! | `roots` | the rotation of the root key |
@@ -30,6 +32,7 @@
 
 mod access;
 mod chunkservers;
+mod classes;
 mod erasure;
 mod keys;
 mod leases;
@@ -38,6 +41,7 @@ mod locks;
 mod memory;
 mod operators;
 mod paths;
+mod policies;
 mod recovery;
 mod requests;
 mod roots;

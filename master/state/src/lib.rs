@@ -19,7 +19,8 @@
 //! | [`write_back`] | directories that are delegated to a mount, and the changes that it has queued there |
 //! | [`mirrors`] | directories that follow one in another cluster |
 //! | `replication` | chunks and their replicas: repair, balance, inventory |
-//! | [`erasure`] | stripes of shards in the place of replicas, and the policies that ask for them |
+//! | [`erasure`] | stripes of shards in the place of replicas |
+//! | [`policies`] | the directories whose files are encoded, or belong in a storage class |
 //! | `cluster` | chunkservers, sessions, the feature level, settings, events, time |
 //! | [`recovery`] | backups, restores and salvage |
 //! | [`schedules`] | snapshots that are taken and removed automatically |
@@ -55,6 +56,7 @@ pub mod locks;
 mod lookup;
 pub mod mirrors;
 mod namespace;
+pub mod policies;
 mod posix;
 pub mod read;
 pub mod recovery;
@@ -172,6 +174,9 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
         Command::Recovery(step) => recovery::run(tx, step),
         Command::ChangeSetting { update, event } => settings::change(tx, update, event),
         Command::Schedule { step, wall_ms } => schedules::run(tx, *step, *wall_ms),
+        Command::SetStoragePolicy { directory, policy } => {
+            policies::set(tx, *directory, policy.as_ref()).map(|()| Outcome::Done)
+        }
         Command::Prune(step) => prune::apply(tx, step),
         Command::MarkHash => Ok(Outcome::Marked { index: at.index }),
         Command::SetLevel { level } => level::set(tx, *level),

@@ -10,4 +10,4 @@ master:
    memory.write_buffer, memory.write_buffers]
 chunkserver:
   [insecure, assume_encrypted, http_certificate, http_private_key, client_connections, allow_shared_disks, rack,
-   reserve, direct_io, write_memory, scrub_period, scrub_rate]
+   reserve, direct_io, write_memory, scrub_period, scrub_rate, ssd_dirs, hdd_dirs]

@@ -11,4 +11,5 @@ pub(crate) mod reclaim;
 pub(crate) mod repair;
 pub(crate) mod replica_counts;
 pub(crate) mod scrub;
+mod storage_classes;
 pub(crate) mod verify;

@@ -29,7 +29,10 @@ pub struct Space {
 
 impl Space {
     /// Returns the space of the file system that holds `dir`. It blocks until the disk answers.
-    pub(crate) fn of(dir: &Path) -> Result<Self, DiskError> {
+    ///
+    /// # Errors
+    /// [`DiskError`] if the file system does not report it.
+    pub fn of(dir: &Path) -> Result<Self, DiskError> {
         let stat = rustix::fs::statvfs(dir).map_err(|e| DiskError::io("determine the free space of", dir, e))?;
         Ok(Self {
             total: stat.f_blocks * stat.f_frsize,

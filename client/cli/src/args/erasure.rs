@@ -102,7 +102,7 @@ pub(crate) struct ErasureDecode {
 }
 
 /// Parses the value of `--after`, which is usually much longer than other times.
-fn rest_time(text: &str) -> Result<Span, String> {
+pub(super) fn rest_time(text: &str) -> Result<Span, String> {
     let explain = |why| format!("{why}; for example, a week is 7d, and 0s means immediately");
     text.parse().map_err(explain)
 }

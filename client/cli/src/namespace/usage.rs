@@ -1,8 +1,8 @@
 //! `gabion du` and `gabion df`: show how space is used. Both read totals that the masters have, without a walk.
 
 use gabion_client::terminal::{Columns, Failure, Table, Tally, print, text};
-use gabion_protocol::FsPath;
-use gabion_protocol::messages::master::{Entry, ErasureSavings, Health, ServerInfo, Status, TrashTotals};
+use gabion_protocol::messages::master::{Entry, ErasureSavings, Health, ServerInfo, SpaceByClass, Status, TrashTotals};
+use gabion_protocol::{FsPath, StorageClass};
 use serde::Serialize;
 
 use crate::args::{Space, Usage};
@@ -92,6 +92,10 @@ impl Room {
             bytes_total = bytes_total.saturating_add(server.load.bytes_total);
             bytes_free = bytes_free.saturating_add(server.load.bytes_free);
         }
+        Self::new(bytes_total, bytes_free)
+    }
+
+    fn new(bytes_total: u64, bytes_free: u64) -> Self {
         Self {
             bytes_total,
             bytes_used: bytes_total.saturating_sub(bytes_free),
@@ -132,7 +136,26 @@ struct SpaceRecord {
     /// What erasure coding saves. It is left out while nothing is encoded.
     #[serde(skip_serializing_if = "Option::is_none")]
     erasure_coding: Option<ErasureSavings>,
+    /// The space of each storage class. It is left out unless the cluster has both.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    classes: Vec<ClassRoom>,
     servers: Vec<ServerRoom>,
+}
+
+#[derive(Serialize)]
+struct ClassRoom {
+    class: StorageClass,
+    #[serde(flatten)]
+    room: Room,
+}
+
+fn class_rooms(space: SpaceByClass) -> Vec<ClassRoom> {
+    let room = |class| ClassRoom {
+        class,
+        room: Room::new(space.of(class).bytes_total, space.of(class).bytes_free),
+    };
+    let classes = [StorageClass::Ssd, StorageClass::Hdd].into_iter();
+    classes.filter(|_| space.is_mixed()).map(room).collect()
 }
 
 #[derive(Serialize)]
@@ -160,6 +183,7 @@ pub(crate) async fn space(context: &Context, space: Space) -> Result<(), Failure
     let room = Room::of_cluster(&status, capacity.bytes_free.saturating_mul(defaults.replicas.into()));
     let record = SpaceRecord {
         erasure_coding: savings.filter(|savings| savings.encoded_bytes > 0),
+        classes: class_rooms(context.operator.space_by_class().await?),
         ..record(&status, room, trash, reclaimable)
     };
     print_text(space.printing.output, &record, &shown(&record, &space))
@@ -183,6 +207,7 @@ fn record(status: &Status, room: Room, trash: TrashTotals, reclaimable_bytes: Op
         trash_bytes: trash.bytes,
         reclaimable_bytes,
         erasure_coding: None,
+        classes: Vec::new(),
         servers: status.servers.iter().map(server).collect(),
     }
 }
@@ -193,6 +218,7 @@ fn shown(record: &SpaceRecord, space: &Space) -> String {
         false => (format!("{} ({})", server.name, server.health), server.room),
     };
     let mut rows: Vec<_> = record.servers.iter().filter(|_| space.long).map(row).collect();
+    rows.extend(record.classes.iter().map(|of| (of.class.to_string(), of.room)));
     rows.push((text::count(record.servers_counted as u64, "chunkserver"), record.room));
     let table = Columns::of(&rows)
         .names("of", |(name, _)| name)

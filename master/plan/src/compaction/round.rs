@@ -7,9 +7,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::time::Duration;
 
+use gabion_protocol::StorageClass;
 use gabion_protocol::ids::{ChunkId, Ino, ServerId, StateTime};
 use gabion_protocol::limits::{COMPACTIONS_MAX, COMPACTIONS_PER_SERVER_MAX};
 
+use crate::classes::wishes;
 use crate::cluster_view::ClusterView;
 use crate::placement::{Candidate, Placement, extend, racks_of_cluster, wants_new_rack};
 use crate::search::chunk_view;
@@ -135,7 +137,11 @@ impl<'a> Round<'a> {
         let length = ranges.iter().map(|range| range.end - range.start).sum();
         let lot = file.0 ^ ranges.first().map_or(0, |range| range.start);
         let others = self.scene.under_way.len() + self.found.plans.len();
-        let Some(targets) = self.targets(content, length, lot) else {
+        let class = match self.scene.fleet.classes.space().is_mixed() {
+            true => wishes::of_owner(self.rows, file, wishes::INITIALLY)?,
+            false => StorageClass::default(),
+        };
+        let Some(targets) = self.targets(content, class, length, lot) else {
             return Err(if others > 0 { Obstacle::Queue } else { Obstacle::Servers });
         };
         let ranges = ranges.to_vec();
@@ -144,7 +150,7 @@ impl<'a> Round<'a> {
     }
 
     /// Returns a server for each replica of a large chunk of `length` bytes; `None` if it cannot begin yet.
-    fn targets(&mut self, content: &Content, length: u64, lot: u64) -> Option<Vec<ServerId>> {
+    fn targets(&mut self, content: &Content, class: StorageClass, length: u64, lot: u64) -> Option<Vec<ServerId>> {
         if self.scene.under_way.len() + self.found.plans.len() >= COMPACTIONS_MAX {
             return None;
         }
@@ -154,6 +160,7 @@ impl<'a> Round<'a> {
             chunk_bytes: length + ROOM_LEFT,
             avoid: Vec::new(),
             route: self.scene.fleet.route.clone(),
+            unsuited: self.scene.fleet.classes.unsuited(class, length, content.replicas),
             seed: self.scene.seed ^ lot,
         };
         let is_able = |of: &&Candidate| of.may_hold(content.replicas) && of.has_room(request.chunk_bytes);

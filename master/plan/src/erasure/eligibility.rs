@@ -6,8 +6,8 @@ use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::ErasureUsage;
 
 use super::placement::Racks;
-use gabion_state::erasure::walk::{FileFacts, Visitor};
-use gabion_state::key::{Chunk, ChunkRole, Extent, StripeState};
+use gabion_state::key::{Chunk, ChunkRole, ErasurePolicy, Extent, StripeState};
+use gabion_state::policies::walk::{FileFacts, Visitor};
 use gabion_state::rows::RowsError;
 
 /// A stripe must save at least one part in this many of the space that the replicas take. Less is not worth slower repairs.
@@ -30,7 +30,7 @@ pub enum Skip {
 
 /// Returns whether `file` has been unchanged for as long as its policy demands. `wall_ms` is the present time.
 #[must_use]
-pub fn has_rested(file: &FileFacts, wall_ms: i64) -> bool {
+pub fn has_rested(file: &FileFacts<ErasurePolicy>, wall_ms: i64) -> bool {
     let age_ms = u64::try_from(wall_ms.saturating_sub(file.changed_ms)).unwrap_or(0);
     file.policy.is_some_and(|(_, policy)| age_ms >= policy.after_ms)
 }
@@ -39,7 +39,7 @@ pub fn has_rested(file: &FileFacts, wall_ms: i64) -> bool {
 ///
 /// # Errors
 /// The reason why it should keep its replicas. A lasting reason takes precedence over [`Skip::Recent`].
-pub fn layout(file: &FileFacts, chunk: &Chunk, wall_ms: i64) -> Result<Layout, Skip> {
+pub fn layout(file: &FileFacts<ErasurePolicy>, chunk: &Chunk, wall_ms: i64) -> Result<Layout, Skip> {
     let (_, policy) = file.policy.ok_or(Skip::NoPolicy)?;
     // A chunk that several files share wants the highest number of replicas that any of them has asked for.
     if chunk.wanted.max(file.content.replicas) > policy.scheme.equivalent_replicas() {
@@ -76,8 +76,8 @@ impl Survey {
     }
 }
 
-impl Visitor for Survey {
-    fn visit(&mut self, file: &FileFacts, extent: &Extent, chunk: &Chunk) -> Result<bool, RowsError> {
+impl Visitor<ErasurePolicy> for Survey {
+    fn visit(&mut self, file: &FileFacts<ErasurePolicy>, extent: &Extent, chunk: &Chunk) -> Result<bool, RowsError> {
         if let Some(ids) = &mut self.to_decode
             && (chunk.is_encoded() || chunk.encoding().is_some())
         {

@@ -6,20 +6,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use gabion_protocol::StorageClass;
 use gabion_protocol::erasure::Layout;
 use gabion_protocol::ids::{ChunkId, Ino, ServerId};
 use gabion_protocol::limits::{ENCODINGS_MAX, ERASURE_POLICIES_MAX};
 
 use super::eligibility::{has_rested, layout};
 use super::placement::{Racks, place};
+use crate::classes::wishes::{self, EVENTUALLY};
 use crate::cluster_view::ClusterView;
 use crate::placement::Candidate;
 use crate::verified_replicas::VerifiedReplicas;
 use gabion_state::erasure::EncodingPlan;
-use gabion_state::erasure::policies::{self, Applied};
 use gabion_state::erasure::stripes::StripeRows;
-use gabion_state::erasure::walk::{self, FileFacts, Position, Tree, Visitor};
 use gabion_state::key::{Chunk, ChunkRole, ErasurePolicy, Extent, ReplicaState};
+use gabion_state::policies::walk::{self, FileFacts, Position, Tree, Visitor};
+use gabion_state::policies::{self, Applied};
 use gabion_state::read;
 use gabion_state::rows::{Rows, RowsError};
 
@@ -211,7 +213,13 @@ impl<'a> Round<'a> {
     }
 
     /// Plans the encoding of a chunk if it has a place. Returns false if it has to wait for earlier encodings.
-    fn plan(&mut self, (id, chunk): (ChunkId, &Chunk), layout: Layout, (directory, policy): Applied) -> bool {
+    fn plan(
+        &mut self,
+        (id, chunk): (ChunkId, &Chunk),
+        layout: Layout,
+        (directory, policy): Applied<ErasurePolicy>,
+        class: StorageClass,
+    ) -> bool {
         let (scheme, budget) = (layout.scheme(), self.input.fleet.policy.budget);
         if !self.racks.fits(scheme, policy.ignores_racks) {
             return true;
@@ -233,13 +241,26 @@ impl<'a> Round<'a> {
             .map(|replica| replica.server)
             .collect();
         let limit = self.racks.limit(scheme, policy.ignores_racks);
-        let Some(targets) = place(
-            scheme,
-            limit,
-            &able,
-            &holders,
-            self.input.seed ^ id.counter.rotate_left(16),
-        ) else {
+        let unsuited = self
+            .input
+            .fleet
+            .classes
+            .unsuited(class, layout.shard_bytes(), scheme.shards() as u8);
+        let suited: Vec<_> = able
+            .iter()
+            .copied()
+            .filter(|taker| !unsuited.contains(&taker.server))
+            .collect();
+        let place_on = |servers| {
+            place(
+                scheme,
+                limit,
+                servers,
+                &holders,
+                self.input.seed ^ id.counter.rotate_left(16),
+            )
+        };
+        let Some(targets) = place_on(&suited).or_else(|| place_on(&able)) else {
             // With nothing in progress, the servers lack space and not time.
             return self.chunks.is_empty();
         };
@@ -254,24 +275,27 @@ impl<'a> Round<'a> {
     }
 }
 
-impl Visitor for Round<'_> {
+impl Visitor<ErasurePolicy> for Round<'_> {
     /// Such a directory has a scan of its own.
     fn enters_other_policies(&self) -> bool {
         false
     }
 
-    fn wants(&self, file: &FileFacts) -> bool {
+    fn wants(&self, file: &FileFacts<ErasurePolicy>) -> bool {
         has_rested(file, self.input.wall_ms)
     }
 
-    fn visit(&mut self, file: &FileFacts, extent: &Extent, chunk: &Chunk) -> Result<bool, RowsError> {
+    fn visit(&mut self, file: &FileFacts<ErasurePolicy>, extent: &Extent, chunk: &Chunk) -> Result<bool, RowsError> {
         let id = extent.chunk;
         let is_avoided = self.failures.get(&id).is_some_and(|(until, _)| self.input.now < *until);
         if chunk.role != ChunkRole::Plain || is_avoided || self.chunks.contains(&id) {
             return Ok(true);
         }
         match (layout(file, chunk, self.input.wall_ms), file.policy) {
-            (Ok(layout), Some(policy)) if self.is_healthy(id, chunk)? => Ok(self.plan((id, chunk), layout, policy)),
+            (Ok(layout), Some(policy)) if self.is_healthy(id, chunk)? => {
+                let class = wishes::of_owner(self.rows, chunk.owner, EVENTUALLY)?;
+                Ok(self.plan((id, chunk), layout, policy, class))
+            }
             _ => Ok(true),
         }
     }

@@ -39,6 +39,7 @@ fn route(paths: &[BadPath], host: Host) -> Route {
 fn placement(paths: &[BadPath], wanted: u8, seed: u64) -> Placement {
     Placement {
         route: route(paths, client(1, "ann")),
+        unsuited: Arc::default(),
         seed,
         ..request(wanted, 20)
     }

@@ -67,7 +67,9 @@ impl Targets {
             let (mut random, mut sample) = (Random(!request.seed), Vec::<&Candidate>::new());
             for _ in 0..DRAWS_MAX {
                 let drawn = &self.candidates[self.open[random.below(self.open.len())]];
-                let is_avoided = drawn.is_unreachable || request.avoid.contains(&drawn.server);
+                let is_avoided = drawn.is_unreachable
+                    || request.avoid.contains(&drawn.server)
+                    || request.unsuited.contains(&drawn.server);
                 let is_new = sample.iter().all(|of| of.server != drawn.server);
                 if is_new && !is_avoided && drawn.has_room(request.chunk_bytes) && suitable(drawn) {
                     sample.push(drawn);
@@ -113,6 +115,7 @@ mod tests {
             chunk_bytes: 10,
             avoid: Vec::new(),
             route: Default::default(),
+            unsuited: std::sync::Arc::default(),
             seed,
         }
     }

@@ -6,26 +6,24 @@ use gabion_protocol::erasure::Scheme;
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{ERASURE_POLICIES_MAX, SNAPSHOT_DIRECTORY};
+use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{DirectoryPolicy, ErasureAnswer, ErasurePolicy, ErasureRequest};
-use gabion_protocol::messages::{decode, encode};
 use gabion_protocol::path::FsPath;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::count;
 
-use crate::server::requests::query::refused;
+use crate::server::policies::{POLICIES_PAGE, SURVEY_ROWS, position, tree};
 use crate::server::shared::{Master, conflict, read_many};
 use gabion_plan::erasure::eligibility::Survey;
 use gabion_plan::erasure::placement::Racks;
 use gabion_state::erasure::ErasureStep;
-use gabion_state::erasure::policies::{self, Applied};
-use gabion_state::erasure::walk::{self, Position, Tree};
+use gabion_state::policies::walk::{self, Tree};
+use gabion_state::policies::{self, Applied};
 use gabion_state::rows::{Rows, RowsError};
-use gabion_state::{Command, Refusal, read};
+use gabion_state::{Command, read};
 
-/// Policies in one answer: with the longest paths they fit a message.
-const POLICIES_PAGE: usize = 32;
-/// Entries and extents that one request visits.
-const SURVEY_ROWS: usize = 16 << 10;
+/// The name of this kind of policy in errors.
+const KIND: &str = "erasure-coding";
 
 impl Master {
     /// Answers an operator's request about erasure coding.
@@ -42,7 +40,7 @@ impl Master {
                 after_ms,
                 ignores_racks,
             } => {
-                let directory = self.policy_directory(&path).await?;
+                let directory = self.policy_directory(&path, KIND).await?;
                 let racks = Racks::registered(&self.repair_fleet().await?);
                 let policy = ErasurePolicy {
                     scheme: choose_scheme(&racks, scheme, ignores_racks)?,
@@ -51,7 +49,10 @@ impl Master {
                 };
                 self.set_policy(directory, Some(policy), path).await
             }
-            ErasureRequest::Clear { path } => self.set_policy(self.policy_directory(&path).await?, None, path).await,
+            ErasureRequest::Clear { path } => {
+                self.set_policy(self.policy_directory(&path, KIND).await?, None, path)
+                    .await
+            }
             ErasureRequest::List { after } => {
                 read_many(self.view().await?, move |view| {
                     let all = policies::page(view, after, ERASURE_POLICIES_MAX)?;
@@ -73,24 +74,6 @@ impl Master {
                 Ok(ErasureAnswer::Done)
             }
         }
-    }
-
-    /// Returns the directory at `path`, if it can have a policy.
-    async fn policy_directory(&self, path: &FsPath) -> Result<Ino, WireError> {
-        self.recall_path(path).await?;
-        let (path, cannot) = (
-            path.clone(),
-            format!("cannot change the erasure-coding policy of {path}"),
-        );
-        read_many(self.view().await?, move |view| {
-            let place = read::resolve(view, &path).map_err(|error| refused(&cannot, error))?;
-            match (place.at, place.inode.is_directory()) {
-                (Some(_), _) => Err(Refusal::InSnapshot { path }.to_wire(&cannot)),
-                (None, false) => Err(Refusal::NotDirectory { path }.to_wire(&cannot)),
-                (None, true) => Ok(place.ino),
-            }
-        })
-        .await
     }
 
     /// Sets or removes a policy, and returns the one that applies to `path` afterwards.
@@ -117,12 +100,7 @@ impl Master {
         cursor: Option<Vec<u8>>,
         purpose: Purpose,
     ) -> Result<ErasureAnswer, WireError> {
-        let position: Option<Position> = cursor.map(|bytes| decode(&bytes)).transpose().map_err(|error| {
-            WireError::new(
-                ErrorCode::InvalidArgument,
-                format!("cannot continue at this cursor: {error}"),
-            )
-        })?;
+        let position = position(cursor)?;
         self.recall_path(&path).await?;
         let fleet = self.repair_fleet().await?;
         let mut survey = Survey::new(Racks::among(&fleet, fleet.takers()), wall_ms());
@@ -132,13 +110,7 @@ impl Master {
             if purpose == Purpose::Decode {
                 refuse_policies(view, &tree, &path)?;
             }
-            let next = walk::step(
-                view,
-                tree,
-                &position.unwrap_or_default(),
-                &mut { SURVEY_ROWS },
-                &mut survey,
-            )?;
+            let next = walk::step(view, tree, &position, &mut { SURVEY_ROWS }, &mut survey)?;
             let answer = ErasureAnswer::Surveyed {
                 policy: with_path(view, tree.policy)?,
                 usage: survey.usage,
@@ -162,24 +134,8 @@ enum Purpose {
     Decode,
 }
 
-/// Returns the tree at `path`, and its path without symlinks.
-fn tree(rows: &dyn Rows, path: &FsPath) -> Result<(Tree, FsPath), WireError> {
-    let cannot = |error| refused(&format!("cannot find {path}"), error);
-    let (place, (path, _)) = (
-        read::resolve(rows, path).map_err(cannot)?,
-        read::follow(rows, path).map_err(cannot)?,
-    );
-    let tree = Tree {
-        ino: place.ino,
-        is_directory: place.inode.is_directory(),
-        at: place.at,
-        policy: policies::nearest(rows, &path)?,
-    };
-    Ok((tree, path))
-}
-
 /// Returns a policy with the path of its directory; `None` if the directory has none, because it is in the trash.
-fn with_path(rows: &dyn Rows, applied: Option<Applied>) -> Result<Option<DirectoryPolicy>, RowsError> {
+fn with_path(rows: &dyn Rows, applied: Option<Applied<ErasurePolicy>>) -> Result<Option<DirectoryPolicy>, RowsError> {
     let Some((directory, policy)) = applied else {
         return Ok(None);
     };
@@ -191,7 +147,7 @@ fn with_path(rows: &dyn Rows, applied: Option<Applied>) -> Result<Option<Directo
 }
 
 /// Refuses to decode a tree if a policy applies to any part of it, because that would encode the files again.
-fn refuse_policies(rows: &dyn Rows, tree: &Tree, path: &FsPath) -> Result<(), WireError> {
+fn refuse_policies(rows: &dyn Rows, tree: &Tree<ErasurePolicy>, path: &FsPath) -> Result<(), WireError> {
     // A snapshot shares its chunks with the live files, whose path lacks the two names that lead into it.
     let mut names: Vec<&str> = path.names().collect();
     if let Some(at) = names

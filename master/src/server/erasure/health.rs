@@ -9,7 +9,7 @@ use gabion_protocol::process::monotonic;
 use crate::server::shared::Master;
 use gabion_plan::cluster_view::ClusterView;
 use gabion_plan::erasure::placement::Racks;
-use gabion_state::erasure::policies;
+use gabion_state::policies;
 use gabion_state::read;
 
 impl Master {
@@ -19,7 +19,7 @@ impl Master {
             return Ok(ErasureFacts::default());
         }
         let mut problems = self.memory.encodings.rejections(monotonic());
-        let all = self.read_stale(|view| policies::page(view, None, ERASURE_POLICIES_MAX));
+        let all = self.read_stale(|view| policies::page::<ErasurePolicy>(view, None, ERASURE_POLICIES_MAX));
         let mut unfit = all.await?;
         if !unfit.is_empty() {
             let racks = Racks::registered(&self.repair_fleet().await?);
@@ -46,7 +46,7 @@ impl Master {
         let others = fleet.takers().filter(|other| other.server != server.server);
         let (before, after) = (Racks::registered(fleet), Racks::among(fleet, others));
         let all = self
-            .read_stale(|view| policies::page(view, None, ERASURE_POLICIES_MAX))
+            .read_stale(|view| policies::page::<ErasurePolicy>(view, None, ERASURE_POLICIES_MAX))
             .await?;
         let lacks_racks = |policy: &ErasurePolicy| {
             let scheme = policy.scheme;

@@ -43,6 +43,7 @@ impl Master {
             Admin::Roots(request) => self.root_request(operator, request).await,
             Admin::Holders(request) => self.holder_request(operator, request).await,
             Admin::Erasure(request) => self.erasure_request(request).await.map(Response::Erasure),
+            Admin::Storage(request) => Box::pin(self.storage_request(request)).await.map(Response::Storage),
             Admin::Nonce => Ok(Response::Nonce(self.memory.nonces.issue(self.term()))),
             Admin::MarkHash => self.mark_hash().await,
             Admin::AddMaster {

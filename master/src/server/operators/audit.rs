@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use gabion_protocol::ids::{ServerId, StateTime};
 use gabion_protocol::keys::{Identity, hex};
-use gabion_protocol::messages::master::{Admin, Call, ErasureRequest, Op};
+use gabion_protocol::messages::master::{Admin, Call, ErasureRequest, Op, StorageRequest};
 use gabion_protocol::text::rough_span;
 
 use crate::server::shared::Master;
@@ -152,9 +152,12 @@ fn describe(admin: &Admin, servers: &ServerRows) -> Option<String> {
         Admin::Restore(_) => "finished the restore".to_owned(),
         Admin::Erasure(ErasureRequest::Set { path, .. }) => format!("set the erasure-coding policy of {path}"),
         Admin::Erasure(ErasureRequest::Clear { path }) => format!("cleared the erasure-coding policy of {path}"),
+        Admin::Storage(StorageRequest::Set { policy: Some(_), .. }) => "set a storage policy".to_owned(),
+        Admin::Storage(StorageRequest::Set { policy: None, .. }) => "cleared a storage policy".to_owned(),
         // A script may repair thousands of chunks, which would push all other events out.
         Admin::RepairChunk { .. }
         | Admin::Erasure(_)
+        | Admin::Storage(_)
         | Admin::MarkHash
         | Admin::Nonce
         | Admin::Snapshot

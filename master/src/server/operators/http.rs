@@ -14,7 +14,8 @@ use gabion_status::metrics::{Scrape, measure_connections};
 use gabion_status::{ClusterDetails, ClusterSource, Source, Subject};
 
 use crate::server::shared::{Master, defaults};
-use gabion_state::erasure::policies;
+use gabion_state::key::ErasurePolicy;
+use gabion_state::policies;
 
 /// Longest wait for a new count of the chunks while the status page is made.
 const COUNT_MAX: Duration = Duration::from_secs(1);
@@ -119,7 +120,7 @@ impl ClusterSource for MasterSource {
     fn details(&self) -> BoxFuture<'_, Result<ClusterDetails, WireError>> {
         let master = &self.master;
         Box::pin(async move {
-            let policies = master.read_stale(|view| policies::page(view, None, ERASURE_POLICIES_MAX));
+            let policies = master.read_stale(|view| policies::page::<ErasurePolicy>(view, None, ERASURE_POLICIES_MAX));
             let schemes = policies.await?.into_iter().map(|(_, policy)| policy.scheme).collect();
             let layout = defaults(&master.settings().cluster_settings());
             Ok(ClusterDetails {

@@ -144,11 +144,15 @@ impl Master {
                 )
             })
         };
-        Ok(sizes.map(|(replicas, chunk_bytes)| Placement {
+        let Some((replicas, chunk_bytes)) = sizes else {
+            return Ok(None);
+        };
+        Ok(Some(Placement {
             wanted: replicas,
             count: request.chunks.into(),
             chunk_bytes,
             avoid: request.avoid,
+            unsuited: self.unsuited_for(op, replicas, chunk_bytes).await?,
             route: self.memory.paths.route(|| client_host(peer)),
             seed: write_seed(),
         }))

@@ -2,8 +2,8 @@
 //! heartbeats for a moment only, or may soon have more free space.
 
 use std::collections::BTreeSet;
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use gabion_protocol::error::WireError;
@@ -78,6 +78,7 @@ impl Master {
         let request = Placement {
             avoid: Vec::new(),
             route: wanted.route.clone(),
+            unsuited: Arc::clone(&wanted.unsuited),
             ..*wanted
         };
         let chains = place(&request, &others).ok()?;

@@ -149,6 +149,8 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         Nothing: Encryption(EncryptionCall::IsComplete),
         OtherRole: Encryption(EncryptionCall::Reports { after: None }),
         OtherRole: Encryption(EncryptionCall::Report(EncryptionReport { server, incarnation, disks: vec![] })),
+        AnyGrant: Storage(StorageCall::Space),
+        OtherRole: Storage(StorageCall::NextMoves { server, incarnation, placed: Vec::new() }),
         OtherRole: Admin(Admin::Overview),
         OtherRole: Chunkserver(ChunkserverCall::Traffic(TrafficReport { server, incarnation, read_bytes: 0, written_bytes: 0 })),
     };
@@ -189,6 +191,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         OtherRole: Roots(RootRequest::Status),
         OtherRole: Holders(HolderRequest::List { file: None, after: None }),
         OtherRole: Erasure(ErasureRequest::List { after: None }),
+        OtherRole: Storage(StorageRequest::List { after: None }),
     };
     all.extend(admins.into_iter().map(|(needs, admin)| (needs, Request::Admin(admin))));
     all

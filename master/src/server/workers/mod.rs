@@ -46,7 +46,7 @@ use self::runner::run;
 use super::chunkservers::peer_heartbeats;
 use super::operators::settings;
 use super::shared::Master;
-use super::{keys, leases, levels, locks, paths, recovery, roots};
+use super::{classes, keys, leases, levels, locks, paths, recovery, roots};
 
 /// Returns the workers that run on every master. Each needs a task of its own.
 pub(super) fn of_every_master(master: &Arc<Master>) -> Vec<BoxFuture<'static, ()>> {
@@ -74,6 +74,7 @@ fn of_leader(master: &Arc<Master>, term: u64) -> Vec<BoxFuture<'static, ()>> {
         run(master, peer_heartbeats::PeerHeartbeats),
         run(master, repair::Repairer::new(master, term)),
         run(master, balance::Rebalancer::new(term)),
+        run(master, classes::worker::ClassMover::new(master, term)),
         run(master, compaction::Compactor::new(master, term)),
         run(master, encoder::Encoder::new(master, term)),
         run(master, reclaim::Reclaimer { term }),

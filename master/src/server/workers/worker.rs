@@ -101,7 +101,7 @@ impl Round {
 }
 
 /// Runs `scan` on a thread that may wait for the disk, and lends it a worker's `state`. If the scan fails, the state is reset.
-pub(super) async fn scan_with<S: Default + Send + 'static, T: Send + 'static>(
+pub(in crate::server) async fn scan_with<S: Default + Send + 'static, T: Send + 'static>(
     view: View,
     state: &mut S,
     scan: impl FnOnce(&View, &mut S) -> Result<T, RowsError> + Send + 'static,

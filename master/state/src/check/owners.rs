@@ -24,7 +24,11 @@ impl Loaded {
         let is_unlinked = |ino: Ino| self.unlinked.contains_key(&ino) || self.is_kept_with_names(ino);
         let is_deleted = |ino: Ino| (self.trash.contains_key(&ino) || is_unlinked(ino)) && !self.has(&TrashKey(ino));
         require(&[Kind::WriteLease, Kind::Fragmented], "a file", &is_file);
-        require(&[Kind::Quota, Kind::ErasurePolicy], "a directory", &is_directory);
+        require(
+            &[Kind::Quota, Kind::ErasurePolicy, Kind::StoragePolicy],
+            "a directory",
+            &is_directory,
+        );
         require(
             &[Kind::DirectoryPins, Kind::Journal, Kind::Schedule],
             "a directory",

@@ -50,6 +50,7 @@ impl Command {
             Self::RegisterServerWithRoot { .. } | Self::RetireRoots { .. } => Feature::Roots.level(),
             Self::Schedule { .. } | Self::Prune(_) => Feature::Schedules.level(),
             Self::Locks(_) => Feature::Locks.level(),
+            Self::SetStoragePolicy { .. } => Feature::StorageClasses.level(),
             Self::Erasure(_) => Feature::Erasure.level(),
             Self::Tick { .. }
             | Self::RegisterServer { .. }

@@ -241,6 +241,13 @@ pub enum Command {
     },
     /// Deletes history that no snapshot sees any more.
     Prune(crate::prune::PruneStep),
+    /// Sets or removes the storage policy of a directory. Answer: `Done`.
+    SetStoragePolicy {
+        /// The directory.
+        directory: Ino,
+        /// Its new policy, if any.
+        policy: Option<gabion_protocol::StoragePolicy>,
+    },
 }
 
 /// The command that initialises a cluster.
@@ -323,6 +330,7 @@ impl Command {
             Self::Unsubscribe(_) => "cannot end leases".to_owned(),
             Self::Schedule { step, .. } => step.cannot(),
             Self::Prune(_) => "cannot delete the history of removed snapshots".to_owned(),
+            Self::SetStoragePolicy { .. } => "cannot change the storage policy".to_owned(),
             Self::MarkHash => "cannot request a state hash".to_owned(),
             Self::SetLevel { level } => format!("cannot set the feature level to {level}"),
             Self::BeginTrash { .. } => "cannot set up the trash".to_owned(),

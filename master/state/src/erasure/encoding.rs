@@ -10,11 +10,12 @@ use gabion_protocol::ids::{ChunkId, ServerId};
 use gabion_protocol::messages::master::SHARD_GENERATION;
 
 use super::step::EncodingPlan;
-use super::{policies, stripes};
+use super::stripes;
 use crate::cluster::conditions;
 use crate::commands::plans::CreatedReplica;
 use crate::commands::reply::Refusal;
 use crate::key::{Chunk, ChunkKey, ChunkRole, Phase, ReplicaState, ServerKey, Stripe, StripeState};
+use crate::policies;
 use crate::recovery::restored;
 use crate::replication::{chunk_lookup, chunks};
 use crate::rows::RowsError;

@@ -7,11 +7,9 @@
 //! | module | subject |
 //! |---|---|
 //! | `step` | the logged commands |
-//! | [`policies`] | the directories whose files are encoded |
 //! | `encoding` | from replicas to a stripe |
 //! | `decoding` | from a stripe to replicas |
 //! | [`stripes`] | reads a stripe with its shards, and judges their placement |
-//! | [`walk`] | visits the chunks of a directory tree in bounded steps |
 //!
 //! Invariants:
 //! * a sealed chunk has a live replica or a committed stripe. Each change from one to the other is a single log entry;
@@ -20,15 +18,14 @@
 
 mod decoding;
 mod encoding;
-pub mod policies;
 mod step;
 pub mod stripes;
-pub mod walk;
 
 pub(super) use encoding::forget_all as forget_encodings;
 pub use step::{DecodedChunk, EncodingPlan, ErasureStep};
 
 use super::commands::reply::Outcome;
+use super::policies;
 use super::recovery::salvage::stripes as salvage;
 use super::tx::{ApplyError, Tx};
 

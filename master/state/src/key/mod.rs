@@ -52,6 +52,7 @@ pub use deadline::{Deadline, Now};
 pub use erasure::{ChunkRole, ErasurePolicy, Stripe, StripeState};
 pub use extent::Extent;
 pub use field::Field;
+pub use gabion_protocol::StoragePolicy;
 pub use health::{EventCount, HealthLog, Mute, OpenFinding, StoredEvent};
 pub use history::{
     ChangedName, DirectoryPins, OldValue, PinSummary, PruneRequest, Schedule, Snapshot, SnapshotDeadlines, SnapshotRef,

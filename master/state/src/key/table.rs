@@ -497,6 +497,9 @@ table! {
     /// How many events client keys have caused recently, by their holder.
     EventCount = 65: EventCountKey(Identity) => EventCount,
 
+    /// The storage policies of directories.
+    StoragePolicy = 67: StoragePolicyKey(Ino) => StoragePolicy,
+
     /// The mounts that may hold leases on directories, by the incarnation of their process.
     Subscriber = 70: SubscriberKey([u8; 16]) => Subscriber,
 

@@ -13,7 +13,8 @@ use crate::cluster::deadlines;
 use crate::history::tracking;
 use crate::key::{
     self, AttributesKey, Body, DentryKey, ErasurePolicyKey, ExtentKey, FragmentedKey, InodeKey, Key, ReadersKey,
-    ReclaimKey, ReclaimProgress, ReclaimProgressKey, ScheduleKey, TotalKey, VersionedTreeKey, WriteLeaseKey,
+    ReclaimKey, ReclaimProgress, ReclaimProgressKey, ScheduleKey, StoragePolicyKey, TotalKey, VersionedTreeKey,
+    WriteLeaseKey,
 };
 use crate::replication::chunks;
 use crate::rows::RowsError;
@@ -52,6 +53,7 @@ pub(crate) fn reclaim_due(tx: &mut Tx<'_>, swept: &mut StateTime, limit: usize) 
         if inode.is_directory() {
             quotas::forget(tx, row.ino)?;
             tx.remove(&ErasurePolicyKey(row.ino))?;
+            tx.remove(&StoragePolicyKey(row.ino))?;
             tx.remove(&VersionedTreeKey(row.ino))?;
             tx.remove(&ScheduleKey(row.ino))?;
             left = left.saturating_sub(tracking::forget(tx, row.ino)?);

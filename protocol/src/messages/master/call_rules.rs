@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::{Admin, Call, CommandCall, EncryptionCall, Freshness, LeaseRequest, LockProbe, LockRequest, Query};
+use super::{
+    Admin, Call, CommandCall, EncryptionCall, Freshness, LeaseRequest, LockProbe, LockRequest, Query, StorageCall,
+};
 use crate::features::Feature;
 use crate::hello::LEVEL_FIRST;
 use crate::limits::{LEASE_POLL_MS, LOCK_POLL_MS, NOTICE_POLL_MS};
@@ -121,6 +123,8 @@ impl Call {
             .since(Feature::DiskEncryption).repeatable(),
             Self::Leases(LeaseRequest::Renew { waits: true, .. }) => files.since(Feature::Leases).repeatable().waits_ms(LEASE_POLL_MS),
             Self::Leases(_) => files.since(Feature::Leases).repeatable(),
+            Self::Storage(StorageCall::Space) => files.since(Feature::StorageClasses).repeatable(),
+            Self::Storage(_) => CallRules::new(Purpose::Chunkserver).since(Feature::StorageClasses),
             Self::Capacity(_) => files.since(Feature::Capacity).repeatable(),
             Self::ReportFailure(_) => files.since(Feature::FailureReports),
             Self::ReportPaths(_) => CallRules::new(Purpose::Access).since(Feature::Paths).repeatable(),
@@ -147,6 +151,7 @@ fn admin_rules(admin: &Admin) -> CallRules {
         Is::Keys(super::KeyRequest::Issue { .. }) => repeatable.since(Feature::KeyIssue),
         Is::Keys(_) | Is::Audit(_) => repeatable.since(Feature::Access),
         Is::TlsStatus | Is::SetTls { .. } => repeatable.since(Feature::Tls),
+        Is::Storage(_) => repeatable.since(Feature::StorageClasses),
         Is::Roots(_) => repeatable.since(Feature::Roots),
         Is::Restore(_) => repeatable.since(Feature::Recovery),
         // The others may take long, and a second request would fail because of the first.

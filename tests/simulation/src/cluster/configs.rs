@@ -81,8 +81,24 @@ pub(super) fn chunkserver_config(server: Host) -> gabion_chunkserver::config::Co
             .checked_rem(shape().racks)
             .map(|rack| format!("rack=r{rack}")),
     );
+    basic.extend(class_settings(server));
     let overrides = overrides(server, basic, shape().chunkserver_settings);
     gabion_chunkserver::config::Config::load(None, &overrides).expect("the chunkserver's settings are valid")
+}
+
+fn class_settings(server: Host) -> [String; 2] {
+    let (mut ssds, mut hdds) = (Vec::new(), Vec::new());
+    for (dir, position) in disks(server)
+        .into_iter()
+        .zip((number(server) as usize - 1) * shape().disks..)
+    {
+        match position.checked_rem(shape().ssd_every) {
+            Some(0) => ssds.push(dir),
+            Some(_) => hdds.push(dir),
+            None => {}
+        }
+    }
+    [format!("ssd_dirs={ssds:?}"), format!("hdd_dirs={hdds:?}")]
 }
 
 pub(crate) fn client_config(role: Role, id: &str) -> gabion_client::Config {

@@ -64,7 +64,9 @@ impl BalanceInput {
             } else {
                 self.exclusion(candidate)
             };
-            ServerUsage::new(candidate.clone(), (load.bytes_total, used), sums, aside)
+            let mut usage = ServerUsage::new(candidate.clone(), (load.bytes_total, used), sums, aside);
+            usage.is_ssd_server = self.fleet.classes.is_ssd_server(server);
+            usage
         };
         let serving = self.fleet.candidates().filter(|candidate| !candidate.retired);
         ClusterUsage::new(serving.map(fill).collect())

@@ -74,27 +74,31 @@ impl Worker for Rebalancer {
         if is_busy || !moves.is_empty() {
             round.repeat_within(MOVING_INTERVAL);
         }
-        propose(master, self.term, moves).await
+        if moves.is_empty() {
+            return Ok(());
+        }
+        tracing::info!(
+            replicas = moves.len(),
+            "rebalancing: moving replicas to chunkservers with lower utilisation"
+        );
+        propose_moves(master, self.term, &moves).await
     }
 }
 
 /// Proposes `moves` in the term in which they were planned.
-async fn propose(master: &Master, term: u64, moves: Vec<ReplicaMove>) -> Result<(), WireError> {
-    if moves.is_empty() {
-        return Ok(());
-    }
-    tracing::info!(
-        replicas = moves.len(),
-        "rebalancing: moving replicas to chunkservers with lower utilisation"
-    );
-    for one in &moves {
+pub(in crate::server) async fn propose_moves(
+    master: &Master,
+    term: u64,
+    moves: &[ReplicaMove],
+) -> Result<(), WireError> {
+    for one in moves {
         tracing::debug!(chunk = %one.chunk, from = %one.from, to = %one.to, "moving a replica");
         // The budget of this source was charged for the move.
         master.memory.repairs.assign(one.chunk, one.to, one.from);
         master.fleet.placed(&[one.to]);
     }
     master.ensure_ids_unused().await?;
-    for command in batches(&moves, REPAIR_BATCH_MAX, |moves| Command::MoveReplicas { moves }) {
+    for command in batches(moves, REPAIR_BATCH_MAX, |moves| Command::MoveReplicas { moves }) {
         log_refused(&master.propose_in_term(term, &command).await?);
     }
     Ok(())

@@ -23,7 +23,9 @@ use gabion_plan::erasure::progress::{Decision, Reports, decide, may_abandon, tar
 use gabion_plan::erasure::sweep::{Sweep, SweepInput};
 use gabion_plan::search::chunk_view;
 use gabion_state::erasure::stripes::{self, StripeRows};
-use gabion_state::erasure::{EncodingPlan, ErasureStep, policies};
+use gabion_state::erasure::{EncodingPlan, ErasureStep};
+use gabion_state::key::ErasurePolicy;
+use gabion_state::policies;
 use gabion_state::rows::{Rows, RowsError};
 use gabion_state::{Command, Refusal, restored};
 
@@ -105,8 +107,9 @@ impl Encoder {
 
     /// Scans the rows on a thread that may wait for the disk. If that fails, the state is reset.
     async fn scan(&mut self, master: &Master, round: &Round) -> Result<Scan, WireError> {
-        let has_work = master
-            .read_stale(|view| Ok(!policies::page(view, None, 1)?.is_empty() || !stripes::encodings(view)?.is_empty()));
+        let has_work = master.read_stale(|view| {
+            Ok(!policies::page::<ErasurePolicy>(view, None, 1)?.is_empty() || !stripes::encodings(view)?.is_empty())
+        });
         if !has_work.await? {
             return Ok(Scan::default());
         }

@@ -46,7 +46,9 @@ impl Master {
             moves,
         };
         let fleet = ClusterView::new(servers, policy).holding_back(repair.hold_back.0);
+        let classes = self.memory.classes.lock().view();
         Ok(fleet
+            .with_classes(classes)
             .following_disks(repair.follows_disks())
             .with_route(self.memory.paths.route(|| Host::Master(self.id)))
             .with_failed_disks(failed_disks))

@@ -8,9 +8,9 @@ use gabion_protocol::messages::master::{Change, FileChange};
 
 use super::*;
 use gabion_state::erasure::stripes::StripeRows;
-use gabion_state::erasure::walk::{self, FileFacts, Position, Tree, Visitor};
 use gabion_state::erasure::{DecodedChunk, EncodingPlan, ErasureStep};
 use gabion_state::key::{Chunk, ErasurePolicy, Extent};
+use gabion_state::policies::walk::{self, FileFacts, Position, Tree, Visitor};
 use gabion_state::repair::{CreatedReplica, ReplicationPlan};
 use gabion_state::rows::RowsError;
 
@@ -201,8 +201,8 @@ fn the_shards_stay_until_the_last_replica_is_back() {
 #[test]
 fn a_walk_visits_each_extent_once_however_small_its_steps_are() {
     struct Chunks(Vec<ChunkId>);
-    impl Visitor for Chunks {
-        fn visit(&mut self, _: &FileFacts, extent: &Extent, _: &Chunk) -> Result<bool, RowsError> {
+    impl Visitor<ErasurePolicy> for Chunks {
+        fn visit(&mut self, _: &FileFacts<ErasurePolicy>, extent: &Extent, _: &Chunk) -> Result<bool, RowsError> {
             self.0.push(extent.chunk);
             Ok(true)
         }

@@ -19,6 +19,7 @@ use gabion_state::repair::{CreatedReplica, ReplicaDrop, ReplicationPlan};
 
 mod access;
 mod balance;
+mod classes;
 mod edits;
 mod erasure;
 mod events;
@@ -995,6 +996,7 @@ fn bytes_are_frozen() {
         mirrors::all,
         versions::all,
         upload_changes::all,
+        classes::all,
     ] {
         part(&mut golden);
     }

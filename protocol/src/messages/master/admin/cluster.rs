@@ -170,6 +170,8 @@ pub enum Admin {
     /// Asks for the nonce that one change then carries. Masters know it from [`crate::Feature::Envelope`] on. Answer:
     /// `Response::Nonce`.
     Nonce,
+    /// A request about storage policies. It needs [`crate::Feature::StorageClasses`]. Answer: `Response::Storage`.
+    Storage(crate::messages::master::StorageRequest),
 }
 
 impl Admin {
@@ -207,6 +209,7 @@ impl Admin {
                     | crate::messages::master::KeyRequest::Resume { apply: true }
                     | crate::messages::master::KeyRequest::Issue { .. }
             ),
+            Self::Storage(request) => !matches!(request, crate::messages::master::StorageRequest::Set { .. }),
             Self::Erasure(request) => matches!(
                 request,
                 crate::messages::master::ErasureRequest::List { .. }

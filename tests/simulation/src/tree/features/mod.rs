@@ -13,6 +13,7 @@ mod open_files;
 mod quotas;
 mod snapshot_locks;
 mod snapshots;
+mod storage_classes;
 mod trash;
 mod versions;
 mod write_back;
@@ -34,6 +35,7 @@ pub(super) fn all() -> Vec<Box<dyn AnyFeature>> {
         Box::<quotas::Quotas>::default(),
         Box::<snapshot_locks::SnapshotLocks>::default(),
         Box::<snapshots::Snapshots>::default(),
+        Box::<storage_classes::StorageClasses>::default(),
         Box::<trash::Trash>::default(),
         Box::<versions::Versions>::default(),
         Box::<write_back::WriteBack>::default(),

@@ -6,7 +6,7 @@
 use gabion_protocol::ids::Ino;
 use serde::{Deserialize, Serialize};
 
-use super::policies::{self, Applied};
+use super::{Applied, Policy};
 use crate::history;
 use crate::key::{self, Chunk, ChunkKey, Content, DentryKey, Extent, ExtentKey, InodeKey, Key as _, Revision};
 use crate::rows::{Rows, RowsError};
@@ -25,7 +25,7 @@ pub struct Position {
 
 /// The top of a tree.
 #[derive(Debug, Clone, Copy)]
-pub struct Tree {
+pub struct Tree<P> {
     /// A directory or a single file.
     pub ino: Ino,
     /// Whether it is a directory.
@@ -33,29 +33,29 @@ pub struct Tree {
     /// The revision of its snapshot; `None` for the live tree.
     pub at: Option<Revision>,
     /// The policy that applies to it.
-    pub policy: Option<Applied>,
+    pub policy: Option<Applied<P>>,
 }
 
 /// What a visitor learns about a file.
 #[derive(Debug, Clone, Copy)]
-pub struct FileFacts {
+pub struct FileFacts<P> {
     /// Its length and its number of replicas.
     pub content: Content,
     /// When it was last changed, in milliseconds since 1970.
     pub changed_ms: i64,
     /// The policy that applies to it.
-    pub policy: Option<Applied>,
+    pub policy: Option<Applied<P>>,
 }
 
 /// Looks at the files that a walk finds.
-pub trait Visitor {
+pub trait Visitor<P> {
     /// Returns whether to enter a subdirectory that has a policy of its own.
     fn enters_other_policies(&self) -> bool {
         true
     }
 
     /// Returns whether to visit the extents of a file.
-    fn wants(&self, _file: &FileFacts) -> bool {
+    fn wants(&self, _file: &FileFacts<P>) -> bool {
         true
     }
 
@@ -63,7 +63,7 @@ pub trait Visitor {
     ///
     /// # Errors
     /// [`RowsError`] if the store fails or a row is damaged.
-    fn visit(&mut self, file: &FileFacts, extent: &Extent, chunk: &Chunk) -> Result<bool, RowsError>;
+    fn visit(&mut self, file: &FileFacts<P>, extent: &Extent, chunk: &Chunk) -> Result<bool, RowsError>;
 }
 
 /// Continues a walk at `from`, and subtracts the entries and extents that it visits from `budget`. Returns where the next step
@@ -71,26 +71,26 @@ pub trait Visitor {
 ///
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
-pub fn step(
+pub fn step<P: Policy>(
     rows: &dyn Rows,
-    tree: Tree,
+    tree: Tree<P>,
     from: &Position,
     budget: &mut usize,
-    visitor: &mut dyn Visitor,
+    visitor: &mut dyn Visitor<P>,
 ) -> Result<Option<Position>, RowsError> {
     let mut walker = Walker { rows, budget, visitor };
     walker.entry(tree, &from.names, from.offset)
 }
 
-struct Walker<'a> {
+struct Walker<'a, P> {
     rows: &'a dyn Rows,
     budget: &'a mut usize,
-    visitor: &'a mut dyn Visitor,
+    visitor: &'a mut dyn Visitor<P>,
 }
 
-impl Walker<'_> {
+impl<P: Policy> Walker<'_, P> {
     /// The recursion is bounded by the limit on the depth of paths.
-    fn entry(&mut self, tree: Tree, names: &[String], offset: u64) -> Result<Option<Position>, RowsError> {
+    fn entry(&mut self, tree: Tree<P>, names: &[String], offset: u64) -> Result<Option<Position>, RowsError> {
         if !tree.is_directory {
             return self.file(tree, offset);
         }
@@ -121,10 +121,10 @@ impl Walker<'_> {
         }
     }
 
-    fn child(&mut self, mut tree: Tree, names: &[String], offset: u64) -> Result<Option<Position>, RowsError> {
+    fn child(&mut self, mut tree: Tree<P>, names: &[String], offset: u64) -> Result<Option<Position>, RowsError> {
         if tree.is_directory
             && tree.at.is_none()
-            && let Some(own) = policies::of(self.rows, tree.ino)?
+            && let Some(own) = super::of(self.rows, tree.ino)?
         {
             if !self.visitor.enters_other_policies() {
                 return Ok(None);
@@ -134,7 +134,7 @@ impl Walker<'_> {
         self.entry(tree, names, offset)
     }
 
-    fn file(&mut self, tree: Tree, offset: u64) -> Result<Option<Position>, RowsError> {
+    fn file(&mut self, tree: Tree<P>, offset: u64) -> Result<Option<Position>, RowsError> {
         let inode = history::require(self.rows, &InodeKey(tree.ino), tree.at)?;
         let file = inode.file().map(|content| FileFacts {
             content,

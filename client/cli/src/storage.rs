@@ -1,0 +1,159 @@
+//! `gabion storage`: sets the policies that choose between SSDs and hard disks, and shows where files are.
+
+use gabion_client::terminal::{Columns, Failure, text};
+use gabion_protocol::StorageClass::{self, Hdd, Ssd};
+use gabion_protocol::config::Span;
+use gabion_protocol::messages::master::{StorageDirectory, StorageUsage};
+use gabion_protocol::{ErrorCode, StoragePolicy};
+use serde::Serialize;
+
+use crate::args::storage::{Storage, StorageClear, StorageSet, StorageStatus};
+use crate::context::Context;
+use crate::print::print_text;
+
+pub(crate) async fn run(context: &Context, command: Storage) -> Result<(), Failure> {
+    match command {
+        Storage::Set(arguments) => set(context, arguments).await,
+        Storage::Status(arguments) => status(context, arguments).await,
+        Storage::Clear(arguments) => clear(context, arguments).await,
+    }
+}
+
+fn disks(class: StorageClass) -> &'static str {
+    match class {
+        Ssd => "SSDs",
+        Hdd => "hard disks",
+    }
+}
+
+async fn set(context: &Context, arguments: StorageSet) -> Result<(), Failure> {
+    let StorageSet {
+        path,
+        class,
+        then,
+        after,
+    } = arguments;
+    let policy = match (class, then.zip(after)) {
+        (_, None) => StoragePolicy::Keep(class),
+        (Ssd, Some((Hdd, after))) => StoragePolicy::Age {
+            after_ms: after.millis(),
+        },
+        (_, Some((then, _))) => {
+            let message = format!("files cannot age from {class} to {then}");
+            let help = "use `--class ssd --then hdd`, or leave out --then and --after";
+            return Err(Failure::code(ErrorCode::InvalidArgument, message, help));
+        }
+    };
+    let space = context.operator.space_by_class().await?;
+    context.operator.set_storage_policy(&path, Some(policy)).await?;
+    let later = after.map(|after| format!(", and move to hard disks once they have been unchanged for {after}"));
+    let path = text::printable(path.as_str());
+    context.say(&format!(
+        "files in {path} will be stored on {}{}",
+        disks(class),
+        later.unwrap_or_default()
+    ));
+    if let Some(missing) = [class, policy.final_class()]
+        .into_iter()
+        .find(|class| space.of(*class).bytes_total == 0)
+    {
+        context.say(&format!(
+            "the policy has no effect yet, because no chunkserver has reported any {}; if one has them, list them in its \
+             setting `{missing}_dirs`",
+            disks(missing)
+        ));
+    }
+    Ok(())
+}
+
+async fn clear(context: &Context, arguments: StorageClear) -> Result<(), Failure> {
+    if let Some(inherited) = context.operator.set_storage_policy(&arguments.path, None).await? {
+        let (path, parent) = (
+            text::printable(arguments.path.as_str()),
+            text::printable(&inherited.path),
+        );
+        context.say(&format!("files in {path} now follow the policy of {parent}"));
+    }
+    Ok(())
+}
+
+/// A policy, as JSON.
+#[derive(Debug, Serialize)]
+struct PolicyRecord {
+    directory: String,
+    class: StorageClass,
+    then: Option<StorageClass>,
+    after_ms: Option<u64>,
+}
+
+impl From<StorageDirectory> for PolicyRecord {
+    fn from(StorageDirectory { path, policy, .. }: StorageDirectory) -> Self {
+        let (after_ms, last) = (policy.after_ms(), policy.final_class());
+        Self {
+            directory: path,
+            class: after_ms.map_or(last, |_| Ssd),
+            then: after_ms.map(|_| last),
+            after_ms,
+        }
+    }
+}
+
+/// The policies and the files of a tree, as JSON.
+#[derive(Debug, Serialize)]
+struct StatusRecord {
+    path: String,
+    policies: Vec<PolicyRecord>,
+    bytes: StorageUsage,
+}
+
+async fn status(context: &Context, arguments: StorageStatus) -> Result<(), Failure> {
+    let (path, _) = context.client.resolve(&arguments.path).await?;
+    let (own, bytes) = context
+        .until_stopped(async { Ok(context.operator.storage_usage(&path).await?) })
+        .await?;
+    let inside = format!("{}/", path.as_str().trim_end_matches('/'));
+    let mut policies = context.operator.storage_policies().await?;
+    policies.retain(|other| other.path.starts_with(&inside) || Some(other) == own.as_ref());
+    policies.sort_by(|one, other| one.path.cmp(&other.path));
+    let record = StatusRecord {
+        path: path.to_string(),
+        policies: policies.into_iter().map(PolicyRecord::from).collect(),
+        bytes,
+    };
+    print_text(
+        arguments.printing.output,
+        &record,
+        &record.render(arguments.printing.bytes),
+    )
+}
+
+fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+impl StatusRecord {
+    fn render(&self, exact: bool) -> String {
+        let policies = match self.policies.is_empty() {
+            true => format!("No policy applies to {}.\n", text::printable(&self.path)),
+            false => Columns::of(&self.policies)
+                .words("class", |policy| policy.class)
+                .words("then", |policy| or_dash(policy.then))
+                .words("after", |policy| or_dash(policy.after_ms.map(Span::from_millis)))
+                .names("directory", |policy| &policy.directory)
+                .text(),
+        };
+        let bytes = &self.bytes;
+        let mut rows = vec![(bytes.ssd, "on SSDs"), (bytes.hdd, "on hard disks")];
+        let others = [
+            (bytes.to_ssd, "waiting to move to SSDs"),
+            (bytes.to_hdd, "waiting to move to hard disks"),
+            (bytes.small, "in small chunks, which ignore policies"),
+            (bytes.unknown, "on chunkservers that have not reported their classes"),
+        ];
+        rows.extend(others.into_iter().filter(|(bytes, _)| *bytes > 0));
+        let states = Columns::of(&rows)
+            .sizes("size", exact, |(bytes, _)| *bytes)
+            .words("replicas", |(_, state)| state);
+        format!("{policies}\n{}", states.text())
+    }
+}
