@@ -69,6 +69,8 @@ pub(super) fn open_read_only(dir: &Path) -> Result<DB, LogError> {
     let mut options = Options::default();
     options.set_paranoid_checks(true);
     options.set_wal_recovery_mode(mode);
+    // Without this, RocksDB dereferences a null pointer if the master was stopped between a change of files and its flush.
+    options.set_track_and_verify_wals_in_manifest(true);
     let db = DB::open_for_read_only(&options, dir, false).map_err(LogError::database(dir))?;
     let recovered = db.latest_sequence_number();
     if recovered < durable {
