@@ -47,6 +47,6 @@ fn slow_disks() {
     );
     assert_eq!(
         encode(&Response::AvoidedDisks(vec![[5; 16]])),
-        [&[98, 1][..], &[5; 16]].concat()
+        [&[99, 1][..], &[5; 16]].concat()
     );
 }
