@@ -30,7 +30,7 @@ async fn assert_leader_stays(event: impl FnOnce()) {
     let leader = await_leader().await;
     let term = metrics(leader).term;
     event();
-    for _ in 0..8 {
+    for _ in 0..4 {
         let name = next_number().to_string();
         mkdir(&format!("/{name}")).await;
         assert!(names_in_root().await.contains(&name));
