@@ -55,7 +55,7 @@ impl Attempts {
         if chain.queue_time.is_zero() || chain.began.elapsed() < chain.queue_time / 2 {
             back_off(self.deferrals).await;
         }
-        if let Some(began) = &mut self.trouble.began {
+        for began in self.trouble.began.iter_mut().chain(&mut self.delays.began) {
             *began += chain.began.elapsed();
         }
     }
