@@ -222,7 +222,7 @@ pub(super) async fn full_ssds_spill_over_and_snapshots_make_way() {
 
 pub(super) async fn replicas_change_servers_for_their_class_and_rebalancing_leaves_them_there() {
     let shape = Shape {
-        disk_mib: 48,
+        disk_mib: 32,
         racks: 3,
         ..one_master()
     };
@@ -232,20 +232,20 @@ pub(super) async fn replicas_change_servers_for_their_class_and_rebalancing_leav
         .create_dir_all(&path("/d"))
         .await
         .expect("the masters answer");
-    let (large, small) = (upload("/d/large", 12 * MIB).await, upload("/small", KIB).await);
+    let (large, small) = (upload("/d/large", 8 * MIB).await, upload("/small", KIB).await);
     assert_nothing_moves().await;
-    assert_eq!([spread(&large).await, spread(&small).await], [(0, 36), (3, 0)]);
+    assert_eq!([spread(&large).await, spread(&small).await], [(0, 24), (3, 0)]);
 
     set_policy("/d", Keep(Ssd)).await;
-    await_spread(&large, (36, 0)).await;
+    await_spread(&large, (24, 0)).await;
     assert_nothing_moves().await;
 
     cluster::crash(ssd_server);
-    await_spread(&large, (24, 12)).await;
+    await_spread(&large, (16, 8)).await;
     assert_clean().await;
-    await_spread(&large, (36, 0)).await;
+    await_spread(&large, (24, 0)).await;
 
     set_policy("/d", Keep(Hdd)).await;
-    await_spread(&large, (0, 36)).await;
+    await_spread(&large, (0, 24)).await;
     assert_intact(&[large, small]).await;
 }
