@@ -195,7 +195,7 @@ impl Pipeline {
         match writer.queueing {
             Some(queueing) if queueing.is_short => reserve(WINDOW_BYTES_MIN, queueing.time_left()).await,
             Some(queueing) => reserve(whole, queueing.time_left()).await,
-            None => match reserve(whole, Duration::ZERO).await {
+            None => match reserve(WINDOW_BYTES, Duration::ZERO).await {
                 Ok(window) => Ok(window),
                 Err(_) => reserve(WINDOW_BYTES_MIN, Duration::ZERO).await,
             },

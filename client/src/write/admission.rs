@@ -35,8 +35,9 @@ const MEMORY_CHECK: Duration = Duration::from_millis(250);
 /// The state of one chunk on its way to an open stream.
 pub(super) struct Admission<'a> {
     upload: &'a Arc<Upload>,
-    /// Whether the chunkservers know [`Request::QueueWrite`].
-    has_queues: bool,
+    /// Whether the chunkservers know [`Request::QueueWrite`]. If memory is short, they then defer a stream instead of shrinking
+    /// its window.
+    pub(super) has_queues: bool,
     place: Option<SemaphorePermit<'a>>,
     /// The grant that was deferred, and that is used again.
     kept: Option<ChunkGrant>,

@@ -70,7 +70,7 @@ pub(super) async fn put_large(
         predecessor.take_if(|done| done.is_cancelled());
         let pushing = async {
             let open = admission.open(&chain, &mut feed, file_offset, is_short).await?;
-            if predecessor.is_some() && !is_short && open.window < upload.chunk_bytes.min(2 * PACKET_BYTES as u64) {
+            if predecessor.is_some() && !admission.has_queues && open.window < 2 * PACKET_BYTES as u64 {
                 return Err(Failure::of(WireError::new(
                     ErrorCode::Busy,
                     "the write buffer memory is short",

@@ -20,7 +20,7 @@ use super::lock::DirLock;
 use super::presence::Presence;
 use super::reserve_file::ReserveFile;
 use super::space::{Gauge, Space};
-use super::speed::Speed;
+use super::speed::state::Speed;
 use super::threads::ThreadPool;
 use crate::counters::DiskCounters;
 use crate::foreground::Foreground;

@@ -1,9 +1,10 @@
 //! Measures how fast each disk works. The leader compares the disks of all servers, and answers which ones to avoid.
 
 mod meter;
+pub(super) mod state;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use gabion_protocol::config::Span;
@@ -11,28 +12,12 @@ use gabion_protocol::limits::{CHUNK_BYTES_DEFAULT, DISKS_MAX};
 use gabion_protocol::messages::master::DiskSpeed;
 use gabion_protocol::process::monotonic;
 use gabion_protocol::{ChunkId, ReplicaNumber};
-use parking_lot::Mutex;
 
-use self::meter::Meter;
 use super::disk::Disk;
 use crate::storage::store::Store;
 
 /// The time between two readings. Each one also shows how long this process waits for a processor.
 const TICK: Duration = Duration::from_millis(500);
-
-/// The measurements of one disk, and the leader's verdict on them.
-#[derive(Debug, Default)]
-pub(in crate::storage) struct Speed {
-    meter: Mutex<Meter>,
-    is_avoided: AtomicBool,
-}
-
-impl Speed {
-    /// Returns whether reads and new chunks should go elsewhere if they can.
-    pub(in crate::storage) fn is_avoided(&self) -> bool {
-        self.is_avoided.load(Ordering::Relaxed)
-    }
-}
 
 /// Lets a write stream observe the disk that it waits for.
 #[derive(Debug)]
