@@ -76,6 +76,11 @@ impl<Load: Clone> ReadAhead<Load> {
 
     /// Returns the end of a window shortly before `wanted`. The requests in between are probably on their way.
     fn overtaken_from(&self, wanted: &Range<u64>) -> Option<u64> {
+        let ahead = wanted.end..wanted.end + TURN_BYTES;
+        if self.overlapping(&ahead).next().is_some() {
+            // This read is late rather than early, so its data has probably been loaded.
+            return None;
+        }
         let ends = self.windows.iter().map(|window| window.range.end);
         ends.filter(|end| *end <= wanted.start && wanted.end <= end + TURN_BYTES)
             .max()
@@ -167,6 +172,12 @@ mod tests {
             ahead.begin_read(&(piece * MIB..(piece + 1) * MIB), 64 * MIB, || false, start);
         }
         assert_eq!(loaded, [20..21, 21..29, 29..37]);
+    }
+
+    #[test]
+    fn a_late_request_does_not_reopen_its_window() {
+        let loaded = accesses(&mut ReadAhead::default(), MIB, [1, 2, 0, 3, 5, 4]);
+        assert_eq!(loaded.last(), Some(&(6 * MIB..14 * MIB)));
     }
 
     proptest! {

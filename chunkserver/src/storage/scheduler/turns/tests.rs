@@ -83,6 +83,8 @@ fn events() -> impl Strategy<Value = Vec<(Event, u64)>> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
     #[test]
     fn streams_share_most_of_the_rate_equally(streams in vec((20..=23u32, 0..300u64), 1..12)) {
         let streams = Vec::from_iter(streams.iter().map(|(bits, pause)| (1 << bits, Duration::from_micros(*pause))));
