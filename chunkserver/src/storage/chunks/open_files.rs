@@ -63,10 +63,13 @@ mod tests {
         let blocks = store.read(sealed.chunk, sealed.replica, 0, 300_000).await.unwrap();
         assert!(matches!(blocks.data, Data::File { .. }));
         store.drop_replicas(&[(sealed.chunk, sealed.replica)]).await;
-        assert!(!paths[0].exists() && is_open(&paths[0]), "it is being sent");
+        // The file was moved there before it was unlinked.
+        let removed = dir.path().join("data").join(sealed.chunk.to_string());
+        assert!(!paths[0].exists() && !removed.exists());
+        assert!(is_open(&removed), "it is being sent");
         drop(blocks);
-        assert!(is_open(&paths[0]), "closed where it was sent");
+        assert!(is_open(&removed), "closed where it was sent");
         disk.maintain_free_space().unwrap();
-        assert!(!is_open(&paths[0]));
+        assert!(!is_open(&removed));
     }
 }
