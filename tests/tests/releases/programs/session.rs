@@ -22,9 +22,14 @@ use gabion_tests::command::{Outcome, Tool};
 use gabion_tests::{long, mount, own_host};
 use serde_json::{Map, Value};
 
-/// Recorded commands that inject a fault through the private layout of a disk, and their replacements. These two need a chunk that
-/// has a file, and chunks below 1 MiB are now stored in the log.
-const REPLACED: [(&str, &str); 2] = [
+/// Recorded commands that only prepare the following ones, and their replacements.
+const REPLACED: [(&str, &str); 3] = [
+    // This must wait for the requested pass, but the recorded condition also holds after an earlier one.
+    (
+        r#"until test "$(gabion admin scrub status -o json | grep -c ended_ms)" = 3; do sleep 0.05; done"#,
+        r#"until test "$(gabion admin scrub status -o json | grep -cE 'ended_ms|"idle"|"regular"')" = 6; do sleep 0.05; done"#,
+    ),
+    // These two damage a chunk through the private layout of a disk, where only chunks of at least 1 MiB have a file.
     (
         "for file in /damaged /broken; do head -c 200000 /dev/urandom | gabion upload - $file; done",
         "for file in /damaged /broken; do head -c 1234567 /dev/urandom | gabion upload - $file; done",
