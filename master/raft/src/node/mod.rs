@@ -39,7 +39,6 @@ use crate::log::chain::LogError;
 use crate::log::old_entries;
 use crate::log::retention::{self, Retention};
 use crate::log::store::{LogStore, Writer};
-use crate::log::wal::stamp::enable_recycling;
 use crate::machine::replay::replay_committed;
 use crate::machine::{Machine, StateMachine};
 use crate::network::Network;
@@ -295,10 +294,6 @@ fn open(options: &RaftOptions) -> Result<Opened, StartError> {
     let covered = snapshot.min(states.current().applied()?.last).map_or(0, |id| id.index);
     let verify_from = covered.saturating_sub(options.tuning.keep_entries);
     let log_dir = directory.join(LOG_DIR);
-    // The founders of a cluster need not wait for its feature level, which would take effect only at their next start.
-    if !log_dir.exists() && !options.members.is_empty() {
-        enable_recycling(&log_dir)?;
-    }
     let (log, writer) = LogStore::open(&log_dir, &memory.log_options(), verify_from, cache, space.clone())?;
     log.warm_up(limits.write_buffer_bytes);
     directory.mark_complete()?;
