@@ -12,7 +12,6 @@ async fn assert_flushes(disk: &LoopDisk, what: &str, expected: RangeInclusive<u6
     work.await;
     // The file system also commits its journal every five seconds.
     let (flushes, periodic) = (disk.flushes() - before, 2 * (1 + began.elapsed().as_secs() / 5));
-    println!("{what}: {flushes} flushes");
     assert!(
         (*expected.start()..=expected.end() + periodic).contains(&flushes),
         "{what}: {flushes} flushes instead of {expected:?}"
