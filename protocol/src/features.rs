@@ -128,8 +128,8 @@ features! {
         BusyDisks,
         /// The directory of an S3 key that ends in a slash can be locked.
         FolderLocks,
-        /// Masters write zeros ahead of the end of their Raft log. Older releases can mistake a torn write there for damage.
-        PrewrittenRaftLog,
+        /// Masters recycle the files of their Raft log. Older releases cannot detect damage in such a file.
+        RecycledRaftLog,
         /// An S3 object loses its `Content-Encoding` when it is rewritten in place.
         RewrittenObjects,
         /// The leader tells SSDs from hard disks, and directories can have storage policies.

@@ -40,7 +40,7 @@ impl RaftHandle {
         loop {
             let view = self.stale_view().await;
             let level = blocking(move || read::level(&view)).await;
-            if matches!(level, Ok(Ok(level)) if level >= Feature::PrewrittenRaftLog.level()) {
+            if matches!(level, Ok(Ok(level)) if level >= Feature::RecycledRaftLog.level()) {
                 break;
             }
             tokio::time::sleep(LEVEL_CHECK).await;
