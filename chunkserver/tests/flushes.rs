@@ -1,8 +1,11 @@
-//! Counts how often each kind of write flushes the cache of a real device. Each flush costs a hard disk 8 to 20 ms.
+//! Counts the flushes and read requests that a real device receives. Each one costs a hard disk 8 to 20 ms.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::ops::RangeInclusive;
 use std::time::Instant;
+
+use gabion_chunkserver::storage::Store;
+use gabion_protocol::StorageClass;
 
 use crate::common::*;
 
@@ -53,6 +56,38 @@ async fn each_kind_of_write_keeps_its_number_of_flushes() {
         assert_flushes(&disk, "40 chunks with a file", 120..=170, streams(200..240, FILE_LEN)).await;
         assert_flushes(&disk, "dropping 64 small chunks", 1..=2, drops(0..64)).await;
         assert_flushes(&disk, "dropping 40 chunks with a file", 2..=4, drops(200..240)).await;
+        store.close().await;
+    }
+}
+
+#[tokio::test]
+async fn a_hard_disk_reads_neighbouring_small_chunks_together() {
+    let Some(mut disk) = LoopDisk::make() else {
+        return skip(
+            "a_hard_disk_reads_neighbouring_small_chunks_together",
+            "needs root, loop devices and mkfs.ext4",
+        );
+    };
+    let store = open(&disk.mount);
+    for number in 0..400 {
+        put_small(&store, new_chunk(number), &content(number, 1000))
+            .await
+            .unwrap();
+    }
+    store.close().await;
+    drop(store);
+    for (class, expected) in [(StorageClass::Ssd, 80..200), (StorageClass::Hdd, 1..40)] {
+        disk.remount().await;
+        let mut options = options(&disk.mount);
+        options.classes.insert(disk.mount.clone(), class);
+        let store = Store::open(&options).unwrap().0;
+        let before = disk.reads();
+        // This reads every fourth chunk, and swaps each pair of them.
+        for number in (0..100).map(|step| 4 * (step ^ 1)) {
+            assert_eq!(read(&store, new_chunk(number)).await.unwrap(), content(number, 1000));
+        }
+        let reads = disk.reads() - before;
+        assert!(expected.contains(&reads), "{class:?}: {reads} read requests");
         store.close().await;
     }
 }

@@ -264,10 +264,19 @@ impl LoopDisk {
 
     /// Returns how often the device has flushed its cache.
     pub(crate) fn flushes(&self) -> u64 {
+        self.counter(15)
+    }
+
+    /// Returns how many read requests the device has served.
+    pub(crate) fn reads(&self) -> u64 {
+        self.counter(0)
+    }
+
+    fn counter(&self, column: usize) -> u64 {
         let device = rustix::fs::stat(&self.mount).unwrap().st_dev;
         let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
         let counters = std::fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat")).unwrap();
-        counters.split_whitespace().nth(15).unwrap().parse().unwrap()
+        counters.split_whitespace().nth(column).unwrap().parse().unwrap()
     }
 
     pub(crate) fn cut_power(&self) {

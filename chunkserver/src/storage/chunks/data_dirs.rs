@@ -1,6 +1,7 @@
 //! The directories of large chunks' files on a disk: `data/xx/ID`, where `xx` is the last byte of the id.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use gabion_protocol::ChunkId;
 
@@ -15,18 +16,49 @@ pub(crate) fn chunk_path(dir: &Path, chunk: ChunkId) -> PathBuf {
     data_dir(dir, chunk.counter as u8).join(chunk.to_string())
 }
 
-/// Removes the file of `chunk`, if there is one. Returns whether [`DATA`] has changed, which the caller must then sync.
-///
-/// The file passes through that directory, so that one sync covers the removals from all 256 others. On a busy disk, each of their
-/// own syncs would commit the journal again.
-pub(super) fn unlink_chunk(dir: &Path, chunk: ChunkId) -> Result<bool, DiskError> {
-    let (path, passing) = (chunk_path(dir, chunk), dir.join(DATA).join(chunk.to_string()));
-    let renamed = std::fs::rename(&path, &passing);
-    // A full disk may have no space for the new name.
-    if renamed.is_err() && remove_if_there(&path)? {
-        sync_parent(&path)?;
+/// Removes the files of one disk, and knows whether those removals are durable.
+#[derive(Debug)]
+pub(in crate::storage) struct Unlinker {
+    unlinked: AtomicU64,
+    /// The value of `unlinked` before the last successful sync.
+    synced: AtomicU64,
+}
+
+impl Unlinker {
+    pub(in crate::storage) fn new() -> Self {
+        Self {
+            // The previous process may have been killed between an unlink and its sync.
+            unlinked: 1.into(),
+            synced: 0.into(),
+        }
     }
-    remove_if_there(&passing)
+
+    /// Removes the file of `chunk` from the disk in `dir`, if there is one.
+    ///
+    /// The file passes through [`DATA`], so that one sync covers the removals from all 256 other directories. On a busy disk, each of
+    /// their own syncs would commit the journal again.
+    pub(super) fn unlink(&self, dir: &Path, chunk: ChunkId) -> Result<(), DiskError> {
+        let (path, passing) = (chunk_path(dir, chunk), dir.join(DATA).join(chunk.to_string()));
+        let renamed = std::fs::rename(&path, &passing);
+        // A full disk may have no space for the new name.
+        if renamed.is_err() && remove_if_there(&path)? {
+            sync_parent(&path)?;
+        }
+        if remove_if_there(&passing)? {
+            self.unlinked.fetch_add(1, Ordering::SeqCst);
+        }
+        Ok(())
+    }
+
+    /// Makes all earlier removals durable. If they already are, it does not touch the disk.
+    pub(super) fn sync(&self, dir: &Path) -> Result<(), DiskError> {
+        let unlinked = self.unlinked.load(Ordering::SeqCst);
+        if self.synced.load(Ordering::SeqCst) < unlinked {
+            sync_dir(&dir.join(DATA))?;
+            self.synced.fetch_max(unlinked, Ordering::SeqCst);
+        }
+        Ok(())
+    }
 }
 
 fn data_dir(dir: &Path, low: u8) -> PathBuf {

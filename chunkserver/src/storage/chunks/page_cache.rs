@@ -19,7 +19,7 @@ const COPY_BYTES_MAX: usize = 16 << 10;
 const ADVICE_BYTES: u64 = 128 << 10;
 
 /// Asks the kernel to read `range` with as few requests as possible, without waiting for the data.
-fn request_pages(file: &File, range: Range<u64>) {
+pub(in crate::storage) fn request_pages(file: &File, range: Range<u64>) {
     for start in range.clone().step_by(ADVICE_BYTES as usize) {
         // If the advice is ignored, the pages are read when they are needed.
         let _ = rustix::fs::fadvise(file, start, NonZeroU64::new(range.end - start), Advice::WillNeed);

@@ -192,7 +192,13 @@ impl Store {
         let Found { disk, record } = &entry.found;
         let length = record.length;
         let (index, wanted) = (disk.index()?, &range);
-        if let Some(bytes) = unless_stalled(entry, move || index.blob_in_memory(chunk, wanted))
+        let from_memory = move || {
+            if disk.scheduler.is_hard_disk() {
+                index.record_read(chunk);
+            }
+            index.blob_in_memory(chunk, wanted)
+        };
+        if let Some(bytes) = unless_stalled(entry, from_memory)
             && bytes.len() as u64 == range.end - range.start
         {
             return Ok(bytes);
@@ -200,7 +206,11 @@ impl Store {
         let (slot, reading) = (disk.scheduler.small(), Arc::clone(disk));
         let read = disk.read_index(&disk.reads, move |index| {
             let _working = (slot, reading.scheduler.measure(Work::Transfer(length)));
-            whole_blob(index, chunk, length)
+            let whole = whole_blob(index, chunk, length)?;
+            if reading.scheduler.is_hard_disk() {
+                index.read_ahead(chunk);
+            }
+            Ok(whole)
         });
         let whole = self.set_aside_on_damage(chunk, &entry.found, read.await).await?;
         Ok(whole.slice(range.start as usize..range.end as usize))

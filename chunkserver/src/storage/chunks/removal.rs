@@ -14,11 +14,9 @@ use futures_util::future::join_all;
 use gabion_protocol::{ChunkId, ReplicaNumber};
 use tokio::time::timeout;
 
-use super::data_dirs::{DATA, unlink_chunk};
 use super::lock::ChunkLock;
 use super::lookup::Found;
 use crate::storage::disks::disk::Disk;
-use crate::storage::disks::durable::sync_dir;
 use crate::storage::error::DiskError;
 use crate::storage::index::change::Change;
 use crate::storage::index::record::{Place, Record};
@@ -208,29 +206,50 @@ pub(super) async fn remove_file(disk: &Arc<Disk>, claim: &Arc<ChunkLock>) -> Out
         .swap_remove(0)
 }
 
-/// Removes the files of `batch` with one sync, and returns the outcome for each.
+/// Removes the files of `batch` with at most one sync, and returns the outcome for each.
 async fn remove_files(disk: &Arc<Disk>, batch: &[Removal]) -> Vec<Outcome> {
-    let (mut outcomes, mut needs_sync) = (Vec::new(), false);
+    let mut outcomes = Vec::new();
     // One at a time, so that the disk's other threads stay free for writers.
     for removal in batch {
         let (this, claim) = (Arc::clone(disk), Arc::clone(&removal.claim));
         let unlink = move || {
             // Its blocks are free when it is deleted and closed.
             this.open_files.close_unused();
-            unlink_chunk(&this.dir, claim.chunk)
+            this.unlinker.unlink(&this.dir, claim.chunk)
         };
-        let has_changed = disk.writes.run(unlink).await;
-        // A file that is already gone may have been unlinked by a process that was killed before its sync.
-        let is_in_log = removal
-            .record
-            .as_ref()
-            .is_some_and(|record| record.place == Place::Blob);
-        needs_sync |= !is_in_log || matches!(has_changed, Ok(true));
-        outcomes.push(has_changed.map(drop));
+        outcomes.push(disk.writes.run(unlink).await);
     }
-    let dir = disk.dir.join(DATA);
-    if needs_sync && let Err(error) = disk.writes.run(move || sync_dir(&dir)).await {
+    let this = Arc::clone(disk);
+    if let Err(error) = disk.writes.run(move || this.unlinker.sync(&this.dir)).await {
         outcomes.fill(Err(error));
     }
     outcomes
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use gabion_simulated_kernel::{self as kernel, disk};
+
+    use super::*;
+    use crate::storage::chunk_path;
+    use crate::storage::testing::{chunk, open};
+
+    /// Each move between disks, and each drop of an unused replica, looks for a leftover file on all disks of the server.
+    #[kernel::test]
+    async fn looking_for_a_leftover_syncs_only_after_a_start_or_an_unlink() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(&[dir.path()]);
+        std::fs::write(chunk_path(dir.path(), chunk(3)), b"leftover").unwrap();
+        disk::set_sync_time(Duration::from_secs(1));
+        let mut syncs = Vec::new();
+        for counter in 1..=4 {
+            let (orders, began) = ([(chunk(counter), ReplicaNumber(1))], kernel::now());
+            assert_eq!(store.drop_replicas(&orders).await, orders);
+            syncs.push((kernel::now() - began).as_secs());
+        }
+        assert_eq!(syncs, [1, 0, 1, 0]);
+        store.close().await;
+    }
 }

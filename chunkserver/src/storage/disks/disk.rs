@@ -25,7 +25,7 @@ use super::threads::ThreadPool;
 use crate::counters::DiskCounters;
 use crate::foreground::Foreground;
 use crate::storage::checks::disk_inventory::DiskInventory;
-use crate::storage::chunks::data_dirs::{DATA, chunk_path, make_data_dirs};
+use crate::storage::chunks::data_dirs::{DATA, Unlinker, chunk_path, make_data_dirs};
 use crate::storage::chunks::file::ChunkFile;
 use crate::storage::chunks::lock::ChunkLock;
 use crate::storage::chunks::open_files::OpenFiles;
@@ -146,6 +146,7 @@ impl Claimed {
             has_unchecked_files: recovered.has_unchecked_files.into(),
             counters: DiskCounters::default(),
             speed: Speed::default(),
+            unlinker: Unlinker::new(),
             identity: Mutex::new(identity),
             failed: Mutex::new(None),
             hangs: AtomicBool::new(false),
@@ -199,6 +200,7 @@ pub(crate) struct Disk {
     pub(crate) chunks: AtomicU64,
     pub(crate) counters: DiskCounters,
     pub(in crate::storage) speed: Speed,
+    pub(in crate::storage) unlinker: Unlinker,
     /// Digests and number of its sealed replicas.
     pub(crate) holdings: DiskInventory,
     /// Whether its files have not all been compared with their records since the start.

@@ -215,10 +215,27 @@ impl Index {
 
     /// Returns a `range` of the small chunk `chunk` if it is in memory. It does not wait for a read of the disk.
     pub(crate) fn blob_in_memory(&self, chunk: ChunkId, range: &Range<u64>) -> Option<Bytes> {
-        let spot = self.in_memory(&chunk_key(KeyKind::Spot, chunk))??;
-        self.shared
-            .log
-            .read_cached(part_of(BlobLocation::decode(&spot)?, range))
+        let location = self.location_in_memory(chunk)?;
+        self.shared.log.read_cached(part_of(location, range))
+    }
+
+    /// Tells the log's read-ahead that a client reads the small chunk `chunk`. It never blocks.
+    pub(crate) fn record_read(&self, chunk: ChunkId) {
+        if let Some(location) = self.location_in_memory(chunk) {
+            self.shared.log.record_read(location);
+        }
+    }
+
+    /// As [`Self::record_read`], for a chunk that was not cached. It may start loading the following chunks, which can block.
+    pub(crate) fn read_ahead(&self, chunk: ChunkId) {
+        if let Some(location) = self.location_in_memory(chunk) {
+            self.shared.log.record_read(location);
+            self.shared.log.read_ahead(location);
+        }
+    }
+
+    fn location_in_memory(&self, chunk: ChunkId) -> Option<BlobLocation> {
+        BlobLocation::decode(&self.in_memory(&chunk_key(KeyKind::Spot, chunk))??)
     }
 
     /// Looks a row up in memory: `Some(None)` if there is certainly none, `None` if that would take a read of the disk, a wait or

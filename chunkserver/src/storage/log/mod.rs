@@ -17,6 +17,7 @@
 
 mod entry;
 mod prewrite;
+mod read_ahead;
 mod replay;
 mod segments;
 mod sync_times;

@@ -9,12 +9,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rustix::fs::FallocateFlags;
+use rustix::fs::{FallocateFlags, OFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 
 use super::entry::{BLOCK_BYTES, BlobLocation, Position};
+use super::read_ahead::RecentReads;
 use crate::storage::chunks::open_files::OpenFiles;
-use crate::storage::chunks::page_cache::drop_cache;
+use crate::storage::chunks::page_cache::{drop_cache, request_pages};
 use crate::storage::disks::durable::{new_file, sync_dir, sync_parent};
 use crate::storage::disks::space::Space;
 use crate::storage::error::DiskError;
@@ -41,6 +42,7 @@ pub(crate) struct Log {
     handles: OpenFiles,
     /// Held while a segment is created or removed. The next one is created in advance, or else when it is needed.
     making: Mutex<()>,
+    recent_reads: Mutex<RecentReads>,
 }
 
 #[derive(Debug, Default)]
@@ -161,6 +163,7 @@ impl Log {
             files: Mutex::default(),
             handles: OpenFiles::default(),
             making: Mutex::default(),
+            recent_reads: Mutex::default(),
         }
     }
 
@@ -221,13 +224,20 @@ impl Log {
         }
         let path = self.path(number);
         let file = File::options().read(true).write(true).open(&path);
-        let file = self.handles.add(file.map_err(|e| DiskError::io("open", &path, e))?);
+        let file = self.add_handle(file.map_err(|e| DiskError::io("open", &path, e))?);
         let files = &mut *self.files.lock();
         files.keep_open(number, &file);
         files.last = number;
         let size = files.segments.get(&number).map_or(0, |segment| segment.size);
         // Its last entry may have ended beyond that size: the segment must not grow with each start.
         Ok((file, size.min(self.segment_bytes)))
+    }
+
+    /// Prepares the open file of a segment for readers.
+    fn add_handle(&self, file: File) -> Arc<File> {
+        // This only optimises. Updating the access time would cost a commit of the file system's journal.
+        let _ = rustix::fs::fcntl_setfl(&file, OFlags::NOATIME);
+        self.handles.add(file)
     }
 
     /// Records that the last entry of the segment `number` ends at `end`.
@@ -265,7 +275,7 @@ impl Log {
         }
         let path = self.path(number);
         // Without the lock, because callers that must not wait for a disk take it too.
-        let opened = File::open(&path).map(|file| self.handles.add(file));
+        let opened = File::open(&path).map(|file| self.add_handle(file));
         let files = &mut *self.files.lock();
         if !files.segments.contains_key(&number) {
             return Ok(None);
@@ -305,6 +315,21 @@ impl Log {
         let into = &mut [IoSliceMut::new(&mut bytes)];
         let read = rustix::io::preadv2(&file, into, u64::from(spot.offset), ReadWriteFlags::NOWAIT);
         (read == Ok(bytes.len()) && self.exists(spot.segment)).then(|| Bytes::from(bytes))
+    }
+
+    /// Records that a client reads the chunk at `location`.
+    pub(crate) fn record_read(&self, location: BlobLocation) {
+        self.recent_reads.lock().record(location);
+    }
+
+    /// Starts loading the data after `location` if [clients are likely to read it](super::read_ahead).
+    pub(crate) fn read_ahead(&self, location: BlobLocation) {
+        let window = self.recent_reads.lock().window_after(location);
+        if let Some(window) = window
+            && let Ok(Some(file)) = self.file(location.segment)
+        {
+            request_pages(&file, window);
+        }
     }
 
     /// Asks the kernel to drop the log from its page cache, so that it is read from the disk again.

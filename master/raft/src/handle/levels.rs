@@ -10,11 +10,9 @@ use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::Program;
 use tokio::time::timeout;
 
-use crate::LOG_DIR;
 use crate::blocking::blocking;
 use crate::handle::RaftHandle;
 use crate::handle::membership::MembershipError;
-use crate::log::wal::stamp::enable_recycling;
 use crate::types::MasterNode;
 use gabion_state::{LEVEL_FIRST, read};
 
@@ -35,7 +33,7 @@ pub struct PeerLevel {
 }
 
 impl RaftHandle {
-    /// Waits until no older release can use this master's directory any more. The log then recycles its files from the next start.
+    /// Waits until no older release can use this master's directory any more. The log then recycles its files.
     pub async fn recycle_log_after_upgrade(self) {
         loop {
             let view = self.stale_view().await;
@@ -45,14 +43,9 @@ impl RaftHandle {
             }
             tokio::time::sleep(LEVEL_CHECK).await;
         }
-        let dir = self
-            .0
-            .parts
-            .lock()
-            .as_ref()
-            .map(|(_, parts)| parts.directory.join(LOG_DIR));
-        if let Some(dir) = dir
-            && let Ok(Err(error)) = blocking(move || enable_recycling(&dir)).await
+        let log = self.0.parts.lock().as_ref().map(|(_, parts)| parts.log.clone());
+        if let Some(log) = log
+            && let Ok(Err(error)) = blocking(move || log.database().enable_recycling()).await
         {
             tracing::warn!(%error, "cannot enable the recycling of the raft log; the next start will try again");
         }

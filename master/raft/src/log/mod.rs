@@ -2,6 +2,7 @@
 
 pub(crate) mod chain;
 pub mod codec;
+pub(crate) mod database;
 mod journal;
 pub(crate) mod keys;
 pub(crate) mod old_entries;

@@ -18,12 +18,12 @@ use tokio::time::Instant;
 use crate::failure::Failure;
 use crate::log::chain::LogError;
 use crate::log::codec;
+use crate::log::database::Database;
 use crate::log::journal;
 use crate::log::keys::{self, Row};
 use crate::log::scan::scan;
 use crate::log::sizes::LogSizes;
 use crate::log::tail::Shared;
-use crate::log::wal;
 use crate::log::writer::{self, Operation, WriterStats};
 use crate::space::Space;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
@@ -71,13 +71,12 @@ impl LogStore {
         cache_bytes_max: usize,
         space: Option<Arc<Space>>,
     ) -> Result<(Self, Writer), LogError> {
-        let (db, stamp) = wal::open(path, options)?;
-        journal::import(&db, space.as_deref())?;
-        let tail = scan(&db, &[], verify_from, &mut |_| ())?;
+        let database = Database::open(path, options)?;
+        journal::import(&database.current().db, space.as_deref())?;
+        let tail = scan(&database.current().db, &[], verify_from, &mut |_| ())?;
         let stats = Arc::new(WriterStats::default());
         let shared = Arc::new(Shared {
-            db,
-            stamp,
+            database,
             tail: Mutex::new(tail),
             stats,
             cache_bytes_max,
@@ -89,21 +88,15 @@ impl LogStore {
         let thread = std::thread::Builder::new()
             .name("raft-log".to_owned())
             .spawn(move || {
-                writer::run(&owned.db, stamp, space.as_deref(), operations, &owned.stats);
+                writer::run(&owned.database, space.as_deref(), operations, &owned.stats);
                 owned.store_committed();
             })
             .map_err(LogError::Thread)?;
         Ok((Self { shared, queue }, Writer(thread)))
     }
 
-    /// Gives a log that recycles its files some to begin with. Call this before the first write. It waits for the disk.
-    pub(crate) fn warm_up(&self, buffer_bytes: usize) {
-        if let Some(stamp) = self.shared.stamp
-            && let Err(error) = wal::warm_up::run(&self.shared.db, stamp, buffer_bytes)
-        {
-            // RocksDB reports the same error to the first commit, which handles it.
-            tracing::warn!(%error, "cannot prepare the files of the raft log");
-        }
+    pub(crate) fn database(&self) -> &Database {
+        &self.shared.database
     }
 
     /// Queues `operation` for the writer thread. Waits while the queue is full.

@@ -15,15 +15,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use openraft::EntryPayload;
 use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
-use rocksdb::{DB, IteratorMode, ReadOptions};
+use rocksdb::{IteratorMode, ReadOptions};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::log::chain::{Chain, LogError};
 use crate::log::codec::{self, StoredEntry};
+use crate::log::database::Database;
 use crate::log::keys;
 use crate::log::sizes::LogSizes;
-use crate::log::wal::stamp::{Stamp, new_batch};
+use crate::log::wal::stamp::new_batch;
 use crate::log::writer::{Operation, WriterStats};
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
@@ -94,9 +95,7 @@ impl Tail {
 
 /// What the log store, its readers and its writer thread share.
 pub(crate) struct Shared {
-    pub(crate) db: DB,
-    /// Present if the database recycles its write-ahead log.
-    pub(crate) stamp: Option<Stamp>,
+    pub(crate) database: Database,
     pub(crate) tail: Mutex<Tail>,
     pub(crate) stats: Arc<WriterStats>,
     pub(crate) cache_bytes_max: usize,
@@ -125,9 +124,10 @@ impl Shared {
     }
 
     fn read_verified(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<Entry>, LogError> {
-        let hole = LogError::hole(self.db.path());
+        let hole = LogError::hole(self.database.path());
         let mut entries = Vec::new();
         let mut bytes = 0;
+        let current = self.database.current();
         // The RocksDB snapshot is taken under the lock: what the tail says is in the database stays readable for this call,
         // whatever the writer removes meanwhile.
         let (below, cached, mut chain) = {
@@ -138,7 +138,7 @@ impl Shared {
                 return Ok(entries);
             }
             let cache_start = tail.cache_start();
-            let below = (start < cache_start).then(|| (start, end.min(cache_start), self.db.snapshot()));
+            let below = (start < cache_start).then(|| (start, end.min(cache_start), current.db.snapshot()));
             let skip = usize::try_from(start.saturating_sub(cache_start)).unwrap_or(usize::MAX);
             let take = usize::try_from(end.saturating_sub(start.max(cache_start))).unwrap_or(usize::MAX);
             let mut cached = Vec::new();
@@ -150,7 +150,7 @@ impl Shared {
                 cached_bytes += item.bytes;
                 cached.push(item.clone());
             }
-            (below, cached, Chain::starting_at(self.db.path(), start, None))
+            (below, cached, Chain::starting_at(self.database.path(), start, None))
         };
         if let Some((from, to, snapshot)) = below {
             let mut options = ReadOptions::default();
@@ -159,7 +159,7 @@ impl Shared {
             options.set_iterate_upper_bound(keys::entry(to));
             let first = keys::entry(from);
             for row in snapshot.iterator_opt(IteratorMode::From(&first, rocksdb::Direction::Forward), options) {
-                let (key, value) = row.map_err(LogError::database(self.db.path()))?;
+                let (key, value) = row.map_err(LogError::database(self.database.path()))?;
                 bytes += value.len() + size_of::<Cached>();
                 entries.push(chain.next(&key, value.into())?.entry);
                 if bytes >= bytes_max {
@@ -186,10 +186,11 @@ impl Shared {
         let Some(value) = self.tail.lock().new_committed() else {
             return;
         };
-        let mut batch = new_batch(&self.db, self.stamp);
+        let current = self.database.current();
+        let mut batch = new_batch(&current.db, current.stamp);
         batch.put(keys::COMMITTED, value);
-        if let Err(error) = self.db.write(batch) {
-            tracing::warn!(%error, path = %self.db.path().display(), "cannot save the position of the last committed raft \
+        if let Err(error) = current.db.write(batch) {
+            tracing::warn!(%error, path = %self.database.path().display(), "cannot save the position of the last committed raft \
                  log entry");
         }
     }
@@ -274,9 +275,10 @@ impl Shared {
             }
         }
         let key = keys::entry(index);
-        let bytes = self.db.get(key).map_err(LogError::database(self.db.path()))?;
-        let bytes = bytes.ok_or_else(|| LogError::hole(self.db.path())(format!("entry {index} is missing")))?;
-        let stored = Chain::starting_at(self.db.path(), index, None).next(&key, bytes.into())?;
+        let bytes = self.database.current().db.get(key);
+        let bytes = bytes.map_err(LogError::database(self.database.path()))?;
+        let bytes = bytes.ok_or_else(|| LogError::hole(self.database.path())(format!("entry {index} is missing")))?;
+        let stored = Chain::starting_at(self.database.path(), index, None).next(&key, bytes.into())?;
         Ok((stored.entry.log_id, stored.crc))
     }
 }

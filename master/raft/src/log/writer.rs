@@ -16,11 +16,13 @@ use gabion_protocol::config::Span;
 use gabion_protocol::process::monotonic;
 use gabion_status::metrics::Durations;
 use parking_lot::Mutex;
-use rocksdb::{DB, WriteBatch, WriteOptions};
+use rocksdb::DB;
 use tokio::sync::mpsc;
 
+use crate::log::database::Database;
 use crate::log::keys::Row;
 use crate::log::wal::stamp::{Stamp, new_batch};
+use crate::log::wal::write_synced;
 use crate::space::Space;
 
 /// A batch that has reached this many bytes is written although more is queued: a larger sync would only add latency.
@@ -83,8 +85,7 @@ impl WriterStats {
 
 /// Writes the operations in `queue`, until the queue is closed and empty.
 pub(super) fn run(
-    db: &DB,
-    stamp: Option<Stamp>,
+    database: &Database,
     space: Option<&Space>,
     mut queue: mpsc::Receiver<Operation>,
     stats: &WriterStats,
@@ -92,6 +93,14 @@ pub(super) fn run(
     while let Some(first) = queue.blocking_recv() {
         #[cfg(test)]
         drop(stats.gate.blocking_lock());
+        let since = Span(monotonic()).millis();
+        stats.writing_since.store(since.max(1), Ordering::Relaxed);
+        if let Err(error) = database.reopen_if_wanted() {
+            tracing::error!(%error, "cannot reopen the raft log; aborting the process");
+            std::process::abort();
+        }
+        let current = database.current();
+        let (db, stamp) = (&current.db, current.stamp);
         let (mut batch, mut callbacks) = (new_batch(db, stamp), Vec::new());
         for operation in std::iter::once(first).chain(std::iter::from_fn(|| queue.try_recv().ok())) {
             operation.rows.iter().for_each(|(key, value)| batch.put(key, value));
@@ -103,8 +112,7 @@ pub(super) fn run(
                 break;
             }
         }
-        let (started, since) = (Instant::now(), Span(monotonic()).millis());
-        stats.writing_since.store(since.max(1), Ordering::Relaxed);
+        let started = Instant::now();
         if let Err(error) = write_synced(db, &batch, space).and_then(|()| confirm(db, stamp, space)) {
             tracing::error!(%error, path = %db.path().display(), "cannot write the raft log; aborting the process");
             std::process::abort();
@@ -122,13 +130,5 @@ fn confirm(db: &DB, stamp: Option<Stamp>, space: Option<&Space>) -> Result<(), r
         return Ok(());
     }
     let write = || db.write(new_batch(db, stamp));
-    space.map_or_else(write, |space| space.retry_when_full(write))
-}
-
-/// Writes and syncs `batch`. If the disk is full, `space` releases its reserve and the write is repeated.
-pub(crate) fn write_synced(db: &DB, batch: &WriteBatch, space: Option<&Space>) -> Result<(), rocksdb::Error> {
-    let mut options = WriteOptions::default();
-    options.set_sync(true);
-    let write = || db.write_opt(WriteBatch::from_data(batch.data()), &options);
     space.map_or_else(write, |space| space.retry_when_full(write))
 }

@@ -295,7 +295,7 @@ fn open(options: &RaftOptions) -> Result<Opened, StartError> {
     let verify_from = covered.saturating_sub(options.tuning.keep_entries);
     let log_dir = directory.join(LOG_DIR);
     let (log, writer) = LogStore::open(&log_dir, &memory.log_options(), verify_from, cache, space.clone())?;
-    log.warm_up(limits.write_buffer_bytes);
+    log.database().warm_up(limits.write_buffer_bytes);
     directory.mark_complete()?;
     let machine = StateMachine::new(Arc::clone(&options.machine), states, snapshots, true, space)?;
     let peers = Arc::new(Peers::open(directory.join("peers"))?);

@@ -23,7 +23,7 @@ use rocksdb::{DB, WriteBatch};
 
 use crate::log::chain::LogError;
 use crate::log::keys::{self, Row};
-use crate::log::writer::write_synced;
+use crate::log::wal::write_synced;
 use crate::space::Space;
 
 /// The name of the file in the log's directory.

@@ -21,11 +21,12 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use gabion_protocol::wal_tail;
-use rocksdb::{DB, DBRecoveryMode, Options};
+use rocksdb::{DB, DBRecoveryMode, Options, WriteBatch, WriteOptions};
 
 use self::records::Flaw;
 use self::stamp::Stamp;
 use crate::log::chain::LogError;
+use crate::space::Space;
 
 /// Opens the database in `dir`. It recycles its files if it has a [`Stamp`], with which every write must then begin.
 ///
@@ -102,6 +103,14 @@ pub(crate) fn open_trimming_tail<T>(dir: &Path, open: impl Fn() -> Result<T, Log
         return open();
     }
     opened
+}
+
+/// Writes and syncs `batch`. If the disk is full, `space` releases its reserve and the write is repeated.
+pub(crate) fn write_synced(db: &DB, batch: &WriteBatch, space: Option<&Space>) -> Result<(), rocksdb::Error> {
+    let mut options = WriteOptions::default();
+    options.set_sync(true);
+    let write = || db.write_opt(WriteBatch::from_data(batch.data()), &options);
+    space.map_or_else(write, |space| space.retry_when_full(write))
 }
 
 /// Returns the numbers and paths of the WAL's files in `dir`, oldest first.

@@ -1,4 +1,4 @@
-//! Fills two files of the WAL with padding when a master starts.
+//! Fills two files of the WAL with padding when the log is opened.
 //!
 //! RocksDB reuses only files that the same process has filled. Without padding, a quiet master would pay two flushes for each commit
 //! until it had filled two write buffers.
@@ -11,35 +11,46 @@ use rocksdb::DB;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use super::stamp::{Stamp, new_batch};
+use super::write_synced;
 use crate::log::keys;
-use crate::log::writer::write_synced;
 
 /// A disk that syncs faster than this gains too little to justify the padding.
 const FAST_SYNC: Duration = Duration::from_micros(2500);
 const PIECE_BYTES: usize = 256 << 10;
 
-/// Warms up `db`, whose write buffers have `buffer_bytes`, if its disk is slow and has plenty of space.
-pub(crate) fn run(db: &DB, stamp: Stamp, buffer_bytes: usize) -> Result<(), rocksdb::Error> {
+/// Returns whether the disk of `db` has plenty of space for write buffers of `buffer_bytes`, and syncs slowly but within `sync_max`.
+pub(crate) fn is_worthwhile(db: &DB, stamp: Option<Stamp>, buffer_bytes: usize, sync_max: Duration) -> bool {
+    let mut fastest = Duration::MAX;
     for _ in 0..3 {
         let began = Instant::now();
-        write_synced(db, &new_batch(db, Some(stamp)), None)?;
-        if began.elapsed() < FAST_SYNC {
-            return Ok(());
+        // RocksDB reports the same error to the next commit, which handles it.
+        let has_failed = write_synced(db, &new_batch(db, stamp), None).is_err();
+        fastest = fastest.min(began.elapsed());
+        if has_failed || fastest < FAST_SYNC {
+            return false;
         }
     }
-    if check_space(db.path(), buffer_bytes as u64).is_err() {
-        return Ok(());
+    fastest <= sync_max && check_space(db.path(), buffer_bytes as u64).is_ok()
+}
+
+/// Warms up `db`, whose write buffers have `buffer_bytes`.
+pub(crate) fn run(db: &DB, stamp: Option<Stamp>, buffer_bytes: usize) {
+    if let Err(error) = pad(db, stamp, buffer_bytes) {
+        tracing::warn!(%error, "cannot prepare the files of the raft log");
     }
+}
+
+fn pad(db: &DB, stamp: Option<Stamp>, buffer_bytes: usize) -> Result<(), rocksdb::Error> {
     let padding = vec![0xff_u8; PIECE_BYTES];
     for _ in 0..2 {
         // Small commits take a little more space in the WAL than in the write buffer.
         for _ in 0..(buffer_bytes * 5 / 4).div_ceil(PIECE_BYTES) {
-            let mut batch = new_batch(db, Some(stamp));
+            let mut batch = new_batch(db, stamp);
             batch.put_log_data(&padding);
             db.write(batch)?;
         }
         // A flush moves on to the next file only if something has changed.
-        let mut batch = new_batch(db, Some(stamp));
+        let mut batch = new_batch(db, stamp);
         batch.delete(keys::UNUSED);
         write_synced(db, &batch, None)?;
         db.flush()?;

@@ -24,6 +24,8 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Link {
     /// Whether every packet is dropped.
     pub is_cut: bool,
+    /// Larger segments are dropped without notice, as on a path with a wrong MTU.
+    pub segment_bytes_max: Option<usize>,
     /// The additional time that each packet takes.
     pub delay: Duration,
     /// The share of segments that have to be sent again.
@@ -35,6 +37,15 @@ pub struct Link {
 impl Link {
     fn rate(self) -> u64 {
         self.bytes_per_second.unwrap_or(BYTES_PER_SECOND)
+    }
+
+    /// Returns whether the link drops `packet`, whose sender uses segments of up to `segment_bytes`.
+    fn drops(self, packet: &Packet, segment_bytes: usize) -> bool {
+        let largest = match packet {
+            Packet::Data(burst) => burst.bytes.len().min(segment_bytes),
+            _ => 0,
+        };
+        self.is_cut || self.segment_bytes_max.is_some_and(|max| largest > max)
     }
 
     /// Returns the size of a burst. A slow link must still show progress many times a second.
@@ -126,6 +137,7 @@ impl Network {
             host,
             remote_host,
             peer,
+            segment_bytes,
             ..
         } = *self.socket(from);
         let is_silent = |host| {
@@ -134,7 +146,9 @@ impl Network {
                 scheduler::State::Off | scheduler::State::Suspended { .. }
             )
         };
-        if self.link(from).is_cut || (host != remote_host && [host, remote_host].into_iter().any(is_silent)) {
+        if self.link(from).drops(&packet, segment_bytes)
+            || (host != remote_host && [host, remote_host].into_iter().any(is_silent))
+        {
             // Timers are set only after a loss, so that a healthy connection needs none.
             match (packet, peer) {
                 (Packet::Syn | Packet::Data(_), _) => self.plan_retry(scheduler, from),

@@ -6,11 +6,33 @@ use gabion_client::AdminStateChange;
 use gabion_simulated_kernel::Host;
 use tokio::time::sleep;
 
+use super::links::{lose_large_packets, lose_packets, move_away};
 use super::site::{Site, assert_network_is_healthy, new_client};
 use crate::cluster;
 use crate::scenarios::data::steps::{await_leader, start_all};
-use crate::scenarios::masters::steps::{cut, masters_except};
+use crate::scenarios::masters::steps::{all_hosts, cut, masters_except};
 use crate::scenarios::reports::status;
+
+/// Checks that work continues without an election while one chunkserver has `fault`, and that the finding `code` blames it.
+async fn chunkserver_is_bypassed(code: &str, fault: fn(Host, &[Host])) {
+    let mut site = Site::start().await;
+    let (server, all) = (cluster::host("c1"), all_hosts());
+    site.upload(0, move || fault(server, &all)).await;
+    site.work_until_blamed(code, "c1").await;
+    site.assert_recovers(0).await;
+}
+
+pub(super) async fn a_distant_chunkserver_is_named() {
+    chunkserver_is_bypassed("SERVER_SLOW", move_away).await;
+}
+
+pub(super) async fn a_chunkserver_that_loses_packets_is_named() {
+    chunkserver_is_bypassed("PACKET_LOSS", lose_packets).await;
+}
+
+pub(super) async fn a_chunkserver_that_loses_large_packets_is_named() {
+    chunkserver_is_bypassed("PATH_BROKEN", lose_large_packets).await;
+}
 
 pub(super) async fn chains_avoid_a_broken_link_between_two_chunkservers() {
     let mut site = Site::start().await;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use gabion_client::{Entry, Error, MasterId};
 use gabion_simulated_kernel::{Host, Link};
 
+use super::links::{lose_large_packets, lose_packets, move_away};
 use super::site::{Site, new_client};
 use crate::cluster::{self, Machine};
 use crate::faults::network::set_links;
@@ -22,16 +23,6 @@ fn cut_one_way(senders: &[Host], receivers: &[Host]) {
             ..Link::default()
         },
     );
-}
-
-/// Adds 300 ms to each round trip between `host` and `others`.
-fn move_away(host: Host, others: &[Host]) {
-    let link = Link {
-        delay: Duration::from_millis(150),
-        ..Link::default()
-    };
-    set_links(&[host], others, link);
-    set_links(others, &[host], link);
 }
 
 fn except(hosts: &[Host], excluded: &[Host]) -> Vec<Host> {
@@ -88,6 +79,14 @@ pub(super) async fn a_leader_that_reaches_only_masters_gives_way() {
 
 pub(super) async fn a_distant_leader_gives_way() {
     leader_gives_way("SERVER_SLOW", move_away).await;
+}
+
+pub(super) async fn a_leader_that_loses_packets_gives_way() {
+    leader_gives_way("PACKET_LOSS", lose_packets).await;
+}
+
+pub(super) async fn a_leader_that_loses_large_packets_gives_way() {
+    leader_gives_way("PATH_BROKEN", lose_large_packets).await;
 }
 
 pub(super) async fn a_mute_follower_causes_no_election() {
