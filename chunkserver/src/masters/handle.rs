@@ -12,7 +12,7 @@ use gabion_protocol::keys::{FIRST_ROOT, Identity, Key};
 use gabion_protocol::limits::BATCH_ROWS_MAX;
 use gabion_protocol::messages::master::{AppendBatch, DiskEncryption, RecordPosition, Request, Response, ServerAccess};
 use gabion_protocol::net::{Connection, Dialer, timeout_for};
-use gabion_protocol::paths::PathLog;
+use gabion_protocol::paths::PathMonitor;
 use gabion_protocol::{Action, Epoch, ErrorCode, ServerId, StateTime, Timeline, WireError};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -92,7 +92,7 @@ pub(super) struct Inner {
     /// Replicas that were re-read and are whole, until a leader has logged that.
     pub(super) intact: PendingReplicas,
     pub(super) scrub: ScrubTracker,
-    pub(super) paths: PathLog,
+    pub(super) paths: PathMonitor,
     /// The threshold for balancing the disks, and when it was received, if the leader's last reply allowed that.
     pub(super) disk_balance: Mutex<Option<(u32, Instant)>>,
     /// Whether the leader has storage policies, and answers questions about them.
@@ -141,7 +141,7 @@ impl Masters {
             recheck_ordered: Notify::new(),
             intact: PendingReplicas::new(RECHECKS_MAX),
             scrub: ScrubTracker::default(),
-            paths: PathLog::default(),
+            paths: PathMonitor::default(),
             disk_balance: Mutex::default(),
             asks_for_classes: AtomicBool::new(false),
             counters: Arc::default(),

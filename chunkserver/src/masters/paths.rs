@@ -2,7 +2,7 @@
 
 use gabion_protocol::messages::master::{Call, Envelope, Request, RequestFields};
 use gabion_protocol::net::Connection;
-use gabion_protocol::paths::{Fault, PathLog};
+use gabion_protocol::paths::{Fault, PathMonitor};
 use gabion_protocol::{Feature, WireError};
 use tokio::task::JoinSet;
 
@@ -10,7 +10,7 @@ use super::handle::{ANSWER, Masters, ask};
 
 impl Masters {
     /// Returns what this server has observed about its paths.
-    pub(crate) fn paths(&self) -> &PathLog {
+    pub(crate) fn paths(&self) -> &PathMonitor {
         &self.0.paths
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::{Call, Response};
-use gabion_protocol::paths::{Fault, Observation, PathLog, Remote};
+use gabion_protocol::paths::{Fault, Observation, PathMonitor, Remote};
 use tokio::task::JoinSet;
 
 use super::Masters;
@@ -18,7 +18,7 @@ const IDLE_ROUND: Duration = Duration::from_secs(10);
 
 impl Masters {
     /// Runs the rounds of `paths` for as long as the client lives.
-    pub(crate) async fn watch_paths(weak: Weak<Self>, paths: PathLog) {
+    pub(crate) async fn watch_paths(weak: Weak<Self>, paths: PathMonitor) {
         let mut tests = JoinSet::new();
         loop {
             let _ = tokio::time::timeout(IDLE_ROUND, paths.next_round()).await;
@@ -40,7 +40,7 @@ impl Masters {
     }
 
     /// Keeps reporting the masters whose paths are broken. Unless such a master leads, no request would meet the fault again.
-    fn record_cut_off_masters(&self, paths: &PathLog) {
+    fn record_cut_off_masters(&self, paths: &PathMonitor) {
         let fleet = self.fleet.lock();
         for member in fleet.unconnected_members() {
             if member.link.retest_if_broken(&self.dialer) {
@@ -50,14 +50,14 @@ impl Masters {
     }
 
     /// Reports what a program has observed since the last round. A distant client is spared that round trip.
-    pub(crate) async fn flush_paths(&self, paths: &PathLog) {
+    pub(crate) async fn flush_paths(&self, paths: &PathMonitor) {
         paths.sample();
         let mut news = paths.news();
         news.retain(|observation| observation.fault != Some(Fault::Distant));
         self.report_paths(paths, news).await;
     }
 
-    async fn report_paths(&self, paths: &PathLog, news: Vec<Observation>) {
+    async fn report_paths(&self, paths: &PathMonitor, news: Vec<Observation>) {
         if news.is_empty() {
             return;
         }

@@ -8,7 +8,6 @@ pub(crate) mod long_link;
 pub(crate) mod placement;
 pub(crate) mod replicas;
 pub(crate) mod route;
-pub(crate) mod speed_test;
 pub(crate) mod token_bucket;
 pub(crate) mod troubles;
 pub(crate) mod window;

@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::messages::master::{Call, ChunkGrant, Response, ServerAccess};
 use gabion_protocol::net::{Connection, Dialer, Dialing, Observer};
-use gabion_protocol::paths::{PathLog, Remote};
+use gabion_protocol::paths::{PathMonitor, Remote, comparison};
 use gabion_protocol::{ErrorCode, WireError};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -22,7 +22,7 @@ use crate::masters::Masters;
 use crate::policy::damage::CorruptionReports;
 use crate::policy::latency::Latency;
 use crate::policy::troubles::{AVOID_FOR, Evidence, Hop, Trouble, Troubles};
-use crate::policy::{long_link, placement, speed_test};
+use crate::policy::{long_link, placement};
 pub(crate) use links::Lane;
 use links::Links;
 
@@ -43,10 +43,10 @@ pub(crate) struct Servers {
     /// How long chains have taken to answer a request. Those of a writer change too often to be told apart.
     chains: Mutex<Latency>,
     troubles: Mutex<Troubles>,
-    speed_tests: Mutex<speed_test::Schedule>,
+    speed_tests: Mutex<comparison::Schedule>,
     found_slow: Notify,
     /// Observes the connections, for the reports to the leader.
-    pub(crate) paths: PathLog,
+    pub(crate) paths: PathMonitor,
     /// Replaces the measured distance, which is zero on loopback.
     #[cfg(test)]
     pub(crate) pretended_distance: std::sync::OnceLock<Duration>,
@@ -82,7 +82,7 @@ impl Servers {
             troubles: Mutex::default(),
             speed_tests: Mutex::default(),
             found_slow: Notify::new(),
-            paths: PathLog::default(),
+            paths: PathMonitor::default(),
             #[cfg(test)]
             pretended_distance: std::sync::OnceLock::new(),
         }

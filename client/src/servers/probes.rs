@@ -20,8 +20,8 @@ use super::Servers;
 use crate::connection::CachedConnection;
 use crate::masters::Masters;
 use crate::policy::chain::ProbeResult;
-use crate::policy::speed_test;
 use crate::policy::troubles::Trouble;
+use gabion_protocol::paths::comparison;
 
 /// The timeout of the call itself. Each caller ends its probes sooner.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -123,7 +123,7 @@ impl Servers {
         }
     }
 
-    /// Returns whether a [speed test](crate::policy::speed_test) of these chunkservers may begin now.
+    /// Returns whether a [speed test](gabion_protocol::paths::comparison) of these chunkservers may begin now.
     pub(crate) fn may_test_speed(&self, ids: &[ServerId]) -> bool {
         ids.len() > 1
             && !ids
@@ -151,7 +151,7 @@ impl Servers {
         let mut limit = self.stall_timeout + 12 * self.distance(masters);
         while let Ok(Some(answer)) = timeout_at(began + limit, probes.next()).await {
             if answer.is_ok() {
-                limit = speed_test::duration(*fastest.get_or_insert_with(|| began.elapsed()), self.stall_timeout);
+                limit = comparison::duration(*fastest.get_or_insert_with(|| began.elapsed()), self.stall_timeout);
             }
         }
         let delays: Vec<_> = ids
@@ -160,7 +160,7 @@ impl Servers {
             .map(|(id, test)| self.delay(masters, *id, test, limit))
             .collect();
         tracing::debug!(?ids, ?delays, ?fastest, "tested the links to chunkservers");
-        if let Some(slow) = speed_test::outlier(&delays).filter(|_| fastest.is_some()) {
+        if let Some(slow) = comparison::outlier(&delays).filter(|_| fastest.is_some()) {
             self.mark_slow(ids[slow]);
         }
         self.speed_tests

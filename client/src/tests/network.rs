@@ -10,8 +10,8 @@ use super::fakes::{CHUNK, Cluster, Mood};
 use super::waiting::{cancel_when, until};
 use super::writes::{assert_stored, content, path, upload, upload_from_file};
 use crate::policy::latency::HEDGE_DELAY_MAX;
-use crate::policy::speed_test::outlier;
 use crate::{Client, Config, CreateOptions};
+use gabion_protocol::paths::comparison::outlier;
 
 fn connections(cluster: &Cluster) -> Vec<usize> {
     cluster

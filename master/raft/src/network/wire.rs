@@ -404,9 +404,9 @@ mod tests {
     use openraft::EntryPayload;
 
     use super::*;
-    use crate::leadership::fitness::link::Link;
     use crate::space::Level;
     use crate::types::LoggedCommand;
+    use gabion_protocol::paths::link::Link;
 
     fn append() -> AppendEntriesRequest<TypeConfig> {
         let command = |index, text: &'static str| Entry {

@@ -6,13 +6,13 @@ use gabion_plan::paths::{BadPath, Detours, Host};
 use gabion_protocol::error::WireError;
 use gabion_protocol::ids::MasterId;
 use gabion_protocol::keys::Role;
-use gabion_protocol::paths::{Fault, PathLog};
+use gabion_protocol::paths::{Fault, PathMonitor};
 use gabion_protocol::process::monotonic;
 use gabion_state::read;
 use tokio::task::JoinSet;
 
+use crate::server::paths::addresses::client_dialers;
 use crate::server::shared::Master;
-use crate::server::workers::probes::client_dialers;
 use crate::server::workers::worker::{Pace, Round, Worker};
 
 /// A chunkserver that has been silent for this long may have stopped, whatever `timing.suspect` is.
@@ -26,7 +26,7 @@ const REST_PER_PATH: Duration = Duration::from_micros(50);
 #[derive(Default)]
 pub(in crate::server) struct PathWatch {
     /// The paths from this master to the chunkservers that it tests.
-    own: PathLog,
+    own: PathMonitor,
     tests: JoinSet<()>,
     next_update: Duration,
 }

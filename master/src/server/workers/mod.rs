@@ -12,7 +12,6 @@
 //! | `reclaim` | deletes removed data early while chunkservers are short of space |
 //! | `snapshots` | runs the snapshot schedules, and prunes history |
 //! | `health` | checks the cluster's health once a second, and logs the changes |
-//! | `probes` | connects to advertised addresses as a client would |
 //! | `addresses` | records the new addresses of masters that have moved |
 //! | `space` | watches the free space on the masters' disks |
 //!
@@ -26,7 +25,6 @@ pub(super) mod compaction;
 pub(super) mod encoder;
 pub(super) mod failures;
 pub(super) mod health;
-pub(super) mod probes;
 pub(super) mod reclaim;
 pub(super) mod repair;
 pub(super) mod runner;
@@ -54,9 +52,9 @@ pub(super) fn of_every_master(master: &Arc<Master>) -> Vec<BoxFuture<'static, ()
         Box::pin(lead_each_term(Arc::clone(master))),
         run(master, health::HealthWatch::default()),
         run(master, space::SpaceWatch::default()),
-        run(master, probes::ServerProbes),
-        run(master, probes::MemberProbes),
-        run(master, probes::OutsiderProbes),
+        run(master, paths::addresses::ServerProbes),
+        run(master, paths::addresses::MemberProbes),
+        run(master, paths::addresses::OutsiderProbes),
         run(master, paths::watch::PathWatch::default()),
         run(master, peer_heartbeats::PauseWatch),
         run(master, settings::SettingsWatch::default()),

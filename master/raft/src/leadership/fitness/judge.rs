@@ -11,8 +11,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::link::Link;
 use super::survey::Reports;
+use gabion_protocol::paths::link::Link;
 
 /// This many machines must fail to reach a master before that counts against it. A single one may be at fault itself.
 const SEVERAL: usize = 2;

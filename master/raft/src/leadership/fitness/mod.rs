@@ -4,7 +4,6 @@
 //! | module | subject |
 //! |---|---|
 //! | `probes` | probes the other masters, and fetches their reports |
-//! | `link` | rates a link by its probes |
 //! | `survey` | what this master has measured, and what the others have reported |
 //! | `stall`, `syncs` | detects a hung disk; warns of a slow one |
 //! | `judge` | decides whether the leader gives way, and to which master |
@@ -13,7 +12,6 @@
 //! Only `probes` and `watch` use the network or a clock.
 
 mod judge;
-pub(crate) mod link;
 pub(crate) mod probes;
 mod stall;
 pub(crate) mod survey;

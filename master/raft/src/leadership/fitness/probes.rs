@@ -18,12 +18,12 @@ use gabion_protocol::process::monotonic;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{sleep, timeout};
 
-use super::link::{Link, LinkMeter, Probe};
 use crate::network::connections::{PeerConnections, Purpose};
 use crate::network::service::Raft;
 use crate::network::wire::{Request, Response};
 use crate::timer::every;
 use crate::types::MasterNode;
+use gabion_protocol::paths::link::{Link, LinkMeter, Probe};
 
 /// Time between two probes of a link, and between two requests for a report.
 const PERIOD: Duration = Duration::from_millis(200);

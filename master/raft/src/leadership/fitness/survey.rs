@@ -7,7 +7,7 @@ use std::time::Duration;
 use gabion_protocol::machine::MachineTag;
 use serde::{Deserialize, Serialize};
 
-use super::link::Link;
+use gabion_protocol::paths::link::Link;
 
 /// How long a relayed connection is remembered after its end.
 const RELAY_KEPT: Duration = Duration::from_secs(10);

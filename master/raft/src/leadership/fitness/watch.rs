@@ -12,7 +12,6 @@ use gabion_protocol::process::monotonic;
 use tokio::time::timeout;
 
 use super::judge::{Handicap, Judge, Situation};
-use super::link::Link;
 use super::stall::{LogProgress, STALL_MAX, StallDetector};
 use super::survey::{Relay, Reports};
 use super::syncs::SlowSyncs;
@@ -21,6 +20,7 @@ use crate::network::connections::Purpose;
 use crate::network::second_opinion::{Attempt, CONNECT_TIME};
 use crate::network::wire::{Request, Response};
 use crate::timer::every;
+use gabion_protocol::paths::link::Link;
 
 /// What the masters have found wrong with their network.
 #[derive(Debug, Default)]

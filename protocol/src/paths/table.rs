@@ -38,9 +38,9 @@ struct Path {
 
 /// The paths that are bad, or were recently.
 #[derive(Debug, Default)]
-pub(super) struct Ledger(BTreeMap<Remote, Path>);
+pub(super) struct PeerTable(BTreeMap<Remote, Path>);
 
-impl Ledger {
+impl PeerTable {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -180,19 +180,19 @@ mod tests {
 
     #[test]
     fn a_broken_path_is_tested_ever_less_often_until_it_heals() {
-        let (mut ledger, mut tests, mut reports) = (Ledger::default(), Vec::new(), Vec::new());
-        ledger.note_lost_connection(&server(1), at(0));
-        ledger.note(server(1), Some(Lossy), at(0));
-        assert_eq!(ledger.fault(&server(1)), Some(Broken));
+        let (mut table, mut tests, mut reports) = (PeerTable::default(), Vec::new(), Vec::new());
+        table.note_lost_connection(&server(1), at(0));
+        table.note(server(1), Some(Lossy), at(0));
+        assert_eq!(table.fault(&server(1)), Some(Broken));
         for second in 0..60 {
-            ledger.expire(at(second));
-            if !ledger.begin_tests(Distant, at(second)).is_empty() {
+            table.expire(at(second));
+            if !table.begin_tests(Distant, at(second)).is_empty() {
                 tests.push(second);
-                ledger.settle(&server(1), (second < 12).then_some(Broken), at(second));
+                table.settle(&server(1), (second < 12).then_some(Broken), at(second));
             }
-            let news = ledger.news(at(second));
+            let news = table.news(at(second));
             reports.extend(news.iter().map(|news| (second, news.fault.unwrap())));
-            ledger.delivered(&news, at(second));
+            table.delivered(&news, at(second));
         }
         assert_eq!(tests, [0, 1, 2, 3, 4, 6, 8, 11, 15]);
         assert_eq!(
@@ -207,42 +207,42 @@ mod tests {
                 (15, Interrupted)
             ]
         );
-        assert!(ledger.is_empty());
+        assert!(table.is_empty());
     }
 
     #[test]
     fn news_is_repeated_until_it_is_delivered() {
-        let (mut ledger, master) = (Ledger::default(), Remote::Master("m:1".to_owned()));
-        ledger.note(master, Some(Distant), at(0));
-        assert_eq!(ledger.news(at(1)).len(), 1);
-        let news = ledger.news(at(2));
+        let (mut table, master) = (PeerTable::default(), Remote::Master("m:1".to_owned()));
+        table.note(master, Some(Distant), at(0));
+        assert_eq!(table.news(at(1)).len(), 1);
+        let news = table.news(at(2));
         assert_eq!((news[0].fault, news[0].age_ms), (Some(Distant), 2000));
-        ledger.delivered(&news, at(2));
-        assert!(ledger.news(at(3)).is_empty() && ledger.begin_tests(Distant, at(3)).is_empty());
-        ledger.expire(MASTER_LIFETIME);
-        assert_eq!(ledger.news(MASTER_LIFETIME)[0].fault, None);
+        table.delivered(&news, at(2));
+        assert!(table.news(at(3)).is_empty() && table.begin_tests(Distant, at(3)).is_empty());
+        table.expire(MASTER_LIFETIME);
+        assert_eq!(table.news(MASTER_LIFETIME)[0].fault, None);
     }
 
     #[test]
     fn paths_and_tests_are_bounded_and_worse_faults_displace_milder_ones() {
-        let mut ledger = Ledger::default();
-        (0..1000).for_each(|number| ledger.note(server(number), Some(Distant), at(0)));
-        ledger.note(server(999), Some(Broken), at(0));
-        assert_eq!(ledger.news(at(0)).len(), OBSERVATIONS_MAX);
-        assert_eq!(ledger.begin_tests(Broken, at(0)), [ServerId(999)]);
-        assert_eq!(ledger.begin_tests(Distant, at(0)), [1, 2, 3].map(ServerId));
-        assert!(ledger.begin_tests(Distant, at(1)).is_empty(), "four are running");
-        assert_eq!(ledger.begin_tests(Distant, at(5)), [4, 5, 6, 7].map(ServerId));
+        let mut table = PeerTable::default();
+        (0..1000).for_each(|number| table.note(server(number), Some(Distant), at(0)));
+        table.note(server(999), Some(Broken), at(0));
+        assert_eq!(table.news(at(0)).len(), OBSERVATIONS_MAX);
+        assert_eq!(table.begin_tests(Broken, at(0)), [ServerId(999)]);
+        assert_eq!(table.begin_tests(Distant, at(0)), [1, 2, 3].map(ServerId));
+        assert!(table.begin_tests(Distant, at(1)).is_empty(), "four are running");
+        assert_eq!(table.begin_tests(Distant, at(5)), [4, 5, 6, 7].map(ServerId));
     }
 
     #[test]
     fn a_narrow_path_is_rarely_tested() {
-        let (mut ledger, mut tests) = (Ledger::default(), Vec::new());
-        ledger.note(server(1), Some(Narrow), at(0));
+        let (mut table, mut tests) = (PeerTable::default(), Vec::new());
+        table.note(server(1), Some(Narrow), at(0));
         for second in 0..20 {
-            if !ledger.begin_tests(Distant, at(second)).is_empty() {
+            if !table.begin_tests(Distant, at(second)).is_empty() {
                 tests.push(second);
-                ledger.settle(&server(1), Some(Narrow), at(second));
+                table.settle(&server(1), Some(Narrow), at(second));
             }
         }
         assert_eq!(tests, [0, 8, 16]);
@@ -250,15 +250,15 @@ mod tests {
 
     #[test]
     fn a_suspicion_is_tested_until_there_is_a_result_and_costs_no_report() {
-        let (mut ledger, mut tests) = (Ledger::default(), 0);
+        let (mut table, mut tests) = (PeerTable::default(), 0);
         for second in 0..15 {
-            ledger.note(server(1), None, at(second));
-            assert_eq!(ledger.begin_tests(Broken, at(second)), []);
-            tests += ledger.begin_tests(Distant, at(second)).len();
+            table.note(server(1), None, at(second));
+            assert_eq!(table.begin_tests(Broken, at(second)), []);
+            tests += table.begin_tests(Distant, at(second)).len();
             if second == 6 {
-                ledger.settle(&server(1), None, at(second));
+                table.settle(&server(1), None, at(second));
             }
         }
-        assert_eq!((tests, ledger.news(at(15)).len()), (2, 0));
+        assert_eq!((tests, table.news(at(15)).len()), (2, 0));
     }
 }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use gabion_protocol::paths::Fault;
+use super::observation::Fault;
 use serde::{Deserialize, Serialize};
 
 /// A link is slow if [`STREAK`] probes in a row take this long.
@@ -18,11 +18,14 @@ const WINDOW: u32 = 40;
 
 /// The state of a link, from best to worst **[format]**.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Link {
+pub enum Link {
+    /// It has no fault.
     Good,
     /// Its bandwidth is low, but enough for the current traffic.
     Narrow,
+    /// It loses packets.
     Lossy,
+    /// Its round trip is long.
     Slow,
     /// Connections open, but large packets do not arrive.
     Choked,
@@ -32,7 +35,7 @@ pub(crate) enum Link {
 
 impl Link {
     /// Returns how the health checks describe this state.
-    pub(super) fn fault(self) -> Option<Fault> {
+    pub fn fault(self) -> Option<Fault> {
         match self {
             Self::Good => None,
             Self::Narrow => Some(Fault::Narrow),
@@ -45,7 +48,7 @@ impl Link {
 
 /// The result of one probe.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Probe {
+pub enum Probe {
     /// The answer came after `took`. The other fields are from the kernel.
     Answered {
         took: Duration,
@@ -62,7 +65,7 @@ pub(super) enum Probe {
 
 /// The recent probes of one link.
 #[derive(Debug, Default)]
-pub(super) struct LinkMeter {
+pub struct LinkMeter {
     /// One bit for each probe, which is set if it lost a packet. The lowest bit is the latest.
     losses: u64,
     is_lossy: bool,
@@ -72,7 +75,7 @@ pub(super) struct LinkMeter {
 
 impl LinkMeter {
     /// Records a probe, and returns the state of the link if it is known.
-    pub(super) fn record(&mut self, probe: Probe) -> Option<Link> {
+    pub fn record(&mut self, probe: Probe) -> Option<Link> {
         let mut is_slow = false;
         let was_stuck = std::mem::replace(&mut self.was_stuck, matches!(probe, Probe::Stuck));
         match probe {

@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::Notify;
 
-use super::judge::Traffic;
-use super::ledger::Ledger;
+use super::classifier::Traffic;
 use super::observation::{Fault, Observation, Remote};
-use super::path_test::PathTest;
+use super::probe::PathTest;
+use super::table::PeerTable;
 use crate::error::{ErrorCode, WireError};
 use crate::frame::Kind;
 use crate::ids::ServerId;
@@ -40,11 +40,11 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// Open each connection with [`Self::dial`]. In each [round](Self::next_round), run the [tests](Self::begin_tests) that are
 /// due, and send the [news](Self::news) to the leader.
 #[derive(Debug, Clone, Default)]
-pub struct PathLog(Arc<Shared>);
+pub struct PathMonitor(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
-    ledger: Mutex<Ledger>,
+    table: Mutex<PeerTable>,
     /// The connection that has waited longest for a sample comes first.
     watched: Mutex<VecDeque<Watched>>,
     has_work: Notify,
@@ -59,9 +59,9 @@ struct Watched {
 }
 
 impl Watched {
-    fn sample(&mut self, ledger: &Mutex<Ledger>) {
+    fn sample(&mut self, table: &Mutex<PeerTable>) {
         if self.gauge.is_broken() {
-            ledger.lock().note_lost_connection(&self.to, monotonic());
+            table.lock().note_lost_connection(&self.to, monotonic());
             return;
         }
         let stats = self.gauge.read();
@@ -73,12 +73,12 @@ impl Watched {
         // Heartbeats are too few to measure anything but the round trip.
         if fault.is_some_and(|fault| fault == Fault::Distant || matches!(self.to, Remote::Chunkserver(_))) {
             let proven = fault.filter(|_| !traffic.is_doubtful(fault));
-            ledger.lock().note(self.to.clone(), proven, monotonic());
+            table.lock().note(self.to.clone(), proven, monotonic());
         }
     }
 }
 
-impl PathLog {
+impl PathMonitor {
     /// Dials `address`, [observes](Self::observer) the attempt, and [watches](Self::watch) the connection. A distant peer
     /// may not have [welcomed](Connection::welcomed) it yet.
     ///
@@ -106,18 +106,18 @@ impl PathLog {
         if names_loopback(address) {
             return next;
         }
-        let (log, unanswered) = (self.clone(), AtomicU32::new(0));
+        let (paths, unanswered) = (self.clone(), AtomicU32::new(0));
         Arc::new(move |progress| {
             unanswered.fetch_add(u32::from(progress == Progress::Unanswered), Ordering::Relaxed);
             let is_overdue = unanswered.load(Ordering::Relaxed) >= UNANSWERED;
             match progress {
                 Progress::Unanswered if !is_overdue => {}
                 // The server may also have stopped, or not have started yet. The leader knows which servers run.
-                Progress::Unanswered | Progress::Failed => log.record(to.clone(), Fault::Broken),
+                Progress::Unanswered | Progress::Failed => paths.record(to.clone(), Fault::Broken),
                 Progress::Connected => {
                     // A chunkserver must also receive large packets, so only a test clears an older fault.
-                    if (is_overdue || matches!(to, Remote::Master(_))) && log.fault(&to) == Some(Fault::Broken) {
-                        log.0.ledger.lock().settle(&to, None, monotonic());
+                    if (is_overdue || matches!(to, Remote::Master(_))) && paths.fault(&to) == Some(Fault::Broken) {
+                        paths.0.table.lock().settle(&to, None, monotonic());
                     }
                 }
             }
@@ -136,16 +136,13 @@ impl PathLog {
 
     /// Records a fault. Do not call this for a peer that may only be busy.
     pub fn record(&self, to: Remote, fault: Fault) {
-        self.0.ledger.lock().note(to, Some(fault), monotonic());
+        self.0.table.lock().note(to, Some(fault), monotonic());
         self.0.has_work.notify_one();
     }
 
     /// Asks for a test of the path to `server`, unless there was one recently.
     pub fn suspect(&self, server: ServerId) {
-        self.0
-            .ledger
-            .lock()
-            .note(Remote::Chunkserver(server), None, monotonic());
+        self.0.table.lock().note(Remote::Chunkserver(server), None, monotonic());
         self.0.has_work.notify_one();
     }
 
@@ -153,7 +150,7 @@ impl PathLog {
     #[must_use]
     pub fn fault(&self, to: &Remote) -> Option<Fault> {
         self.0
-            .ledger
+            .table
             .lock()
             .fault(to)
             .filter(|fault| *fault > Fault::Interrupted)
@@ -161,7 +158,7 @@ impl PathLog {
 
     /// Waits for the next round, and takes its [sample](Self::sample). There are no rounds while there is nothing to watch.
     pub async fn next_round(&self) {
-        while self.0.watched.lock().is_empty() && self.0.ledger.lock().is_empty() {
+        while self.0.watched.lock().is_empty() && self.0.table.lock().is_empty() {
             self.0.has_work.notified().await;
         }
         tokio::time::sleep(ROUND).await;
@@ -175,29 +172,29 @@ impl PathLog {
             let is_open = !watched.gauge.is_closed();
             if !is_open || sampled < SAMPLES_MAX {
                 sampled += usize::from(is_open);
-                watched.sample(&self.0.ledger);
+                watched.sample(&self.0.table);
             }
             is_open
         });
         watched.rotate_left(sampled);
-        self.0.ledger.lock().expire(monotonic());
+        self.0.table.lock().expire(monotonic());
     }
 
     /// Returns what the leader should be told. Call [`Self::delivered`] when it has answered.
     #[must_use]
     pub fn news(&self) -> Vec<Observation> {
-        self.0.ledger.lock().news(monotonic())
+        self.0.table.lock().news(monotonic())
     }
 
     /// Records that the leader has received `news`.
     pub fn delivered(&self, news: &[Observation]) {
-        self.0.ledger.lock().delivered(news, monotonic());
+        self.0.table.lock().delivered(news, monotonic());
     }
 
     /// Returns the chunkservers to [test](Self::test) now. Faults that are milder than `least` are left to expire.
     #[must_use]
     pub fn begin_tests(&self, least: Fault) -> Vec<ServerId> {
-        self.0.ledger.lock().begin_tests(least, monotonic())
+        self.0.table.lock().begin_tests(least, monotonic())
     }
 
     /// Tests the path to a chunkserver on a new connection, so that no request suffers if it fails. `own` is the dialer with which
@@ -233,7 +230,7 @@ impl PathLog {
             // A server that is busy, or that refuses the ticket, proves nothing about the path.
             Err(_) => return,
         };
-        self.0.ledger.lock().settle(&to, fault, monotonic());
+        self.0.table.lock().settle(&to, fault, monotonic());
     }
 }
 
@@ -288,22 +285,22 @@ mod tests {
     #[test]
     fn an_unanswered_dial_is_a_fault_before_it_fails_and_until_it_is_answered() {
         use Progress::{Connected, Unanswered};
-        let (log, to) = (PathLog::default(), Remote::Chunkserver(ServerId(1)));
-        let observer = log.observer(to.clone(), "c1:1", Arc::new(|_| ()));
+        let (paths, to) = (PathMonitor::default(), Remote::Chunkserver(ServerId(1)));
+        let observer = paths.observer(to.clone(), "c1:1", Arc::new(|_| ()));
         let faults = [Unanswered, Unanswered, Unanswered, Connected].map(|progress| {
             observer(progress);
-            log.fault(&to)
+            paths.fault(&to)
         });
         assert_eq!(faults, [None, None, Some(Fault::Broken), None]);
-        assert_eq!(log.news(), []);
+        assert_eq!(paths.news(), []);
     }
 
     #[test]
     fn a_master_that_starts_late_leaves_nothing_to_report() {
-        let (log, to) = (PathLog::default(), Remote::Master("m1:1".to_owned()));
+        let (paths, to) = (PathMonitor::default(), Remote::Master("m1:1".to_owned()));
         let reports = [Progress::Failed, Progress::Connected].map(|progress| {
-            log.observer(to.clone(), "m1:1", Arc::new(|_| ()))(progress);
-            log.news().len()
+            paths.observer(to.clone(), "m1:1", Arc::new(|_| ()))(progress);
+            paths.news().len()
         });
         assert_eq!(reports, [1, 0]);
     }

@@ -24,10 +24,10 @@ use gabion_protocol::net::Dialer;
 use gabion_protocol::paths::Fault;
 use gabion_protocol::process::monotonic;
 
-use super::worker::{Pace, Round, Worker};
 use crate::heartbeat_rows::HeartbeatRows;
 use crate::server::chunkservers::admission::subject;
 use crate::server::shared::Master;
+use crate::server::workers::worker::{Pace, Round, Worker};
 use gabion_plan::paths::Host;
 use gabion_raft::root_keys::{dial_any, probe_identity};
 use gabion_state::key::Server;
@@ -49,7 +49,7 @@ const OUTSIDERS_PERIOD: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Probes the chunkservers that are due, if this master leads, and tells the fleet about the rows and the results.
-pub(super) struct ServerProbes;
+pub(in crate::server) struct ServerProbes;
 
 impl Worker for ServerProbes {
     const NAME: &str = "chunkserver probes";
@@ -74,7 +74,7 @@ impl Worker for ServerProbes {
 }
 
 /// Probes the client addresses of the masters that are due: all members on the leader, and its own on a follower.
-pub(super) struct MemberProbes;
+pub(in crate::server) struct MemberProbes;
 
 impl Worker for MemberProbes {
     const NAME: &str = "master probes";
@@ -120,7 +120,7 @@ impl Worker for MemberProbes {
 
 /// Asks the masters that this master's or a chunkserver's configuration names, and that are not members, which cluster they
 /// belong to. They exist if the lists of `members` differed at the first start.
-pub(super) struct OutsiderProbes;
+pub(in crate::server) struct OutsiderProbes;
 
 impl Worker for OutsiderProbes {
     const NAME: &str = "probes of listed masters";

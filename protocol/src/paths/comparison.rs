@@ -12,12 +12,12 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 const DELAY_MIN: Duration = Duration::from_millis(90);
 
 /// Returns how long a test lasts at most, if its `fastest` probe has taken this long.
-pub(crate) fn duration(fastest: Duration, stall_timeout: Duration) -> Duration {
+pub fn duration(fastest: Duration, stall_timeout: Duration) -> Duration {
     2 * fastest + stall_timeout / 3
 }
 
 /// Returns the position of the probe that the network has delayed much more than all others, if there is one.
-pub(crate) fn outlier(delays: &[Duration]) -> Option<usize> {
+pub fn outlier(delays: &[Duration]) -> Option<usize> {
     let (position, worst) = delays.iter().copied().enumerate().max_by_key(|(_, delay)| *delay)?;
     let similar = delays.iter().filter(|delay| **delay * 3 >= worst).count();
     (worst > DELAY_MIN && similar == 1).then_some(position)
@@ -25,14 +25,14 @@ pub(crate) fn outlier(delays: &[Duration]) -> Option<usize> {
 
 /// Limits how often a client tests, because the probes add to the load of a cluster that may only be busy.
 #[derive(Debug, Default)]
-pub(crate) struct Schedule {
+pub struct Schedule {
     due: Option<Instant>,
     pause: Duration,
 }
 
 impl Schedule {
     /// Returns whether a test may begin. The pause between tests doubles for as long as transfers keep asking for them.
-    pub(crate) fn begin(&mut self, now: Instant) -> bool {
+    pub fn begin(&mut self, now: Instant) -> bool {
         self.pause = match self.due {
             Some(due) if now < due => return false,
             Some(due) if now < due + self.pause => PAUSE_MAX.min(2 * self.pause),
@@ -43,7 +43,7 @@ impl Schedule {
     }
 
     /// Records that even the fastest probe has taken `took`. Tests get at most a fifth of the link's time.
-    pub(crate) fn charge(&mut self, took: Duration, now: Instant) {
+    pub fn charge(&mut self, took: Duration, now: Instant) {
         self.due = self.due.max(Some(now + PAUSE_MAX.min(5 * took)));
     }
 }
