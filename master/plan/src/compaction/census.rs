@@ -1,11 +1,13 @@
-//! Finds the chunks of a file that have mostly been overwritten. Copying the rest of such a chunk frees its space.
+//! Finds the chunks of a file of which much has been overwritten. Copying the rest of such a chunk frees its space.
 //!
 //! A chunk's row counts its references but not its used bytes, so the census adds those up from the file's extents.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use gabion_protocol::ids::ChunkId;
 
+use super::budget::LOGGED_BYTES;
 use gabion_state::key::{Chunk, Extent, Phase};
 
 /// The most chunks that one census counts. A file with more chunks gets several censuses, in the order of the chunks' ids.
@@ -18,7 +20,7 @@ const NEARLY_DEAD: u64 = 8;
 /// How much of a wasteful chunk the file no longer uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Waste {
-    Most,
+    Much,
     NearlyAll,
 }
 
@@ -31,7 +33,7 @@ pub(super) struct Census {
     until: Option<ChunkId>,
     limit: usize,
     uses: BTreeMap<ChunkId, Use>,
-    /// The chunks that are less than half in use, each with its length and its used bytes.
+    /// The chunks that are less than two thirds in use, each with its length and its used bytes.
     candidates: Vec<(ChunkId, u64, u64)>,
     /// The total length of the chunks that have been judged.
     stored_bytes: u64,
@@ -83,28 +85,42 @@ impl Census {
     pub(super) fn judge(&mut self, (id, used): (ChunkId, Use), chunk: &Chunk) {
         self.stored_bytes += chunk.length;
         self.used_bytes += used.bytes;
-        if chunk.phase == Phase::Sealed && chunk.length > 2 * used.bytes {
+        if chunk.phase == Phase::Sealed && 2 * chunk.length > 3 * used.bytes {
             self.candidates.push((id, chunk.length, used.bytes));
         }
     }
 
     /// Returns the chunks to empty, and the chunk at which the next census begins if one is needed.
     ///
-    /// A chunk may take three times its used bytes, because the rest is likely to be overwritten or merged anyway. That falls to
-    /// twice if an idle file as a whole takes more than twice its data. Freeing a byte thus costs at most one copied byte.
+    /// A chunk may take three times its used bytes, because the rest is likely to be overwritten or merged anyway. An idle file
+    /// also gives up its emptiest chunks until it is within [`Self::idle_bytes_max`]. Freeing a byte costs at most two copied bytes.
     pub(super) fn finish(&mut self, is_busy: bool) -> (HashMap<ChunkId, Waste>, Option<ChunkId>) {
-        if is_busy || self.stored_bytes <= 2 * self.used_bytes {
-            self.candidates.retain(|&(_, length, used)| length > 3 * used);
-        }
-        let wasted_bytes: u64 = self.candidates.iter().map(|&(_, length, used)| length - used).sum();
+        let to_free = match self.stored_bytes.checked_sub(self.idle_bytes_max()) {
+            Some(excess @ 1..) if !is_busy => excess.max(WASTE_MIN),
+            _ => 0,
+        };
+        self.candidates
+            .sort_by_key(|&(_, length, used)| Reverse(1000 * (length - used) / length));
+        let mut wasted_bytes = 0;
+        self.candidates.retain(|&(_, length, used)| {
+            let is_chosen = length > 3 * used || wasted_bytes < to_free;
+            wasted_bytes += if is_chosen { length - used } else { 0 };
+            is_chosen
+        });
         if wasted_bytes < WASTE_MIN {
             self.candidates.clear();
         }
         let wasteful = self.candidates.drain(..).map(|(id, length, used)| {
             let is_nearly_dead = length >= NEARLY_DEAD * used;
-            (id, if is_nearly_dead { Waste::NearlyAll } else { Waste::Most })
+            (id, if is_nearly_dead { Waste::NearlyAll } else { Waste::Much })
         });
         (wasteful.collect(), self.until)
+    }
+
+    /// Returns the space that an idle file may take: 1.5 times its data. A small file may take up to twice its data, because its new
+    /// chunks cost double.
+    fn idle_bytes_max(&self) -> u64 {
+        self.used_bytes + (2 * LOGGED_BYTES).clamp(self.used_bytes / 2, self.used_bytes)
     }
 }
 

@@ -73,7 +73,7 @@ fn run(
     let report =
         format!("{name}, snapshots {has_snapshots}: copied {copied:.2}, with cleaning {total:.2}, {peaks:.2?}");
     eprintln!("{report}");
-    let space_max = if has_snapshots { 8.0 } else { 2.0 };
+    let space_max = if has_snapshots { 8.0 } else { 1.5 };
     assert!(total <= 4.0 && peaks.space <= space_max, "{report}");
     peaks
 }

@@ -26,7 +26,7 @@ fn random_writes_keep_a_file_within_three_times_its_data() {
         }
         let seconds = image.rest();
         assert!(seconds < 20, "stride {stride}: {seconds} s");
-        assert!(image.ratio() <= 2.0, "stride {stride}: {}", image.ratio());
+        assert!(image.ratio() <= 1.5, "stride {stride}: {}", image.ratio());
     }
 }
 
@@ -55,6 +55,17 @@ fn a_truncated_file_gives_up_the_rest_of_its_chunk() {
     image.expected.split_off(&499);
     image.rest();
     assert_eq!((image.ratio(), image.copied), (1.0, 499));
+}
+
+#[test]
+fn an_idle_file_empties_only_its_cheapest_chunks() {
+    let mut image = Image::new();
+    for (first, overwritten) in [(0, 550), (1000, 600), (2000, 500)] {
+        image.write(first..first + 1000);
+        image.write(first..first + overwritten);
+    }
+    image.rest();
+    assert_eq!((image.ratio(), image.copied), (1.35, 400));
 }
 
 #[test]
