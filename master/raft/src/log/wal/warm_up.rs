@@ -26,7 +26,8 @@ pub(crate) fn is_worthwhile(db: &DB, stamp: Option<Stamp>, buffer_bytes: usize, 
         // RocksDB reports the same error to the next commit, which handles it.
         let has_failed = write_synced(db, &new_batch(db, stamp), None).is_err();
         fastest = fastest.min(began.elapsed());
-        if has_failed || fastest < FAST_SYNC {
+        let is_far_too_slow = fastest / 3 > sync_max;
+        if has_failed || fastest < FAST_SYNC || is_far_too_slow {
             return false;
         }
     }

@@ -24,6 +24,7 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     five_masters_with_syncs_of_seconds_elect_a_leader_and_keep_it,
     one_slow_follower_delays_a_failover_only_by_its_syncs,
     a_leader_with_a_slow_disk_stays_while_a_follower_restarts,
+    new_masters_on_hard_disks_recycle_their_logs_without_a_restart,
     a_follower_catches_up_by_snapshot,
     a_command_runs_once_across_a_failover,
     a_repeated_grant_does_not_undo_its_withdrawal,

@@ -102,3 +102,36 @@ pub(super) async fn a_leader_with_a_slow_disk_stays_while_a_follower_restarts() 
         () = serves => panic!("the leader has lost its lease"),
     }
 }
+
+/// A commit takes a second flush if its file grows.
+pub(super) async fn new_masters_on_hard_disks_recycle_their_logs_without_a_restart() {
+    disk::set_sync_time(Duration::from_millis(40));
+    form::<3>(&[]).await;
+    let leader = await_leader().await;
+    let term = metrics(leader).term;
+    let log_bytes = || -> u64 {
+        let masters = masters_except(leader).into_iter().chain([leader]);
+        let files = masters.flat_map(|master| {
+            cluster::dir(master)
+                .join("raft")
+                .read_dir()
+                .expect("a master has a log")
+        });
+        files
+            .flatten()
+            .flat_map(|file| file.metadata())
+            .map(|file| file.len())
+            .sum()
+    };
+    let (began, mut longest) = (kernel::now(), Duration::ZERO);
+    while kernel::now() < began + Duration::from_secs(5) {
+        let sent = kernel::now();
+        mkdir(&format!("/{}", next_number())).await;
+        longest = longest.max(kernel::now() - sent);
+    }
+    tracing::info!(?longest, "the logs should have been reopened");
+    assert!(longest < Duration::from_secs(2), "a change took {longest:?}");
+    let before = log_bytes();
+    mkdir("/last").await;
+    assert_eq!((log_bytes(), metrics(leader).term), (before, term));
+}
