@@ -34,7 +34,8 @@ enum Listing {
     },
     Running {
         after: Option<ChunkId>,
-        began: Instant,
+        /// The time that its pages have taken, without the reports that have failed.
+        spent: Duration,
     },
 }
 
@@ -42,16 +43,20 @@ impl Listing {
     fn begin() -> Self {
         Self::Running {
             after: None,
-            began: Instant::now(),
+            spent: Duration::ZERO,
         }
     }
 
-    /// Returns the state after a report. `last` is where its page has ended, unless that was the end of the listing.
-    fn advance(self, last: Option<ChunkId>) -> Self {
+    /// Returns the state after a report that `took` this long. `last` is where its page has ended, unless that was the end of the
+    /// listing.
+    fn advance(self, last: Option<ChunkId>, took: Duration) -> Self {
         match self {
-            Self::Running { began, .. } if last.is_some() => Self::Running { after: last, began },
-            Self::Running { began, .. } => Self::Resting {
-                until: Instant::now() + began.elapsed().saturating_sub(PERIOD_MIXED) * REST_TIMES,
+            Self::Running { spent, .. } if last.is_some() => Self::Running {
+                after: last,
+                spent: spent + took + PAGE_PAUSE,
+            },
+            Self::Running { spent, .. } => Self::Resting {
+                until: Instant::now() + (spent + took) * REST_TIMES,
             },
             Self::Resting { until } if Instant::now() < until => self,
             Self::Resting { .. } | Self::Off => Self::begin(),
@@ -101,7 +106,7 @@ impl Masters {
 
     /// Sends a report, and returns the pause before the next one; `None` if it has failed.
     async fn report_once(&self, server: ServerId, listing: &mut Listing) -> Option<Duration> {
-        let store = &self.0.store;
+        let (store, began) = (&self.0.store, Instant::now());
         let page: Option<SsdPage> = match *listing {
             Listing::Running { after, .. } => Some(store.list_ssds(after, PAGE_RECORDS).await.ok()?),
             Listing::Off | Listing::Resting { .. } => None,
@@ -128,7 +133,7 @@ impl Masters {
         *listing = match (is_mixed, needs_listing) {
             (false, _) => Listing::Off,
             (true, true) => Listing::begin(),
-            (true, false) => listing.advance(last),
+            (true, false) => listing.advance(last, began.elapsed()),
         };
         Some(match listing {
             Listing::Off => PERIOD_UNIFORM,
@@ -155,5 +160,22 @@ impl Masters {
                 None
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::testing::chunk;
+
+    #[gabion_simulated_kernel::test]
+    async fn an_outage_of_the_masters_does_not_prolong_the_rest_after_a_listing() {
+        let took = Duration::from_millis(40);
+        let listing = Listing::begin().advance(Some(chunk(1)), took);
+        sleep(Duration::from_secs(60)).await;
+        let Listing::Resting { until } = listing.advance(None, took) else {
+            panic!("the listing has not ended");
+        };
+        assert_eq!((until - Instant::now()).as_secs(), 2);
     }
 }
