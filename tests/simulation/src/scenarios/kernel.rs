@@ -114,10 +114,10 @@ async fn a_bad_link_delivers_every_byte_in_order() {
     let (mut sent, mut received, began) = (vec![0; 2 << 20], vec![0; 2 << 20], Instant::now());
     fastrand::fill(&mut sent);
     let link = Link {
-        is_cut: false,
         delay: SECOND / 20,
         loss_percent: 10,
         bytes_per_second: Some(256 << 10),
+        ..Link::default()
     };
     let flapping = async {
         for is_cut in [false, true, false, true, false] {
