@@ -18,8 +18,8 @@
 //!   leaves its group or its class;
 //! * a shard moves only while its stripe is healthy, and never to a worse place (`erasure::repair`);
 //! * replicas in progress from one server, and to one, fit the budget;
-//! * servers that are drained, in maintenance, removed, silent, flapping or have a failed disk are neither emptied nor
-//!   filled here.
+//! * servers that are drained, in maintenance, removed, silent or flapping, or that have a failed disk or only slow
+//!   ones, are neither emptied nor filled here.
 //!
 //! Pure: rows, the state of the fleet and the time are arguments.
 

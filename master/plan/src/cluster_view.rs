@@ -100,6 +100,8 @@ pub struct ClusterView {
     pub(super) has_several_racks: bool,
     /// The servers that have reported a failed disk.
     pub(super) failed_disks: BTreeSet<ServerId>,
+    /// The servers that could put a new replica only on a slow disk.
+    slow_servers: BTreeSet<ServerId>,
     /// The bad network paths to avoid.
     pub(super) route: Route,
     /// What is known about storage classes.
@@ -119,6 +121,7 @@ impl ClusterView {
             follows_disks: false,
             has_several_racks,
             failed_disks: BTreeSet::new(),
+            slow_servers: BTreeSet::new(),
             route: Route::default(),
             classes: Arc::default(),
         }
@@ -128,6 +131,18 @@ impl ClusterView {
     #[must_use]
     pub fn with_failed_disks(self, failed_disks: BTreeSet<ServerId>) -> Self {
         Self { failed_disks, ..self }
+    }
+
+    /// Returns this view, in which `slow_servers` could put a new replica only on a slow disk.
+    #[must_use]
+    pub fn with_slow_servers(self, slow_servers: BTreeSet<ServerId>) -> Self {
+        Self { slow_servers, ..self }
+    }
+
+    /// Returns whether `server` could put a new replica only on a slow disk.
+    #[must_use]
+    pub fn is_slow(&self, server: ServerId) -> bool {
+        self.slow_servers.contains(&server)
     }
 
     /// Returns this view, in which new replicas avoid the bad paths of `route`.

@@ -31,7 +31,11 @@ impl Store {
             *sum += ClassSpace {
                 bytes_total: space.total,
                 bytes_free: disk.usable(space) + garbage.min(disk.usable(space)),
-                bytes_room: disk.room_for(CHUNK_BYTES_MAX),
+                // If a slow disk offered room, the leader would keep sending chunks, and they would fill the other class.
+                bytes_room: match disk.speed.is_avoided() {
+                    true => 0,
+                    false => disk.room_for(CHUNK_BYTES_MAX),
+                },
             };
         }
         Some(all)

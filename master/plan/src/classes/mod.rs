@@ -17,6 +17,6 @@ pub mod moves;
 pub mod survey;
 pub mod sweep;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 pub mod view;
 pub mod wishes;

@@ -20,7 +20,7 @@ fn chunk(counter: u64) -> ChunkId {
 }
 
 /// Returns a server with empty SSDs and hard disks of these sizes in GiB.
-fn server(ssd: u64, hdd: u64) -> ServerClasses {
+pub(crate) fn server(ssd: u64, hdd: u64) -> ServerClasses {
     let empty = |bytes| ClassSpace {
         bytes_total: bytes,
         bytes_free: bytes,
@@ -31,7 +31,7 @@ fn server(ssd: u64, hdd: u64) -> ServerClasses {
     server
 }
 
-fn view(servers: &[ServerClasses]) -> ClassView {
+pub(crate) fn view(servers: &[ServerClasses]) -> ClassView {
     ClassView::new(
         (0..).map(ServerId).zip(servers.iter().cloned()).collect(),
         Arc::default(),

@@ -212,6 +212,30 @@ impl<'a> Round<'a> {
             && read::damaged(self.rows, id)?.is_empty())
     }
 
+    /// Returns the servers that have space for a shard. Slow servers, and then those without room in `class`, are left out if the
+    /// stripe fits without them. Budgets play no part here, so a stripe waits for good servers that are busy.
+    fn best_takers(&self, layout: Layout, policy: ErasurePolicy, class: StorageClass) -> Vec<&'a Candidate> {
+        let (fleet, scheme) = (self.input.fleet, layout.scheme());
+        let has_space = |taker: &&Candidate| {
+            let building = self.building.get(&taker.server).map_or(0, |(_, bytes)| *bytes);
+            taker.bytes_free >= building + layout.shard_bytes() + ROOM_LEFT
+        };
+        let mut takers = Vec::from_iter(self.takers.iter().copied().filter(has_space));
+        let mut avoid = |is_bad: &dyn Fn(ServerId) -> bool| {
+            let good = Vec::from_iter(takers.iter().copied().filter(|taker| !is_bad(taker.server)));
+            if good.len() < takers.len() && Racks::among(fleet, good.iter().copied()).fits(scheme, policy.ignores_racks)
+            {
+                takers = good;
+            }
+        };
+        let unsuited = fleet
+            .classes
+            .unsuited(class, layout.shard_bytes(), scheme.shards() as u8);
+        avoid(&|server| fleet.is_slow(server));
+        avoid(&|server| unsuited.contains(&server));
+        takers
+    }
+
     /// Plans the encoding of a chunk if it has a place. Returns false if it has to wait for earlier encodings.
     fn plan(
         &mut self,
@@ -228,39 +252,21 @@ impl<'a> Round<'a> {
         if is_over_budget || self.chunks.len() >= ENCODINGS_MAX {
             return false;
         }
-        let can_take = |taker: &&Candidate| {
-            let (shards, bytes) = self.building.get(&taker.server).copied().unwrap_or_default();
-            let needed = bytes + layout.shard_bytes();
-            let has_budget = needed <= self.input.fleet.budget_of(taker.server).target;
-            let has_time = shards == 0 || (shards < SHARDS_PER_SERVER_MAX && has_budget);
-            has_time && taker.bytes_free >= needed + ROOM_LEFT
+        let has_time = |taker: &&Candidate| {
+            self.building.get(&taker.server).is_none_or(|(shards, bytes)| {
+                let has_budget = bytes + layout.shard_bytes() <= self.input.fleet.budget_of(taker.server).target;
+                *shards < SHARDS_PER_SERVER_MAX && has_budget
+            })
         };
-        let able: Vec<_> = self.takers.iter().copied().filter(can_take).collect();
+        let mut able = self.best_takers(layout, policy, class);
+        able.retain(has_time);
         let holders: Vec<_> = chunk
             .replicas_in(ReplicaState::Live)
             .map(|replica| replica.server)
             .collect();
         let limit = self.racks.limit(scheme, policy.ignores_racks);
-        let unsuited = self
-            .input
-            .fleet
-            .classes
-            .unsuited(class, layout.shard_bytes(), scheme.shards() as u8);
-        let suited: Vec<_> = able
-            .iter()
-            .copied()
-            .filter(|taker| !unsuited.contains(&taker.server))
-            .collect();
-        let place_on = |servers| {
-            place(
-                scheme,
-                limit,
-                servers,
-                &holders,
-                self.input.seed ^ id.counter.rotate_left(16),
-            )
-        };
-        let Some(targets) = place_on(&suited).or_else(|| place_on(&able)) else {
+        let seed = self.input.seed ^ id.counter.rotate_left(16);
+        let Some(targets) = place(scheme, limit, &able, &holders, seed) else {
             // With nothing in progress, the servers lack space and not time.
             return self.chunks.is_empty();
         };

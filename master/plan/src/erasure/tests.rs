@@ -10,6 +10,8 @@ use proptest::prelude::*;
 
 use super::placement::{Racks, place};
 use super::progress::{Decision, Reports, checker, decide, may_abandon, target};
+use super::sweep::{Sweep, SweepInput};
+use crate::classes::tests as classes;
 use crate::cluster_view::{ClusterView, Leaving, Server};
 use crate::compaction::ReplicaResult;
 use crate::repair::tests::{POLICY, server, silent};
@@ -85,6 +87,43 @@ proptest! {
             prop_assert!(sizes.len() == 1 || most <= Some(scheme.parity()));
         }
     }
+}
+
+/// Returns the servers that get shards when more chunks wait for five shards each than the servers can encode at a time.
+fn shard_targets(mut fleet: ClusterView) -> Vec<u32> {
+    let (mut machine, mut client) = start();
+    for number in 0..20 {
+        put(&mut machine, &mut client, &format!("/{number}"), 1);
+    }
+    fleet.policy.budget.cluster = u64::MAX;
+    let input = SweepInput {
+        fleet: &fleet,
+        under_way: &[],
+        now: Duration::ZERO,
+        wall_ms: i64::MAX,
+        seed: 1,
+    };
+    let (plans, _) = Sweep::default().round(&machine.rows, &input).unwrap();
+    let targets = plans.iter().flat_map(|plan| &plan.targets).map(|server| server.0);
+    Vec::from_iter(BTreeSet::from_iter(targets))
+}
+
+#[test]
+fn a_slow_server_gets_a_shard_only_if_the_stripe_needs_it() {
+    let targets = |sizes: &[u32]| shard_targets(racks(sizes).with_slow_servers([ServerId(1)].into()));
+    assert_eq!(targets(&[6]), [2, 3, 4, 5, 6]);
+    assert_eq!(targets(&[5]), [1, 2, 3, 4, 5]);
+    assert!(targets(&[1, 3, 3]).contains(&1), "the stripe needs three racks");
+}
+
+#[test]
+fn shards_wait_for_busy_hard_disks_instead_of_going_to_ssds() {
+    let disks = Vec::from_iter((0..=10).map(|number| match number {
+        1..=5 => classes::server(0, 1),
+        _ => classes::server(1, 0),
+    }));
+    let fleet = racks(&[10]).with_classes(classes::view(&disks).into());
+    assert_eq!(shard_targets(fleet), [1, 2, 3, 4, 5]);
 }
 
 /// Returns a machine with a chunk whose shards are being built on the servers 1 to 5.

@@ -57,6 +57,8 @@ impl BalanceInput {
             let used = load.bytes_total.saturating_sub(load.bytes_free);
             let aside = if load.disks_failed > 0 {
                 Some("one of its disks has failed")
+            } else if self.fleet.is_slow(server) {
+                Some("its disk is slow")
             } else if load.bytes_total == 0 {
                 Some("it has not reported its disk capacity")
             } else if flows.unclear.contains(&server) {

@@ -47,7 +47,9 @@ impl Master {
         };
         let fleet = ClusterView::new(servers, policy).holding_back(repair.hold_back.0);
         let classes = self.memory.classes.lock().view();
+        let slow_servers = self.memory.servers.disk_speeds.lock().avoided_servers();
         Ok(fleet
+            .with_slow_servers(slow_servers)
             .with_classes(classes)
             .following_disks(repair.follows_disks())
             .with_route(self.memory.paths.route(|| Host::Master(self.id)))
