@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::future::BoxFuture;
+use gabion_protocol::StorageClass;
 use gabion_protocol::messages::master::DiskState;
 use gabion_protocol::net::ConnectionLimiter;
 use gabion_protocol::process::wall_ms;
@@ -165,6 +166,9 @@ impl ChunkserverSource {
         for disk in self.pipeline.store.disks() {
             let directory = disk.dir.to_string_lossy();
             let labels = [("disk", &*directory)];
+            scrape
+                .gauge("gabion_disk_ssd", "1 if the disk's storage class is ssd, otherwise 0")
+                .with(&labels, disk.class() == StorageClass::Ssd);
             scrape
                 .counter("gabion_disk_written_bytes", "Bytes of replica data written to the disk")
                 .with(&labels, disk.counters.written_bytes.load(Relaxed));

@@ -12,7 +12,7 @@ use gabion_protocol::health::{
     self, BackgroundWork, Finding, FleetSummary, MasterDisk, MasterFacts, Observations, Overview, checks,
 };
 use gabion_protocol::ids::{MasterId, ServerId, Timeline};
-use gabion_protocol::messages::master::{Defaults, Health};
+use gabion_protocol::messages::master::{Defaults, Health, Severity};
 use gabion_protocol::process::{monotonic, wall_ms};
 
 use crate::server::shared::{Master, defaults, read_many};
@@ -353,7 +353,14 @@ impl Master {
         }
         let state_time = overview.now;
         let mut complete = |mut finding: Finding| {
-            finding.age_ms = Span(age(&finding.code)).millis();
+            let age = age(&finding.code);
+            finding.age_ms = Span(age).millis();
+            if finding
+                .check()
+                .is_some_and(|check| age < check.grace.min(thresholds.grace_max))
+            {
+                finding.severity = Severity::Note;
+            }
             let mute = log.mutes.get(&finding.code);
             let mute = mute.filter(|mute| mute.until > state_time && covers(mute, &finding));
             finding.muted_for_ms = mute.map(|mute| mute.until.0 - state_time.0);

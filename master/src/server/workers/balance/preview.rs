@@ -37,11 +37,15 @@ fn plan(rows: &dyn Rows, input: &BalanceInput) -> Result<BalancePlan, RowsError>
     let fill = |fill: &ServerUsage| {
         let id = fill.candidate.server;
         let row = input.servers.get(id)?;
+        // A plan has only one mean, and an SSD server must not be compared with it.
+        let separate = fill
+            .is_ssd_server
+            .then_some("servers with only SSDs are balanced separately");
         Some(ServerFill {
             info: input.heartbeats.server_info(id, row.clone()),
             bytes_used: fill.bytes_used,
             used_ppm: fill.ppm(),
-            excluded_reason: fill.aside.map(str::to_owned),
+            excluded_reason: fill.aside.or(separate).map(str::to_owned),
         })
     };
     let mut plan = BalancePlan {

@@ -182,7 +182,7 @@ pub(super) async fn full_ssds_spill_over_and_snapshots_make_way() {
             disk_mib: 100,
             ..one_master()
         },
-        &["health.grace_max=1s"],
+        &["health.grace_max=10s"],
     )
     .await;
     set_policy("/fast", Keep(Ssd)).await;
@@ -199,6 +199,7 @@ pub(super) async fn full_ssds_spill_over_and_snapshots_make_way() {
     sleep(SEVERAL_PASSES).await;
     let (new, small) = (upload("/fast/new", 2 * MIB).await, upload("/small", KIB).await);
     assert_eq!([spread(&new).await, spread(&small).await], [(0, 6), (3, 0)]);
+    await_finding("STORAGE_MISPLACED", Some(0)).await;
     await_finding("STORAGE_MISPLACED", Some(8)).await;
     assert_eq!(spread(&old).await, (18, 0), "a live file keeps its place");
 
@@ -235,6 +236,7 @@ pub(super) async fn replicas_change_servers_for_their_class_and_rebalancing_leav
     let (large, small) = (upload("/d/large", 8 * MIB).await, upload("/small", KIB).await);
     assert_nothing_moves().await;
     assert_eq!([spread(&large).await, spread(&small).await], [(0, 24), (3, 0)]);
+    assert!(left_out_of_rebalancing().await.contains(&ssd_server.to_string()));
 
     set_policy("/d", Keep(Ssd)).await;
     await_spread(&large, (24, 0)).await;

@@ -201,3 +201,13 @@ pub(super) fn fill_disks(dir: &Path, free_bytes: usize) {
     };
     disk::set_faults(dir, faults);
 }
+
+/// Returns the names of the chunkservers that the plan of rebalancing does not compare with its mean.
+pub(super) async fn left_out_of_rebalancing() -> Vec<String> {
+    let plan = operator().balance_plan().await.expect("the masters answer");
+    let left_out = plan
+        .servers
+        .into_iter()
+        .filter(|server| server.excluded_reason.is_some());
+    left_out.map(|server| server.info.name).collect()
+}
