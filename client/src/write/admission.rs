@@ -2,7 +2,7 @@
 //!
 //! The first request does not wait, and keeps the order of the chain that the masters have chosen. If it is deferred, the writer sorts
 //! the chain by server number, which rules out a deadlock with other chains. It then repeats a request that waits for a second. The
-//! chunk's id is its place in the queues, so the writer keeps its grant.
+//! chunk's id is its place in the queues, so the writer keeps its grant, unless it can get one with more replicas.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,6 +29,8 @@ use crate::servers::Lane;
 const ACKS: usize = 256;
 /// How long one request waits in the queues. Each answer shows that the chain is alive.
 const QUEUE_TIME: Duration = Duration::from_secs(1);
+/// A waiting chunk that lacks a replica asks for a longer chain after this time, and again whenever its wait has doubled.
+const LONGER_CHAIN_AFTER: Duration = Duration::from_secs(1);
 /// How often a waiting chunk checks whether the client needs its memory.
 const MEMORY_CHECK: Duration = Duration::from_millis(250);
 
@@ -43,6 +45,8 @@ pub(super) struct Admission<'a> {
     kept: Option<ChunkGrant>,
     /// When the masters placed the current grant.
     pub(super) granted_at: Instant,
+    /// The age of the current grant at which to ask for a longer chain.
+    ask_again_after: Duration,
     /// The value of [`Chain::queue_time`] for the current grant.
     pub(super) queue_time: Duration,
 }
@@ -55,6 +59,7 @@ impl<'a> Admission<'a> {
             place: None,
             kept: None,
             granted_at: Instant::now(),
+            ask_again_after: LONGER_CHAIN_AFTER,
             queue_time: Duration::ZERO,
         }
     }
@@ -67,12 +72,31 @@ impl<'a> Admission<'a> {
                 .await
                 .ok();
         }
-        if let Some(grant) = self.kept.take() {
-            return Ok(grant);
-        }
-        let grant = upload.grant().await?;
+        let grant = match self.kept.take() {
+            Some(kept) => match Box::pin(self.exchange_for_longer(&kept)).await {
+                Some(longer) => longer,
+                None => return Ok(kept),
+            },
+            None => upload.grant().await?,
+        };
+        self.ask_again_after = LONGER_CHAIN_AFTER;
         (self.granted_at, self.queue_time) = (*upload.granted_at.lock(), Duration::ZERO);
         Ok(grant)
+    }
+
+    /// Abandons `kept` if the masters now grant a chunk with more replicas, and returns that one. Otherwise a chunkserver that was
+    /// away for a moment would cost every chunk in the queue a replica.
+    async fn exchange_for_longer(&mut self, kept: &ChunkGrant) -> Option<ChunkGrant> {
+        let (upload, age) = (self.upload, self.granted_at.elapsed());
+        if kept.replicas.len() >= usize::from(upload.replicas) || age < self.ask_again_after {
+            return None;
+        }
+        self.ask_again_after = 2 * age;
+        upload.abandon_ready().await;
+        let new = upload.grant().await.ok()?;
+        let is_longer = new.replicas.len() > kept.replicas.len();
+        upload.abandon(if is_longer { kept.chunk } else { new.chunk }).await;
+        is_longer.then_some(new)
     }
 
     /// Sends one request to open the stream. `is_short` says that the chunk is expected to have only one packet.

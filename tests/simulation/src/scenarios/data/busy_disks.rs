@@ -30,6 +30,13 @@ fn slow_down(dir: &Path, millis: u64) {
 
 /// Uploads a new file, and asserts that it has all replicas from the start.
 async fn upload(client: &Client, length: usize) -> File {
+    let (file, is_degraded) = upload_any_replicas(client, length).await;
+    assert!(!is_degraded, "{} has lost a replica", file.path);
+    file
+}
+
+/// Uploads a new file, and also returns whether it lacks a replica.
+async fn upload_any_replicas(client: &Client, length: usize) -> (File, bool) {
     let (path, bytes) = (
         workload::path(&format!("/{}", fastrand::u64(..))),
         content::random(length),
@@ -38,23 +45,26 @@ async fn upload(client: &Client, length: usize) -> File {
     let mut writer = client.create(&path, options).await.expect("the masters answer");
     writer.write(&bytes).await.expect("the writer waits for its turn");
     let entry = writer.finish().await.expect("the writer waits for its turn");
-    assert!(!entry.degraded, "{path} has lost a replica");
-    File { path, bytes }
+    (File { path, bytes }, entry.degraded)
 }
 
 /// Uploads small files until health names exactly the `expected` disks, which must happen within a minute.
 async fn write_until_named(expected: &[String]) {
+    write_files_until_named(4_000, expected).await;
+}
+
+async fn write_files_until_named(length: usize, expected: &[String]) {
     let began = Instant::now();
     while slow_disks().await != expected {
         assert!(began.elapsed() < MINUTE, "health does not name {expected:?}");
-        write_for(Duration::from_secs(2)).await;
+        write_for(length, Duration::from_secs(2)).await;
     }
 }
 
-async fn write_for(duration: Duration) {
+async fn write_for(length: usize, duration: Duration) {
     let (began, client) = (Instant::now(), connect(|_| ()).await);
     while began.elapsed() < duration {
-        upload(&client, 4_000).await;
+        upload(&client, length).await;
         sleep(Duration::from_millis(200)).await;
     }
 }
@@ -86,6 +96,24 @@ pub(super) async fn many_writers_queue_for_busy_disks() {
     assert!(began.elapsed() > 2 * wait, "the disks were not busy enough");
     assert!(slow_disks().await.is_empty(), "all disks are equally slow");
     assert_intact(&files[..6]).await;
+}
+
+pub(super) async fn queued_writers_use_a_server_that_has_returned() {
+    form_with_little_memory(&[]).await;
+    let servers = cluster::chunkservers();
+    begin_maintenance(&servers[..1]).await;
+    for server in &servers {
+        slow_down(&cluster::dir(*server), 1_000);
+    }
+    let clients = join_all((0..40).map(|_| connect(|_| ()))).await;
+    let uploads = join_all(clients.iter().map(|client| upload_any_replicas(client, MIB)));
+    let (files, ()) = tokio::join!(uploads, async {
+        sleep(Duration::from_millis(1_500)).await;
+        end_maintenance(&servers[..1]).await;
+    });
+    // Only the writers at the front of the queue have begun without the server.
+    let degraded = files.iter().filter(|(_, is_degraded)| *is_degraded).count();
+    assert!((1..20).contains(&degraded), "{degraded} of 40 files lack a replica");
 }
 
 pub(super) async fn idle_writers_make_room_for_those_that_queue() {
@@ -149,6 +177,7 @@ pub(super) async fn a_dying_disk_is_named_and_avoided_until_it_recovers() {
     for _ in 0..8 {
         assert!(!upload(&client, 200_000).await.holders().await.contains(&dying));
     }
+    assert_eq!(left_out_of_rebalancing().await, [dying.to_string()]);
     // Without a spare server, the disk still gets its replica.
     sleep(Duration::from_secs(6)).await;
     begin_maintenance(&[other]).await;
@@ -159,6 +188,27 @@ pub(super) async fn a_dying_disk_is_named_and_avoided_until_it_recovers() {
     sleep(2 * MINUTE).await;
     assert_eq!(slow_disks().await.len(), 1, "nothing has shown the recovery yet");
     write_until_named(&[]).await;
+    assert!(left_out_of_rebalancing().await.is_empty());
+}
+
+pub(super) async fn large_chunks_do_not_fill_the_ssd_beside_a_dying_hard_disk() {
+    let [server, ..] = form_from::<4>(
+        Shape {
+            disks: 2,
+            ssd_every: 2,
+            ..one_master()
+        },
+        &[],
+    )
+    .await;
+    let (hard_disk, client) = (&cluster::disks(server)[1], cluster::admin());
+    slow_down(hard_disk, 1_000);
+    write_files_until_named(200_000, &[format!("{server}:{}", hard_disk.display())]).await;
+    // The server learns the verdict, and then reports its space.
+    sleep(Duration::from_secs(8)).await;
+    for _ in 0..8 {
+        assert!(!upload(&client, 200_000).await.holders().await.contains(&server));
+    }
 }
 
 pub(super) async fn a_server_uses_its_dying_disk_only_for_the_last_replica() {

@@ -45,6 +45,8 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     an_empty_server_fills_up_despite_failovers_and_a_stop,
     replicas_move_between_disks_only_while_rebalancing_runs,
     many_writers_queue_for_busy_disks,
+    queued_writers_use_a_server_that_has_returned,
+    large_chunks_do_not_fill_the_ssd_beside_a_dying_hard_disk,
     idle_writers_make_room_for_those_that_queue,
     a_disk_with_a_long_queue_is_not_taken_for_a_hung_one,
     a_stream_leaves_a_disk_that_hangs,
