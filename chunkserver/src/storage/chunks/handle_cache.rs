@@ -55,11 +55,19 @@ impl HandleCache {
 
     /// Keeps `entry`, unless a chunk was forgotten since [`Self::forgotten`] returned `forgotten`: it may be this one, looked up
     /// before its replica was dropped or set aside.
-    pub(in crate::storage) fn keep(&self, chunk: ChunkId, entry: Entry, forgotten: u64) {
+    ///
+    /// Returns the entry to use. A stream's first requests open their chunk concurrently, but must share one read-ahead.
+    pub(in crate::storage) fn keep(&self, chunk: ChunkId, entry: Entry, forgotten: u64) -> Entry {
         let map = &mut *self.0.lock();
-        if map.forgotten == forgotten {
-            map.entries.put(chunk, entry);
+        if let Some(first) = map.entries.get(&chunk)
+            && first.found.record.replica == entry.found.record.replica
+        {
+            return first.clone();
         }
+        if map.forgotten == forgotten {
+            map.entries.put(chunk, entry.clone());
+        }
+        entry
     }
 
     /// Removes `chunk` from the cache, because its replica was dropped or set aside.

@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use super::data_dirs::chunk_path;
 use super::handle_cache::Entry;
 use super::lookup::Found;
-use super::page_cache::{is_warm, load_in_order, load_into_page_cache};
+use super::page_cache::{cached, is_warm, load_in_order, load_into_page_cache};
 use crate::storage::error::{DiskError, is_lack};
 use crate::storage::scheduler::read_ahead::LONG_BYTES;
 use crate::storage::scheduler::{Slot, TURN_BYTES, Work};
@@ -41,6 +41,9 @@ const OVERTAKEN_BYTES_MAX: u64 = 4 << 20;
 /// How long a read waits for the earlier reads of its file, and then for the ranges that it has overtaken. Its own range may be in
 /// memory while the disk is slow or hangs.
 const TURN_WAIT_MAX: Duration = Duration::from_millis(50);
+/// A probe starts to load the pages that it misses. On a hard disk, it covers all of a read up to this length, because loading the
+/// rest separately would cost another rotation.
+const PROBED_WHOLE_BYTES_MAX: u64 = 128 << 10;
 
 impl Store {
     /// Returns when the range `wanted` of a chunk's file is in the page cache.
@@ -58,7 +61,12 @@ impl Store {
         }
         let mut is_cached = false;
         let probe = || {
-            is_cached = is_ready(entry, file, wanted.start, wanted.end);
+            let (disk, bytes) = (&entry.found.disk, wanted.end - wanted.start);
+            is_cached = if disk.scheduler.is_hard_disk() && bytes <= PROBED_WHOLE_BYTES_MAX {
+                unless_stalled(entry, || cached(file, wanted.start, bytes as usize, &disk.pool)).is_some()
+            } else {
+                is_ready(entry, file, wanted.start, wanted.end)
+            };
             is_cached
         };
         let start = |window| self.start_window(chunk, &entry.found, file, window);
@@ -289,6 +297,17 @@ mod tests {
         assert!(tokio::time::timeout(Duration::from_secs(5), either).await.is_err());
         drop(other);
         tokio::join!(reading, writing).0.unwrap();
+    }
+
+    #[tokio::test]
+    async fn concurrent_first_reads_share_their_read_ahead() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(&[dir.path()]);
+        write(&store, new(1, 1), &packet(1, 2 * LONG_BYTES as usize)).await;
+        let hang = hang_reads(&store.disks()[0]).await;
+        let entry = || store.entry(chunk(1), ReplicaNumber(1));
+        let (first, second, ()) = tokio::join!(biased; entry(), entry(), async { drop(hang) });
+        assert!(Arc::ptr_eq(&first.unwrap().read_ahead, &second.unwrap().read_ahead));
     }
 
     #[test]

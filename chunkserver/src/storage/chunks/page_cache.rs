@@ -29,16 +29,15 @@ pub(in crate::storage) fn request_pages(file: &File, range: Range<u64>) {
 /// Works like [`load_into_page_cache`] for a file without the kernel's read-ahead.
 ///
 /// A drive serves the nearest request first, so it may work through a long queue backwards and lose a rotation each time. The first
-/// packet is therefore read alone, and then two are in flight.
+/// request therefore goes alone, and is too short to be split. It positions the head, and then two packets are in flight.
 pub(super) fn load_in_order(file: &File, nowhere: &File, from: u64, to: u64) -> Result<(), (u64, std::io::Error)> {
     let packet = |start: u64| start..to.min(start + PACKET_BYTES as u64);
-    for current in (from..to).step_by(PACKET_BYTES).map(packet) {
-        if current.start <= packet(from).end {
-            request_pages(file, current.clone());
-        }
-        if current.start > from {
-            request_pages(file, packet(current.end));
-        }
+    let rest = to.min(from + ADVICE_BYTES);
+    request_pages(file, from..rest);
+    load_into_page_cache(file, nowhere, from, rest)?;
+    request_pages(file, packet(rest));
+    for current in (rest..to).step_by(PACKET_BYTES).map(packet) {
+        request_pages(file, packet(current.end));
         load_into_page_cache(file, nowhere, current.start, current.end)?;
     }
     Ok(())

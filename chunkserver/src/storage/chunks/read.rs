@@ -183,8 +183,7 @@ impl Store {
             streamed_to: Arc::default(),
             read_ahead: Arc::default(),
         };
-        self.0.warm.keep(chunk, entry.clone(), forgotten);
-        Ok(entry)
+        Ok(self.0.warm.keep(chunk, entry, forgotten))
     }
 
     /// Returns a `range` of a small chunk. If it is not cached, the whole chunk is read, which saves the next reads a seek.
