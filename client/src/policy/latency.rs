@@ -6,6 +6,8 @@ use std::time::Duration;
 pub(crate) const HEDGE_DELAY_MIN: Duration = Duration::from_millis(200);
 /// Longest hedge delay: people notice a second.
 pub(crate) const HEDGE_DELAY_MAX: Duration = Duration::from_millis(700);
+/// The longest hedge delay for bulk reads. A hard disk gives about 30 streams a turn in this time.
+const BULK_HEDGE_DELAY_MAX: Duration = Duration::from_secs(2);
 const SAMPLES: usize = 64;
 /// The 95th percentile is computed again after this many answers: readers ask for it more often than that, and it
 /// changes slowly.
@@ -53,6 +55,14 @@ impl Latency {
         self.p95()
             .map_or(HEDGE_DELAY_MAX, |p95| (p95 * 3).clamp(HEDGE_DELAY_MIN, HEDGE_DELAY_MAX))
     }
+}
+
+/// Returns the hedge delay of a bulk read from a chunkserver with the latency `p95`.
+///
+/// Most such reads find their data in memory, but some wait while a hard disk serves its other streams. Asking another replica then
+/// makes two busy disks read the same data.
+pub(crate) fn bulk_hedge_delay(p95: Option<Duration>) -> Duration {
+    (p95.unwrap_or_default() * 3).clamp(HEDGE_DELAY_MAX, BULK_HEDGE_DELAY_MAX)
 }
 
 #[cfg(test)]

@@ -30,6 +30,7 @@ use crate::Error;
 use crate::config::DEFAULT_STALL_TIMEOUT;
 use crate::error::{unexpected_from_chunkserver, unexpected_from_master};
 use crate::policy::chain::ProbeResult;
+use crate::policy::latency::bulk_hedge_delay;
 use crate::policy::replicas::{Candidate, order};
 use crate::policy::troubles::Trouble;
 use crate::random;
@@ -308,7 +309,14 @@ impl<'a> Fetch<'a> {
                 .await
                 .is_ok();
             let is_stalled = servers.bytes_received(server) < before + FLOWING_BYTES;
-            if is_slow || is_stalled || servers.has_served_since(server, asked + interval) {
+            if is_slow {
+                return;
+            }
+            if is_stalled || servers.has_served_since(server, asked + interval) {
+                if is_bulk(&blocks_of(&self.piece)) {
+                    let (_, latency) = servers.record(server);
+                    tokio::time::sleep_until((asked + bulk_hedge_delay(latency)).into()).await;
+                }
                 return;
             }
             inner.test_speed_if_late(&holders, asked.elapsed());

@@ -10,6 +10,7 @@ use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _, SeekFrom};
 use super::fakes::{CHUNK, Cluster, Mood};
 use super::waiting::{SHORT_WAIT, cancel_when, unless_hung, until};
 use super::writes::content;
+use crate::policy::latency::{HEDGE_DELAY_MAX, HEDGE_DELAY_MIN};
 use crate::{Client, CreateOptions, DownloadOptions, Error};
 
 fn path() -> FsPath {
@@ -261,6 +262,22 @@ async fn a_slow_copy_is_hedged() {
         1,
         "its first answer was used"
     );
+}
+
+#[gabion_simulated_kernel::test]
+async fn only_bulk_reads_wait_for_a_turn_of_the_disk() {
+    for (length, delay) in [(4096, HEDGE_DELAY_MIN), (1 << 20, HEDGE_DELAY_MAX)] {
+        let (cluster, client, _) = stored(length).await;
+        let file = client.open(&path()).await.unwrap();
+        let read = || file.read_at(0, length as u64);
+        for _ in 0..16 {
+            read().await.unwrap();
+        }
+        hold_reads(&cluster, true);
+        let began = Instant::now();
+        cancel_when(read(), "another server has the read", || read_from(&cluster).len() > 1).await;
+        assert!((delay..delay * 3 / 2).contains(&began.elapsed()), "{length} bytes");
+    }
 }
 
 #[gabion_simulated_kernel::test]
