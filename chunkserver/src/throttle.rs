@@ -27,8 +27,6 @@ use crate::storage::TURN_BYTES;
 const PIECE_BYTES: usize = 128 << 10;
 /// Longest pause: at least 4 MiB a second move, which is enough for all replicas that a master has a server create at a time.
 const REST_MAX: Duration = Duration::from_millis(30);
-/// The longest pause on a hard disk. It is a little shorter than a turn, so that repair keeps a third of the disk's rate.
-const HARD_DISK_REST_MAX: Duration = Duration::from_millis(45);
 /// The pause after a piece of encoding. Each piece also makes other servers read several times as much.
 const ENCODING_REST: Duration = Duration::from_millis(120);
 
@@ -44,14 +42,14 @@ pub(crate) enum Priority {
 }
 
 impl Priority {
-    /// Returns the pause after a piece that took `took`, between `least` and `most`.
-    fn rest(self, took: Duration, least: Duration, most: Duration) -> Duration {
+    /// Returns the pause after a piece that took `took`, which is at least `least`.
+    fn rest(self, took: Duration, least: Duration) -> Duration {
         let times = match self {
             Self::Normal => 7,
             Self::LastReplica => 1,
             Self::Encoding => return ENCODING_REST,
         };
-        (took * times).max(least).min(most)
+        (took * times).max(least).min(REST_MAX)
     }
 }
 
@@ -99,13 +97,12 @@ pub(crate) struct ThrottlePermit {
     began: Instant,
     share: Priority,
     least: Duration,
-    most: Duration,
 }
 
 impl Drop for ThrottlePermit {
     fn drop(&mut self) {
         let now = Instant::now();
-        *self.next = now + self.share.rest(now - self.began, self.least, self.most);
+        *self.next = now + self.share.rest(now - self.began, self.least);
     }
 }
 
@@ -184,7 +181,6 @@ impl Throttle {
                 began: Instant::now(),
                 share,
                 least: self.least,
-                most: if self.is_hard_disk() { HARD_DISK_REST_MAX } else { REST_MAX },
             }),
         }
     }
@@ -203,16 +199,16 @@ mod tests {
 
     #[test]
     fn rests_grow_with_what_a_piece_took_and_have_an_end() {
-        assert_eq!(Priority::Normal.rest(ms(1), NONE, REST_MAX), ms(7));
+        assert_eq!(Priority::Normal.rest(ms(1), NONE), ms(7));
         assert_eq!(
-            Priority::Normal.rest(ms(2), NONE, REST_MAX),
+            Priority::Normal.rest(ms(2), NONE),
             ms(14),
             "slower clients, slower replicas"
         );
-        assert_eq!(Priority::LastReplica.rest(ms(2), NONE, REST_MAX), ms(2));
-        assert_eq!(Priority::Normal.rest(ms(500), NONE, REST_MAX), REST_MAX);
-        assert_eq!(Priority::Normal.rest(NONE, ms(2), REST_MAX), ms(2));
-        assert_eq!(Priority::Encoding.rest(NONE, NONE, REST_MAX), ENCODING_REST);
+        assert_eq!(Priority::LastReplica.rest(ms(2), NONE), ms(2));
+        assert_eq!(Priority::Normal.rest(ms(500), NONE), REST_MAX);
+        assert_eq!(Priority::Normal.rest(NONE, ms(2)), ms(2));
+        assert_eq!(Priority::Encoding.rest(NONE, NONE), ENCODING_REST);
     }
 
     /// Moves `count` pieces of some milliseconds in each of four replicas at once; when each began and ended.
