@@ -23,6 +23,7 @@ use crate::storage::error::DiskError;
 use crate::storage::index::Index;
 use crate::storage::index::change::{Change, put};
 use crate::storage::index::record::{Place, Record, State};
+use crate::storage::scheduler::Stream;
 use crate::storage::start::recover::file_damage;
 use crate::storage::store::Store;
 use crate::throttle::{Priority, Throttle};
@@ -232,6 +233,7 @@ async fn copy(leaving: &Leaving, to: &Arc<Disk>, throttle: &Throttle) -> Result<
         to.write_data(&leaving.claim, Arc::clone(&file), offset, parts).await?;
         offset = end;
     }
+    let _turn = to.scheduler.turn(Stream::Seals, 0).await?;
     to.finish_file(&leaving.claim, file, length).await?;
     Ok(Some(put(chunk, record)))
 }

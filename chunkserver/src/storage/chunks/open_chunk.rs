@@ -24,6 +24,7 @@ use crate::storage::disks::speed::DiskObserver;
 use crate::storage::error::DiskError;
 use crate::storage::index::change::put;
 use crate::storage::index::record::{Place, State};
+use crate::storage::scheduler::Stream;
 use crate::storage::store::Store;
 
 /// The length from which a chunk gets a file. The first full packet decides that, so long chunks are never held in memory.
@@ -228,6 +229,7 @@ impl OpenChunk {
             disk, file, claim, new, ..
         } = self;
         let file = file.await?;
+        let _turn = disk.scheduler.turn(Stream::Seals, 0).await?;
         if let Err(error) = disk.finish_file(&claim, file, length).await {
             poison(&disk, &new, "sync").await;
             return Err(error);

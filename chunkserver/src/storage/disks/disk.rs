@@ -536,7 +536,7 @@ impl Disk {
         self.write(Some(claim), job).await
     }
 
-    /// Cuts the `file` of the chunk of `claim` to `length` bytes, and makes it durable.
+    /// Cuts the `file` of the chunk of `claim` to `length` bytes, and makes it durable. The caller holds a turn for seals.
     pub(in crate::storage) async fn finish_file(
         self: &Arc<Self>,
         claim: &Arc<ChunkLock>,
@@ -544,7 +544,7 @@ impl Disk {
         length: u64,
     ) -> Result<(), DiskError> {
         let job = move |disk: &Self| {
-            let _working = (disk.scheduler.small(), disk.scheduler.measure(Work::FileSync));
+            let _measured = disk.scheduler.measure(Work::FileSync);
             let finished = file.finish(length);
             drop(file);
             disk.open_files.close_unused();

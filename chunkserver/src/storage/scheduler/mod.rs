@@ -20,13 +20,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gabion_protocol::ChunkId;
 use gabion_protocol::process::monotonic;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::error::DiskError;
+pub(super) use turns::Stream;
 pub(crate) use turns::TURN_BYTES;
 use turns::{Ticket, Turns};
 use usage::Meter;
@@ -125,12 +125,12 @@ impl Scheduler {
         Slot(self.queue.as_ref().map(add))
     }
 
-    /// Waits until the next `bytes` of the chunk `stream` may be read or written. Keep polling the future or drop it, because later
+    /// Waits until the next `bytes` of `stream` may be read or written. Keep polling the future or drop it, because later
     /// requests wait behind it.
     ///
     /// # Errors
     /// [`DiskError::Timeout`] if the turn does not come, as when the disk hangs.
-    pub(super) async fn turn(&self, stream: ChunkId, bytes: u64) -> Result<Slot, DiskError> {
+    pub(super) async fn turn(&self, stream: impl Into<Stream>, bytes: u64) -> Result<Slot, DiskError> {
         let Some(queue) = &self.queue else {
             return Ok(Slot(None));
         };

@@ -27,10 +27,25 @@ const HOLD_MAX: Duration = Duration::from_millis(500);
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ticket(u64);
 
+/// The requests that can share a turn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::storage) enum Stream {
+    /// The writes or the sequential reads of one chunk.
+    Chunk(ChunkId),
+    /// The seals of all chunks that have a file. They share their flushes, and no bulk data pulls the head away between those.
+    Seals,
+}
+
+impl From<ChunkId> for Stream {
+    fn from(chunk: ChunkId) -> Self {
+        Self::Chunk(chunk)
+    }
+}
+
 #[derive(Debug)]
 struct Bulk {
     ticket: Ticket,
-    stream: ChunkId,
+    stream: Stream,
     bytes: u64,
     arrived: Duration,
 }
@@ -44,7 +59,7 @@ struct Small {
 
 #[derive(Debug)]
 struct Turn {
-    stream: ChunkId,
+    stream: Stream,
     bytes_left: u64,
     deadline: Duration,
     /// The disk waits for the stream's next request until this time.
@@ -83,12 +98,12 @@ impl Turns {
         ticket
     }
 
-    /// Queues a bulk request for `bytes` of the chunk `stream`.
-    pub(super) fn add_bulk(&mut self, stream: ChunkId, bytes: u64, arrived: Duration) -> Ticket {
+    /// Queues a bulk request for `bytes` of `stream`.
+    pub(super) fn add_bulk(&mut self, stream: impl Into<Stream>, bytes: u64, arrived: Duration) -> Ticket {
         let ticket = self.new_ticket();
         self.waiting.push_back(Bulk {
             ticket,
-            stream,
+            stream: stream.into(),
             bytes,
             arrived,
         });

@@ -55,6 +55,23 @@ fn a_turn_ends_on_time() {
 }
 
 #[test]
+fn waiting_seals_share_a_turn_without_bulk_data() {
+    let mut turns = Turns::default();
+    let first = turns.add_bulk(Stream::Seals, 0, START);
+    let write = turns.add_bulk(chunk(1), MIB, START);
+    let seals = [first, turns.add_bulk(Stream::Seals, 0, START)];
+    for seal in seals {
+        assert_eq!(turns.next(), Some((seal, START)));
+        turns.start(seal, START);
+    }
+    for seal in seals {
+        assert_eq!(turns.next(), None);
+        turns.remove(seal, ms(40));
+    }
+    assert_eq!(turns.next(), Some((write, ms(40))));
+}
+
+#[test]
 fn newer_small_requests_do_not_extend_a_hold() {
     let mut turns = Turns::default();
     let [first, second] = [(); 2].map(|()| turns.add_bulk(chunk(1), OVERTAKING_BYTES, START));
