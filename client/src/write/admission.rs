@@ -65,12 +65,14 @@ impl<'a> Admission<'a> {
     }
 
     /// Returns the grant for the next request.
-    pub(super) async fn grant(&mut self, feed: &mut Feed) -> Result<ChunkGrant, Error> {
+    pub(super) async fn grant(&mut self, feed: &mut Feed, attempts: &mut Attempts) -> Result<ChunkGrant, Error> {
         let upload = self.upload;
         if self.place.is_none() {
+            let began = Instant::now();
             self.place = sparing_memory(&upload.inner, feed, upload.inner.queue_places.acquire())
                 .await
                 .ok();
+            attempts.queued_for(began.elapsed());
         }
         let grant = match self.kept.take() {
             Some(kept) => match Box::pin(self.exchange_for_longer(&kept)).await {

@@ -55,8 +55,13 @@ impl Attempts {
         if chain.queue_time.is_zero() || chain.began.elapsed() < chain.queue_time / 2 {
             back_off(self.deferrals).await;
         }
+        self.queued_for(chain.began.elapsed());
+    }
+
+    /// Records that the chunk has spent `time` in a queue, which counts neither as trouble nor as a delay.
+    pub(super) fn queued_for(&mut self, time: Duration) {
         for began in self.trouble.began.iter_mut().chain(&mut self.delays.began) {
-            *began += chain.began.elapsed();
+            *began += time;
         }
     }
 

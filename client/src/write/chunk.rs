@@ -60,7 +60,7 @@ pub(super) async fn put_large(
     let mut admission = Admission::new(&upload);
     let mut is_first_chain = true;
     loop {
-        let grant = admission.grant(&mut feed).await?;
+        let grant = admission.grant(&mut feed, &mut attempts).await?;
         let mut chain = upload.chain(&grant, &origin);
         chain.queue_time = admission.queue_time;
         if servers.slow_among(&chain.servers).is_some() {
