@@ -34,6 +34,8 @@ pub(crate) struct Case {
     pub(crate) seed: u64,
     /// Without a scenario, the seed also chooses the cluster, the operations and the faults.
     pub(crate) scenario: Option<String>,
+    /// Whether the cluster begins at the previous feature level.
+    pub(crate) upgrades: bool,
 }
 
 /// What a seed runs if it has no scenario.
@@ -60,6 +62,9 @@ impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(scenario) = &self.scenario {
             write!(f, "--scenario {scenario} ")?;
+        }
+        if self.upgrades {
+            f.write_str("--upgrade ")?;
         }
         write!(f, "--seed {}", self.seed)
     }
@@ -96,8 +101,8 @@ impl Order {
                 .expect("the scenario exists")
                 .run)(),
             None => match Kind::of(self.case.seed) {
-                Kind::Tree => Box::pin(explore_tree()) as run::Check,
-                Kind::Parts => Box::pin(explore_parts()),
+                Kind::Tree => Box::pin(explore_tree(self.case.upgrades)) as run::Check,
+                Kind::Parts => Box::pin(explore_parts(self.case.upgrades)),
             },
         };
         let result = runtime.block_on(async { timeout(LIMIT, main).await });
@@ -117,6 +122,14 @@ impl Order {
     }
 }
 
+fn choose_shape(upgrades: bool) -> Shape {
+    let mut shape = Shape::random();
+    if upgrades {
+        operators::upgrade::prepare(&mut shape);
+    }
+    shape
+}
+
 async fn inject_faults() {
     run::enter(Phase::Faults);
     faults::run(Duration::from_secs(faults::choose(&FAULT_SECONDS))).await;
@@ -126,12 +139,12 @@ async fn inject_faults() {
 }
 
 /// Runs a random set of features on the shared tree, first under random faults and then on the recovered cluster.
-async fn explore_tree() {
+async fn explore_tree(upgrades: bool) {
     faults::disks::choose_sync_time();
     // Write-back, compaction and erasure coding do not work on small disks.
     cluster::form(Shape {
         disk_mib: Shape::default().disk_mib,
-        ..Shape::random()
+        ..choose_shape(upgrades)
     })
     .await;
     let audit = data::replicas::audit();
@@ -147,9 +160,9 @@ async fn explore_tree() {
 }
 
 /// Runs the workloads for data and metadata on a random cluster under random faults.
-async fn explore_parts() {
+async fn explore_parts(upgrades: bool) {
     faults::disks::choose_sync_time();
-    cluster::form(Shape::random()).await;
+    cluster::form(choose_shape(upgrades)).await;
     // The checks run in this order, and each expects that the earlier workloads have ended.
     let checks = [
         operators::start().await,

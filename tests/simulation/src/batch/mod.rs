@@ -45,6 +45,9 @@ pub(crate) struct Options {
     /// Skip the seeds of the other kind
     #[arg(long, value_name = "KIND", conflicts_with_all = ["seed", "scenarios", "scenario"])]
     only: Option<Kind>,
+    /// Begin at the previous feature level, and raise it during the faults
+    #[arg(long, conflicts_with_all = ["scenarios", "scenario"])]
+    upgrade: bool,
     /// Run each seed twice, and fail if the traces differ
     #[arg(long)]
     twice: bool,
@@ -92,6 +95,7 @@ impl Options {
             chosen.clone().into_iter().map(move |name| Case {
                 seed,
                 scenario: name.map(str::to_owned),
+                upgrades: self.upgrade,
             })
         }))
     }

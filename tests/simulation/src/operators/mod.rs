@@ -2,6 +2,7 @@
 
 mod members;
 mod servers;
+pub(crate) mod upgrade;
 
 use futures_util::future::lazy;
 
@@ -9,11 +10,18 @@ use crate::run::Check;
 use crate::workload::start_some;
 
 pub(crate) async fn start() -> Check {
-    start_some(vec![
+    let changes = start_some(vec![
         Box::pin(lazy(|_| in_background(members::change()))),
         Box::pin(lazy(|_| in_background(servers::replace()))),
     ])
-    .await
+    .await;
+    let upgrade = upgrade::is_pending().then(|| in_background(upgrade::finish()));
+    Box::pin(async move {
+        changes.await;
+        if let Some(upgrade) = upgrade {
+            upgrade.await;
+        }
+    })
 }
 
 /// Starts a procedure that must finish once the faults have ended.

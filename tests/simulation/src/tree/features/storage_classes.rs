@@ -4,6 +4,7 @@ use gabion_protocol::StorageClass::{Hdd, Ssd};
 use gabion_protocol::StoragePolicy::{self, Age, Keep};
 
 use super::large_files::large_file;
+use crate::operators::upgrade;
 use crate::tree::feature::Feature;
 use crate::tree::model::call::Action;
 use crate::tree::site::{at, must, top};
@@ -19,6 +20,9 @@ impl Feature for StorageClasses {
     const NAME: &'static str = "storage classes";
 
     async fn step(&mut self, tree: &mut Tree) {
+        if upgrade::is_pending() {
+            return;
+        }
         let operator = tree.site.admin.operator();
         let Some(file) = large_file(tree).await else { return };
         // After the faults, the cluster's writes are compared with those of programs. That finds moves that never end.
