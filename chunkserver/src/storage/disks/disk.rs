@@ -113,7 +113,9 @@ impl Claimed {
             make_data_dirs(&dir)?;
         }
         pulse.tick();
-        let index = Index::open(&dir, !identity.indexed, &kept, pulse)?;
+        let device = Device::probe(&dir, options.classes.get(&dir).copied());
+        let scheduler = Arc::new(Scheduler::new(device.is_hard_disk, options.patience));
+        let index = Index::open(&dir, !identity.indexed, &kept, &scheduler, pulse)?;
         pulse.tick();
         if !identity.indexed {
             sync_dir(&dir)?;
@@ -128,14 +130,13 @@ impl Claimed {
             started.map_err(|e| DiskError::io("start threads for", &dir, e))
         };
         let foreground = Arc::new(Foreground::default());
-        let device = Device::probe(&dir, options.classes.get(&dir).copied());
         let known_class = options.classes.get(&dir).copied().or_else(|| class::detect(&dir));
         let class = known_class.map_or_else(|| "unknown".to_owned(), |class| class.to_string());
         tracing::info!(dir = %dir.display(), class, scheduled = device.is_hard_disk, "determined the storage class of a disk");
         let disk = Disk {
             known_class,
             promises: Promises::default(),
-            scheduler: Scheduler::new(device.is_hard_disk, options.patience),
+            scheduler,
             writes: threads("disk-write", WRITE_THREADS)?.before_background(&foreground),
             reads: threads("disk-read", READ_THREADS)?.before_background(&foreground),
             scrubs: threads("disk-scrub", 1)?,
@@ -183,7 +184,7 @@ fn is_mount_point(dir: &Path) -> Result<bool, DiskError> {
 #[derive(Debug)]
 pub(crate) struct Disk {
     pub(crate) dir: PathBuf,
-    pub(crate) scheduler: Scheduler,
+    pub(crate) scheduler: Arc<Scheduler>,
     pub(crate) writes: ThreadPool,
     pub(crate) reads: ThreadPool,
     /// Threads of their own for the scrub, so that foreground jobs never queue behind its reads.
@@ -377,12 +378,10 @@ impl Disk {
 
     /// Applies `changes` to the index and returns when they are durable.
     pub(crate) async fn commit(&self, changes: Vec<Change>) -> Result<(), DiskError> {
-        let bytes = changes.iter().map(|change| change.blob_len() as u64).sum();
-        if bytes > 0 {
+        if changes.iter().any(|change| change.blob_len() > 0) {
             self.scheduler.add_small_write();
         }
         let _working = (self.foreground.begin(), self.scheduler.small());
-        let _measured = self.scheduler.measure(Work::Commit(bytes));
         let began = Instant::now();
         let result = self.index()?.commit(changes).await;
         self.counters.commits.record(began.elapsed());

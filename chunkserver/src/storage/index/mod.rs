@@ -40,6 +40,7 @@ use super::chunks::page_cache::drop_cache;
 use super::disks::reserve_file::ReserveFile;
 use super::error::{DiskError, index_error};
 use super::log::{BlobLocation, Log, Tail};
+use super::scheduler::Scheduler;
 use super::start::parallel::ProgressCounter;
 use change::{Change, CommitRequest};
 use database::DIR_NAME;
@@ -76,6 +77,7 @@ impl Index {
         disk_dir: &Path,
         make: bool,
         kept: &Arc<ReserveFile>,
+        scheduler: &Arc<Scheduler>,
         pulse: &ProgressCounter,
     ) -> Result<Self, DiskError> {
         let is_full = |opened: &Result<Opened, DiskError>| opened.as_ref().is_err_and(DiskError::is_full);
@@ -114,7 +116,7 @@ impl Index {
             None => Some(Tail::new(Arc::clone(&shared.log), end)?),
             Some(_) => None,
         };
-        let mut writer = Writer::new(shared, tail, Arc::clone(kept), waker);
+        let mut writer = Writer::new(shared, tail, Arc::clone(kept), Arc::clone(scheduler), waker);
         if let Some(error) = full {
             writer.fail(error.to_string());
         }

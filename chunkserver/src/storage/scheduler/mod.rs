@@ -96,12 +96,11 @@ impl Drop for Slot {
 pub(super) struct Measurement<'a> {
     meter: &'a Mutex<Meter>,
     work: Work,
-    began: Duration,
 }
 
 impl Drop for Measurement<'_> {
     fn drop(&mut self) {
-        self.meter.lock().end(self.work, self.began, monotonic());
+        self.meter.lock().end(self.work, monotonic());
     }
 }
 
@@ -168,9 +167,9 @@ impl Scheduler {
 
     /// Begins to measure `work`.
     pub(super) fn measure(&self, work: Work) -> Measurement<'_> {
-        let (meter, began) = (&self.meter, monotonic());
-        meter.lock().begin(began);
-        Measurement { meter, work, began }
+        let meter = &self.meter;
+        meter.lock().begin(monotonic());
+        Measurement { meter, work }
     }
 
     /// Returns the disk's work so far.
@@ -186,7 +185,7 @@ mod tests {
 
     use super::*;
     use crate::storage::DISK_TIMEOUT;
-    use crate::storage::testing::chunk;
+    use crate::storage::testing::{chunk, new, open, packet};
 
     #[gabion_simulated_kernel::test]
     async fn only_the_streams_of_a_hard_disk_wait_for_each_other() {
@@ -208,5 +207,20 @@ mod tests {
         drop((first, second));
         assert!(third.await.is_ok());
         assert!((usage::SEEK..2 * usage::SEEK).contains(&began.elapsed()));
+    }
+
+    /// Under a steady flow of small chunks, the disk is mostly idle while each commit waits for more of them.
+    #[gabion_simulated_kernel::test]
+    async fn waiting_for_more_writers_does_not_make_a_disk_look_slow() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = &open(&[dir.path()]);
+        gabion_simulated_kernel::disk::set_sync_time(usage::SEEK);
+        let write = |counter: u64| async move {
+            tokio::time::sleep(Duration::from_millis(5 * counter)).await;
+            store.put_small(new(counter, 1), packet(counter, 4096)).await.unwrap();
+        };
+        futures_util::future::join_all((1..=400).map(write)).await;
+        let Usage { busy, expected } = store.disks()[0].scheduler.usage();
+        assert!(busy < 2 * expected, "busy for {busy:?} with work for {expected:?}");
     }
 }

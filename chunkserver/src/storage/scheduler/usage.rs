@@ -9,8 +9,6 @@ pub(super) const SEEK: Duration = Duration::from_millis(8);
 const BYTES_PER_SECOND: f64 = (150 << 20) as f64;
 /// The cost of syncing a new file, which commits the file system's journal.
 const FILE_SYNC_SEEKS: u32 = 4;
-/// Overlapping commits that end within this time have shared one flush.
-const SAME_FLUSH: Duration = Duration::from_millis(2);
 
 /// Returns the time in which a typical hard disk transfers `bytes`.
 pub(super) fn transfer_time(bytes: u64) -> Duration {
@@ -22,7 +20,7 @@ pub(super) fn transfer_time(bytes: u64) -> Duration {
 pub(in crate::storage) enum Work {
     /// Reads or writes this many consecutive bytes.
     Transfer(u64),
-    /// Commits changes with this many bytes of chunk data to the log.
+    /// Writes and syncs one entry of the log, with this many bytes of chunk data.
     Commit(u64),
     /// Makes a new file durable.
     FileSync,
@@ -43,7 +41,6 @@ pub(super) struct Meter {
     usage: Usage,
     updated: Duration,
     running: usize,
-    last_commit: Duration,
 }
 
 impl Meter {
@@ -52,17 +49,12 @@ impl Meter {
         self.running += 1;
     }
 
-    pub(super) fn end(&mut self, work: Work, began: Duration, now: Duration) {
+    pub(super) fn end(&mut self, work: Work, now: Duration) {
         self.advance(now);
         self.running -= 1;
         self.usage.expected += match work {
-            Work::Transfer(bytes) => SEEK + transfer_time(bytes),
+            Work::Transfer(bytes) | Work::Commit(bytes) => SEEK + transfer_time(bytes),
             Work::FileSync => FILE_SYNC_SEEKS * SEEK,
-            Work::Commit(bytes) => {
-                let previous = std::mem::replace(&mut self.last_commit, now);
-                let has_own_flush = previous <= began || previous + SAME_FLUSH < now;
-                SEEK * u32::from(has_own_flush) + transfer_time(bytes)
-            }
         };
     }
 
@@ -84,11 +76,11 @@ mod tests {
     fn the_ratio_follows_the_speed_of_the_disk_and_not_its_load() {
         for (slowdown, queue) in [(1, 1), (1, 32), (10, 1), (10, 32)] {
             let (mut meter, access) = (Meter::default(), slowdown * SEEK);
-            let [reads, commits, end] = [10, 20, 30].map(Duration::from_secs);
+            let [reads, commit, end] = [10, 20, 30].map(Duration::from_secs);
             (0..queue).for_each(|_| meter.begin(reads));
-            (1..=queue).for_each(|position| meter.end(Work::Transfer(0), reads, reads + position * access));
-            (0..queue).for_each(|_| meter.begin(commits));
-            (0..queue).for_each(|_| meter.end(Work::Commit(0), commits, commits + access));
+            (1..=queue).for_each(|position| meter.end(Work::Transfer(0), reads + position * access));
+            meter.begin(commit);
+            meter.end(Work::Commit(0), commit + access);
             let Usage { busy, expected } = meter.advance(end);
             assert_eq!((busy, expected), (slowdown * expected, (queue + 1) * SEEK));
         }

@@ -28,6 +28,7 @@ use crate::storage::disks::reserve_file::ReserveFile;
 use crate::storage::disks::space::Space;
 use crate::storage::error::{DiskError, is_resource_error_text};
 use crate::storage::log::{BlobLocation, Entry, Position, Tail};
+use crate::storage::scheduler::{Scheduler, Work};
 use crate::storage::start::parallel::ProgressCounter;
 use batches::Batches;
 pub(super) use batches::QUEUE_MAX;
@@ -110,6 +111,7 @@ pub(in crate::storage) struct Writer {
     tail: Option<Tail>,
     /// The reserve file, used when the disk is full.
     kept: Arc<ReserveFile>,
+    scheduler: Arc<Scheduler>,
     failed: Option<DiskError>,
     /// Bytes of the log that become garbage once RocksDB has the rows that say so.
     pending_removals: Vec<BlobLocation>,
@@ -127,12 +129,14 @@ impl Writer {
         shared: Arc<Shared>,
         tail: Option<Tail>,
         kept: Arc<ReserveFile>,
+        scheduler: Arc<Scheduler>,
         waker: CleanerHandle,
     ) -> Self {
         Self {
             shared,
             tail,
             kept,
+            scheduler,
             failed: None,
             pending_removals: Vec::new(),
             reopened: None,
@@ -237,7 +241,13 @@ impl Writer {
         let shared = Arc::clone(&self.shared);
         // Before the write: if it fails and a start finds the bytes all the same, they are live.
         commit.wanted.iter().for_each(|spot| shared.log.add_live(*spot));
-        let appended = self.tail()?.append(&commit.entry, commit.batch.data());
+        let appended = {
+            // Only the writer can measure a commit. Its callers also wait for other writers, while the disk is idle.
+            let scheduler = Arc::clone(&self.scheduler);
+            let bytes = commit.wanted.iter().map(|spot| u64::from(spot.length)).sum();
+            let _measured = scheduler.measure(Work::Commit(bytes));
+            self.tail()?.append(&commit.entry, commit.batch.data())
+        };
         let after = appended.map_err(|error| {
             let error = self.classify_error(error);
             if self.failed.is_none() {

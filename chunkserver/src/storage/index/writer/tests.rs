@@ -2,9 +2,15 @@ use gabion_protocol::checksum::block_crcs;
 use gabion_protocol::{Generation, Ino, ReplicaNumber};
 
 use super::*;
+use crate::storage::DISK_TIMEOUT;
 use crate::storage::index::Index;
 use crate::storage::index::record::{Record, State};
 use crate::storage::testing::chunk;
+
+fn open(dir: &Path, make: bool) -> Index {
+    let (kept, scheduler) = (ReserveFile::new(dir, 0), Arc::new(Scheduler::new(false, DISK_TIMEOUT)));
+    Index::open(dir, make, &kept, &scheduler, &ProgressCounter::default()).unwrap()
+}
 
 fn bytes(counter: u64) -> Vec<u8> {
     vec![counter as u8; 30_000]
@@ -30,13 +36,7 @@ fn record(counter: u64) -> Record {
 #[tokio::test]
 async fn bytes_are_moved_only_from_where_they_are() {
     let dir = tempfile::tempdir().unwrap();
-    let index = Index::open(
-        dir.path(),
-        true,
-        &ReserveFile::new(dir.path(), 0),
-        &ProgressCounter::default(),
-    )
-    .unwrap();
+    let index = open(dir.path(), true);
     let (id, blob) = (chunk(1), Bytes::from(bytes(1)));
     let move_from = async |from: BlobLocation| {
         let (chunk, blob) = (id, blob.clone());
@@ -63,16 +63,7 @@ async fn bytes_are_moved_only_from_where_they_are() {
 #[tokio::test]
 async fn a_chunk_that_is_there_is_never_taken_for_a_new_one() {
     let dir = tempfile::tempdir().unwrap();
-    let open = |make| {
-        Index::open(
-            dir.path(),
-            make,
-            &ReserveFile::new(dir.path(), 0),
-            &ProgressCounter::default(),
-        )
-        .unwrap()
-    };
-    let (mut index, order) = (open(true), [6, 2, 9, 7]);
+    let (mut index, order) = (open(dir.path(), true), [6, 2, 9, 7]);
     let is_new = |index: &Index, n| matches!(index.record_in_memory(chunk(n)), Some(None));
     for (at, n) in order.into_iter().enumerate() {
         assert!(is_new(&index, n));
@@ -89,7 +80,7 @@ async fn a_chunk_that_is_there_is_never_taken_for_a_new_one() {
             index.close().unwrap();
         }
         drop(index);
-        index = open(false);
+        index = open(dir.path(), false);
         assert!(order.iter().all(|n| !is_new(&index, *n)));
         assert!(is_new(&index, 3) && is_new(&index, 10));
     }
