@@ -11,7 +11,7 @@ use gabion_protocol::config::Span;
 use gabion_protocol::limits::{CHUNK_BYTES_DEFAULT, DISKS_MAX};
 use gabion_protocol::messages::master::DiskSpeed;
 use gabion_protocol::process::monotonic;
-use gabion_protocol::{ChunkId, ReplicaNumber};
+use gabion_protocol::{ChunkId, ReplicaNumber, StorageClass};
 
 use super::disk::Disk;
 use crate::storage::store::Store;
@@ -54,7 +54,8 @@ impl Store {
             let (samples, sampled_at) = disk.speed.meter.lock().samples();
             DiskSpeed {
                 disk: disk.id().0,
-                is_hard_disk: disk.scheduler.is_hard_disk(),
+                // A hard disk behind a write cache is not scheduled, but it must not be compared with SSDs.
+                is_hard_disk: disk.known_class == Some(StorageClass::Hdd),
                 is_writable: disk.has_room(),
                 samples,
                 age_ms: Span(monotonic().saturating_sub(sampled_at)).millis(),
