@@ -132,7 +132,9 @@ impl SlowDisk {
     fn review(self, samples: &[u32], age: Duration, now: Duration) -> Option<Self> {
         let is_slow = |sample: &u32| *sample >= self.recovered_below;
         let pause = now.saturating_sub(self.since + age).clamp(PAUSE_MIN, PAUSE_MAX);
-        let is_avoided = samples.last().is_some_and(is_slow) && age < pause;
+        // Work that was placed before the verdict is still finishing, and the disk's cache can make it look fast.
+        let is_new = now < self.since + PAUSE_MIN;
+        let is_avoided = (is_new || samples.last().is_some_and(is_slow)) && age < pause;
         (samples.iter().any(is_slow) && age < EVIDENCE_LIFETIME).then_some(Self { is_avoided, ..self })
     }
 }

@@ -69,6 +69,7 @@ fn weak_evidence_causes_no_finding() {
 fn a_slow_disk_is_tried_again_and_stays_reported_until_it_has_recovered() {
     let mut speeds = one_slow_of_two();
     for (seconds, age, samples, is_avoided) in [
+        (5, 0, [1000, 1000, 1000, 100], Some(true)),
         (119, 119, [1000; 4], Some(true)),
         (120, 120, [1000; 4], Some(false)),
         (300, 0, [350; 4], Some(true)),
