@@ -25,7 +25,7 @@ pub(crate) const SECONDS: &str = "simulated seconds";
 /// For how long a seed may inject faults. Short seeds try more combinations, and long ones outlast more timeouts.
 const FAULT_SECONDS: [u64; 6] = [4, 4, 6, 8, 8, 20];
 const HEALED: Duration = Duration::from_secs(1);
-/// The virtual time after which a case fails for lack of progress.
+/// The virtual time after which a case fails for lack of progress. Faults of a chosen length add to it.
 const LIMIT: Duration = Duration::from_secs(600);
 
 /// All that determines a simulation.
@@ -36,6 +36,8 @@ pub(crate) struct Case {
     pub(crate) scenario: Option<String>,
     /// Whether the cluster begins at the previous feature level.
     pub(crate) upgrades: bool,
+    /// For how long faults are injected, unless the seed chooses that.
+    pub(crate) fault_seconds: Option<u64>,
 }
 
 /// What a seed runs if it has no scenario.
@@ -65,6 +67,9 @@ impl fmt::Display for Case {
         }
         if self.upgrades {
             f.write_str("--upgrade ")?;
+        }
+        if let Some(seconds) = self.fault_seconds {
+            write!(f, "--fault-seconds {seconds} ")?;
         }
         write!(f, "--seed {}", self.seed)
     }
@@ -101,14 +106,15 @@ impl Order {
                 .expect("the scenario exists")
                 .run)(),
             None => match Kind::of(self.case.seed) {
-                Kind::Tree => Box::pin(explore_tree(self.case.upgrades)) as run::Check,
-                Kind::Parts => Box::pin(explore_parts(self.case.upgrades)),
+                Kind::Tree => Box::pin(explore_tree(self.case.clone())) as run::Check,
+                Kind::Parts => Box::pin(explore_parts(self.case.clone())),
             },
         };
-        let result = runtime.block_on(async { timeout(LIMIT, main).await });
+        let limit = LIMIT + Duration::from_secs(self.case.fault_seconds.unwrap_or(0));
+        let result = runtime.block_on(async { timeout(limit, main).await });
         assert!(
             result.is_ok(),
-            "the run is still in the phase {:?} after {LIMIT:?}",
+            "the run is still in the phase {:?} after {limit:?}",
             run::phase()
         );
 
@@ -122,36 +128,37 @@ impl Order {
     }
 }
 
-fn choose_shape(upgrades: bool) -> Shape {
+fn choose_shape(case: &Case) -> Shape {
     let mut shape = Shape::random();
-    if upgrades {
+    if case.upgrades {
         operators::upgrade::prepare(&mut shape);
     }
     shape
 }
 
-async fn inject_faults() {
+async fn inject_faults(case: &Case) {
     run::enter(Phase::Faults);
-    faults::run(Duration::from_secs(faults::choose(&FAULT_SECONDS))).await;
+    let seconds = case.fault_seconds.unwrap_or_else(|| faults::choose(&FAULT_SECONDS));
+    faults::run(Duration::from_secs(seconds)).await;
     run::enter(Phase::Healed);
     sleep(HEALED).await;
     run::enter(Phase::Checks);
 }
 
 /// Runs a random set of features on the shared tree, first under random faults and then on the recovered cluster.
-async fn explore_tree(upgrades: bool) {
+async fn explore_tree(case: Case) {
     faults::disks::choose_sync_time();
     // Write-back, compaction and erasure coding do not work on small disks.
     cluster::form(Shape {
         disk_mib: Shape::default().disk_mib,
-        ..choose_shape(upgrades)
+        ..choose_shape(&case)
     })
     .await;
     let audit = data::replicas::audit();
     let percent = faults::choose(&[25, 40, 60]);
     let mut tree = tree::Workload::start(|_| fastrand::u8(..100) < percent).await;
     let (operators, masters) = (operators::start().await, masters::start().await);
-    tree.run_during(inject_faults()).await;
+    tree.run_during(inject_faults(&case)).await;
     operators.await;
     data::replicas::await_redundancy().await;
     masters.await;
@@ -160,9 +167,9 @@ async fn explore_tree(upgrades: bool) {
 }
 
 /// Runs the workloads for data and metadata on a random cluster under random faults.
-async fn explore_parts(upgrades: bool) {
+async fn explore_parts(case: Case) {
     faults::disks::choose_sync_time();
-    cluster::form(choose_shape(upgrades)).await;
+    cluster::form(choose_shape(&case)).await;
     // The checks run in this order, and each expects that the earlier workloads have ended.
     let checks = [
         operators::start().await,
@@ -170,7 +177,7 @@ async fn explore_parts(upgrades: bool) {
         data::start().await,
         masters::start().await,
     ];
-    inject_faults().await;
+    inject_faults(&case).await;
     for check in checks {
         check.await;
     }

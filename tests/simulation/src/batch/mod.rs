@@ -48,6 +48,10 @@ pub(crate) struct Options {
     /// Begin at the previous feature level, and raise it during the faults
     #[arg(long, conflicts_with_all = ["scenarios", "scenario"])]
     upgrade: bool,
+    /// Inject faults for this long, instead of the 4 to 20 seconds that a seed chooses
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(conflicts_with_all = ["scenarios", "scenario"])]
+    fault_seconds: Option<u64>,
     /// Run each seed twice, and fail if the traces differ
     #[arg(long)]
     twice: bool,
@@ -96,6 +100,7 @@ impl Options {
                 seed,
                 scenario: name.map(str::to_owned),
                 upgrades: self.upgrade,
+                fault_seconds: self.fault_seconds,
             })
         }))
     }

@@ -10,7 +10,8 @@ use tokio::process::Command;
 use crate::case::{COUNTS_FILE, Case, ORDER_VARIABLE, Order};
 use crate::trace::Counts;
 
-/// The real time after which a process is taken to spin, or to wait for something that is not simulated.
+/// The real time after which a process is taken to spin, or to wait for something that is not simulated. Faults of a chosen
+/// length add twice their time to it.
 const DEADLINE: Duration = Duration::from_secs(600);
 /// The other variables could change a run, because the servers read settings from them.
 const INHERITED: [&str; 4] = ["RUST_LOG", "RUST_BACKTRACE", "GABION_PLANTED", "LD_LIBRARY_PATH"];
@@ -56,7 +57,8 @@ pub(super) async fn run(case: &Case, slot: usize) -> anyhow::Result<Outcome> {
         .kill_on_drop(true)
         .spawn()
         .context("cannot start a simulation")?;
-    let result = match tokio::time::timeout(DEADLINE, child.wait_with_output())
+    let deadline = DEADLINE + Duration::from_secs(2 * case.fault_seconds.unwrap_or(0));
+    let result = match tokio::time::timeout(deadline, child.wait_with_output())
         .await
         .ok()
         .transpose()?
@@ -64,7 +66,7 @@ pub(super) async fn run(case: &Case, slot: usize) -> anyhow::Result<Outcome> {
         Some(ended) if ended.status.success() => Ok(serde_json::from_slice(&fs::read(root.path().join(COUNTS_FILE))?)?),
         Some(ended) if ended.stderr.is_empty() => Err(format!("the process ended with {}", ended.status)),
         Some(ended) => Err(String::from_utf8_lossy(&ended.stderr).trim_end().to_owned()),
-        None => Err(format!("the process was still running after {DEADLINE:?} of real time")),
+        None => Err(format!("the process was still running after {deadline:?} of real time")),
     };
     Ok(Outcome {
         trace: fs::read_to_string(trace)?,

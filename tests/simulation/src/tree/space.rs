@@ -12,6 +12,9 @@ const FACTOR: u64 = 12;
 /// Indexes, and the padding of small chunks to whole blocks.
 const WRITE_OVERHEAD: u64 = 2 << 20;
 
+/// The fact that the operator has asked for replicas to change their class. That also moves old versions.
+pub(super) const STORAGE_POLICY: &str = "a storage policy was set";
+
 /// The counts at the time when the repairs had ended.
 pub(super) struct Meter {
     /// The bytes that the chunkservers had written.
@@ -44,7 +47,13 @@ impl Meter {
             .sum();
         let (written, changed) = (written() - self.written, tree.written);
         tracing::info!(changed, stored, written, "tree: the space was measured");
-        if stored > FACTOR * changed || written > FACTOR * (changed - self.obsolete) + WRITE_OVERHEAD {
+        // After the faults, a replica may still move for the earlier policy, and then for the last one.
+        let moved = if tree.settings.contains(STORAGE_POLICY) {
+            2 * stored
+        } else {
+            0
+        };
+        if stored > FACTOR * changed || written > FACTOR * (changed - self.obsolete) + moved + WRITE_OVERHEAD {
             let details = format!(
                 "the chunkservers store {stored} bytes and have written {written}, for {changed} bytes of changes"
             );

@@ -217,7 +217,7 @@ impl Tree {
         if has_succeeded || (result.is_ok() && is_synced) {
             found.check(&expected, &facts);
             if !facts.contains(MV_COPIED) {
-                found.check_links(&expected, &facts);
+                found.check_links(&expected, &self.settings);
             }
         }
         if matches!(call.action, Action::Upload(_)) && found.is_wider(&before, &call.path) {
