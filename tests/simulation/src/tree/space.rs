@@ -7,13 +7,11 @@ use crate::cluster;
 use crate::data::replicas::Rows;
 use crate::known::{self, Breach};
 
-/// Three replicas, and up to three more generations of them from compaction, encoding and decoding.
-const FACTOR: u64 = 12;
+const REPLICAS: u64 = 3;
+/// The replicas, and up to three more generations of them from compaction, encoding and decoding.
+const FACTOR: u64 = 4 * REPLICAS;
 /// Indexes, and the padding of small chunks to whole blocks.
 const WRITE_OVERHEAD: u64 = 2 << 20;
-
-/// The fact that the operator has asked for replicas to change their class. That also moves old versions.
-pub(super) const STORAGE_POLICY: &str = "a storage policy was set";
 
 /// The counts at the time when the repairs had ended.
 pub(super) struct Meter {
@@ -21,6 +19,8 @@ pub(super) struct Meter {
     written: u64,
     /// The bytes that programs had written, and that were no longer in the tree. They justify no further writes.
     obsolete: u64,
+    /// The conversions that had ended. Each later one may write all data again, including old versions.
+    conversions: u64,
 }
 
 fn written() -> u64 {
@@ -35,6 +35,8 @@ impl Meter {
         Self {
             written: written(),
             obsolete: tree.written.saturating_sub(tree.image.bytes()),
+            // The last encoding and the last move between classes may still be in progress.
+            conversions: tree.conversions.saturating_sub(2),
         }
     }
 
@@ -47,13 +49,8 @@ impl Meter {
             .sum();
         let (written, changed) = (written() - self.written, tree.written);
         tracing::info!(changed, stored, written, "tree: the space was measured");
-        // After the faults, a replica may still move for the earlier policy, and then for the last one.
-        let moved = if tree.settings.contains(STORAGE_POLICY) {
-            2 * stored
-        } else {
-            0
-        };
-        if stored > FACTOR * changed || written > FACTOR * (changed - self.obsolete) + moved + WRITE_OVERHEAD {
+        let converted = (tree.conversions - self.conversions) * REPLICAS * changed;
+        if stored > FACTOR * changed || written > FACTOR * (changed - self.obsolete) + converted + WRITE_OVERHEAD {
             let details = format!(
                 "the chunkservers store {stored} bytes and have written {written}, for {changed} bytes of changes"
             );

@@ -50,6 +50,8 @@ pub(super) struct Tree {
     pub(super) purged: Vec<Bytes>,
     /// The bytes that programs have tried to write.
     pub(super) written: u64,
+    /// How often the operator has had the data encoded, decoded or moved to another class.
+    pub(super) conversions: u64,
     /// Whether the cluster has recovered from the faults, so that nothing excuses an outage.
     pub(super) is_calm: bool,
     /// Whether `site` is the second cluster, which only the library can reach.
@@ -71,6 +73,7 @@ impl Tree {
             records: Vec::new(),
             purged: Vec::new(),
             written: 0,
+            conversions: 0,
             is_calm: false,
             is_away: false,
             needs_salvage: false,

@@ -23,7 +23,10 @@ impl Feature for Erasure {
         if self.0.is_none() {
             let scheme = Scheme::try_from((2, 2)).ok();
             match insist(async || operator.set_erasure_policy(&top(), scheme, Duration::ZERO, true).await).await {
-                Ok(_) => self.0 = scheme,
+                Ok(_) => {
+                    self.0 = scheme;
+                    tree.conversions += 1;
+                }
                 // Too few chunkservers may be alive.
                 Err(error) => assert!(!tree.is_calm, "{}", error.report()),
             }
@@ -36,6 +39,7 @@ impl Feature for Erasure {
             if one_in(3) && self.0.take().is_some() {
                 must(async || operator.clear_erasure_policy(&top()).await).await;
                 must(async || operator.decode(&top()).await).await;
+                tree.conversions += 1;
                 tree.pairs.remove(tree.image.0[&file].id, Self::NAME);
                 tracing::info!("tree: files were decoded");
             }

@@ -8,7 +8,6 @@ use crate::operators::upgrade;
 use crate::tree::feature::Feature;
 use crate::tree::model::call::Action;
 use crate::tree::site::{at, must, top};
-use crate::tree::space::STORAGE_POLICY;
 use crate::tree::state::Tree;
 use crate::workload::pause;
 
@@ -33,8 +32,8 @@ impl Feature for StorageClasses {
             POLICIES[fastrand::usize(..POLICIES.len())]
         };
         must(async || operator.set_storage_policy(&top(), policy).await).await;
+        tree.conversions += u64::from(policy != self.0);
         self.0 = policy;
-        tree.settings.insert(STORAGE_POLICY);
         pause(3000).await;
         let (_, usage) = must(async || operator.storage_usage(&at(&file)).await).await;
         if usage.ssd > 0 {
