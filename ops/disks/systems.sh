@@ -1,20 +1,21 @@
 # shellcheck shell=bash disable=SC2154
-# Starts, mounts and stops the systems that ops/disks/measure compares. Both keep three replicas, and have no trash.
+# Starts, mounts and stops the systems that ops/disks/measure compares. Both keep three replicas, and have no trash. Only Gabion has TLS.
 
 gabion_local() { "$(binary gabion-local)" "$@" --dir "$scratch/cluster"; }
+gabion_cli() { "$(binary gabion)" "$@" &>>"$scratch/log" || fail "gabion $1 failed" "$(tail "$scratch/log")"; }
 gabion_mount() { "$(binary gabion)" mount / "$mount" --foreground; }
 gabion_stop() { gabion_local down &>>"$scratch/log"; }
 
 gabion_start() {
   local number
-  gabion_local create >>"$scratch/log"
-  for number in 1 2 3; do
+  gabion_local create --tls --chunkservers "$servers" >>"$scratch/log"
+  for number in $(seq "$servers"); do
     mkdir "$scratch/disk$number/mnt/data"
     sed -i "s#\"[^\"]*data\"#\"$scratch/disk$number/mnt/data\"#" "$scratch/cluster/c$number"/*.toml
   done
   gabion_local up --no-restart &>>"$scratch/log" || fail "cannot start the cluster" "$(tail "$scratch/log")"
   eval "$(gabion_local env)"
-  "$(binary gabion)" admin config set cluster.trash 0s --apply >>"$scratch/log"
+  gabion_cli admin config set cluster.trash 0s --apply
   mount_cluster
 }
 
