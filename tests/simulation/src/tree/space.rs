@@ -48,9 +48,19 @@ impl Meter {
             .map(|chunk| chunk.length * chunk.live() as u64)
             .sum();
         let (written, changed) = (written() - self.written, tree.written);
-        tracing::info!(changed, stored, written, "tree: the space was measured");
+        tracing::info!(
+            changed,
+            stored,
+            written,
+            earlier = self.written,
+            "tree: the space was measured"
+        );
+        // A disk's log writes zeros ahead, up to twice as many as all bytes that it has received.
+        let zeros = 2 * self.written;
         let converted = (tree.conversions - self.conversions) * REPLICAS * changed;
-        if stored > FACTOR * changed || written > FACTOR * (changed - self.obsolete) + converted + WRITE_OVERHEAD {
+        if stored > FACTOR * changed
+            || written > FACTOR * (changed - self.obsolete) + converted + zeros + WRITE_OVERHEAD
+        {
             let details = format!(
                 "the chunkservers store {stored} bytes and have written {written}, for {changed} bytes of changes"
             );

@@ -11,6 +11,9 @@ use crate::tree::site::{at, insist, must, top};
 use crate::tree::state::Tree;
 use crate::workload::{one_in, pause};
 
+/// The fact that the operator has asked for the tree to be decoded.
+pub(super) const DECODED: &str = "the tree was decoded";
+
 #[derive(Default)]
 pub(super) struct Erasure(Option<Scheme>);
 
@@ -40,6 +43,7 @@ impl Feature for Erasure {
                 must(async || operator.clear_erasure_policy(&top()).await).await;
                 must(async || operator.decode(&top()).await).await;
                 tree.conversions += 1;
+                tree.settings.insert(DECODED);
                 tree.pairs.remove(tree.image.0[&file].id, Self::NAME);
                 tracing::info!("tree: files were decoded");
             }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use gabion_client::ChunkId;
 
+use super::erasure::DECODED;
 use crate::data::content::{self, MIB};
 use crate::known::{self, Breach};
 use crate::tree::doors::Door;
@@ -52,7 +53,9 @@ impl Feature for LargeFiles {
             new.map(|(_, bytes)| bytes).sum::<u64>(),
             tree.image.0[&file].length() as u64,
         );
-        if written > length / 4 {
+        // Replicas return if the operator has had the file decoded, and they may do so only now.
+        let is_decoded = tree.settings.contains(DECODED) && old.values().sum::<u64>() < length;
+        if written > length / 4 && !is_decoded {
             known::report(
                 Breach::Waste,
                 &tree.facts(["overwrite"]),

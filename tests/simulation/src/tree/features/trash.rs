@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use gabion_client::{ChangeOptions, Ino, TrashRef};
 
+use super::versions::SUSPENDED;
 use crate::known::{self, Breach};
 use crate::tree::doors::Door;
 use crate::tree::feature::Feature;
@@ -106,6 +107,10 @@ impl Feature for Trash {
 /// Restores the newest version of `file`. Returns false if that is not what the file was `before` its removal.
 async fn restore_version(tree: &mut Tree, file: &str, before: &Image) -> bool {
     if !tree.settings.contains("versions") {
+        return false;
+    }
+    // While versioning is suspended, a removal may keep no version. An older one would pass for the file if both are empty.
+    if tree.settings.contains(SUSPENDED) && before.content(file).is_some_and(Bytes::is_empty) {
         return false;
     }
     let versions = tree.site.versions(file).await;

@@ -16,7 +16,7 @@ use crate::tree::site::{at, insist, must, top};
 use crate::tree::state::{Record, Tree};
 use crate::workload::{is_accepted, one_in, put};
 
-const SUSPENDED: &str = "versioning is suspended";
+pub(super) const SUSPENDED: &str = "versioning is suspended";
 
 #[derive(Default)]
 pub(super) struct Versions {
