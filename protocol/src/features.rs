@@ -128,6 +128,8 @@ features! {
         BusyDisks,
         /// The directory of an S3 key that ends in a slash can be locked.
         FolderLocks,
+        /// The leader computes by how much the quotas let a file grow.
+        GrowthLeft,
         /// Masters recycle the files of their Raft log. Older releases cannot detect damage in such a file.
         RecycledRaftLog,
         /// An S3 object loses its `Content-Encoding` when it is rewritten in place.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use gabion_client::{Capacity, Client, Defaults, Error, FsPath, Ino};
+use gabion_client::{Capacity, Client, Defaults, Error, Ino};
 use tokio::sync::Mutex;
 
 /// How long the space that is left under a quota counts at most.
@@ -49,9 +49,9 @@ pub(crate) struct Demand<'a> {
     pub(crate) layout: Defaults,
     /// Bytes that must remain free on the disks afterwards.
     pub(crate) margin: u64,
-    /// The directory of the file; `None` if the file was removed.
-    pub(crate) directory: Option<Ino>,
-    /// What the file knows of its quotas.
+    /// The inode whose quotas apply: the file's directory, or the file if it has several names. It is `None` if none applies.
+    pub(crate) counted_in: Option<Ino>,
+    /// What the handle knows of those quotas.
     pub(crate) quota: &'a Allowance,
 }
 
@@ -64,7 +64,7 @@ impl Space {
         }
     }
 
-    /// Records in a file's `quota` that the masters have found none when they were asked at `asked`.
+    /// Records in a handle's `quota` that the masters have found none when they were asked at `asked`.
     pub(crate) async fn found_no_quota(&self, quota: &Allowance, asked: Instant) {
         quota
             .0
@@ -79,10 +79,10 @@ impl Space {
         let before = self.used.fetch_add(bytes, Ordering::Relaxed);
         let (stored, needed) = (before.saturating_sub(buffered), before.saturating_add(bytes));
         let within_quotas = async {
-            let Some(directory) = demand.directory.filter(|_| demand.growth > 0) else {
+            let Some(inode) = demand.counted_in.filter(|_| demand.growth > 0) else {
                 return true;
             };
-            let ask = async || Ok((left_under_quotas(client, directory).await?, self.quota_lifetime));
+            let ask = async || Ok((left_under_quotas(client, inode).await?, self.quota_lifetime));
             demand.quota.covers(stored, needed, QUOTA_LIFETIME, ask).await
         };
         let Defaults { replicas, chunk_bytes } = demand.layout;
@@ -117,14 +117,12 @@ impl Allowance {
     }
 }
 
-async fn left_under_quotas(client: &Client, directory: Ino) -> Result<u64, Error> {
-    let report = match client.at(directory).quota(&FsPath::root()).await {
-        // The directory has been removed, probably together with the file.
-        Err(error) if error.is_not_found() => return Ok(0),
-        report => report?,
-    };
-    let quotas = report.above.iter().chain([&report.own]);
-    Ok(quotas.filter_map(|quota| quota.bytes_left()).min().unwrap_or(u64::MAX))
+async fn left_under_quotas(client: &Client, inode: Ino) -> Result<u64, Error> {
+    match client.at(inode).growth_left().await {
+        // The file has been removed, or its directory has, probably together with the file.
+        Err(error) if error.is_not_found() => Ok(0),
+        left => left,
+    }
 }
 
 async fn left_on_disks(client: &Client, layout: Defaults) -> Result<Left, Error> {

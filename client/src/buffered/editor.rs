@@ -6,7 +6,7 @@ use bytes::Bytes;
 use gabion_protocol::limits::FILE_BYTES_MAX;
 
 use super::{BUFFER_BYTES, WRITE_OVERHEAD_BYTES, WriteBuffer};
-use crate::{AttributeFilter, ChangeOptions, Client, Error, ErrorCode, File, FileReader, FsPath};
+use crate::{ChangeOptions, Client, Error, ErrorCode, File, FileReader, FsPath};
 
 /// A file that is open for reads and writes. Reads see the buffered writes. Dropping it discards them.
 #[derive(Debug)]
@@ -49,18 +49,11 @@ impl Editor {
 
     /// Returns by how many bytes the quotas let the stored file grow.
     pub async fn quota_left(&self) -> Result<u64, Error> {
-        let (client, itself) = (&self.client, FsPath::root());
-        let Some(directory) = client
-            .at(self.file.ino())
-            .stat(&itself, AttributeFilter::None)
-            .await?
-            .parent
-        else {
-            return Ok(u64::MAX);
-        };
-        let report = client.at(directory).quota(&itself).await?;
-        let quotas = report.above.iter().chain([&report.own]);
-        Ok(quotas.filter_map(|quota| quota.bytes_left()).min().unwrap_or(u64::MAX))
+        match self.client.at(self.file.ino()).growth_left().await {
+            // A removed file counts against no quota. If it is not kept open, storing the changes reports that.
+            Err(error) if error.is_not_found() => Ok(u64::MAX),
+            left => left,
+        }
     }
 
     /// Returns the bytes of `range`, or fewer at the end of the file.

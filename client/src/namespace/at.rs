@@ -146,6 +146,34 @@ impl At {
         unpack!(answer, Response::Quota(report) => report).context(|| format!("cannot read the quota of {path}"))
     }
 
+    /// Returns by how many bytes the quotas let the base grow, which is a file or a directory; `u64::MAX` if none limits it. A
+    /// file counts once for each of its names.
+    pub async fn growth_left(&self) -> Result<u64, Error> {
+        let query = Query::GrowthLeft { path: FsPath::root() };
+        match self.inner.masters.query_from(Some(self.base), query).await {
+            Err(error) if error.code == ErrorCode::Protocol => self.growth_left_under_one_name().await,
+            answer => {
+                unpack!(answer, Response::GrowthLeft(bytes) => bytes).context(|| "cannot read the quota".to_owned())
+            }
+        }
+    }
+
+    /// Estimates [`Self::growth_left`] for masters that do not know that query.
+    async fn growth_left_under_one_name(&self) -> Result<u64, Error> {
+        let itself = FsPath::root();
+        let report = match self.quota(&itself).await {
+            Err(error) if error.code() == ErrorCode::NotDirectory => {
+                let Some(base) = self.stat(&itself, AttributeFilter::None).await?.parent else {
+                    return Ok(u64::MAX);
+                };
+                Self { base, ..self.clone() }.quota(&itself).await?
+            }
+            report => report?,
+        };
+        let quotas = report.above.iter().chain([&report.own]);
+        Ok(quotas.filter_map(|quota| quota.bytes_left()).min().unwrap_or(u64::MAX))
+    }
+
     /// Creates a directory and returns it.
     pub async fn create_dir(
         &self,

@@ -40,16 +40,6 @@ pub(crate) struct Known {
 
 pub(crate) const ALL: &[Known] = &[
     Known {
-        name: "only close reports that a file with hard links exceeds the quota",
-        breach: Breach::WrongContent,
-        facts: &[
-            "only close failed",
-            "EDQUOT",
-            "a file has several names",
-            "the change does not fit the quota",
-        ],
-    },
-    Known {
         name: "only close reports that a version exceeds the quota",
         breach: Breach::WrongContent,
         facts: &[

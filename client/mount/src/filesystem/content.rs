@@ -69,7 +69,7 @@ impl Filesystem {
         if options.drops_privileges {
             self.drop_privileges(&handle.file, author).await?;
         }
-        options.is_durable = options.is_durable || !self.may_buffer(&handle.file, &edit).await;
+        options.is_durable = options.is_durable || !self.may_buffer(handle, &edit).await;
         let mut waiting = pin!(Arc::clone(&self.context.write_memory).acquire_many_owned(edit.memory()));
         let memory = loop {
             match tokio::time::timeout(PATIENCE, &mut waiting).await {
@@ -92,7 +92,8 @@ impl Filesystem {
     }
 
     /// Returns whether an edit will probably be accepted. If not, its error must not wait for `close`, which many programs ignore.
-    async fn may_buffer(&self, file: &OpenFile, edit: &Edit) -> bool {
+    async fn may_buffer(&self, handle: &Handle, edit: &Edit) -> bool {
+        let file = &handle.file;
         if file.is_out_of_touch()
             && tokio::time::timeout(space::TIMEOUT, self.stat(file.node))
                 .await
@@ -101,7 +102,7 @@ impl Filesystem {
             // The next write does not wait again.
             file.expire();
         }
-        file.probably_accepts(edit).await
+        file.probably_accepts(edit, &handle.quota).await
     }
 
     /// Keeps the pages of writable memory maps up to date, for as long as the mount runs. Access to a page that the kernel has

@@ -197,7 +197,7 @@ impl Filesystem {
                 Ok((made, without_quota_at)) => {
                     let handle = self.open_new(&made, call.flags, user)?;
                     if let Some(asked) = without_quota_at {
-                        self.context.space.found_no_quota(&handle.file.quota, asked).await;
+                        self.context.space.found_no_quota(&handle.quota, asked).await;
                     }
                     return Ok((made, handle));
                 }

@@ -124,6 +124,9 @@ impl Master {
             Query::Quota { path } => at_path("get the quota of", path, |view, path| {
                 read::quota(view, path).map(Response::Quota)
             }),
+            Query::GrowthLeft { path } => at_path("get the quota of", path, |view, path| {
+                read::growth_left(view, path).map(Response::GrowthLeft)
+            }),
             Query::Chunk { chunk } => Box::new(move |view| match read::chunk(view, chunk)? {
                 Some(row) => Ok(Response::Chunk(read::chunk_info(chunk, &row))),
                 None => Err(WireError::new(
@@ -341,6 +344,7 @@ fn path_of(query: &mut Query) -> Option<&mut FsPath> {
             SnapshotQuery::Details { path: Some(path), .. } | SnapshotQuery::Schedules { path: Some(path), .. },
         )
         | Query::Quota { path }
+        | Query::GrowthLeft { path }
         | Query::Resolve { path }
         | Query::Place { path } => Some(path),
         _ => None,

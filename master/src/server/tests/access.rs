@@ -62,6 +62,7 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Request)> {
         Read: Keys { path: directory(), keys: KeyQuery::default() },
         Read: Versions { path: directory(), keys: KeyQuery::default() },
         Read: Quota { path: directory() },
+        Read: GrowthLeft { path: file() },
         Read: Snapshots { path: Some(directory()), after: None, limit: 9 },
         Read: Snapshots { path: None, after: None, limit: 9 },
         Read: Mirror(Box::new(MirrorQuery::List { after: None })),

@@ -11,6 +11,8 @@
 //! Invariants: what a directory holds and has reserved grows only up to its quota, and can only shrink if it is above
 //! that already; a reservation lives as long as its upload, and no longer than the upload's lease.
 
+use std::collections::BTreeMap;
+
 use gabion_protocol::Feature;
 use gabion_protocol::access::{Reach, Right};
 use gabion_protocol::ids::Ino;
@@ -173,6 +175,36 @@ fn bytes_left(rows: &dyn Rows, way: &[Ino]) -> Result<Option<u64>, RowsError> {
         left = Some(left.unwrap_or(u64::MAX).min(here));
     }
     Ok(left)
+}
+
+/// Returns by how many bytes the file at `path` may grow, or a file in it if `path` is a directory. A file counts once for each of
+/// its names.
+pub(crate) fn growth_left(rows: &dyn Rows, path: &FsPath) -> Result<u64, ApplyError> {
+    let (resolved, _) = symlinks::walk_visible(rows, path, FinalSymlink::Follow)?;
+    if resolved.path.is_in_snapshot() {
+        return Err(Refusal::InSnapshot { path: resolved.path }.into());
+    }
+    let found = names::find(rows, &resolved.path)?;
+    if in_use(rows)?.quotas == 0 {
+        return Ok(u64::MAX);
+    }
+    let directories = match found.directory {
+        true => vec![found.ino],
+        false => Vec::from_iter(key::require(rows, &InodeKey(found.ino))?.names().map(|name| name.ino)),
+    };
+    let mut names_below = BTreeMap::<Ino, u64>::new();
+    for directory in directories {
+        for above in way_up(rows, directory)?.unwrap_or_default() {
+            *names_below.entry(above).or_default() += 1;
+        }
+    }
+    let mut least = u64::MAX;
+    for (directory, names) in names_below {
+        if let Some(left) = bytes_left(rows, &[directory])?.filter(|left| *left < u64::MAX) {
+            least = least.min(left / names);
+        }
+    }
+    Ok(least)
 }
 
 /// The deepest existing directory on a path, and what the path needs below it.

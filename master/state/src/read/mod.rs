@@ -280,6 +280,14 @@ pub fn quota(rows: &dyn Rows, path: &FsPath) -> Result<QuotaReport, ReadError> {
     quotas::report(rows, path)
 }
 
+/// Returns by how many bytes the quotas let the file at `path` grow, or a file in it if `path` is a directory.
+///
+/// # Errors
+/// As [`quota`].
+pub fn growth_left(rows: &dyn Rows, path: &FsPath) -> Result<u64, ReadError> {
+    quotas::growth_left(rows, path)
+}
+
 /// Returns at most `limit` entries of the trash after `after`; those that will be deleted first come first. A
 /// confined key gets only the entries that it may read, but the totals are those of the whole trash.
 ///

@@ -110,7 +110,8 @@ pub fn reads_files(query: &Query) -> bool {
     use Query as Is;
     match query {
         Is::Stat { .. } | Is::List { .. } | Is::Resolve { .. } | Is::Place { .. } | Is::Attributes { .. } | Is::Locate { .. }
-        | Is::Keys { .. } | Is::Versions { .. } | Is::Quota { .. } | Is::CheckRight { .. } | Is::Metadata(_) => true,
+        | Is::Keys { .. } | Is::Versions { .. } | Is::Quota { .. } | Is::GrowthLeft { .. } | Is::CheckRight { .. }
+        | Is::Metadata(_) => true,
         Is::Mirror(_) => false,
         Is::Snapshots { path, .. } => path.is_some(),
         Is::AboutSnapshots(SnapshotQuery::Details { path, .. } | SnapshotQuery::Schedules { path, .. }) => path.is_some(),

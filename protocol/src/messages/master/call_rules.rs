@@ -101,6 +101,7 @@ impl Call {
                 Query::Rights | Query::CheckRight { .. } => files.since(Feature::Access),
                 Query::Versions { .. } => files.since(Feature::Versions),
                 Query::Mirror(_) => files.since(Feature::Mirrors),
+                Query::GrowthLeft { .. } => files.since(Feature::GrowthLeft),
                 Query::ServerEstimate { .. } => files.since(Feature::LargeFleets),
                 _ if fields.base.is_some() => files.since(Feature::Handles),
                 _ => files,

@@ -161,4 +161,10 @@ pub enum Query {
     AboutSnapshots(super::SnapshotQuery),
     /// Reads the ends of mirrors, or their changes. Masters know it from [`crate::Feature::Mirrors`] on. Answer: `Response::Mirror`.
     Mirror(Box<super::mirrors::MirrorQuery>),
+    /// Reads by how many bytes the quotas let a file grow. Masters know it from [`crate::Feature::GrowthLeft`] on. Answer:
+    /// `Response::GrowthLeft`.
+    GrowthLeft {
+        /// The file, or the directory of a file that has only one name.
+        path: FsPath,
+    },
 }

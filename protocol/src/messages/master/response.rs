@@ -427,6 +427,8 @@ pub enum Response {
     Storage(super::StorageAnswer),
     /// The ids of the chunkserver's disks that reads and new chunks should avoid, because they are slow.
     AvoidedDisks(Vec<[u8; 16]>),
+    /// The number of bytes by which a file may grow; `u64::MAX` if no quota limits that.
+    GrowthLeft(u64),
 }
 
 /// A master's answer with its optional fields **[format]**.

@@ -33,7 +33,6 @@ use crate::journal::format::Record;
 use crate::kernel;
 use crate::locks::Author;
 use crate::nodes::{Node, Place};
-use crate::space::Allowance;
 
 /// The files that have a handle, or a batch on its way.
 #[derive(Debug, Default)]
@@ -52,8 +51,6 @@ pub(crate) struct OpenFile {
     state: Mutex<State>,
     pub(crate) handles: HandleCounts,
     pub(super) turns: ReadTurns,
-    /// What is known of the space that its quotas leave.
-    pub(crate) quota: Allowance,
     /// Held while the masters are asked for a reader, so that they are asked once.
     locating: tokio::sync::Mutex<()>,
     /// Held while the kernel drops pages.
@@ -156,7 +153,6 @@ impl OpenFiles {
             }),
             handles: HandleCounts::default(),
             turns: ReadTurns::default(),
-            quota: Allowance::default(),
             locating: tokio::sync::Mutex::default(),
             dropping: Arc::default(),
             announced: tokio::sync::Mutex::default(),

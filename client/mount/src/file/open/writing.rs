@@ -15,7 +15,7 @@ use crate::errors::{Errno, Result, by_inode};
 use crate::file::batch::{Batch, Edit, EditOptions};
 use crate::file::changes::Stored;
 use crate::locks::{Author, Clients};
-use crate::space::Demand;
+use crate::space::{Allowance, Demand};
 use crate::times::{SeenTimes, Times};
 use crate::write_back::WriteBack;
 
@@ -45,18 +45,18 @@ impl OpenFile {
     }
 
     /// Returns whether the masters will probably accept an edit: the file still exists, and the edit fits the quotas and the disks.
-    pub(crate) async fn probably_accepts(&self, edit: &Edit) -> bool {
+    pub(crate) async fn probably_accepts(&self, edit: &Edit, quota: &Allowance) -> bool {
         let context = &self.context;
         if context.write_back_says(WriteBack::has_failed) {
             return false;
         }
-        let mut demand = {
+        let (mut demand, has_several_names) = {
             let view = &self.state.lock().view;
             if view.known.parent.is_none() && !self.is_kept() {
                 return false;
             }
             let counted = view.length().max(view.known.entry.length);
-            Demand {
+            let demand = Demand {
                 bytes: edit.data_bytes() as u64,
                 growth: edit.length_after(view.length()).saturating_sub(counted),
                 layout: Defaults {
@@ -64,17 +64,21 @@ impl OpenFile {
                     chunk_bytes: view.known.entry.chunk_bytes,
                 },
                 margin: 0,
-                directory: view.known.parent,
-                quota: &self.quota,
-            }
+                counted_in: view.known.parent,
+                quota,
+            };
+            (demand, view.known.posix().is_some_and(|posix| posix.links > 1))
         };
         if let Some(write_back) = &context.write_back {
             let is_small = edit.length_after(self.length()) <= SMALL_CHUNK_BYTES;
             // The masters may not know the file's directory yet.
-            let directory = demand.directory.map(|directory| write_back.anchor(directory));
+            let directory = demand.counted_in.map(|directory| write_back.anchor(directory));
             let may_be_queued = is_small && write_back.is_new(self.place.base);
-            demand.directory = directory.filter(|_| !may_be_queued);
+            demand.counted_in = directory.filter(|_| !may_be_queued);
             demand.margin = if may_be_queued { WriteBack::BYTES_LEFT_MIN } else { 0 };
+        }
+        if has_several_names && !context.write_back_says(|write_back| write_back.is_new(self.place.base)) {
+            demand.counted_in = demand.counted_in.and(Some(self.place.base));
         }
         // The other edits are stored immediately anyway, or need no space.
         demand.bytes == 0

@@ -1,7 +1,7 @@
-//! Reservations and patches of uploads.
+//! The room for writes under a quota, and patches of uploads.
 
 use crate::messages::golden::*;
-use crate::messages::master::{Op, RangeChanges, Response};
+use crate::messages::master::{Op, Query, RangeChanges, Response};
 
 #[test]
 fn reservations_and_patches() {
@@ -29,4 +29,10 @@ fn reservations_and_patches() {
         [40, 3, 2, 0, 0, 0, 1, 7]
     );
     assert_eq!(encode(&Response::Reserved { length }), [97, 7]);
+}
+
+#[test]
+fn growth_left() {
+    assert_eq!(encode(&Query::GrowthLeft { path: path() }), [30, 2, b'/', b'p']);
+    assert_eq!(encode(&Response::GrowthLeft(7)), [100, 7]);
 }

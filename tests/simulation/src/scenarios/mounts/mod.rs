@@ -3,6 +3,7 @@
 mod calls;
 mod evictions;
 mod leases;
+mod quotas;
 mod steps;
 mod write_back;
 
@@ -10,12 +11,15 @@ use crate::run::Scenario;
 use calls::*;
 use evictions::*;
 use leases::*;
+use quotas::*;
 use write_back::*;
 
 pub(crate) const ALL: &[Scenario] = scenarios![
     two_mounts_agree_on_names_and_permissions,
     cached_pages_follow_the_writes_of_another_mount,
     a_gateway_and_a_mount_share_files_across_restarts,
+    a_write_is_refused_by_the_quota_above_any_name,
+    a_file_that_stays_open_does_not_hide_a_full_quota_from_the_next_open,
     a_recall_waits_for_the_queue,
     a_snapshot_that_a_mount_holds_up_is_reported,
     a_queue_is_stored_once_although_its_answer_is_lost,
