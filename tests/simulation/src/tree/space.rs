@@ -15,7 +15,7 @@ const WRITE_OVERHEAD: u64 = 2 << 20;
 
 /// The counts at the time when the repairs had ended.
 pub(super) struct Meter {
-    /// The bytes that the chunkservers had written.
+    /// The bytes that the chunkservers had written, without zeros.
     written: u64,
     /// The bytes that programs had written, and that were no longer in the tree. They justify no further writes.
     obsolete: u64,
@@ -23,10 +23,10 @@ pub(super) struct Meter {
     conversions: u64,
 }
 
+/// Returns the bytes that the chunkservers have written, without the zeros that their logs write ahead. The log's own tests limit those.
 fn written() -> u64 {
-    cluster::chunkservers()
-        .into_iter()
-        .map(|server| disk::written_bytes(&cluster::dir(server)))
+    let dirs = cluster::chunkservers().into_iter().map(cluster::dir);
+    dirs.map(|dir| disk::written_bytes(&dir) - disk::written_zeros(&dir))
         .sum()
 }
 
@@ -48,19 +48,9 @@ impl Meter {
             .map(|chunk| chunk.length * chunk.live() as u64)
             .sum();
         let (written, changed) = (written() - self.written, tree.written);
-        tracing::info!(
-            changed,
-            stored,
-            written,
-            earlier = self.written,
-            "tree: the space was measured"
-        );
-        // A disk's log writes zeros ahead, up to twice as many as all bytes that it has received.
-        let zeros = 2 * self.written;
+        tracing::info!(changed, stored, written, "tree: the space was measured");
         let converted = (tree.conversions - self.conversions) * REPLICAS * changed;
-        if stored > FACTOR * changed
-            || written > FACTOR * (changed - self.obsolete) + converted + zeros + WRITE_OVERHEAD
-        {
+        if stored > FACTOR * changed || written > FACTOR * (changed - self.obsolete) + converted + WRITE_OVERHEAD {
             let details = format!(
                 "the chunkservers store {stored} bytes and have written {written}, for {changed} bytes of changes"
             );

@@ -5,5 +5,5 @@ mod descriptors;
 mod directories;
 mod locks;
 mod machine;
-mod sockets;
+pub(crate) mod sockets;
 pub(crate) mod threads;

@@ -45,7 +45,7 @@ unsafe fn store(address: SocketAddrV4, target: *mut sockaddr_in, length: *mut so
 
 /// # Safety
 /// The arguments must be valid for `writev(2)` while the result is in use.
-pub(super) unsafe fn gather<'a>(vectors: *const iovec, count: usize) -> Vec<&'a [u8]> {
+pub(crate) unsafe fn gather<'a>(vectors: *const iovec, count: usize) -> Vec<&'a [u8]> {
     // SAFETY: The caller guarantees it.
     unsafe {
         let filled = slice::from_raw_parts(vectors, count)

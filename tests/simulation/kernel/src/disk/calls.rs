@@ -17,6 +17,7 @@ use super::Faults;
 use super::file::{File, PAGE_BYTES};
 use super::name_calls::change_names;
 use super::state::{Descriptor, Disk, Disks, with_disks};
+use crate::calls::sockets::gather;
 use crate::{fail, now, outside, random, wait_for_disk};
 
 /// The size and the free space that are reported outside the simulated disks.
@@ -64,8 +65,14 @@ override_libc! {
     }
 
     fn pwritev64(fd: c_int, parts: *const iovec, count: c_int, offset: i64) -> isize {
-        let length = std::slice::from_raw_parts(parts, count as usize).iter().map(|part| part.iov_len).sum();
-        write_at(fd, offset as u64, length, || pwritev64::real(fd, parts, count, offset))
+        let slices = gather(parts, count as usize);
+        let length = slices.iter().map(|slice| slice.len()).sum();
+        write_at(fd, offset as u64, length, || {
+            if slices.iter().flat_map(|slice| slice.iter()).all(|byte| *byte == 0) {
+                with_disk(fd, |disk, _| disk.written_zeros += length as u64);
+            }
+            pwritev64::real(fd, parts, count, offset)
+        })
     }
 
     fn copy_file_range(from: c_int, start: *mut i64, to: c_int, offset: *mut i64, length: usize, flags: c_uint) -> isize {

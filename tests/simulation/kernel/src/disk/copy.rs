@@ -25,6 +25,7 @@ pub fn move_to_copy(from: &Path, to: &Path, loses_unsynced: bool) {
                     faults: disk.faults,
                     foreign_bytes: disk.foreign_bytes,
                     written_bytes: std::mem::take(&mut disk.written_bytes),
+                    written_zeros: std::mem::take(&mut disk.written_zeros),
                     ..Disk::new(to.join(below), disk.capacity)
                 });
                 disk.set_faults(Faults::default());

@@ -58,8 +58,18 @@ pub fn set_sync_time(time: Duration) {
 /// Returns how many bytes were ever written to the disks at or below `dir`. The count moves with a disk to its copy.
 #[must_use]
 pub fn written_bytes(dir: &Path) -> u64 {
+    sum_below(dir, |disk| disk.written_bytes)
+}
+
+/// Returns how many of the [`written_bytes`] were in a `pwritev` of nothing but zeros, as a log writes them ahead.
+#[must_use]
+pub fn written_zeros(dir: &Path) -> u64 {
+    sum_below(dir, |disk| disk.written_zeros)
+}
+
+fn sum_below(dir: &Path, count: fn(&Disk) -> u64) -> u64 {
     with_disks(|disks| {
         let below = disks.mounted.iter().filter(|disk| disk.dir.starts_with(dir));
-        below.map(|disk| disk.written_bytes).sum()
+        below.map(count).sum()
     })
 }

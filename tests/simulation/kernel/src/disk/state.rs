@@ -67,6 +67,8 @@ pub(super) struct Disk {
     /// The files that have a name, by inode number. These numbers differ between runs, so their order must not matter.
     pub(super) files: BTreeMap<u64, File>,
     pub(super) written_bytes: u64,
+    /// The part of `written_bytes` that came from gathering writes of nothing but zeros.
+    pub(super) written_zeros: u64,
 }
 
 impl Disk {
@@ -78,6 +80,7 @@ impl Disk {
             faults: Faults::default(),
             files: BTreeMap::new(),
             written_bytes: 0,
+            written_zeros: 0,
         }
     }
 
