@@ -83,7 +83,7 @@ impl Feature for ObjectLock {
 /// Retains the current version of some file for a few seconds.
 async fn retain_any(tree: &mut Tree) -> Option<Retained> {
     let mut versions = tree.site.versions("").await;
-    versions.retain(|(_, version)| !version.is_old && version.retention.is_none() && version.id() != VersionId::Null);
+    versions.retain(|(_, version)| !version.is_old && version.retention.is_none());
     let (file, version) = fastrand::choice(versions)?;
     let (until_ms, began) = (gabion_protocol::process::wall_ms() + SHORT_MS, kernel::now());
     let lock = VersionChange::Retention {
