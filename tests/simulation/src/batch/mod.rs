@@ -13,7 +13,7 @@ use gabion_protocol::output;
 
 use crate::case::{Case, Kind, SECONDS};
 use crate::trace::{self, Counts};
-use crate::{known, scenarios, tree};
+use crate::{faults, known, scenarios, tree};
 use process::Outcome;
 
 /// The beginnings of the log messages and counters that show whether the seeds test anything.
@@ -119,7 +119,10 @@ struct Report {
 
 fn rare_branches() -> impl Iterator<Item = String> {
     let listed = RARE.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-    listed.map(str::to_owned).chain(tree::pair_counters())
+    listed
+        .map(str::to_owned)
+        .chain(faults::counters())
+        .chain(tree::pair_counters())
 }
 
 impl Report {
@@ -234,15 +237,15 @@ pub(crate) async fn run(options: &Options) -> anyhow::Result<()> {
         while let Some(case) = next() {
             let started = Instant::now();
             let mut outcome = process::run(&case, slot).await?;
+            if options.twice && outcome.result.is_ok() {
+                outcome = outcome.compare(&process::run(&case, slot).await?);
+            }
             if let (Some(name), Ok(_), false) = (&case.scenario, &outcome.result, options.trace) {
                 // From lines in the format of `cargo test`, ops/test picks the slowest tests.
                 output::data(&format!(
                     "test {name} ... ok <{:.3}s>\n",
                     started.elapsed().as_secs_f64()
                 ))?;
-            }
-            if options.twice && outcome.result.is_ok() {
-                outcome = outcome.compare(&process::run(&case, slot).await?);
             }
             report.borrow_mut().add(&case, outcome, options)?;
         }

@@ -22,7 +22,7 @@ pub(super) struct Outcome {
 }
 
 impl Outcome {
-    /// Turns this outcome into a failure if the `second` run had another trace.
+    /// Turns this outcome into a failure if the `second` run has failed, or had another trace.
     pub(super) fn compare(mut self, second: &Self) -> Self {
         if self.trace != second.trace {
             let pairs = self.trace.split_inclusive('\n').zip(second.trace.split_inclusive('\n'));
@@ -30,6 +30,14 @@ impl Outcome {
             let [a, b] = [&self, second].map(|run| run.trace[common..].lines().next().unwrap_or("(the end)"));
             self.result = Err(format!("two runs of this seed continue differently:\n{a}\n{b}"));
             self.trace.truncate(common);
+        }
+        if let Err(reason) = &second.result {
+            let difference = self
+                .result
+                .err()
+                .map(|difference| difference + "\n")
+                .unwrap_or_default();
+            self.result = Err(format!("{difference}the second run has failed: {reason}"));
         }
         self
     }

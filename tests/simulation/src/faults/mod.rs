@@ -36,10 +36,7 @@ static TARGETS: Mutex<BTreeSet<Host>> = Mutex::new(BTreeSet::new());
 /// Injects faults for `period`. When it returns, all of them have ended and all hosts have been started.
 pub(crate) async fn run(period: Duration) {
     let end = Instant::now() + period;
-    let processes = processes::ALL.iter().copied().map(Fault::Process);
-    let network = network::ALL.iter().copied().map(Fault::Network);
-    let disks = disks::ALL.iter().copied().map(Fault::Disk);
-    let mut faults: Vec<_> = processes.chain(network).chain(disks).collect();
+    let mut faults = Vec::from_iter(Fault::all());
     if has_one_victim() {
         let victim = *VICTIM.get_or_init(choose_host);
         trace::count("seeds with one victim");
@@ -67,7 +64,7 @@ async fn inject_until(faults: &[Fault], end: Instant) {
             sleep(Duration::from_millis(10)).await;
         };
         let duration = choose_duration().min(end - Instant::now());
-        trace::count(&format!("fault {fault:?}"));
+        trace::count(&fault.counter());
         tracing::info!(?fault, %host, ?duration, "a fault begins");
         match fault {
             Fault::Process(fault) => fault.inject(host, duration).await,
@@ -79,7 +76,23 @@ async fn inject_until(faults: &[Fault], end: Instant) {
     }
 }
 
+/// Returns the counters of all kinds of faults.
+pub(crate) fn counters() -> impl Iterator<Item = String> {
+    Fault::all().map(Fault::counter)
+}
+
 impl Fault {
+    fn all() -> impl Iterator<Item = Self> {
+        let processes = processes::ALL.iter().copied().map(Self::Process);
+        let network = network::ALL.iter().copied().map(Self::Network);
+        let disks = disks::ALL.iter().copied().map(Self::Disk);
+        processes.chain(network).chain(disks)
+    }
+
+    fn counter(self) -> String {
+        format!("fault {self:?}")
+    }
+
     fn applies_to(self, host: Host) -> bool {
         match self {
             Self::Process(processes::Fault::Blackout) | Self::Network(network::Fault::Split) => !has_one_victim(),
