@@ -55,7 +55,8 @@ impl Cluster {
     }
 
     /// Describes the repair work that is left, if there is any. These queries are not cached.
-    fn pending_repair(&self) -> Option<String> {
+    #[must_use]
+    pub fn pending_repair(&self) -> Option<String> {
         for problem in [ChunkProblem::Under, ChunkProblem::Damaged] {
             if let Some(chunk) = self.troubled(problem).first() {
                 return Some(format!("{problem:?}: {chunk:?}"));

@@ -287,7 +287,10 @@ fn ten_missing_replicas_among_very_many_are_found() {
         let held = inventory(&cluster, "c1").map_or(0, |server| server.copies);
         (held >= many + 10).then_some(())
     });
-    cluster.settled();
+    // `settled` would wait for a new count, and the leader counts this many chunks only every few minutes.
+    until("the repair has ended", DEADLINE, || {
+        cluster.pending_repair().is_none().then_some(())
+    });
     assert_right(&cluster, &new);
 
     let leader = cluster.wait_leader();
