@@ -86,58 +86,46 @@
 //! `terminal`, on by default, adds the module `terminal`, with which command-line tools print. Programs that only store
 //! files save its dependencies with `default-features = false`.
 
-// For readers of the code: `client` and `namespace` have the calls on names, `masters` finds the leader and sends requests to
-// it, `write` sends bytes down a chain of chunkservers, `read` brings them back. `policy` holds the decisions as
-// functions without input or output, `inner` what all clones of a client and its open files share.
-
-mod admin;
-mod bandwidth;
-#[doc(hidden)]
-pub mod buffered;
-mod builder;
-mod client;
-mod clock;
-mod config;
-mod connection;
-mod deprecated;
-mod edit;
-mod errno;
-mod error;
-mod file;
-mod holder;
-mod inner;
-mod kept_open;
-mod leases;
+// The folders are layers, and each uses only those before it: `policy`, `base`, `local`, `connections`, `data`, `api`, `procedures`
+// and `terminal`. ARCHITECTURE.md describes them.
+mod api;
+mod base;
+mod connections;
+mod data;
 mod local;
-mod masters;
-mod memory;
-mod mutations;
-mod namespace;
-pub mod objects;
-mod options;
-#[cfg_attr(not(feature = "terminal"), allow(unreachable_pub, reason = "`terminal` exports it"))]
-mod people;
-mod pinned_path;
 mod policy;
 pub mod procedures;
-mod read;
-mod servers;
 #[cfg(feature = "terminal")]
 pub mod terminal;
 #[cfg(test)]
 mod tests;
-pub mod versions;
-mod write;
-mod write_back;
 
-pub use admin::{CompactionStatus, Operator, ScrubStarted, StateExport, StoredExtent};
-pub use builder::ClientBuilder;
-pub use client::{Client, Removed};
-pub use config::{ClientTls, Config, Settings};
+pub use api::admin::{CompactionStatus, Operator, ScrubStarted, StateExport, StoredExtent};
+#[doc(hidden)]
+pub use api::buffered;
+pub use api::builder::ClientBuilder;
+pub use api::client::{Client, Removed};
 #[allow(deprecated, reason = "programs that use them get the warning")]
-pub use deprecated::{LinkTold, Merges, Resumed, Verdict};
-pub use error::Error;
-pub use file::File;
+pub use api::deprecated::{LinkTold, Merges, Resumed, Verdict};
+pub use api::file::File;
+#[doc(hidden)]
+pub use api::mount::holder::Holder;
+#[doc(hidden)]
+pub use api::mount::leases::Leases;
+#[doc(hidden)]
+pub use api::mount::write_back::WriteBackSession;
+pub use api::namespace::{
+    At, CopyOptions, DirOptions, LinkAttributes, LinkOptions, Trashed, TreeCopier, Walk, snapshot_path,
+};
+pub use api::unlinked_file::KeptOpen;
+pub use api::{objects, versions};
+pub use base::config::{ClientTls, Config, Settings};
+pub use base::error::Error;
+pub use connections::masters::on_behalf_of;
+pub use data::read::{DownloadOptions, FilePart, FileReader, FileStream, ResumedDownload};
+#[doc(hidden)]
+pub use data::write::QueuedChange;
+pub use data::write::{Appender, CreateOptions, FileWriter, RangeWrite, ResumedUpload, WriteStream};
 pub use gabion_protocol::access::{DirectoryGrant, Right, Rights};
 pub use gabion_protocol::classes::{StorageClass, StoragePolicy};
 pub use gabion_protocol::error::Tried;
@@ -174,30 +162,10 @@ pub use gabion_protocol::{
     Action, ChunkId, ClusterId, ErrorCode, FsPath, Generation, HolderId, IdParseError, Ino, MasterId, ReplicaNumber,
     ServerId, StateTime, Timeline, UploadGeneration, VolumeId, WireError,
 };
-#[doc(hidden)]
-pub use holder::Holder;
-pub use kept_open::KeptOpen;
-#[doc(hidden)]
-pub use leases::Leases;
-pub use local::local_crc;
-pub use masters::on_behalf_of;
-pub use namespace::{At, CopyOptions, LinkAttributes, LinkOptions, Trashed, TreeCopier, Walk, snapshot_path};
-pub use options::DirOptions;
-pub use read::{DownloadOptions, FilePart, FileReader, FileStream, ResumedDownload};
-#[doc(hidden)]
-pub use write::QueuedChange;
-pub use write::{Appender, CreateOptions, FileWriter, RangeWrite, ResumedUpload, WriteStream};
-#[doc(hidden)]
-pub use write_back::WriteBackSession;
+pub use local::blocking::local_crc;
 
 /// Compiles the examples of the manual as documentation tests of this crate.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/use/library.md")]
 #[doc = include_str!("../README.md")]
 struct Manual;
-
-/// Returns a random number for jitter and session ids. If the system has none to give, the process id is good enough: a
-/// session id also contains the time at which the session was opened.
-fn random() -> u64 {
-    getrandom::u64().unwrap_or_else(|_| u64::from(std::process::id()))
-}

@@ -7,7 +7,7 @@ use gabion_protocol::output::note;
 use gabion_protocol::{ErrorCode, WireError};
 
 use crate::Error;
-use crate::error::{self, Cause};
+use crate::base::error::{self, Cause};
 use crate::procedures::Outcome;
 
 /// Exit code of a command that did a part of its work, or left something degraded.

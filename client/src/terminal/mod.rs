@@ -1,4 +1,4 @@
-//! What Gabion's command-line tools share: numbers and times as people read them, tables, JSON, progress, failures.
+//! Prints the results, errors and progress of the library in a command-line tool.
 //!
 //! Nothing here uses a cluster, and programs that store files do not need it. Standard output is for data and goes
 //! through [`output::Output`]; everything else goes to standard error.
@@ -11,24 +11,22 @@
 //! | [`progress`] | bars on standard error |
 //! | [`failure`] | why a command failed, how that is shown, and its exit code |
 
-mod columns;
 mod events;
 pub mod failure;
 pub mod output;
-pub mod progress;
-pub mod text;
 
 /// The users and groups of this machine: their names, which the cluster stores, and their numbers.
 pub mod people {
-    pub use crate::people::{Names, UserNames};
+    pub use crate::local::user_names::{Names, UserNames};
 }
 
 // For Gabion's own programs: no part of the stable API.
 #[doc(hidden)]
-pub use columns::{Columns, ago, or_dash};
-#[doc(hidden)]
 pub use events::show_events;
 pub use failure::{Failure, Refusal, Tally};
+#[doc(hidden)]
+pub use gabion_terminal::{Columns, ago, or_dash};
+pub use gabion_terminal::{progress, text};
 #[doc(hidden)]
 pub use output::print;
 pub use output::{Column, Format, Output, Table};

@@ -127,7 +127,7 @@ async fn a_writer_that_gives_up_hears_what_became_of_its_last_bytes() {
 
 /// A group looks around for its writers before it is forgotten.
 async fn nothing_is_left(client: &Client) {
-    until("no batch is in flight", || client.inner.record_batches.is_empty()).await;
+    until("no batch is in flight", || client.state.record_batches.is_empty()).await;
 }
 
 #[gabion_simulated_kernel::test]

@@ -114,7 +114,7 @@ async fn all_clients_use_the_same_servers_in_the_same_order() {
 async fn a_client_that_never_reads_learns_from_its_writes_when_to_leave_a_hung_server() {
     let cluster = Cluster::start(1, 3).await;
     let client = cluster.client().await;
-    let servers = &client.inner.servers;
+    let servers = &client.state.servers;
     (0..8).for_each(|_| servers.chain_answered(Duration::ZERO));
     assert_eq!(servers.chain_patience(), HEDGE_DELAY_MIN);
     // Slow answers raise the delay.
@@ -254,11 +254,11 @@ async fn what_is_not_used_is_given_back() {
         state.chunk_pools.values().map(|(open, _)| open.len()).sum()
     };
     assert!(open(&cluster) > 0, "some are at hand");
-    client.inner.chunk_pools.release_idle();
+    client.state.chunk_pools.release_idle();
     put(&client, 9).await.unwrap();
     assert!(open(&cluster) > 0, "they were used since");
-    client.inner.chunk_pools.release_idle();
-    client.inner.chunk_pools.release_idle();
+    client.state.chunk_pools.release_idle();
+    client.state.chunk_pools.release_idle();
     until("all chunks are given back", || open(&cluster) == 0).await;
     put(&client, 10).await.unwrap();
     assert_all(&cluster, &client, 0..11).await;
@@ -310,12 +310,12 @@ async fn a_pool_is_given_up_when_such_a_server_fails_again() {
     let client = cluster.client().await;
     let away = cluster.state.lock().servers.remove(&ServerId(3)).unwrap();
     put(&client, 0).await.unwrap();
-    client.inner.servers.failed(ServerId(2));
+    client.state.servers.failed(ServerId(2));
     for number in 1..20 {
         put(&client, number).await.unwrap();
     }
     cluster.state.lock().servers.insert(ServerId(3), away);
-    client.inner.servers.failed(ServerId(2));
+    client.state.servers.failed(ServerId(2));
     put(&client, 20).await.unwrap();
     assert_eq!(cluster.state.lock().servers[&ServerId(3)].chunks.len(), 1);
 }
@@ -332,5 +332,5 @@ async fn a_batch_that_its_writers_have_left_holds_up_no_other() {
     // Not the first of the chain: the writer would close its connection, which ends the batch anyway.
     cluster.server(chain.unwrap()[2].0, |server| server.mood = Mood::Hung);
     put(&client, 1).await.unwrap();
-    assert!(client.inner.chunk_batches.is_empty());
+    assert!(client.state.chunk_batches.is_empty());
 }

@@ -114,15 +114,15 @@ async fn a_client_with_spare_connections_needs_no_handshake_for_a_new_leader() {
     };
     let client = Client::connect(config).await.unwrap();
     let members = Vec::from_iter((1..).map(MasterId).zip(cluster.addresses.clone()));
-    client.inner.masters.learn(&members);
+    client.state.masters.learn(&members);
     let accepted = || {
         let mut masters = Vec::from_iter(cluster.state.lock().connections.iter().map(|(master, _)| *master));
         masters.sort_unstable();
         masters
     };
-    client.inner.masters.connect_spares();
+    client.state.masters.connect_spares();
     until("the client has connected to the followers", || accepted().len() >= 3).await;
-    client.inner.masters.connect_spares();
+    client.state.masters.connect_spares();
     for leader in [1, 0] {
         cluster.state.lock().leader = leader;
         client.create_dir(&path(&format!("/led-by-{leader}"))).await.unwrap();

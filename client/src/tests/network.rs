@@ -39,7 +39,7 @@ async fn client_at(cluster: &Cluster, distance: Duration, memory_mib: u64) -> Cl
         ..cluster.config()
     };
     let client = Client::connect(config).await.unwrap();
-    client.inner.servers.pretended_distance.set(distance).unwrap();
+    client.state.servers.pretended_distance.set(distance).unwrap();
     client
 }
 
@@ -83,7 +83,7 @@ async fn the_error_names_the_hop_if_no_chain_works() {
     cluster.state.lock().cut = vec![[1, 2]];
     let client = cluster.impatient_client().await;
     let report = upload(&client, b"x").await.unwrap_err().report();
-    let [from, to] = [1, 2].map(|id| client.inner.servers.label(ServerId(id)));
+    let [from, to] = [1, 2].map(|id| client.state.servers.label(ServerId(id)));
     assert!(report.contains(&format!("from {from} to {to}")), "{report}");
 }
 
@@ -117,7 +117,7 @@ async fn a_stream_leaves_a_narrow_server_and_is_aborted() {
     let client = cluster.client().await;
     let finding = async {
         until("the stream is open", || !cluster.state.lock().chains.is_empty()).await;
-        client.inner.servers.mark_slow(ServerId(2));
+        client.state.servers.mark_slow(ServerId(2));
     };
     let bytes = content(200_000);
     assert!(!tokio::join!(upload(&client, &bytes), finding).0.unwrap().degraded);
@@ -132,7 +132,7 @@ async fn a_small_write_leaves_a_slow_server_without_probing_its_chain() {
     let client = very_distant_client(&cluster).await;
     let finding = async {
         until("the write has arrived", || !cluster.state.lock().chains.is_empty()).await;
-        client.inner.servers.mark_slow(ServerId(1));
+        client.state.servers.mark_slow(ServerId(1));
     };
     assert!(!tokio::join!(upload(&client, b"x"), finding).0.unwrap().degraded);
     assert_eq!(cluster.state.lock().chains, [[1, 2, 3], [2, 3, 4]]);
@@ -143,7 +143,7 @@ async fn a_small_write_leaves_a_slow_server_without_probing_its_chain() {
 async fn a_small_write_keeps_a_slow_server_that_it_needs() {
     let cluster = Cluster::start(1, 3).await;
     let client = very_distant_client(&cluster).await;
-    client.inner.servers.mark_slow(ServerId(1));
+    client.state.servers.mark_slow(ServerId(1));
     assert!(!upload(&client, b"x").await.unwrap().degraded);
     assert_eq!(cluster.state.lock().chains.len(), 1);
 }
@@ -201,7 +201,7 @@ async fn a_distant_reader_opens_several_connections_to_one_server() {
     let reader = distant_client(&cluster, 512).await;
     assert!(reader.read(&path()).await.unwrap() == bytes);
     // The connection for a probe of the writer may be accepted after its upload has ended.
-    let (incarnation, state) = (reader.inner.masters.dialer().incarnation, cluster.state.lock());
+    let (incarnation, state) = (reader.state.masters.dialer().incarnation, cluster.state.lock());
     let accepted = state.servers[&ServerId(1)].connections.iter();
     let of_reader = accepted.filter(|connection| connection.peer().introduction.incarnation == incarnation);
     assert_eq!(of_reader.count(), 8);
@@ -212,8 +212,8 @@ async fn a_paused_process_is_not_a_slow_link() {
     let cluster = Cluster::start(1, 3).await;
     cluster.server(2, |server| server.mood = Mood::Hung);
     let (client, ids) = (cluster.client().await, [1, 2, 3].map(ServerId));
-    client.inner.servers.test_speed(&client.inner.masters, &ids).await;
-    assert_eq!(client.inner.servers.slow_among(&ids), None);
+    client.state.servers.test_speed(&client.state.masters, &ids).await;
+    assert_eq!(client.state.servers.slow_among(&ids), None);
 }
 
 #[gabion_simulated_kernel::test]
@@ -222,9 +222,9 @@ async fn a_distant_server_is_noticed_before_its_handshake_ends() {
     let (client, test) = (client_at(&cluster, Duration::ZERO, 512).await, PathTest::default());
     let delay = || {
         client
-            .inner
+            .state
             .servers
-            .delay(&client.inner.masters, ServerId(1), &test, Duration::MAX)
+            .delay(&client.state.masters, ServerId(1), &test, Duration::MAX)
     };
     assert_eq!(delay(), Duration::ZERO);
     test.observer()(Progress::Unanswered);

@@ -13,7 +13,7 @@ use gabion_protocol::{Feature, mounts, text};
 use self::writer::BackupWriter;
 use super::Control;
 use super::tree::lookup::find_or_nothing;
-use crate::local::on_disk_thread;
+use crate::local::blocking::on_disk_thread;
 use crate::{Client, Error, ErrorCode, FsPath, MasterId, Operator, StateExport, Status};
 
 /// Parts of a file that are requested at a time.

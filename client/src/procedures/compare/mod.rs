@@ -18,7 +18,7 @@ use super::tree::jobs::Jobs;
 use super::tree::listing::{Listing, Node, Selection, kind_name};
 use super::tree::local;
 use super::tree::place::remote_below;
-use crate::options::options;
+use crate::base::options::options;
 use crate::{Client, EntryKind, Error, FsPath};
 pub(super) use difference::Verdict;
 pub use difference::{Depth, Difference};

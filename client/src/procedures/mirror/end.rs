@@ -9,7 +9,7 @@ use gabion_protocol::messages::master::mirrors::{
 };
 use gabion_protocol::messages::master::{Op, Query, Response};
 
-use crate::error::unpack;
+use crate::base::error::unpack;
 use crate::{Client, Error, ErrorCode, FsPath};
 
 /// One end of a mirror, with its state as it was last seen.
@@ -20,14 +20,14 @@ pub struct End {
 }
 
 pub(super) async fn ask(client: &Client, query: MirrorQuery) -> Result<MirrorAnswer, Error> {
-    let answer = client.inner.masters.query(Query::Mirror(Box::new(query))).await;
+    let answer = client.state.masters.query(Query::Mirror(Box::new(query))).await;
     Ok(unpack!(answer, Response::Mirror(answer) => answer)?)
 }
 
 async fn send(client: &Client, end: MirrorEnd, action: MirrorAction) -> Result<MirrorAnswer, Error> {
     let answer = Box::pin(
         client
-            .inner
+            .state
             .masters
             .command(Op::Mirror(Box::new(MirrorCommand { end, action }))),
     )
@@ -36,7 +36,7 @@ async fn send(client: &Client, end: MirrorEnd, action: MirrorAction) -> Result<M
 }
 
 pub(super) fn unexpected() -> Error {
-    crate::error::unexpected_from_master().into()
+    crate::base::error::unexpected_from_master().into()
 }
 
 /// Returns the ends in the cluster of `client` whose directories its key may read.
@@ -118,7 +118,7 @@ async fn register(
             && info.state.peer == to
     };
     let left = list(source.0).await?.into_iter().find(is_left);
-    let id = left.as_ref().map_or_else(crate::random, |left| left.info.end.id);
+    let id = left.as_ref().map_or_else(crate::base::random, |left| left.info.end.id);
     let (source_end, target_end) = (MirrorEnd { root: from.root, id }, MirrorEnd { root: to.root, id });
     if left.is_none() {
         send(source.0, source_end, new(MirrorRole::Source, &to)).await?;
@@ -133,7 +133,7 @@ async fn register(
 }
 
 async fn locate((client, path): (&Client, &FsPath)) -> Result<MirrorPeer, Error> {
-    let masters = &client.inner.masters;
+    let masters = &client.state.masters;
     let answer = masters.query(Query::Resolve { path: path.clone() }).await;
     let (resolved, entry) = unpack!(answer, Response::Resolved { path, entry } => (path, entry))?;
     if resolved.is_in_snapshot() {
@@ -181,7 +181,7 @@ impl End {
     /// [`ErrorCode::WrongCluster`] for a client of another cluster, and [`ErrorCode::NotFound`] if that end was removed.
     pub async fn peer(&self, client: &Client) -> Result<Self, Error> {
         let MirrorPeer { cluster, root } = self.info.state.peer;
-        if client.inner.masters.dialer().cluster != cluster {
+        if client.state.masters.dialer().cluster != cluster {
             let message = format!(
                 "the other end of the mirror is in cluster {cluster}, but the peer's key is for another cluster"
             );

@@ -25,7 +25,7 @@ impl Pages<'_> {
         let Some(Changes { end, from, to }) = self.changes else {
             return Ok(None);
         };
-        let session = end.client.inner.masters.session().await?.id();
+        let session = end.client.state.masters.session().await?.id();
         let query = MirrorQuery::Changes {
             end: end.info.end,
             from: from.cloned(),
@@ -37,7 +37,7 @@ impl Pages<'_> {
             return Err(unexpected());
         };
         let page = *page;
-        end.client.inner.servers.learn(page.servers);
+        end.client.state.servers.learn(page.servers);
         self.after = page.next;
         if self.after.is_none() {
             self.changes = None;

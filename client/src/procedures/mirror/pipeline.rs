@@ -28,9 +28,9 @@ use super::existing::Existing;
 use super::pages::{Changes, Pages};
 use super::pieces::{self, Piece};
 use super::window::{READ_BYTES, Reading, Window};
-use crate::error::unpack;
-use crate::inner::Inner;
-use crate::write::LooseChunk;
+use crate::base::error::unpack;
+use crate::data::state::ClientState;
+use crate::data::write::LooseChunk;
 use crate::{Error, ErrorCode, FileReader, FsPath};
 
 /// The most bytes of one chunk, which is buffered until it is sealed. New files get this chunk size, or compaction would rewrite them.
@@ -57,7 +57,7 @@ type Pending = BoxFuture<'static, Result<Ready, Error>>;
 pub(super) async fn run(changes: Changes<'_>, target: &End, after: Option<Cursor>) -> Result<(u64, u64), Error> {
     let ((page_sender, pages), (steps, pending)) = (mpsc::channel(2), mpsc::channel(STEPS_MAX));
     let uploads = Uploads {
-        inner: Arc::clone(&target.client.inner),
+        state: Arc::clone(&target.client.state),
         scratch: below(&target.info.path, &format!("/.mirror-{}", target.info.state.writer))?,
         turns: Semaphore::new(UPLOADS_MAX),
     };
@@ -65,7 +65,7 @@ pub(super) async fn run(changes: Changes<'_>, target: &End, after: Option<Cursor
         changes,
         target,
         uploads: Arc::new(uploads),
-        window: Window::new(&changes.end.client.inner),
+        window: Window::new(&changes.end.client.state),
         memory: Arc::new(Semaphore::new(MEMORY_BYTES)),
         inodes: 0..0,
         file: None,
@@ -240,7 +240,7 @@ impl Starter<'_> {
             (false, _, None) => path.clone(),
         };
         let answer = client
-            .inner
+            .state
             .masters
             .query_from(Some(info.end.root), Query::Stat { path })
             .await;
@@ -258,7 +258,7 @@ impl Starter<'_> {
         {
             self.inodes = inodes;
         }
-        let defaults = self.uploads.inner.masters.session().await?.defaults();
+        let defaults = self.uploads.state.masters.session().await?.defaults();
         let ino = Ino(self.inodes.next().ok_or_else(unexpected)?);
         Ok(NewFile {
             ino,
@@ -274,7 +274,7 @@ impl Starter<'_> {
         let path = in_snapshot(self.changes.to, &FsPath::root())?;
         let shown = whole.or_else(|_| below(&info.path, path.as_str()))?;
         Ok(FileReader::new(
-            &client.inner,
+            &client.state,
             &shown,
             located,
             Some(FileHandle {
@@ -337,7 +337,7 @@ fn position(piece: &Piece, whole: Option<u64>) -> (u64, Position) {
 
 /// Writes chunks on the target.
 struct Uploads {
-    inner: Arc<Inner>,
+    state: Arc<ClientState>,
     /// A free path in the target's directory.
     scratch: FsPath,
     turns: Semaphore,
@@ -389,7 +389,7 @@ impl Uploads {
             } else {
                 None
             };
-            let (loose, chunk) = LooseChunk::seal(&self.inner, place, origin, parts, &self.scratch)
+            let (loose, chunk) = LooseChunk::seal(&self.state, place, origin, parts, &self.scratch)
                 .boxed()
                 .await?;
             (ready.chunk, changes.chunk) = (Some(loose), Some(chunk));

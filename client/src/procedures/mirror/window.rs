@@ -8,7 +8,7 @@ use gabion_protocol::limits::PACKET_BYTES;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::inner::Inner;
+use crate::data::state::ClientState;
 use crate::policy::long_link;
 use crate::{Error, FileReader};
 
@@ -29,12 +29,12 @@ struct Load {
 }
 
 pub(super) struct Window {
-    source: Arc<Inner>,
+    source: Arc<ClientState>,
     load: watch::Sender<Load>,
 }
 
 impl Window {
-    pub(super) fn new(source: &Arc<Inner>) -> Self {
+    pub(super) fn new(source: &Arc<ClientState>) -> Self {
         let load = Load {
             reads: 0,
             bytes: 0,
@@ -69,7 +69,7 @@ impl Window {
                     );
                 }
             });
-            bytes.map(crate::read::compact)
+            bytes.map(crate::data::read::compact)
         }))
     }
 }

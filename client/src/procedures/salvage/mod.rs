@@ -21,7 +21,7 @@ use gabion_protocol::limits::{REPLY_SLOTS, SALVAGED_STRIPES_MAX};
 use super::Control;
 use super::tree::lookup::find;
 use super::tree::remote_root::RemoteRoot;
-use crate::options::options;
+use crate::base::options::options;
 use crate::{Client, Error, ErrorCode, FsPath, Ino};
 use found::FoundFiles;
 pub use notes::Note;

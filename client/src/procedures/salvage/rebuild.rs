@@ -10,7 +10,7 @@ use super::found::{ChunkSet, FoundFile, FoundFiles};
 use super::layout::{KnownContent, lay_out};
 use super::notes::Note;
 use super::plan::{Original, Plan, lost_chunks};
-use crate::error::Cause;
+use crate::base::error::Cause;
 use crate::procedures::tree::lookup::find_or_nothing;
 use crate::{Client, Error, ErrorCode, FsPath, Ino, Operator};
 

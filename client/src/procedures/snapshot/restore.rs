@@ -5,7 +5,7 @@ use futures_util::future::try_join_all;
 use gabion_protocol::text::printable;
 
 use super::states::{States, name_of};
-use crate::options::options;
+use crate::base::options::options;
 use crate::procedures::compare::Difference;
 use crate::procedures::control::Meter;
 use crate::procedures::transfer::apply::change_remote;

@@ -3,7 +3,7 @@
 use gabion_protocol::messages::master::{DiffPage, Query, Response, SnapshotAnswer, SnapshotQuery};
 
 use super::same_content::holds_same;
-use crate::error::{Context as _, unpack};
+use crate::base::error::{Context as _, unpack};
 use crate::procedures::tree::place::remote_below;
 use crate::{Client, Entry, Error, ErrorCode, FsPath, Walk};
 
@@ -47,7 +47,7 @@ impl States {
         let (older, newer) = (remote_below(&self.older, below)?, remote_below(&self.newer, below)?);
         let cannot = format!("cannot compare {older} with {newer}");
         let query = Query::AboutSnapshots(SnapshotQuery::Diff { older, newer, after });
-        let answer = self.client.inner.masters.query(query).await;
+        let answer = self.client.state.masters.query(query).await;
         unpack!(answer, Response::AboutSnapshots(SnapshotAnswer::Diff(page)) => page).context(|| cannot)
     }
 

@@ -16,7 +16,7 @@ use super::tree::listing::{Listing, Selection};
 use super::tree::lookup::find;
 use super::tree::place::Place;
 use super::tree::remote_root::RemoteRoot;
-use crate::options::options;
+use crate::base::options::options;
 use crate::{Client, Error, ErrorCode, FsPath};
 
 options! {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::conditional::Current;
 use super::plan::{Act, Step};
-use crate::pinned_path::PinnedPath;
+use crate::local::pinned_path::PinnedPath;
 use crate::procedures::tree::local;
 use crate::{AttributeUpdate, Client, DirOptions, EntryKind, Error, ErrorCode, FsPath, LinkOptions};
 

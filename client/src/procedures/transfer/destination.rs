@@ -18,7 +18,7 @@ use rustix::io::Errno;
 use rustix::process::{PidfdFlags, PidfdGetfdFlags, geteuid, getpid, pidfd_getfd, pidfd_open};
 use tokio::io::AsyncWriteExt as _;
 
-use crate::local::on_disk_thread;
+use crate::local::blocking::on_disk_thread;
 use crate::{Error, ErrorCode, FileReader};
 
 /// Most symlinks that are followed, the same number as in Linux.

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::context::Context;
 use super::destination::Destination;
-use crate::pinned_path::PinnedPath;
+use crate::local::pinned_path::PinnedPath;
 use crate::procedures::compare::file_diff::is_same;
 use crate::procedures::control::Meter;
 use crate::procedures::tree::local;

@@ -1,7 +1,7 @@
 //! The options that uploads and downloads share.
 
 use crate::Precondition;
-use crate::options::options;
+use crate::base::options::options;
 use crate::procedures::Selection;
 
 options! {

@@ -267,7 +267,7 @@ impl Plan {
     fn replace(&mut self, policy: &Policy, name: String, source: Node, target: Node) {
         let blocked = policy.skipped_below(&name).filter(|_| target.is_directory());
         let blocked = blocked
-            .map(|(inner, what)| format!("move {inner} out of the way, because sync does not delete it ({what})"));
+            .map(|(state, what)| format!("move {state} out of the way, because sync does not delete it ({what})"));
         if !policy.clears || blocked.is_some() {
             let failure = Error::refused(
                 ErrorCode::Exists,
@@ -310,7 +310,7 @@ impl Plan {
         let below = || {
             policy
                 .skipped_below(&name)
-                .map(|(inner, what)| format!("it contains {inner} ({what})"))
+                .map(|(state, what)| format!("it contains {state} ({what})"))
         };
         if let Some(why) = in_source.or_else(below) {
             self.notes.push(format!("not removing {name}: {why}"));

@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use super::plan::{Act, Plan};
-use crate::pinned_path::PinnedPath;
+use crate::local::pinned_path::PinnedPath;
 use crate::procedures::tree::local;
 use crate::procedures::tree::place::Place;
 use crate::procedures::{Control, Event};

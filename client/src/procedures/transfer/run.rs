@@ -14,7 +14,7 @@ use super::plan::{Act, Plan, Step};
 use super::preserve;
 use super::read_only::Unlocked;
 use super::{fetch, send};
-use crate::local::on_disk_thread;
+use crate::local::blocking::on_disk_thread;
 use crate::procedures::Outcome;
 use crate::procedures::control::{Meter, Phase};
 use crate::procedures::tree::jobs::Jobs;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::apply::with_advice;
 use super::changed;
 use super::context::Context;
-use crate::local::on_disk_thread;
+use crate::local::blocking::on_disk_thread;
 use crate::procedures::compare::file_diff::is_same;
 use crate::procedures::control::Meter;
 use crate::procedures::tree::local;

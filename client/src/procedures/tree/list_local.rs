@@ -7,7 +7,7 @@ use walkdir::{DirEntry, WalkDir};
 
 use super::listing::{Listing, Node, Selection};
 use super::local;
-use crate::local::on_disk_thread;
+use crate::local::blocking::on_disk_thread;
 use crate::{EntryKind, Error, ErrorCode};
 
 /// Why devices, pipes and sockets are skipped.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use super::local;
-use crate::options::options;
+use crate::base::options::options;
 use crate::procedures::filter::Filter;
 use crate::{Entry, EntryKind, Error, ErrorCode};
 

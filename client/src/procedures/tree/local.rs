@@ -14,7 +14,7 @@ use gabion_protocol::path::check_name;
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT, utimensat};
 use tokio::sync::mpsc;
 
-use crate::pinned_path::PinnedPath;
+use crate::local::pinned_path::PinnedPath;
 use crate::{Error, ErrorCode};
 
 /// Buffers that are read ahead of the network: enough to hide a pause of the disk, 4 MiB for each file.

@@ -15,7 +15,7 @@ use super::tree::local;
 use super::tree::lookup::find;
 use super::tree::place::Place;
 use super::tree::remote_root::RemoteRoot;
-use crate::local::on_disk_thread;
+use crate::local::blocking::on_disk_thread;
 use crate::{Client, EntryKind, Error, ErrorCode, FsPath};
 
 /// Plans to upload `sources` to `target`. As with `cp`, a directory at `target` receives each source under its own name.
@@ -46,7 +46,7 @@ pub async fn plan(
     // A new client opens its session in the same round trip. If both requests fail, the session's error is reported.
     let finding = Box::pin(async { Ok(find(client, target).await) });
     let ((), found) = tokio::try_join!(client.open_session(), finding)?;
-    if options.precondition.is_some() && !client.inner.masters.has_reached(Feature::Edits.level()) {
+    if options.precondition.is_some() && !client.state.masters.has_reached(Feature::Edits.level()) {
         client.require_change_options().await?;
     }
     let is_directory = found?.map(|entry| entry.is_directory());

@@ -52,3 +52,34 @@ fn few_files_import_each_other() {
     }
     assert_eq!(large, [""; 0], "more than {CIRCLE_MAX} files import each other");
 }
+
+#[test]
+fn the_client_library_never_imports_from_a_later_layer() {
+    const LAYERS: [&str; 9] = [
+        "policy",
+        "base",
+        "local",
+        "connections",
+        "data",
+        "api",
+        "procedures",
+        "terminal",
+        "lib.rs",
+    ];
+    let source = format!("{TOP}/client/src/");
+    let layer = |file: &str| {
+        let folder = file.strip_prefix(&source).and_then(|rest| rest.split('/').next());
+        let layer = LAYERS.iter().position(|layer| Some(*layer) == folder);
+        layer.unwrap_or_else(|| panic!("{file} is in no layer"))
+    };
+    let root = format!("{source}lib.rs");
+    let mut violations = Vec::new();
+    for (file, imported) in graph::imports(&root, &|file| std::fs::read_to_string(file).ok()) {
+        // The root re-exports the protocol's types, which every layer may use.
+        let later = imported
+            .iter()
+            .filter(|other| **other != root && layer(other) > layer(&file));
+        violations.extend(later.map(|other| format!("{file} imports {other}")));
+    }
+    assert_eq!(violations, [""; 0]);
+}

@@ -1,0 +1,106 @@
+//! Calls for operators about keys and the audit trail.
+
+use gabion_protocol::messages::master::{
+    Admin, AuditPage, AuditQuery, KeyChange, KeyList, KeyPlan, KeyRequest, Response,
+};
+use gabion_protocol::{ErrorCode, Feature, WireError};
+
+use crate::base::error::{Context as _, unpack};
+use crate::{Error, KeyFile, Operator};
+
+impl Operator {
+    /// Returns all keys that have been used, granted a directory or revoked, sorted by role and name. The masters do not know
+    /// about keys that were merely issued.
+    ///
+    /// # Errors
+    /// [`ErrorCode::WrongVersion`] below feature level 3, [`ErrorCode::WrongRole`] without the key of an operator, and any
+    /// error of reaching the masters ([`Error`]).
+    pub async fn keys(&self) -> Result<KeyList, Error> {
+        let mut all = self.key_page(KeyRequest::List { after: None }).await?;
+        while all.more {
+            let after = all.keys.last().map(|key| key.identity.clone());
+            let mut page = self.key_page(KeyRequest::List { after }).await?;
+            all.more = page.more && !page.keys.is_empty();
+            all.keys.append(&mut page.keys);
+        }
+        Ok(all)
+    }
+
+    async fn key_page(&self, request: KeyRequest) -> Result<KeyList, Error> {
+        let answer = self.ask_about_access(Admin::Keys(request)).await;
+        unpack!(answer, Response::KeyList(page) => page).context(|| "cannot list the keys")
+    }
+
+    /// Grants or withdraws a directory, sets the default for client keys, or revokes a key. Unless `apply` is true, the change
+    /// is only validated and described. Repeating a change does nothing.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotFound`] if the directory to grant does not exist, the reason why the leader refuses the change, and
+    /// otherwise as [`Self::keys`].
+    pub async fn change_keys(&self, change: KeyChange, apply: bool) -> Result<KeyPlan, Error> {
+        let what = match &change {
+            KeyChange::Grant { path, .. } => format!("cannot grant {path}"),
+            KeyChange::Withdraw { path, .. } => format!("cannot withdraw {path}"),
+            KeyChange::Default(_) => "cannot set the default access".to_owned(),
+            KeyChange::Revoke(key) => format!("cannot revoke {key}"),
+        };
+        let request = KeyRequest::Change { change, apply };
+        let answer = self.ask_about_access(Admin::Keys(request)).await;
+        unpack!(answer, Response::KeyPlan(plan) => plan).context(|| what)
+    }
+
+    /// Returns the key of the client `name`, which must have been granted a directory. The masters record this as an event.
+    ///
+    /// # Errors
+    /// [`ErrorCode::InvalidArgument`] if the connection does not use TLS, or if the key is revoked or not confined to
+    /// directories; [`ErrorCode::WrongVersion`] below feature level 4; otherwise as [`Self::keys`].
+    pub async fn issue_key(&self, name: &str) -> Result<KeyFile, Error> {
+        let request = KeyRequest::Issue { name: name.to_owned() };
+        let answer = self.ask_about_access(Admin::Keys(request)).await;
+        let key =
+            unpack!(answer, Response::IssuedKey(key) => key).context(|| format!("cannot issue the key {name}"))?;
+        KeyFile::from_text(&key.0).map_err(|why| Error::new(ErrorCode::Protocol, why))
+    }
+
+    /// Lets client keys work again after a restore of the masters has suspended them. Unless `apply` is true, that is only
+    /// described. The plan has no changes if the keys are not suspended.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Timeout`] if no chunkserver has told the masters which keys are revoked, and otherwise as [`Self::keys`].
+    pub async fn resume_keys(&self, apply: bool) -> Result<KeyPlan, Error> {
+        let answer = self.ask_about_access(Admin::Keys(KeyRequest::Resume { apply })).await;
+        unpack!(answer, Response::KeyPlan(plan) => plan).context(|| "cannot resume the client keys")
+    }
+
+    /// Returns a page of the audit trail. To read the next page, or to wait for new records, set [`AuditQuery::after`] to
+    /// [`AuditPage::last`].
+    ///
+    /// # Errors
+    /// As [`Self::keys`].
+    pub async fn audit(&self, query: AuditQuery) -> Result<AuditPage, Error> {
+        let answer = self.ask_about_access(Admin::Audit(query)).await;
+        unpack!(answer, Response::Audit(page) => page).context(|| "cannot read the audit trail")
+    }
+
+    /// Sends a request that needs [`Feature::Access`]. A master of an older release causes the same error code as a cluster whose
+    /// upgrade is not finished.
+    pub(super) async fn ask_about_access(&self, request: Admin) -> Result<Response, WireError> {
+        let level = match &request {
+            Admin::Keys(KeyRequest::Resume { .. }) => Feature::Suspension.level(),
+            Admin::Keys(KeyRequest::Issue { .. }) => Feature::KeyIssue.level(),
+            Admin::Storage(_) => Feature::StorageClasses.level(),
+            _ => Feature::Access.level(),
+        };
+        match self.state.masters.admin(request).await {
+            Err(error) if error.code == ErrorCode::Protocol => {
+                let message = format!("this operation requires feature level {level}");
+                let help =
+                    "upgrade all servers, then raise the feature level with `gabion admin upgrade finish --apply`";
+                Err(WireError::new(ErrorCode::WrongVersion, message)
+                    .why(error.message)
+                    .help(help))
+            }
+            answer => answer,
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Calls about storage classes: policies, and what is stored in each class.
+
+use gabion_protocol::messages::master::{
+    Admin, Call, Response, SpaceByClass, StorageAnswer, StorageCall, StorageDirectory, StorageRequest, StorageUsage,
+};
+use gabion_protocol::{ErrorCode, FsPath, StoragePolicy, WireError};
+
+use crate::base::error::{Context as _, unpack};
+use crate::{Error, Operator};
+
+impl Operator {
+    /// Sets the storage policy of the directory `path`, or removes it. Returns the policy that applies afterwards, which may be
+    /// that of a parent directory.
+    ///
+    /// # Errors
+    /// [`ErrorCode::WrongVersion`] below feature level 5, [`ErrorCode::WrongRole`] without the key of an operator, and any error of
+    /// reaching the masters ([`Error`]).
+    pub async fn set_storage_policy(
+        &self,
+        path: &FsPath,
+        policy: Option<StoragePolicy>,
+    ) -> Result<Option<StorageDirectory>, Error> {
+        let applied = self
+            .storage_directories(StorageRequest::Set {
+                path: path.clone(),
+                policy,
+            })
+            .await;
+        Ok(applied
+            .context(|| format!("cannot change the storage policy of {path}"))?
+            .pop())
+    }
+
+    /// Returns all storage policies.
+    ///
+    /// # Errors
+    /// As [`Self::set_storage_policy`].
+    pub async fn storage_policies(&self) -> Result<Vec<StorageDirectory>, Error> {
+        let mut all: Vec<StorageDirectory> = Vec::new();
+        loop {
+            let after = all.last().map(|last| last.directory);
+            let page = self.storage_directories(StorageRequest::List { after }).await;
+            match page.context(|| "cannot list the storage policies")? {
+                page if page.is_empty() => return Ok(all),
+                page => all.extend(page),
+            }
+        }
+    }
+
+    async fn storage_directories(&self, request: StorageRequest) -> Result<Vec<StorageDirectory>, WireError> {
+        let answer = self.ask_about_access(Admin::Storage(request)).await;
+        unpack!(answer, Response::Storage(StorageAnswer::Policies(policies)) => policies)
+    }
+
+    /// Returns the policy that applies to `path`, and in which classes the files at and below it are. The leader visits every file.
+    ///
+    /// # Errors
+    /// As [`Self::set_storage_policy`].
+    pub async fn storage_usage(&self, path: &FsPath) -> Result<(Option<StorageDirectory>, StorageUsage), Error> {
+        let (mut total, mut next) = (StorageUsage::default(), None);
+        loop {
+            let request = StorageRequest::Survey {
+                path: path.clone(),
+                cursor: next,
+            };
+            let answer = self.ask_about_access(Admin::Storage(request)).await;
+            let part = unpack!(answer, Response::Storage(StorageAnswer::Surveyed { policy, usage, cursor }) => (policy, usage, cursor));
+            let (policy, usage, cursor) = part.context(|| format!("cannot determine where {path} is stored"))?;
+            total += usage;
+            if cursor.is_none() {
+                return Ok((policy, total));
+            }
+            next = cursor;
+        }
+    }
+
+    /// Returns the cluster's space in each class. Both are empty below feature level 5.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]).
+    pub async fn space_by_class(&self) -> Result<SpaceByClass, Error> {
+        match self.state.masters.ask(Call::Storage(StorageCall::Space)).await {
+            Err(error) if error.code == ErrorCode::Protocol => Ok(SpaceByClass::default()),
+            answer => unpack!(answer, Response::Storage(StorageAnswer::Space(space)) => space)
+                .context(|| "cannot determine the space of the storage classes"),
+        }
+    }
+}

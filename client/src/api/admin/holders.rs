@@ -1,0 +1,49 @@
+//! Calls for operators about the mounts that hold file locks.
+
+use gabion_protocol::ids::{HolderId, Ino};
+use gabion_protocol::limits::HOLDERS_PAGE;
+use gabion_protocol::messages::master::{Admin, HolderInfo, HolderRequest, Response};
+
+use crate::base::error::{Context as _, unexpected_from_master, unpack};
+use crate::{Error, Operator};
+
+impl Operator {
+    /// Returns the mounts that take file locks, the oldest first. With `file`, only those with locks on that file are returned.
+    ///
+    /// # Errors
+    /// `ErrorCode::Protocol` if a master runs an older release; `ErrorCode::WrongRole` without the key of an operator, and
+    /// any error of reaching the masters ([`Error`]).
+    pub async fn holders(&self, file: Option<Ino>) -> Result<Vec<HolderInfo>, Error> {
+        let mut all: Vec<HolderInfo> = Vec::new();
+        loop {
+            let after = all.last().map(|holder| holder.id);
+            let answer = self
+                .state
+                .masters
+                .admin(Admin::Holders(HolderRequest::List { file, after }))
+                .await;
+            let page = unpack!(answer, Response::Holders(page) => page).context(|| "cannot list the holders")?;
+            let is_last = page.len() < HOLDERS_PAGE;
+            all.extend(page);
+            if is_last {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Releases all locks of a holder, and keeps the programs that held them from changing anything. Returns the holder as it
+    /// was before. Unless `apply` is true, nothing is changed.
+    ///
+    /// # Errors
+    /// `ErrorCode::NotFound` if there is no such holder; otherwise as [`Self::holders`].
+    pub async fn evict_holder(&self, holder: HolderId, apply: bool) -> Result<HolderInfo, Error> {
+        let answer = self
+            .state
+            .masters
+            .admin(Admin::Holders(HolderRequest::Evict { holder, apply }))
+            .await;
+        let listed = unpack!(answer, Response::Holders(listed) => listed);
+        let evicted = listed.and_then(|mut listed| listed.pop().ok_or_else(unexpected_from_master));
+        evicted.context(|| format!("cannot evict holder {holder}"))
+    }
+}

@@ -1,0 +1,265 @@
+//! Calls for operators.
+
+mod access;
+mod classes;
+mod disks;
+mod encryption;
+mod erasure;
+mod fleet;
+mod health;
+mod holders;
+mod inventory;
+mod masters;
+mod recovery;
+mod roots;
+mod salvage;
+mod scrub;
+mod settings;
+mod tls;
+mod upgrade;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use gabion_protocol::frame::Kind;
+use gabion_protocol::ids::{ChunkId, ReplicaNumber, ServerId};
+use gabion_protocol::messages::data;
+use gabion_protocol::messages::master::{
+    Admin, ChunkProblem, Extent, Op, Query, Replica, Response, Status, UnhealthyChunk,
+};
+use gabion_protocol::{Action, ErrorCode, WireError};
+
+use crate::base::error::{Context as _, unexpected_from_chunkserver, unpack};
+use crate::base::random;
+use crate::data::state::ClientState;
+use crate::policy::chain::ProbeResult;
+use crate::{Client, Error, ReplicaCheck};
+pub use erasure::StoredExtent;
+pub use recovery::StateExport;
+pub use scrub::ScrubStarted;
+
+/// Longest time for reading one chunk again from a busy disk.
+const VERIFY: Duration = Duration::from_secs(120);
+/// After so long without an answer to a check its chunkserver is probed, and again after each further such time.
+const LOOK: Duration = Duration::from_millis(700);
+/// Probes in a row that may stay unanswered. With [`LOOK`] and the default stall timeout, a hung chunkserver costs three
+/// seconds.
+const SILENT_PROBES: u32 = 2;
+
+/// The state of compaction: the masters have large chunks made of many small ones in the background.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct CompactionStatus {
+    /// Large chunks that have replaced small ones since this leader was elected.
+    pub done: u64,
+    /// Large chunks that are being made.
+    pub under_way: u64,
+    /// Files that may consist of small chunks and wait for a scan, counted up to a thousand.
+    pub waiting: u64,
+}
+
+/// The calls with which operators watch and change a cluster, from [`Client::operator`]. It is cheap to clone, and
+/// shares everything with its client.
+///
+/// Calls that need the key of an operator say so, and fail with [`ErrorCode::WrongRole`] without it.
+#[derive(Debug, Clone)]
+pub struct Operator {
+    state: Arc<ClientState>,
+}
+
+impl Client {
+    /// Returns the calls for operators.
+    #[must_use]
+    pub fn operator(&self) -> Operator {
+        Operator {
+            state: Arc::clone(&self.state),
+        }
+    }
+
+    /// Carries out an operator's request whose reply contains nothing but success. [`Operator`] has a call for each of
+    /// them.
+    ///
+    /// # Errors
+    /// [`ErrorCode::WrongRole`] without the key of an operator, the reason why the leader refuses `request`, and any
+    /// error of reaching the masters ([`Error`]).
+    pub async fn admin(&self, request: Admin) -> Result<(), Error> {
+        self.operator().request(request, "cannot run the admin request").await
+    }
+}
+
+impl Operator {
+    /// Returns the configuration of its client.
+    pub(crate) fn config(&self) -> &crate::Config {
+        &self.state.config
+    }
+
+    /// Returns the status of the cluster, as the leader sees it.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]). [`Self::status_of`] also works without a leader.
+    pub async fn status(&self) -> Result<Status, Error> {
+        let answer = self.state.masters.query(Query::Status).await;
+        let status =
+            unpack!(answer, Response::Status(status) => *status).context(|| "cannot read the cluster's status")?;
+        self.learn_masters(&status.masters);
+        Ok(status)
+    }
+
+    /// Lets the caller address each of these masters, even one that has joined since the session was opened.
+    fn learn_masters<'a>(&self, masters: impl IntoIterator<Item = &'a crate::MasterInfo>) {
+        let members = masters.into_iter().map(|info| (info.id, info.client_address.clone()));
+        self.state.masters.learn(&Vec::from_iter(members));
+    }
+
+    /// Sends a request whose reply contains nothing but success. An error begins with `what`.
+    async fn request(&self, request: Admin, what: &str) -> Result<(), Error> {
+        self.state.masters.admin(request).await.context(|| what).map(drop)
+    }
+
+    /// Returns a page of the unhealthy chunks that have the problem `trouble` and follow `after`, and the chunk after
+    /// which the next page begins. That is `None` on the last page.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]).
+    pub async fn unhealthy_chunks(
+        &self,
+        trouble: ChunkProblem,
+        after: Option<ChunkId>,
+    ) -> Result<(Vec<UnhealthyChunk>, Option<ChunkId>), Error> {
+        let query = Query::Troubled { trouble, after };
+        let answer = self.state.masters.query(query).await;
+        unpack!(answer, Response::ChunkPage { chunks, next } => (chunks, next)).context(|| "cannot list chunks")
+    }
+
+    /// Returns how many replicas are being made because others were lost.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]).
+    pub async fn replicas_in_progress(&self) -> Result<u64, Error> {
+        let answer = self.state.masters.query(Query::Repairs).await;
+        unpack!(answer, Response::Repairs { copying } => copying).context(|| "cannot read the repair status")
+    }
+
+    /// Returns the state of compaction.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]).
+    pub async fn compaction_status(&self) -> Result<CompactionStatus, Error> {
+        let answer = self.state.masters.query(Query::Merges).await;
+        unpack!(answer, Response::Merges { done, under_way, waiting } => CompactionStatus { done, under_way, waiting })
+            .context(|| "cannot read the compaction status")
+    }
+
+    /// Returns how many bytes will soon be free on the chunkservers, approximately: replicas of removed and replaced
+    /// files that are being deleted, or will be within a minute after their last reader. `None` if the masters run a
+    /// release that cannot tell.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]).
+    pub async fn reclaimable(&self) -> Result<Option<u64>, Error> {
+        let what = || "cannot determine how much space is being reclaimed";
+        match self.state.masters.query(Query::Reclaimable).await {
+            Err(error) if error.code == ErrorCode::Protocol => Ok(None),
+            answer => unpack!(answer, Response::Reclaimable { bytes } => Some(bytes)).context(what),
+        }
+    }
+
+    /// Makes a chunkserver read its replica again from disk, and returns what it found.
+    ///
+    /// An absent chunkserver is waited for, but not longer than [`crate::Config::wait`] in all, however many of its
+    /// replicas are checked. A hung one is given up after three seconds. After that, calls for the same chunkserver
+    /// fail at once for ten seconds.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Unreachable`] or [`ErrorCode::Timeout`] if the chunkserver does not answer, and
+    /// [`ErrorCode::BadToken`] if `replica` was located too long ago.
+    pub async fn verify_replica(&self, extent: &Extent, replica: &Replica) -> Result<ReplicaCheck, Error> {
+        let (servers, server) = (&self.state.servers, replica.server);
+        let what = || format!("cannot verify chunk {} on {}", extent.chunk, servers.label(server));
+        if servers.is_given_up(server) {
+            let error = WireError::new(
+                ErrorCode::Unreachable,
+                "the chunkserver did not respond to a recent request",
+            )
+            .help("check the chunkserver with `gabion admin status`, start it if it is down, and then try again");
+            return Err(error).context(what);
+        }
+        loop {
+            let error = match self.verify_once(replica).await {
+                Ok(verdict) => {
+                    servers.is_back(server);
+                    return Ok(verdict);
+                }
+                Err(error) => error,
+            };
+            let Action::Retry { after_ms } = error.action else {
+                return Err(error).context(what);
+            };
+            let is_late = servers.away(server) >= self.state.config.wait;
+            let is_hung = error.code == ErrorCode::Timeout;
+            if is_hung || is_late {
+                if error.code != ErrorCode::Busy {
+                    servers.give_up(server);
+                }
+                return Err(error).context(what);
+            }
+            let pause = u64::from(after_ms).max(100);
+            tokio::time::sleep(Duration::from_millis(pause + random() % pause)).await;
+            if error.code == ErrorCode::Unreachable
+                && let Err(error) = servers.refresh(&self.state.masters, server).await
+            {
+                tracing::debug!(%error, %server, "failed to look up a chunkserver's address");
+            }
+        }
+    }
+
+    async fn verify_once(&self, replica: &Replica) -> Result<ReplicaCheck, WireError> {
+        let (servers, masters) = (&self.state.servers, &self.state.masters);
+        let connection = servers.connection(masters, replica.server).await?;
+        let request = data::Request::Verify { token: replica.token };
+        let mut call = std::pin::pin!(connection.call(Kind::DataRequest, &request, Bytes::new(), VERIFY));
+        let mut silent = 0;
+        loop {
+            if let Ok(answer) = tokio::time::timeout(LOOK, &mut call).await {
+                return match answer?.0 {
+                    data::Response::Verified(verdict) => Ok(verdict),
+                    _ => Err(unexpected_from_chunkserver()),
+                };
+            }
+            // Either it reads from a busy disk, or it hangs.
+            match servers.probe(masters, &[replica.server], servers.stall_timeout()).await[..] {
+                [ProbeResult::Alive] => silent = 0,
+                _ => silent += 1,
+            }
+            if silent >= SILENT_PROBES {
+                return Err(WireError::new(
+                    ErrorCode::Timeout,
+                    "the chunkserver accepted the request, but then stopped responding to liveness checks",
+                ));
+            }
+        }
+    }
+
+    /// Reports to the masters that a replica is damaged. `found` describes the damage in words.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]).
+    pub async fn report_damage(
+        &self,
+        chunk: ChunkId,
+        server: ServerId,
+        replica: ReplicaNumber,
+        found: &str,
+    ) -> Result<(), Error> {
+        let op = Op::ReportDamage {
+            chunk,
+            server,
+            replica,
+            what: found.to_owned(),
+        };
+        let answer = self.state.masters.command(op).await;
+        answer
+            .map(drop)
+            .context(|| format!("cannot report the damaged replica of chunk {chunk} on chunkserver number {server}"))
+    }
+}

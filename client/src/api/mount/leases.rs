@@ -1,0 +1,192 @@
+//! Lookups and listings that need no query while their directories are leased. `docs/design/leases.md` explains the protocol.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use gabion_protocol::limits::{LEASE_MS, LEASE_POLL_MS, LIST_PAGE_MAX};
+use gabion_protocol::messages::master::{
+    AttributeFilter, Call, LeaseRequest, Metadata, MetadataPage, MetadataQuery, MetadataRead, Notices, Query,
+    QueryFields, Response,
+};
+use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
+use tokio::time::{sleep, timeout};
+
+use crate::base::clock::Timestamp;
+use crate::base::error::{Context as _, unexpected_from_master, unpack};
+use crate::connections::masters::Masters;
+use crate::{Client, Error};
+
+/// The pause after the masters could not be reached. A new leader waits for the next renewal.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The pause after the masters have refused to grant leases.
+const REFUSAL_DELAY: Duration = Duration::from_secs(60);
+
+/// Answers as [`crate::At`] does with [`AttributeFilter::for_stat`]. Every answer is as current as one from the leader, except for
+/// the totals of a directory, and for the number and health of a file's chunks.
+///
+/// A client and its siblings share their leases. They have some only while [`Self::keep`] runs.
+#[derive(Debug, Clone)]
+pub struct Leases {
+    masters: Arc<Masters>,
+}
+
+impl Client {
+    /// Returns the leases of this client.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn leases(&self) -> Leases {
+        Leases {
+            masters: Arc::clone(&self.state.masters),
+        }
+    }
+}
+
+#[allow(clippy::missing_errors_doc, reason = "the type's documentation covers all calls")]
+impl Leases {
+    /// Subscribes, so that even the first lookups get leases. If that fails, [`Self::keep`] subscribes later.
+    pub async fn prepare(&self) {
+        // The first answer names the subscription, and the second one confirms it.
+        if self.renew().await.is_ok() {
+            let _ = self.renew().await;
+        }
+    }
+
+    /// Renews the leases and acknowledges recalls until [`Self::leave`] is called. The cache takes about `bytes_max` at most. Call
+    /// this only once at a time.
+    pub async fn keep(&self, bytes_max: usize) {
+        let cache = &self.masters.leases;
+        cache.set_limit(bytes_max);
+        let renewing = async {
+            loop {
+                if let Err(error) = self.renew().await {
+                    tracing::debug!(%error, "cannot renew the leases");
+                    use ErrorCode::{LimitExceeded, Protocol, WrongKey, WrongRole, WrongVersion};
+                    let is_refused = matches!(
+                        error.code,
+                        Protocol | WrongVersion | LimitExceeded | WrongKey | WrongRole
+                    );
+                    sleep(if is_refused { REFUSAL_DELAY } else { RETRY_DELAY }).await;
+                }
+            }
+        };
+        cache.left.run_until_cancelled(renewing).await;
+    }
+
+    async fn renew(&self) -> Result<(), WireError> {
+        let (cache, sent) = (&self.masters.leases, Timestamp::now());
+        let call = Call::Leases(LeaseRequest::Renew {
+            cursor: cache.cursor(),
+            waits: cache.can_wait(),
+        });
+        let answer = self
+            .masters
+            .ask_patiently(call, Duration::from_millis(LEASE_POLL_MS))
+            .await;
+        let (events, is_renewed) =
+            unpack!(answer, Response::LeaseRenewal { events, is_renewed } => (events, is_renewed))?;
+        cache.renewed(events, is_renewed.then_some(sent));
+        Ok(())
+    }
+
+    /// Gives up all leases permanently, so that no writer waits for them to expire.
+    pub async fn leave(&self) {
+        if let Some(id) = self.masters.leases.leave() {
+            let leaving = self.masters.ask(Call::Leases(LeaseRequest::Leave(id)));
+            // If this fails, the leases expire instead.
+            let _ = timeout(Duration::from_millis(LEASE_MS), leaving).await;
+        }
+    }
+
+    /// Waits until leases have ended, and returns the inodes that they covered. Changes of those are no longer reported.
+    pub async fn ended(&self) -> Notices {
+        self.masters.leases.ended().await
+    }
+
+    /// Returns the metadata of `ino` if a lease covers it.
+    #[must_use]
+    pub fn known(&self, ino: Ino) -> Option<Metadata> {
+        self.masters.leases.read(|known| known.inode(ino))
+    }
+
+    /// Does what [`crate::At::stat`] does.
+    pub async fn stat(&self, base: Ino, path: &FsPath) -> Result<Metadata, Error> {
+        let known = match path.name() {
+            None => self.known(base).map(Some),
+            Some(name) if path.names().count() == 1 && !path.is_in_snapshot() => self.look_up(base, name).await?,
+            Some(_) => None,
+        };
+        let found = match known {
+            Some(known) => known,
+            None => self
+                .ask(base, path, MetadataRead::Stat)
+                .await
+                .context(|| format!("cannot stat {path}"))?
+                .entries
+                .pop(),
+        };
+        found.ok_or_else(|| Error::new(ErrorCode::NotFound, "no such file or directory"))
+    }
+
+    /// Returns what the lease on `directory` says about `name`, after reading its next page if that is worth it.
+    async fn look_up(&self, directory: Ino, name: &str) -> Result<Option<Option<Metadata>>, Error> {
+        let cache = &self.masters.leases;
+        if let Some(known) = cache.read(|known| known.entry(directory, name)) {
+            return Ok(Some(known));
+        }
+        let Some(after) = cache.read(|known| known.page_after_miss(directory, name)) else {
+            return Ok(None);
+        };
+        match self
+            .list(directory, &FsPath::root(), after.as_deref(), LIST_PAGE_MAX as u32)
+            .await
+        {
+            // Another mount's stalled queue can refuse a listing, and still allow the lookup.
+            Err(error) if error.code() != ErrorCode::NoSpace => Err(error),
+            Ok(_) | Err(_) => Ok(cache.read(|known| known.entry(directory, name))),
+        }
+    }
+
+    /// Does what [`crate::At::list`] does.
+    pub async fn list(&self, base: Ino, path: &FsPath, after: Option<&str>, limit: u32) -> Result<MetadataPage, Error> {
+        if path.is_root()
+            && let Some(page) = self
+                .masters
+                .leases
+                .read(|known| known.page(base, after, limit as usize))
+        {
+            return Ok(page);
+        }
+        let after = after.map(str::to_owned);
+        self.ask(base, path, MetadataRead::List { after, limit })
+            .await
+            .context(|| format!("cannot list {path}"))
+    }
+
+    /// Asks the leader, and keeps the part of the answer that it has leased.
+    async fn ask(&self, base: Ino, path: &FsPath, read: MetadataRead) -> Result<MetadataPage, WireError> {
+        let query = MetadataQuery {
+            base,
+            path: path.clone(),
+            filter: AttributeFilter::for_stat(),
+            no_symlinks: false,
+            read,
+        };
+        let cursor = self.masters.leases.cursor();
+        let fields = QueryFields::default().lease(cursor.map(|cursor| cursor.subscription));
+        match (
+            self.masters.query_with(Query::Metadata(query.clone()), fields).await?,
+            cursor,
+        ) {
+            (Response::Leased(leased), Some(cursor)) => {
+                self.masters.leases.fill(cursor, &query, &leased);
+                Ok(leased.page)
+            }
+            (Response::MetadataPage(page), _) => Ok(page),
+            (Response::Metadata(found), _) => Ok(MetadataPage {
+                entries: vec![*found],
+                more: false,
+            }),
+            _ => Err(unexpected_from_master()),
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Delegations, queued changes and notices, as the mount needs them. `docs/design/write-back.md` explains the protocol.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use gabion_protocol::config::Span;
+use gabion_protocol::limits::NOTICE_POLL_MS;
+use gabion_protocol::messages::master::{Call, Delegated, Notices, Op, Response, WriteBack};
+use gabion_protocol::{Ino, WireError};
+use parking_lot::Mutex;
+
+use crate::api::mount::holder::WriteBackCounters;
+use crate::base::error::unpack;
+use crate::data::write::{QueuedChange, store_queued};
+use crate::{Client, Error, Holder};
+
+/// Sends the steps of one holder's write-back, one after the other.
+///
+/// Every call fails with [`crate::ErrorCode::HolderEnded`] once the masters have evicted the holder, and otherwise with any error
+/// of reaching the masters. After an error, the step may still take effect until a later one succeeds.
+#[derive(Debug)]
+pub struct WriteBackSession {
+    /// Has sessions of its own, so that the queue never waits behind a command that waits for another mount.
+    client: Client,
+    counters: Arc<Mutex<WriteBackCounters>>,
+}
+
+impl Client {
+    /// Begins the write-back of `holder`. A holder can have only one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn write_back(&self, holder: &Holder) -> WriteBackSession {
+        WriteBackSession {
+            client: self.fenced_by(holder),
+            counters: Arc::clone(&holder.write_back),
+        }
+    }
+
+    /// Waits a few seconds for notices about the metadata that this client has received within `cache_time`.
+    ///
+    /// # Errors
+    /// [`crate::ErrorCode::Protocol`] if the masters send no notices, and any error of reaching them ([`Error`]).
+    #[doc(hidden)]
+    pub async fn notices(&self, cache_time: Duration) -> Result<Notices, Error> {
+        let cache_ms = Span(cache_time).millis();
+        let (masters, poll) = (&self.state.masters, Duration::from_millis(NOTICE_POLL_MS));
+        let answer = masters.ask_patiently(Call::Watch { cache_ms }, poll).await;
+        Ok(unpack!(answer, Response::Notices(notices) => notices)?)
+    }
+}
+
+#[allow(clippy::missing_errors_doc, reason = "the type's documentation covers all calls")]
+impl WriteBackSession {
+    /// Asks for the delegation of `directory`. Fails with [`crate::ErrorCode::Conflict`] if the masters refuse.
+    pub async fn delegate(&mut self, directory: Ino) -> Result<Delegated, Error> {
+        let process = self.client.state.masters.dialer().incarnation;
+        let step = |version| WriteBack::Delegate {
+            version,
+            directory,
+            process,
+        };
+        Ok(unpack!(self.step(step).await, Response::Delegated(delegated) => *delegated)?)
+    }
+
+    /// Returns the delegations of `directories`.
+    pub async fn give_back(&mut self, directories: Vec<Ino>) -> Result<(), Error> {
+        let step = |version| WriteBack::Return { version, directories };
+        Ok(self.step(step).await.map(drop)?)
+    }
+
+    /// Reserves inode numbers. The earlier ones can no longer be used, not even by changes that are still queued.
+    pub async fn reserve(&mut self) -> Result<Range<u64>, Error> {
+        let answer = self.step(|version| WriteBack::Reserve { version }).await;
+        Ok(unpack!(answer, Response::Inodes(inodes) => inodes)?)
+    }
+
+    /// Stores the next changes of the queue, all or none. After an error, the next call must begin with the same change.
+    pub async fn store(&mut self, changes: &[QueuedChange]) -> Result<(), Error> {
+        let stored = self.counters.lock().stored;
+        store_queued(&self.client.state, stored, changes).await?;
+        self.counters.lock().stored += changes.len() as u64;
+        Ok(())
+    }
+
+    /// Reports that the queue waits for free space, and will change only `inodes` and the entries of `directories`.
+    pub async fn stall(&mut self, inodes: Vec<Ino>, directories: Vec<Ino>) -> Result<(), Error> {
+        let step = |version| WriteBack::Stall {
+            version,
+            inodes,
+            directories,
+        };
+        Ok(self.step(step).await.map(drop)?)
+    }
+
+    async fn step(&mut self, step: impl FnOnce(u64) -> WriteBack) -> Result<Response, WireError> {
+        self.counters.lock().version += 1;
+        let version = self.counters.lock().version;
+        self.client.state.masters.command(Op::WriteBack(step(version))).await
+    }
+}

@@ -1,0 +1,51 @@
+//! Calls that read what this client's key may do.
+
+use gabion_protocol::access::{Right, Rights};
+use gabion_protocol::keys::Role;
+use gabion_protocol::messages::master::{OwnRights, Query, Response};
+use gabion_protocol::{ErrorCode, FsPath, Ino};
+
+use crate::base::error::{Context as _, unpack};
+use crate::{Client, Error};
+
+impl Client {
+    /// Returns the identity of this client's key and the grants that apply to it. Masters that are too old to confine keys
+    /// give every key full rights.
+    ///
+    /// # Errors
+    /// [`ErrorCode::WrongKey`] if the key has been revoked, and any error of reaching the masters ([`Error`]).
+    pub async fn rights(&self) -> Result<OwnRights, Error> {
+        let masters = &self.state.masters;
+        match masters.query(Query::Rights).await {
+            Err(error) if error.code == ErrorCode::Protocol => {
+                let identity = masters.identity().clone();
+                Ok(OwnRights {
+                    rights: Rights::full(identity.holder().id),
+                    is_default: identity.role == Role::Client,
+                    identity,
+                })
+            }
+            answer => unpack!(answer, Response::Rights(own) => own).context(|| "cannot read the rights of this key"),
+        }
+    }
+
+    /// Checks that this client's key has `right` on what `path` leads to. The path begins at the inode `base`, as in
+    /// [`Client::at`], so the path `/` checks the inode itself.
+    ///
+    /// The masters check every request anyway. Use this call to report a denial early, for example before you buffer writes.
+    /// If the inode itself is an old version or belongs to a mirror's target, a check for `write` fails with
+    /// [`ErrorCode::ReadOnly`].
+    ///
+    /// # Errors
+    /// [`ErrorCode::WrongRole`] if the key lacks the right, [`ErrorCode::NotFound`] if the inode has been removed or lies
+    /// outside the key's grants, and any error of reaching the masters ([`Error`]).
+    pub async fn check_right(&self, base: Ino, path: &FsPath, right: Right) -> Result<(), Error> {
+        let path = path.clone();
+        let query = Query::CheckRight { path, right };
+        match self.state.masters.query_from(Some(base), query).await {
+            // Masters that do not know the query confine no key.
+            Err(error) if error.code == ErrorCode::Protocol => Ok(()),
+            answer => Ok(answer.map(drop)?),
+        }
+    }
+}

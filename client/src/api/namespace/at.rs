@@ -1,0 +1,337 @@
+//! Calls whose paths begin at an inode, that take preconditions and attributes, and that return [`Metadata`].
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use gabion_protocol::messages::master::{
+    AttributeFilter, ChangeOptions, Computed, EditAction, Metadata, MetadataPage, MetadataQuery, MetadataRead,
+    Precondition, Query, QuotaReport, Response,
+};
+use gabion_protocol::{ErrorCode, Feature, FsPath, Ino, WireError};
+
+use crate::base::error::{Context as _, unpack};
+use crate::data::edit::{edit, metadata};
+use crate::data::state::ClientState;
+use crate::{Client, CreateOptions, DirOptions, Error, FileReader};
+
+/// The namespace as seen from one inode, as `openat` sees it from a descriptor: `/name` is an entry of that directory
+/// and `/` the inode itself, whatever it or a directory above is renamed to. Symlinks may lead out of it, unless
+/// [`At::no_symlinks`] forbids them.
+///
+/// Each change is one step together with its [`ChangeOptions`].
+///
+/// # Errors
+/// Each call fails as the one of [`Client`] with the same name does. Besides: [`ErrorCode::NotFound`] if the inode was
+/// removed, [`ErrorCode::PreconditionFailed`], and for changes as [`Client::require_change_options`].
+#[derive(Debug, Clone)]
+pub struct At {
+    state: Arc<ClientState>,
+    base: Ino,
+    no_symlinks: bool,
+}
+
+impl Client {
+    /// Returns the namespace as seen from the inode `base`; from [`Ino::ROOT`] paths are the ordinary ones.
+    #[must_use]
+    pub fn at(&self, base: Ino) -> At {
+        let state = Arc::clone(&self.state);
+        At {
+            state,
+            base,
+            no_symlinks: false,
+        }
+    }
+
+    /// Checks that the cluster carries out changes with [`ChangeOptions`], by one that changes nothing.
+    ///
+    /// # Errors
+    /// [`ErrorCode::WrongVersion`] if its masters or its feature level are those of the first release, and any error of
+    /// reaching the masters ([`Error`]).
+    pub async fn require_change_options(&self) -> Result<(), Error> {
+        match self
+            .at(Ino::ROOT)
+            .update(&FsPath::root(), ChangeOptions::default())
+            .await
+        {
+            Err(error) if matches!(error.code(), ErrorCode::Protocol | ErrorCode::WrongVersion) => {
+                let error = WireError::new(ErrorCode::WrongVersion, "this operation requires feature level 2");
+                Err(error
+                    .help(
+                        "upgrade all masters, then raise the feature level with `gabion admin upgrade finish --apply`",
+                    )
+                    .into())
+            }
+            answer => answer.map(drop),
+        }
+    }
+
+    /// Stores `bytes` as the file `path` if `precondition` holds for what is there at that moment, and returns the new
+    /// file. Of clients that demand the same version, or that nothing is there, one succeeds.
+    ///
+    /// # Errors
+    /// As [`Self::create`] and [`FileWriter::finish_with`](crate::FileWriter::finish_with).
+    pub async fn put_if(
+        &self,
+        path: &FsPath,
+        bytes: impl Into<Bytes>,
+        precondition: Precondition,
+    ) -> Result<Metadata, Error> {
+        let bytes: Bytes = bytes.into();
+        let options = CreateOptions::default().replace(true).length_hint(bytes.len() as u64);
+        let mut file = self.create(path, options).await?;
+        file.write(bytes).await?;
+        file.finish_with(precondition.into()).await
+    }
+}
+
+impl At {
+    /// Makes every call fail with [`ErrorCode::NotDirectory`] that would follow a symlink.
+    #[must_use]
+    pub fn no_symlinks(mut self) -> Self {
+        self.no_symlinks = true;
+        self
+    }
+
+    /// Returns what is at `path`. A symlink at its end is not followed. The inode itself is found in the trash too, and
+    /// while it is kept open.
+    pub async fn stat(&self, path: &FsPath, filter: AttributeFilter) -> Result<Metadata, Error> {
+        let answer = self.query(path, filter, MetadataRead::Stat).await;
+        answer.and_then(metadata).context(|| format!("cannot stat {path}"))
+    }
+
+    /// Returns what is at each name of `path`, in one request. It follows no symlink, and needs feature level 3.
+    ///
+    /// The entries end after one that is not a directory, or before a name that does not exist. If they end early for any other reason,
+    /// [`MetadataPage::more`] is set. The call fails only if [`Self::stat`] would fail for the first name.
+    pub async fn walk(&self, path: &FsPath, filter: AttributeFilter) -> Result<MetadataPage, Error> {
+        let answer = self.query(path, filter, MetadataRead::Walk).await;
+        unpack!(answer, Response::MetadataPage(page) => page).context(|| format!("cannot stat {path}"))
+    }
+
+    /// Returns at most `limit` entries of the directory `path` whose names follow `after`.
+    pub async fn list(
+        &self,
+        path: &FsPath,
+        after: Option<&str>,
+        limit: u32,
+        filter: AttributeFilter,
+    ) -> Result<MetadataPage, Error> {
+        let after = after.map(str::to_owned);
+        let answer = self.query(path, filter, MetadataRead::List { after, limit }).await;
+        unpack!(answer, Response::MetadataPage(page) => page).context(|| format!("cannot list {path}"))
+    }
+
+    /// Returns a page of the directory `path`, without the entries that a stalled write-back queue adds or changes.
+    #[doc(hidden)]
+    pub async fn list_stored(&self, path: &FsPath, after: Option<&str>) -> Result<MetadataPage, Error> {
+        let (after, filter) = (after.map(str::to_owned), AttributeFilter::for_stat());
+        let answer = self.query(path, filter, MetadataRead::ListStored { after }).await;
+        unpack!(answer, Response::MetadataPage(page) => page).context(|| format!("cannot list {path}"))
+    }
+
+    /// Opens the file that `path` leads to for reading, and returns it with its metadata of the same moment.
+    pub async fn open(&self, path: &FsPath, filter: AttributeFilter) -> Result<(FileReader, Metadata), Error> {
+        let what = || format!("cannot open {path}");
+        let session = self.state.masters.session().await.context(what)?.id();
+        let answer = self.query(path, filter, MetadataRead::Open { session }).await;
+        let opened = unpack!(answer, Response::Opened { metadata, located, handle } => (metadata, located, handle));
+        let (metadata, located, handle) = opened.context(what)?;
+        Ok((FileReader::new(&self.state, path, located, Some(handle)), *metadata))
+    }
+
+    /// Returns the quotas that apply in the directory `path`.
+    pub async fn quota(&self, path: &FsPath) -> Result<QuotaReport, Error> {
+        let query = Query::Quota { path: path.clone() };
+        let answer = self.state.masters.query_from(Some(self.base), query).await;
+        unpack!(answer, Response::Quota(report) => report).context(|| format!("cannot read the quota of {path}"))
+    }
+
+    /// Returns by how many bytes the quotas let the base grow, which is a file or a directory; `u64::MAX` if none limits it. A
+    /// file counts once for each of its names.
+    pub async fn growth_left(&self) -> Result<u64, Error> {
+        let query = Query::GrowthLeft { path: FsPath::root() };
+        match self.state.masters.query_from(Some(self.base), query).await {
+            Err(error) if error.code == ErrorCode::Protocol => self.growth_left_under_one_name().await,
+            answer => {
+                unpack!(answer, Response::GrowthLeft(bytes) => bytes).context(|| "cannot read the quota".to_owned())
+            }
+        }
+    }
+
+    /// Estimates [`Self::growth_left`] for masters that do not know that query.
+    async fn growth_left_under_one_name(&self) -> Result<u64, Error> {
+        let itself = FsPath::root();
+        let report = match self.quota(&itself).await {
+            Err(error) if error.code() == ErrorCode::NotDirectory => {
+                let Some(base) = self.stat(&itself, AttributeFilter::None).await?.parent else {
+                    return Ok(u64::MAX);
+                };
+                Self { base, ..self.clone() }.quota(&itself).await?
+            }
+            report => report?,
+        };
+        let quotas = report.above.iter().chain([&report.own]);
+        Ok(quotas.filter_map(|quota| quota.bytes_left()).min().unwrap_or(u64::MAX))
+    }
+
+    /// Creates a directory and returns it.
+    pub async fn create_dir(
+        &self,
+        path: &FsPath,
+        directory: DirOptions,
+        options: ChangeOptions,
+    ) -> Result<Metadata, Error> {
+        let DirOptions { parents, mode } = directory;
+        self.change("create", path, EditAction::Mkdir { parents, mode }, options)
+            .await
+    }
+
+    /// Creates an empty file and returns it.
+    pub async fn create_empty(
+        &self,
+        path: &FsPath,
+        file: CreateOptions,
+        options: ChangeOptions,
+    ) -> Result<Metadata, Error> {
+        let action = EditAction::CreateFile {
+            options: file.into(),
+            chunk: None,
+        };
+        self.change("create", path, action, options).await
+    }
+
+    /// Creates a file that shares a range of another, in place of an older file, and returns it.
+    ///
+    /// # Errors
+    /// [`crate::ErrorCode::InvalidArgument`] if the range cannot be shared, and [`crate::ErrorCode::Conflict`] if its file has
+    /// another version.
+    pub async fn copy_range(
+        &self,
+        source: crate::SourceRange,
+        path: &FsPath,
+        options: ChangeOptions,
+    ) -> Result<Metadata, Error> {
+        self.change("create", path, EditAction::CopyRange(source), options)
+            .await
+    }
+
+    /// Creates a symlink that stands for `target`, and returns it.
+    pub async fn symlink(&self, path: &FsPath, target: &str, options: ChangeOptions) -> Result<Metadata, Error> {
+        let target = target.to_owned();
+        self.change("create", path, EditAction::Symlink { target }, options)
+            .await
+    }
+
+    /// Sets the attributes of `options`, all or none, and returns what is at `path`. A symlink there is not followed.
+    pub async fn update(&self, path: &FsPath, options: ChangeOptions) -> Result<Metadata, Error> {
+        self.change("change", path, EditAction::Update, options).await
+    }
+
+    /// Moves `from` to the path `to` below the inode `to_base`, which must be free, and returns it.
+    pub async fn move_to(
+        &self,
+        from: &FsPath,
+        to_base: Ino,
+        to: &FsPath,
+        options: ChangeOptions,
+    ) -> Result<Metadata, Error> {
+        self.rename(from, (to_base, to), false, options).await
+    }
+
+    /// Moves `from` over what is at the path `to` below the inode `to_base`, and returns it. The precondition and
+    /// [`ChangeOptions::keep_open`] are about what is replaced.
+    pub async fn move_over(
+        &self,
+        from: &FsPath,
+        to_base: Ino,
+        to: &FsPath,
+        options: ChangeOptions,
+    ) -> Result<Metadata, Error> {
+        self.rename(from, (to_base, to), true, options).await
+    }
+
+    /// Deletes a file, symlink or empty directory for good.
+    pub async fn delete(&self, path: &FsPath, options: ChangeOptions) -> Result<(), Error> {
+        self.remove(path, EditAction::Remove, options).await
+    }
+
+    /// Moves a file, symlink or empty directory to the trash, where a file can be read by its inode but not written.
+    /// [`ChangeOptions::keep_open`] counts only if the cluster keeps no trash.
+    pub async fn move_to_trash(&self, path: &FsPath, options: ChangeOptions) -> Result<(), Error> {
+        self.remove(path, EditAction::MoveToTrash, options).await
+    }
+
+    async fn rename(
+        &self,
+        from: &FsPath,
+        (base, to): (Ino, &FsPath),
+        replace: bool,
+        options: ChangeOptions,
+    ) -> Result<Metadata, Error> {
+        let action = EditAction::Rename {
+            from_base: self.base,
+            from: from.clone(),
+            replace,
+        };
+        let answer = self.send(base, to, action, options).await;
+        answer
+            .and_then(metadata)
+            .context(|| format!("cannot rename {from} to {to}"))
+    }
+
+    pub(crate) async fn change(
+        &self,
+        verb: &str,
+        path: &FsPath,
+        action: EditAction,
+        options: ChangeOptions,
+    ) -> Result<Metadata, Error> {
+        let answer = self.send(self.base, path, action, options).await;
+        Ok(metadata(answer.context(|| format!("cannot {verb} {path}"))?)?)
+    }
+
+    async fn remove(&self, path: &FsPath, action: EditAction, options: ChangeOptions) -> Result<(), Error> {
+        let answer = self.send(self.base, path, action, options).await;
+        answer.map(drop).context(|| format!("cannot remove {path}"))
+    }
+
+    async fn send(
+        &self,
+        base: Ino,
+        path: &FsPath,
+        action: EditAction,
+        mut options: ChangeOptions,
+    ) -> Result<Response, WireError> {
+        options.no_symlinks |= self.no_symlinks;
+        self.state.masters.command(edit(base, path, action, options)).await
+    }
+
+    /// Returns the namespace as seen from another inode.
+    pub(crate) fn rebased(&self, base: Ino) -> Self {
+        Self { base, ..self.clone() }
+    }
+
+    pub(crate) async fn query(
+        &self,
+        path: &FsPath,
+        mut filter: AttributeFilter,
+        read: MetadataRead,
+    ) -> Result<Response, WireError> {
+        // Older masters would ignore that name. Opening a session reveals the feature level.
+        let has_versions = || self.state.masters.has_reached(Feature::Versions.level());
+        if filter.wants(Computed::Ordinary) && !has_versions() {
+            Box::pin(self.state.masters.session()).await?;
+            if !has_versions() {
+                filter = AttributeFilter::All;
+            }
+        }
+        let query = MetadataQuery {
+            base: self.base,
+            path: path.clone(),
+            filter,
+            no_symlinks: self.no_symlinks,
+            read,
+        };
+        self.state.masters.query(Query::Metadata(query)).await
+    }
+}

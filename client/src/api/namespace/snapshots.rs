@@ -1,0 +1,173 @@
+//! Snapshots: what a directory held at one moment, readable at `DIRECTORY/.snapshot/NAME/…`.
+
+use gabion_protocol::FsPath;
+use gabion_protocol::limits::{LIST_PAGE_MAX, SNAPSHOT_DIRECTORY};
+use gabion_protocol::messages::master::{
+    LockEnd, Op, Query, Response, ScheduleInfo, ScheduleRule, SnapshotAfter, SnapshotAnswer, SnapshotChange,
+    SnapshotDetails, SnapshotInfo, SnapshotQuery,
+};
+
+use crate::base::error::{Context as _, unpack};
+use crate::{Client, Error, ErrorCode};
+
+impl Client {
+    /// Creates the snapshot `name` of a directory and returns it. That takes the same short time whatever the directory
+    /// holds, and later changes do not show in the snapshot.
+    ///
+    /// # Errors
+    /// `ErrorCode::Exists` if the directory has a snapshot of that name, `ErrorCode::InvalidPath` if `name` cannot name
+    /// a snapshot, `ErrorCode::LimitExceeded` if there are too many snapshots, `ErrorCode::NotFound` or
+    /// `ErrorCode::NotDirectory` if `directory` is none, `ErrorCode::ReadOnly` in a snapshot, and any error of reaching
+    /// the masters ([`Error`]).
+    pub async fn create_snapshot(&self, directory: &FsPath, name: &str) -> Result<SnapshotInfo, Error> {
+        let op = Op::CreateSnapshot {
+            path: directory.clone(),
+            name: name.to_owned(),
+        };
+        let answer = self.state.masters.command(op).await;
+        unpack!(answer, Response::Snapshot(info) => info)
+            .context(|| format!("cannot create the snapshot {directory}@{name}"))
+    }
+
+    /// Removes the snapshot `name` of a directory. The space that only this snapshot took is freed in the background.
+    ///
+    /// # Errors
+    /// `ErrorCode::NotFound` if there is no such directory or snapshot, `ErrorCode::ReadOnly` if it is locked, and any error of
+    /// reaching the masters ([`Error`]).
+    pub async fn remove_snapshot(&self, directory: &FsPath, name: &str) -> Result<(), Error> {
+        let op = Op::RemoveSnapshot {
+            path: directory.clone(),
+            name: name.to_owned(),
+        };
+        let answer = self.state.masters.command(op).await;
+        unpack!(answer, Response::Done => ()).context(|| format!("cannot remove the snapshot {directory}@{name}"))
+    }
+
+    /// Returns all snapshots of `directory`, or of all directories if that is `None`.
+    ///
+    /// # Errors
+    /// `ErrorCode::NotFound` if there is no such directory, and any error of reaching the masters ([`Error`]).
+    pub async fn snapshots(&self, directory: Option<&FsPath>) -> Result<Vec<SnapshotInfo>, Error> {
+        let what = || cannot_list("snapshots", directory);
+        let mut all: Vec<SnapshotInfo> = Vec::new();
+        loop {
+            let query = Query::Snapshots {
+                path: directory.cloned(),
+                after: all.last().map(SnapshotAfter::from),
+                limit: LIST_PAGE_MAX as u32,
+            };
+            let answer = self.state.masters.query(query).await;
+            let mut page = unpack!(answer, Response::Snapshots(page) => page).context(what)?;
+            let more = page.more && !page.snapshots.is_empty();
+            all.append(&mut page.snapshots);
+            if !more {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Returns the same snapshots as [`Self::snapshots`], each with its expiry and its lock.
+    ///
+    /// # Errors
+    /// As [`Self::snapshots`].
+    pub async fn snapshot_details(&self, directory: Option<&FsPath>) -> Result<Vec<SnapshotDetails>, Error> {
+        let mut all: Vec<SnapshotDetails> = Vec::new();
+        loop {
+            let (path, after) = (
+                directory.cloned(),
+                all.last().map(|last| SnapshotAfter::from(&last.info)),
+            );
+            let answer = self
+                .state
+                .masters
+                .query(Query::AboutSnapshots(SnapshotQuery::Details { path, after }))
+                .await;
+            let page = unpack!(answer, Response::AboutSnapshots(SnapshotAnswer::Details { snapshots, more }) => (snapshots, more));
+            let (snapshots, more) = match page.context(|| cannot_list("snapshots", directory)) {
+                // Masters of earlier releases know neither the query nor any dates.
+                Err(error) if error.code() == ErrorCode::Protocol => {
+                    let undated = |info| SnapshotDetails {
+                        info,
+                        expires_ms: None,
+                        locked_until_ms: None,
+                    };
+                    return Ok(self.snapshots(directory).await?.into_iter().map(undated).collect());
+                }
+                page => page?,
+            };
+            all.extend(snapshots);
+            if !more {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Locks a snapshot, or extends its lock. Nobody can then remove it before `end`, and this cannot be undone.
+    ///
+    /// # Errors
+    /// `ErrorCode::WrongRole` without an operator's key, `ErrorCode::ReadOnly` if the snapshot is already locked for longer,
+    /// `ErrorCode::InvalidArgument` unless `end` is within the next ten years, `ErrorCode::NotFound` if there is no such snapshot,
+    /// `ErrorCode::WrongVersion` below feature level 4, and any error of reaching the masters ([`Error`]).
+    pub async fn lock_snapshot(&self, directory: &FsPath, name: &str, end: LockEnd) -> Result<(), Error> {
+        let (path, change) = (
+            directory.clone(),
+            SnapshotChange::Lock {
+                name: name.to_owned(),
+                end,
+            },
+        );
+        let answer = self.state.masters.command(Op::KeepSnapshots { path, change }).await;
+        unpack!(answer, Response::Done => ()).context(|| format!("cannot lock the snapshot {directory}@{name}"))
+    }
+
+    /// Replaces the snapshot schedule of a directory, or removes it if there are no `rules`. A new rule takes its first snapshot
+    /// within seconds. Existing snapshots keep their expiry and their locks.
+    ///
+    /// # Errors
+    /// `ErrorCode::WrongRole` if an old or a new rule is locked and the key is not an operator's, `ErrorCode::InvalidArgument` for
+    /// an invalid rule, `ErrorCode::LimitExceeded` if the schedules would keep too many snapshots, `ErrorCode::NotFound` if there
+    /// is no such directory, `ErrorCode::WrongVersion` below feature level 4, and any error of reaching the masters ([`Error`]).
+    pub async fn set_snapshot_schedule(&self, directory: &FsPath, rules: &[ScheduleRule]) -> Result<(), Error> {
+        let (path, change) = (directory.clone(), SnapshotChange::Schedule(rules.to_vec()));
+        let answer = self.state.masters.command(Op::KeepSnapshots { path, change }).await;
+        let verb = if rules.is_empty() { "clear" } else { "set" };
+        unpack!(answer, Response::Done => ()).context(|| format!("cannot {verb} the schedule of {directory}"))
+    }
+
+    /// Returns the snapshot schedule of `directory` if it has one, or those of all directories if that is `None`.
+    ///
+    /// # Errors
+    /// As [`Self::snapshots`].
+    pub async fn snapshot_schedules(&self, directory: Option<&FsPath>) -> Result<Vec<ScheduleInfo>, Error> {
+        let mut all: Vec<ScheduleInfo> = Vec::new();
+        loop {
+            let (path, after) = (directory.cloned(), all.last().map(|last| last.root));
+            let answer = self
+                .state
+                .masters
+                .query(Query::AboutSnapshots(SnapshotQuery::Schedules { path, after }))
+                .await;
+            let page = unpack!(answer, Response::AboutSnapshots(SnapshotAnswer::Schedules { schedules, more }) => (schedules, more));
+            let (schedules, more) = page.context(|| cannot_list("schedules", directory))?;
+            all.extend(schedules);
+            if !more {
+                return Ok(all);
+            }
+        }
+    }
+}
+
+fn cannot_list(what: &str, directory: Option<&FsPath>) -> String {
+    match directory {
+        Some(directory) => format!("cannot list the {what} of {directory}"),
+        None => format!("cannot list the {what}"),
+    }
+}
+
+/// Returns the path at which the snapshot `name` of a directory can be read.
+///
+/// # Errors
+/// `ErrorCode::InvalidPath` if `name` cannot be part of a path or the path would be too long.
+pub fn snapshot_path(directory: &FsPath, name: &str) -> Result<FsPath, Error> {
+    Ok(directory.join(SNAPSHOT_DIRECTORY)?.join(name)?)
+}

@@ -1,0 +1,163 @@
+//! The trash: removals that can be undone for a while.
+
+use std::time::Duration;
+
+use gabion_protocol::ErrorCode;
+use gabion_protocol::limits::{BATCH_ROWS_MAX, LIST_PAGE_MAX};
+use gabion_protocol::messages::master::{
+    Entry, Op, Query, Response, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef,
+};
+use gabion_protocol::{FsPath, Ino};
+
+use crate::api::client::Disposal;
+use crate::base::error::{Context as _, unpack};
+use crate::{Client, Error, Removed};
+
+/// What a removal moved to the trash, and how it can be restored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Trashed {
+    /// What is no longer at its path.
+    pub removed: Removed,
+    /// Its id in the trash. `None` if the cluster keeps no trash: then it is gone for good. Versioned files have no id either.
+    pub id: Option<Ino>,
+    /// For how long it can be restored.
+    pub keep: Duration,
+}
+
+impl Client {
+    /// Moves the file, symlink or empty directory at `path` to the trash, from where [`Client::restore`] brings it
+    /// back. If the cluster keeps no trash, it is deleted for good.
+    ///
+    /// # Errors
+    /// As [`Client::delete`].
+    pub async fn move_to_trash(&self, path: &FsPath) -> Result<Trashed, Error> {
+        self.trash_at(path, false).await
+    }
+
+    /// Moves what is at `path` to the trash in one step, a directory with all it holds. [`Client::restore`] brings it
+    /// back. If the cluster keeps no trash, everything is deleted for good.
+    ///
+    /// A tree with [versioned](crate::versions) files is removed file by file. Those become old versions instead.
+    ///
+    /// # Errors
+    /// As [`Client::delete_all`].
+    pub async fn move_all_to_trash(&self, path: &FsPath) -> Result<Trashed, Error> {
+        match self.trash_at(path, true).await {
+            Err(error) if error.code() == ErrorCode::Versioned => Ok(Trashed {
+                removed: self.remove_file_by_file(path, Disposal::Trash).await?,
+                id: None,
+                keep: Duration::ZERO,
+            }),
+            trashed => trashed,
+        }
+    }
+
+    pub(crate) async fn trash_at(&self, path: &FsPath, recursive: bool) -> Result<Trashed, Error> {
+        let what = || format!("cannot remove {path}");
+        let op = Op::MoveToTrash {
+            path: path.clone(),
+            recursive,
+        };
+        match self.state.masters.command(op).await {
+            Ok(Response::Trashed {
+                ino,
+                files,
+                directories,
+                bytes,
+                keep_ms,
+            }) => Ok(Trashed {
+                removed: Removed {
+                    files,
+                    directories,
+                    bytes,
+                },
+                id: Some(ino),
+                keep: Duration::from_millis(keep_ms),
+            }),
+            answer => Ok(Trashed {
+                removed: Removed::of(answer).context(what)?,
+                id: None,
+                keep: Duration::ZERO,
+            }),
+        }
+    }
+
+    /// Restores a file, directory or symlink from the trash in one step, with all it held, and returns its entry. Its
+    /// new path is `to`, or the one it was removed from if that is `None`.
+    ///
+    /// # Errors
+    /// `ErrorCode::NotFound` if it is not in the trash or the directory above its new path is missing,
+    /// `ErrorCode::Exists` if the path is taken, `ErrorCode::ReadOnly` in a snapshot, `ErrorCode::QuotaExceeded`, and
+    /// any error of reaching the masters ([`Error`]).
+    pub async fn restore(&self, from: &TrashRef, to: Option<&FsPath>) -> Result<Entry, Error> {
+        let op = Op::Restore {
+            what: from.clone(),
+            to: to.cloned(),
+        };
+        let answer = self.state.masters.command(op).await;
+        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot restore {from}"))
+    }
+
+    /// Returns a page of the trash, beginning with what will be deleted first: at most `limit` entries that follow
+    /// `after`, and never more than 1000.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]).
+    pub async fn trash_page(&self, after: Option<TrashAfter>, limit: u32) -> Result<TrashPage, Error> {
+        let query = Query::Trash { after, limit };
+        let answer = self.state.masters.query(query).await;
+        unpack!(answer, Response::Trash(page) => page).context(|| "cannot list the trash")
+    }
+
+    /// Returns the whole trash. Settings and totals are those of the last page. Each page is consistent in itself;
+    /// changes between two pages may or may not be included.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]).
+    pub async fn trash_all(&self) -> Result<TrashPage, Error> {
+        let mut entries: Vec<TrashEntry> = Vec::new();
+        loop {
+            let after = entries.last().map(|last| TrashAfter {
+                goes: last.goes,
+                ino: last.id.ino,
+            });
+            let mut page = self.trash_page(after, LIST_PAGE_MAX as u32).await?;
+            // A page without entries is the end, whatever it says about more.
+            let more = page.more && !page.entries.is_empty();
+            entries.append(&mut page.entries);
+            if !more {
+                return Ok(TrashPage { entries, ..page });
+            }
+        }
+    }
+
+    /// Returns one entry of the trash.
+    ///
+    /// # Errors
+    /// `ErrorCode::NotFound` if it is not in the trash, and any error of reaching the masters ([`Error`]).
+    pub async fn trash_entry(&self, of: &TrashRef) -> Result<TrashEntry, Error> {
+        let query = Query::Trashed { what: of.clone() };
+        let answer = self.state.masters.query(query).await;
+        unpack!(answer, Response::TrashEntry(entry) => entry).context(|| format!("cannot find {of} in the trash"))
+    }
+
+    /// Deletes entries of the trash for good and returns what was deleted. Entries that are not in the trash any more
+    /// are skipped, and so are those that were restored and removed again since they were listed.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]). Some of the entries may be deleted by then.
+    pub async fn empty_trash(&self, entries: &[TrashId]) -> Result<Removed, Error> {
+        let what = || "cannot empty the trash";
+        let mut removed = Removed::default();
+        for batch in entries.chunks(BATCH_ROWS_MAX) {
+            let op = Op::EmptyTrash {
+                entries: batch.to_vec(),
+            };
+            let more = Removed::of(self.state.masters.command(op).await).context(what)?;
+            removed.files += more.files;
+            removed.directories += more.directories;
+            removed.bytes += more.bytes;
+        }
+        Ok(removed)
+    }
+}

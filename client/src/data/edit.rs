@@ -1,0 +1,98 @@
+//! Edits: the commands that carry [`ChangeOptions`], and their answers.
+
+use gabion_protocol::messages::master::{
+    AttributeFilter, ChangeOptions, Edit, EditAction, Entry, Metadata, MetadataQuery, MetadataRead, Mutation,
+    MutationTimes, Op, Query, Response, SealedChunk,
+};
+use gabion_protocol::{FsPath, Ino, WireError};
+
+use crate::base::error::unexpected_from_master;
+
+/// Returns the command that does `action` at `path` below the inode `base`.
+pub(crate) fn edit(base: Ino, path: &FsPath, action: EditAction, options: ChangeOptions) -> Op {
+    let path = path.clone();
+    Op::Edit(Box::new(Edit {
+        base,
+        path,
+        action,
+        options,
+    }))
+}
+
+/// Returns the command for `edit`: a mutation if there are `times`.
+pub(crate) fn command(edit: Edit, times: Option<MutationTimes>) -> Op {
+    match times {
+        Some(times) => Op::Mutate(vec![Mutation { edit, times }]),
+        None => Op::Edit(Box::new(edit)),
+    }
+}
+
+/// Returns the query for the metadata of an inode, whether it has a name or not.
+pub(crate) fn stat_inode(base: Ino) -> Query {
+    Query::Metadata(MetadataQuery {
+        base,
+        path: FsPath::root(),
+        filter: AttributeFilter::None,
+        no_symlinks: false,
+        read: MetadataRead::Stat,
+    })
+}
+
+/// Returns `op`, which makes a file appear at `path`, as an edit if there are options. Without them it stays the
+/// command that masters of every release know.
+///
+/// # Panics
+/// If there are options and `op` makes no file appear.
+pub(crate) fn publishing(op: Op, path: &FsPath, options: Option<&ChangeOptions>) -> Op {
+    let Some(change) = options else { return op };
+    let action = match op {
+        Op::CreateFile { options, .. } => EditAction::CreateFile { options, chunk: None },
+        Op::PutFile {
+            options,
+            pool: upload,
+            generation,
+            seal,
+            ..
+        } => {
+            let chunk = Some(SealedChunk {
+                upload,
+                generation,
+                seal,
+            });
+            EditAction::CreateFile { options, chunk }
+        }
+        Op::Commit {
+            upload,
+            generation,
+            seals,
+            length,
+            crc,
+        } => EditAction::Commit {
+            upload,
+            generation,
+            seals,
+            length,
+            crc,
+        },
+        Op::Copy(copy) => EditAction::Compose { sources: copy.sources },
+        other => unreachable!("{other:?} makes no file appear"),
+    };
+    edit(Ino::ROOT, path, action, change.clone())
+}
+
+/// Returns the entry in the answer to a command, with or without options.
+pub(crate) fn entry(answer: Response) -> Result<Entry, WireError> {
+    match answer {
+        Response::Entry(entry) => Ok(entry),
+        answer => Ok(metadata(answer)?.entry),
+    }
+}
+
+/// Returns the metadata in an answer.
+pub(crate) fn metadata(answer: Response) -> Result<Metadata, WireError> {
+    match answer {
+        Response::Metadata(metadata) => Ok(*metadata),
+        Response::Mutated(mutated) => mutated.entry.ok_or_else(unexpected_from_master),
+        _ => Err(unexpected_from_master()),
+    }
+}

@@ -1,0 +1,150 @@
+//! Uploads of local files: read on a thread of their own, read again where bytes must be sent again, and without their
+//! holes.
+
+use std::fs::File;
+use std::sync::Arc;
+
+use gabion_protocol::FsPath;
+use gabion_protocol::limits::PACKET_BYTES;
+use gabion_protocol::messages::master::Entry;
+use tokio::sync::mpsc;
+
+use super::file_writer::{FileWriter, create_empty};
+use super::options::CreateOptions;
+use super::packet::{Cut, Feed, HOLE_BYTES_MIN, Piece, Replay, next_hole, packet_len, read_packet, read_packets};
+use super::upload::{Progress, Upload};
+use crate::Error;
+use crate::data::memory::OWN_BYTES;
+use crate::data::state::ClientState;
+
+/// Packets of a local file that are cut ahead of those that are being sent.
+const CUT_PACKETS: usize = 4;
+/// The memory of a chunk that reads its own packets: a window of four, one in the queue, and one that is being read.
+const LANE_BYTES: u64 = 6 * OWN_BYTES;
+
+/// Uploads the first `length` bytes of a local file.
+pub(crate) async fn upload_file(
+    client: &Arc<ClientState>,
+    path: &FsPath,
+    options: CreateOptions,
+    file: File,
+    length: u64,
+    progress: Progress,
+) -> Result<Entry, Error> {
+    if length == 0 {
+        // One log entry instead of two.
+        return create_empty(client, path, options.into()).await;
+    }
+    let options = CreateOptions {
+        length_hint: Some(length),
+        ..options
+    };
+    let mut writer = FileWriter::create(client, path, options).await?;
+    writer.set_progress(progress);
+    copy_file(writer, Arc::new(file), length).await
+}
+
+/// Writes what follows the bytes that are stored already, and finishes the file.
+pub(super) async fn copy_file(mut writer: FileWriter, file: Arc<File>, length: u64) -> Result<Entry, Error> {
+    writer.source = Some(Arc::clone(&file));
+    // Besides these packets, one is being sent and one is being cut.
+    writer.memory = writer.client.memory.open((CUT_PACKETS as u64 + 2) * OWN_BYTES);
+    let (from, chunk_bytes) = (writer.handed, writer.chunk_bytes);
+    let has_holes = writer.keeps_holes(&file, from, length).await;
+    let has_holes = has_holes.map_err(|error| writer.fail(error))?;
+    let is_spread = |upload: &Arc<Upload>| upload.lanes > 1 && length > upload.chunk_length && !has_holes;
+    let read = if let Some(upload) = writer.upload.clone().filter(is_spread) {
+        Box::pin(writer.send_on_lanes(&upload, &file, length)).await
+    } else {
+        let (packets, mut cut) = mpsc::channel(CUT_PACKETS);
+        let reader =
+            tokio::task::spawn_blocking(move || read_packets(&file, from..length, has_holes, chunk_bytes, &packets));
+        while let Some(next) = cut.recv().await {
+            match next {
+                Cut::Packet(packet) => writer.take(packet).await?,
+                Cut::Hole(bytes) => writer.leave_hole(bytes).await?,
+            }
+        }
+        reader
+            .await
+            .unwrap_or_else(|_| Err(Error::interrupted("cannot read the local file")))
+    };
+    match read {
+        Ok(()) => writer.finish().await,
+        Err(error) => {
+            let error = writer.fail(error);
+            writer.give_up().await;
+            Err(error)
+        }
+    }
+}
+
+/// Sends the `length` bytes at `offset` of `file` to the job of their chunk. If that job has ended, it reports the reason.
+async fn feed_chunk(file: Arc<File>, offset: u64, length: u64, pieces: mpsc::Sender<Piece>) -> Result<(), Error> {
+    for at in (0..length).step_by(PACKET_BYTES) {
+        let packet = read_packet(Arc::clone(&file), offset + at, packet_len(length, at)).await?;
+        if pieces.send(Piece::Packet(packet)).await.is_err() {
+            return Ok(());
+        }
+    }
+    let _ = pieces.send(Piece::End).await;
+    Ok(())
+}
+
+impl FileWriter {
+    /// Sends the rest of `file` as concurrent chunks. Each reads its own part, so that none has to be buffered.
+    async fn send_on_lanes(&mut self, upload: &Arc<Upload>, file: &Arc<File>, length: u64) -> Result<(), Error> {
+        while self.handed < length {
+            self.wait_for_turn(upload).await?;
+            // The writer's own memory is enough for one chunk.
+            let memory = self.memory.read_ahead(LANE_BYTES);
+            if memory.is_none() && !self.jobs.is_empty() {
+                self.collect_one().await?;
+                continue;
+            }
+            let (offset, bytes) = (self.handed, upload.chunk_length.min(length - self.handed));
+            let (pieces, live) = mpsc::channel(1);
+            let replay = Replay::File {
+                file: Arc::clone(file),
+                offset,
+            };
+            let writing = self.job(Arc::clone(upload), Feed::new(live, replay, bytes));
+            let feeding = feed_chunk(Arc::clone(file), offset, bytes, pieces);
+            self.jobs.spawn(async move {
+                let _memory = memory;
+                Ok(tokio::try_join!(feeding, writing)?.1)
+            });
+            self.handed += bytes;
+        }
+        Ok(())
+    }
+
+    /// Ends the chunk that takes packets, and leaves a hole of `bytes` after it, which reads as zeros and lies in no
+    /// chunk.
+    pub(super) async fn leave_hole(&mut self, bytes: u64) -> Result<(), Error> {
+        self.send_buffered().await?;
+        if let Some(chunk) = self.chunk.take() {
+            let ended = self.end_chunk(chunk).await;
+            ended.map_err(|error| self.fail(error))?;
+        }
+        self.seals.leave_hole(self.handed, bytes);
+        self.handed += bytes;
+        if let Some(upload) = &self.upload {
+            upload.advance(bytes);
+        }
+        Ok(())
+    }
+
+    /// Whether `file` has holes from `from` on, and the cluster can store files with holes.
+    async fn keeps_holes(&mut self, file: &Arc<File>, from: u64, length: u64) -> Result<bool, Error> {
+        if length < HOLE_BYTES_MIN {
+            return Ok(false);
+        }
+        let local = Arc::clone(file);
+        let found = tokio::task::spawn_blocking(move || next_hole(&local, from..length)).await;
+        if !matches!(found, Ok(Some(_))) {
+            return Ok(false);
+        }
+        Ok(self.upload().await?.takes_holes(from).await)
+    }
+}
