@@ -109,6 +109,8 @@ pub use api::client::{Client, Removed};
 pub use api::deprecated::{LinkTold, Merges, Resumed, Verdict};
 pub use api::file::File;
 #[doc(hidden)]
+pub use api::mount::channel::{Channel, ChannelOptions};
+#[doc(hidden)]
 pub use api::mount::holder::Holder;
 #[doc(hidden)]
 pub use api::mount::leases::Leases;

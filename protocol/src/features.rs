@@ -130,6 +130,8 @@ features! {
         FolderLocks,
         /// The leader computes by how much the quotas let a file grow.
         GrowthLeft,
+        /// A mount gets its renewals, recalls and notices with one request.
+        MountChannel,
         /// Masters recycle the files of their Raft log. Older releases cannot detect damage in such a file.
         RecycledRaftLog,
         /// An S3 object loses its `Content-Encoding` when it is rewritten in place.

@@ -226,7 +226,7 @@ pub const HOLDER_GRANTS_MAX: usize = 10_000;
 pub const LOCK_RANGES_MAX: usize = 1000;
 /// Milliseconds for which the leader keeps a holder's request waiting for a recall or a lock.
 pub const LOCK_POLL_MS: u64 = 1000;
-/// Milliseconds for which a holder relies on its grants, counted from sending the last `Listen` that was answered.
+/// Milliseconds for which a holder relies on its grants, counted from sending the last poll that was answered.
 pub const HOLDER_TRUST_MS: u64 = 5000;
 /// Milliseconds of silence after which a holder is evicted if another one needs its locks. It is twice [`HOLDER_TRUST_MS`], so
 /// the holder has stopped relying on them even if its clock is slow.

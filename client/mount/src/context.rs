@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use gabion_client::terminal::Failure;
 use gabion_client::{
-    AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, Leases, Metadata, MetadataPage,
-    Precondition,
+    AttributeFilter, ChangeOptions, Channel, ChannelOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, Leases,
+    Metadata, MetadataPage, Precondition,
 };
 use gabion_protocol::Feature;
 use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
@@ -80,8 +80,7 @@ pub(crate) struct Context {
     pub(crate) cache: Cache,
     /// Answers lookups and listings, without a query if their directories are leased.
     pub(crate) leases: Leases,
-    /// The memory for those answers.
-    pub(crate) lease_bytes: usize,
+    pub(crate) channel: Arc<Channel>,
     pub(crate) files_ahead: FilesAhead,
     pub(crate) recent_content: RecentContent,
     pub(crate) recent_lookups: RecentLookups,
@@ -145,10 +144,15 @@ impl Context {
         };
         let journal = Arc::new(Journal::default());
         let writer = client.sibling();
+        let channel = Arc::new(client.channel(ChannelOptions {
+            lease_bytes: if options.cache.is_zero() { 0 } else { lease_bytes },
+            cache_time: options.cache,
+        }));
         let locks = Arc::new(Locks::new(
             scope,
             client.clone(),
             writer.clone(),
+            Arc::clone(&channel),
             wait,
             Arc::clone(&journal),
         ));
@@ -168,7 +172,7 @@ impl Context {
             owners: Owners::new(options.uid, options.gid, options.numeric_ids),
             cache: Cache::new(options.cache, share(1) - lease_bytes),
             leases: client.leases(),
-            lease_bytes,
+            channel,
             files_ahead: FilesAhead::default(),
             recent_content: RecentContent::new(recent_bytes),
             recent_lookups: RecentLookups::default(),

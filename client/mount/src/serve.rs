@@ -137,11 +137,8 @@ impl Connected {
         options.read_only = filesystem.context.is_read_only;
         runtime.spawn(Arc::clone(&filesystem).sweep());
         runtime.spawn(Arc::clone(&filesystem).refresh_memory_maps());
-        runtime.spawn(Arc::clone(&filesystem).follow_notices(options.cache));
-        if filesystem.context.cache.is_enabled() {
-            runtime.block_on(filesystem.context.leases.prepare());
-        }
-        runtime.spawn(Arc::clone(&filesystem).keep_leases());
+        runtime.block_on(filesystem.context.channel.subscribe());
+        runtime.spawn(Arc::clone(&filesystem).run_channel());
         if let Some(write_back) = filesystem.context.write_back.clone() {
             // The leader sends no notices about what the mount has learnt from a delegation.
             let filesystem = Arc::clone(&filesystem);

@@ -1,5 +1,6 @@
 //! Finds masters and chunkservers, keeps connections to them, and delivers requests.
 
+pub(crate) mod activity;
 mod cached;
 pub(crate) mod chunkservers;
 pub(crate) mod leases;

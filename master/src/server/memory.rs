@@ -22,7 +22,6 @@ use super::recovery::exports::Exports;
 use super::recovery::obeyed_terms::ObeyedTerms;
 use super::requests::counters::Counters;
 use super::requests::request_limits::RequestLimits;
-use super::requests::watchers::Watchers;
 use super::workers::compaction::memory::Compactions;
 use super::workers::encoder::memory::Encodings;
 use super::workers::failures::WorkerFailures;
@@ -46,7 +45,6 @@ pub(crate) struct Memory {
     pub(crate) obeyed_terms: ObeyedTerms,
     pub(crate) counters: Counters,
     pub(crate) requests: RequestLimits,
-    pub(crate) watchers: Arc<Watchers>,
     pub(crate) leases: Arc<Leases>,
 
     // What workers share with requests. What only a worker needs is a field of that worker.

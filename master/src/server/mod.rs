@@ -19,6 +19,7 @@
 //! | `paths` | collects reports of bad network paths, and steers around them |
 //! | `keys` | enforces and changes what keys may do |
 //! | `roots` | the rotation of the root key |
+//! | `channel` | answers the polls of mounts with renewals, recalls and notices |
 //! | `locks` | grants and recalls file locks, and evicts their holders |
 //! | `leases` | grants and recalls leases on directories |
 //! | `write_back` | recalls delegated directories for the requests that need them |
@@ -31,6 +32,7 @@
 //! barrier; every queue and every number of requests under way is bounded, and requests beyond a limit are refused with `Busy`.
 
 mod access;
+mod channel;
 mod chunkservers;
 mod classes;
 mod erasure;

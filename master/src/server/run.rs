@@ -26,7 +26,6 @@ use super::operators::http::{MasterSource, count_leader_changes};
 use super::operators::{overview, tls};
 use super::paths::addresses::memory::Probes;
 use super::requests::listen;
-use super::requests::watchers::Watchers;
 use super::shared::{Master, liveness_timeouts};
 use super::workers;
 use super::workers::health::memory::HealthMemory;
@@ -86,7 +85,6 @@ struct Applier {
     replica_digests: Arc<ReplicaDigests>,
     heartbeat_rows: Arc<HeartbeatRowsCache>,
     orders: Arc<OrderWatch>,
-    watchers: Arc<Watchers>,
     leases: Arc<Leases>,
     replica_counts: Arc<ReplicaCounter>,
     health: Arc<HealthMemory>,
@@ -102,9 +100,6 @@ impl Machine for Applier {
         self.orders.observe(changes, index);
         if self.replica_counts.observe(changes, index) {
             self.health.outdate_overview();
-        }
-        if self.watchers.is_active() {
-            self.watchers.observe(changes, index, monotonic());
         }
     }
 
@@ -171,7 +166,6 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
         heartbeat_rows: Arc::clone(&heartbeat_rows),
     };
     let orders = Arc::<OrderWatch>::default();
-    let watchers = Arc::<Watchers>::default();
     let leases = Arc::<Leases>::default();
     let (replica_counts, health) = (Arc::<ReplicaCounter>::default(), Arc::<HealthMemory>::default());
     let fleet = Arc::new(FleetMonitor::new(liveness_timeouts(config)));
@@ -198,7 +192,6 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
             replica_digests: Arc::clone(&replica_digests),
             heartbeat_rows: Arc::clone(&heartbeat_rows),
             orders: Arc::clone(&orders),
-            watchers: Arc::clone(&watchers),
             leases: Arc::clone(&leases),
             replica_counts: Arc::clone(&replica_counts),
             health: Arc::clone(&health),
@@ -226,7 +219,6 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
                 orders,
                 ..ServerMemory::default()
             },
-            watchers,
             leases,
             replica_counts,
             health,

@@ -14,6 +14,7 @@ mod addresses;
 mod balance;
 mod batches;
 mod busy_disks;
+mod channel;
 mod chunks;
 mod classes;
 mod conditions;
@@ -179,6 +180,7 @@ fn golden_messages() {
     all.extend(leases::leases());
     all.extend(mirrors::mirrors());
     all.extend(versions::versions());
+    all.extend(channel::channel());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

@@ -30,7 +30,7 @@ impl Filesystem {
         if let Some(write_back) = &self.context.write_back {
             write_back.park(give_up).await.map_err(by_inode)?;
         }
-        self.context.leases.leave().await;
+        self.context.channel.close_leases().await;
         let handles = self.handles.all().into_iter();
         let parked = Parked {
             locks: self.context.locks.park().await,

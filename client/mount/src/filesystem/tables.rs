@@ -194,7 +194,7 @@ impl Filesystem {
             None => Ok(()),
         };
         self.context.locks.finish().await;
-        self.context.leases.leave().await;
+        self.context.channel.close_leases().await;
         stored.into_iter().chain([queued]).collect()
     }
 }

@@ -97,15 +97,9 @@ impl Locks {
 
     /// Waits until the masters have confirmed or ended `registration`. Fails with `EIO` if they cannot be reached.
     pub(super) async fn await_confirmation(&self, registration: &Registration) -> Result<()> {
-        let confirming = registration.ended.run_until_cancelled(async {
-            loop {
-                let confirmed = registration.confirmed.notified();
-                if registration.holder.is_trusted() {
-                    return;
-                }
-                confirmed.await;
-            }
-        });
+        let confirming = registration
+            .ended
+            .run_until_cancelled(registration.holder.wait_until_trusted());
         timeout(self.wait, confirming).await.map(drop).map_err(|_| {
             tracing::warn!("cannot use the file locks, because the masters have not confirmed them");
             Errno::EIO

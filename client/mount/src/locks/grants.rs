@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use gabion_client::{Error, ErrorCode, Holder};
 use gabion_protocol::limits::LOCK_RANGES_MAX;
 use gabion_protocol::locks::{LockRange, LockRanges, LockTarget};
-use gabion_protocol::messages::master::Recall;
-use tokio::sync::{MutexGuard, Notify};
+use gabion_protocol::messages::master::{Recall, Recalls};
+use tokio::sync::{MutexGuard, mpsc};
 use tokio::time::{timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -20,8 +20,6 @@ use crate::journal::format::Record;
 
 /// How long a grant is kept after its last lock has ended.
 const IDLE_MAX: Duration = Duration::from_secs(1);
-/// The pause after the masters could not be reached.
-const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long an unmount waits to release the locks. If that fails, other mounts get them once this one has fallen silent.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -82,14 +80,14 @@ impl Locks {
                 writer: self.unfenced.writer.fenced_by(&holder),
             },
             holder,
-            confirmed: Notify::new(),
             ended: CancellationToken::new(),
             recalled: Default::default(),
         });
         self.journal.record(|| Record::Registered(registration.holder.id()));
         state.registration = Some(Arc::clone(&registration));
         tracing::info!(holder = registration.holder.id().0, "registered as a holder");
-        tokio::spawn(Arc::clone(self).listen(Arc::clone(&registration)));
+        let recalls = self.channel.listen(&registration.holder);
+        tokio::spawn(Arc::clone(self).obey_recalls(Arc::clone(&registration), recalls));
         registration
     }
 
@@ -109,13 +107,16 @@ impl Locks {
         }
     }
 
-    /// Keeps the registration alive and carries out recalls, until it ends.
-    async fn listen(self: Arc<Self>, registration: Arc<Registration>) {
+    /// Carries out the `recalls` for `registration`, until it ends.
+    async fn obey_recalls(
+        self: Arc<Self>,
+        registration: Arc<Registration>,
+        mut recalls: mpsc::Receiver<std::result::Result<Recalls, Error>>,
+    ) {
         let Registration { holder, ended, .. } = &*registration;
-        while let Some(answer) = ended.run_until_cancelled(holder.listen()).await {
+        while let Some(Some(answer)) = ended.run_until_cancelled(recalls.recv()).await {
             match answer {
                 Ok(recalls) => {
-                    registration.confirmed.notify_waiters();
                     if !recalls.directories.is_empty() {
                         registration.recalled.0.lock().extend(recalls.directories);
                         registration.recalled.1.notify_one();
@@ -124,14 +125,9 @@ impl Locks {
                         tokio::spawn(Arc::clone(&self).give_back(Arc::clone(&registration), recall));
                     }
                 }
-                // Revoking a key ends its holders.
-                Err(error) if matches!(error.code(), ErrorCode::HolderEnded | ErrorCode::WrongKey) => {
+                Err(error) => {
                     tracing::warn!(holder = holder.id().0, %error, "this mount is no longer a holder");
                     self.lose(holder.id());
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot renew the registration as a holder; retrying");
-                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             }
         }

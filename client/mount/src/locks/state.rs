@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gabion_client::{Client, Holder, HolderId, Ino};
+use gabion_client::{Channel, Client, Holder, HolderId, Ino};
 use gabion_protocol::locks::{LockRange, LockRanges, LockScope, LockTarget};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -26,6 +26,7 @@ pub(crate) struct Locks {
     pub(crate) scope: LockScope,
     /// The clients for the time in which the mount is no holder.
     pub(super) unfenced: Clients,
+    pub(super) channel: Arc<Channel>,
     /// How long a call waits for the masters to confirm the holder.
     pub(super) wait: Duration,
     pub(super) state: Mutex<State>,
@@ -52,8 +53,6 @@ pub(crate) struct Clients {
 pub(crate) struct Registration {
     pub(crate) holder: Holder,
     pub(super) clients: Clients,
-    /// Announces that the masters have confirmed the holder.
-    pub(super) confirmed: Notify,
     pub(crate) ended: CancellationToken,
     /// The delegated directories that the leader has recalled, and what announces them.
     pub(super) recalled: (Mutex<BTreeSet<Ino>>, Notify),
@@ -178,7 +177,14 @@ impl TargetLocks {
 
 impl Locks {
     /// Returns the locks of a mount that changes names through `names`, and the content of files through `writer`.
-    pub(crate) fn new(scope: LockScope, names: Client, writer: Client, wait: Duration, journal: Arc<Journal>) -> Self {
+    pub(crate) fn new(
+        scope: LockScope,
+        names: Client,
+        writer: Client,
+        channel: Arc<Channel>,
+        wait: Duration,
+        journal: Arc<Journal>,
+    ) -> Self {
         Self {
             scope,
             unfenced: Clients {
@@ -186,6 +192,7 @@ impl Locks {
                 names,
                 writer,
             },
+            channel,
             wait,
             state: Mutex::default(),
             registering: tokio::sync::Mutex::default(),

@@ -5,25 +5,26 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use gabion_protocol::ids::HolderId;
-use gabion_protocol::limits::{HOLDER_DESCRIPTION_BYTES_MAX, HOLDER_SILENCE_MS, HOLDER_TRUST_MS};
+use gabion_protocol::limits::{HOLDER_DESCRIPTION_BYTES_MAX, HOLDER_SILENCE_MS, HOLDER_TRUST_MS, LOCK_POLL_MS};
 use gabion_protocol::locks::{LockRange, LockRanges, LockScope, LockTarget};
 use gabion_protocol::messages::master::{
-    Call, GrantChange, HolderCommand, LockProbe, LockRequest, Op, Recall, Recalls, Response,
+    Call, GrantChange, HolderCommand, LockProbe, LockRequest, Op, Recall, Response,
 };
 use gabion_protocol::text::cut;
 use gabion_protocol::{ErrorCode, WireError};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 use crate::base::clock::Timestamp;
 use crate::base::error::{Context as _, unpack};
+use crate::connections::activity::Activity;
 use crate::connections::masters::Masters;
 use crate::{Client, Error};
 
 const TRUST: Duration = Duration::from_millis(HOLDER_TRUST_MS);
 /// The time that a request may take in addition to [`crate::Config::wait`], because it may have to outlast a dead holder.
 const EXTRA_WAIT: Duration = Duration::from_millis(HOLDER_SILENCE_MS + HOLDER_TRUST_MS);
-/// The most requests of each kind in flight. Together they leave room for `Listen` within a master's limit for one connection.
+/// The most requests of each kind in flight. Together they leave room for polls within a master's limit for one connection.
 const REQUESTS_MAX: usize = 64;
 /// More changes of grants than a process can send between handing its holder over and exiting.
 const LATE_CHANGES_MAX: u64 = 1 << 32;
@@ -37,19 +38,36 @@ pub(crate) struct WriteBackCounters {
     pub(crate) stored: u64,
 }
 
+/// The part of a holder that the [`crate::Channel`] keeps up to date.
+#[derive(Debug)]
+pub(super) struct HolderStatus {
+    pub(super) id: HolderId,
+    /// Has its own connections, so that a busy mount is not mistaken for a dead one.
+    pub(super) masters: Arc<Masters>,
+    /// When the last request was sent whose answer has confirmed the holder.
+    pub(super) confirmed: watch::Sender<Option<Timestamp>>,
+    pub(super) activity: Activity<1>,
+}
+
+impl HolderStatus {
+    /// Returns how long a poll may wait for recalls without letting the trust in the holder expire.
+    pub(super) fn poll_wait(&self) -> Duration {
+        match self.confirmed.borrow().is_some_and(|sent| sent.elapsed() < TRUST / 2) {
+            true => Duration::from_millis(LOCK_POLL_MS),
+            false => Duration::ZERO,
+        }
+    }
+}
+
 /// A registration with the masters under which a mount is granted ranges of files.
 ///
-/// Its owner must call [`Self::listen`] continuously. Every call fails with [`ErrorCode::HolderEnded`] once the masters have
+/// Its owner must pass it to [`crate::Channel::listen`]. Every call fails with [`ErrorCode::HolderEnded`] once the masters have
 /// evicted the holder, and otherwise with any error of reaching the masters.
 #[derive(Debug)]
 pub struct Holder {
-    id: HolderId,
-    /// Has its own connections, so that a busy mount is not mistaken for a dead one.
-    masters: Arc<Masters>,
+    pub(super) status: Arc<HolderStatus>,
     last_version: AtomicU64,
     pub(crate) write_back: Arc<Mutex<WriteBackCounters>>,
-    /// When the last request was sent whose answer has confirmed the holder.
-    confirmed: Mutex<Option<Timestamp>>,
     /// Separate limits keep the requests that wait for other holders from delaying those that others wait for.
     changing: Semaphore,
     probing: Semaphore,
@@ -86,7 +104,7 @@ impl Client {
         let (masters, sent) = (&self.state.masters, Timestamp::now());
         let answer = masters.command(Op::Holder(HolderCommand::Open { description })).await;
         let holder = self.adopt_holder(unpack!(answer, Response::Holder(id) => id)?, [0; 3]);
-        *holder.confirmed.lock() = Some(sent);
+        holder.status.confirmed.send_replace(Some(sent));
         Ok(holder)
     }
 
@@ -97,11 +115,14 @@ impl Client {
     pub fn adopt_holder(&self, id: HolderId, [grants, steps, stored]: [u64; 3]) -> Holder {
         let wait = self.state.config.wait.saturating_add(EXTRA_WAIT);
         Holder {
-            id,
-            masters: self.state.masters.with_own_connections(wait),
+            status: Arc::new(HolderStatus {
+                id,
+                masters: self.state.masters.with_own_connections(wait),
+                confirmed: watch::Sender::default(),
+                activity: Activity::default(),
+            }),
             last_version: AtomicU64::new(grants),
             write_back: Arc::new(Mutex::new(WriteBackCounters { version: steps, stored })),
-            confirmed: Mutex::new(None),
             changing: Semaphore::new(REQUESTS_MAX),
             probing: Semaphore::new(REQUESTS_MAX),
             waiting: Semaphore::new(REQUESTS_MAX),
@@ -139,7 +160,7 @@ impl Client {
     #[doc(hidden)]
     #[must_use]
     pub fn fenced_by(&self, holder: &Holder) -> Self {
-        let state = Arc::new(self.state.fenced_by(holder.id));
+        let state = Arc::new(self.state.fenced_by(holder.status.id));
         state.start_background_tasks();
         Self { state }
     }
@@ -150,13 +171,25 @@ impl Holder {
     /// Returns the id by which operators know the holder.
     #[must_use]
     pub fn id(&self) -> HolderId {
-        self.id
+        self.status.id
     }
 
     /// Returns whether the masters have confirmed the holder so recently that they cannot have evicted it for its silence.
     #[must_use]
     pub fn is_trusted(&self) -> bool {
-        self.confirmed.lock().is_some_and(|sent| sent.elapsed() < TRUST)
+        self.status
+            .confirmed
+            .borrow()
+            .is_some_and(|sent| sent.elapsed() < TRUST)
+    }
+
+    /// Waits until [`Self::is_trusted`] is true. If the holder was idle, this makes the channel ask the masters immediately.
+    pub async fn wait_until_trusted(&self) {
+        let mut confirmations = self.status.confirmed.subscribe();
+        while !self.is_trusted() {
+            self.status.activity.record_use();
+            confirmations.changed().await.expect("the holder owns the sender");
+        }
     }
 
     /// Returns the numbers from which another process can continue this holder. Its write-back must be idle.
@@ -170,25 +203,12 @@ impl Holder {
         ]
     }
 
-    /// Has the masters confirm the holder, and returns what they recall. It waits for a recall for up to a second.
-    pub async fn listen(&self) -> Result<Recalls, Error> {
-        let (holder, sent) = (self.id, Timestamp::now());
-        let waits = self.confirmed.lock().is_some_and(|sent| sent.elapsed() < TRUST / 2);
-        let answer = self
-            .masters
-            .ask(Call::Locks(LockRequest::Listen { holder, waits }))
-            .await;
-        let recalls = unpack!(answer, Response::Recalls(recalls) => recalls)?;
-        *self.confirmed.lock() = Some(sent);
-        Ok(recalls)
-    }
-
     /// Replaces the grant on `target` with `ranges`, and returns its new version. Returns `None` if another holder is in the
     /// way. After that result or an error, the change may still take effect until a later one succeeds.
     pub async fn change(&self, target: LockTarget, ranges: LockRanges) -> Result<Option<u64>, Error> {
         let version = self.last_version.fetch_add(1, Ordering::Relaxed) + 1;
         let change = GrantChange {
-            holder: self.id,
+            holder: self.status.id,
             target,
             version,
             ranges,
@@ -201,7 +221,7 @@ impl Holder {
     /// holder waits in line for up to a second, and keeps its place if it calls again.
     pub async fn probe(&self, target: LockTarget, range: LockRange, waits: bool) -> Result<Option<LockRange>, Error> {
         let probe = LockProbe {
-            holder: self.id,
+            holder: self.status.id,
             target,
             range,
             waits,
@@ -214,7 +234,7 @@ impl Holder {
     /// Reports that the grant which `recall` names contains only ranges that are really locked.
     pub async fn recalled(&self, recall: Recall) -> Result<(), Error> {
         let request = LockRequest::Recalled {
-            holder: self.id,
+            holder: self.status.id,
             recall,
         };
         Ok(self.ask(&self.changing, request).await.map(drop)?)
@@ -222,12 +242,13 @@ impl Holder {
 
     /// Ends the holder, and releases all its locks.
     pub async fn close(&self) -> Result<(), Error> {
-        let closing = Op::Holder(HolderCommand::Close(self.id));
-        Ok(self.masters.command(closing).await.map(drop)?)
+        let closing = Op::Holder(HolderCommand::Close(self.status.id));
+        Ok(self.status.masters.command(closing).await.map(drop)?)
     }
 
     async fn ask(&self, limit: &Semaphore, request: LockRequest) -> Result<Response, WireError> {
+        self.status.activity.record_use();
         let _permit = limit.acquire().await;
-        self.masters.ask(Call::Locks(request)).await
+        self.status.masters.ask(Call::Locks(request)).await
     }
 }

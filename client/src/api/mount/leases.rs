@@ -1,30 +1,21 @@
 //! Lookups and listings that need no query while their directories are leased. `docs/design/leases.md` explains the protocol.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use gabion_protocol::limits::{LEASE_MS, LEASE_POLL_MS, LIST_PAGE_MAX};
+use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::{
-    AttributeFilter, Call, LeaseRequest, Metadata, MetadataPage, MetadataQuery, MetadataRead, Notices, Query,
-    QueryFields, Response,
+    AttributeFilter, Metadata, MetadataPage, MetadataQuery, MetadataRead, Query, QueryFields, Response,
 };
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
-use tokio::time::{sleep, timeout};
 
-use crate::base::clock::Timestamp;
-use crate::base::error::{Context as _, unexpected_from_master, unpack};
+use crate::base::error::{Context as _, unexpected_from_master};
 use crate::connections::masters::Masters;
 use crate::{Client, Error};
-
-/// The pause after the masters could not be reached. A new leader waits for the next renewal.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The pause after the masters have refused to grant leases.
-const REFUSAL_DELAY: Duration = Duration::from_secs(60);
 
 /// Answers as [`crate::At`] does with [`AttributeFilter::for_stat`]. Every answer is as current as one from the leader, except for
 /// the totals of a directory, and for the number and health of a file's chunks.
 ///
-/// A client and its siblings share their leases. They have some only while [`Self::keep`] runs.
+/// A client and its siblings share their leases. They have some only while [`crate::Channel::run`] runs.
 #[derive(Debug, Clone)]
 pub struct Leases {
     masters: Arc<Masters>,
@@ -43,65 +34,6 @@ impl Client {
 
 #[allow(clippy::missing_errors_doc, reason = "the type's documentation covers all calls")]
 impl Leases {
-    /// Subscribes, so that even the first lookups get leases. If that fails, [`Self::keep`] subscribes later.
-    pub async fn prepare(&self) {
-        // The first answer names the subscription, and the second one confirms it.
-        if self.renew().await.is_ok() {
-            let _ = self.renew().await;
-        }
-    }
-
-    /// Renews the leases and acknowledges recalls until [`Self::leave`] is called. The cache takes about `bytes_max` at most. Call
-    /// this only once at a time.
-    pub async fn keep(&self, bytes_max: usize) {
-        let cache = &self.masters.leases;
-        cache.set_limit(bytes_max);
-        let renewing = async {
-            loop {
-                if let Err(error) = self.renew().await {
-                    tracing::debug!(%error, "cannot renew the leases");
-                    use ErrorCode::{LimitExceeded, Protocol, WrongKey, WrongRole, WrongVersion};
-                    let is_refused = matches!(
-                        error.code,
-                        Protocol | WrongVersion | LimitExceeded | WrongKey | WrongRole
-                    );
-                    sleep(if is_refused { REFUSAL_DELAY } else { RETRY_DELAY }).await;
-                }
-            }
-        };
-        cache.left.run_until_cancelled(renewing).await;
-    }
-
-    async fn renew(&self) -> Result<(), WireError> {
-        let (cache, sent) = (&self.masters.leases, Timestamp::now());
-        let call = Call::Leases(LeaseRequest::Renew {
-            cursor: cache.cursor(),
-            waits: cache.can_wait(),
-        });
-        let answer = self
-            .masters
-            .ask_patiently(call, Duration::from_millis(LEASE_POLL_MS))
-            .await;
-        let (events, is_renewed) =
-            unpack!(answer, Response::LeaseRenewal { events, is_renewed } => (events, is_renewed))?;
-        cache.renewed(events, is_renewed.then_some(sent));
-        Ok(())
-    }
-
-    /// Gives up all leases permanently, so that no writer waits for them to expire.
-    pub async fn leave(&self) {
-        if let Some(id) = self.masters.leases.leave() {
-            let leaving = self.masters.ask(Call::Leases(LeaseRequest::Leave(id)));
-            // If this fails, the leases expire instead.
-            let _ = timeout(Duration::from_millis(LEASE_MS), leaving).await;
-        }
-    }
-
-    /// Waits until leases have ended, and returns the inodes that they covered. Changes of those are no longer reported.
-    pub async fn ended(&self) -> Notices {
-        self.masters.leases.ended().await
-    }
-
     /// Returns the metadata of `ino` if a lease covers it.
     #[must_use]
     pub fn known(&self, ino: Ino) -> Option<Metadata> {
@@ -110,6 +42,7 @@ impl Leases {
 
     /// Does what [`crate::At::stat`] does.
     pub async fn stat(&self, base: Ino, path: &FsPath) -> Result<Metadata, Error> {
+        self.masters.leases.lookups.record_use();
         let known = match path.name() {
             None => self.known(base).map(Some),
             Some(name) if path.names().count() == 1 && !path.is_in_snapshot() => self.look_up(base, name).await?,
@@ -148,6 +81,7 @@ impl Leases {
 
     /// Does what [`crate::At::list`] does.
     pub async fn list(&self, base: Ino, path: &FsPath, after: Option<&str>, limit: u32) -> Result<MetadataPage, Error> {
+        self.masters.leases.lookups.record_use();
         if path.is_root()
             && let Some(page) = self
                 .masters

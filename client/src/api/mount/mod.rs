@@ -1,5 +1,6 @@
 //! The calls that only the mount uses. They are not part of the stable API.
 
+pub(crate) mod channel;
 pub(crate) mod holder;
 pub(crate) mod leases;
 mod mutations;

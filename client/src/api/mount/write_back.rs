@@ -1,16 +1,13 @@
-//! Delegations, queued changes and notices, as the mount needs them. `docs/design/write-back.md` explains the protocol.
+//! Delegations and queued changes, as the mount needs them. `docs/design/write-back.md` explains the protocol.
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
-use gabion_protocol::config::Span;
-use gabion_protocol::limits::NOTICE_POLL_MS;
-use gabion_protocol::messages::master::{Call, Delegated, Notices, Op, Response, WriteBack};
+use gabion_protocol::messages::master::{Delegated, Op, Response, WriteBack};
 use gabion_protocol::{Ino, WireError};
 use parking_lot::Mutex;
 
-use crate::api::mount::holder::WriteBackCounters;
+use crate::api::mount::holder::{HolderStatus, WriteBackCounters};
 use crate::base::error::unpack;
 use crate::data::write::{QueuedChange, store_queued};
 use crate::{Client, Error, Holder};
@@ -23,6 +20,7 @@ use crate::{Client, Error, Holder};
 pub struct WriteBackSession {
     /// Has sessions of its own, so that the queue never waits behind a command that waits for another mount.
     client: Client,
+    status: Arc<HolderStatus>,
     counters: Arc<Mutex<WriteBackCounters>>,
 }
 
@@ -33,20 +31,9 @@ impl Client {
     pub fn write_back(&self, holder: &Holder) -> WriteBackSession {
         WriteBackSession {
             client: self.fenced_by(holder),
+            status: Arc::clone(&holder.status),
             counters: Arc::clone(&holder.write_back),
         }
-    }
-
-    /// Waits a few seconds for notices about the metadata that this client has received within `cache_time`.
-    ///
-    /// # Errors
-    /// [`crate::ErrorCode::Protocol`] if the masters send no notices, and any error of reaching them ([`Error`]).
-    #[doc(hidden)]
-    pub async fn notices(&self, cache_time: Duration) -> Result<Notices, Error> {
-        let cache_ms = Span(cache_time).millis();
-        let (masters, poll) = (&self.state.masters, Duration::from_millis(NOTICE_POLL_MS));
-        let answer = masters.ask_patiently(Call::Watch { cache_ms }, poll).await;
-        Ok(unpack!(answer, Response::Notices(notices) => notices)?)
     }
 }
 
@@ -94,6 +81,7 @@ impl WriteBackSession {
     }
 
     async fn step(&mut self, step: impl FnOnce(u64) -> WriteBack) -> Result<Response, WireError> {
+        self.status.activity.record_use();
         self.counters.lock().version += 1;
         let version = self.counters.lock().version;
         self.client.state.masters.command(Op::WriteBack(step(version))).await

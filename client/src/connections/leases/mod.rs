@@ -11,8 +11,8 @@ use gabion_protocol::messages::master::{
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio_util::sync::CancellationToken;
 
+use super::activity::Activity;
 use crate::base::clock::Timestamp;
 use directories::Directories;
 
@@ -20,12 +20,14 @@ const TRUST: Duration = Duration::from_millis(LEASE_TRUST_MS);
 const POLL: Duration = Duration::from_millis(LEASE_POLL_MS);
 /// An answer that more events than this have overtaken is not kept.
 const RECENT_MAX: usize = 256;
+/// Fewer lookups than this in a minute are not worth any leases. A probe that checks the mount now and then thus leaves it idle.
+const LOOKUPS_MIN: u32 = 16;
 
 #[derive(Debug, Default)]
 pub(crate) struct LeaseCache {
     state: Mutex<State>,
     has_ended: Notify,
-    pub(crate) left: CancellationToken,
+    pub(crate) lookups: Activity<LOOKUPS_MIN>,
 }
 
 #[derive(Debug, Default)]
@@ -39,6 +41,10 @@ struct State {
     /// The last events before the cursor.
     recent: VecDeque<LeaseEvent>,
     directories: Directories,
+    /// The subscription that was returned last. It must never be used again, because the request that ends it can arrive at any time.
+    returned: Option<SubscriptionId>,
+    /// Whether the process takes no more leases.
+    is_closed: bool,
 }
 
 impl State {
@@ -87,15 +93,31 @@ impl LeaseCache {
         self.state.lock().directories.bytes_max = bytes_max;
     }
 
-    /// Returns whether the leases will outlast a renewal that waits for events.
-    pub(crate) fn can_wait(&self) -> bool {
-        self.state.lock().is_valid_for(2 * POLL)
+    /// Returns how long a renewal may wait for events without letting the leases expire.
+    pub(crate) fn poll_wait(&self) -> Duration {
+        match self.state.lock().is_valid_for(2 * POLL) {
+            true => POLL,
+            false => Duration::ZERO,
+        }
+    }
+
+    pub(crate) fn was_returned(&self, id: SubscriptionId) -> bool {
+        self.state.lock().returned == Some(id)
+    }
+
+    /// Makes the cache ignore all further renewals.
+    pub(crate) fn close(&self) {
+        self.state.lock().is_closed = true;
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.state.lock().is_closed
     }
 
     /// Applies the answer to a renewal. If that has succeeded, `sent` is the time of its request.
     pub(crate) fn renewed(&self, events: LeaseEvents, sent: Option<Timestamp>) {
         self.change(|state| {
-            if self.left.is_cancelled() {
+            if state.is_closed {
                 return;
             }
             if state
@@ -109,11 +131,13 @@ impl LeaseCache {
         });
     }
 
-    /// Drops all leases permanently, and returns their subscription.
-    pub(crate) fn leave(&self) -> Option<SubscriptionId> {
-        self.left.cancel();
+    /// Drops all leases. Returns their subscription, which the caller should end.
+    pub(crate) fn give_up(&self) -> Option<SubscriptionId> {
         let id = self.cursor()?.subscription;
-        self.change(|state| state.reset(None));
+        self.change(|state| {
+            state.reset(None);
+            state.returned = Some(id);
+        });
         Some(id)
     }
 

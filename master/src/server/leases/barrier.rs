@@ -58,7 +58,7 @@ impl Dependencies {
 
 impl Master {
     /// Returns the leases of the term in which this master leads, or a redirect.
-    pub(super) async fn lease_term(&self) -> Result<Arc<Term>, WireError> {
+    pub(in crate::server) async fn lease_term(&self) -> Result<Arc<Term>, WireError> {
         let number = self.leading()?.term;
         if let Some(term) = self.memory.leases.term().filter(|term| term.number == number) {
             return Ok(term);

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::table::Table;
 use super::unsettled::{Subject, Waits};
+use crate::server::channel::watchers::Watchers;
 use gabion_state::key::Revision;
 use gabion_state::leases::Effects;
 use gabion_state::rows::{Batch, RowsError};
@@ -31,11 +32,12 @@ struct Current {
     index: u64,
 }
 
-/// The leases of one term.
+/// What the leader of one term knows about the caches of mounts.
 #[derive(Debug)]
-pub(super) struct Term {
+pub(in crate::server) struct Term {
     pub(super) number: u64,
     pub(super) table: Mutex<Table>,
+    pub(in crate::server) watchers: Watchers,
     /// Wakes the answers that wait for mounts.
     pub(super) acknowledged: Notify,
 }
@@ -65,7 +67,7 @@ impl Term {
 }
 
 impl Leases {
-    pub(super) fn term(&self) -> Option<Arc<Term>> {
+    pub(in crate::server) fn term(&self) -> Option<Arc<Term>> {
         self.0.lock().term.clone()
     }
 
@@ -78,12 +80,13 @@ impl Leases {
             Arc::new(Term {
                 number,
                 table,
+                watchers: Watchers::default(),
                 acknowledged: Notify::new(),
             })
         }))
     }
 
-    /// Applies a logged command, and recalls the leases that it outdates.
+    /// Applies a logged command, recalls the leases that it outdates, and sends notices about it.
     pub(crate) fn apply(&self, batch: &mut Batch<'_>, at: LogAt, command: &[u8]) -> Result<Reply, RowsError> {
         let term = {
             let current = &mut *self.0.lock();
@@ -102,13 +105,16 @@ impl Leases {
             true => (apply_bytes(batch, at, command)?, Vec::new()),
             false => apply_observed(batch, at, command)?,
         };
-        let effects = match subscribers {
-            0 => Effects::on_subscribers(batch)?,
-            _ => Effects::of(batch)?,
+        let effects = match subscribers > 0 || term.watchers.is_active() {
+            true => Effects::of(batch)?,
+            false => Effects::on_subscribers(batch)?,
         };
         term.table
             .lock()
             .applied(&effects, &read, &*batch, at.index, monotonic())?;
+        if term.watchers.is_active() {
+            term.watchers.observe(effects, at.index, monotonic());
+        }
         Ok(reply)
     }
 

@@ -8,12 +8,13 @@ use gabion_protocol::hello::PeerInfo;
 use gabion_protocol::ids::{Incarnation, Ino};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, HOLDERS_MAX, LEASE_POLL_MS, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::master::{
-    LeaseCursor, LeaseRequest, Leased, MetadataPage, MetadataQuery, MetadataRead, Response, SubscriptionId,
+    LeaseCursor, LeaseRenewal, LeaseRequest, Leased, MetadataPage, MetadataQuery, MetadataRead, Response,
+    SubscriptionId, compat,
 };
 use gabion_protocol::process::monotonic;
-use tokio::time::timeout;
 
 use super::memory::Term;
+use crate::server::channel::outbox::Wakeup;
 use crate::server::shared::{Master, batches};
 use crate::server::workers::worker::{Pace, Round, Worker};
 use gabion_raft::store::state_db::View;
@@ -33,10 +34,12 @@ impl Master {
         peer: &PeerInfo,
         request: LeaseRequest,
     ) -> Result<Response, WireError> {
-        let term = self.lease_term().await?;
         match request {
-            LeaseRequest::Renew { cursor, waits } => self.renew_leases(&term, peer, cursor, waits).await,
+            LeaseRequest::Renew { cursor, waits } => {
+                self.older_poll(peer, compat::polls::from_renew(cursor, waits)).await
+            }
             LeaseRequest::Leave(id) => {
+                let term = self.lease_term().await?;
                 let since = term.table.lock().active(peer.incarnation, id).map(|subscription| {
                     subscription.is_ending = true;
                     subscription.since
@@ -51,14 +54,13 @@ impl Master {
         }
     }
 
-    async fn renew_leases(
+    /// Renews the leases of `peer`, which has applied the events before `cursor`.
+    pub(in crate::server) async fn renew_leases(
         &self,
-        term: &Term,
         peer: &PeerInfo,
         cursor: Option<LeaseCursor>,
-        waits: bool,
-    ) -> Result<Response, WireError> {
-        let process = peer.incarnation;
+    ) -> Result<(Renewal, Wakeup), WireError> {
+        let (term, process) = (self.lease_term().await?, peer.incarnation);
         if let Some(cursor) = cursor {
             self.memory.leases.acknowledge(process, cursor);
         }
@@ -67,40 +69,24 @@ impl Master {
         if self.leading()?.term != term.number {
             return Err(self.not_leader());
         }
-        self.subscribe(term, peer).await?;
-        let ending = || WireError::new(ErrorCode::Busy, "the previous leases of this mount are being removed");
-        let (id, is_renewed, wake) = {
-            let mut table = term.table.lock();
-            let subscription = table
-                .subscription(process)
-                .filter(|known| !known.is_ending)
-                .ok_or_else(ending)?;
-            subscription.key = Some(peer.identity.holder());
-            (
-                subscription.id,
-                subscription.renew(monotonic()),
-                Arc::clone(&subscription.wake),
-            )
+        self.subscribe(&term, peer).await?;
+        let mut table = term.table.lock();
+        let subscription = table
+            .subscription(process)
+            .filter(|known| !known.is_ending)
+            .ok_or_else(ending)?;
+        subscription.key = Some(peer.identity.holder());
+        let renewal = Renewal {
+            term: Arc::clone(&term),
+            process,
+            id: subscription.id,
+            is_renewed: subscription.renew(monotonic()),
         };
-        let woken = wake.notified();
-        let is_idle = term
-            .table
-            .lock()
-            .active(process, id)
-            .is_some_and(|known| !known.has_urgent_events());
-        if waits && is_renewed && is_idle {
-            tokio::select! {
-                _ = timeout(POLL, woken) => {}
-                () = self.wait_until_not_leader() => return Err(self.not_leader()),
-            }
-        }
-        let events = term
-            .table
-            .lock()
-            .active(process, id)
-            .ok_or_else(ending)?
-            .events(MESSAGE_BYTES_MAX / 2);
-        Ok(Response::LeaseRenewal { events, is_renewed })
+        let wakeup = match renewal.is_renewed && !subscription.has_urgent_events() {
+            true => Wakeup::Later(Arc::clone(&subscription.wake).notified_owned()),
+            false => Wakeup::Now,
+        };
+        Ok((renewal, wakeup))
     }
 
     /// Logs that `peer` may hold leases, unless that is known already.
@@ -126,6 +112,31 @@ impl Master {
         term.table.lock().active(process, id)?;
         let quiet = self.settings().timing.lease_quiet.0;
         Some(Grantor { term, id, quiet })
+    }
+}
+
+fn ending() -> WireError {
+    WireError::new(ErrorCode::Busy, "the previous leases of this mount are being removed")
+}
+
+/// A renewal that has not been answered yet.
+#[derive(Debug)]
+pub(in crate::server) struct Renewal {
+    term: Arc<Term>,
+    process: Incarnation,
+    id: SubscriptionId,
+    is_renewed: bool,
+}
+
+impl Renewal {
+    /// Returns the answer, which includes the events that have occurred since the renewal.
+    pub(in crate::server) fn answer(&self) -> Result<LeaseRenewal, WireError> {
+        let mut table = self.term.table.lock();
+        let subscription = table.active(self.process, self.id).ok_or_else(ending)?;
+        Ok(LeaseRenewal {
+            events: subscription.events(MESSAGE_BYTES_MAX / 2),
+            is_renewed: self.is_renewed,
+        })
     }
 }
 

@@ -5,15 +5,15 @@
 //! masters therefore makes a holder look silent.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_protocol::ids::{HolderId, Ino};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, LOCK_POLL_MS};
 use gabion_protocol::locks::{LockRange, LockRanges, LockTarget};
-use gabion_protocol::messages::master::{Recall, Recalls};
-use tokio::sync::{Notify, watch};
+use gabion_protocol::messages::master::{Delivery, Recall, Recalls, Receipt};
+use tokio::sync::watch;
 
+use crate::server::channel::outbox::{Outbox, Wakeup};
 use gabion_state::locks::grants::{self, Grants};
 
 /// How long a holder keeps its place in line without asking again. A holder that has stopped waiting delays others this long.
@@ -47,8 +47,7 @@ struct Contact {
     recalls: BTreeMap<LockTarget, Recall>,
     /// The same for its delegated directories.
     directories: BTreeSet<Ino>,
-    /// Ends the wait of the holder's `Listen`.
-    news: Arc<Notify>,
+    outbox: Outbox<Recalls>,
 }
 
 /// A target that holders are asking about.
@@ -97,11 +96,12 @@ impl Holders {
         })
     }
 
-    /// Records that `holder` is alive, and returns what announces its recalls. Returns `None` if it is being evicted.
-    pub(crate) fn hear(&mut self, holder: HolderId) -> Option<Arc<Notify>> {
+    /// Records a poll of `holder`, which proves that it is alive. Returns `None` if it is being evicted.
+    pub(crate) fn hear(&mut self, holder: HolderId, receipt: Receipt) -> Option<Wakeup> {
         let (now, contact) = (self.clock, self.contact(holder));
+        let has_recalls = !contact.recalls.is_empty() || !contact.directories.is_empty();
         contact.heard = now;
-        (!contact.is_condemned).then(|| Arc::clone(&contact.news))
+        (!contact.is_condemned).then(|| contact.outbox.begin_poll(receipt, has_recalls))
     }
 
     /// Returns how long `holder` has been silent.
@@ -123,7 +123,7 @@ impl Holders {
             return;
         }
         for contact in ended.iter().filter_map(|id| self.contacts.remove(id)) {
-            contact.news.notify_one();
+            contact.outbox.wake();
         }
         self.delegations_ended();
         for contest in self.contests.values_mut() {
@@ -143,7 +143,7 @@ impl Holders {
         };
         let contact = self.contact(holder);
         contact.recalls.insert(target, recall);
-        contact.news.notify_one();
+        contact.outbox.wake();
         recall.number
     }
 
@@ -151,7 +151,7 @@ impl Holders {
     pub(crate) fn recall_directory(&mut self, holder: HolderId, directory: Ino) {
         let contact = self.contact(holder);
         contact.directories.insert(directory);
-        contact.news.notify_one();
+        contact.outbox.wake();
     }
 
     /// Records that a request waits for the delegations at or below `directory`, and returns what announces their end.
@@ -170,19 +170,15 @@ impl Holders {
         self.ends.send_replace(());
     }
 
-    /// Returns and forgets as many recalls for `holder` as fit one answer.
-    pub(crate) fn take_recalls(&mut self, holder: HolderId) -> Recalls {
+    /// Returns as many recalls for `holder` as fit into one answer.
+    pub(crate) fn deliver_recalls(&mut self, holder: HolderId, delivery_id: u64) -> Delivery<Recalls> {
         let contact = self.contact(holder);
-        let taken = std::iter::from_fn(|| Some(contact.recalls.pop_first()?.1));
-        let locks = taken.take(BATCH_ROWS_MAX).collect();
-        let directories = std::mem::take(&mut contact.directories)
-            .into_iter()
-            .take(BATCH_ROWS_MAX)
-            .collect();
-        if !contact.recalls.is_empty() {
-            contact.news.notify_one();
-        }
-        Recalls { locks, directories }
+        let locks = std::iter::from_fn(|| Some(contact.recalls.pop_first()?.1));
+        let directories = std::iter::from_fn(|| contact.directories.pop_first());
+        contact.outbox.deliver(delivery_id, || Recalls {
+            locks: locks.take(BATCH_ROWS_MAX).collect(),
+            directories: directories.take(BATCH_ROWS_MAX).collect(),
+        })
     }
 
     /// Records that `holder` has carried out `recall`.
@@ -252,12 +248,12 @@ mod tests {
     #[test]
     fn a_condemned_holder_is_not_heard_and_a_new_term_counts_from_its_start() {
         let (mut memory, holder) = (Holders::default(), HolderId(1));
-        memory.hear(holder).unwrap();
+        memory.hear(holder, Receipt::None).unwrap();
         memory.advance(LIMIT / 2);
         assert!(!memory.condemn(holder, LIMIT));
         memory.advance(LIMIT / 2);
         assert!(memory.condemn(holder, LIMIT));
-        assert!(memory.hear(holder).is_none() && memory.condemn(holder, LIMIT));
+        assert!(memory.hear(holder, Receipt::None).is_none() && memory.condemn(holder, LIMIT));
         assert!(!memory.of_term(1).unwrap().condemn(holder, LIMIT));
         assert!(memory.of_term(0).is_none());
     }
@@ -266,7 +262,7 @@ mod tests {
     fn a_confirmation_counts_only_in_the_term_of_its_recall() {
         let (mut memory, holder) = (Holders::default(), HolderId(1));
         memory.recall(holder, TARGET, 1);
-        let old = memory.take_recalls(holder).locks[0];
+        let old = memory.deliver_recalls(holder, 1).content.locks[0];
         let confirmed = memory.of_term(1).unwrap().watch(TARGET);
         memory.confirm(holder, &old);
         assert!(confirmed.borrow().is_empty());

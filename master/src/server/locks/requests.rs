@@ -4,15 +4,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::hello::PeerInfo;
 use gabion_protocol::ids::HolderId;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{HOLDER_SILENCE_MS, LOCK_POLL_MS};
 use gabion_protocol::locks::LockRange;
-use gabion_protocol::messages::master::{GrantChange, LockProbe, LockRequest, Recalls, Response};
-use tokio::time::{Instant, timeout, timeout_at};
+use gabion_protocol::messages::master::{
+    GrantChange, HolderNews, HolderPoll, LockProbe, LockRequest, Response, compat,
+};
+use tokio::time::{Instant, timeout_at};
 
+use crate::server::channel::outbox::Wakeup;
 use crate::server::requests::query::refused;
 use crate::server::shared::{Master, read_view};
+use gabion_state::key::LockHolder;
 use gabion_state::locks::LockCommand;
 use gabion_state::read::ReadError;
 use gabion_state::read::locks::{check_holder, plan_grant, probed_grants};
@@ -33,19 +38,21 @@ struct Recalled {
 }
 
 impl Master {
-    /// Answers a request that `asker` has sent about locks.
+    /// Answers a request that `peer` has sent about locks.
     ///
     /// # Errors
     /// [`ErrorCode::HolderEnded`], the reason why the request is refused, or a redirect to the leader.
     pub(in crate::server) async fn lock_request(
         &self,
-        asker: &Identity,
+        peer: &PeerInfo,
         request: LockRequest,
     ) -> Result<Response, WireError> {
-        let (key, term) = (&asker.holder(), self.leading()?.term);
+        let (key, term) = (&peer.identity.holder(), self.leading()?.term);
         Ok(match request {
             LockRequest::Scope => Response::LockScope(self.lock_scope().await?),
-            LockRequest::Listen { holder, waits } => Response::Recalls(self.listen(term, key, holder, waits).await?),
+            LockRequest::Listen { holder, waits } => {
+                self.older_poll(peer, compat::polls::from_listen(holder, waits)).await?
+            }
             LockRequest::Change(change) => Response::LockGranted(self.change_grant(term, key, change).await?),
             LockRequest::Probe(probe) => Response::LockConflict(self.probe_lock(term, key, probe).await?),
             LockRequest::Recalled { holder, recall } => {
@@ -56,7 +63,7 @@ impl Master {
         })
     }
 
-    async fn check_holder(&self, key: &Identity, holder: HolderId) -> Result<(), WireError> {
+    async fn check_holder(&self, key: &Identity, holder: HolderId) -> Result<LockHolder, WireError> {
         let key = key.clone();
         read_view(self.view().await?, move |view| {
             check_holder(view, &key, holder).map_err(|error| refused("cannot keep the file locks", error))
@@ -64,21 +71,33 @@ impl Master {
         .await
     }
 
-    /// Returns the recalls for `holder`. An answer promises that the holder is not evicted for its silence within [`SILENCE`]
-    /// after it sent the request.
-    async fn listen(&self, term: u64, key: &Identity, holder: HolderId, waits: bool) -> Result<Recalls, WireError> {
-        self.check_holder(key, holder).await?;
-        match self.with_holders(term, |memory| memory.hear(holder))? {
-            Some(news) if waits => {
-                self.stopping.run_until_cancelled(timeout(POLL, news.notified())).await;
-            }
-            Some(_) => {}
+    /// Begins the poll of a holder. For the next [`SILENCE`], the holder cannot be evicted for being silent.
+    pub(in crate::server) async fn hear_holder(
+        &self,
+        term: u64,
+        key: &Identity,
+        poll: HolderPoll,
+    ) -> Result<(HolderId, Wakeup), WireError> {
+        self.check_holder(key, poll.id).await?;
+        let wakeup = self.with_holders(term, |memory| memory.hear(poll.id, poll.receipt))?;
+        if wakeup.is_none() {
             // The attempt to log the eviction may have failed.
-            None => self.evict(term, holder, None).await?,
+            self.evict(term, poll.id, None).await?;
         }
-        // An eviction may have been completed and forgotten since the first check.
-        self.check_holder(key, holder).await?;
-        self.with_holders(term, |memory| memory.take_recalls(holder))
+        Ok((poll.id, wakeup.unwrap_or(Wakeup::Now)))
+    }
+
+    /// Answers the poll of `holder`, unless the holder has ended in the meantime.
+    pub(in crate::server) async fn holder_news(
+        &self,
+        term: u64,
+        key: &Identity,
+        holder: HolderId,
+        delivery_id: u64,
+    ) -> Result<HolderNews, WireError> {
+        let holds_nothing = self.check_holder(key, holder).await?.is_idle();
+        let recalls = self.with_holders(term, |memory| memory.deliver_recalls(holder, delivery_id))?;
+        Ok(HolderNews { recalls, holds_nothing })
     }
 
     /// Makes `change` and returns `true`, unless another holder has one of its ranges or is next in line for it.
@@ -156,7 +175,7 @@ impl Master {
                 if !waits && earlier.is_some_and(|earlier| confirmed.get(other) >= Some(&earlier.first)) {
                     return Ok(Some(conflict));
                 }
-                // Each poll repeats the recall, because the answer that carried it may have been lost.
+                // Each poll repeats the recall, because the holder may have failed to carry it out.
                 let last = (grant.version, poll);
                 if earlier.is_none_or(|earlier| earlier.last != last) {
                     let number = self.with_holders(term, |memory| memory.recall(*other, target, grant.version))?;

@@ -40,6 +40,7 @@ impl Master {
             | Call::Watch { .. }
             | Call::Leases(_)
             | Call::Chunkserver(ChunkserverCall::Register(_)) => is_replaced,
+            Call::Poll(poll) => is_replaced || poll.holder.is_some(),
             Call::Query { query, .. } => is_replaced && *query != Query::Status,
             _ => false,
         };

@@ -203,7 +203,10 @@ async fn answer_in_time(
     dependencies: &Dependencies,
     permit: &mut OwnedSemaphorePermit,
 ) -> Answer<Response> {
-    if matches!(call, Call::Locks(_) | Call::Watch { .. } | Call::Leases(_)) {
+    if matches!(
+        call,
+        Call::Locks(_) | Call::Watch { .. } | Call::Leases(_) | Call::Poll(_)
+    ) {
         let limit = Arc::clone(&master.memory.requests.locks);
         *permit = limit.try_acquire_owned().map_err(|_| busy(master))?;
     }
@@ -258,8 +261,9 @@ async fn dispatch(master: &Arc<Master>, sender: &Peer, call: Call, dependencies:
             ChunkserverCall::Revocations(report) => Box::pin(master.revocation_report(report)),
             ChunkserverCall::CountDegraded { within_ms } => Box::pin(master.count_degraded(within_ms)),
         },
-        Call::Locks(request) => Box::pin(master.lock_request(identity, request)),
-        Call::Watch { cache_ms } => Box::pin(master.watch(peer.incarnation, cache_ms)),
+        Call::Locks(request) => Box::pin(master.lock_request(peer, request)),
+        Call::Watch { cache_ms } => Box::pin(master.older_poll(peer, compat::polls::from_watch(cache_ms))),
+        Call::Poll(poll) => Box::pin(master.poll(peer, poll)),
         Call::Encryption(call) => Box::pin(master.encryption_call(identity, call)),
         Call::Leases(request) => Box::pin(master.lease_request(peer, request)),
         Call::Storage(call) => Box::pin(master.storage_call(identity, call)),

@@ -29,7 +29,7 @@ impl Counters {
             Call::Chunkserver(ChunkserverCall::Append(batch)) => batch.records.len(),
             Call::Query { .. } => return &self.queries,
             Call::Chunkserver(ChunkserverCall::Beat(_)) => return &self.heartbeats,
-            Call::Locks(_) | Call::Watch { .. } | Call::Leases(_) => return &self.locks,
+            Call::Locks(_) | Call::Watch { .. } | Call::Leases(_) | Call::Poll(_) => return &self.locks,
             _ => return &self.others,
         };
         self.command_count.fetch_add(commands as u64, Ordering::Relaxed);

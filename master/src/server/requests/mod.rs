@@ -13,9 +13,7 @@
 //! | `failures` | records failed reads and writes for the health checks |
 //! | `query`, `metadata` | reads; entries with their versions and attributes |
 //! | `snapshots` | lists snapshots and schedules, and compares directories |
-//! | `notices` | tells mounts what is outdated in their caches |
 //! | `open_files` | locates the bytes of files, including open files that were renamed |
-//! | `watchers` | the mounts that get notices |
 //! | `request_limits`, `counters` | limits the requests in progress; counts requests for the metrics |
 
 mod capacity;
@@ -26,7 +24,6 @@ mod failures;
 pub(super) mod listen;
 pub(super) mod metadata;
 mod mirrors;
-mod notices;
 pub(super) mod open_files;
 pub(super) mod placement;
 pub(super) mod query;
@@ -35,4 +32,3 @@ mod relay;
 pub(super) mod request_limits;
 pub(super) mod roles;
 mod snapshots;
-pub(super) mod watchers;

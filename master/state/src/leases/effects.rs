@@ -22,6 +22,8 @@ pub struct Effects {
     pub inodes: BTreeSet<Ino>,
     /// The directories that have changed, each with the names whose entries or files have.
     pub directories: BTreeMap<Ino, BTreeSet<String>>,
+    /// The directories that have gained, lost or replaced an entry.
+    pub listings: BTreeSet<Ino>,
     /// The directories that are new.
     pub created: BTreeSet<Ino>,
     /// The directories at and below which all leases end, usually because they were moved, removed or delegated.
@@ -42,7 +44,7 @@ pub enum RightsChange {
 }
 
 impl Effects {
-    /// Returns only [`Self::subscribers`] for the changes in `batch`. Nothing else matters while no process is subscribed.
+    /// Returns only [`Self::subscribers`] for the changes in `batch`. Nothing else matters while no mount caches metadata.
     ///
     /// # Errors
     /// [`RowsError`] if a row is damaged.
@@ -69,6 +71,7 @@ impl Effects {
         for DentryKey { parent, name } in changed::<DentryKey>(batch) {
             // A mount cannot tell whether listings show this name, so it must list the directory again.
             effects.trees.extend((name == VERSIONS_DIRECTORY).then_some(parent));
+            effects.listings.insert(parent);
             effects.directories.entry(parent).or_default().insert(name);
         }
         for key in changed::<DelegationKey>(batch) {

@@ -6,16 +6,17 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{GrantChange, LockProbe};
 
 use super::ReadError;
+use crate::key::LockHolder;
 use crate::locks::grants::{self, Grants};
 use crate::locks::holders;
 use crate::rows::Rows;
 
-/// Checks that `holder` exists and belongs to `key`.
+/// Returns the row of `holder`, if it exists and belongs to `key`.
 ///
 /// # Errors
 /// [`crate::Refusal::HolderEnded`], or [`ReadError::Rows`].
-pub fn check_holder(rows: &dyn Rows, key: &Identity, holder: HolderId) -> Result<(), ReadError> {
-    holders::own(rows, key, holder).map(drop)
+pub fn check_holder(rows: &dyn Rows, key: &Identity, holder: HolderId) -> Result<LockHolder, ReadError> {
+    holders::own(rows, key, holder)
 }
 
 /// Returns the grants on the target before `change`, or `None` if the change would have no effect.

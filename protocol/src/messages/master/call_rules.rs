@@ -124,6 +124,7 @@ impl Call {
             .since(Feature::DiskEncryption).repeatable(),
             Self::Leases(LeaseRequest::Renew { waits: true, .. }) => files.since(Feature::Leases).repeatable().waits_ms(LEASE_POLL_MS),
             Self::Leases(_) => files.since(Feature::Leases).repeatable(),
+            Self::Poll(poll) => files.since(Feature::MountChannel).repeatable().waits_ms(poll.wait_ms.min(NOTICE_POLL_MS)),
             Self::Storage(StorageCall::Space) => files.since(Feature::StorageClasses).repeatable(),
             Self::Storage(_) => CallRules::new(Purpose::Chunkserver).since(Feature::StorageClasses),
             Self::Capacity(_) => files.since(Feature::Capacity).repeatable(),

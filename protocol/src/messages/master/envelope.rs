@@ -121,8 +121,7 @@ pub enum Call {
     Chunkserver(ChunkserverCall),
     /// A mount's request about file locks. Answer: see each [`LockRequest`].
     Locks(LockRequest),
-    /// Waits at most [`crate::limits::NOTICE_POLL_MS`] for notices that earlier answers to this mount are outdated. Answer:
-    /// `Response::Notices`.
+    /// The older form of a [`Self::Poll`] for notices. Answer: `Response::Notices`.
     Watch {
         /// How long the mount keeps an answer, in milliseconds.
         cache_ms: u64,
@@ -139,6 +138,8 @@ pub enum Call {
     Leases(LeaseRequest),
     /// A request about storage classes. Answer: `Response::Storage`.
     Storage(super::StorageCall),
+    /// Waits for news for a mount. Answer: `Response::Polled`.
+    Poll(super::Poll),
 }
 
 impl Call {

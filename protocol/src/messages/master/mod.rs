@@ -87,6 +87,9 @@ pub use files::versions::{
     split_version_position, version_position,
 };
 pub use freshness::Freshness;
+pub use mounts::channel::{
+    Delivery, HolderNews, HolderPoll, LeasePoll, LeaseRenewal, NoticePoll, Poll, PollAnswer, Receipt,
+};
 pub use mounts::leases::{LeaseChange, LeaseCursor, LeaseEvent, LeaseEvents, LeaseRequest, Leased, SubscriptionId};
 pub use mounts::locks::{
     GrantChange, HOLDER_SEQUENCE_FIRST, HolderCommand, HolderInfo, HolderRequest, LockProbe, LockRequest, Recall,

@@ -429,6 +429,8 @@ pub enum Response {
     AvoidedDisks(Vec<[u8; 16]>),
     /// The number of bytes by which a file may grow; `u64::MAX` if no quota limits that.
     GrowthLeft(u64),
+    /// The answer to the poll of a mount.
+    Polled(Box<super::PollAnswer>),
 }
 
 /// A master's answer with its optional fields **[format]**.

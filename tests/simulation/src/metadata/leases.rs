@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use gabion_client::{ChangeOptions, Client, CreateOptions, Error, FsPath, Ino, Leases, Metadata, Role};
+use gabion_client::{
+    ChangeOptions, Channel, ChannelOptions, Client, CreateOptions, Error, FsPath, Ino, Leases, Metadata, Role,
+};
 use gabion_protocol::messages::master::{Edit, EditAction, FileTime, MutationTimes};
 use parking_lot::Mutex;
 
@@ -50,7 +52,8 @@ pub(crate) async fn start() -> Check {
 
 async fn work(writes: bool) {
     let client = cluster::connect(cluster::client_config(Role::Client, "leases")).await;
-    let leases = client.leases();
+    let lease_bytes = if one_in(5) { 8 << 10 } else { 1 << 20 };
+    let (leases, channel) = (client.leases(), lease_channel(&client, lease_bytes));
     let writing = async {
         while writes && !run::is_over() {
             unless_outage(write(&client).await);
@@ -63,10 +66,20 @@ async fn work(writes: bool) {
             // During a long pause, the writer has its directories to itself, and keeps their leases.
             pause(if one_in(30) { 2000 } else { 60 }).await;
         }
-        leases.leave().await;
+        channel.close_leases().await;
     };
-    let bytes_max = if one_in(5) { 8 << 10 } else { 1 << 20 };
-    tokio::join!(leases.keep(bytes_max), Box::pin(writing), Box::pin(reading));
+    tokio::select! {
+        _ = async { tokio::join!(Box::pin(writing), Box::pin(reading)) } => {}
+        never = channel.run(&drop) => match never {},
+    }
+}
+
+/// Returns a channel that asks only for leases.
+pub(crate) fn lease_channel(client: &Client, lease_bytes: usize) -> Channel {
+    client.channel(ChannelOptions {
+        lease_bytes,
+        ..ChannelOptions::default()
+    })
 }
 
 fn with_version(version: i64) -> ChangeOptions {

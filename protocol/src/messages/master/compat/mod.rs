@@ -6,6 +6,7 @@
 //! | master | [`upgrade_request`] | [`ReplyForm::answer`] |
 
 pub(super) mod computed;
+pub mod polls;
 #[cfg(test)]
 mod tests;
 

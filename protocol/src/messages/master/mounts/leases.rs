@@ -22,7 +22,7 @@ pub struct LeaseCursor {
 /// A request about all leases of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseRequest {
-    /// Renews the leases, and subscribes the process first if necessary. Answer: `Response::LeaseRenewal`.
+    /// The older form of a [`super::channel::LeasePoll`]. Answer: `Response::LeaseRenewal`.
     Renew {
         /// The events that the process has applied.
         cursor: Option<LeaseCursor>,

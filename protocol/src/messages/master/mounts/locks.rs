@@ -34,7 +34,7 @@ pub enum HolderCommand {
 pub enum LockRequest {
     /// Asks where the locks of new mounts should apply. Answer: `Response::LockScope`.
     Scope,
-    /// Tells the leader that the holder is alive. Answer: `Response::Recalls`.
+    /// The older form of a [`super::channel::HolderPoll`]. Answer: `Response::Recalls`.
     Listen {
         /// The holder.
         holder: HolderId,

@@ -6,7 +6,7 @@ use gabion_client::{ChangeOptions, DirOptions, Ino, Role};
 use tokio::time::{Instant, sleep};
 
 use super::steps::WAIT;
-use crate::metadata::leases::walk;
+use crate::metadata::leases::{lease_channel, walk};
 use crate::mount::{Errno, Mount};
 use crate::run::{self, Phase};
 use crate::scenarios::data::steps::{DEADLINE, await_leader, form};
@@ -15,11 +15,11 @@ use crate::workload::path;
 use crate::{cluster, metadata};
 
 /// Longer than a command takes, and much shorter than a lease.
-const PROMPT: Duration = Duration::from_millis(300);
+pub(super) const PROMPT: Duration = Duration::from_millis(300);
 const DELAY_MAX: Duration = Duration::from_secs(3);
 
 /// Starts a mount, and makes it take the leases of `directories`.
-async fn mount(name: &str, directories: &[&str]) -> Mount {
+pub(super) async fn mount(name: &str, directories: &[&str]) -> Mount {
     let mount = Mount::start(name, "/", |options| {
         (options.config.wait, options.cache) = (WAIT, DEADLINE)
     })
@@ -43,11 +43,11 @@ async fn silent_mount(directories: &[&str]) -> Mount {
     mount
 }
 
-async fn denies(mount: &Mount, path: &str) -> bool {
+pub(super) async fn denies(mount: &Mount, path: &str) -> bool {
     mount.process(0, 0).stat(path).await == Err(Errno::NOENT)
 }
 
-async fn timed_mkdir(directory: &str) -> Duration {
+pub(super) async fn timed_mkdir(directory: &str) -> Duration {
     let began = Instant::now();
     mkdir(directory).await;
     began.elapsed()
@@ -97,7 +97,7 @@ pub(super) async fn a_mount_never_waits_for_its_own_leases() {
     form::<3>(&[]).await;
     mkdir("/a").await;
     let client = cluster::connect(cluster::client_config(Role::Client, "mount")).await;
-    let leases = client.leases();
+    let (leases, channel) = (client.leases(), lease_channel(&client, 1 << 20));
     let exists = async |names: &str| walk(&leases, Ino::ROOT, names).await.expect("the masters answer");
     let leasing = async {
         sleep(Duration::from_secs(1)).await;
@@ -111,7 +111,7 @@ pub(super) async fn a_mount_never_waits_for_its_own_leases() {
     };
     tokio::select! {
         () = leasing => {}
-        () = leases.keep(1 << 20) => unreachable!("the client never leaves"),
+        never = channel.run(&drop) => match never {},
     }
     for (writer, name) in [(client.clone(), "a/own"), (client.sibling(), "a/sibling")] {
         let began = Instant::now();

@@ -1,6 +1,7 @@
 //! Fixed scenarios with real mounts and a real gateway.
 
 mod calls;
+mod channel;
 mod evictions;
 mod leases;
 mod quotas;
@@ -9,6 +10,7 @@ mod write_back;
 
 use crate::run::Scenario;
 use calls::*;
+use channel::*;
 use evictions::*;
 use leases::*;
 use quotas::*;
@@ -35,4 +37,8 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     a_new_leader_honours_the_leases_of_a_silent_mount,
     leases_hide_no_change_while_mounts_hang_and_leaders_crash,
     healthy_mounts_delay_neither_a_writer_nor_a_failover,
+    an_idle_mount_polls_rarely_and_resumes_at_once,
+    an_idle_mount_keeps_its_lock_and_hears_of_changes,
+    a_mount_gets_new_leases_although_it_could_not_return_the_old_ones,
+    a_mount_combines_its_polls_after_an_upgrade,
 ];

@@ -199,14 +199,10 @@ async fn try_lock(client: &Client, holder: &Holder, name: &str) -> Result<Option
 
 async fn hold_own_file(client: Client) -> Result<Arc<Holder>, Error> {
     let holder = Arc::new(client.open_holder().await?);
-    let listener = Arc::clone(&holder);
-    tokio::spawn(async move {
-        loop {
-            if listener.listen().await.is_err() {
-                sleep(Duration::from_millis(100)).await;
-            }
-        }
-    });
+    let channel = client.channel(gabion_client::ChannelOptions::default());
+    let mut recalls = channel.listen(&holder);
+    tokio::spawn(async move { channel.run(&drop).await });
+    tokio::spawn(async move { while recalls.recv().await.is_some() {} });
     try_lock(&client, &holder, &format!("/{}", Host::current()))
         .await?
         .expect("the lock is free");

@@ -3,18 +3,16 @@
 //! A mount is known by the incarnation with which it connects, so its queries need not say that they fill a cache.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use gabion_protocol::ids::{Incarnation, Ino, SessionId};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, HOLDERS_MAX, NOTICE_POLL_MS};
-use gabion_protocol::messages::master::Notices;
+use gabion_protocol::messages::master::{Delivery, Notices, Receipt};
+use gabion_state::leases::Effects;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
-use gabion_state::key::{DentryKey, Inode, InodeKey, Key as _, Kind, ReplyKey, Value as _};
-use gabion_state::rows::{Changes, changes_of_kind};
+use super::outbox::{Outbox, Wakeup};
 
 /// The silence after which a watcher is forgotten.
 const SILENCE_MAX: Duration = Duration::from_millis(3 * NOTICE_POLL_MS);
@@ -51,7 +49,7 @@ struct Watcher {
     sessions: VecDeque<SessionId>,
     pending: BTreeSet<Ino>,
     is_incomplete: bool,
-    news: Arc<Notify>,
+    outbox: Outbox<Notices>,
 }
 
 /// What one command of a client has changed.
@@ -65,24 +63,14 @@ struct Change {
 }
 
 impl Change {
-    /// Returns `None` unless `changes` are those of a client's command, and concern the namespace.
-    fn of(changes: &Changes, index: u64) -> Option<Self> {
-        let of_kind = |kind: Kind| changes_of_kind(changes, kind as u8);
-        let session = ReplyKey::decode(of_kind(Kind::Reply).next()?.0)?.session;
-        let entries = of_kind(Kind::Dentry).filter_map(|(key, _)| DentryKey::decode(key));
-        let mut directories: BTreeSet<_> = entries.map(|entry| entry.parent).collect();
-        let mut inodes = Vec::from_iter(directories.iter().copied());
-        for (key, value) in of_kind(Kind::Inode) {
-            if let Some(Ok(inode)) = value.as_deref().map(Inode::decode) {
-                inodes.extend(InodeKey::decode(key).map(|key| key.0));
-                directories.extend(inode.names().map(|name| name.ino));
-            }
-        }
-        (!directories.is_empty()).then_some(Self {
+    /// Returns `None` unless `effects` are those of a client's command, and concern the namespace.
+    fn of(effects: Effects, index: u64) -> Option<Self> {
+        let session = effects.reply?.session;
+        (!effects.directories.is_empty()).then(|| Self {
             index,
             session,
-            inodes,
-            directories,
+            inodes: effects.inodes.union(&effects.listings).copied().collect(),
+            directories: effects.directories.into_keys().collect(),
         })
     }
 }
@@ -98,7 +86,7 @@ impl Watcher {
         if self.pending.len() > BATCH_ROWS_MAX {
             (self.pending, self.is_incomplete) = (BTreeSet::new(), true);
         }
-        self.news.notify_one();
+        self.outbox.wake();
     }
 }
 
@@ -107,39 +95,40 @@ impl Watchers {
         self.is_active.load(Ordering::Relaxed)
     }
 
-    /// Records that `process` waits for notices, and returns what announces them. Returns `None` if there are too many watchers.
-    pub(crate) fn poll(&self, process: Incarnation, cache_time: Duration, now: Duration) -> Option<Arc<Notify>> {
+    /// Records that `process` waits for notices. Returns `None` if there are too many watchers.
+    pub(super) fn begin_poll(
+        &self,
+        process: Incarnation,
+        cache_time: Duration,
+        receipt: Receipt,
+        now: Duration,
+    ) -> Option<Wakeup> {
         let state = &mut *self.state.lock();
         self.sweep(state, now);
         if state.watchers.len() >= HOLDERS_MAX && !state.watchers.contains_key(&process) {
             return None;
         }
-        let watcher = state.watchers.entry(process).or_insert_with(|| {
-            // Nobody knows what it has been told before.
-            let new = Watcher {
-                is_incomplete: true,
-                ..Watcher::default()
-            };
-            new.news.notify_one();
-            new
+        // A new watcher may have cached answers of which this leader has no record.
+        let watcher = state.watchers.entry(process).or_insert_with(|| Watcher {
+            is_incomplete: true,
+            ..Watcher::default()
         });
         (watcher.cache_time, watcher.polled) = (cache_time, now);
         self.is_active.store(true, Ordering::Relaxed);
-        Some(Arc::clone(&watcher.news))
+        let has_notices = watcher.is_incomplete || !watcher.pending.is_empty();
+        Some(watcher.outbox.begin_poll(receipt, has_notices))
     }
 
-    /// Returns and forgets the notices for `process`.
-    pub(crate) fn take(&self, process: Incarnation) -> Notices {
-        let take = |watcher: &mut Watcher| Notices {
+    /// Returns the notices for `process`.
+    pub(super) fn deliver(&self, process: Incarnation, delivery_id: u64) -> Delivery<Notices> {
+        let mut state = self.state.lock();
+        let Some(watcher) = state.watchers.get_mut(&process) else {
+            return Delivery::default();
+        };
+        watcher.outbox.deliver(delivery_id, || Notices {
             inodes: std::mem::take(&mut watcher.pending).into_iter().collect(),
             is_incomplete: std::mem::take(&mut watcher.is_incomplete),
-        };
-        self.state
-            .lock()
-            .watchers
-            .get_mut(&process)
-            .map(take)
-            .unwrap_or_default()
+        })
     }
 
     /// Records that `process` is about to send a command in `session`, if there is one. Returns whether it is a watcher.
@@ -173,9 +162,9 @@ impl Watchers {
             .for_each(|change| watcher.tell(change));
     }
 
-    /// Passes the changes of the log entry `index` on to the watchers that they concern.
-    pub(crate) fn observe(&self, changes: &Changes, index: u64, now: Duration) {
-        let Some(change) = Change::of(changes, index) else {
+    /// Passes the `effects` of the log entry `index` on to the watchers that they concern.
+    pub(crate) fn observe(&self, effects: Effects, index: u64, now: Duration) {
+        let Some(change) = Change::of(effects, index) else {
             return;
         };
         let state = &mut *self.state.lock();
@@ -227,20 +216,26 @@ mod tests {
         SessionId { opened, random }
     }
 
-    /// Returns the changes of a command in the session `sender` that removes an entry from each of `directories`.
-    fn removal(sender: u64, directories: impl IntoIterator<Item = u64>) -> Changes {
-        let entries = directories
-            .into_iter()
-            .map(|parent| DentryKey::new(Ino(parent), "f").row_key());
-        let keys = entries.chain([ReplyKey::of(session(sender), 1).row_key()]);
-        keys.map(|key| (key, None)).collect()
+    /// Returns the effects of a command in the session `sender` that removes an entry from each of `directories`.
+    fn removal(sender: u64, directories: impl IntoIterator<Item = u64>) -> Effects {
+        let listings = BTreeSet::from_iter(directories.into_iter().map(Ino));
+        Effects {
+            reply: Some(gabion_state::key::ReplyKey::of(session(sender), 1)),
+            directories: listings.iter().map(|ino| (*ino, ["f".to_owned()].into())).collect(),
+            listings,
+            ..Effects::default()
+        }
+    }
+
+    fn poll(watchers: &Watchers) -> Notices {
+        watchers.begin_poll(MOUNT, CACHE_TIME, Receipt::Any, Duration::ZERO);
+        watchers.deliver(MOUNT, 1).content
     }
 
     /// Returns watchers with one mount, which has asked about the directory 5 after the log entry 10.
     fn watching() -> Watchers {
         let watchers = Watchers::default();
-        watchers.poll(MOUNT, CACHE_TIME, Duration::ZERO).unwrap();
-        assert!(watchers.take(MOUNT).is_incomplete);
+        assert!(poll(&watchers).is_incomplete);
         watchers.answered(MOUNT, &[Ino(5)].into(), 10, Duration::ZERO);
         watchers
     }
@@ -250,31 +245,31 @@ mod tests {
         let watchers = watching();
         assert!(watchers.expect(MOUNT, Some(session(1))));
         let told = |changes, now| {
-            watchers.observe(&changes, 11, now);
-            watchers.take(MOUNT).inodes
+            watchers.observe(changes, 11, now);
+            poll(&watchers).inodes
         };
         assert_eq!(told(removal(2, [5]), Duration::ZERO), [Ino(5)]);
         assert_eq!(told(removal(1, [5]), Duration::ZERO), [], "its own change");
         assert_eq!(told(removal(2, [6]), Duration::ZERO), [], "another directory");
         assert_eq!(told(removal(2, [5]), CACHE_TIME), [], "an answer that has expired");
-        told(removal(2, [5]), SILENCE_MAX);
+        watchers.observe(removal(2, [5]), 11, SILENCE_MAX);
         assert!(!watchers.is_active());
     }
 
     #[test]
     fn a_change_that_overtakes_an_answer_is_not_missed() {
         let watchers = watching();
-        watchers.observe(&removal(2, [6]), 11, Duration::ZERO);
-        watchers.observe(&removal(2, [7]), 12, Duration::ZERO);
+        watchers.observe(removal(2, [6]), 11, Duration::ZERO);
+        watchers.observe(removal(2, [7]), 12, Duration::ZERO);
         watchers.answered(MOUNT, &[Ino(6), Ino(7)].into(), 11, Duration::ZERO);
-        assert_eq!(watchers.take(MOUNT).inodes, [Ino(7)]);
+        assert_eq!(poll(&watchers).inodes, [Ino(7)]);
     }
 
     #[test]
     fn notices_that_nobody_fetches_do_not_accumulate() {
         let watchers = watching();
-        watchers.observe(&removal(2, 0..=BATCH_ROWS_MAX as u64), 11, Duration::ZERO);
-        let notices = watchers.take(MOUNT);
+        watchers.observe(removal(2, 0..=BATCH_ROWS_MAX as u64), 11, Duration::ZERO);
+        let notices = poll(&watchers);
         assert!(notices.is_incomplete && notices.inodes.is_empty());
     }
 }
