@@ -1,103 +1,133 @@
-//! What the mount remembers of files that are not open. Each table has a fixed size.
+//! The last answer about each node, and the rule for how long an answer is valid. `docs/design/mount-cache.md` explains both.
+//!
+//! An answer is valid for the cache time after its question was sent, unless the mount hears of a change first. An open file keeps
+//! its answer together with its buffered edits, and applies the same rule through [`Cache::time_left`].
 
-use std::hash::Hash;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gabion_client::{Entry, Ino, Metadata};
-use gabion_protocol::limits::DEPTH_MAX;
+use gabion_client::Metadata;
+use gabion_protocol::limits::READ_TOKEN_MS;
 use lru::LruCache;
 use parking_lot::Mutex;
 
-use crate::nodes::{Node, ROOT};
-use crate::times::{SeenTimes, Times};
+use crate::attributes::Stat;
+use crate::nodes::Node;
 
-/// Most entries in each table about files.
-const FILES_MAX: usize = 50_000;
-/// Bytes of memory that a file with a name of usual length takes in all tables together.
+/// The bounds for the number of nodes in each table.
+const CAPACITY_MIN: usize = 4096;
+const CAPACITY_MAX: usize = 50_000;
+/// The memory that a file with a name of usual length takes in the cache and in the [history](crate::history) together.
 const FILE_BYTES: usize = 2048;
 /// The number of groups of nodes for which the last change is recorded. A collision costs one query.
 const STRIPES: usize = 4096;
-/// A file that is removed sooner than this after it was made is taken for a lock or a temporary file.
-const YOUNG: Duration = Duration::from_secs(60);
+/// The masters keep the content of a removed file for at least this long.
+const LOOKUP_LIFETIME: Duration = Duration::from_millis(READ_TOKEN_MS);
 
-/// Where a name led last. A command that relies on it carries it as a precondition.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Guess {
-    pub(crate) ino: Ino,
-    pub(crate) is_directory: bool,
-    learnt: Instant,
+/// Returns how many nodes each table may hold, so that all of them take about `bytes_max`.
+pub(crate) fn capacity(bytes_max: usize) -> NonZeroUsize {
+    NonZeroUsize::new((bytes_max / FILE_BYTES).clamp(CAPACITY_MIN, CAPACITY_MAX)).expect("the minimum is not zero")
 }
 
 #[derive(Debug)]
 pub(crate) struct Cache {
     lifetime: Duration,
-    /// Answers to questions that were sent before this moment do not count.
-    valid_from: Mutex<Instant>,
-    names: Mutex<LruCache<(Node, Box<str>), Guess>>,
-    /// The parent and the name under which the kernel last learnt of a directory.
-    kernel_names: Mutex<LruCache<Node, (Node, Box<str>)>>,
-    /// When this mount made a file.
-    births: Mutex<LruCache<Node, Instant>>,
-    /// The generation to which the kernel's pages of a closed file belong.
-    pages: Mutex<LruCache<Node, u32>>,
-    times: Mutex<LruCache<Node, SeenTimes>>,
-    /// The last answers about special files and about directories. Programs use those without opening them through the mount, so any may
-    /// be in use after its removal. There are two tables, so that the many directories do not displace the few special files.
-    remains: [Mutex<LruCache<Node, Arc<Metadata>>>; 2],
-    changes: Mutex<Changes>,
+    state: Mutex<State>,
 }
 
 #[derive(Debug)]
-struct Changes {
-    /// When this mount last changed a node of each stripe.
-    times: Vec<Instant>,
-    /// The masters' answers about nodes, each with the time of its question.
-    answers: LruCache<Node, (Arc<Metadata>, Instant)>,
+struct State {
+    /// Answers to questions that were sent before this moment are not valid.
+    valid_from: Instant,
+    /// When the mount last heard of a change of a node in each stripe.
+    changes: Vec<Instant>,
+    /// Each [`Kind`] is evicted separately, so that a scan of many files displaces no directory or FIFO that is in use.
+    answers: [LruCache<Node, Answer>; 3],
 }
 
-impl Changes {
-    fn time(&mut self, node: Node) -> &mut Instant {
-        &mut self.times[node.0 as usize % STRIPES]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Directory,
+    FileOrSymlink,
+    Special,
+}
+
+impl Kind {
+    fn of(metadata: &Metadata) -> Self {
+        if metadata.entry.is_directory() {
+            Self::Directory
+        } else if metadata.posix().is_some_and(|posix| posix.special.is_some()) {
+            Self::Special
+        } else {
+            Self::FileOrSymlink
+        }
     }
 }
 
-fn table<K: Hash + Eq, V>(entries: usize) -> LruCache<K, V> {
-    LruCache::new(NonZeroUsize::new(entries).expect("tables have room"))
+#[derive(Debug)]
+struct Answer {
+    metadata: Arc<Metadata>,
+    /// When its question was sent, or `None` if the node may have changed since.
+    asked: Option<Instant>,
+    lookup: Option<Lookup>,
 }
 
+impl Answer {
+    fn recent_lookup(&self) -> Option<&Lookup> {
+        self.lookup
+            .as_ref()
+            .filter(|lookup| lookup.answered.elapsed() < LOOKUP_LIFETIME)
+    }
+}
+
+/// The last lookup that has led the kernel to a node.
+#[derive(Debug, Clone)]
+pub(crate) struct Lookup {
+    pub(crate) name: Box<str>,
+    /// The length that the kernel was told.
+    pub(crate) length: u64,
+    answered: Instant,
+}
+
+impl State {
+    fn last_change(&mut self, node: Node) -> &mut Instant {
+        &mut self.changes[node.0 as usize % STRIPES]
+    }
+
+    fn get(&mut self, node: Node) -> Option<&mut Answer> {
+        self.answers.iter_mut().find_map(|table| table.get_mut(&node))
+    }
+
+    /// Returns the answer about `node`. If there is none, `metadata` is added as one that is not valid.
+    fn get_or_add(&mut self, node: Node, metadata: &Arc<Metadata>) -> &mut Answer {
+        self.answers[Kind::of(metadata) as usize].get_or_insert_mut(node, || Answer {
+            metadata: Arc::clone(metadata),
+            asked: None,
+            lookup: None,
+        })
+    }
+}
+
+/// Validity.
 impl Cache {
-    /// Returns an empty cache of about `bytes_max` at most, in which answers count for `lifetime`.
-    pub(crate) fn new(lifetime: Duration, bytes_max: usize) -> Self {
-        let files = FILES_MAX.min(bytes_max / FILE_BYTES);
-        Self {
-            lifetime,
-            valid_from: Mutex::new(Instant::now()),
-            names: Mutex::new(table(files)),
-            kernel_names: Mutex::new(table(files)),
-            births: Mutex::new(table(files)),
-            pages: Mutex::new(table(files)),
-            times: Mutex::new(table(files)),
-            remains: [(); 2].map(|()| Mutex::new(table(files))),
-            changes: Mutex::new(Changes {
-                times: vec![Instant::now(); STRIPES],
-                answers: table(files),
-            }),
-        }
+    pub(crate) fn new(lifetime: Duration, capacity: NonZeroUsize) -> Self {
+        let state = Mutex::new(State {
+            valid_from: Instant::now(),
+            changes: vec![Instant::now(); STRIPES],
+            answers: [(); 3].map(|()| LruCache::new(capacity)),
+        });
+        Self { lifetime, state }
     }
 
-    /// Returns whether answers count for any time at all.
-    pub(crate) fn is_enabled(&self) -> bool {
-        !self.lifetime.is_zero()
+    /// Returns how much longer an answer is valid. `asked` is when its question was sent, or `None` if a change has outdated it.
+    pub(crate) fn time_left(&self, asked: Option<Instant>) -> Duration {
+        let asked = asked.filter(|asked| *asked >= self.state.lock().valid_from);
+        asked.map_or(Duration::ZERO, |asked| self.lifetime.saturating_sub(asked.elapsed()))
     }
 
-    /// Returns how much longer an answer counts. Its time runs from the question, because it may have been long on its way.
-    pub(crate) fn left(&self, asked: Instant) -> Duration {
-        if asked < *self.valid_from.lock() {
-            return Duration::ZERO;
-        }
-        self.lifetime.saturating_sub(asked.elapsed())
+    pub(crate) fn is_valid(&self, asked: Option<Instant>) -> bool {
+        !self.time_left(asked).is_zero()
     }
 
     /// Returns whether the kernel may still use an answer that was asked for at `asked`. It does not hear of [`Self::expire_all`].
@@ -105,195 +135,111 @@ impl Cache {
         asked.elapsed() < self.lifetime
     }
 
-    /// Makes every answer expire that has been asked for so far.
+    /// Outdates all answers, including those that are still in flight.
     pub(crate) fn expire_all(&self) {
-        let mut valid_from = self.valid_from.lock();
-        *valid_from = Instant::now();
+        let mut state = self.state.lock();
+        state.valid_from = Instant::now();
     }
 
-    /// As [`Self::left`], but zero if this mount may have changed `node` since the question.
-    pub(crate) fn left_of(&self, node: Node, asked: Instant) -> Duration {
-        if self.has_changed(node, asked) {
-            Duration::ZERO
-        } else {
-            self.left(asked)
+    /// Outdates the answers about `node`, including those that are still in flight.
+    pub(crate) fn changed(&self, node: Node) {
+        let mut state = self.state.lock();
+        *state.last_change(node) = Instant::now();
+        if let Some(answer) = state.get(node) {
+            answer.asked = None;
         }
     }
 
-    /// Whether this mount may have changed `node` after `since`.
+    /// Returns whether the mount may have heard of a change of `node` after `since`.
     pub(crate) fn has_changed(&self, node: Node, since: Instant) -> bool {
-        *self.changes.lock().time(node) >= since
+        *self.state.lock().last_change(node) >= since
+    }
+}
+
+/// Storing answers.
+impl Cache {
+    /// Stores the answer to a query that was sent at `asked`, unless a newer one is known. Returns it for the kernel.
+    pub(crate) fn store_query_answer(&self, node: Node, metadata: Metadata, asked: Instant) -> Stat {
+        let (metadata, mut state) = (Arc::new(metadata), self.state.lock());
+        let asked = (*state.last_change(node) < asked).then_some(asked);
+        let known = match Kind::of(&metadata) {
+            // A large listing must not displace the files that system calls have just looked up.
+            Kind::FileOrSymlink => state.get(node),
+            Kind::Directory | Kind::Special => Some(state.get_or_add(node, &metadata)),
+        };
+        if let Some(known) = known.filter(|known| known.asked.is_none() || known.asked < asked) {
+            (known.metadata, known.asked) = (Arc::clone(&metadata), asked);
+        }
+        drop(state);
+        Stat::new(node, metadata, self.time_left(asked))
     }
 
-    /// Records that this mount has changed `node`.
-    pub(crate) fn changed(&self, node: Node) {
-        let mut changes = self.changes.lock();
-        *changes.time(node) = Instant::now();
-        changes.answers.pop(&node);
-    }
-
-    /// Records that this mount has changed `node` with a command that was sent at `sent`, and keeps the command's answer.
-    /// Returns how long that answer counts.
-    pub(crate) fn answered(&self, node: Node, metadata: &Metadata, sent: Instant) -> Duration {
-        let mut changes = self.changes.lock();
-        let last_change = std::mem::replace(changes.time(node), Instant::now());
-        let last_question = changes.answers.pop(&node).map(|(_, asked)| asked);
+    /// Stores the answer to a command that was `sent` at that time and has changed `node`. Returns it for the kernel.
+    pub(crate) fn store_command_answer(&self, node: Node, metadata: Metadata, sent: Instant) -> Stat {
+        let (metadata, mut state) = (Arc::new(metadata), self.state.lock());
+        let last_change = std::mem::replace(state.last_change(node), Instant::now());
+        let known = state.get_or_add(node, &metadata);
         // Of two requests that overlap, either may have been the later one. Below feature level 3, the answer to a command also
         // lacks the computed attributes.
-        if last_change >= sent || last_question >= Some(sent) || metadata.posix().is_none() {
-            return Duration::ZERO;
-        }
-        changes.answers.put(node, (Arc::new(metadata.clone()), sent));
-        self.left(sent)
+        let asked = (last_change < sent && known.asked < Some(sent) && metadata.posix().is_some()).then_some(sent);
+        (known.metadata, known.asked) = (Arc::clone(&metadata), asked);
+        drop(state);
+        Stat::new(node, metadata, self.time_left(asked))
     }
 
     /// Records that this mount has added an entry to `directory`, at `time_ms` by the masters' clock. This is for clusters below
     /// feature level 3, which do not return the directory.
     pub(crate) fn added_entry(&self, directory: Node, time_ms: i64) {
-        let mut changes = self.changes.lock();
-        *changes.time(directory) = Instant::now();
-        if let Some((known, _)) = changes.answers.get_mut(&directory) {
-            let known = Arc::make_mut(known);
+        let mut state = self.state.lock();
+        *state.last_change(directory) = Instant::now();
+        if let Some(known) = state.get(directory) {
+            let known = Arc::make_mut(&mut known.metadata);
             (known.entry.modified_ms, known.changed_ms) = (time_ms, time_ms);
         }
     }
 
-    /// Records that this mount has created `node`.
-    pub(crate) fn created(&self, node: Node) {
-        self.births.lock().put(node, Instant::now());
-    }
-
-    /// Keeps an answer about a special file or a directory for the time after its removal.
-    pub(crate) fn keep_remains(&self, node: Node, metadata: Arc<Metadata>) {
-        self.remains[usize::from(metadata.entry.is_directory())]
-            .lock()
-            .put(node, metadata);
-    }
-
-    /// Returns the last answer about `node`, however old it is, if that is a special file or a directory.
-    pub(crate) fn remains(&self, node: Node) -> Option<Arc<Metadata>> {
-        self.remains.iter().find_map(|table| table.lock().get(&node).cloned())
-    }
-
-    /// Whether this mount has made `node` a short while ago.
-    pub(crate) fn is_young(&self, node: Node) -> bool {
-        self.births
-            .lock()
-            .peek(&node)
-            .is_some_and(|born| born.elapsed() < YOUNG)
-    }
-
-    /// Returns the last answer about `node`, and how much longer it counts.
-    pub(crate) fn answer(&self, node: Node) -> Option<(Arc<Metadata>, Duration)> {
-        let mut changes = self.changes.lock();
-        let (known, asked) = changes.answers.get(&node)?;
-        Some((Arc::clone(known), self.left(*asked)))
-    }
-
-    /// Keeps an answer about `node`, unless a change or a later answer may have overtaken it.
-    pub(crate) fn keep_answer(&self, node: Node, metadata: Arc<Metadata>, asked: Instant) {
-        let mut changes = self.changes.lock();
-        if *changes.time(node) < asked && changes.answers.peek(&node).is_none_or(|(_, other)| *other < asked) {
-            changes.answers.put(node, (metadata, asked));
+    /// Records that the kernel gets `found` for a lookup of `name`.
+    pub(crate) fn looked_up(&self, name: &str, found: &Stat) {
+        let mut state = self.state.lock();
+        let known = state.get_or_add(found.node, &found.metadata);
+        if !found.metadata.entry.is_directory() {
+            // If the file is open, its later answers have bypassed the cache.
+            known.metadata = Arc::clone(&found.metadata);
         }
+        known.lookup = Some(Lookup {
+            name: name.into(),
+            length: found.metadata.entry.length,
+            answered: Instant::now(),
+        });
+    }
+}
+
+/// Using answers.
+impl Cache {
+    /// Returns the last answer about a directory, unless a change has outdated it. Its lifetime may be over.
+    ///
+    /// Only directories are answered from here, because the kernel asks about one after each change in it. It asks about a closed
+    /// file only if it wants news.
+    pub(crate) fn directory(&self, node: Node) -> Option<Stat> {
+        let mut state = self.state.lock();
+        let known = state.answers[Kind::Directory as usize].get(&node)?;
+        let (metadata, asked) = (Arc::clone(&known.metadata), known.asked?);
+        drop(state);
+        Some(Stat::new(node, metadata, self.time_left(Some(asked))))
     }
 
-    /// Keeps the last answer about a file that has been closed. The open file knew of all changes until `last_contact`.
-    pub(crate) fn closed(&self, node: Node, metadata: &Metadata, asked: Instant, last_contact: Instant) {
-        let mut changes = self.changes.lock();
-        match *changes.time(node) <= last_contact {
-            true => changes.answers.put(node, (Arc::new(metadata.clone()), asked)),
-            false => changes.answers.pop(&node),
-        };
+    /// Returns the last answer about a node that the masters no longer find, if a program may still be using that node.
+    ///
+    /// Programs use directories and FIFOs without opening them through the mount. Any other file can only be in the middle of a system
+    /// call, which continues with the file that its lookup has found.
+    pub(crate) fn after_removal(&self, node: Node) -> Option<Arc<Metadata>> {
+        let mut state = self.state.lock();
+        let known = state.get(node)?;
+        let may_be_in_use = Kind::of(&known.metadata) != Kind::FileOrSymlink || known.recent_lookup().is_some();
+        may_be_in_use.then(|| Arc::clone(&known.metadata))
     }
 
-    /// Forgets the answer about a file that was open, and has learnt more since.
-    pub(crate) fn forget_answer(&self, node: Node) {
-        self.changes.lock().answers.pop(&node);
-    }
-
-    /// Returns the times to show for `node`, which has the given `generation` and the `actual` times.
-    pub(crate) fn times(&self, node: Node, generation: u32, actual: Times) -> Times {
-        let mut times = self.times.lock();
-        times.get(&node).map_or(actual, |seen| seen.shown(generation, actual))
-    }
-
-    /// Sets or clears the times that programs saw of `node` before its last flush.
-    pub(crate) fn set_seen_times(&self, node: Node, seen: Option<SeenTimes>) {
-        match seen {
-            Some(seen) => self.times.lock().put(node, seen),
-            None => self.times.lock().pop(&node),
-        };
-    }
-
-    /// Records that the kernel learns of `directory` as `name` in `parent`. Returns its previous parent and name if it had another
-    /// parent.
-    pub(crate) fn moved_from(&self, directory: Node, parent: Node, name: &str) -> Option<(Node, Box<str>)> {
-        let previous = self.kernel_names.lock().put(directory, (parent, name.into()));
-        previous.filter(|(other, _)| *other != parent)
-    }
-
-    /// Returns whether the mount has done or learnt anything that may contradict `entry`, which a listing of `directory` has shown
-    /// at `asked`. `node` is the entry's node.
-    pub(crate) fn contradicts(&self, directory: Node, entry: &Entry, node: Node, asked: Instant) -> bool {
-        let is_replaced = |guess: Guess| guess.ino != entry.ino && guess.learnt > asked;
-        let is_elsewhere = |known: &(Node, Box<str>)| known.0 != directory || *known.1 != *entry.name;
-        (self.has_changed(directory, asked) && self.has_changed(node, asked))
-            || self.name(directory, &entry.name).is_some_and(is_replaced)
-            || (entry.is_directory() && self.kernel_names.lock().peek(&node).is_some_and(is_elsewhere))
-    }
-
-    /// Forgets the name under which the kernel knows `directory`, until the next lookup.
-    pub(crate) fn forget_kernel_name(&self, directory: Node) {
-        self.kernel_names.lock().pop(&directory);
-    }
-
-    /// Returns the entries that lead from the mounted directory to `directory`, as the kernel last learnt them. Each is a parent and a
-    /// name. Returns `None` if one of them is forgotten.
-    pub(crate) fn path_to(&self, mut directory: Node) -> Option<Vec<(Node, Box<str>)>> {
-        let (mut names, mut path) = (self.kernel_names.lock(), Vec::new());
-        while directory != ROOT {
-            // Outdated entries can form a cycle.
-            let entry = names.get(&directory).filter(|_| path.len() < DEPTH_MAX)?;
-            directory = entry.0;
-            path.push(entry.clone());
-        }
-        path.reverse();
-        Some(path)
-    }
-
-    /// Returns where a name led last.
-    pub(crate) fn name(&self, directory: Node, name: &str) -> Option<Guess> {
-        self.names.lock().get(&(directory, name.into())).copied()
-    }
-
-    pub(crate) fn keep_name(&self, directory: Node, name: &str, entry: &Entry) {
-        self.names.lock().put(
-            (directory, name.into()),
-            Guess {
-                ino: entry.ino,
-                is_directory: entry.is_directory(),
-                learnt: Instant::now(),
-            },
-        );
-    }
-
-    /// Returns and forgets where a name led last.
-    pub(crate) fn take_name(&self, directory: Node, name: &str) -> Option<Guess> {
-        self.names.lock().pop(&(directory, name.into()))
-    }
-
-    pub(crate) fn keep_pages(&self, node: Node, generation: u32) {
-        self.pages.lock().put(node, generation);
-    }
-
-    /// Returns whether the kernel's pages of the closed file `node` belong to `generation`.
-    pub(crate) fn has_pages(&self, node: Node, generation: u32) -> bool {
-        self.pages.lock().peek(&node) == Some(&generation)
-    }
-
-    /// Returns and forgets the generation to which the kernel's pages of `node` belong.
-    pub(crate) fn take_pages(&self, node: Node) -> Option<u32> {
-        self.pages.lock().pop(&node)
+    pub(crate) fn recent_lookup(&self, node: Node) -> Option<Lookup> {
+        self.state.lock().get(node)?.recent_lookup().cloned()
     }
 }

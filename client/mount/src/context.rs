@@ -16,8 +16,9 @@ use gabion_protocol::process::write_time_us;
 use tokio::sync::Semaphore;
 
 use crate::attributes::{Owners, Update};
-use crate::cache::Cache;
+use crate::cache::{self, Cache};
 use crate::files_ahead::FilesAhead;
+use crate::history::History;
 use crate::journal::Journal;
 use crate::journal::format::Origin;
 use crate::kernel::Kernel;
@@ -26,7 +27,6 @@ use crate::mount_table::NestedMounts;
 use crate::nodes::{Nodes, Place};
 use crate::options::MountOptions;
 use crate::recent_content::RecentContent;
-use crate::recent_lookups::RecentLookups;
 use crate::space::Space;
 use crate::times::Clock;
 use crate::whiteout;
@@ -78,12 +78,12 @@ pub(crate) struct Context {
     pub(crate) nodes: Nodes,
     pub(crate) owners: Owners,
     pub(crate) cache: Cache,
+    pub(crate) history: History,
     /// Answers lookups and listings, without a query if their directories are leased.
     pub(crate) leases: Leases,
     pub(crate) channel: Arc<Channel>,
     pub(crate) files_ahead: FilesAhead,
     pub(crate) recent_content: RecentContent,
-    pub(crate) recent_lookups: RecentLookups,
     pub(crate) clock: Clock,
     pub(crate) kernel: Kernel,
     pub(crate) nested_mounts: NestedMounts,
@@ -110,6 +110,7 @@ impl Context {
         let eighth = options.memory_bytes / 8;
         let share = |eighths: u64| ((eighths * eighth) as usize).min(Semaphore::MAX_PERMITS);
         let (recent_bytes, lease_bytes) = (share(2) / 8, share(1) / 3);
+        let capacity = cache::capacity(share(1) - lease_bytes);
         let mut config = options.config.clone();
         config.memory_bytes_max = eighth;
         let wait = config.wait;
@@ -170,12 +171,12 @@ impl Context {
             nodes: Nodes::new(root, write_time_us(), Arc::clone(&journal)),
             journal,
             owners: Owners::new(options.uid, options.gid, options.numeric_ids),
-            cache: Cache::new(options.cache, share(1) - lease_bytes),
+            cache: Cache::new(options.cache, capacity),
+            history: History::new(capacity),
             leases: client.leases(),
             channel,
             files_ahead: FilesAhead::default(),
             recent_content: RecentContent::new(recent_bytes),
-            recent_lookups: RecentLookups::default(),
             clock,
             kernel: Kernel::default(),
             nested_mounts: NestedMounts::default(),
@@ -190,7 +191,7 @@ impl Context {
 
     /// Returns the path in the cluster that the directory `ino` probably has, without asking the masters.
     pub(crate) fn probable_path(&self, ino: Ino) -> Option<FsPath> {
-        let mut entries = self.cache.path_to(self.nodes.live(ino))?.into_iter();
+        let mut entries = self.history.path_to(self.nodes.live(ino))?.into_iter();
         entries.try_fold(self.directory.clone(), |path, (_, name)| path.join(&name).ok())
     }
 
@@ -309,7 +310,7 @@ impl Context {
 
     /// Returns the directories that probably lead from the mounted one to `directory`, with both ends.
     fn probable_directories(&self, directory: Ino) -> Option<Vec<Ino>> {
-        let entries = self.cache.path_to(self.nodes.live(directory))?.into_iter();
+        let entries = self.history.path_to(self.nodes.live(directory))?.into_iter();
         let above = entries.map(|(parent, _)| Some(self.nodes.place(parent).ok()?.base));
         above.chain([Some(directory)]).collect()
     }

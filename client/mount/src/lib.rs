@@ -25,10 +25,10 @@
 //! | [`mod@file`] | an open file: buffered writes, read-ahead, and keeping the kernel's pages true |
 //! | [`locks`] | file locks across machines, and the fence around programs that have lost one |
 //! | [`write_back`] | delegated directories, in which changes are queued |
-//! | [`context`], [`nodes`], [`cache`], [`attributes`] | what all requests share |
+//! | [`context`], [`nodes`], [`attributes`] | what all requests share |
+//! | [`cache`], [`history`] | the last answer about each node; what the kernel was told |
 //! | [`space`], [`times`] | whether a write may be buffered; the clock, and times that do not move when a write is flushed |
 //! | [`files_ahead`], [`recent_content`], [`weighted_lru`] | saving the wait for small files, within a memory limit |
-//! | [`recent_lookups`] | opening a file that another client has just removed or replaced |
 //! | [`whiteout`] | renames for overlayfs |
 //! | [`name_encoding`] | names that are not UTF-8 |
 //!
@@ -48,6 +48,7 @@ mod file;
 mod files_ahead;
 mod filesystem;
 mod handover;
+mod history;
 mod journal;
 mod keeper;
 mod kernel;
@@ -58,7 +59,6 @@ mod nodes;
 mod options;
 mod program;
 mod recent_content;
-mod recent_lookups;
 mod serve;
 mod session;
 mod space;

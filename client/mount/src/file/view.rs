@@ -209,13 +209,6 @@ impl View {
         self.asked.max(self.changed)
     }
 
-    /// Returns when the masters were asked for [`Self::known`], and [`Self::last_contact`]. Returns `None` unless that answer is
-    /// all there is to know about the file.
-    pub(super) fn current(&self) -> Option<(Instant, Instant)> {
-        let is_complete = self.unstored.is_none() && !self.is_gone();
-        self.asked.filter(|_| is_complete).zip(self.last_contact())
-    }
-
     /// Returns what programs see of the file, which is `node`.
     pub(super) fn shown(&mut self, node: Node, lifetime: Duration) -> Stat {
         let mut shown = Stat::new(node, self.known.clone(), lifetime);

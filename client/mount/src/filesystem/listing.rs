@@ -128,7 +128,9 @@ impl Filesystem {
     ) -> Result<Option<Stat>> {
         let (entry, context) = (&metadata.entry, &self.context);
         let (place, node) = (above.child(&entry.name)?, context.nodes.live(entry.ino));
-        if place.is_in_snapshot() || !context.cache.contradicts(directory, entry, node, asked) {
+        let may_have_moved = (context.cache.has_changed(directory, asked) && context.cache.has_changed(node, asked))
+            || context.history.contradicts(directory, entry, node, asked);
+        if place.is_in_snapshot() || !may_have_moved {
             return Ok(Some(self.found(directory, &place, metadata.clone(), asked).await));
         }
         let asked = Instant::now();

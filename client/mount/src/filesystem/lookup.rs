@@ -30,7 +30,7 @@ impl Filesystem {
         if let Some(stat) = self.fixed_by_delegation(directory, &place) {
             return Ok(self.for_kernel(directory, stat).await);
         }
-        let was_known = previous.is_some() && self.context.cache.name(directory, name).is_some();
+        let was_known = previous.is_some() && self.context.history.name(directory, name).is_some();
         let asked = Instant::now();
         let metadata = match self.find(&place).await {
             Ok(metadata) => metadata,
@@ -38,7 +38,7 @@ impl Filesystem {
         };
         let found = self.found(directory, &place, metadata, asked).await;
         if !place.is_in_snapshot() {
-            self.context.recent_lookups.keep(&found);
+            self.context.cache.looked_up(name, &found);
             self.check_rename_lookup(caller, previous, (place, was_known), &found)?;
         }
         Ok(found)
@@ -53,9 +53,9 @@ impl Filesystem {
             .as_ref()
             .filter(|write_back| !write_back.knows(place.base, &place.path))?;
         let since = write_back.fixed_since(place.base, &place.path)?;
-        let stat = self.known(nodes.live(cache.name(directory, name)?.ino))?;
+        let stat = self.known(nodes.live(self.context.history.name(directory, name)?.ino))?;
         let is_there = nodes.live(stat.metadata.parent?) == directory && stat.metadata.entry.name == name;
-        (is_there && stat.lifetime >= cache.left(since)).then_some(stat)
+        (is_there && stat.lifetime >= cache.time_left(Some(since))).then_some(stat)
     }
 
     /// Returns the answer to a lookup in `directory`, once the kernel's pages and names agree with it.
@@ -65,7 +65,7 @@ impl Filesystem {
         }
         let entry = &stat.metadata.entry;
         if entry.is_directory()
-            && let Some((parent, name)) = self.context.cache.moved_from(stat.node, directory, &entry.name)
+            && let Some((parent, name)) = self.context.history.moved_from(stat.node, directory, &entry.name)
             && !self.context.is_ending()
         {
             // Another client has moved the directory. The kernel cannot follow that during a rename of its own, and would fail
@@ -90,7 +90,7 @@ impl Filesystem {
     pub(super) async fn found(&self, directory: Node, place: &Place, metadata: Metadata, asked: Instant) -> Stat {
         let node = self.context.nodes.look_up(place, &metadata);
         if let Some(name) = place.path.name().filter(|_| !place.is_in_snapshot()) {
-            self.context.cache.keep_name(directory, name, &metadata.entry);
+            self.context.history.keep_name(directory, name, &metadata.entry);
         }
         // A snapshot may be replaced by another of the same name. Its files notice that when they are opened, but only for one of
         // their names.
@@ -98,7 +98,7 @@ impl Filesystem {
         let keeps_name = place.is_in_snapshot() && metadata.entry.target().is_none() && !has_links;
         let mut stat = self.learn(node, metadata, asked);
         if keeps_name {
-            stat.name_lifetime = self.context.cache.left(asked);
+            stat.name_lifetime = self.context.cache.time_left(Some(asked));
         }
         self.for_kernel(directory, stat).await
     }

@@ -1,6 +1,5 @@
 //! Attributes, extended attributes and free space.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gabion_client::{AttributeChange, AttributeFilter, FsPath, Metadata};
@@ -46,24 +45,18 @@ impl Filesystem {
         }
     }
 
-    /// Returns the attributes of `node`. The masters are asked unless an earlier answer still counts.
+    /// Returns the attributes of `node`. The masters are asked unless an earlier answer is still valid.
     pub(crate) async fn stat(&self, node: Node) -> Result<Stat> {
         // Held over the query, whose answer may lack edits that are flushed meanwhile.
         let file = self.files.get(node);
-        // The kernel asks for a directory after each change in it. It asks for a closed file only if it wants news.
-        let is_usable = |known: &Stat| file.is_some() || known.metadata.entry.is_directory();
-        if let Some(known) = self.known(node).filter(is_usable) {
+        if let Some(known) = self.known(node) {
             return Ok(known);
         }
         let asked = Instant::now();
         match (self.ask(node, AttributeFilter::for_stat()).await, file) {
             (Err(Errno::ESTALE), Some(file)) => file.outlive_removal(asked).await.map(|_| file.stat()),
             (Err(Errno::ESTALE), None) => {
-                // Scripts open a FIFO, remove it, and continue to use it. A path may also begin at a removed directory.
-                let last = self.context.cache.remains(node);
-                let last = last
-                    .or_else(|| self.context.recent_lookups.get(node))
-                    .ok_or(Errno::ESTALE)?;
+                let last = self.context.cache.after_removal(node).ok_or(Errno::ESTALE)?;
                 if last.entry.is_directory() && !self.is_removed_directory(node).await {
                     return Err(Errno::ESTALE);
                 }
@@ -97,20 +90,17 @@ impl Filesystem {
         self.context.client.rights().await.is_ok_and(reads_root)
     }
 
-    /// Returns the attributes of `node` if an earlier answer still counts.
+    /// Returns the attributes of `node` if an earlier answer is still valid.
     pub(super) fn known(&self, node: Node) -> Option<Stat> {
         self.last_answer(node).filter(|known| !known.lifetime.is_zero())
     }
 
     /// Returns the attributes of `node` from an earlier answer, which may have expired.
     pub(super) fn last_answer(&self, node: Node) -> Option<Stat> {
-        Some(match self.files.get(node) {
-            Some(file) => file.stat(),
-            None => {
-                let (metadata, lifetime) = self.context.cache.answer(node)?;
-                Stat::new(node, metadata, lifetime)
-            }
-        })
+        match self.files.get(node) {
+            Some(file) => Some(file.stat()),
+            None => self.context.cache.directory(node),
+        }
     }
 
     pub(super) async fn ask(&self, node: Node, filter: AttributeFilter) -> Result<Metadata> {
@@ -125,31 +115,20 @@ impl Filesystem {
             file.learn(&metadata, asked, None);
             return file.stat();
         }
-        let metadata = Arc::new(metadata);
-        self.context.cache.keep_answer(node, Arc::clone(&metadata), asked);
-        self.closed(node, metadata, self.context.cache.left_of(node, asked))
+        self.context.cache.store_query_answer(node, metadata, asked)
     }
 
     /// Takes the answer to a command that was sent at `sent` and has changed the inode, and returns what programs see.
     pub(super) fn answered(&self, metadata: Metadata, sent: Instant) -> Stat {
         let node = self.context.nodes.live(metadata.entry.ino);
-        let lifetime = self.context.cache.answered(node, &metadata, sent);
+        let stat = self.context.cache.store_command_answer(node, metadata.clone(), sent);
         match self.files.get(node) {
             Some(file) => {
                 file.answered(metadata, sent);
                 file.stat()
             }
-            None => self.closed(node, Arc::new(metadata), lifetime),
+            None => stat,
         }
-    }
-
-    /// Returns what programs see of a node that is not open.
-    fn closed(&self, node: Node, metadata: Arc<Metadata>, lifetime: Duration) -> Stat {
-        let stat = Stat::new(node, metadata, lifetime);
-        if stat.special.is_some() || stat.metadata.entry.is_directory() {
-            self.context.cache.keep_remains(node, Arc::clone(&stat.metadata));
-        }
-        stat
     }
 
     /// Sets attributes of `node`, and returns all. A length is stored at once: programs set it, and then let other

@@ -58,7 +58,7 @@ impl Filesystem {
             let mut returned = answer.iter().flat_map(|answer| &answer.directories);
             match returned.find(|metadata| nodes.live(metadata.entry.ino) == directory) {
                 Some(metadata) => {
-                    cache.answered(directory, metadata, sent);
+                    cache.store_command_answer(directory, metadata.clone(), sent);
                 }
                 None => cache.changed(directory),
             }
@@ -113,7 +113,7 @@ impl Filesystem {
             None => self.context.cache.added_entry(directory, entry.changed_ms),
         }
         let found = self.found(directory, &place, entry, sent).await;
-        self.context.cache.created(found.node);
+        self.context.history.created(found.node);
         Ok((found, made.is_without_quota.then_some(sent)))
     }
 
@@ -128,7 +128,7 @@ impl Filesystem {
         let (change, sent) = (self.creation(directory, action, owner).await?, Instant::now());
         let made = self.context.change(author, &place, change).await.map_err(by_name)?;
         let stat = self.answered(made.entry.ok_or(Errno::EIO)?, sent);
-        self.context.cache.created(stat.node);
+        self.context.history.created(stat.node);
         Ok(stat)
     }
 
@@ -164,7 +164,7 @@ impl Filesystem {
             file.inspect(|file| file.stop_keeping());
             self.answered(linked.entry.ok_or(Errno::EIO)?, sent)
         };
-        self.context.cache.keep_name(directory, name, &stat.metadata.entry);
+        self.context.history.keep_name(directory, name, &stat.metadata.entry);
         Ok(self.for_kernel(directory, stat).await)
     }
 }

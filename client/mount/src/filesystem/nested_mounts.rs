@@ -14,8 +14,8 @@ use crate::{kernel, name_encoding};
 impl Filesystem {
     /// Returns the error for a lookup that the masters have answered with `errno`.
     pub(super) async fn fail_lookup(&self, (directory, name): (Node, &str), caller: Caller, errno: Errno) -> Errno {
-        let (cache, nested) = (&self.context.cache, &self.context.nested_mounts);
-        let (local_name, is_known) = (name_encoding::decode(name), cache.name(directory, name).is_some());
+        let (history, nested) = (&self.context.history, &self.context.nested_mounts);
+        let (local_name, is_known) = (name_encoding::decode(name), history.name(directory, name).is_some());
         // The mounts of a caller outside this PID namespace cannot be seen, so they could be below any name that it has used.
         let may_have_unseen = caller.thread == 0 && is_known;
         let safe = kernel::keeping_mounts(if errno == Errno::ENOENT { Errno::EACCES } else { errno });
@@ -32,7 +32,7 @@ impl Filesystem {
         if must_be_safe {
             return safe;
         }
-        cache.take_name(directory, name);
+        history.take_name(directory, name);
         errno
     }
 

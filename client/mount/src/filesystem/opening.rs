@@ -152,7 +152,7 @@ impl Filesystem {
                     .get(node)
                     .is_some_and(|open| open.generation() == file.generation)
             };
-            file.entry.length == 0 || context.cache.has_pages(node, file.generation) || is_open()
+            file.entry.length == 0 || context.history.has_pages(node, file.generation) || is_open()
         };
         // With queued changes, a reader would have to wait for the queue.
         context.write_back_says(|write_back| write_back.is_pending(node.ino()))
@@ -163,7 +163,7 @@ impl Filesystem {
 
     /// Opens a file that this mount has just made, without a query.
     pub(crate) fn open_new(&self, made: &Stat, flags: OFlag, user: u32) -> Result<Handle> {
-        self.context.cache.keep_pages(made.node, made.metadata.generation);
+        self.context.history.keep_pages(made.node, made.metadata.generation);
         let file = self
             .files
             .open(&self.context, made.node, &made.metadata, Instant::now())?;
@@ -176,7 +176,7 @@ impl Filesystem {
         let file = match self.files.get(node) {
             Some(file) => file,
             None => {
-                let last = self.context.recent_lookups.get(node).ok_or(Errno::ESTALE)?;
+                let last = self.context.cache.after_removal(node).ok_or(Errno::ESTALE)?;
                 self.files.open(&self.context, node, &last, asked)?
             }
         };
@@ -248,7 +248,7 @@ impl Filesystem {
             return Err(Errno::ESTALE);
         }
         let found = self.found(directory, &place, found, asked).await;
-        self.context.recent_lookups.keep(&found);
+        self.context.cache.looked_up(call.name, &found);
         let user = call.caller.user.unwrap_or_default();
         let handle = self.handle(found.node, flags, user).await?;
         if would_lose_writes(&handle) {
@@ -279,7 +279,7 @@ impl Filesystem {
             }
             found => found?,
         };
-        self.context.recent_lookups.keep(&found);
+        self.context.cache.looked_up(name, &found);
         if found.special.is_some() || found.metadata.entry.is_directory() {
             // The kernel finishes the call without another request.
             self.end_attempt(thread);

@@ -22,7 +22,7 @@ impl Filesystem {
         self.end_lookups(caller.thread);
         let author = self.context.locks.admit(caller.user.unwrap_or_default()).await?;
         let place = self.child(directory, name)?.writable()?;
-        let cached = self.context.cache.take_name(directory, name);
+        let cached = self.context.history.take_name(directory, name);
         let cached = cached.filter(|guess| guess.is_directory == is_directory);
         let looked_up = cached.map(|guess| guess.ino);
         let mut guess = looked_up;
@@ -71,7 +71,7 @@ impl Filesystem {
         let node = self.context.nodes.live(ino);
         let _not_opened = self.removal(node).write().await;
         let file = self.files.get(node);
-        let mut is_for_good = !self.context.uses_trash || is_directory || self.context.cache.is_young(node);
+        let mut is_for_good = !self.context.uses_trash || is_directory || self.context.history.is_young(node);
         // The trash would not get what is still to be written.
         if !is_for_good && let Some(file) = &file {
             is_for_good = file.handles.is_open_for_writing().await;

@@ -91,7 +91,7 @@ impl Filesystem {
         let directories = [from.0, to.0];
         let mut leaving = self.prepare_move(from, &source).await?;
         let is_sticky = self.is_sticky_for(caller, from.0).await?;
-        let mut replaced = self.context.cache.take_name(to.0, to.1).map(|guess| guess.ino);
+        let mut replaced = self.context.history.take_name(to.0, to.1).map(|guess| guess.ino);
         for _ in 0..ATTEMPTS {
             let sent = Instant::now();
             let attempt = async {
@@ -162,7 +162,7 @@ impl Filesystem {
             // The answer describes only one of the two. If the other is a directory, the kernel has moved its entry too.
             let leaving = self.context.nodes.live(leaving);
             self.changed(leaving);
-            self.context.cache.forget_kernel_name(leaving);
+            self.context.history.forget_kernel_name(leaving);
             return Ok(());
         }
         Err(Errno::EBUSY)
@@ -178,7 +178,7 @@ impl Filesystem {
     /// Stores the buffered writes of what is about to leave `place`, and returns its inode. Programs publish a file by renaming
     /// it, some of them before they close it.
     async fn prepare_move(&self, (directory, name): (Node, &str), place: &Place) -> Result<Ino> {
-        let ino = match self.context.cache.take_name(directory, name) {
+        let ino = match self.context.history.take_name(directory, name) {
             Some(guess) => guess.ino,
             None => self.find(place).await?.entry.ino,
         };
@@ -190,11 +190,11 @@ impl Filesystem {
 
     /// Records that a command, which was sent at `sent`, has given `moved` the name `name` in `directory`.
     fn arrived(&self, (directory, name): (Node, &str), moved: Metadata, sent: Instant) {
-        let (cache, node) = (&self.context.cache, self.context.nodes.live(moved.entry.ino));
-        cache.keep_name(directory, name, &moved.entry);
+        let (history, node) = (&self.context.history, self.context.nodes.live(moved.entry.ino));
+        history.keep_name(directory, name, &moved.entry);
         if moved.entry.is_directory() {
             // The kernel moves its own entry.
-            cache.moved_from(node, directory, name);
+            history.moved_from(node, directory, name);
         }
         self.answered(moved, sent);
     }

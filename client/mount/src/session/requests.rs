@@ -202,7 +202,7 @@ impl Requests {
         let times = self
             .fs
             .context
-            .cache
+            .history
             .times(stat.node, stat.metadata.generation, stat.times);
         let mtime = to_system_time(times.modified);
         FileAttr {

@@ -126,9 +126,9 @@ impl OpenFiles {
         }
         let directory = || context.probable_path(found.parent?);
         let writer = (!place.is_in_snapshot()).then(|| context.writer.file_in(found, directory()));
-        let mut view = View::new(found.clone(), asked, context.cache.take_pages(node));
-        if let Some(looked_up) = context.recent_lookups.get(node) {
-            view.looked_up(looked_up.entry.length);
+        let mut view = View::new(found.clone(), asked, context.history.take_pages(node));
+        if let Some(looked_up) = context.cache.recent_lookup(node) {
+            view.looked_up(looked_up.length);
         }
         if context.cache.has_changed(node, asked) {
             view.expire();
@@ -178,14 +178,10 @@ impl Drop for OpenFile {
             .is_some_and(|entry| std::ptr::eq(entry.as_ptr(), self))
         {
             let view = &self.state.get_mut().view;
-            match view.current() {
-                Some((asked, last_contact)) => self.context.cache.closed(self.node, &view.known, asked, last_contact),
-                None => self.context.cache.forget_answer(self.node),
-            }
             table.remove(&self.node);
             // The pages of a contended file were probably dropped, so the next open must locate the content.
             if let Some(generation) = view.pages().filter(|_| !view.is_contended) {
-                self.context.cache.keep_pages(self.node, generation);
+                self.context.history.keep_pages(self.node, generation);
             }
         }
     }
@@ -198,9 +194,7 @@ impl OpenFile {
         // A memory map may hold bytes that we have not seen, and `tar` skips a file that has no blocks.
         let unseen = u64::from(self.handles.may_be_mapped());
         let view = &mut self.state.lock().view;
-        let lifetime = view
-            .asked
-            .map_or(Duration::ZERO, |asked| self.context.cache.left(asked));
+        let lifetime = self.context.cache.time_left(view.asked);
         let mut stat = view.shown(self.node, lifetime);
         stat.hole_bytes = stat.hole_bytes.min(view.length().saturating_sub(unseen));
         if view.known.parent.is_none() && self.writer.is_some() {
@@ -283,7 +277,7 @@ impl OpenFile {
     /// Returns whether this mount has heard nothing about the file for the cache time.
     pub(crate) fn is_out_of_touch(&self) -> bool {
         let last = self.state.lock().view.last_contact();
-        last.is_none_or(|last| self.context.cache.left(last).is_zero())
+        !self.context.cache.is_valid(last)
     }
 
     /// Returns whether the masters have reported newer content than [`Self::stat`] shows.
@@ -431,11 +425,11 @@ impl OpenFile {
         let (flushed, is_taken) = {
             let state = &mut *self.state.lock();
             let batch = state.batch.as_mut().filter(|batch| !batch.is_append());
-            let (cache, is_taken) = (&self.context.cache, batch.is_some());
+            let (history, is_taken) = (&self.context.history, batch.is_some());
             if let Some(batch) = batch {
-                let is_current = state.view.asked.is_some_and(|asked| !cache.left(asked).is_zero());
+                let is_current = self.context.cache.is_valid(state.view.asked);
                 let can_wait = (update.mode.is_none() && update.changes.is_empty())
-                    || (cache.is_young(self.node) && is_current && update.changes_only_times_of(&state.view.known));
+                    || (history.is_young(self.node) && is_current && update.changes_only_times_of(&state.view.known));
                 state.view.set_attributes(update, self.context.clock.now());
                 batch.update(update.clone(), author);
                 if can_wait {

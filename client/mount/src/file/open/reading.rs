@@ -64,8 +64,7 @@ impl OpenFile {
         let version = {
             let view = &self.state.lock().view;
             // After an append, the view does not know the generation until it has asked.
-            let counts = |asked: &Instant| !view.is_gone() && !self.context.cache.left(*asked).is_zero();
-            view.asked.filter(counts).map(|_| Version::of(&view.known))?
+            (!view.is_gone() && self.context.cache.is_valid(view.asked)).then(|| Version::of(&view.known))?
         };
         let content = self.context.recent_content.read(self.node, version, range.end)?;
         let within = |offset: u64| offset.min(content.len() as u64) as usize;

@@ -115,7 +115,7 @@ impl OpenFile {
                     let now = self.context.clock.now();
                     state.view.edit(&edit, now);
                     state.is_written |= !matches!(edit, Edit::Truncate(_));
-                    self.context.cache.set_seen_times(self.node, None);
+                    self.context.history.set_seen_times(self.node, None);
                     let batch = state.batch.get_or_insert_with(Batch::new);
                     batch.add(edit, author, now, memory);
                     // Another client may have set the bits since this mount last saw the mode.
@@ -224,7 +224,7 @@ impl OpenFile {
                 generation,
                 stored,
             };
-            self.context.cache.set_seen_times(self.node, Some(times));
+            self.context.history.set_seen_times(self.node, Some(times));
         }
         let recorded = stored.map(|stored| state.view.stored(stored, sent, is_last));
         if let Err(errno) = recorded {
