@@ -84,6 +84,7 @@ impl Answer {
 /// The last lookup that has led the kernel to a node.
 #[derive(Debug, Clone)]
 pub(crate) struct Lookup {
+    pub(crate) directory: Node,
     pub(crate) name: Box<str>,
     /// The length that the kernel was told.
     pub(crate) length: u64,
@@ -198,8 +199,8 @@ impl Cache {
         }
     }
 
-    /// Records that the kernel gets `found` for a lookup of `name`.
-    pub(crate) fn looked_up(&self, name: &str, found: &Stat) {
+    /// Records that the kernel gets `found` for a lookup of `name` in `directory`.
+    pub(crate) fn looked_up(&self, directory: Node, name: &str, found: &Stat) {
         let mut state = self.state.lock();
         let known = state.get_or_add(found.node, &found.metadata);
         if !found.metadata.entry.is_directory() {
@@ -207,6 +208,7 @@ impl Cache {
             known.metadata = Arc::clone(&found.metadata);
         }
         known.lookup = Some(Lookup {
+            directory,
             name: name.into(),
             length: found.metadata.entry.length,
             answered: Instant::now(),

@@ -20,7 +20,7 @@
 //! | [`session`], [`kernel`], [`device`] | the only modules that name `fuser`: requests of the kernel, notices to it, and resuming its connection |
 //! | [`handover`], [`keeper`], [`journal`] | restarts that programs survive |
 //! | [`waiting`], [`errors`] | how a request ends that the cluster does not serve |
-//! | [`threads`] | the thread behind a request |
+//! | [`callers`] | the thread and the system call behind a request |
 //! | [`filesystem`] | what each request does |
 //! | [`mod@file`] | an open file: buffered writes, read-ahead, and keeping the kernel's pages true |
 //! | [`locks`] | file locks across machines, and the fence around programs that have lost one |
@@ -41,6 +41,7 @@
 
 mod attributes;
 mod cache;
+mod callers;
 mod context;
 mod device;
 mod errors;
@@ -62,7 +63,6 @@ mod recent_content;
 mod serve;
 mod session;
 mod space;
-mod threads;
 mod times;
 mod waiting;
 mod watcher;

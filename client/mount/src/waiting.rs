@@ -8,8 +8,8 @@
 
 use std::time::Duration;
 
+use crate::callers::read_proc;
 use crate::errors::{Errno, Result};
-use crate::threads::read_proc;
 
 /// Time between two looks at a thread that was interrupted. A healthy cluster answers before the first.
 const LOOK: Duration = Duration::from_millis(500);
@@ -23,7 +23,7 @@ const KILL: u64 = 1 << 8;
 
 /// Runs `work` for the thread `thread`, and fails with `EINTR` if that is `interrupted` and dying.
 pub(crate) async fn killable<T>(
-    thread: u32,
+    thread: Option<u32>,
     interrupted: impl Future,
     work: impl Future<Output = Result<T>>,
 ) -> Result<T> {

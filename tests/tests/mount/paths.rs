@@ -1,7 +1,7 @@
 //! A path means what it means at the masters now, whatever a mount has cached. `differential` mixes these calls at random.
 
 use gabion_tests::mount::Mount;
-use gabion_tests::{Cluster, scaled};
+use gabion_tests::{Cluster, DEADLINE, scaled, until};
 
 /// Runs `script` in one mount, with another one at `$OTHER`. The caches of neither expire.
 fn run_on_two_machines(script: &str) {
@@ -200,14 +200,30 @@ fn unlink_finds_what_has_the_name_now() {
     );
 }
 
-/// A user removes, moves or replaces `f` while root replaces that user's file with its own on another machine.
 #[test]
 fn a_sticky_directory_protects_a_file_that_arrives_during_the_call() {
     needs!();
     let cluster = Cluster::borrowed();
     let mounts = [(); 2].map(|()| Mount::start(&cluster, &["--allow-other", "--now"]));
+    race_in_a_sticky_directory(mounts.each_ref());
+}
+
+/// The mount cannot see the threads of a pod.
+#[test]
+fn a_sticky_directory_also_restricts_programs_outside_the_pid_namespace_of_the_mount() {
+    needs!("unshare");
+    let cluster = Cluster::plan().masters(1).start();
+    let (isolated, other) = (Mount::prepare(&cluster), Mount::start(&cluster, &["--now"]));
+    let script = "cd /; exec unshare --pid --kill-child gabion-mount -f --allow-other --now / $M";
+    let _serving = isolated.background_shell(script).start();
+    until("the mount is there", DEADLINE, || isolated.is_mounted().then_some(()));
+    race_in_a_sticky_directory([&isolated, &other]);
+}
+
+/// A user removes, moves or replaces `f` while root replaces that user's file with its own on another machine.
+fn race_in_a_sticky_directory(mounts: [&Mount; 2]) {
     mounts[0].run("mkdir -m 1777 shared; touch shared/precious");
-    let [mut user, mut root] = mounts.each_ref().map(Mount::program);
+    let [mut user, mut root] = mounts.map(Mount::program);
     root.run("chdir('shared'); precious = stat('precious').st_ino");
     user.run("import ctypes, time; libc = ctypes.CDLL(None); chdir('shared'); seteuid(1234)");
     user.run("def move(source, target, flags): return libc.renameat2(-100, source, -100, target, flags)");

@@ -8,11 +8,11 @@ use gabion_protocol::locks::{LockClass, LockRange, LockTarget};
 use nix::libc;
 
 use super::tables::Filesystem;
+use crate::callers::{Caller, read_proc};
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::OpenFile;
 use crate::journal::format::Record;
 use crate::locks::{LockCall, wal};
-use crate::threads::{Caller, read_proc};
 
 /// Returns whether a `line` of `/proc/THREAD/syscall` shows `fcntl(F_SETLKW)`. It has the call's number, followed by its arguments.
 fn waits_for_process_lock(line: &str) -> bool {
@@ -52,7 +52,7 @@ impl Filesystem {
     /// description must never fail with `EDEADLK`, because another thread may release the lock that is in its way.
     async fn belongs_to_process(&self, call: &LockCall, caller: Caller) {
         if call.target.class == LockClass::Fcntl {
-            if self.closing_owners.has(caller.thread, &call.locker.owner) {
+            if self.calls.lock().is_process(caller.thread, call.locker.owner) {
                 return;
             }
             // The system call shows only after the thread has gone to sleep.
@@ -154,9 +154,9 @@ impl Filesystem {
         }
     }
 
-    /// Does what is due when `thread` of the process `owner` closes a descriptor of the handle `number`.
-    pub(crate) async fn close(&self, number: u64, owner: u64, thread: u32) -> Result<()> {
-        self.closing_owners.keep(thread, owner);
+    /// Does what is due when a thread of the process `owner` closes a descriptor of the handle `number`.
+    pub(crate) async fn close(&self, number: u64, owner: u64, caller: Caller) -> Result<()> {
+        self.calls.lock().closed_file(caller.thread, owner);
         let handle = self.handles.get(number)?;
         let closed = handle.close().await;
         let target = LockTarget {

@@ -7,9 +7,9 @@ use gabion_client::Metadata;
 
 use super::tables::Filesystem;
 use crate::attributes::Stat;
+use crate::callers::Caller;
 use crate::errors::Result;
 use crate::nodes::{Node, Place};
-use crate::threads::Caller;
 
 /// How long a lookup waits for the kernel to drop the old name of a directory. The request itself may hold the lock that this needs.
 const DROP_NAME_TIMEOUT: Duration = Duration::from_millis(100);
@@ -17,31 +17,36 @@ const DROP_NAME_TIMEOUT: Duration = Duration::from_millis(100);
 impl Filesystem {
     /// Looks a name up.
     pub(crate) async fn look_up(&self, directory: Node, name: &str, caller: Caller) -> Result<Stat> {
-        let result = self.resolve(directory, name, caller).await;
-        let found = self.or_rival(caller.thread, (directory, name), result).await;
-        self.note_seen(caller, (directory, name), found.as_ref().ok().map(|found| found.node));
-        let found = found?;
-        self.note_retry(caller.thread, (directory, name), &found);
-        Ok(found)
+        let (id, place) = (caller.id(directory, name), self.child(directory, name)?);
+        let was_known = self.context.history.name(directory, name).is_some();
+        let mut result = self.resolve((directory, name), &place, caller).await;
+        if let Some(found) = result.as_ref().ok().filter(|_| !place.is_in_snapshot()) {
+            self.context.cache.looked_up(directory, name, found);
+            let file = (found.node, found.links);
+            result = self
+                .calls
+                .lock()
+                .check_rename_target(&id, &place, file, was_known, Instant::now())
+                .and(result);
+        } else {
+            self.calls.lock().end_lookups(&id);
+        }
+        let result = self.or_rival(&id, (directory, name), result).await;
+        self.calls
+            .lock()
+            .looked_up(&id, caller.user, place, result.as_ref().ok());
+        result
     }
 
-    async fn resolve(&self, directory: Node, name: &str, caller: Caller) -> Result<Stat> {
-        let (place, previous) = (self.child(directory, name)?, self.last_lookups.take(caller.thread));
-        if let Some(stat) = self.fixed_by_delegation(directory, &place) {
+    async fn resolve(&self, (directory, name): (Node, &str), place: &Place, caller: Caller) -> Result<Stat> {
+        if let Some(stat) = self.fixed_by_delegation(directory, place) {
             return Ok(self.for_kernel(directory, stat).await);
         }
-        let was_known = previous.is_some() && self.context.history.name(directory, name).is_some();
         let asked = Instant::now();
-        let metadata = match self.find(&place).await {
-            Ok(metadata) => metadata,
-            Err(errno) => return Err(Box::pin(self.fail_lookup((directory, name), caller, errno)).await),
-        };
-        let found = self.found(directory, &place, metadata, asked).await;
-        if !place.is_in_snapshot() {
-            self.context.cache.looked_up(name, &found);
-            self.check_rename_lookup(caller, previous, (place, was_known), &found)?;
+        match self.find(place).await {
+            Ok(metadata) => Ok(self.found(directory, place, metadata, asked).await),
+            Err(errno) => Err(Box::pin(self.fail_lookup((directory, name), caller, errno)).await),
         }
-        Ok(found)
     }
 
     /// Returns the cached answer about `place` in `directory`, if that is on the way to a delegation and so cannot have moved.

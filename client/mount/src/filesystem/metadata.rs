@@ -9,12 +9,12 @@ use nix::fcntl::OFlag;
 
 use super::tables::Filesystem;
 use crate::attributes::{Stat, Update};
+use crate::callers::Caller;
 use crate::context::Change;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Edit, EditOptions, ReaderId};
 use crate::locks::Author;
 use crate::nodes::{Node, ROOT};
-use crate::threads::Caller;
 
 /// The extended attributes that programs can use. Others would grant rights, and every client may set any.
 const XATTR_PREFIX: &str = "user.";
@@ -141,14 +141,14 @@ impl Filesystem {
         drops_privileges: bool,
         caller: Caller,
     ) -> Result<Stat> {
-        let user = caller.user.unwrap_or_default();
+        let user = caller.user;
         let stored = self
             .store_attributes((node, handle), length, update, drops_privileges, user)
             .await;
         if handle.is_some() {
             return stored;
         }
-        match self.unless_replaced(caller.thread, node, stored).await? {
+        match self.unless_replaced(caller, node, stored).await? {
             Some(stat) => Ok(stat),
             None => self.stat(node).await.map(Stat::uncached),
         }
@@ -213,18 +213,18 @@ impl Filesystem {
 
     /// Returns the value of an extended attribute. The kernel and `ls` ask for those of other namespaces all the time,
     /// which costs no query.
-    pub(crate) async fn xattr(&self, node: Node, name: &str, thread: u32) -> Result<Vec<u8>> {
+    pub(crate) async fn xattr(&self, node: Node, name: &str, caller: Caller) -> Result<Vec<u8>> {
         if name.starts_with("security.") {
             return Err(Errno::ENODATA);
         }
         let filter = AttributeFilter::Named(vec![supported(name)?]);
-        let found = self.ask_for_call(thread, node, filter).await?;
+        let found = self.ask_for_call(caller, node, filter).await?;
         found.attribute(name).map(<[u8]>::to_vec).ok_or(Errno::ENODATA)
     }
 
-    pub(crate) async fn xattr_names(&self, node: Node, thread: u32) -> Result<impl Iterator<Item = String> + use<>> {
+    pub(crate) async fn xattr_names(&self, node: Node, caller: Caller) -> Result<impl Iterator<Item = String> + use<>> {
         let all = self
-            .ask_for_call(thread, node, AttributeFilter::All)
+            .ask_for_call(caller, node, AttributeFilter::All)
             .await?
             .attributes
             .extended;
@@ -249,15 +249,15 @@ impl Filesystem {
             (Some(false), true) => AttributeChange::Create { name, value },
             (Some(true), true) => AttributeChange::Replace { name, value },
             // Below feature level 4, another client can get between the check and the change.
-            (Some(must_exist), false) => match (must_exist, self.xattr(node, &name, caller.thread).await) {
+            (Some(must_exist), false) => match (must_exist, self.xattr(node, &name, caller).await) {
                 (false, Ok(_)) => return Err(Errno::EEXIST),
                 (false, Err(Errno::ENODATA)) | (true, Ok(_)) => AttributeChange::Set { name, value },
                 (_, Err(errno)) => return Err(errno),
             },
         };
-        match self.change_xattr(node, change, caller.user.unwrap_or_default()).await {
+        match self.change_xattr(node, change, caller.user).await {
             Err(Errno::EFBIG) => Err(Errno::ENOSPC),
-            set if must_exist.is_none() => self.unless_replaced(caller.thread, node, set).await.map(drop),
+            set if must_exist.is_none() => self.unless_replaced(caller, node, set).await.map(drop),
             set => set,
         }
     }

@@ -6,9 +6,9 @@
 use gabion_client::{AttributeFilter, Right};
 
 use super::tables::Filesystem;
+use crate::callers::Caller;
 use crate::errors::Errno;
 use crate::nodes::{Node, ROOT};
-use crate::threads::Caller;
 use crate::{kernel, name_encoding};
 
 impl Filesystem {
@@ -17,7 +17,7 @@ impl Filesystem {
         let (history, nested) = (&self.context.history, &self.context.nested_mounts);
         let (local_name, is_known) = (name_encoding::decode(name), history.name(directory, name).is_some());
         // The mounts of a caller outside this PID namespace cannot be seen, so they could be below any name that it has used.
-        let may_have_unseen = caller.thread == 0 && is_known;
+        let may_have_unseen = caller.thread.is_none() && is_known;
         let safe = kernel::keeping_mounts(if errno == Errno::ENOENT { Errno::EACCES } else { errno });
         let must_be_safe = match errno {
             // The session handles outages for all names.

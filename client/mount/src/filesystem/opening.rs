@@ -15,12 +15,12 @@ use nix::fcntl::OFlag;
 
 use super::names::new_file;
 use super::removal::ATTEMPTS;
-use super::tables::{Filesystem, Rival};
+use super::tables::Filesystem;
 use crate::attributes::{STICKY, Stat};
+use crate::callers::{Caller, CallerId, Rival};
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Edit, EditOptions, Handle};
 use crate::nodes::Node;
-use crate::threads::Caller;
 
 /// A request to open a file, and to create it if it is missing.
 #[derive(Debug, Clone, Copy)]
@@ -45,25 +45,17 @@ impl Filesystem {
         caller: Caller,
         drops_privileges: bool,
     ) -> Result<Handle> {
-        let is_repeated = self.end_attempt(caller.thread);
-        let handle = self.handle(node, flags, caller.user.unwrap_or_default()).await;
+        let id = self.caller_id(caller, node);
+        let is_repeated = self.calls.lock().end_open(&id, Instant::now());
+        let handle = self.handle(node, flags, caller.user).await;
         // A file that was replaced in a versioned directory is an old version now, which is read-only.
         let may_be_replaced = handle
             .as_ref()
             .map_or_else(|errno| *errno == Errno::EROFS, would_lose_writes);
         if may_be_replaced && !is_repeated {
-            self.repeated_opens.keep(caller.thread, ());
-            return Err(Errno::ESTALE);
+            return Err(self.calls.lock().repeat_open(&id, None, Instant::now()));
         }
         self.prepare(handle?, flags, drops_privileges).await
-    }
-
-    /// Forgets the earlier attempt of `thread` to open a path, and returns whether there was one.
-    fn end_attempt(&self, thread: u32) -> bool {
-        self.end_lookups(thread);
-        self.rivals.take(thread);
-        self.retries.take(thread);
-        self.repeated_opens.take(thread).is_some()
     }
 
     /// Brings the kernel's pages of a file that has just been opened up to date, and applies `O_TRUNC`.
@@ -187,10 +179,8 @@ impl Filesystem {
 
     /// Creates and opens a file that the kernel has not found. Without `O_EXCL`, this opens a rival instead.
     pub(crate) async fn create(&self, call: Creation<'_>) -> Result<(Stat, Handle)> {
-        let (is_repeated, user) = (
-            self.end_attempt(call.caller.thread),
-            call.caller.user.unwrap_or_default(),
-        );
+        let (id, user) = (call.caller.id(call.directory, call.name), call.caller.user);
+        let is_repeated = self.calls.lock().end_open(&id, Instant::now());
         for _ in 0..ATTEMPTS {
             let new = new_file(call.mode);
             match self.make(call.directory, call.name, new, call.owner, user).await {
@@ -236,20 +226,20 @@ impl Filesystem {
             if is_repeated {
                 return Ok(None);
             }
-            self.rivals.keep(
-                call.caller.thread,
-                Rival {
-                    directory,
-                    found,
-                    asked,
-                },
-            );
-            self.repeated_opens.keep(call.caller.thread, ());
-            return Err(Errno::ESTALE);
+            let rival = Rival {
+                directory,
+                found,
+                asked,
+            };
+            return Err(self.calls.lock().repeat_open(
+                &call.caller.id(call.directory, call.name),
+                Some(rival),
+                Instant::now(),
+            ));
         }
         let found = self.found(directory, &place, found, asked).await;
-        self.context.cache.looked_up(call.name, &found);
-        let user = call.caller.user.unwrap_or_default();
+        self.context.cache.looked_up(directory, call.name, &found);
+        let user = call.caller.user;
         let handle = self.handle(found.node, flags, user).await?;
         if would_lose_writes(&handle) {
             return Ok(None);
@@ -258,20 +248,16 @@ impl Filesystem {
         Ok(Some((handle.file.stat().uncached(), handle)))
     }
 
-    /// Returns the result of a lookup by `thread`. If the name is missing, but has just had a rival, this returns the rival.
+    /// Returns the result of a lookup by `caller`. If the name is missing, but has just had a rival, this returns the rival.
     pub(super) async fn or_rival(
         &self,
-        thread: u32,
+        caller: &CallerId,
         (directory, name): (Node, &str),
         result: Result<Stat>,
     ) -> Result<Stat> {
-        let Some(rival) = self.rivals.take(thread) else {
+        let Some(rival) = self.calls.lock().take_rival(caller, directory, name) else {
             return result;
         };
-        if rival.directory != directory || rival.found.entry.name != name {
-            self.rivals.keep(thread, rival);
-            return result;
-        }
         let found = match result {
             Err(Errno::ENOENT) => {
                 let place = self.child(directory, name)?;
@@ -279,10 +265,10 @@ impl Filesystem {
             }
             found => found?,
         };
-        self.context.cache.looked_up(name, &found);
+        self.context.cache.looked_up(directory, name, &found);
         if found.special.is_some() || found.metadata.entry.is_directory() {
             // The kernel finishes the call without another request.
-            self.end_attempt(thread);
+            self.calls.lock().end_open(caller, Instant::now());
         }
         Ok(found)
     }

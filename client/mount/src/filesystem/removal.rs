@@ -7,11 +7,11 @@ use gabion_client::{Ino, Precondition};
 use gabion_protocol::messages::master::EditAction;
 
 use super::tables::Filesystem;
+use crate::callers::Caller;
 use crate::context::Change;
 use crate::errors::{Errno, Result};
 use crate::locks::Author;
 use crate::nodes::{Node, Place};
-use crate::threads::Caller;
 
 /// How often a call begins again because other clients have put something else under its name.
 pub(super) const ATTEMPTS: usize = 64;
@@ -19,8 +19,8 @@ pub(super) const ATTEMPTS: usize = 64;
 impl Filesystem {
     /// Removes a file or symlink, or with `is_directory` an empty directory.
     pub(crate) async fn remove(&self, directory: Node, name: &str, is_directory: bool, caller: Caller) -> Result<()> {
-        self.end_lookups(caller.thread);
-        let author = self.context.locks.admit(caller.user.unwrap_or_default()).await?;
+        self.calls.lock().end_lookups(&caller.id(directory, name));
+        let author = self.context.locks.admit(caller.user).await?;
         let place = self.child(directory, name)?.writable()?;
         let cached = self.context.history.take_name(directory, name);
         let cached = cached.filter(|guess| guess.is_directory == is_directory);

@@ -8,62 +8,13 @@ use gabion_protocol::messages::master::{EditAction, Mutated};
 use super::names::new_file;
 use super::removal::ATTEMPTS;
 use super::tables::Filesystem;
-use crate::attributes::Stat;
+use crate::callers::Caller;
 use crate::context::Change;
 use crate::errors::{Errno, Result};
 use crate::locks::Author;
 use crate::nodes::{Node, Place};
-use crate::threads::Caller;
-
-/// The result of a thread's latest successful lookup.
-#[derive(Debug)]
-pub(super) struct LookedUp {
-    place: Place,
-    node: Node,
-    /// The place of a later lookup that has found the same node and was refused, if the kernel may repeat that lookup.
-    refused: Option<Place>,
-}
 
 impl Filesystem {
-    /// Records that a lookup of `caller` has `found` a node at `place`. Fails with `ESTALE` if it may be the second lookup of a rename, and
-    /// another client has moved the file there since the `previous` one.
-    ///
-    /// The kernel would take the two names for hard links, and report success without a request. Two machines that claim a file by
-    /// renaming it would then both have won. After `ESTALE`, the kernel looks both names up again.
-    ///
-    /// If the name `was_known`, the kernel may only be checking its own entry. It can then answer the error by dropping that entry
-    /// and repeating the lookup within the same attempt, so that repetition fails too.
-    pub(super) fn check_rename_lookup(
-        &self,
-        caller: Caller,
-        previous: Option<LookedUp>,
-        (place, was_known): (Place, bool),
-        found: &Stat,
-    ) -> Result<()> {
-        let has_moved = |previous: &LookedUp| {
-            let is_same_attempt = previous.refused.as_ref().is_none_or(|refused| *refused == place);
-            found.links == 1 && previous.node == found.node && previous.place != place && is_same_attempt
-        };
-        // All threads outside the mount's PID namespace have the number 0, so `previous` says nothing about them.
-        if let Some(previous) = previous.filter(|previous| caller.thread != 0 && has_moved(previous)) {
-            // Any other call starts again too, and an open has then had its only retry.
-            self.repeated_opens.keep(caller.thread, ());
-            if was_known && previous.refused.is_none() {
-                let refused = Some(place);
-                self.last_lookups.keep(caller.thread, LookedUp { refused, ..previous });
-            }
-            return Err(Errno::ESTALE);
-        }
-        let (node, refused) = (found.node, None);
-        self.last_lookups.keep(caller.thread, LookedUp { place, node, refused });
-        Ok(())
-    }
-
-    /// Records that `thread` has finished the lookups of a call, so that its next lookup cannot be the second one of a rename.
-    pub(crate) fn end_lookups(&self, thread: u32) {
-        self.last_lookups.take(thread);
-    }
-
     /// Gives an entry another directory and name. If `whiteout` has a user and a group, a whiteout of theirs takes the old name.
     pub(crate) async fn rename(
         &self,
@@ -78,7 +29,7 @@ impl Filesystem {
             Some(owner) => Some(self.creation(from.0, new_file(0), owner).await?.update),
             None => None,
         };
-        let author = self.context.locks.admit(caller.user.unwrap_or_default()).await?;
+        let author = self.context.locks.admit(caller.user).await?;
         let (source, target) = (
             self.child(from.0, from.1)?.writable()?,
             self.child(to.0, to.1)?.writable()?,
@@ -132,7 +83,7 @@ impl Filesystem {
         if !self.context.has_posix() {
             return Err(Errno::EINVAL);
         }
-        let author = self.context.locks.admit(caller.user.unwrap_or_default()).await?;
+        let author = self.context.locks.admit(caller.user).await?;
         let (first, second) = (
             self.child(one.0, one.1)?.writable()?,
             self.child(other.0, other.1)?.writable()?,

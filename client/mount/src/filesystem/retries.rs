@@ -6,39 +6,26 @@
 use gabion_client::{AttributeFilter, Metadata};
 use gabion_protocol::messages::master::TrashRef;
 
-use super::tables::{Filesystem, Retry};
-use crate::attributes::Stat;
+use super::tables::Filesystem;
+use crate::callers::{Caller, Retry};
 use crate::errors::{Errno, Result, by_name};
 use crate::nodes::Node;
 
 impl Filesystem {
-    /// Records what a lookup has `found`, if `thread` may be in its second attempt.
-    pub(super) fn note_retry(&self, thread: u32, (directory, name): (Node, &str), found: &Stat) {
-        if self.retries.take(thread).is_some() {
-            let (place, found) = (self.child(directory, name).ok(), found.clone());
-            self.retries.keep(thread, place.map(|place| Retry { place, found }));
+    /// Ends an attempt of `caller` on `node`. Returns its lookup if it was the second one to fail with `ESTALE`.
+    fn lost_retry(&self, caller: Caller, node: Node, error: Option<&Errno>) -> Option<Box<Retry>> {
+        let (id, is_stale) = (self.caller_id(caller, node), error == Some(&Errno::ESTALE));
+        if is_stale {
+            // The next lookup must not find the node in the cache.
+            self.changed(node);
         }
+        self.calls.lock().end_attribute_call(&id, node, is_stale)
     }
 
-    /// Ends an attempt of `thread` on `node`. Returns its lookup if it was the second one to fail with `ESTALE`.
-    fn lost_retry(&self, thread: u32, node: Node, error: Option<&Errno>) -> Option<Retry> {
-        let retry = self.retries.take(thread).flatten();
-        if error != Some(&Errno::ESTALE) {
-            return None;
-        }
-        // The next lookup must not find the node in the cache.
-        self.changed(node);
-        let retry = retry.filter(|retry| retry.found.node == node && !retry.place.is_in_snapshot());
-        if retry.is_none() {
-            self.retries.keep(thread, None);
-        }
-        retry
-    }
-
-    /// Returns the attributes of `node` for a call of `thread`, or those of the file that has replaced it during the second attempt.
-    pub(super) async fn ask_for_call(&self, thread: u32, node: Node, filter: AttributeFilter) -> Result<Metadata> {
+    /// Returns the attributes of `node` for a call of `caller`, or those of the file that has replaced it during the second attempt.
+    pub(super) async fn ask_for_call(&self, caller: Caller, node: Node, filter: AttributeFilter) -> Result<Metadata> {
         let answer = self.ask(node, filter.clone()).await;
-        let Some(retry) = self.lost_retry(thread, node, answer.as_ref().err()) else {
+        let Some(retry) = self.lost_retry(caller, node, answer.as_ref().err()) else {
             return answer;
         };
         let new = self.context.stat_with(&retry.place, filter).await.map_err(by_name)?;
@@ -51,9 +38,9 @@ impl Filesystem {
         }
     }
 
-    /// Returns the `result` of an unconditional change of `node` by `thread`, or `None` if a replacement has made the change pointless.
-    pub(super) async fn unless_replaced<T>(&self, thread: u32, node: Node, result: Result<T>) -> Result<Option<T>> {
-        let Some(retry) = self.lost_retry(thread, node, result.as_ref().err()) else {
+    /// Returns the `result` of an unconditional change of `node` by `caller`, or `None` if a replacement has made the change pointless.
+    pub(super) async fn unless_replaced<T>(&self, caller: Caller, node: Node, result: Result<T>) -> Result<Option<T>> {
+        let Some(retry) = self.lost_retry(caller, node, result.as_ref().err()) else {
             return result.map(Some);
         };
         let is_replaced = self.find(&retry.place).await?.entry.ino != retry.found.metadata.entry.ino;

@@ -5,49 +5,36 @@
 
 use gabion_client::Ino;
 
-use super::tables::{Filesystem, SeenNames};
+use super::tables::Filesystem;
 use crate::attributes::STICKY;
+use crate::callers::Caller;
 use crate::errors::{Errno, Result};
 use crate::nodes::Node;
-use crate::threads::Caller;
-
-/// Returns whether the sticky bit may restrict `caller`. Threads outside the mount's PID namespace all have the number 0, so we
-/// cannot tell what the kernel has allowed them.
-fn may_be_restricted(caller: Caller) -> bool {
-    caller.user != Some(0) && caller.thread != 0
-}
 
 impl Filesystem {
-    /// Records what a lookup of `caller` has `found`.
-    pub(super) fn note_seen(&self, caller: Caller, (directory, name): (Node, &str), found: Option<Node>) {
-        if may_be_restricted(caller) {
-            let mut seen = self.seen_names.take(caller.thread).unwrap_or_default();
-            seen.retain(|(above, other, _)| (*above, &**other) != (directory, name));
-            seen.insert(0, (directory, name.into(), found));
-            seen.truncate(2);
-            self.seen_names.keep(caller.thread, seen);
-        }
-    }
-
     /// Returns whether `directory` protects the entries of other users from `caller`.
     pub(super) async fn is_sticky_for(&self, caller: Caller, directory: Node) -> Result<bool> {
-        if !may_be_restricted(caller) {
+        if caller.user == 0 {
             return Ok(false);
         }
         let above = match self.last_answer(directory) {
             Some(known) => known.metadata,
             None => self.stat(directory).await?.metadata,
         };
-        Ok(above.entry.mode & STICKY != 0 && caller.user != Some(self.context.owners.of(&above).0))
+        Ok(above.entry.mode & STICKY != 0 && caller.user != self.context.owners.of(&above).0)
     }
 
     /// Fails with `EPERM` if the sticky bit forbids `caller` to take the entry `name` from `ino`, or with `ESTALE` if `ino` is gone.
     pub(super) async fn check_sticky(&self, caller: Caller, (directory, name): (Node, &str), ino: Ino) -> Result<()> {
         let node = self.context.nodes.live(ino);
-        let has_node = |seen: &SeenNames| seen.contains(&(directory, name.into(), Some(node)));
-        let is_allowed = self.seen_names.matches(caller.thread, has_node)
+        let place = self.child(directory, name)?;
+        let is_checked = self
+            .calls
+            .lock()
+            .has_kernel_checked(&caller.id(directory, name), caller.user, &place, node);
+        let is_allowed = is_checked
             || !self.is_sticky_for(caller, directory).await?
-            || caller.user == Some(self.context.owners.of(&self.stat(node).await?.metadata).0);
+            || caller.user == self.context.owners.of(&self.stat(node).await?.metadata).0;
         if is_allowed { Ok(()) } else { Err(Errno::EPERM) }
     }
 }

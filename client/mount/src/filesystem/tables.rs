@@ -6,25 +6,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use gabion_client::{Metadata, MetadataPage};
+use gabion_client::MetadataPage;
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, watch};
 
-use super::renaming::LookedUp;
-use crate::attributes::Stat;
+use crate::callers::{Caller, CallerId, Calls};
 use crate::context::Context;
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Handle, OpenFile, OpenFiles};
-use crate::nodes::{Node, Place};
-use crate::threads::ThreadNotes;
+use crate::nodes::Node;
 
 /// Time between two looks at all handles.
 const SWEEP: Duration = Duration::from_millis(500);
 /// The number of locks that order the opening and the removal of nodes.
 const STRIPES: usize = 1024;
-
-/// The last two names that a thread has looked up, with their directories and results. A rename checks two names.
-pub(super) type SeenNames = Vec<(Node, Box<str>, Option<Node>)>;
 
 /// A mounted directory.
 #[derive(Debug)]
@@ -33,36 +28,10 @@ pub(crate) struct Filesystem {
     pub(crate) handles: Numbered<Handle>,
     pub(crate) listings: Numbered<tokio::sync::Mutex<Listing>>,
     pub(super) files: Arc<OpenFiles>,
-    /// What the latest lookup of each thread has found.
-    pub(super) last_lookups: ThreadNotes<LookedUp>,
-    /// The entries that the kernel has last checked for each thread.
-    pub(super) seen_names: ThreadNotes<SeenNames>,
-    /// The lock owner on whose behalf each thread has last closed a file. Such an owner is a process.
-    pub(super) closing_owners: ThreadNotes<u64>,
-    /// The threads whose latest `open` has failed with `ESTALE`, so that the kernel tries it once more.
-    pub(super) repeated_opens: ThreadNotes<()>,
-    /// The entries that have made a creation by these threads fail with `ESTALE`.
-    pub(super) rivals: ThreadNotes<Rival>,
-    /// The threads whose latest call on attributes has failed with `ESTALE`, each with its latest lookup since then.
-    pub(super) retries: ThreadNotes<Option<Retry>>,
+    pub(crate) calls: Mutex<Calls>,
     /// How many names of moved directories the kernel is about to drop.
     pub(super) dropping_names: watch::Sender<usize>,
     removals: Vec<RwLock<()>>,
-}
-
-/// The entry that another client has created under the name that a thread wanted to create.
-#[derive(Debug)]
-pub(super) struct Rival {
-    pub(super) directory: Node,
-    pub(super) found: Metadata,
-    pub(super) asked: Instant,
-}
-
-/// A lookup in the second attempt of a call.
-#[derive(Debug)]
-pub(super) struct Retry {
-    pub(super) place: Place,
-    pub(super) found: Stat,
 }
 
 /// An open directory. A position is the number of entries before it.
@@ -130,12 +99,7 @@ impl Filesystem {
             handles: Numbered::new(),
             listings: Numbered::new(),
             files: Arc::default(),
-            last_lookups: ThreadNotes::default(),
-            seen_names: ThreadNotes::default(),
-            closing_owners: ThreadNotes::default(),
-            repeated_opens: ThreadNotes::default(),
-            rivals: ThreadNotes::default(),
-            retries: ThreadNotes::default(),
+            calls: Mutex::default(),
             dropping_names: watch::Sender::default(),
             removals: (0..STRIPES).map(|_| RwLock::new(())).collect(),
         }
@@ -156,6 +120,19 @@ impl Filesystem {
     /// file is open, and whether it is kept.
     pub(super) fn removal(&self, node: Node) -> &RwLock<()> {
         &self.removals[node.0 as usize % STRIPES]
+    }
+
+    /// Identifies `caller` in a request about `node`.
+    pub(super) fn caller_id(&self, caller: Caller, node: Node) -> CallerId {
+        let lookup = caller
+            .thread
+            .is_none()
+            .then(|| self.context.cache.recent_lookup(node))
+            .flatten();
+        lookup.map_or_else(
+            || caller.id(node, ""),
+            |lookup| caller.id(lookup.directory, &lookup.name),
+        )
     }
 
     /// Records that this mount has changed `node`, so that older answers about it do not count.

@@ -221,7 +221,7 @@ impl AsyncFilesystem for Requests {
     ) -> Result<()> {
         let (name, new_name) = (stored(name)?, stored(new_name)?);
         let (from, to) = ((Node(parent.0), &*name), (Node(new_parent.0), &*new_name));
-        self.fs.end_lookups(request.pid());
+        self.fs.calls.lock().end_lookups(&caller(request).id(from.0, &name));
         if flags == RenameFlags::RENAME_EXCHANGE {
             return self
                 .serve_for_user(request, self.fs.exchange(from, to, caller(request)))
@@ -318,7 +318,7 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn flush(&self, request: &Request, _: INodeNo, handle: FileHandle, owner: LockOwner) -> Result<()> {
-        self.fs.close(handle.0, owner.0, request.pid()).await.map_err(errno)
+        self.fs.close(handle.0, owner.0, caller(request)).await.map_err(errno)
     }
 
     async fn getlk(
@@ -492,13 +492,13 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn getxattr(&self, request: &Request, node: INodeNo, name: &OsStr) -> Result<Vec<u8>> {
-        self.serve(request, self.fs.xattr(Node(node.0), text(name)?, request.pid()))
+        self.serve(request, self.fs.xattr(Node(node.0), text(name)?, caller(request)))
             .await
     }
 
     async fn listxattr(&self, request: &Request, node: INodeNo) -> Result<Vec<OsString>> {
         let names = self
-            .serve(request, self.fs.xattr_names(Node(node.0), request.pid()))
+            .serve(request, self.fs.xattr_names(Node(node.0), caller(request)))
             .await?;
         Ok(names.map(OsString::from).collect())
     }

@@ -18,11 +18,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::{TaskTracker, TaskTrackerToken};
 
 use crate::attributes::{Stat, UNKNOWN_USER};
+use crate::callers::Caller;
 use crate::file::Handle;
 use crate::filesystem::Filesystem;
 use crate::locks::{LockCall, Locker, wal};
 use crate::nodes::Node;
-use crate::threads::Caller;
 use crate::times::to_system_time;
 use crate::{errors, name_encoding, waiting};
 
@@ -95,8 +95,8 @@ pub(super) fn user(request: &Request) -> u32 {
 
 pub(super) fn caller(request: &Request) -> Caller {
     Caller {
-        thread: request.pid(),
-        user: Some(user(request)),
+        thread: Some(request.pid()).filter(|thread| *thread != 0),
+        user: user(request),
     }
 }
 
@@ -112,7 +112,9 @@ pub(super) fn lock_response(range: LockRange, pid: u32) -> LockResponse {
 /// Does `work` unless the program is killed. Work that only waits for flushes needs no time limit, because each flush has its own.
 pub(super) async fn killable<T>(request: &Request, work: BoxFuture<'_, errors::Result<T>>) -> Result<T> {
     let interrupted = request.interruptible(std::future::pending::<()>());
-    waiting::killable(request.pid(), interrupted, work).await.map_err(errno)
+    waiting::killable(caller(request).thread, interrupted, work)
+        .await
+        .map_err(errno)
 }
 
 impl Requests {
@@ -182,7 +184,7 @@ impl Requests {
         let locking = self.fs.lock(&handle.file, &call, waits, caller(request)).boxed();
         // Programs end a wait with a signal, for example from a timer. Any signal may end an attempt too, as on NFS, because the
         // kernel restarts lock calls. That is only needed outside the mount's PID namespace, where the signal cannot be seen.
-        if waits || request.pid() == 0 {
+        if waits || caller(request).thread.is_none() {
             let interrupted = request.interruptible(std::future::pending::<()>());
             waiting::interruptible(interrupted, locking).await.map_err(errno)
         } else {
