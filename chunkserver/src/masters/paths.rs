@@ -4,7 +4,6 @@ use gabion_protocol::messages::master::{Call, Envelope, Request, RequestFields};
 use gabion_protocol::net::Connection;
 use gabion_protocol::paths::{Fault, PathMonitor};
 use gabion_protocol::{Feature, WireError};
-use tokio::task::JoinSet;
 
 use super::handle::{ANSWER, Masters, ask};
 
@@ -16,19 +15,12 @@ impl Masters {
 
     /// Watches the connections of this server, and tests the paths that are bad. It never returns.
     pub(crate) async fn watch_paths(self) {
-        let mut tests = JoinSet::new();
-        loop {
-            self.paths().next_round().await;
-            while tests.try_join_next().is_some() {}
-            for server in self.paths().begin_tests(Fault::Distant) {
-                let masters = self.clone();
-                tests.spawn(async move {
-                    if let Ok(access) = masters.access(server).await {
-                        masters.paths().test(&access, masters.dialer()).await;
-                    }
-                });
-            }
-        }
+        let access = |server| {
+            let masters = self.clone();
+            async move { Some((masters.access(server).await.ok()?, masters.dialer().clone())) }
+        };
+        // The reports follow the heartbeats instead of the rounds.
+        self.paths().run(Fault::Distant, access, || async {}).await;
     }
 
     /// Sends a report if there is any news.

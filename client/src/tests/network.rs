@@ -11,7 +11,7 @@ use super::waiting::{cancel_when, until};
 use super::writes::{assert_stored, content, path, upload, upload_from_file};
 use crate::policy::latency::HEDGE_DELAY_MAX;
 use crate::{Client, Config, CreateOptions};
-use gabion_protocol::paths::comparison::outlier;
+use gabion_protocol::paths::outlier;
 
 fn connections(cluster: &Cluster) -> Vec<usize> {
     cluster

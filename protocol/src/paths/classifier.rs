@@ -1,4 +1,4 @@
-//! Decides from the kernel's counters whether a path that works is lossy or slow.
+//! Decides from the kernel's counters whether a path that works is lossy or slow. No other code has a threshold for that.
 
 use std::time::Duration;
 
@@ -6,6 +6,9 @@ use super::observation::Fault;
 
 /// The round trip from which a path is distant. A delayed acknowledgement takes 40 ms.
 const DISTANT: Duration = Duration::from_millis(100);
+/// The least delay by which one path stands out from others. It allows for two delayed acknowledgements. A very busy process can
+/// cause more, and is then avoided like a slow link.
+const OUTLIER_MIN: Duration = Duration::from_millis(90);
 /// The bytes per second below which a path is narrow: 20 Mbit/s.
 const NARROW: f64 = 2.5e6;
 /// The least data from which a rate is computed.
@@ -21,6 +24,22 @@ const SLOW_START_ROUND_TRIPS: u32 = 8;
 /// A path is lossy if at least this many segments were sent again, and at least one in [`LOSS_ONE_IN`].
 const LOSSES_MIN: u64 = 3;
 const LOSS_ONE_IN: u64 = 64;
+
+pub(super) fn is_distant(round_trip: Duration) -> bool {
+    round_trip >= DISTANT
+}
+
+/// Returns whether a path is lossy on which so many of these `segments` were `repeated`.
+pub(super) fn is_lossy(repeated: u64, segments: u64) -> bool {
+    repeated >= LOSSES_MIN && repeated * LOSS_ONE_IN >= segments
+}
+
+/// Returns the position of the probe that the network has delayed much more than all others, if there is one.
+pub fn outlier(delays: &[Duration]) -> Option<usize> {
+    let (position, worst) = delays.iter().copied().enumerate().max_by_key(|(_, delay)| *delay)?;
+    let similar = delays.iter().filter(|delay| **delay * 3 >= worst).count();
+    (worst > OUTLIER_MIN && similar == 1).then_some(position)
+}
 
 /// What a connection has sent during some period.
 #[derive(Debug, Clone, Copy, Default)]
@@ -53,9 +72,9 @@ impl Traffic {
         let has_queue = self.usual_round_trip() >= 4 * self.round_trip_min + QUEUE;
         if is_bulk && has_queue && rate < NARROW {
             Some(Fault::Narrow)
-        } else if self.segments > 0 && self.usual_round_trip() >= DISTANT {
+        } else if self.segments > 0 && is_distant(self.usual_round_trip()) {
             Some(Fault::Distant)
-        } else if self.repeated >= LOSSES_MIN && self.repeated * LOSS_ONE_IN >= self.segments {
+        } else if is_lossy(self.repeated, self.segments) {
             Some(Fault::Lossy)
         } else {
             None
@@ -90,6 +109,15 @@ impl Traffic {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_long_delay_that_no_other_server_shares_is_an_outlier() {
+        let outlier_of = |millis: [u64; 3]| outlier(&millis.map(Duration::from_millis));
+        assert_eq!(
+            [[2, 230, 40], [1, 45, 1], [500, 700, 400], [1, 300, 300]].map(outlier_of),
+            [Some(1), None, None, None]
+        );
+    }
 
     #[test]
     fn a_paused_reader_is_no_proof_of_a_narrow_path() {

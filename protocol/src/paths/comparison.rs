@@ -1,4 +1,4 @@
-//! When to compare the paths to some chunkservers, and how to judge the result.
+//! Decides when to compare the paths to some chunkservers. [`super::outlier`] judges the result.
 //!
 //! A late transfer does not show whether the cause is a disk, the client's own link or the link of one chunkserver. Only in the last
 //! case does it help to go elsewhere. The client finds out by sending the same padded probe to each of them.
@@ -8,19 +8,9 @@ use std::time::{Duration, Instant};
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// This allows for two delayed acknowledgements of 40 ms. A very busy process can cause more, and is then avoided like a slow link.
-const DELAY_MIN: Duration = Duration::from_millis(90);
-
 /// Returns how long a test lasts at most, if its `fastest` probe has taken this long.
 pub fn duration(fastest: Duration, stall_timeout: Duration) -> Duration {
     2 * fastest + stall_timeout / 3
-}
-
-/// Returns the position of the probe that the network has delayed much more than all others, if there is one.
-pub fn outlier(delays: &[Duration]) -> Option<usize> {
-    let (position, worst) = delays.iter().copied().enumerate().max_by_key(|(_, delay)| *delay)?;
-    let similar = delays.iter().filter(|delay| **delay * 3 >= worst).count();
-    (worst > DELAY_MIN && similar == 1).then_some(position)
 }
 
 /// Limits how often a client tests, because the probes add to the load of a cluster that may only be busy.
@@ -51,15 +41,6 @@ impl Schedule {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_long_delay_that_no_other_server_shares_is_an_outlier() {
-        let outlier_of = |millis: [u64; 3]| outlier(&millis.map(Duration::from_millis));
-        assert_eq!(
-            [[2, 230, 40], [1, 45, 1], [500, 700, 400], [1, 300, 300]].map(outlier_of),
-            [Some(1), None, None, None]
-        );
-    }
 
     #[test]
     fn tests_become_rare_while_transfers_stay_late() {

@@ -4,17 +4,18 @@
 
 use std::time::Duration;
 
-use super::observation::Fault;
 use serde::{Deserialize, Serialize};
 
-/// A link is slow if [`STREAK`] probes in a row take this long.
-const SLOW: Duration = Duration::from_millis(100);
-/// The kernel's round trip must also be this long. It is smoothed, so it lags, and includes up to 40 ms of delayed ACKs.
-const SLOW_IN_KERNEL: Duration = Duration::from_millis(50);
+use super::classifier::{is_distant, is_lossy};
+use super::observation::Fault;
+
+/// A link is slow or narrow only after this many such results in a row, because a busy process can cause a single one.
 const STREAK: u32 = 3;
-/// A link is lossy if this many of the last [`WINDOW`] probes have lost a packet. It stays so until half as many are left.
-const LOSSES: u32 = 4;
-const WINDOW: u32 = 40;
+/// The number of recent probes among which losses are counted.
+const WINDOW: u64 = 40;
+/// A probe is several full-size packets long, so it finds what small heartbeats miss.
+pub(super) const PROBE_BYTES: usize = 4096;
+const WINDOW_SEGMENTS: u64 = WINDOW * PROBE_BYTES.div_ceil(1448) as u64;
 
 /// The state of a link, from best to worst **[format]**.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -48,7 +49,7 @@ impl Link {
 
 /// The result of one probe.
 #[derive(Debug, Clone, Copy)]
-pub enum Probe {
+pub(super) enum Probe {
     /// The answer came after `took`. The other fields are from the kernel.
     Answered {
         took: Duration,
@@ -65,17 +66,45 @@ pub enum Probe {
 
 /// The recent probes of one link.
 #[derive(Debug, Default)]
-pub struct LinkMeter {
+pub(super) struct LinkMeter {
     /// One bit for each probe, which is set if it lost a packet. The lowest bit is the latest.
     losses: u64,
     is_lossy: bool,
     was_stuck: bool,
     slow_streak: u32,
+    narrow_streak: u32,
+    /// The result of the latest probe.
+    probed: Option<Link>,
 }
 
 impl LinkMeter {
-    /// Records a probe, and returns the state of the link if it is known.
-    pub fn record(&mut self, probe: Probe) -> Option<Link> {
+    /// Returns the state of the link, if it is known.
+    pub(super) fn rating(&self) -> Option<Link> {
+        let best = if self.narrow_streak == STREAK {
+            Link::Narrow
+        } else {
+            Link::Good
+        };
+        self.probed.map(|link| link.max(best))
+    }
+
+    /// Records a test of the bandwidth. Returns whether another one should follow soon to confirm it.
+    pub(super) fn record_bandwidth(&mut self, is_narrow: bool) -> bool {
+        self.narrow_streak = if is_narrow {
+            STREAK.min(self.narrow_streak + 1)
+        } else {
+            0
+        };
+        is_narrow && self.narrow_streak < STREAK
+    }
+
+    /// Records a probe, and returns the new rating.
+    pub(super) fn record(&mut self, probe: Probe) -> Option<Link> {
+        self.probed = self.rate(probe);
+        self.rating()
+    }
+
+    fn rate(&mut self, probe: Probe) -> Option<Link> {
         let mut is_slow = false;
         let was_stuck = std::mem::replace(&mut self.was_stuck, matches!(probe, Probe::Stuck));
         match probe {
@@ -85,12 +114,13 @@ impl LinkMeter {
                 has_lost,
             } => {
                 self.losses = (self.losses << 1) | u64::from(has_lost);
-                self.slow_streak = if took >= SLOW {
+                self.slow_streak = if is_distant(took) {
                     STREAK.min(self.slow_streak + 1)
                 } else {
                     0
                 };
-                is_slow = self.slow_streak == STREAK && round_trip >= SLOW_IN_KERNEL;
+                // The kernel must agree. Its round trip is smoothed and lags behind, so half is enough.
+                is_slow = self.slow_streak == STREAK && is_distant(2 * round_trip);
             }
             // The second probe had a new connection, whose small packets got through.
             Probe::Stuck if was_stuck => return Some(Link::Choked),
@@ -102,8 +132,9 @@ impl LinkMeter {
             Probe::Inconclusive => return None,
         }
         self.losses &= (1 << WINDOW) - 1;
-        let lost = self.losses.count_ones();
-        self.is_lossy = lost >= LOSSES || (self.is_lossy && lost > LOSSES / 2);
+        // Becoming lossy takes one more loss than staying so, which keeps the rating from flapping.
+        let lost = self.losses.count_ones().saturating_sub(u32::from(!self.is_lossy));
+        self.is_lossy = is_lossy(lost.into(), WINDOW_SEGMENTS);
         match probe {
             _ if is_slow => Some(Link::Slow),
             _ if self.is_lossy => Some(Link::Lossy),
@@ -143,6 +174,19 @@ mod tests {
     #[test]
     fn a_busy_process_and_a_forgotten_connection_leave_the_link_good() {
         assert_eq!(ratings("bbbbbb.s..ff."), ".......?.....");
+    }
+
+    #[test]
+    fn only_three_slow_tests_in_a_row_make_a_link_narrow() {
+        let mut meter = LinkMeter {
+            probed: Some(Link::Good),
+            ..LinkMeter::default()
+        };
+        let narrow = [true, false, true, true, true, false].map(|is_slow| {
+            meter.record_bandwidth(is_slow);
+            meter.rating() == Some(Link::Narrow)
+        });
+        assert_eq!(narrow, [false, false, false, false, true, false]);
     }
 
     #[test]

@@ -5,6 +5,9 @@
 //! | `observation` | what is reported to the leader |
 //! | `classifier` | turns the kernel's counters into a fault (pure) |
 //! | `table` | decides when a bad path is reported, tested and forgotten (pure) |
+//! | `link` | rates the link to another master by its recent probes (pure) |
+//! | `comparison` | decides when a client compares its paths (pure) |
+//! | `link_probes` | probes the link to another master |
 //! | `probe` | [`PathTest`], which measures one path |
 //! | `reach` | decides when the leader must be reached through a relay (pure) |
 //! | `monitor` | [`PathMonitor`], which watches connections and runs the tests |
@@ -14,13 +17,16 @@
 
 mod classifier;
 pub mod comparison;
-pub mod link;
+mod link;
+mod link_probes;
 mod monitor;
 mod observation;
 mod probe;
 mod reach;
 mod table;
 
+pub use classifier::outlier;
+pub use link::Link;
 pub use monitor::{PathMonitor, measure};
 pub use observation::{Fault, OBSERVATION_LIFETIME, OBSERVATIONS_MAX, Observation, Remote};
 pub use probe::PathTest;

@@ -1,6 +1,6 @@
 //! Watches the connections that a process has dialed, and tests its bad paths.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
@@ -8,8 +8,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::Notify;
+use tokio::task::JoinSet;
 
 use super::classifier::Traffic;
+use super::link::{Link, LinkMeter};
 use super::observation::{Fault, Observation, Remote};
 use super::probe::PathTest;
 use super::table::PeerTable;
@@ -37,17 +39,19 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Collects what one process observes about its paths. Clones share the state.
 ///
-/// Open each connection with [`Self::dial`]. In each [round](Self::next_round), run the [tests](Self::begin_tests) that are
-/// due, and send the [news](Self::news) to the leader.
+/// Open each connection with [`Self::dial`], keep [`Self::run`] running, and send the [news](Self::news) to the leader.
 #[derive(Debug, Clone, Default)]
 pub struct PathMonitor(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
     table: Mutex<PeerTable>,
+    /// The links of a master to the other voters, by their ids.
+    links: Mutex<BTreeMap<u64, LinkMeter>>,
     /// The connection that has waited longest for a sample comes first.
     watched: Mutex<VecDeque<Watched>>,
     has_work: Notify,
+    running: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug)]
@@ -154,6 +158,51 @@ impl PathMonitor {
             .lock()
             .fault(to)
             .filter(|fault| *fault > Fault::Interrupted)
+    }
+
+    /// Returns the ratings of this master's links to the other voters, as far as they are known.
+    #[must_use]
+    pub fn links(&self) -> BTreeMap<u64, Link> {
+        let links = self.0.links.lock();
+        links
+            .iter()
+            .filter_map(|(id, meter)| Some((*id, meter.rating()?)))
+            .collect()
+    }
+
+    /// Forgets those ratings, because the voters have changed.
+    pub fn forget_links(&self) {
+        self.0.links.lock().clear();
+    }
+
+    pub(super) fn with_link<T>(&self, master: u64, work: impl FnOnce(&mut LinkMeter) -> T) -> T {
+        work(self.0.links.lock().entry(master).or_default())
+    }
+
+    /// Samples the connections and tests the paths that are due, and never returns. Faults that are milder than `least` are left to
+    /// expire. `access` finds out how to reach a chunkserver. `report` is awaited after each round.
+    ///
+    /// Only one call runs at a time. If it is dropped, the next one takes over.
+    pub async fn run<A, R>(&self, least: Fault, access: impl Fn(ServerId) -> A, report: impl Fn() -> R)
+    where
+        A: Future<Output = Option<(ServerAccess, Dialer)>> + Send + 'static,
+        R: Future<Output = ()>,
+    {
+        let _turn = self.0.running.lock().await;
+        let mut tests = JoinSet::new();
+        loop {
+            self.next_round().await;
+            while tests.try_join_next().is_some() {}
+            for server in self.begin_tests(least) {
+                let (paths, access) = (self.clone(), access(server));
+                tests.spawn(async move {
+                    if let Some((access, dialer)) = access.await {
+                        paths.test(&access, &dialer).await;
+                    }
+                });
+            }
+            report().await;
+        }
     }
 
     /// Waits for the next round, and takes its [sample](Self::sample). There are no rounds while there is nothing to watch.

@@ -45,7 +45,7 @@ pub(crate) struct Servers {
     troubles: Mutex<Troubles>,
     speed_tests: Mutex<comparison::Schedule>,
     found_slow: Notify,
-    /// Observes the connections, for the reports to the leader.
+    /// Observes the connections, for the reports to the leader. Clients that are derived from each other share it.
     pub(crate) paths: PathMonitor,
     /// Replaces the measured distance, which is zero on loopback.
     #[cfg(test)]
@@ -72,7 +72,7 @@ struct ServerStats {
 }
 
 impl Servers {
-    pub(crate) fn new(dialer: Dialer, stall_timeout: Duration) -> Self {
+    pub(crate) fn new(dialer: Dialer, stall_timeout: Duration, paths: PathMonitor) -> Self {
         Self {
             dialer,
             stall_timeout,
@@ -82,7 +82,7 @@ impl Servers {
             troubles: Mutex::default(),
             speed_tests: Mutex::default(),
             found_slow: Notify::new(),
-            paths: PathMonitor::default(),
+            paths,
             #[cfg(test)]
             pretended_distance: std::sync::OnceLock::new(),
         }

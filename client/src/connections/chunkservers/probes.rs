@@ -12,7 +12,7 @@ use gabion_protocol::ids::ServerId;
 use gabion_protocol::messages::data::{Request, Response};
 use gabion_protocol::messages::master::Replica;
 use gabion_protocol::net::{Connection, is_broken_path, names_loopback, timeout_for};
-use gabion_protocol::paths::PathTest;
+use gabion_protocol::paths::{PathTest, comparison, outlier};
 use gabion_protocol::{ErrorCode, Feature, WireError};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
@@ -21,7 +21,6 @@ use crate::connections::cached::CachedConnection;
 use crate::connections::masters::Masters;
 use crate::policy::chain::ProbeResult;
 use crate::policy::troubles::Trouble;
-use gabion_protocol::paths::comparison;
 
 /// The timeout of the call itself. Each caller ends its probes sooner.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -160,7 +159,7 @@ impl Servers {
             .map(|(id, test)| self.delay(masters, *id, test, limit))
             .collect();
         tracing::debug!(?ids, ?delays, ?fastest, "tested the links to chunkservers");
-        if let Some(slow) = comparison::outlier(&delays).filter(|_| fastest.is_some()) {
+        if let Some(slow) = outlier(&delays).filter(|_| fastest.is_some()) {
             self.mark_slow(ids[slow]);
         }
         self.speed_tests

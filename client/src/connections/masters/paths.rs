@@ -1,41 +1,54 @@
 //! Tests this client's broken network paths, and reports its bad ones to the leader.
 
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 
 use gabion_protocol::ErrorCode;
 use gabion_protocol::messages::master::{Call, Response};
 use gabion_protocol::paths::{Fault, Observation, PathMonitor, Remote};
-use tokio::task::JoinSet;
 
 use super::Masters;
 use super::in_doubt::InDoubt;
 
 /// The longest time by which a report delays the end of a program.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// The time between two rounds while no data connection is open. The paths to the masters can still break.
-const IDLE_ROUND: Duration = Duration::from_secs(10);
+/// The time between two checks of the paths to the masters.
+const MASTERS_PERIOD: Duration = Duration::from_secs(1);
 
 impl Masters {
-    /// Runs the rounds of `paths` for as long as the client lives.
+    /// Watches `paths` for as long as the client lives.
     pub(crate) async fn watch_paths(weak: Weak<Self>, paths: PathMonitor) {
-        let mut tests = JoinSet::new();
-        loop {
-            let _ = tokio::time::timeout(IDLE_ROUND, paths.next_round()).await;
-            let Some(masters) = weak.upgrade() else { return };
-            while tests.try_join_next().is_some() {}
-            // Tests of paths that are only slow would use up a client's narrow link.
-            for server in paths.begin_tests(Fault::Broken) {
-                let (masters, paths) = (Arc::clone(&masters), paths.clone());
-                tests.spawn(async move {
-                    let asking = masters.ask_within(Call::Access { server }, TIMEOUT, InDoubt::default());
-                    if let Ok(Response::Access(access)) = asking.await {
-                        paths.test(&access, masters.dialer()).await;
-                    }
-                });
+        let paths = &paths;
+        let access = |server| {
+            let weak = Weak::clone(&weak);
+            async move {
+                let masters = weak.upgrade()?;
+                match masters
+                    .ask_within(Call::Access { server }, TIMEOUT, InDoubt::default())
+                    .await
+                {
+                    Ok(Response::Access(access)) => Some((access, masters.dialer().clone())),
+                    _ => None,
+                }
             }
-            masters.record_cut_off_masters(&paths);
-            masters.report_paths(&paths, paths.news()).await;
+        };
+        let report = || async {
+            if let Some(masters) = weak.upgrade() {
+                masters.report_paths(paths, paths.news()).await;
+            }
+        };
+        // Tests of paths that are only slow would use up a client's narrow link.
+        let monitoring = paths.run(Fault::Broken, access, report);
+        let checking_masters = async {
+            loop {
+                tokio::time::sleep(MASTERS_PERIOD).await;
+                let Some(masters) = weak.upgrade() else { return };
+                masters.record_cut_off_masters(paths);
+            }
+        };
+        tokio::select! {
+            () = monitoring => {}
+            () = checking_masters => {}
         }
     }
 

@@ -20,6 +20,7 @@ use std::time::Duration;
 use gabion_protocol::ids::{HolderId, ServerId};
 use gabion_protocol::limits::{STREAMS_PER_CONNECTION_MAX, UPLOAD_LEASE_MS};
 use gabion_protocol::net::Dialer;
+use gabion_protocol::paths::PathMonitor;
 use tokio::sync::Semaphore;
 
 use crate::Config;
@@ -62,13 +63,12 @@ impl ClientState {
     pub(crate) fn new(config: Config, dialer: Dialer) -> Self {
         let masters = Masters::new(&config.masters, dialer, config.wait);
         let memory = Memory::new(config.memory_bytes_max);
-        Self::with(config, masters, memory)
+        Self::with(config, masters, memory, PathMonitor::default())
     }
 
     /// Creates the state of another client of the same process, with its own connections and memory limit.
     pub(crate) fn sibling(&self) -> Self {
-        Self::with(
-            self.config.clone(),
+        self.derive(
             self.masters.with_own_connections(self.config.wait),
             Memory::new(self.config.memory_bytes_max),
         )
@@ -76,25 +76,21 @@ impl ClientState {
 
     /// Creates the state of another client whose sessions join `holder`. It shares the memory limit with this one.
     pub(crate) fn fenced_by(&self, holder: HolderId) -> Self {
-        Self::with(
-            self.config.clone(),
-            self.masters.fenced_by(holder),
-            Arc::clone(&self.memory),
-        )
+        self.derive(self.masters.fenced_by(holder), Arc::clone(&self.memory))
     }
 
     /// Creates the state of another client whose commands follow no symlinks. It shares the memory limit with this one.
     pub(crate) fn without_symlinks(&self) -> Self {
-        Self::with(
-            self.config.clone(),
-            self.masters.without_symlinks(),
-            Arc::clone(&self.memory),
-        )
+        self.derive(self.masters.without_symlinks(), Arc::clone(&self.memory))
     }
 
-    fn with(config: Config, masters: Arc<Masters>, memory: Arc<Memory>) -> Self {
+    fn derive(&self, masters: Arc<Masters>, memory: Arc<Memory>) -> Self {
+        Self::with(self.config.clone(), masters, memory, self.servers.paths.clone())
+    }
+
+    fn with(config: Config, masters: Arc<Masters>, memory: Arc<Memory>, paths: PathMonitor) -> Self {
         Self {
-            servers: Servers::new(masters.dialer().clone(), config.bounded_stall_timeout()),
+            servers: Servers::new(masters.dialer().clone(), config.bounded_stall_timeout(), paths),
             masters,
             memory,
             bandwidth: Bandwidth::new(config.bandwidth),

@@ -22,6 +22,7 @@ use gabion_protocol::ids::{ClusterId, Incarnation, Timeline};
 use gabion_protocol::keys::{FIRST_ROOT, Identity, Role};
 use gabion_protocol::messages::master::{HeldRoots, Program};
 use gabion_protocol::net::{Connection, Dialer, HANDSHAKE_MAX, TlsPolicy, dial, dial_full_size, timeout_for};
+use gabion_protocol::paths::PathMonitor;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -133,6 +134,7 @@ pub(crate) struct PeerConnections {
     pub(crate) reported_roots: Mutex<BTreeMap<u64, HeldRoots>>,
     /// The state of the network, from which a leader decides whether to give way.
     pub(crate) survey: Mutex<Survey>,
+    pub(crate) paths: PathMonitor,
     /// When this master started.
     started: Instant,
     pretended_levels: Mutex<BTreeMap<u64, u32>>,
@@ -140,6 +142,7 @@ pub(crate) struct PeerConnections {
 
 impl PeerConnections {
     pub(crate) fn new(local: Local, peers: Arc<Peers>, book: AddressBook) -> Self {
+        let paths = PathMonitor::default();
         Self {
             local,
             peers,
@@ -151,7 +154,8 @@ impl PeerConnections {
             overview_requests: Mutex::new(None),
             newest_timeline: watch::Sender::default(),
             reported_roots: Mutex::default(),
-            survey: Mutex::default(),
+            survey: Mutex::new(Survey::new(paths.clone())),
+            paths,
             started: Instant::now(),
             pretended_levels: Mutex::default(),
         }

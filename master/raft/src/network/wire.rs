@@ -406,7 +406,7 @@ mod tests {
     use super::*;
     use crate::space::Level;
     use crate::types::LoggedCommand;
-    use gabion_protocol::paths::link::Link;
+    use gabion_protocol::paths::Link;
 
     fn append() -> AppendEntriesRequest<TypeConfig> {
         let command = |index, text: &'static str| Entry {

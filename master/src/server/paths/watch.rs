@@ -1,15 +1,17 @@
 //! Keeps the detours up to date, and tests the chunkservers that others complain about.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use gabion_plan::paths::{BadPath, Detours, Host};
 use gabion_protocol::error::WireError;
-use gabion_protocol::ids::MasterId;
+use gabion_protocol::ids::{MasterId, ServerId};
 use gabion_protocol::keys::Role;
-use gabion_protocol::paths::{Fault, PathMonitor};
+use gabion_protocol::messages::master::ServerAccess;
+use gabion_protocol::net::Dialer;
+use gabion_protocol::paths::Fault;
 use gabion_protocol::process::monotonic;
 use gabion_state::read;
-use tokio::task::JoinSet;
 
 use crate::server::paths::addresses::client_dialers;
 use crate::server::shared::Master;
@@ -25,9 +27,6 @@ const REST_PER_PATH: Duration = Duration::from_micros(50);
 /// Runs on every master, so that the detours of a former leader expire.
 #[derive(Default)]
 pub(in crate::server) struct PathWatch {
-    /// The paths from this master to the chunkservers that it tests.
-    own: PathMonitor,
-    tests: JoinSet<()>,
     next_update: Duration,
 }
 
@@ -40,12 +39,6 @@ impl Worker for PathWatch {
             return Ok(());
         }
         master.record_faults_of_masters();
-        self.own.sample();
-        let news = self.own.news();
-        if !news.is_empty() {
-            master.record_observations(&Host::Master(master.id), &news);
-            self.own.delivered(&news);
-        }
         let paths = master.bad_paths().await?;
         let slow_servers = master.judge_disk_speeds();
         if paths.is_empty() && slow_servers.is_empty() && master.memory.paths.detours().is_none() {
@@ -55,41 +48,54 @@ impl Worker for PathWatch {
         master.memory.paths.set_detours(detours);
         master.publish_unreachable();
         self.next_update = monotonic() + REST_PER_PATH * paths.len() as u32;
-        if master.epoch().is_some() && master.settings().health.probe_addresses {
-            self.test_suspects(master, &paths).await?;
+        if master.tests_paths() {
+            // Testing both ends of a bad path shows which of them is at fault, and relies on no client.
+            let suspicious = paths
+                .iter()
+                .filter(|path| path.fault > Fault::Distant && path.to.chunkserver().is_some());
+            suspicious
+                .flat_map(BadPath::chunkservers)
+                .for_each(|server| master.raft.paths().suspect(server));
         }
         Ok(())
     }
 }
 
-impl PathWatch {
-    /// Tests both ends of the bad paths that carry file data. The result shows which end is at fault, and relies on no client.
-    async fn test_suspects(&mut self, master: &Master, paths: &[BadPath]) -> Result<(), WireError> {
-        let suspicious = paths
-            .iter()
-            .filter(|path| path.fault > Fault::Distant && path.to.chunkserver().is_some());
-        suspicious
-            .flat_map(BadPath::chunkservers)
-            .for_each(|server| self.own.suspect(server));
-        while self.tests.try_join_next().is_some() {}
-        for id in self.own.begin_tests(Fault::Distant) {
-            let rows = master.heartbeat_rows().await?;
-            let dialer = client_dialers(master, Role::Master, None).into_iter().next();
-            let Some((row, dialer)) = rows.servers.get(id).zip(dialer) else {
-                continue;
-            };
-            let (key, now) = (master.keys.of_server(&*rows, id, row)?, read::now(&*rows)?);
-            let (access, own) = (
-                master.keys.access(id, row, &key, &dialer.identity, now),
-                self.own.clone(),
-            );
-            self.tests.spawn(async move { own.test(&access, &dialer).await });
+/// Runs the path monitor of `master`, and files its findings beside those of other processes. Never returns.
+pub(in crate::server) async fn monitor_paths(master: Arc<Master>) {
+    let paths = master.raft.paths();
+    let report = || async {
+        let news = paths.news();
+        if !news.is_empty() {
+            master.record_observations(&Host::Master(master.id), &news);
+            paths.delivered(&news);
         }
-        Ok(())
-    }
+    };
+    paths
+        .run(
+            Fault::Distant,
+            |server| Arc::clone(&master).access_for_test(server),
+            report,
+        )
+        .await;
 }
 
 impl Master {
+    fn tests_paths(&self) -> bool {
+        self.epoch().is_some() && self.settings().health.probe_addresses
+    }
+
+    /// Returns how to reach the chunkserver `id`, if this master should test it.
+    async fn access_for_test(self: Arc<Self>, id: ServerId) -> Option<(ServerAccess, Dialer)> {
+        let rows = self.heartbeat_rows().await.ok().filter(|_| self.tests_paths())?;
+        let (row, dialer) = (
+            rows.servers.get(id)?,
+            client_dialers(&self, Role::Master, None).into_iter().next()?,
+        );
+        let (key, now) = (self.keys.of_server(&*rows, id, row).ok()?, read::now(&*rows).ok()?);
+        Some((self.keys.access(id, row, &key, &dialer.identity, now), dialer))
+    }
+
     /// Records the bad paths of the masters, and the clients that needed a relay. Chunkservers report their own paths.
     fn record_faults_of_masters(&self) {
         if self.epoch().is_none() {

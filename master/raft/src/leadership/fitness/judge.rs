@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::survey::Reports;
-use gabion_protocol::paths::link::Link;
+use gabion_protocol::paths::Link;
 
 /// This many machines must fail to reach a master before that counts against it. A single one may be at fault itself.
 const SEVERAL: usize = 2;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use gabion_protocol::machine::MachineTag;
 use serde::{Deserialize, Serialize};
 
-use gabion_protocol::paths::link::Link;
+use gabion_protocol::paths::{Link, PathMonitor};
 
 /// How long a relayed connection is remembered after its end.
 const RELAY_KEPT: Duration = Duration::from_secs(10);
@@ -48,7 +48,7 @@ pub(super) type Reports = BTreeMap<u64, (Duration, NetworkReport)>;
 /// This master's own measurements, and the reports of the others.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
-    pub(super) links: BTreeMap<u64, Link>,
+    paths: PathMonitor,
     pub(super) reports: Reports,
     /// When each relay was last in use.
     relayed: BTreeMap<Relay, Duration>,
@@ -57,6 +57,13 @@ pub(crate) struct Survey {
 }
 
 impl Survey {
+    pub(crate) fn new(paths: PathMonitor) -> Self {
+        Self {
+            paths,
+            ..Self::default()
+        }
+    }
+
     /// Records that this master relays a connection.
     pub(super) fn record_relay(&mut self, relay: Relay, now: Duration) {
         self.relayed.retain(|_, at| now < *at + RELAY_KEPT);
@@ -73,7 +80,7 @@ impl Survey {
     pub(crate) fn report(&self, chunkservers: usize, now: Duration) -> NetworkReport {
         let recent = self.relayed.iter().filter(|(_, at)| now < **at + RELAY_KEPT);
         NetworkReport {
-            links: self.links.clone(),
+            links: self.paths.links(),
             relayed: recent.map(|(relay, _)| *relay).collect(),
             chunkservers: chunkservers as u64,
         }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use gabion_protocol::Feature;
 use gabion_protocol::net::names_loopback;
-use gabion_protocol::paths::Fault;
+use gabion_protocol::paths::{Fault, Link, PathMonitor};
 use gabion_protocol::process::monotonic;
 use tokio::time::timeout;
 
@@ -20,7 +20,6 @@ use crate::network::connections::Purpose;
 use crate::network::second_opinion::{Attempt, CONNECT_TIME};
 use crate::network::wire::{Request, Response};
 use crate::timer::every;
-use gabion_protocol::paths::link::Link;
 
 /// What the masters have found wrong with their network.
 #[derive(Debug, Default)]
@@ -71,6 +70,12 @@ impl RaftHandle {
     /// Returns the other voter that would make the best leader; `None` if there is none, or if this master does not lead.
     pub fn best_successor(&self) -> Option<u64> {
         self.situation(self.log_progress().committed)?.best_successor()
+    }
+
+    /// Returns the monitor of all network paths of this master.
+    #[must_use]
+    pub fn paths(&self) -> &PathMonitor {
+        &self.0.links.paths
     }
 
     /// Records that this master relays a connection. Repeat it every few seconds while that lasts.
