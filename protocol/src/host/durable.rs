@@ -1,4 +1,4 @@
-//! Writes key, configuration and backup files so that they survive a power failure.
+//! Creates and replaces small files and directories so that they survive a power failure.
 //!
 //! Syncing a file stores its content, but not its name. Each function here therefore syncs the file's directory too. A `mode` is
 //! the permission bits of what is created, before the umask is applied.
@@ -6,7 +6,65 @@
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// What to do if a directory cannot be synced at all. That happens on some network file systems, and if the directory may be written
+/// but not read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DirectorySync {
+    /// Fail. Servers need this for their data.
+    Required,
+    /// Continue, because the user has chosen the place. The free functions of this module do so.
+    IfPossible,
+}
+
+#[allow(clippy::missing_errors_doc, reason = "all errors are those of the operating system")]
+impl DirectorySync {
+    /// Creates or replaces the file `path` atomically. The content is first written under its [`temporary_name`].
+    pub fn replace_file(self, path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+        let temporary = temporary_name(path);
+        write(
+            File::options().create(true).truncate(true).mode(mode),
+            &temporary,
+            content,
+        )?;
+        self.rename(&temporary, path)
+    }
+
+    /// Gives `from` the name `to` in the same directory. It must be synced already, or a crash could leave `to` incomplete.
+    pub fn rename(self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::rename(from, to)?;
+        self.sync_dir(directory_of(to))
+    }
+
+    /// Creates the directory `path` and its missing parents, unless it exists.
+    pub fn create_dir(self, path: &Path, mode: u32) -> io::Result<()> {
+        let is_missing = |ancestor: &&Path| !ancestor.as_os_str().is_empty() && !ancestor.is_dir();
+        let missing: Vec<_> = path.ancestors().take_while(is_missing).collect();
+        DirBuilder::new().recursive(true).mode(mode).create(path)?;
+        missing
+            .into_iter()
+            .try_for_each(|created| self.sync_dir(directory_of(created)))
+    }
+
+    /// Syncs a directory, which makes the creation, renaming and removal of its entries durable.
+    pub fn sync_dir(self, path: &Path) -> io::Result<()> {
+        let is_impossible =
+            |error: &io::Error| matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::InvalidInput);
+        match File::open(path).and_then(|directory| directory.sync_all()) {
+            Err(error) if self == Self::IfPossible && is_impossible(&error) => Ok(()),
+            result => result,
+        }
+    }
+}
+
+/// Returns the name under which `path` is prepared. A crash can leave such a file behind.
+#[must_use]
+pub fn temporary_name(path: &Path) -> PathBuf {
+    let mut name = path.file_name().unwrap_or_default().to_owned();
+    name.push(".tmp");
+    path.with_file_name(name)
+}
 
 /// Creates the file `path` with `content`. If the content cannot be written, the incomplete file is removed.
 ///
@@ -17,48 +75,28 @@ pub fn create_file(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     sync_dir(directory_of(path))
 }
 
-/// Creates or replaces the file `path` atomically. The content is first written to `PATH.tmp`.
+/// See [`DirectorySync::replace_file`].
 ///
 /// # Errors
 /// The error of the operating system.
 pub fn replace_file(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".tmp");
-    let temporary = Path::new(&temporary);
-    write(
-        File::options().create(true).truncate(true).mode(mode),
-        temporary,
-        content,
-    )?;
-    fs::rename(temporary, path)?;
-    sync_dir(directory_of(path))
+    DirectorySync::IfPossible.replace_file(path, content, mode)
 }
 
-/// Creates the directory `path` and its missing parents, unless it exists.
+/// See [`DirectorySync::create_dir`].
 ///
 /// # Errors
 /// The error of the operating system.
 pub fn create_dir(path: &Path, mode: u32) -> io::Result<()> {
-    let is_missing = |ancestor: &&Path| !ancestor.as_os_str().is_empty() && !ancestor.is_dir();
-    let missing: Vec<_> = path.ancestors().take_while(is_missing).collect();
-    DirBuilder::new().recursive(true).mode(mode).create(path)?;
-    missing
-        .into_iter()
-        .try_for_each(|created| sync_dir(directory_of(created)))
+    DirectorySync::IfPossible.create_dir(path, mode)
 }
 
-/// Syncs a directory, which makes the creation, renaming and removal of its entries durable.
-///
-/// A directory that may be written but not read cannot be opened, and some network file systems cannot sync one. Neither is an
-/// error, because the caller could do nothing about it.
+/// See [`DirectorySync::sync_dir`].
 ///
 /// # Errors
-/// Any other error of the operating system.
+/// The error of the operating system.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
-    match File::open(path).and_then(|directory| directory.sync_all()) {
-        Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::InvalidInput) => Ok(()),
-        result => result,
-    }
+    DirectorySync::IfPossible.sync_dir(path)
 }
 
 fn write(options: &mut OpenOptions, path: &Path, content: &[u8]) -> io::Result<()> {

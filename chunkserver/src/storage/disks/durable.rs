@@ -1,25 +1,19 @@
-//! The one way a small file is replaced: temporary file → fsync → rename → fsync of the directory.
-//!
-//! After a crash at any point the final name holds either the old or the new content, whole. A rename before the
-//! first fsync could leave an empty file under the final name; one without the second could come undone.
+//! Replaces and removes the small files on a disk, on top of [`gabion_protocol::durable`].
 
 use std::fs::{File, OpenOptions};
-use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+use gabion_protocol::durable::DirectorySync::Required;
+use gabion_protocol::durable::temporary_name;
 
 use crate::storage::error::DiskError;
 
 /// Replaces `path` atomically and durably by a file with exactly `content`.
 pub(crate) fn publish(path: &Path, content: &[u8]) -> Result<(), DiskError> {
-    let temporary = temporary_name(path);
-    let file = new_file().open(&temporary);
-    let mut file = file.map_err(|e| DiskError::io("create", &temporary, e))?;
-    file.write_all(content)
-        .and_then(|()| file.sync_all())
-        .map_err(|e| DiskError::io("write", &temporary, e))?;
-    rustix::fs::rename(&temporary, path).map_err(|e| DiskError::io("rename", &temporary, e))?;
-    sync_parent(path)
+    Required
+        .replace_file(path, content, 0o600)
+        .map_err(|e| DiskError::io("write", path, e))
 }
 
 /// Syncs the directory that holds `path`.
@@ -36,8 +30,8 @@ pub(in crate::storage) fn new_file() -> OpenOptions {
 
 /// Syncs `dir`, so that files created, renamed or removed in it stay so after a power cut.
 pub(crate) fn sync_dir(dir: &Path) -> Result<(), DiskError> {
-    File::open(dir)
-        .and_then(|file| file.sync_all())
+    Required
+        .sync_dir(dir)
         .map_err(|e| DiskError::io("sync directory", dir, e))
 }
 
@@ -53,10 +47,4 @@ pub(in crate::storage) fn remove_if_there(path: &Path) -> Result<bool, DiskError
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(false),
         Err(e) => Err(DiskError::io("remove", path, e)),
     }
-}
-
-fn temporary_name(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".tmp");
-    PathBuf::from(name)
 }

@@ -1,42 +1,28 @@
-//! The only functions that make files and directories of a master durable: they write under a temporary name, sync,
-//! rename, and sync the directory.
+//! Creates, copies and removes the files of a master, on top of [`gabion_protocol::durable`].
 //!
 //! Invariant: after a crash a published name has its complete content or does not exist.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write};
-use std::path::{Path, PathBuf};
+use std::io::ErrorKind;
+use std::path::Path;
+
+use gabion_protocol::durable::DirectorySync::Required;
+pub(crate) use gabion_protocol::durable::temporary_name;
 
 use super::StoreError;
 
 /// Creates the directory and its missing parents, durably.
 pub fn create_dir(path: &Path) -> Result<(), StoreError> {
-    if path.is_dir() {
-        return Ok(());
-    }
-    if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-        create_dir(parent)?;
-    }
-    match fs::create_dir(path) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => {
-            return Err(StoreError::file("create the directory", path)(error));
-        }
-        Ok(()) | Err(_) => {}
-    }
-    sync_parent(path)
+    Required
+        .create_dir(path, 0o777)
+        .map_err(StoreError::file("create the directory", path))
 }
 
 /// Syncs a directory, so that files created, renamed or removed in it stay so after a crash.
 pub(crate) fn sync_dir(path: &Path) -> Result<(), StoreError> {
-    let sync = || File::open(path)?.sync_all();
-    sync().map_err(StoreError::file("sync the directory", path))
-}
-
-fn sync_parent(path: &Path) -> Result<(), StoreError> {
-    match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => sync_dir(parent),
-        Some(_) | None => sync_dir(Path::new(".")),
-    }
+    Required
+        .sync_dir(path)
+        .map_err(StoreError::file("sync the directory", path))
 }
 
 /// Syncs a file's bytes and length.
@@ -47,20 +33,16 @@ pub(crate) fn sync_file(path: &Path) -> Result<(), StoreError> {
 
 /// Renames `temporary`, which must be complete and synced, to its final name `name`, durably.
 pub(crate) fn publish(temporary: &Path, name: &Path) -> Result<(), StoreError> {
-    fs::rename(temporary, name).map_err(StoreError::file("rename to", name))?;
-    sync_parent(name)
+    Required
+        .rename(temporary, name)
+        .map_err(StoreError::file("rename to", name))
 }
 
 /// Replaces the small file `path` so that after a crash either the old or the new content is there.
 pub fn write_file(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
-    let temporary = temporary_name(path);
-    let write = || {
-        let mut file = File::create(&temporary)?;
-        file.write_all(bytes)?;
-        file.sync_all()
-    };
-    write().map_err(StoreError::file("write", &temporary))?;
-    publish(&temporary, path)
+    Required
+        .replace_file(path, bytes, 0o666)
+        .map_err(StoreError::file("write", path))
 }
 
 /// Returns the content of a small file, or `None` if it does not exist.
@@ -70,13 +52,6 @@ pub fn read_file(path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(StoreError::file("read", path)(error)),
     }
-}
-
-/// Returns the name under which `path` is prepared; [`remove_leftovers`] removes such files after a crash.
-pub(crate) fn temporary_name(path: &Path) -> PathBuf {
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(".tmp");
-    path.with_file_name(name)
 }
 
 /// Removes a directory tree, if it exists.
