@@ -3,6 +3,9 @@
 //! Programs build and destructure [`Metadata`] and [`AttributeFilter`], and the masters store metadata in their replies, so neither
 //! type can grow. Each further field is therefore kept among the extended attributes, under a name with a NUL, which no ordinary
 //! attribute can have **[format]**. Only this module knows these names and how their values are encoded.
+//!
+//! Released methods such as [`Metadata::posix`] read these names, so they must stay. Add no further name. A new value belongs in a
+//! tagged field of the envelope.
 
 use crate::messages::master::{
     AttributeChange, AttributeFilter, ChangeOptions, InodeRevision, Metadata, PosixStat, VersionInfo, VersionState,
