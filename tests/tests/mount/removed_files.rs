@@ -1,7 +1,7 @@
 //! Files that are removed or replaced while a program opens them, or has them open.
 
 use gabion_tests::mount::Mount;
-use gabion_tests::{Cluster, scaled};
+use gabion_tests::{Cluster, DEADLINE, scaled, until};
 
 /// `O_PATH` stops after the lookup, and `/proc` then sends the rest of an `open`. So the replacement always falls in between.
 #[test]
@@ -82,6 +82,27 @@ fn no_call_by_path_fails_while_another_machine_replaces_its_file() {
         program
     });
     for mut program in programs {
+        program.finish().unwrap();
+    }
+}
+
+/// The mount cannot tell the threads of pods apart.
+#[test]
+fn programs_outside_the_pid_namespace_can_change_a_path_that_keeps_being_replaced() {
+    needs!("unshare");
+    let cluster = Cluster::plan().masters(1).start();
+    let mounts = [Mount::start(&cluster, &[]), Mount::prepare(&cluster)];
+    let script = "cd /; exec unshare --pid --kill-child gabion-mount -f / $M";
+    let _serving = mounts[1].background_shell(script).start();
+    until("the mount is there", DEADLINE, || mounts[1].is_mounted().then_some(()));
+    let publish = "t = str(getpid()); Path(t).touch(); rename(t, 'f')";
+    let change = "chmod('f', 0o644); truncate('f', 0); utime('f')";
+    mounts[0].program().run(publish);
+    let mut programs = [0, 0, 1, 1, 1].map(|mount| (mounts[mount].program(), [publish, change][mount]));
+    for (program, body) in &mut programs {
+        program.begin(&format!("for _ in range({}): {body}", scaled(100, 1000)));
+    }
+    for (mut program, _) in programs {
         program.finish().unwrap();
     }
 }

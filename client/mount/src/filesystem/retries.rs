@@ -3,23 +3,43 @@
 //! After `ESTALE` the kernel walks the path again, but only once. If the second attempt loses the race too, a change counts as made just
 //! before the replacement, and a query is answered by the new file. A call on a descriptor walks no path, so it keeps its error.
 
+use std::time::Duration;
+
 use gabion_client::{AttributeFilter, Metadata};
 use gabion_protocol::messages::master::TrashRef;
 
 use super::tables::Filesystem;
+use crate::attributes::Stat;
 use crate::callers::{Caller, Retry};
 use crate::errors::{Errno, Result, by_name};
 use crate::nodes::Node;
 
 impl Filesystem {
-    /// Ends an attempt of `caller` on `node`. Returns its lookup if it was the second one to fail with `ESTALE`.
+    /// Ends an attempt of `caller` on `node`. Returns its lookup if it has failed with `ESTALE`, and may be the last one.
     fn lost_retry(&self, caller: Caller, node: Node, error: Option<&Errno>) -> Option<Box<Retry>> {
         let (id, is_stale) = (self.caller_id(caller, node), error == Some(&Errno::ESTALE));
         if is_stale {
             // The next lookup must not find the node in the cache.
             self.changed(node);
         }
-        self.calls.lock().end_attribute_call(&id, node, is_stale)
+        let retry = self.calls.lock().end_attribute_call(&id, node, is_stale);
+        // The attempts of unknown callers that share a path cannot be counted, so each is treated as the last.
+        retry.or_else(|| (is_stale && caller.thread.is_none()).then(|| self.lookup_of_closed_file(node))?)
+    }
+
+    /// Returns the recent lookup of `node` if no program has it open, so that any call on it must have used a path.
+    fn lookup_of_closed_file(&self, node: Node) -> Option<Box<Retry>> {
+        let cache = &self.context.cache;
+        let (lookup, metadata) = (cache.recent_lookup(node)?, cache.after_removal(node)?);
+        // The mount does not track who has a directory or a FIFO open.
+        let is_tracked = !metadata.entry.is_directory() && metadata.posix().is_none_or(|posix| posix.special.is_none());
+        if !is_tracked || self.handles.all().iter().any(|(_, handle)| handle.file.node == node) {
+            return None;
+        }
+        Some(Box::new(Retry {
+            place: self.child(lookup.directory, &lookup.name).ok()?,
+            found: Stat::new(node, metadata, Duration::ZERO),
+        }))
     }
 
     /// Returns the attributes of `node` for a call of `caller`, or those of the file that has replaced it during the second attempt.
