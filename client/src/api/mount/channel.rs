@@ -113,10 +113,10 @@ impl Channel {
             }
         };
         tokio::select! {
-                   never = Box::pin(polling) => never,
-                   never = reporting => never,
-        never = self.keep_spare_connections() => never,
-               }
+            never = Box::pin(polling) => never,
+            never = reporting => never,
+            never = self.keep_spare_connections() => never,
+        }
     }
 
     /// Keeps `holder` alive in place of any earlier one, until the returned receiver is dropped. That receiver gets the recalls, and
