@@ -1,45 +1,28 @@
-//! What an open file looks like on this machine: what the masters said last, with the edits that they lack.
+//! What an open file looks like on this machine: the [cache](crate::cache)'s answer, together with the edits that it lacks.
 //!
-//! The kernel's pages get the edits of this machine by themselves. They are stale if anybody else has changed the file,
-//! which shows in a generation that is higher than the own batches explain.
+//! The view decides nothing about answers. It follows the cache, and works out what each new answer means for the kernel. The
+//! kernel's pages already have this machine's edits. They are stale if another client has changed the file, which shows in a
+//! generation that is higher than this mount's batches explain.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gabion_client::{Entry, Metadata};
+use gabion_client::Metadata;
 use gabion_protocol::messages::master::FileTime;
 
 use super::batch::Edit;
-use super::changes::Stored;
 use crate::attributes::{Stat, Update};
+use crate::cache::{Answer, is_older};
 use crate::nodes::Node;
 use crate::times::Times;
-
-/// The most changes by which an answer can be behind another when it arrives.
-const GENERATIONS_BEHIND_MAX: u32 = 1 << 20;
 
 /// How long the kernel is assumed to need for taking a shorter length. It silently ignores answers that overlap with others.
 const SHRINKING: Duration = Duration::from_secs(1);
 
-/// Returns whether `generation` came before `other`. Generations wrap around.
-fn is_older(generation: u32, other: u32) -> bool {
-    (1..=GENERATIONS_BEHIND_MAX).contains(&other.wrapping_sub(generation))
-}
-
 #[derive(Debug)]
 pub(super) struct View {
-    /// What the masters said last.
-    pub(super) known: Metadata,
-    /// When that answer arrived.
-    learnt: Instant,
-    /// When they were asked for it; `None` if it is known to be outdated.
-    pub(super) asked: Option<Instant>,
-    /// Whether an answer with newer content could not be taken, because it overlapped with another call on this mount.
-    pub(super) is_behind: bool,
-    /// When this mount last changed the file in the cluster. Answers to earlier questions may lack that.
-    changed: Option<Instant>,
-    /// When the leader last reported a change by another client. Answers to earlier questions are taken, but do not count.
-    noticed: Option<Instant>,
+    /// The cache's answer at the last call of [`Self::follow`]. All other fields are relative to it.
+    answer: Answer,
     /// The length that the kernel has last asked for and got.
     told_length: u64,
     /// When the masters were asked for the attributes that the kernel may be relying on.
@@ -64,8 +47,6 @@ pub(super) struct View {
     in_flight: u32,
     /// Bytes that are known to be in holes, after all edits.
     pub(super) hole_bytes: u64,
-    /// When the masters were last asked, if they did not find the file. It may only be outside the key's grants, and can return.
-    missed: Option<Instant>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -83,14 +64,12 @@ struct Unstored {
 }
 
 impl View {
-    /// Creates the view for a file that is being opened. `pages` is the generation of the kernel's cached pages.
-    pub(super) fn new(known: Metadata, asked: Instant, pages: Option<u32>) -> Self {
+    /// Creates the view for a file that is being opened. Its `answer` was asked for at `asked`, and `pages` is the generation of the
+    /// kernel's cached pages.
+    pub(super) fn new(answer: Answer, asked: Instant, pages: Option<u32>) -> Self {
+        let known = &answer.metadata;
         let is_stale = pages != Some(known.generation);
         Self {
-            asked: Some(asked),
-            is_behind: false,
-            changed: None,
-            noticed: None,
             told_length: known.entry.length,
             told: Some(asked),
             unstored: None,
@@ -104,31 +83,38 @@ impl View {
             is_contended: false,
             untold: None,
             hole_bytes: known.hole_bytes(),
-            missed: None,
-            learnt: Instant::now(),
-            known,
+            answer,
         }
+    }
+
+    pub(super) fn answer(&self) -> &Answer {
+        &self.answer
+    }
+
+    /// Returns what the masters have last said about the file.
+    pub(super) fn known(&self) -> &Metadata {
+        &self.answer.metadata
     }
 
     pub(super) fn length(&self) -> u64 {
         match self.unstored {
             Some(unstored) if unstored.is_truncated => unstored.length,
-            Some(unstored) => unstored.length.max(self.known.entry.length),
-            None => self.known.entry.length,
+            Some(unstored) => unstored.length.max(self.known().entry.length),
+            None => self.known().entry.length,
         }
     }
 
     /// Returns whether [`Self::length`] may be wrong, because the file has changed beneath the edits that are not stored.
     pub(super) fn is_length_uncertain(&self) -> bool {
         self.unstored
-            .is_some_and(|unstored| !unstored.is_truncated && unstored.base != self.known.generation)
+            .is_some_and(|unstored| !unstored.is_truncated && unstored.base != self.known().generation)
     }
 
     /// Returns an offset before which no edit that is not stored moves the end of the file.
     pub(super) fn least_end(&self) -> u64 {
         match self.unstored {
             Some(unstored) if unstored.is_truncated => 0,
-            _ => self.known.entry.length,
+            _ => self.known().entry.length,
         }
     }
 
@@ -163,19 +149,17 @@ impl View {
     /// first answer with a new length. When it asks again, it has that length, and [`Self::notice`] can do no harm.
     pub(super) fn tell(&mut self, stat: &mut Stat, has_asked: bool) {
         let length = stat.metadata.entry.length;
-        if length != self.told_length || self.asked.is_none() || self.is_shrinking() {
+        if length != self.told_length || self.answer.asked().is_none() || self.is_shrinking() {
             stat.lifetime = Duration::ZERO;
         }
         if has_asked {
             self.told_length = length;
         }
-        self.told = self.asked.filter(|_| !stat.lifetime.is_zero());
+        self.told = self.answer.asked().filter(|_| !stat.lifetime.is_zero());
     }
 
-    /// Records that another client has changed the file. If the kernel may be told to drop its attributes, returns when the masters
-    /// were asked for those.
+    /// Prepares a notice that makes the kernel drop its attributes. If that is safe, this returns when the masters were asked for them.
     pub(super) fn notice(&mut self) -> Option<Instant> {
-        (self.asked, self.noticed) = (None, Some(Instant::now()));
         self.told.take().filter(|_| self.length() == self.told_length)
     }
 
@@ -204,14 +188,9 @@ impl View {
         self.has_shrunk || self.has_grown
     }
 
-    /// Returns when the masters were last asked about the file, or it was last changed from here.
-    pub(super) fn last_contact(&self) -> Option<Instant> {
-        self.asked.max(self.changed)
-    }
-
     /// Returns what programs see of the file, which is `node`.
     pub(super) fn shown(&mut self, node: Node, lifetime: Duration) -> Stat {
-        let mut shown = Stat::new(node, self.known.clone(), lifetime);
+        let mut shown = Stat::new(node, Arc::clone(&self.answer.metadata), lifetime);
         let entry = &mut Arc::make_mut(&mut shown.metadata).entry;
         (entry.length, shown.hole_bytes) = (self.length(), self.hole_bytes);
         if let Some(unstored) = &mut self.unstored {
@@ -228,93 +207,20 @@ impl View {
         (self.stale_from.is_none() && self.unstored.is_none()).then_some(self.pages)
     }
 
-    /// Takes the answer to a question that was sent at `asked`. Returns `false` if something newer is known.
-    pub(super) fn learn(&mut self, answer: &Metadata, asked: Instant) -> bool {
-        // A generation can jump far ahead.
-        let is_newer =
-            answer.generation != self.known.generation && !is_older(answer.generation, self.known.generation);
-        // A lock or a seek expires the view and asks immediately, so the clock may not have advanced in between.
-        let may_miss = |changed| asked < changed || (asked == changed && !is_newer);
-        let is_overtaken = self.changed.is_some_and(may_miss)
-            || (answer.generation == self.known.generation && self.asked.is_some_and(|other| asked < other));
-        if is_overtaken && is_newer {
-            // The answer is not taken, but it proves that the view is outdated.
-            (self.asked, self.is_behind) = (None, true);
-        }
-        if is_overtaken || !self.accepts(answer, asked) {
-            return false;
-        }
-        self.asked = Some(asked).filter(|asked| Some(*asked) > self.noticed);
-        if self.unstored.is_none() {
-            self.hole_bytes = answer.hole_bytes();
-        }
-        self.replace_known(answer.clone());
-        true
-    }
-
-    /// Returns whether `answer` may describe other content than what is known.
-    ///
-    /// After a restore of the masters, a file can reach the same generation with other content. The kernel then drops its pages by
-    /// itself, because the length or the modification time differs.
-    pub(super) fn may_differ_from(&self, answer: &Metadata) -> bool {
-        let traits = |file: &Metadata| (file.generation, file.entry.length, file.entry.modified_ms);
-        self.is_gone() || traits(answer) != traits(&self.known)
-    }
-
-    /// Returns whether `answer`, to a request that was sent at `asked`, may replace what is known.
-    fn accepts(&self, answer: &Metadata, asked: Instant) -> bool {
-        // A restore of the masters takes the generation back. Otherwise a lower one belongs to an answer that was delayed.
-        let is_later = asked > self.learnt && self.in_flight == 0;
-        Some(asked) > self.missed && (is_later || !is_older(answer.generation, self.known.generation))
-    }
-
-    fn replace_known(&mut self, answer: Metadata) {
-        if self.missed.take().is_some() || is_older(answer.generation, self.known.generation) {
-            self.pages = answer.generation.wrapping_sub(self.in_flight);
-            self.mark_stale(0);
-        }
-        (self.learnt, self.is_behind) = (Instant::now(), false);
-        self.keeping_pages_true(|view| view.known = answer);
-    }
-
-    /// Returns whether the masters did not find the file when they were last asked.
-    pub(super) fn is_gone(&self) -> bool {
-        self.missed.is_some()
-    }
-
-    /// Records that a question at `asked` has not found the file, unless a later one was answered. `last` is its entry, if that is known.
-    pub(super) fn removed(&mut self, last: Option<&Entry>, asked: Instant) {
-        if self.asked.max(self.missed) > Some(asked) {
+    /// Continues with the cache's current `answer`, and marks the pages as stale if it shows another client's changes.
+    pub(super) fn follow(&mut self, answer: Answer) {
+        if Arc::ptr_eq(&answer.metadata, &self.answer.metadata) {
+            self.answer = answer;
             return;
         }
-        (self.asked, self.known.parent) = (Some(asked), None);
-        if self.missed.replace(asked).is_none()
-            && let Some(last) = last
-        {
-            // No generation tells whether it was changed before that.
-            self.stale_from = Some(0);
-            self.keeping_pages_true(|view| view.known.entry = last.clone());
+        if answer.breaks_with(&self.answer) {
+            self.pages = answer.metadata.generation.wrapping_sub(self.in_flight);
+            self.mark_stale(0);
         }
-    }
-
-    /// Records that this mount has changed the file in the cluster, with an outcome that has to be asked for.
-    pub(super) fn expire(&mut self) {
-        (self.asked, self.changed) = (None, Some(Instant::now()));
-    }
-
-    /// Takes the answer to a command that was sent at `sent`.
-    pub(super) fn answered(&mut self, answer: Metadata, sent: Instant) {
-        // Of two commands that overlap, either may have been the later one.
-        let is_latest = self.changed.is_none_or(|changed| changed < sent);
-        self.expire();
-        if self.accepts(&answer, sent) {
-            self.asked = (is_latest && Some(sent) > self.noticed).then_some(sent);
-            // Only the answer to a mutation counts the holes.
-            if self.unstored.is_none() && answer.posix().is_some() {
-                self.hole_bytes = answer.hole_bytes();
-            }
-            self.replace_known(answer);
+        if self.unstored.is_none() {
+            self.hole_bytes = answer.metadata.hole_bytes();
         }
+        self.keeping_pages_true(|view| view.answer = answer);
     }
 
     /// Records an edit that was made at `now`.
@@ -339,7 +245,7 @@ impl View {
                 changed: now,
             },
             accessed: self.unstored.and_then(|old| old.accessed),
-            base: self.unstored.map_or(self.known.generation, |old| old.base),
+            base: self.unstored.map_or(self.answer.metadata.generation, |old| old.base),
             is_seen: false,
             is_truncated,
         });
@@ -379,25 +285,17 @@ impl View {
         self.in_flight += 1;
     }
 
-    /// Records that the oldest batch, sent at `sent`, is committed. `is_last` says that no edit is left.
-    pub(super) fn stored(&mut self, stored: Stored, sent: Instant, is_last: bool) {
+    /// Records that the oldest batch is committed, and continues with the `answer` that the cache has since. The batch has produced
+    /// `generation`, if that is known. `is_last` says that no edit is left.
+    pub(super) fn stored(&mut self, answer: Answer, generation: Option<u32>, is_last: bool) {
         self.keeping_pages_true(|view| {
             view.in_flight -= 1;
-            view.pages = view.pages.wrapping_add(1);
-            match stored {
-                Stored::Ranges(answer) => {
-                    // A batch that changes nothing may not count.
-                    if is_older(answer.generation, view.pages) {
-                        view.pages = answer.generation;
-                    }
-                    view.answered(answer, sent);
-                }
-                Stored::Appended(range) => {
-                    view.expire();
-                    view.known.entry.length = view.known.entry.length.max(range.end);
-                    view.known.entry.children = u64::MAX;
-                }
-            }
+            let next = view.pages.wrapping_add(1);
+            // A batch that changes nothing may not count.
+            view.pages = generation
+                .filter(|generation| is_older(*generation, next))
+                .unwrap_or(next);
+            view.follow(answer);
             if is_last {
                 view.unstored = None;
             }
@@ -406,7 +304,6 @@ impl View {
 
     /// Records that all edits are given up. The kernel's pages still have them.
     pub(super) fn lost(&mut self) {
-        self.expire();
         self.hole_bytes = 0;
         self.keeping_pages_true(|view| (view.unstored, view.in_flight, view.stale_from) = (None, 0, Some(0)));
     }
@@ -417,7 +314,7 @@ impl View {
         change(self);
         self.has_shrunk |= self.length() < length;
         self.has_grown |= self.length() > length;
-        let without_own = self.known.generation.wrapping_sub(self.in_flight);
+        let without_own = self.known().generation.wrapping_sub(self.in_flight);
         let has_other_changes = without_own != self.pages && !is_older(without_own, self.pages);
         if has_other_changes {
             (self.pages, self.is_contended) = (without_own, true);
@@ -430,36 +327,17 @@ impl View {
 
 #[cfg(test)]
 mod tests {
-    use gabion_client::{Attributes, EntryKind, Ino};
-
     use super::*;
+    use crate::cache::tests::{answer, file};
 
-    fn file(generation: u32, length: u64) -> Metadata {
-        let entry = Entry {
-            name: "f".to_owned(),
-            ino: Ino(2),
-            kind: EntryKind::File,
-            length,
-            crc: 0,
-            replicas: 3,
-            chunk_bytes: 1 << 20,
-            children: 1,
-            mode: 0o644,
-            modified_ms: 0,
-            degraded: false,
-        };
-        Metadata {
-            entry,
-            generation,
-            changed_ms: 0,
-            parent: Some(Ino::ROOT),
-            attributes: Attributes::default(),
-        }
+    /// Returns the view of a file whose pages the kernel has.
+    fn opened(generation: u32, length: u64) -> View {
+        View::new(answer(generation, length), Instant::now(), Some(generation))
     }
 
-    /// Returns the view of a file of generation 5 and 10 bytes, with `edit` on its way.
+    /// Returns the view of a file of generation 5 and 10 bytes, with `edit` in flight.
     fn sending(edit: &Edit) -> View {
-        let mut view = View::new(file(5, 10), Instant::now(), Some(5));
+        let mut view = opened(5, 10);
         view.edit(edit, FileTime::from_ms(7));
         view.sent();
         view
@@ -470,8 +348,8 @@ mod tests {
         for (generation, pages) in [(6, Some(6)), (7, None)] {
             let mut view = sending(&Edit::Zero(0..20));
             // Nobody can tell yet whose change this is.
-            assert!(view.learn(&file(6, 20), Instant::now()));
-            view.stored(Stored::Ranges(file(generation, 20)), Instant::now(), true);
+            view.follow(answer(6, 20));
+            view.stored(answer(generation, 20), Some(generation), true);
             assert_eq!(view.pages(), pages);
         }
     }
@@ -480,9 +358,9 @@ mod tests {
     fn the_kernel_learns_the_length_of_a_file_that_never_stops_growing() {
         for (has_several_readers, expected) in [(false, [1, 2, 3, 4].map(Some)), (true, [None, Some(1), None, Some(3)])]
         {
-            let mut view = View::new(file(0, 0), Instant::now(), Some(0));
+            let mut view = opened(0, 0);
             let told = [1, 2, 3, 4].map(|step| {
-                view.learn(&file(step, step.into()), Instant::now());
+                view.follow(answer(step, step.into()));
                 let told = view.length_without_notice(has_several_readers, true);
                 assert!(told.is_some() || view.take_stale() == Some(0));
                 told
@@ -492,66 +370,38 @@ mod tests {
     }
 
     #[test]
-    fn newer_content_is_taken_after_an_expiry_or_leaves_the_view_behind() {
-        for generation in [6, u32::MAX / 2] {
-            let mut view = View::new(file(5, 10), Instant::now(), Some(5));
-            view.expire();
-            let expired = view.changed.unwrap();
-            assert!(!view.learn(&file(generation, 20), expired - Duration::from_millis(1)));
-            assert_eq!((view.length(), view.is_behind), (10, true));
-            assert!(view.learn(&file(generation, 20), expired));
-            assert_eq!((view.length(), view.is_behind), (20, false));
+    fn pages_are_stale_after_the_generation_has_wrapped_around_or_gone_back() {
+        for (first, later) in [(u32::MAX, [0, u32::MAX / 4 * 3]), (9, [3, 4])] {
+            let mut view = opened(first, 10);
+            for generation in later {
+                view.follow(answer(generation, 10));
+                assert_eq!((view.take_stale(), view.pages()), (Some(0), Some(generation)));
+            }
         }
     }
 
     #[test]
-    fn changes_are_noticed_when_the_generation_wraps_around() {
-        let mut view = View::new(file(u32::MAX, 10), Instant::now(), Some(u32::MAX));
-        let asked = Instant::now();
-        assert!(view.learn(&file(0, 10), asked));
+    fn pages_are_stale_when_a_missing_file_returns() {
+        let mut view = opened(5, 10);
+        let mut missing = view.answer().clone();
+        missing.miss(None, Instant::now());
+        view.follow(missing);
+        assert_eq!(view.take_stale(), None);
+        view.follow(answer(5, 10));
         assert_eq!(view.take_stale(), Some(0));
-        assert!(!view.learn(&file(u32::MAX, 10), asked));
-        assert!(view.learn(&file(u32::MAX / 4 * 3, 10), Instant::now()));
-        assert_eq!(view.take_stale(), Some(0));
-    }
-
-    #[test]
-    fn the_latest_question_decides_whether_a_file_is_gone() {
-        let [opened, early, missed, late] = [0, 1, 2, 3].map(|step| Instant::now() + Duration::from_secs(step));
-        let mut view = View::new(file(5, 10), opened, Some(5));
-        view.removed(None, missed);
-        assert!(!view.learn(&file(6, 10), early) && view.is_gone());
-        assert!(view.learn(&file(5, 10), late));
-        view.removed(None, missed);
-        assert_eq!((view.is_gone(), view.known.parent), (false, Some(Ino::ROOT)));
-    }
-
-    #[test]
-    fn a_file_follows_a_restore_of_the_masters() {
-        let mut view = View::new(file(9, 10), Instant::now(), Some(9));
-        for generation in [3, 4] {
-            assert!(view.learn(&file(generation, 10), Instant::now() + Duration::from_secs(1)));
-            assert_eq!((view.take_stale(), view.pages()), (Some(0), Some(generation)));
-        }
-        let mut rewritten = file(4, 10);
-        assert!(!view.may_differ_from(&rewritten));
-        rewritten.entry.modified_ms += 1;
-        assert!(view.may_differ_from(&rewritten));
     }
 
     #[test]
     fn a_notice_never_makes_the_kernel_ignore_a_new_length() {
-        let mut view = View::new(file(0, 0), Instant::now(), Some(0));
+        let mut view = opened(0, 0);
         let answer_kernel = |view: &mut View| {
-            view.learn(&file(1, 9), Instant::now() + Duration::from_millis(1));
+            view.follow(answer(1, 9));
             let mut stat = view.shown(Node(2), Duration::from_secs(1));
             view.tell(&mut stat, true);
             !stat.lifetime.is_zero()
         };
-        let asked = Instant::now();
-        view.learn(&file(1, 9), asked);
+        view.follow(answer(1, 9));
         assert_eq!(view.notice(), None, "the kernel is about to ask");
-        assert!(view.learn(&file(1, 9), asked) && view.asked.is_none());
         assert!(!answer_kernel(&mut view) && view.notice().is_none());
         assert!(answer_kernel(&mut view) && view.notice().is_some());
         assert_eq!(view.notice(), None, "the kernel has nothing left to drop");
@@ -559,7 +409,7 @@ mod tests {
 
     #[test]
     fn the_kernel_gets_no_notice_while_it_may_have_missed_a_truncation() {
-        let mut view = View::new(file(1, 0), Instant::now(), Some(1));
+        let mut view = opened(1, 0);
         view.looked_up(9);
         assert!(view.is_shrinking());
         assert_eq!(view.length_without_notice(false, true), Some(0));
@@ -574,15 +424,17 @@ mod tests {
         let asked = Instant::now();
         let mut view = sending(&Edit::Append("abc".into()));
         assert_eq!(view.stale_from, Some(10));
-        view.stored(Stored::Appended(10..13), asked, true);
-        assert!(!view.learn(&file(5, 10), asked));
-        assert_eq!((view.length(), view.asked), (13, None));
+        let mut appended = view.answer().clone();
+        appended.append(13, Instant::now());
+        assert!(!appended.take_query_answer(&file(5, 10).into(), asked, Instant::now()));
+        view.stored(appended, None, true);
+        assert_eq!((view.length(), view.answer().asked()), (13, None));
     }
 
     #[test]
     fn a_truncation_shows_until_it_is_lost() {
         let mut view = sending(&Edit::Truncate(3));
-        view.learn(&file(5, 10), Instant::now());
+        view.follow(answer(5, 10));
         let shown = view.shown(Node(2), Duration::ZERO);
         assert_eq!((shown.metadata.entry.length, shown.times.modified.ms()), (3, 7));
         view.lost();

@@ -37,7 +37,7 @@ impl Filesystem {
 
     /// Returns attributes that include everything that other machines have stored up to now.
     pub(super) async fn stat_afresh(&self, file: &OpenFile) -> Result<Stat> {
-        file.expire();
+        self.context.cache.outdate(file.node);
         for _ in 1..ATTEMPTS {
             let stat = self.stat(file.node).await?;
             if !file.is_behind() {
@@ -100,7 +100,7 @@ impl Filesystem {
                 .is_err()
         {
             // The next write does not wait again.
-            file.expire();
+            self.context.cache.outdate(file.node);
         }
         file.probably_accepts(edit, &handle.quota).await
     }

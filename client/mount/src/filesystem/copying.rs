@@ -64,7 +64,7 @@ impl Filesystem {
         let sent = Instant::now();
         let shared = self.context.change(author, &target.file.place, change).await;
         let shared = shared
-            .inspect_err(|_| self.changed(target.file.node))
+            .inspect_err(|_| self.context.cache.outdate(target.file.node))
             .map_err(|error| match error.code() {
                 // The files differ in their replicas, the target is too fragmented, or the source was removed. If the cause prevents
                 // a plain copy too, that reports it.

@@ -9,6 +9,7 @@ use nix::fcntl::OFlag;
 
 use super::tables::Filesystem;
 use crate::attributes::{Stat, Update};
+use crate::cache::Cache;
 use crate::callers::Caller;
 use crate::context::Change;
 use crate::errors::{Errno, Result, by_inode};
@@ -111,24 +112,21 @@ impl Filesystem {
 
     /// Takes the answer to a question about `node` that was sent at `asked`, and returns what programs see.
     pub(super) fn learn(&self, node: Node, metadata: Metadata, asked: Instant) -> Stat {
-        if let Some(file) = self.files.get(node) {
-            file.learn(&metadata, asked, None);
-            return file.stat();
-        }
-        self.context.cache.store_query_answer(node, metadata, asked)
+        self.show_after(node, |cache| cache.store_query_answer(node, metadata, asked))
     }
 
     /// Takes the answer to a command that was sent at `sent` and has changed the inode, and returns what programs see.
     pub(super) fn answered(&self, metadata: Metadata, sent: Instant) -> Stat {
         let node = self.context.nodes.live(metadata.entry.ino);
-        let stat = self.context.cache.store_command_answer(node, metadata.clone(), sent);
-        match self.files.get(node) {
-            Some(file) => {
-                file.answered(metadata, sent);
-                file.stat()
-            }
-            None => stat,
-        }
+        self.show_after(node, |cache| cache.store_command_answer(node, metadata, sent))
+    }
+
+    /// Calls `store`, and returns what programs see of `node` afterwards. An open file also shows its buffered edits.
+    fn show_after(&self, node: Node, store: impl FnOnce(&Cache) -> Stat) -> Stat {
+        // A file that is opened only later could begin with an older answer than the one that is stored here.
+        let file = self.files.get(node);
+        let stored = store(&self.context.cache);
+        file.map_or(stored, |file| file.stat())
     }
 
     /// Sets attributes of `node`, and returns all. A length is stored at once: programs set it, and then let other
@@ -207,7 +205,9 @@ impl Filesystem {
         let place = self.context.nodes.place(node)?.writable()?;
         let (change, sent) = (Change::new(EditAction::Update).with(update), Instant::now());
         let answer = self.context.change(author, &place, change).await;
-        let mutated = answer.map_err(by_inode).inspect_err(|_| self.changed(node))?;
+        let mutated = answer
+            .map_err(by_inode)
+            .inspect_err(|_| self.context.cache.outdate(node))?;
         Ok(self.answered(mutated.entry.ok_or(Errno::EIO)?, sent))
     }
 

@@ -60,7 +60,7 @@ impl Filesystem {
                 Some(metadata) => {
                     cache.store_command_answer(directory, metadata.clone(), sent);
                 }
-                None => cache.changed(directory),
+                None => cache.outdate(directory),
             }
         }
     }
@@ -156,7 +156,7 @@ impl Filesystem {
             let (change, sent) = (Change::new(EditAction::HardLink { file: source.base }), Instant::now());
             let linked = self.change_entries(author, &[directory], &place, change).await;
             let linked = linked
-                .inspect_err(|_| self.changed(node))
+                .inspect_err(|_| self.context.cache.outdate(node))
                 .map_err(|errno| match errno {
                     Errno::EFBIG => Errno::EMLINK,
                     other => name_is_taken(other),

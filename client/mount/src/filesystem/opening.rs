@@ -131,7 +131,7 @@ impl Filesystem {
             answers => answers?,
         };
         let file = self.files.open(&self.context, node, &found, asked)?;
-        file.learn(&found, asked, reader);
+        file.learn(found, asked, reader);
         Ok(Handle::new(file, flags, user))
     }
 

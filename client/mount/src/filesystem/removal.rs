@@ -89,7 +89,7 @@ impl Filesystem {
             })
         };
         let removed = self.change_entries(author, &[directory], place, change).await?;
-        self.changed(node);
+        self.context.cache.outdate(node);
         if let Some(file) = file.filter(|_| removed.is_kept_open) {
             file.keep();
         }

@@ -112,7 +112,7 @@ impl Filesystem {
             }
             // The answer describes only one of the two. If the other is a directory, the kernel has moved its entry too.
             let leaving = self.context.nodes.live(leaving);
-            self.changed(leaving);
+            self.context.cache.outdate(leaving);
             self.context.history.forget_kernel_name(leaving);
             return Ok(());
         }
@@ -168,7 +168,7 @@ impl Filesystem {
         change.precondition = Some(replaced.map_or(Precondition::Absent, Precondition::Inode));
         change.keep_open = file.is_some();
         let moved = self.change_entries(author, directories, target, change).await?;
-        node.inspect(|node| self.changed(*node));
+        node.inspect(|node| self.context.cache.outdate(*node));
         if let Some(file) = file.filter(|_| moved.is_kept_open) {
             file.keep();
         }

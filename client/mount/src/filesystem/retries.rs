@@ -20,7 +20,7 @@ impl Filesystem {
         let (id, is_stale) = (self.caller_id(caller, node), error == Some(&Errno::ESTALE));
         if is_stale {
             // The next lookup must not find the node in the cache.
-            self.changed(node);
+            self.context.cache.outdate(node);
         }
         let retry = self.calls.lock().end_attribute_call(&id, node, is_stale);
         // The attempts of unknown callers that share a path cannot be counted, so each is treated as the last.
@@ -29,8 +29,8 @@ impl Filesystem {
 
     /// Returns the recent lookup of `node` if no program has it open, so that any call on it must have used a path.
     fn lookup_of_closed_file(&self, node: Node) -> Option<Box<Retry>> {
-        let cache = &self.context.cache;
-        let (lookup, metadata) = (cache.recent_lookup(node)?, cache.after_removal(node)?);
+        let lookup = self.context.cache.recent_lookup(node)?;
+        let metadata = lookup.found;
         // The mount does not track who has a directory or a FIFO open.
         let is_tracked = !metadata.entry.is_directory() && metadata.posix().is_none_or(|posix| posix.special.is_none());
         if !is_tracked || self.handles.all().iter().any(|(_, handle)| handle.file.node == node) {

@@ -135,14 +135,6 @@ impl Filesystem {
         )
     }
 
-    /// Records that this mount has changed `node`, so that older answers about it do not count.
-    pub(super) fn changed(&self, node: Node) {
-        self.context.cache.changed(node);
-        if let Some(file) = self.files.get(node) {
-            file.expire();
-        }
-    }
-
     /// Waits until everything that `--write-back` has queued is stored.
     pub(crate) async fn store_queue(&self) -> Result<()> {
         self.context.store_queue(None).await.map_err(by_inode)

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::{BoxFuture, Shared};
 use gabion_client::{File, FileReader, HolderId, Ino, KeptOpen, Metadata};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::OwnedMutexGuard;
 
 use super::batch::Batch;
@@ -27,6 +27,7 @@ use super::read_turns::{ReadTurns, ReaderId};
 use super::reader::Reader;
 use super::view::View;
 use crate::attributes::{Stat, Update};
+use crate::cache::Answer;
 use crate::context::Context;
 use crate::errors::{Errno, Result, by_inode};
 use crate::journal::format::Record;
@@ -48,6 +49,7 @@ pub(crate) struct OpenFile {
     writer: Option<File>,
     /// The same for the time in which the mount is this holder of file locks.
     fenced_writer: Mutex<Option<(HolderId, File)>>,
+    /// Use [`Self::state`], which first brings it up to date.
     state: Mutex<State>,
     pub(crate) handles: HandleCounts,
     pub(super) turns: ReadTurns,
@@ -88,6 +90,16 @@ struct State {
     loss: Errno,
 }
 
+impl State {
+    /// Continues with the cache's current `answer`.
+    fn follow(&mut self, answer: Answer) {
+        if answer.may_differ_from(self.view.answer()) {
+            (self.reader, self.is_unlocated) = (None, true);
+        }
+        self.view.follow(answer);
+    }
+}
+
 /// A batch on its way.
 #[derive(Debug)]
 struct Flight {
@@ -126,15 +138,14 @@ impl OpenFiles {
         }
         let directory = || context.probable_path(found.parent?);
         let writer = (!place.is_in_snapshot()).then(|| context.writer.file_in(found, directory()));
-        let mut view = View::new(found.clone(), asked, context.history.take_pages(node));
-        if let Some(looked_up) = context.cache.recent_lookup(node) {
-            view.looked_up(looked_up.length);
-        }
-        if context.cache.has_changed(node, asked) {
-            view.expire();
+        let writer = writer.transpose().map_err(by_inode)?;
+        let answer = context.cache.open(node, found.clone(), asked);
+        let mut view = View::new(answer, asked, context.history.take_pages(node));
+        if let Some(lookup) = context.cache.recent_lookup(node) {
+            view.looked_up(lookup.found.entry.length);
         }
         let file = Arc::new(OpenFile {
-            writer: writer.transpose().map_err(by_inode)?,
+            writer,
             fenced_writer: Mutex::default(),
             context: Arc::clone(context),
             table: Arc::clone(self),
@@ -177,7 +188,8 @@ impl Drop for OpenFile {
             .get(&self.node)
             .is_some_and(|entry| std::ptr::eq(entry.as_ptr(), self))
         {
-            let view = &self.state.get_mut().view;
+            let view = &mut self.state.get_mut().view;
+            view.follow(self.context.cache.close(self.node));
             table.remove(&self.node);
             // The pages of a contended file were probably dropped, so the next open must locate the content.
             if let Some(generation) = view.pages().filter(|_| !view.is_contended) {
@@ -189,15 +201,36 @@ impl Drop for OpenFile {
 
 /// Attributes, and the kernel's pages.
 impl OpenFile {
+    /// Locks the state, and brings it up to date with the cache.
+    fn state(&self) -> MutexGuard<'_, State> {
+        let mut state = self.state.lock();
+        state.follow(self.answer());
+        state
+    }
+
+    fn answer(&self) -> Answer {
+        self.context.cache.with_open(self.node, |answer| answer.clone())
+    }
+
+    /// Applies `update` to the cache's answer about this file, and lets `state` follow it.
+    fn update_answer<T>(&self, state: &mut State, update: impl FnOnce(&mut Answer) -> T) -> T {
+        let (result, answer) = self
+            .context
+            .cache
+            .with_open(self.node, |answer| (update(answer), answer.clone()));
+        state.follow(answer);
+        result
+    }
+
     /// Returns what programs see of the file, without asking the masters.
     pub(crate) fn stat(&self) -> Stat {
         // A memory map may hold bytes that we have not seen, and `tar` skips a file that has no blocks.
         let unseen = u64::from(self.handles.may_be_mapped());
-        let view = &mut self.state.lock().view;
-        let lifetime = self.context.cache.time_left(view.asked);
+        let view = &mut self.state().view;
+        let lifetime = self.context.cache.time_left(view.answer().asked());
         let mut stat = view.shown(self.node, lifetime);
         stat.hole_bytes = stat.hole_bytes.min(view.length().saturating_sub(unseen));
-        if view.known.parent.is_none() && self.writer.is_some() {
+        if view.known().parent.is_none() && self.writer.is_some() {
             stat.links = 0;
         }
         stat
@@ -212,8 +245,7 @@ impl OpenFile {
         let mut stat = self.stat();
         let has_several_readers = self.handles.get().readers > 1;
         let length = self
-            .state
-            .lock()
+            .state()
             .view
             .length_without_notice(has_several_readers, reader.is_some());
         match length {
@@ -221,7 +253,7 @@ impl OpenFile {
             Some(length) => (Arc::make_mut(&mut stat.metadata).entry.length, stat.lifetime) = (length, Duration::ZERO),
             None => self.drop_locked_pages(&guard).await,
         }
-        let view = &mut self.state.lock().view;
+        let view = &mut self.state().view;
         view.tell(&mut stat, true);
         if let Some(reader) = reader {
             self.turns.begin(reader, view.is_shrinking());
@@ -233,7 +265,7 @@ impl OpenFile {
     /// [`Self::drop_stale_pages`] does.
     pub(crate) async fn prepare_lookup(self: &Arc<Self>, stat: &mut Stat) {
         self.drop_stale_pages().await;
-        let view = &mut self.state.lock().view;
+        let view = &mut self.state().view;
         // The length may have changed during the wait.
         Arc::make_mut(&mut stat.metadata).entry.length = view.length();
         if view.is_resized() {
@@ -242,10 +274,10 @@ impl OpenFile {
         view.tell(stat, false);
     }
 
-    /// Records the leader's notice that another client has changed the file, and makes the kernel ask again if that is safe.
+    /// Makes the kernel ask for attributes again, if that is safe. The leader has reported a change by another client.
     pub(crate) fn notice(&self) {
         // The lock keeps the view from learning a new length before the kernel has the notice.
-        let view = &mut self.state.lock().view;
+        let view = &mut self.state().view;
         if view
             .notice()
             .is_some_and(|told| self.context.cache.may_kernel_use(told))
@@ -254,45 +286,31 @@ impl OpenFile {
         }
     }
 
-    /// Takes what the masters have answered to a question that was sent at `asked`, unless something newer is known.
-    pub(crate) fn learn(&self, answer: &Metadata, asked: Instant, reader: Option<FileReader>) -> Option<Arc<Reader>> {
-        let state = &mut *self.state.lock();
+    /// Takes the answer to a query that was sent at `asked`, unless something newer is known. Returns the `reader` that came with it.
+    pub(crate) fn learn(&self, found: Metadata, asked: Instant, reader: Option<FileReader>) -> Option<Arc<Reader>> {
+        let (found, state) = (Arc::new(found), &mut *self.state());
         state.anchor = reader.clone().or_else(|| state.anchor.take());
         let reader = reader.map(|reader| Arc::new(Reader::new(reader)));
-        let is_other = state.view.may_differ_from(answer);
-        if state.view.learn(answer, asked) && (is_other || state.reader.is_none()) {
-            state.reader.clone_from(&reader);
-            state.is_unlocated = reader.is_none() && (is_other || state.is_unlocated);
+        let is_taken = self.update_answer(state, |answer| answer.take_query_answer(&found, asked, Instant::now()));
+        if is_taken && state.reader.is_none() && reader.is_some() {
+            (state.reader, state.is_unlocated) = (reader.clone(), false);
         }
         reader
     }
 
-    /// Takes the answer to a command about the file that was sent at `sent`.
-    pub(crate) fn answered(&self, answer: Metadata, sent: Instant) {
-        let state = &mut *self.state.lock();
-        state.view.answered(answer, sent);
-        state.reader = None;
-    }
-
     /// Returns whether this mount has heard nothing about the file for the cache time.
     pub(crate) fn is_out_of_touch(&self) -> bool {
-        let last = self.state.lock().view.last_contact();
-        !self.context.cache.is_valid(last)
+        !self.context.cache.is_valid(self.answer().last_contact())
     }
 
     /// Returns whether the masters have reported newer content than [`Self::stat`] shows.
     pub(crate) fn is_behind(&self) -> bool {
-        self.state.lock().view.is_behind
+        self.answer().is_behind()
     }
 
     /// Returns whether only a flush can tell how long the file is.
     pub(crate) fn is_length_uncertain(&self) -> bool {
-        self.state.lock().view.is_length_uncertain()
-    }
-
-    /// Records that this mount has changed the file's name or attributes.
-    pub(crate) fn expire(&self) {
-        self.state.lock().view.expire();
+        self.state().view.is_length_uncertain()
     }
 
     /// Makes the kernel drop the pages that are stale.
@@ -307,7 +325,7 @@ impl OpenFile {
     async fn lock_pages(&self) -> Arc<OwnedMutexGuard<()>> {
         let guard = Arc::clone(&self.dropping).lock_owned().await;
         let must_wait = {
-            let view = &self.state.lock().view;
+            let view = &self.state().view;
             view.is_shrinking() && (view.stale_from.is_some() || view.is_resized())
         };
         if must_wait {
@@ -322,7 +340,7 @@ impl OpenFile {
     }
 
     async fn drop_locked_pages(self: &Arc<Self>, guard: &Arc<OwnedMutexGuard<()>>) {
-        let Some(offset) = self.state.lock().view.take_stale() else {
+        let Some(offset) = self.state().view.take_stale() else {
             return;
         };
         let (file, guard) = (Arc::clone(self), Arc::clone(guard));
@@ -338,8 +356,8 @@ impl OpenFile {
     /// cannot tell yet whether another client has changed it too. This waits as [`Self::drop_stale_pages`] does.
     pub(crate) async fn drop_doubtful_pages(self: &Arc<Self>) {
         {
-            let state = &mut *self.state.lock();
-            if state.view.asked.is_none() || state.batch.is_some() || !state.flights.is_empty() {
+            let state = &mut *self.state();
+            if state.view.answer().asked().is_none() || state.batch.is_some() || !state.flights.is_empty() {
                 state.view.mark_stale(0);
                 state.reader = None;
             }
@@ -349,12 +367,12 @@ impl OpenFile {
 
     /// Returns the generation that the file was last known to have.
     pub(crate) fn generation(&self) -> u32 {
-        self.state.lock().view.known.generation
+        self.answer().metadata.generation
     }
 
     /// Returns the directory and the name that the file was last known to have.
     pub(crate) fn location(&self) -> (Option<Ino>, String) {
-        let known = &self.state.lock().view.known;
+        let known = self.answer().metadata;
         (known.parent, known.entry.name.clone())
     }
 
@@ -376,7 +394,7 @@ impl OpenFile {
         // An older kernel takes a page for written as soon as its request is queued, and does not wait for that request.
         let is_possible = *kernel::VERSION >= (6, 16);
         if is_possible {
-            self.state.lock().view.mark_stale(offset);
+            self.state().view.mark_stale(offset);
             self.drop_stale_pages().await;
         }
         is_possible
@@ -423,13 +441,13 @@ impl OpenFile {
     /// every file.
     pub(crate) async fn update_with_edits(self: &Arc<Self>, author: Author, update: &Update) -> Result<bool> {
         let (flushed, is_taken) = {
-            let state = &mut *self.state.lock();
+            let state = &mut *self.state();
             let batch = state.batch.as_mut().filter(|batch| !batch.is_append());
             let (history, is_taken) = (&self.context.history, batch.is_some());
             if let Some(batch) = batch {
-                let is_current = self.context.cache.is_valid(state.view.asked);
+                let is_current = self.context.cache.is_valid(state.view.answer().asked());
                 let can_wait = (update.mode.is_none() && update.changes.is_empty())
-                    || (history.is_young(self.node) && is_current && update.changes_only_times_of(&state.view.known));
+                    || (history.is_young(self.node) && is_current && update.changes_only_times_of(state.view.known()));
                 state.view.set_attributes(update, self.context.clock.now());
                 batch.update(update.clone(), author);
                 if can_wait {

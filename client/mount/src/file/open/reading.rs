@@ -20,7 +20,7 @@ impl OpenFile {
     /// Returns the edits of `range` that are not sent yet, once all its other edits are stored. Fails if they cannot be.
     pub(in crate::file) async fn overlay(self: &Arc<Self>, range: &Range<u64>) -> Result<Option<Overlay>> {
         let (awaited, overlay) = {
-            let state = &mut *self.state.lock();
+            let state = &mut *self.state();
             let is_past_end = range.end > state.view.least_end();
             if is_past_end && state.batch.as_ref().is_some_and(Batch::is_append) {
                 // Only the masters know where it lands.
@@ -35,12 +35,12 @@ impl OpenFile {
     }
 
     pub(in crate::file) fn length(&self) -> u64 {
-        self.state.lock().view.length()
+        self.state().view.length()
     }
 
     /// Records that the kernel reads pages for `reader`, in case a truncation becomes known before they are there.
     pub(in crate::file) fn begin_read(&self, reader: ReaderId) {
-        if !self.state.lock().view.is_shrinking() {
+        if !self.state().view.is_shrinking() {
             self.turns.begin(reader, false);
         }
     }
@@ -48,7 +48,7 @@ impl OpenFile {
     /// Fails a short read with `ESTALE` if the kernel could fill it with zeros. The kernel then reads the page once more, and `reader` has a
     /// turn for that.
     pub(in crate::file) fn check_end(&self, reader: ReaderId, range: &Range<u64>) -> Result<()> {
-        let view = &self.state.lock().view;
+        let view = &self.state().view;
         if view.has_shrunk {
             // The truncation is newer than the turn, so other callers may have got the old length during this read.
             self.turns.begin(reader, false);
@@ -62,9 +62,10 @@ impl OpenFile {
     /// Returns the stored bytes of `range` if this mount has written or fetched them recently, and the file has not changed since.
     pub(in crate::file) fn recent_content(&self, range: &Range<u64>) -> Option<Bytes> {
         let version = {
-            let view = &self.state.lock().view;
+            let view = &self.state().view;
             // After an append, the view does not know the generation until it has asked.
-            (!view.is_gone() && self.context.cache.is_valid(view.asked)).then(|| Version::of(&view.known))?
+            (!view.answer().is_gone() && self.context.cache.is_valid(view.answer().asked()))
+                .then(|| Version::of(view.known()))?
         };
         let content = self.context.recent_content.read(self.node, version, range.end)?;
         let within = |offset: u64| offset.min(content.len() as u64) as usize;
@@ -74,19 +75,19 @@ impl OpenFile {
     /// Returns a reader that has all edits that are stored.
     pub(in crate::file) async fn reader(self: &Arc<Self>) -> Result<Arc<Reader>> {
         let _turn = self.locating.lock().await;
-        if let Some(reader) = self.state.lock().reader.clone() {
+        if let Some(reader) = self.state().reader.clone() {
             return Ok(reader);
         }
         let asked = Instant::now();
         let reader = match self.context.open(&self.place).await.map_err(by_inode) {
             Ok((reader, found)) => {
                 self.place.check(&found)?;
-                self.learn(&found, asked, Some(reader)).expect("a reader was given")
+                self.learn(found, asked, Some(reader)).expect("a reader was given")
             }
             Err(Errno::ESTALE) => self.outlive_removal(asked).await?,
             Err(errno) => return Err(errno),
         };
-        if self.state.lock().view.may_kernel_use_stale_pages() {
+        if self.state().view.may_kernel_use_stale_pages() {
             self.context.kernel.drop_attributes(self.node);
         }
         Ok(reader)
@@ -97,8 +98,8 @@ impl OpenFile {
     pub(super) async fn locate_changes(&self) {
         let counts = self.handles.get();
         let is_needed = {
-            let state = self.state.lock();
-            state.is_unlocated && state.view.length() > 0 && !state.view.is_gone()
+            let state = self.state();
+            state.is_unlocated && state.view.length() > 0 && !state.view.answer().is_gone()
         };
         let is_queued = || {
             self.context
@@ -116,16 +117,16 @@ impl OpenFile {
             let asked = Instant::now();
             // The read reports an error, if it persists.
             if let Ok((reader, found)) = Box::pin(self.context.open(&self.place)).await {
-                self.learn(&found, asked, Some(reader));
+                self.learn(found, asked, Some(reader));
             }
         }
     }
 
     /// Makes the masters keep the file for reading, even if another client removes it.
     pub(crate) fn keep_readable(&self) {
-        let state = &mut *self.state.lock();
+        let state = &mut *self.state();
         if state.anchor.is_none() && self.writer.is_some() {
-            state.anchor = Some(self.context.client.reader(&state.view.known));
+            state.anchor = Some(self.context.client.reader(state.view.known()));
         }
     }
 
@@ -136,9 +137,9 @@ impl OpenFile {
             return Err(Errno::ESTALE);
         }
         let anchor = {
-            let state = &mut *self.state.lock();
-            if let Some(reader) = state.reader.clone().filter(|_| state.view.is_gone()) {
-                state.view.removed(None, asked);
+            let state = &mut *self.state();
+            if let Some(reader) = state.reader.clone().filter(|_| state.view.answer().is_gone()) {
+                self.update_answer(state, |answer| answer.miss(None, asked));
                 return Ok(reader);
             }
             state.anchor.clone()
@@ -149,11 +150,14 @@ impl OpenFile {
             // The file was empty, or the cluster needed its space. Only a read of its bytes fails.
             Some(Err(_)) | None => None,
         };
-        let state = &mut *self.state.lock();
-        state.view.removed(last.as_ref().map(FileReader::entry), asked);
-        let last = last.unwrap_or_else(|| self.context.client.reader(&state.view.known));
+        let state = &mut *self.state();
+        if self.update_answer(state, |answer| answer.miss(last.as_ref().map(FileReader::entry), asked)) {
+            // No generation tells whether the file was changed before its removal.
+            state.view.mark_stale(0);
+        }
+        let last = last.unwrap_or_else(|| self.context.client.reader(state.view.known()));
         let reader = Arc::new(Reader::new(last));
-        if state.view.is_gone() {
+        if state.view.answer().is_gone() {
             state.reader = Some(Arc::clone(&reader));
         }
         Ok(reader)
@@ -161,6 +165,6 @@ impl OpenFile {
 
     /// Makes the next read ask the masters again.
     pub(in crate::file) fn forget_reader(&self) {
-        self.state.lock().reader = None;
+        self.state().reader = None;
     }
 }

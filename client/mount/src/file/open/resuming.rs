@@ -23,14 +23,15 @@ impl OpenFiles {
         parked: Option<ParkedFile>,
     ) -> Result<Arc<OpenFile>> {
         let file = self.open(context, node, opened, Instant::now())?;
-        let mut state = file.state.lock();
+        let mut state = file.state();
         if let Some(parked) = parked {
-            state.view = View::new(parked.known, Instant::now(), parked.pages);
+            let answer = context.cache.open(node, parked.known, Instant::now());
+            state.view = View::new(answer, Instant::now(), parked.pages);
             (state.view.has_shrunk, state.view.has_grown) = (parked.has_shrunk, parked.has_grown);
             state.losses = parked.losses;
             (state.loss, state.is_written) = (Errno::from_raw(parked.loss), parked.is_written);
         }
-        state.view.asked = None;
+        context.cache.noticed(node);
         drop(state);
         Ok(file)
     }
@@ -39,12 +40,12 @@ impl OpenFiles {
 impl OpenFile {
     /// Returns what the masters have last said about the file.
     pub(in crate::file) fn known(&self) -> Metadata {
-        self.state.lock().view.known.clone()
+        self.state().view.known().clone()
     }
 
     /// Records that edits may have been lost when the predecessor crashed.
     pub(in crate::file) fn assume_loss(&self) {
-        self.state.lock().losses = 1;
+        self.state().losses = 1;
     }
 
     /// Does what [`Self::settle`] does, and makes all later attempts to drop pages wait for ever.
@@ -54,9 +55,9 @@ impl OpenFile {
 
     /// Returns the state of a file that has no edits left to store.
     pub(crate) fn park(&self) -> ParkedFile {
-        let state = self.state.lock();
+        let state = self.state();
         ParkedFile {
-            known: state.view.known.clone(),
+            known: state.view.known().clone(),
             pages: state.view.pages(),
             has_shrunk: state.view.has_shrunk,
             has_grown: state.view.has_grown,

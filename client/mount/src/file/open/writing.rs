@@ -25,23 +25,23 @@ const FLIGHTS_MAX: usize = 2;
 impl OpenFile {
     /// Returns how often edits were given up.
     pub(in crate::file) fn losses(&self) -> u64 {
-        self.state.lock().losses
+        self.state().losses
     }
 
     /// Returns whether there has been any edit other than a truncation.
     pub(in crate::file) fn is_written(&self) -> bool {
-        self.state.lock().is_written
+        self.state().is_written
     }
 
     /// Returns whether all edits are stored, except for those of the first `losses` losses.
     pub(in crate::file) fn is_stored(&self, losses: u64) -> bool {
-        let state = self.state.lock();
+        let state = self.state();
         state.batch.is_none() && state.flights.is_empty() && state.losses == losses
     }
 
     /// Fails if edits were given up more than `losses` times.
     pub(in crate::file) fn check(&self, losses: u64) -> Result<()> {
-        self.state.lock().check(losses)
+        self.state().check(losses)
     }
 
     /// Returns whether the masters will probably accept an edit: the file still exists, and the edit fits the quotas and the disks.
@@ -51,23 +51,23 @@ impl OpenFile {
             return false;
         }
         let (mut demand, has_several_names) = {
-            let view = &self.state.lock().view;
-            if view.known.parent.is_none() && !self.is_kept() {
+            let view = &self.state().view;
+            if view.known().parent.is_none() && !self.is_kept() {
                 return false;
             }
-            let counted = view.length().max(view.known.entry.length);
+            let counted = view.length().max(view.known().entry.length);
             let demand = Demand {
                 bytes: edit.data_bytes() as u64,
                 growth: edit.length_after(view.length()).saturating_sub(counted),
                 layout: Defaults {
-                    replicas: view.known.entry.replicas,
-                    chunk_bytes: view.known.entry.chunk_bytes,
+                    replicas: view.known().entry.replicas,
+                    chunk_bytes: view.known().entry.chunk_bytes,
                 },
                 margin: 0,
-                counted_in: view.known.parent,
+                counted_in: view.known().parent,
                 quota,
             };
-            (demand, view.known.posix().is_some_and(|posix| posix.links > 1))
+            (demand, view.known().posix().is_some_and(|posix| posix.links > 1))
         };
         if let Some(write_back) = &context.write_back {
             let is_small = edit.length_after(self.length()) <= SMALL_CHUNK_BYTES;
@@ -101,12 +101,12 @@ impl OpenFile {
         let is_durable = options.is_durable;
         let stored = loop {
             let oldest = {
-                let state = &mut *self.state.lock();
+                let state = &mut *self.state();
                 state.check(losses)?;
                 if self.writer.is_none() || self.context.is_ending() {
                     return Err(Errno::EROFS);
                 }
-                let bytes_max = self.context.flush_bytes_max.min(state.view.known.entry.chunk_bytes);
+                let bytes_max = self.context.flush_bytes_max.min(state.view.known().entry.chunk_bytes);
                 let fits = state.batch.as_ref().is_none_or(|batch| batch.takes(&edit, bytes_max));
                 if fits || state.flights.len() < FLIGHTS_MAX {
                     if !fits {
@@ -135,12 +135,12 @@ impl OpenFile {
 
     /// Sends the buffered edits at once. The future says whether they and all before them are stored, and may be dropped.
     pub(crate) fn flush(self: &Arc<Self>) -> impl Future<Output = Result<()>> + use<> {
-        outcome(self.send(&mut self.state.lock()))
+        outcome(self.send(&mut self.state()))
     }
 
     /// Sends the buffered edits if they have waited long enough or `is_urgent`, unless too much is on its way.
     pub(crate) fn write_back(self: &Arc<Self>, is_urgent: bool) {
-        let state = &mut *self.state.lock();
+        let state = &mut *self.state();
         if state.flights.len() < FLIGHTS_MAX && (is_urgent || state.batch.as_ref().is_some_and(Batch::is_due)) {
             self.send(state);
         }
@@ -204,7 +204,7 @@ impl OpenFile {
         match stored {
             Stored::Ranges(file) => Some(of(file)),
             Stored::Appended(range) => {
-                self.state.lock().view.seen_times()?;
+                self.state().view.seen_times()?;
                 let file = self.context.stat(&self.place).await.ok()?;
                 (file.entry.length == range.end).then(|| of(&file))
             }
@@ -213,8 +213,7 @@ impl OpenFile {
 
     /// Records the outcome of the oldest batch that is on its way, and the generation and times that it has produced.
     fn record(self: &Arc<Self>, stored: Result<Stored>, result: Option<(u32, Times)>, sent: Instant) -> Result<()> {
-        self.context.cache.changed(self.node);
-        let state = &mut *self.state.lock();
+        let (cache, state) = (&self.context.cache, &mut *self.state());
         state.reader = None;
         let was_acknowledged = state.flights.pop_front().is_none_or(|flight| flight.is_acknowledged);
         let is_last = state.flights.is_empty() && state.batch.is_none();
@@ -226,10 +225,20 @@ impl OpenFile {
             };
             self.context.history.set_seen_times(self.node, Some(times));
         }
-        let recorded = stored.map(|stored| state.view.stored(stored, sent, is_last));
+        let recorded = stored.map(|stored| {
+            let generation = match stored {
+                Stored::Ranges(file) => Some(cache.store_command_answer(self.node, file, sent).metadata.generation),
+                Stored::Appended(range) => {
+                    cache.appended(self.node, range.end);
+                    None
+                }
+            };
+            state.view.stored(self.answer(), generation, is_last);
+        });
         if let Err(errno) = recorded {
+            cache.outdate(self.node);
             if was_acknowledged || !is_last {
-                let name = &state.view.known.entry.name;
+                let name = &state.view.known().entry.name;
                 tracing::error!(
                     inode = self.node.0,
                     name,

@@ -1,8 +1,12 @@
-//! The last answer about each node, and the rule for how long an answer is valid. `docs/design/mount-cache.md` explains both.
+//! The mount's cache of metadata: the last answer about each node, whether it is open or not. `docs/design/mount-cache.md` explains it.
 //!
-//! An answer is valid for the cache time after its question was sent, unless the mount hears of a change first. An open file keeps
-//! its answer together with its buffered edits, and applies the same rule through [`Cache::time_left`].
+//! An answer is valid for the cache time after its question was sent, unless the mount hears of a change first.
 
+mod answer;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::collections::HashMap;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,6 +18,7 @@ use parking_lot::Mutex;
 
 use crate::attributes::Stat;
 use crate::nodes::Node;
+pub(crate) use answer::{Answer, is_older};
 
 /// The bounds for the number of nodes in each table.
 const CAPACITY_MIN: usize = 4096;
@@ -40,10 +45,12 @@ pub(crate) struct Cache {
 struct State {
     /// Answers to questions that were sent before this moment are not valid.
     valid_from: Instant,
-    /// When the mount last heard of a change of a node in each stripe.
+    /// When the mount last heard of a change of a node in each stripe. This also covers the nodes that have no entry.
     changes: Vec<Instant>,
+    /// The entries of open files, which are never evicted.
+    open: HashMap<Node, Entry>,
     /// Each [`Kind`] is evicted separately, so that a scan of many files displaces no directory or FIFO that is in use.
-    answers: [LruCache<Node, Answer>; 3],
+    closed: [LruCache<Node, Entry>; 3],
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,14 +73,12 @@ impl Kind {
 }
 
 #[derive(Debug)]
-struct Answer {
-    metadata: Arc<Metadata>,
-    /// When its question was sent, or `None` if the node may have changed since.
-    asked: Option<Instant>,
+struct Entry {
+    answer: Answer,
     lookup: Option<Lookup>,
 }
 
-impl Answer {
+impl Entry {
     fn recent_lookup(&self) -> Option<&Lookup> {
         self.lookup
             .as_ref()
@@ -86,8 +91,8 @@ impl Answer {
 pub(crate) struct Lookup {
     pub(crate) directory: Node,
     pub(crate) name: Box<str>,
-    /// The length that the kernel was told.
-    pub(crate) length: u64,
+    /// What the kernel was told.
+    pub(crate) found: Arc<Metadata>,
     answered: Instant,
 }
 
@@ -96,17 +101,33 @@ impl State {
         &mut self.changes[node.0 as usize % STRIPES]
     }
 
-    fn get(&mut self, node: Node) -> Option<&mut Answer> {
-        self.answers.iter_mut().find_map(|table| table.get_mut(&node))
+    fn get(&mut self, node: Node) -> Option<&mut Entry> {
+        match self.open.get_mut(&node) {
+            None => self.closed.iter_mut().find_map(|table| table.get_mut(&node)),
+            open => open,
+        }
     }
 
-    /// Returns the answer about `node`. If there is none, `metadata` is added as one that is not valid.
-    fn get_or_add(&mut self, node: Node, metadata: &Arc<Metadata>) -> &mut Answer {
-        self.answers[Kind::of(metadata) as usize].get_or_insert_mut(node, || Answer {
-            metadata: Arc::clone(metadata),
-            asked: None,
+    /// Returns the entry of `node`. If there is none, `metadata` is added as an outdated answer.
+    fn get_or_add(&mut self, node: Node, metadata: &Arc<Metadata>) -> &mut Entry {
+        let last_change = *self.last_change(node);
+        let new = || Entry {
+            answer: Answer::outdated(Arc::clone(metadata), last_change, Instant::now()),
             lookup: None,
-        })
+        };
+        match self.open.get_mut(&node) {
+            Some(open) => open,
+            None => self.closed[Kind::of(metadata) as usize].get_or_insert_mut(node, new),
+        }
+    }
+
+    /// Records that `node` has changed, and applies `change` to its answer.
+    fn record_change(&mut self, node: Node, change: impl FnOnce(&mut Answer, Instant)) {
+        let now = Instant::now();
+        *self.last_change(node) = now;
+        if let Some(entry) = self.get(node) {
+            change(&mut entry.answer, now);
+        }
     }
 }
 
@@ -116,7 +137,8 @@ impl Cache {
         let state = Mutex::new(State {
             valid_from: Instant::now(),
             changes: vec![Instant::now(); STRIPES],
-            answers: [(); 3].map(|()| LruCache::new(capacity)),
+            open: HashMap::new(),
+            closed: [(); 3].map(|()| LruCache::new(capacity)),
         });
         Self { lifetime, state }
     }
@@ -142,13 +164,15 @@ impl Cache {
         state.valid_from = Instant::now();
     }
 
-    /// Outdates the answers about `node`, including those that are still in flight.
-    pub(crate) fn changed(&self, node: Node) {
-        let mut state = self.state.lock();
-        *state.last_change(node) = Instant::now();
-        if let Some(answer) = state.get(node) {
-            answer.asked = None;
-        }
+    /// Outdates the answer about `node`, and ignores those that are still in flight. This mount may have changed the node, or needs a
+    /// new answer.
+    pub(crate) fn outdate(&self, node: Node) {
+        self.state.lock().record_change(node, Answer::change);
+    }
+
+    /// Records that another client may have changed `node`. Answers that are in flight are stored, but as outdated.
+    pub(crate) fn noticed(&self, node: Node) {
+        self.state.lock().record_change(node, Answer::notice);
     }
 
     /// Returns whether the mount may have heard of a change of `node` after `since`.
@@ -162,15 +186,15 @@ impl Cache {
     /// Stores the answer to a query that was sent at `asked`, unless a newer one is known. Returns it for the kernel.
     pub(crate) fn store_query_answer(&self, node: Node, metadata: Metadata, asked: Instant) -> Stat {
         let (metadata, mut state) = (Arc::new(metadata), self.state.lock());
-        let asked = (*state.last_change(node) < asked).then_some(asked);
-        let known = match Kind::of(&metadata) {
+        let entry = match Kind::of(&metadata) {
             // A large listing must not displace the files that system calls have just looked up.
             Kind::FileOrSymlink => state.get(node),
             Kind::Directory | Kind::Special => Some(state.get_or_add(node, &metadata)),
         };
-        if let Some(known) = known.filter(|known| known.asked.is_none() || known.asked < asked) {
-            (known.metadata, known.asked) = (Arc::clone(&metadata), asked);
+        if let Some(entry) = entry {
+            entry.answer.take_query_answer(&metadata, asked, Instant::now());
         }
+        let asked = (*state.last_change(node) < asked).then_some(asked);
         drop(state);
         Stat::new(node, metadata, self.time_left(asked))
     }
@@ -178,41 +202,74 @@ impl Cache {
     /// Stores the answer to a command that was `sent` at that time and has changed `node`. Returns it for the kernel.
     pub(crate) fn store_command_answer(&self, node: Node, metadata: Metadata, sent: Instant) -> Stat {
         let (metadata, mut state) = (Arc::new(metadata), self.state.lock());
-        let last_change = std::mem::replace(state.last_change(node), Instant::now());
-        let known = state.get_or_add(node, &metadata);
-        // Of two requests that overlap, either may have been the later one. Below feature level 3, the answer to a command also
-        // lacks the computed attributes.
-        let asked = (last_change < sent && known.asked < Some(sent) && metadata.posix().is_some()).then_some(sent);
-        (known.metadata, known.asked) = (Arc::clone(&metadata), asked);
+        let (answer, now) = (&mut state.get_or_add(node, &metadata).answer, Instant::now());
+        answer.take_command_answer(&metadata, sent, now);
+        let asked = answer.asked();
+        *state.last_change(node) = now;
         drop(state);
         Stat::new(node, metadata, self.time_left(asked))
+    }
+
+    /// Records that this mount has appended to the file `node`, up to the offset `end`.
+    pub(crate) fn appended(&self, node: Node, end: u64) {
+        self.state
+            .lock()
+            .record_change(node, |answer, now| answer.append(end, now));
     }
 
     /// Records that this mount has added an entry to `directory`, at `time_ms` by the masters' clock. This is for clusters below
     /// feature level 3, which do not return the directory.
     pub(crate) fn added_entry(&self, directory: Node, time_ms: i64) {
-        let mut state = self.state.lock();
-        *state.last_change(directory) = Instant::now();
-        if let Some(known) = state.get(directory) {
-            let known = Arc::make_mut(&mut known.metadata);
-            (known.entry.modified_ms, known.changed_ms) = (time_ms, time_ms);
-        }
+        self.state
+            .lock()
+            .record_change(directory, |answer, now| answer.add_entry(time_ms, now));
     }
 
     /// Records that the kernel gets `found` for a lookup of `name` in `directory`.
     pub(crate) fn looked_up(&self, directory: Node, name: &str, found: &Stat) {
-        let mut state = self.state.lock();
-        let known = state.get_or_add(found.node, &found.metadata);
-        if !found.metadata.entry.is_directory() {
-            // If the file is open, its later answers have bypassed the cache.
-            known.metadata = Arc::clone(&found.metadata);
-        }
-        known.lookup = Some(Lookup {
+        self.state.lock().get_or_add(found.node, &found.metadata).lookup = Some(Lookup {
             directory,
             name: name.into(),
-            length: found.metadata.entry.length,
+            found: Arc::clone(&found.metadata),
             answered: Instant::now(),
         });
+    }
+}
+
+/// Open files.
+impl Cache {
+    /// Keeps the answer about the file `node` until [`Self::close`]. The first answer is `found`, which was asked for at `asked`.
+    pub(crate) fn open(&self, node: Node, found: Metadata, asked: Instant) -> Answer {
+        let (found, mut state) = (Arc::new(found), self.state.lock());
+        let (last_change, now) = (*state.last_change(node), Instant::now());
+        let mut answer = Answer::outdated(Arc::clone(&found), last_change, now);
+        if last_change >= asked {
+            // The change may have been this mount's own.
+            answer.change(now);
+        }
+        answer.take_query_answer(&found, asked, now);
+        let closed = state.closed.iter_mut().find_map(|table| table.pop(&node));
+        let entry = Entry {
+            answer: answer.clone(),
+            lookup: closed.or_else(|| state.open.remove(&node)).and_then(|old| old.lookup),
+        };
+        state.open.insert(node, entry);
+        answer
+    }
+
+    /// Calls `use_answer` with the answer about the open file `node`.
+    pub(crate) fn with_open<T>(&self, node: Node, use_answer: impl FnOnce(&mut Answer) -> T) -> T {
+        let mut state = self.state.lock();
+        use_answer(&mut state.open.get_mut(&node).expect("open files are not evicted").answer)
+    }
+
+    /// Allows the answer about the open file `node` to be evicted, and returns it.
+    pub(crate) fn close(&self, node: Node) -> Answer {
+        let mut state = self.state.lock();
+        let entry = state.open.remove(&node).expect("open files are not evicted");
+        let answer = entry.answer.clone();
+        state.closed[Kind::of(&answer.metadata) as usize].put(node, entry);
+        answer
     }
 }
 
@@ -220,12 +277,12 @@ impl Cache {
 impl Cache {
     /// Returns the last answer about a directory, unless a change has outdated it. Its lifetime may be over.
     ///
-    /// Only directories are answered from here, because the kernel asks about one after each change in it. It asks about a closed
-    /// file only if it wants news.
+    /// The kernel asks about a directory after each change in it. It asks about a closed file only if it wants news, so those are
+    /// never answered from here.
     pub(crate) fn directory(&self, node: Node) -> Option<Stat> {
         let mut state = self.state.lock();
-        let known = state.answers[Kind::Directory as usize].get(&node)?;
-        let (metadata, asked) = (Arc::clone(&known.metadata), known.asked?);
+        let known = &state.closed[Kind::Directory as usize].get(&node)?.answer;
+        let (metadata, asked) = (Arc::clone(&known.metadata), known.asked()?);
         drop(state);
         Some(Stat::new(node, metadata, self.time_left(Some(asked))))
     }
@@ -236,9 +293,11 @@ impl Cache {
     /// call, which continues with the file that its lookup has found.
     pub(crate) fn after_removal(&self, node: Node) -> Option<Arc<Metadata>> {
         let mut state = self.state.lock();
-        let known = state.get(node)?;
-        let may_be_in_use = Kind::of(&known.metadata) != Kind::FileOrSymlink || known.recent_lookup().is_some();
-        may_be_in_use.then(|| Arc::clone(&known.metadata))
+        let entry = state.get(node)?;
+        Some(Arc::clone(match Kind::of(&entry.answer.metadata) {
+            Kind::FileOrSymlink => &entry.recent_lookup()?.found,
+            Kind::Directory | Kind::Special => &entry.answer.metadata,
+        }))
     }
 
     pub(crate) fn recent_lookup(&self, node: Node) -> Option<Lookup> {
