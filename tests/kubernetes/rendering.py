@@ -30,6 +30,10 @@ class Rendering(unittest.TestCase):
     def test_the_node_service_holds_a_mount_as_long_as_the_keeper_does(self):
         self.assertIn("--keep-for=2h", words(render({"driver.keepFor": "2h"})["DaemonSet/g-node"]))
 
+    def test_only_the_node_service_sees_the_processes_of_pods(self):
+        workloads = {name: found for name, found in render({}).items() if "template" in found.get("spec", {})}
+        self.assertEqual([name for name, found in workloads.items() if pod(found).get("hostPID")], ["DaemonSet/g-node"])
+
     def test_priority_classes(self):
         released = {"driver.controller": "system-cluster-critical", "driver.node": "system-node-critical"}
         # `None` removes a value, as `--reuse-values` does.

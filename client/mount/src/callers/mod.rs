@@ -10,7 +10,7 @@ pub(crate) use calls::{CallerId, Calls, Retry, Rival};
 /// A thread that waits for the answer to its request.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Caller {
-    /// The thread is unknown if it is outside the mount's PID namespace, as it is in a pod.
+    /// The thread is unknown if it is outside the mount's PID namespace, as it can be if the mount runs in a container.
     pub(crate) thread: Option<u32>,
     pub(crate) user: u32,
 }

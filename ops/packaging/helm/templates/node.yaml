@@ -17,6 +17,8 @@ spec:
     spec:
       {{- include "gabion.pod" (list . $driver.node "system-node-critical") | nindent 6 }}
       automountServiceAccountToken: false
+      # The kernel names the thread behind a request only if the mount can see it. Races and signals depend on that.
+      hostPID: true
       # The mounts store their buffers first, and may have to wait for the cluster.
       terminationGracePeriodSeconds: 300
       containers:
