@@ -126,6 +126,8 @@ features! {
     5 {
         /// Writers queue for a chunkserver's memory, and slow disks are reported and avoided.
         BusyDisks,
+        /// A tree with snapshots can be delegated to a mount.
+        DelegatedSnapshots,
         /// The directory of an S3 key that ends in a slash can be locked.
         FolderLocks,
         /// The leader computes by how much the quotas let a file grow.

@@ -90,7 +90,7 @@ impl Master {
             return Ok(true);
         }
         let message = "a mount with --write-back has changes to this directory that wait for free space";
-        let help = "remove other files, or the whole directory with `gabion rm -r --now`";
+        let help = "remove other files or snapshots, or the whole directory with `gabion rm -r --now`";
         Err(WireError::new(ErrorCode::NoSpace, message).help(help))
     }
 
@@ -155,7 +155,8 @@ impl Master {
 
     /// Refuses to delegate a directory that a request is waiting for. Busy mounts could otherwise keep it waiting for ever.
     pub(in crate::server) async fn check_not_awaited(&self, op: &Op) -> Result<(), WireError> {
-        let Op::WriteBack(WriteBack::Delegate { directory, .. }) = *op else {
+        let Op::WriteBack(step) = op else { return Ok(()) };
+        let Some(directory) = step.wanted_directory() else {
             return Ok(());
         };
         let term = self.leading()?.term;

@@ -181,6 +181,7 @@ fn golden_messages() {
     all.extend(mirrors::mirrors());
     all.extend(versions::versions());
     all.extend(channel::channel());
+    all.extend(write_back::snapshots());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

@@ -7,13 +7,20 @@ use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use gabion_client::Ino;
+use gabion_protocol::limits::LOCK_POLL_MS;
 
 /// The number of direct changes that lead to a request.
 const CHANGES: usize = 4;
 /// A pause that ends a burst of changes.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long the mount leaves a directory alone after a refusal or a recall. Shared directories thus work as without write-back.
-const BAR: Duration = Duration::from_secs(30);
+/// How long the mount leaves a directory alone after a refusal, or after it has returned a recalled delegation. This outlasts the time
+/// for which the leader keeps the directory free for the request that has waited.
+const SHORT_BAR: Duration = Duration::from_millis(3 * LOCK_POLL_MS);
+/// A directory counts as shared if the next refusal or recall comes within this time after a bar has ended. Snapshots and the rounds of
+/// a mirror are usually further apart.
+const PROBATION: Duration = Duration::from_secs(30);
+/// How long the mount leaves a shared directory alone. Such a directory thus works as it does without write-back.
+const LONG_BAR: Duration = Duration::from_secs(30);
 
 /// A path is given as its directories, from the top down.
 #[derive(Debug, Default)]
@@ -65,9 +72,15 @@ impl Policy {
 
     /// Records that others use the directory `path`, and therefore those above it too.
     pub(super) fn bar(&mut self, path: impl IntoIterator<Item = Ino>, now: Instant) {
-        self.barred.retain(|_, until| *until > now);
-        self.barred
-            .extend(path.into_iter().map(|directory| (directory, now + BAR)));
+        self.barred.retain(|_, until| now < *until + PROBATION);
+        for directory in path {
+            let until = match self.barred.get(&directory) {
+                Some(until) if *until <= now => now + LONG_BAR,
+                Some(until) => (now + SHORT_BAR).max(*until),
+                None => now + SHORT_BAR,
+            };
+            self.barred.insert(directory, until);
+        }
     }
 }
 
@@ -104,6 +117,21 @@ mod tests {
         policy = Policy::default();
         policy.bar([Ino(2), Ino(3)], now);
         assert_eq!(asked(&mut policy, "23 23 23 23 234 235 234 235", now), [5]);
-        assert_eq!(asked(&mut policy, "23 23 23 23", now + BAR), [3]);
+        assert_eq!(asked(&mut policy, "23 23 23 23", now + SHORT_BAR), [3]);
+    }
+
+    #[test]
+    fn only_a_directory_that_is_recalled_again_soon_is_left_alone_for_long() {
+        for (gap, bar) in [
+            (SHORT_BAR / 2, SHORT_BAR),
+            (SHORT_BAR + PROBATION / 2, LONG_BAR),
+            (SHORT_BAR + PROBATION, SHORT_BAR),
+        ] {
+            let (mut policy, first) = (Policy::default(), Instant::now());
+            policy.bar([Ino(2)], first);
+            policy.bar([Ino(2)], first + gap);
+            assert!(asked(&mut policy, "2 2 2 2", first + gap + bar - PAUSE / 10).is_empty());
+            assert_eq!(asked(&mut policy, "2 2 2 2", first + gap + bar), [2]);
+        }
     }
 }

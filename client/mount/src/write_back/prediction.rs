@@ -256,6 +256,8 @@ impl Tree {
             // The trash gets a copy of a file that has other names.
             return require(inode.names.len() == 1 || entry.children <= EXTENTS_MAX);
         }
+        // A directory with snapshots cannot be removed, even if it is empty.
+        require(inode.is_new || !self.roots_above_snapshots.contains(&inode.root))?;
         match self.directory(entry.ino).ok_or(Obstacle::Direct)? {
             directory if directory.has_entries() && self.is_stalled() => Err(Obstacle::Direct),
             directory if directory.has_entries() => Err(Obstacle::NotEmpty),

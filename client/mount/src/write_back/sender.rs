@@ -84,7 +84,7 @@ impl WriteBack {
     async fn follow_recalls(&self, registration: &Registration) {
         loop {
             let recalled = registration.recalled_directories().await;
-            let (state, now) = (&mut *self.state.lock(), Instant::now());
+            let state = &mut *self.state.lock();
             for directory in recalled {
                 let above = state
                     .tree
@@ -92,7 +92,7 @@ impl WriteBack {
                     .get(&directory)
                     .into_iter()
                     .flat_map(|root| &root.above);
-                state.policy.bar(above.copied().chain([directory]), now);
+                state.recalled.extend(above.copied().chain([directory]));
                 state.give_back(directory);
             }
             self.work.notify_one();
@@ -199,6 +199,10 @@ impl Sender<'_> {
             state.in_use.keys().all(|root| state.tree.roots.contains_key(root)),
             "a delegation is in use after its return"
         );
+        if state.returning.is_empty() && !state.recalled.is_empty() {
+            state.policy.bar(std::mem::take(&mut state.recalled), now);
+            state.wanted = None;
+        }
         let idle = state.in_use.iter().filter(|(_, used)| now >= **used + IDLE_MAX);
         for root in Vec::from_iter(idle.map(|(root, _)| *root)) {
             state.give_back(root);
@@ -332,16 +336,16 @@ impl Sender<'_> {
 
     async fn delegate(&mut self, path: Vec<Ino>) -> Result<(), Error> {
         let Some(&directory) = path.last() else { return Ok(()) };
-        let answer = self.session.delegate(directory).await;
+        let answer = self.session.delegate_with_snapshots(directory).await;
         let (state, now) = (&mut *self.write_back.state.lock(), Instant::now());
         match answer {
             // A recall may have overtaken the answer, and a direct change may have ended in doubt.
             Ok(_) if state.returning.contains_key(&directory) || !state.may_delegate(now) => {
                 state.give_back(directory);
             }
-            Ok(delegated) => {
+            Ok((delegated, is_above_snapshots)) => {
                 tracing::debug!(path = %delegated.path, "got a delegation");
-                state.tree.add_root(directory, delegated);
+                state.tree.add_root(directory, delegated, is_above_snapshots);
                 self.has_reported_stall = false;
                 state.in_use.insert(directory, now);
                 // A quota may have changed before the grant.

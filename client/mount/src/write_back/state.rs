@@ -1,6 +1,6 @@
 //! The tree, the queue and the delegations under one mutex, and the ways to wait for them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
@@ -45,6 +45,8 @@ pub(super) struct State {
     pub(super) in_use: HashMap<Ino, Instant>,
     /// The directories that the masters may have delegated and must get back, each with the last change to store before that.
     pub(super) returning: HashMap<Ino, u64>,
+    /// The directories that were recalled and have not been returned yet, and those above them.
+    pub(super) recalled: BTreeSet<Ino>,
     /// The path of the directory to ask for.
     pub(super) wanted: Option<Vec<Ino>>,
     /// Until when no directory is asked for.

@@ -22,7 +22,9 @@ pub(super) struct Moment(u64);
 pub(super) struct Tree {
     /// The delegated directories.
     pub(super) roots: HashMap<Ino, Delegated>,
-    /// Those, and directories below them. The parent of each is here too, unless it is a root.
+    /// The delegated directories in which a subdirectory has snapshots. The tree does not know which one.
+    pub(super) roots_above_snapshots: HashSet<Ino>,
+    /// The delegated directories, and directories below them. The parent of each is here too, unless it is a root.
     pub(super) directories: HashMap<Ino, Directory>,
     pub(super) inodes: HashMap<Ino, Inode>,
     /// The number of direct changes in progress that concern each inode.
@@ -159,7 +161,10 @@ impl Inode {
 
 /// Delegations.
 impl Tree {
-    pub(super) fn add_root(&mut self, root: Ino, delegated: Delegated) {
+    pub(super) fn add_root(&mut self, root: Ino, delegated: Delegated, is_above_snapshots: bool) {
+        self.roots_above_snapshots
+            .retain(|other| self.roots.contains_key(other) && *other != root);
+        self.roots_above_snapshots.extend(is_above_snapshots.then_some(root));
         self.directories
             .insert(root, Directory::new(root, delegated.path.clone(), root));
         self.roots.insert(root, delegated);

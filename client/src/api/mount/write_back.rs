@@ -4,11 +4,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use gabion_protocol::messages::master::{Delegated, Op, Response, WriteBack};
-use gabion_protocol::{Ino, WireError};
+use gabion_protocol::{Feature, Ino, WireError};
 use parking_lot::Mutex;
 
 use crate::api::mount::holder::{HolderStatus, WriteBackCounters};
-use crate::base::error::unpack;
+use crate::base::error::{unexpected_from_master, unpack};
 use crate::data::write::{QueuedChange, store_queued};
 use crate::{Client, Error, Holder};
 
@@ -48,6 +48,25 @@ impl WriteBackSession {
             process,
         };
         Ok(unpack!(self.step(step).await, Response::Delegated(delegated) => *delegated)?)
+    }
+
+    /// Does what [`Self::delegate`] does, but also accepts a tree with snapshots if the cluster's feature level allows that. Also
+    /// returns whether a subdirectory has snapshots.
+    pub async fn delegate_with_snapshots(&mut self, directory: Ino) -> Result<(Delegated, bool), Error> {
+        if !self.client.is_known_at_level(Feature::DelegatedSnapshots.level()) {
+            return Ok((self.delegate(directory).await?, false));
+        }
+        let process = self.client.state.masters.dialer().incarnation;
+        let step = |version| WriteBack::DelegateWithSnapshots {
+            version,
+            directory,
+            process,
+        };
+        match self.step(step).await? {
+            Response::Delegated(delegated) => Ok((*delegated, false)),
+            Response::DelegatedAboveSnapshots(delegated) => Ok((*delegated, true)),
+            _ => Err(unexpected_from_master().into()),
+        }
     }
 
     /// Returns the delegations of `directories`.

@@ -214,6 +214,7 @@ impl Master {
             Holder(holder),
             Mutated(mutated),
             Delegated(delegated),
+            DelegatedAboveSnapshots(delegated),
             Inodes(inodes),
             Mirror(answer),
             Removed { files, directories, bytes },

@@ -262,6 +262,8 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         Is::WriteBack(step) => match step {
             // A mount should not begin to queue changes that the masters have no space for.
             WriteBack::Delegate { directory, .. } => on("delegate directory ", directory).access(Inode(*directory, Right::Write)).needs_space(),
+            WriteBack::DelegateWithSnapshots { directory, .. } => on("delegate directory ", directory).access(Inode(*directory, Right::Write))
+                .needs_space().needs_level(Feature::DelegatedSnapshots.level()),
             WriteBack::Return { .. } => on("return delegated directories", &"").access(Anybody),
             WriteBack::Reserve { .. } => on("reserve inode numbers", &"").access(Somewhere(Right::Write)),
             WriteBack::Stall { .. } => on("report a stalled queue", &"").access(Anybody).needs_level(Feature::Stall.level()),

@@ -180,6 +180,8 @@ pub enum Outcome {
         /// The length up to which the file may grow without another reservation.
         length: u64,
     },
+    /// The directory that was delegated, below which another one has snapshots.
+    DelegatedAboveSnapshots(Box<Delegated>),
 }
 
 /// A chunk that a client may write. The server that answers the client adds the tokens.

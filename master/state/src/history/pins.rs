@@ -56,10 +56,19 @@ fn read(rows: &dyn Rows) -> Result<SnapshotRefs, RowsError> {
 
 /// Returns whether `directory` or a directory below it has a pin.
 pub(crate) fn exist_below(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
+    exist_in_tree(rows, directory, true)
+}
+
+/// Returns whether a directory below `directory` has a pin.
+pub(crate) fn exist_in_subdirectories(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
+    exist_in_tree(rows, directory, false)
+}
+
+fn exist_in_tree(rows: &dyn Rows, directory: Ino, includes_top: bool) -> Result<bool, RowsError> {
     let roots: Vec<Ino> = match read(rows)? {
         SnapshotRefs::Listed(pins) => pins.iter().map(|pin| pin.root).collect(),
         SnapshotRefs::Indexed(_) if key::require(rows, &TotalKey(directory))?.directories == 0 => {
-            return Ok(key::get(rows, &DirectoryPinsKey(directory))?.is_some());
+            return Ok(includes_top && key::get(rows, &DirectoryPinsKey(directory))?.is_some());
         }
         SnapshotRefs::Indexed(_) => {
             let found = rows.scan(
@@ -71,7 +80,7 @@ pub(crate) fn exist_below(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsE
         }
     };
     let mut climbed = BTreeSet::from([Ino::ROOT]);
-    for mut at in roots {
+    for mut at in roots.into_iter().filter(|root| includes_top || *root != directory) {
         while at != directory && climbed.insert(at) {
             at = key::require(rows, &InodeKey(at))?.parent.ino;
         }

@@ -56,6 +56,12 @@ pub(crate) fn is_read_only(rows: &dyn Rows, ino: Ino) -> Result<bool, RowsError>
     Ok(!trees.is_empty() && any_within(rows, vec![ino], &trees)?)
 }
 
+/// Returns whether a mirror keeps `directory` or a directory below it read-only.
+pub(crate) fn has_read_only_part(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
+    let trees = Vec::from_iter(read_only_trees(rows)?);
+    Ok(is_read_only(rows, directory)? || any_within(rows, trees, &[directory].into())?)
+}
+
 /// Refuses to begin a write to or below the inode `ino` that [`check`] would refuse at its end.
 pub(crate) fn require_writable(rows: &dyn Rows, ino: Ino) -> Result<(), ApplyError> {
     match is_read_only(rows, ino)? {

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use gabion_protocol::Feature;
 use gabion_protocol::ids::{HolderId, Incarnation, Ino};
 use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::messages::master::{Edit, EditAction, MetadataRead, Query, SnapshotQuery, WriteBack};
@@ -168,7 +169,11 @@ pub(crate) fn check_command(
     }
     let own = key::get(before, &SessionHolderKey(request.request.session))?.map(|joined| joined.0);
     let mut covers = Covers::new(before);
-    let removes = (result.is_ok() && only_removes(&request.op)).then(|| changed(tx, Kind::Inode).collect::<Vec<_>>());
+    let may_pass_stall = match request.op {
+        ClientCommand::RemoveSnapshot { .. } => tx.world.level >= Feature::DelegatedSnapshots.level(),
+        _ => only_removes(&request.op),
+    };
+    let removes = (result.is_ok() && may_pass_stall).then(|| changed(tx, Kind::Inode).collect::<Vec<_>>());
     let removes_tree = matches!(request.op, ClientCommand::Remove { recursive: true, .. });
     let conflict = match covers.foreign(&footprint, removes.as_deref(), |cover| Some(cover.holder) == own)? {
         None if result.is_ok() => match of_changes(&mut covers, tx)? {
@@ -189,12 +194,12 @@ pub(crate) fn check_changes(tx: &Tx<'_>) -> Result<(), ApplyError> {
     }
 }
 
-/// Returns whether `op` does nothing but remove entries.
+/// Returns whether `op` does nothing but remove entries or a snapshot.
 #[must_use]
 pub fn only_removes(op: &ClientCommand) -> bool {
     let removes = |edit: &Edit| matches!(edit.action, EditAction::Remove | EditAction::MoveToTrash);
     match op {
-        ClientCommand::Remove { .. } | ClientCommand::MoveToTrash { .. } => true,
+        ClientCommand::Remove { .. } | ClientCommand::MoveToTrash { .. } | ClientCommand::RemoveSnapshot { .. } => true,
         ClientCommand::Edit(edit) => removes(edit),
         ClientCommand::Mutate(mutations) => mutations.iter().all(|mutation| removes(&mutation.edit)),
         _ => false,
@@ -209,8 +214,8 @@ fn changed<'a>(tx: &'a Tx<'_>, kind: Kind) -> impl Iterator<Item = Ino> + 'a {
 
 /// Returns a directory whose delegations are in the way of the changes in `tx`, whoever holds them.
 ///
-/// A holder relies on the path of its directory, on the permissions along that path, on its quotas, and on having no snapshots
-/// below. A snapshot or a copy must also include what the holder has queued.
+/// A holder relies on the path of its directory, on the permissions along that path, on its quotas, and on no directory below
+/// gaining a snapshot. A snapshot or a copy must also include what the holder has queued.
 fn of_changes(covers: &mut Covers<'_>, tx: &Tx<'_>) -> Result<Option<Ino>, RowsError> {
     let before = covers.rows;
     // These must not lie below a delegated directory either.

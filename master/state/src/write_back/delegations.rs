@@ -8,11 +8,12 @@ use gabion_protocol::messages::master::{Defaults, Delegated};
 use gabion_protocol::path::FsPath;
 
 use crate::commands::reply::Refusal;
+use crate::history::pins;
 use crate::key::{self, Delegation, DelegationKey, InodeKey, Key as _, LockHolderKey, SessionHolder, SessionHolderKey};
 use crate::mirrors::guard;
 use crate::namespace::names;
 use crate::rows::{Rows, RowsError};
-use crate::tx::{ApplyError, Tx, at_most, if_allowed};
+use crate::tx::{ApplyError, Tx, at_most};
 use crate::versions::index;
 use crate::versions::slot::Slot;
 
@@ -98,15 +99,21 @@ pub(super) fn is_held(rows: &dyn Rows, directory: Ino, holder: HolderId) -> Resu
 
 /// Delegates `directory` to `holder`.
 ///
-/// The root is never delegated, so that a dead mount cannot block the whole cluster. Neither is a tree with snapshots, because
-/// the holder could not predict which of its directories may be removed. It could not predict the rules of versioning either.
-pub(super) fn grant(tx: &mut Tx<'_>, directory: Ino, holder: HolderId, process: Incarnation) -> Result<(), ApplyError> {
+/// The root is never delegated, so that a dead mount cannot block the whole cluster. Neither is a tree with a versioned or
+/// read-only part, because the holder could not predict which changes the masters refuse there.
+pub(super) fn grant(
+    tx: &mut Tx<'_>,
+    directory: Ino,
+    (holder, process): (HolderId, Incarnation),
+    allows_snapshots: bool,
+) -> Result<(), ApplyError> {
     let path = names::absolute(tx.rows(), directory, &FsPath::root())?;
-    let is_suitable = tx.require(&InodeKey(directory))?.is_directory()
+    let is_suitable = directory != Ino::ROOT
+        && tx.require(&InodeKey(directory))?.is_directory()
         && !index::contains_versioned(tx.rows(), directory)?
         && Slot::of(tx.rows(), &path)?.is_none()
-        && !guard::is_read_only(tx.rows(), directory)?
-        && if_allowed(names::removable(tx.rows(), &path, true))?.is_some();
+        && !guard::has_read_only_part(tx.rows(), directory)?
+        && (allows_snapshots || !pins::exist_below(tx.rows(), directory)?);
     if !is_suitable || tx.get(&DelegationKey(directory))?.is_some() {
         return Err(Refusal::NotDelegable.into());
     }

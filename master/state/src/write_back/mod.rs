@@ -7,7 +7,7 @@
 //! | [`conflicts`] | decides whether a request must wait for a delegation |
 //! | [`backlogs`] | lets removals pass a queue that waits for free space |
 //!
-//! Invariants: delegations never nest; a delegated directory keeps its path and contains no snapshot; no other client's request
+//! Invariants: delegations never nest; a delegated directory keeps its path and gains no snapshot; no other client's request
 //! is answered from rows that a holder's queue may change; each queued mutation runs once, after all earlier ones.
 
 pub mod backlogs;
@@ -20,6 +20,7 @@ use gabion_protocol::limits::{HOLDER_DELEGATIONS_MAX, MUTATIONS_MAX, RESERVED_IN
 use gabion_protocol::messages::master::{QueuedMutation, WriteBack};
 
 use super::commands::reply::{Outcome, Refusal};
+use super::history::pins;
 use super::key::{BacklogKey, LockHolderKey, SessionHolder, SessionHolderKey, WriteBackState};
 use super::namespace::unlinked::{self, Top};
 use super::posix::mutations;
@@ -51,14 +52,24 @@ fn step(
             version,
             directory,
             process,
+        }
+        | WriteBack::DelegateWithSnapshots {
+            version,
+            directory,
+            process,
         } => {
             advance(state, version)?;
+            let allows_snapshots = matches!(command, WriteBack::DelegateWithSnapshots { .. });
             if !delegations::is_held(tx.rows(), directory, holder)? {
                 state.delegations += 1;
                 at_most(state.delegations as usize, HOLDER_DELEGATIONS_MAX)?;
-                delegations::grant(tx, directory, holder, process)?;
+                delegations::grant(tx, directory, (holder, process), allows_snapshots)?;
             }
-            Outcome::Delegated(Box::new(delegations::describe(tx, directory)?))
+            let delegated = Box::new(delegations::describe(tx, directory)?);
+            match allows_snapshots && pins::exist_in_subdirectories(tx.rows(), directory)? {
+                true => Outcome::DelegatedAboveSnapshots(delegated),
+                false => Outcome::Delegated(delegated),
+            }
         }
         WriteBack::Return {
             version,

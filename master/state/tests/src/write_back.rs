@@ -4,6 +4,9 @@
 use gabion_protocol::Feature;
 use gabion_protocol::access::Right;
 use gabion_protocol::limits::RESERVED_INODES;
+use gabion_protocol::messages::master::mirrors::{
+    MirrorAction, MirrorCommand, MirrorEnd, MirrorPeer, MirrorRole, NewMirror,
+};
 use gabion_protocol::messages::master::{
     AttributeFilter, ChangeOptions, Edit, EditAction, FileTime, HOLDER_SEQUENCE_FIRST, HolderCommand, KeyQuery,
     MetadataQuery, MetadataRead, Mutation, MutationTimes, Query, QueuedMutation, QuotaChange, QuotaLimits,
@@ -86,6 +89,15 @@ impl Peer {
         self.step(machine, step).map(drop)
     }
 
+    fn delegate_with_snapshots(&mut self, machine: &mut Machine, version: u64, at: &str) -> Result<Outcome, Refusal> {
+        let step = WriteBack::DelegateWithSnapshots {
+            version,
+            directory: ino(machine, at),
+            process: PROCESS,
+        };
+        self.step(machine, step)
+    }
+
     fn reserve(&mut self, machine: &mut Machine, version: u64) -> u64 {
         match self.step(machine, WriteBack::Reserve { version }) {
             Ok(Outcome::Inodes(inodes)) => inodes.start,
@@ -151,6 +163,11 @@ fn machine() -> Machine {
     ];
     peer.run(&mut machine, ClientCommand::Mutate(links)).unwrap();
     machine
+}
+
+fn allow_snapshots(machine: &mut Machine) {
+    let level = Feature::DelegatedSnapshots.level();
+    machine.apply(&Command::SetLevel { level }).0.unwrap();
 }
 
 /// Returns the names, kinds and modes below `at`, with the snapshots.
@@ -343,11 +360,16 @@ proptest! {
         wishes in proptest::collection::vec((0u8..5, select(&INSIDE[..]), select(&INSIDE[..])), 1..12),
         other in select([&INSIDE[..], &OUTSIDE[..]].concat()),
         is_stalled: bool,
+        snapshots in proptest::sample::subsequence(&[TOP, "/up/top/d"][..], 0..=2),
     ) {
         let mut before = machine();
+        allow_snapshots(&mut before);
+        for at in snapshots {
+            Peer::new(&before, "root").run(&mut before, snapshot(at)).unwrap();
+        }
         let (mut mount, holder) = Peer::joining(&mut before, "ann", None);
         let first = mount.reserve(&mut before, 1);
-        mount.delegate(&mut before, 2, TOP).unwrap();
+        mount.delegate_with_snapshots(&mut before, 2, TOP).unwrap();
         let queue = queue(&before, holder, first, &wishes);
         if is_stalled {
             let report = stall(&before, 3, &queue);
@@ -411,6 +433,54 @@ fn work_beside_a_delegation_goes_on_and_the_holder_recalls_only_what_changes_its
     machine.check();
 }
 
+#[test]
+fn a_holder_learns_whether_a_subdirectory_has_snapshots() {
+    let mut machine = machine();
+    let (mut mount, _) = Peer::joining(&mut machine, "ann", None);
+    mount.delegate_with_snapshots(&mut machine, 1, TOP).unwrap_err();
+    allow_snapshots(&mut machine);
+    Peer::new(&machine, "root").run(&mut machine, snapshot(TOP)).unwrap();
+    // Older mounts would queue the removal of a directory with snapshots.
+    assert_eq!(mount.delegate(&mut machine, 2, "/out"), Err(Refusal::NotDelegable));
+    let answers = ["/", TOP, "/out"].map(|at| mount.delegate_with_snapshots(&mut machine, 3, at));
+    assert!(
+        matches!(
+            answers,
+            [
+                Err(Refusal::NotDelegable),
+                Ok(Outcome::Delegated(_)),
+                Ok(Outcome::DelegatedAboveSnapshots(_))
+            ]
+        ),
+        "{answers:?}"
+    );
+    machine.check();
+}
+
+#[test]
+fn a_tree_is_delegated_above_the_source_of_a_mirror_but_not_above_its_target() {
+    for (role, refusal) in [
+        (MirrorRole::Source, None),
+        (MirrorRole::Target, Some(Refusal::NotDelegable)),
+    ] {
+        let mut machine = machine();
+        allow_snapshots(&mut machine);
+        let (cluster, root) = (CLUSTER, ino(&machine, "/up/top/d"));
+        let action = MirrorAction::Create(NewMirror {
+            name: "m".to_owned(),
+            role,
+            peer: MirrorPeer { cluster, root: Ino(0) },
+            max_lag_ms: 1,
+            adopts: false,
+        });
+        let end = MirrorEnd { root, id: 7 };
+        let create = ClientCommand::Mirror(Box::new(MirrorCommand { end, action }));
+        Peer::new(&machine, "root").run(&mut machine, create).unwrap();
+        let (mut mount, _) = Peer::joining(&mut machine, "ann", None);
+        assert_eq!(mount.delegate_with_snapshots(&mut machine, 1, "/up").err(), refusal);
+    }
+}
+
 /// The masters have seen no change since the snapshot, so the diff reads nothing below the directory that it compares.
 #[test]
 fn a_diff_with_the_live_tree_waits_for_a_delegation_that_it_would_skip() {
@@ -459,6 +529,25 @@ fn only_removals_and_reads_pass_a_stalled_queue() {
         .step(&mut machine, WriteBack::Return { version, directories })
         .unwrap();
     assert_eq!(key::get(&machine.rows, &key::BacklogKey(holder)).unwrap(), None);
+}
+
+#[test]
+fn a_snapshot_can_be_removed_to_make_room_for_a_stalled_queue() {
+    let mut machine = machine();
+    allow_snapshots(&mut machine);
+    let mut other = Peer::new(&machine, "root");
+    other.run(&mut machine, snapshot("/up/top/d")).unwrap();
+    let (mut mount, holder) = Peer::joining(&mut machine, "ann", None);
+    let first = mount.reserve(&mut machine, 1);
+    mount.delegate_with_snapshots(&mut machine, 2, TOP).unwrap();
+    let wishes = ["/up/top/n", "/up/top/d/f"].map(|new| (0, new, new));
+    let report = stall(&machine, 3, &queue(&machine, holder, first, &wishes));
+    mount.step(&mut machine, report).unwrap();
+    let (path, name) = (path("/up/top/d"), "s".to_owned());
+    other
+        .run(&mut machine, ClientCommand::RemoveSnapshot { path, name })
+        .unwrap();
+    machine.check();
 }
 
 #[test]

@@ -16,3 +16,11 @@ pub(super) fn write_back() -> Vec<String> {
     all.extend(lines("master response", &responses));
     all
 }
+
+#[rustfmt::skip]
+pub(super) fn snapshots() -> Vec<String> {
+    use master::{Defaults, Delegated, Response};
+    let defaults = Defaults { replicas: 3, chunk_bytes: 64 << 20 };
+    let delegated = Delegated { path: FsPath::parse("/a").unwrap(), above: vec![Ino::ROOT], defaults };
+    lines("master response", &[Response::DelegatedAboveSnapshots(Box::new(delegated))])
+}

@@ -431,6 +431,8 @@ pub enum Response {
     GrowthLeft(u64),
     /// The answer to the poll of a mount.
     Polled(Box<super::PollAnswer>),
+    /// The same as [`Self::Delegated`], but a subdirectory has snapshots. The masters refuse to remove that one.
+    DelegatedAboveSnapshots(Box<Delegated>),
 }
 
 /// A master's answer with its optional fields **[format]**.

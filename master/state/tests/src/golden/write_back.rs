@@ -26,6 +26,7 @@ pub(super) fn all(golden: &mut Golden) {
     let mutation = Mutation { edit, times: MutationTimes { now, modified: None, accessed: Some(now) } };
     for (name, step) in [
         ("delegate", WriteBack::Delegate { version, directory, process }),
+        ("delegate_with_snapshots", WriteBack::DelegateWithSnapshots { version, directory, process }),
         ("return", WriteBack::Return { version, directories: vec![directory] }),
         ("reserve", WriteBack::Reserve { version }),
         ("stall", WriteBack::Stall { version, inodes: vec![Ino(3)], directories: vec![directory] }),
@@ -34,7 +35,8 @@ pub(super) fn all(golden: &mut Golden) {
         golden.client(&format!("write_back.{name}"), ClientCommand::WriteBack(step));
     }
     let delegated = Delegated { path: path("/a"), above: vec![Ino::ROOT], defaults: Defaults { replicas: 3, chunk_bytes: 64 << 20 } };
-    golden.reply("delegated", Ok(Outcome::Delegated(Box::new(delegated))));
+    golden.reply("delegated", Ok(Outcome::Delegated(Box::new(delegated.clone()))));
+    golden.reply("delegated_above_snapshots", Ok(Outcome::DelegatedAboveSnapshots(Box::new(delegated))));
     golden.reply("returned", Ok(Outcome::Returned));
     golden.reply("inodes", Ok(Outcome::Inodes(7..8)));
     for (name, refusal) in ["Delegated", "NotDelegable", "OutOfOrder"].into_iter().zip(refusals()) {

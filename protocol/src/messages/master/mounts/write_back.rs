@@ -52,6 +52,28 @@ pub enum WriteBack {
         /// The directories whose entries it changes. Both lists together have at most [`crate::limits::BACKLOG_INODES_MAX`] items.
         directories: Vec<Ino>,
     },
+    /// Does what [`Self::Delegate`] does, even if the tree has snapshots. Since [`crate::Feature::DelegatedSnapshots`].
+    ///
+    /// Answer: `Response::DelegatedAboveSnapshots` if a subdirectory has snapshots, and otherwise the same as for [`Self::Delegate`].
+    DelegateWithSnapshots {
+        /// The version of this step.
+        version: u64,
+        /// The directory.
+        directory: Ino,
+        /// The incarnation with which the holder's process connects.
+        process: Incarnation,
+    },
+}
+
+impl WriteBack {
+    /// Returns the directory whose delegation this step asks for.
+    #[must_use]
+    pub fn wanted_directory(&self) -> Option<Ino> {
+        match self {
+            Self::Delegate { directory, .. } | Self::DelegateWithSnapshots { directory, .. } => Some(*directory),
+            Self::Return { .. } | Self::Reserve { .. } | Self::Store { .. } | Self::Stall { .. } => None,
+        }
+    }
 }
 
 /// A mutation whose result a mount has already shown to its programs **[format]**.

@@ -24,6 +24,8 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     a_file_that_stays_open_does_not_hide_a_full_quota_from_the_next_open,
     a_recall_waits_for_the_queue,
     a_snapshot_that_a_mount_holds_up_is_reported,
+    a_directory_with_snapshots_is_delegated_between_them,
+    a_queue_never_removes_a_directory_with_snapshots,
     a_queue_is_stored_once_although_its_answer_is_lost,
     a_late_return_does_not_end_a_newer_delegation,
     a_mount_that_is_cut_off_loses_its_lock_and_its_changes,

@@ -1,5 +1,7 @@
 //! Other clients see everything that a mount has queued, and see it once.
 
+use std::time::Duration;
+
 use gabion_client::Role;
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_simulated_kernel::Link;
@@ -12,7 +14,7 @@ use crate::scenarios::data::steps::{DEADLINE, form};
 use crate::scenarios::masters::schedules::{names, set_schedule, skip_a_day};
 use crate::scenarios::masters::steps::{cut, heal};
 use crate::workload::path;
-use crate::{cluster, run};
+use crate::{cluster, run, trace};
 
 pub(super) async fn a_recall_waits_for_the_queue() {
     let chunkservers = form::<3>(&[]).await;
@@ -52,6 +54,53 @@ pub(super) async fn a_snapshot_that_a_mount_holds_up_is_reported() {
         .read_file(&format!("d/{SNAPSHOT_DIRECTORY}/{}/busy/file", names().await[0]))
         .await;
     assert_eq!(kept, Ok(b"queued".to_vec()));
+}
+
+async fn take_snapshot(directory: &str, name: &str) {
+    let (admin, directory) = (cluster::admin(), path(directory));
+    admin
+        .create_dir_all(&directory)
+        .await
+        .expect("a directory can be created");
+    admin.create_snapshot(&directory, name).await.expect("the name is new");
+}
+
+/// The mount is busy all the time. It must have its delegation back within five seconds after each snapshot.
+pub(super) async fn a_directory_with_snapshots_is_delegated_between_them() {
+    let chunkservers = form::<3>(&[]).await;
+    take_snapshot("/d", "first").await;
+    let (mount, process) = delegate("d").await;
+    for round in 1..=3 {
+        // Without chunkservers, only a write that is queued can succeed.
+        cut(mount.host, &chunkservers);
+        assert_eq!(process.write_file(&format!("d/{round}"), b"queued").await, Ok(()));
+        heal().await;
+        assert_eq!(process.write_file(&format!("d/last-{round}"), b"queued").await, Ok(()));
+        take_snapshot("/d", &round.to_string()).await;
+        let kept = path(&format!("/d/{SNAPSHOT_DIRECTORY}/{round}/last-{round}"));
+        let kept = cluster::admin().read(&kept).await;
+        assert_eq!(kept.expect("the file was closed before the snapshot"), b"queued"[..]);
+        for _ in 0..50 {
+            assert_eq!(process.mkdir("d/temporary", 0o755).await, Ok(()));
+            assert_eq!(process.rmdir("d/temporary").await, Ok(()));
+            sleep(Duration::from_millis(100)).await;
+        }
+        assert_eq!(trace::counted("got a delegation"), round + 1);
+        for _ in 0..30 {
+            assert_eq!(process.write_file("d/busy", b"").await, Ok(()));
+            assert_eq!(process.unlink("d/busy").await, Ok(()));
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
+
+pub(super) async fn a_queue_never_removes_a_directory_with_snapshots() {
+    form::<3>(&[]).await;
+    take_snapshot("/d/kept", "first").await;
+    let (_mount, process) = delegate("d").await;
+    assert_eq!(process.rmdir("d/kept").await, Err(Errno::NOTEMPTY));
+    assert_eq!(process.sync_directory("d").await, Ok(()));
+    assert_eq!(process.readdir("d").await, Ok(vec!["kept".to_owned()]));
 }
 
 /// The outage outlasts the retries of the client library, so the mount sends the same changes in a new command.

@@ -21,7 +21,7 @@ impl Feature for WriteBack {
 
     async fn step(&mut self, tree: &mut Tree) {
         let mount = tree.doors.mounts[MOUNT].mount.clone();
-        // A mount avoids a directory after a recall, for longer than most seeds last.
+        // A mount avoids a directory after repeated recalls, for longer than most seeds last.
         if tree.is_calm && one_in(2) {
             cluster::stop(mount.host).await;
             cluster::start(mount.host);
