@@ -3,10 +3,11 @@
 use gabion_protocol::Feature;
 use gabion_protocol::health::Event;
 use gabion_protocol::ids::{ClusterId, Timeline};
+use gabion_protocol::messages::master::RETENTION_MAX;
 use gabion_protocol::tls::TlsMode;
 
 use crate::config::Config;
-use crate::settings::TLS_KEY;
+use crate::settings::{RETENTION_KEY, TLS_KEY, command_for};
 use gabion_state::events::note;
 use gabion_state::locks::LockCommand;
 use gabion_state::rows::{Rows, RowsError};
@@ -30,7 +31,7 @@ pub(crate) fn initial_settings(config: &Config, rows: &dyn Rows, wall_ms: i64) -
         return Ok(Vec::new());
     }
     let (level, cluster) = (read::level(rows)?, &config.cluster);
-    let mut commands = Vec::from_iter(initial_tls(config, rows, wall_ms)?);
+    let mut commands = settings_for_level(config, rows, wall_ms)?;
     if level >= Feature::Locks.level() {
         commands.push(Command::Locks(LockCommand::Begin(cluster.locks)));
     }
@@ -40,18 +41,29 @@ pub(crate) fn initial_settings(config: &Config, rows: &dyn Rows, wall_ms: i64) -
     Ok(commands)
 }
 
-/// Returns the command that gives a new cluster the configured TLS mode, if its feature level allows that and it has none yet.
-pub(crate) fn initial_tls(config: &Config, rows: &dyn Rows, wall_ms: i64) -> Result<Option<Command>, RowsError> {
-    let (set, mode) = (settings::stored(rows)?, config.cluster.tls);
-    if read::level(rows)? < Feature::Tls.level() || mode == TlsMode::Off || set.values.contains_key(TLS_KEY) {
-        return Ok(None);
+/// Returns the commands that give a new cluster the configured TLS mode and limit on retentions, if its feature level allows
+/// them and it has none yet.
+pub(crate) fn settings_for_level(config: &Config, rows: &dyn Rows, wall_ms: i64) -> Result<Vec<Command>, RowsError> {
+    let (set, level, cluster) = (settings::stored(rows)?, read::level(rows)?, &config.cluster);
+    let tls = (cluster.tls != TlsMode::Off).then(|| cluster.tls.to_string());
+    let limit = (cluster.max_retention.millis() != RETENTION_MAX.ms()).then(|| cluster.max_retention.to_string());
+    let mut commands = Vec::new();
+    for (key, feature, value) in [
+        (TLS_KEY, Feature::Tls, tls),
+        (RETENTION_KEY, Feature::RetentionLimit, limit),
+    ] {
+        if let Some(value) = value.filter(|_| level >= feature.level() && !set.values.contains_key(key)) {
+            let text = format!("{key}: {value} (configured for the new cluster)");
+            let update = SettingUpdate {
+                after: set.version + commands.len() as u64,
+                key: key.to_owned(),
+                value: Some(value),
+                defaults: None,
+            };
+            commands.push(command_for(update, note("OPERATOR_CHANGE", &text, wall_ms)));
+        }
     }
-    let text = format!("{TLS_KEY}: {mode} (configured for the new cluster)");
-    Ok(Some(set_tls(
-        set.version,
-        mode,
-        note("OPERATOR_CHANGE", &text, wall_ms),
-    )))
+    Ok(commands)
 }
 
 /// Returns the command that sets the TLS mode, if the settings still have the version `after`.

@@ -118,6 +118,7 @@ fn use_setting(kind: Kind, head: &Parts, body: &[u8]) -> S3Result {
         action: Action::GetObject,
         target: Target::Object(head.uri.path()),
         client: Peer::default(),
+        retention: crate::access::policy::RetentionDays::Absent,
     };
     let _ = (
         settings.policy.map(|policy| policy.answer(&question)),

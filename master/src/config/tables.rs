@@ -5,6 +5,7 @@ use gabion_plan::cluster_view::Budget;
 use gabion_protocol::config::{AutoSize, Size, Span};
 use gabion_protocol::health::Thresholds;
 use gabion_protocol::locks::LockScope;
+use gabion_protocol::messages::master::RETENTION_MAX;
 use gabion_protocol::settings::Change::{Fixed, Online, RestartAll, Stored};
 use gabion_protocol::tls::TlsMode;
 use gabion_protocol::{limits, settings};
@@ -41,6 +42,11 @@ settings! {
         trash: Span = ms(limits::TRASH_MS) => change(Stored(
             "A change applies only to files that are deleted afterwards. A value of 0s makes deletions permanent. \
              Entries that are already in the trash keep their expiry time"
+        )),
+        /// How far ahead a retention of Object Lock, or the lock of a snapshot, may end. It needs feature level 5.
+        max_retention: Span = ms(RETENTION_MAX.ms()) => within(SECOND, ms(RETENTION_MAX.ms())).change(Stored(
+            "Existing locks keep their dates. Longer default retentions and locked schedules stay in place, but the locks that \
+             they create from now on are cut to this limit"
         )),
         /// The feature level for a new cluster. A cluster that has never stored anything switches to this level automatically, once
         /// all its masters and registered chunkservers support it. Set a lower level if some servers must run an older release.

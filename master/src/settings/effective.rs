@@ -3,6 +3,7 @@
 use gabion_protocol::config::{Size, Span};
 use gabion_protocol::ids::Timeline;
 use gabion_protocol::locks::LockScope;
+use gabion_protocol::messages::master::RETENTION_MAX;
 use gabion_protocol::tls::{TlsMode, TlsSetting};
 
 use super::table::{LOCKS_KEY, TLS_KEY};
@@ -78,6 +79,7 @@ pub(crate) fn effective(file: &Config, cluster: &ClusterState) -> Config {
     config.cluster.replicas = cluster.created.replicas;
     config.cluster.chunk_size = Size(cluster.created.chunk_bytes);
     config.cluster.trash = Span::from_millis(cluster.created.trash_ms);
+    config.cluster.max_retention = Span::from_millis(RETENTION_MAX.ms());
     config.cluster.level = Some(cluster.level);
     config.cluster.tls = cluster.tls().mode;
     config.cluster.locks = cluster.locks();

@@ -21,8 +21,8 @@ mod values;
 
 pub(crate) use effective::{ClusterState, effective};
 pub(crate) use members::member_warnings;
-pub(crate) use survey::Survey;
-pub(crate) use table::{TLS_KEY, find};
+pub(crate) use survey::{Survey, command_for};
+pub(crate) use table::{RETENTION_KEY, TLS_KEY, find};
 pub(crate) use values::stated;
 
 #[cfg(test)]

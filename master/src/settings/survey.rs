@@ -2,17 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gabion_protocol::config::AutoSize;
+use gabion_protocol::config::{AutoSize, Span};
 use gabion_protocol::error::WireError;
+use gabion_protocol::health::Event;
 use gabion_protocol::ids::MasterId;
 use gabion_protocol::messages::master::{SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource};
 use gabion_protocol::settings::{Change, OutOfRange, Setting};
 use gabion_protocol::text::cut;
 
 use super::effective::{ClusterState, effective};
-use super::table::{ECHO_BYTES_MAX, SETTINGS, invalid};
+use super::table::{ECHO_BYTES_MAX, RETENTION_KEY, SETTINGS, invalid};
 use super::values::{Values, stated, values, with_defaults, with_value, with_values};
 use crate::config::{Config, involves};
+use gabion_state::Command;
 use gabion_state::key::FileDefaults;
 use gabion_state::settings::SettingUpdate;
 
@@ -219,6 +221,23 @@ impl Survey {
         Some(format!(
             "{key} is {all}, so the cluster's behaviour depends on which master is the leader. To fix that, {advice}"
         ))
+    }
+}
+
+/// Returns the command that makes `update`, whose value has been validated.
+pub(crate) fn command_for(update: SettingUpdate, event: Event) -> Command {
+    if update.key != RETENTION_KEY {
+        return Command::ChangeSetting { update, event };
+    }
+    let limit_ms = update
+        .value
+        .as_ref()
+        .and_then(|text| text.parse().ok())
+        .map(Span::millis);
+    Command::LimitRetention {
+        update,
+        limit_ms,
+        event,
     }
 }
 

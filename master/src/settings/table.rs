@@ -10,6 +10,8 @@ use crate::config::Config;
 
 /// The key of the TLS mode.
 pub(crate) const TLS_KEY: &str = "cluster.tls";
+/// The key of the limit on retentions.
+pub(crate) const RETENTION_KEY: &str = "cluster.max_retention";
 /// The key that says where file locks apply.
 pub(super) const LOCKS_KEY: &str = "cluster.locks";
 

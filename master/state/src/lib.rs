@@ -173,6 +173,11 @@ pub fn apply(batch: &mut Batch<'_>, at: LogAt, command: &Command) -> Result<Repl
         Command::RecordEvent { event, change } => events::record(tx, event, change),
         Command::Recovery(step) => recovery::run(tx, step),
         Command::ChangeSetting { update, event } => settings::change(tx, update, event),
+        Command::LimitRetention {
+            update,
+            limit_ms,
+            event,
+        } => settings::limit_retention(tx, update, *limit_ms, event),
         Command::Schedule { step, wall_ms } => schedules::run(tx, *step, *wall_ms),
         Command::SetStoragePolicy { directory, policy } => {
             policies::set(tx, *directory, policy.as_ref()).map(|()| Outcome::Done)

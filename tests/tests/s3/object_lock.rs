@@ -5,7 +5,7 @@ use gabion_tests::{MIB, content};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
-use super::{complete, copy, get, put_part, set_versioning, start_alone, version_of};
+use super::{complete, copy, get, put_part, put_policy, set_versioning, start_alone, statement, version_of};
 
 const MODE: &str = "x-amz-object-lock-mode";
 const UNTIL: &str = "x-amz-object-lock-retain-until-date";
@@ -140,4 +140,62 @@ fn the_key_of_a_bucket_can_add_protection_but_not_remove_it() {
         .fails(403, "AccessDenied");
     bypassing(s3.request("DELETE", folder)).ok();
     s3.request("DELETE", "/data").ok();
+}
+
+#[test]
+fn a_policy_and_the_cluster_limit_retentions() {
+    let (cluster, s3) = start_alone(&[]);
+    set_versioning(&s3, "Enabled").ok();
+    configure(&s3, "<Days>1</Days>").ok();
+    let version = &format!("/data/k?versionId={}", version_of(s3.request("PUT", "/data/k")));
+    let locked = |request: Request, days| request.header(MODE, "GOVERNANCE").header(UNTIL, in_days(days));
+    let conditional = |effect, who, operator: &str| {
+        let mut statement = statement(effect, who, &["PutObjectRetention"], "/*");
+        statement["Condition"] = json!({ operator: { "s3:object-lock-remaining-retention-days": 30 } });
+        statement
+    };
+    for (operator, denied) in [
+        ("NumericEquals", [false, true, false]),
+        ("NumericNotEquals", [true, false, true]),
+        ("NumericLessThan", [true, false, false]),
+        ("NumericLessThanEquals", [true, true, false]),
+        ("NumericGreaterThanEquals", [false, true, true]),
+        ("NumericGreaterThan", [false, false, true]),
+    ] {
+        put_policy(&s3, &[conditional("Deny", "*", operator)]).ok();
+        for (days, is_denied) in (29..).zip(denied) {
+            let form = s3.form("data", "new").condition(json!({ "key": "new" }));
+            for request in [
+                bypassing(retain(&s3, version, "GOVERNANCE", days)),
+                locked(s3.request("PUT", "/data/new"), days),
+                locked(s3.request("POST", "/data/new?uploads"), days),
+                locked(copy(&s3, "data/k", "/data/new"), days),
+                form.fixed(MODE, "GOVERNANCE")
+                    .fixed(UNTIL, &in_days(days))
+                    .signed(60)
+                    .with("x"),
+            ] {
+                match is_denied {
+                    true => _ = request.fails(403, "AccessDenied"),
+                    false => _ = request.ok(),
+                }
+            }
+        }
+    }
+
+    let backup = &s3.add_key(&["backup", "--policy-only"]);
+    put_policy(&s3, &[conditional("Allow", "backup", "NumericLessThanEquals")]).ok();
+    retain(&s3, version, "GOVERNANCE", 30).key(backup).ok();
+    retain(&s3, version, "GOVERNANCE", 31)
+        .key(backup)
+        .fails(403, "AccessDenied");
+
+    let limit = "admin config set cluster.max_retention 40d --apply";
+    cluster.operator().args(limit.split(' ')).run().ok();
+    retain(&s3, version, "GOVERNANCE", 40).ok();
+    retain(&s3, version, "GOVERNANCE", 41).fails(400, "InvalidArgument");
+    configure(&s3, "<Days>41</Days>").fails(400, "InvalidArgument");
+    let reset = "admin config reset cluster.max_retention --apply";
+    cluster.operator().args(reset.split(' ')).run().ok();
+    retain(&s3, version, "GOVERNANCE", 41).ok();
 }

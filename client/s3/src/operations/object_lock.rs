@@ -4,9 +4,12 @@ use std::sync::Arc;
 
 use gabion_client::Precondition;
 use gabion_client::versions::VersionChange;
+use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use s3s::{HttpResponse, S3Result, s3_error};
 
+use crate::access::policy::{Action, RetentionDays};
+use crate::access::rights::Rights;
 use crate::documents::xml_input::malformed;
 use crate::documents::xml_output::Xml;
 use crate::errors::from_cluster;
@@ -30,9 +33,15 @@ pub(crate) async fn put_retention(request: &Arc<Verified>) -> S3Result<HttpRespo
     let document = payload::small_document(request, "Retention").await?;
     document.allow_only(&["Mode", "RetainUntilDate"])?;
     let retention = locks::parse_retention(document.word("Mode")?, document.word("RetainUntilDate")?);
+    let retention = retention.map_err(malformed)?;
+    let rights = Rights {
+        retention: RetentionDays::of(retention, wall_ms()),
+        ..Rights::clone(&request.rights())
+    };
+    rights.check_object(Action::PutObjectRetention, &request.key, request.version)?;
     let change = VersionChange::Retention {
-        retention: retention.map_err(malformed)?,
-        bypass_governance: request.bypasses_governance(&request.key),
+        retention,
+        bypass_governance: rights.bypasses_governance(&request.headers, &request.key),
     };
     write(request, change).await
 }

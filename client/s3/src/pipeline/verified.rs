@@ -10,11 +10,11 @@ use parking_lot::Mutex;
 use s3s::{S3ErrorCode, S3Result, s3_error};
 
 use crate::access::keys::KeyStore;
-use crate::access::policy::Action;
+use crate::access::policy::{Action, RetentionDays};
 use crate::access::rights::calls::{self, Call};
 use crate::access::rights::{Requester, Rights};
 use crate::errors::{self, from_cluster};
-use crate::http::headers::{is_true, parameters};
+use crate::http::headers::parameters;
 use crate::http::normalize;
 use crate::http::request::{RequestBody, RequestState};
 use crate::objects::hashing::HashThreads;
@@ -127,11 +127,7 @@ impl Verified {
 
     /// Returns whether the request overrides a retention of `key` in governance mode. It must ask for that, and be allowed to.
     pub(crate) fn bypasses_governance(&self, key: &str) -> bool {
-        is_true(&self.headers, "x-amz-bypass-governance-retention")
-            && self
-                .rights()
-                .check_object(Action::BypassGovernanceRetention, key, None)
-                .is_ok()
+        self.rights().bypasses_governance(&self.headers, key)
     }
 
     /// Returns the body without its `aws-chunked` framing. Later calls return an empty body.
@@ -157,6 +153,7 @@ impl Verified {
             requester: Arc::clone(&self.requester),
             bucket: bucket.to_owned(),
             settings,
+            retention: RetentionDays::Absent,
         })
     }
 
@@ -178,7 +175,10 @@ impl Verified {
                 None => Err(s3_error!(AccessDenied, "Listing the buckets needs a signed request.")),
             };
         };
-        let rights = Arc::new(self.rights_in(&self.bucket).await?);
+        let rights = Arc::new(Rights {
+            retention: calls::retention(action, &self.headers),
+            ..self.rights_in(&self.bucket).await?
+        });
         self.state.settings.get_or_init(|| Arc::clone(&rights.settings));
         let call = Call {
             action,

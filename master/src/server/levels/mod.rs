@@ -172,8 +172,8 @@ impl Master {
         let level = self.reachable_level().await?;
         if level > self.cluster_level().await? {
             self.raise_level(level).await?;
-            let tls = first_commands::initial_tls(&self.config, &self.view().await?, wall_ms())?;
-            if let Some(command) = tls {
+            let settings = first_commands::settings_for_level(&self.config, &self.view().await?, wall_ms())?;
+            for command in settings {
                 self.propose(&command).await?;
             }
         }

@@ -15,8 +15,6 @@ use crate::server::workers::worker::{Pace, Round, Worker};
 use crate::settings::{self, ClusterState, Survey, effective, member_warnings};
 use gabion_raft::MasterNode;
 use gabion_raft::store::state_db::View;
-use gabion_state::Command;
-use gabion_state::settings::LEVEL;
 
 /// Interval at which a master looks for changed settings. The leader applies its own changes immediately.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -121,15 +119,15 @@ impl Master {
         let cluster = self.refresh_settings(self.view().await?).await?;
         let (change, update) = self.survey(cluster).plan(setting, value)?;
         let cannot = format!("cannot change {}", change.new.key);
-        if update.is_some() {
-            self.require_level(LEVEL, &cannot).await?;
+        let event = note_event("OPERATOR_CHANGE", &describe(&change, value.is_none()), Some(operator));
+        let planned = update.map(|update| (update.value.clone(), settings::command_for(update, event)));
+        if let Some((_, command)) = &planned {
+            self.require_level(command.needs_level(), &cannot).await?;
             self.check_encryption_change(&change.new.key, change.new.value.as_deref())
                 .await?;
         }
-        if let Some(update) = update.filter(|_| apply) {
-            let event = note_event("OPERATOR_CHANGE", &describe(&change, value.is_none()), Some(operator));
-            let wanted = update.value.clone();
-            self.propose(&Command::ChangeSetting { update, event }).await?;
+        if let Some((wanted, command)) = planned.filter(|_| apply) {
+            self.propose(&command).await?;
             let cluster = self.refresh_settings(self.view().await?).await?;
             if cluster.set.values.get(&change.new.key) != wanted.as_ref() {
                 // The client repeats the request, which is then validated against the other change.

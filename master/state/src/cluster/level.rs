@@ -82,6 +82,7 @@ impl Command {
             Self::Recovery(RecoveryStep::Resume { .. }) => Feature::Suspension.level(),
             Self::Recovery(_) => Feature::Recovery.level(),
             Self::ChangeSetting { .. } => settings::LEVEL,
+            Self::LimitRetention { .. } => Feature::RetentionLimit.level(),
         }
     }
 }

@@ -63,6 +63,22 @@ pub(crate) fn change(tx: &mut Tx<'_>, update: &SettingUpdate, event: &Event) -> 
     events::record(tx, event, &HealthChange::Nothing)
 }
 
+/// As [`change`], and stores the limit on retentions that `update` stands for.
+pub(crate) fn limit_retention(
+    tx: &mut Tx<'_>,
+    update: &SettingUpdate,
+    limit_ms: Option<u64>,
+    event: &Event,
+) -> Result<Outcome, ApplyError> {
+    if stored(tx.rows())?.version == update.after {
+        match limit_ms {
+            Some(ms) => tx.put(&key::RetentionLimitKey, &key::RetentionLimit(ms)),
+            None => tx.delete(&key::RetentionLimitKey),
+        }
+    }
+    change(tx, update, event)
+}
+
 /// Returns the settings that operators have changed.
 ///
 /// # Errors

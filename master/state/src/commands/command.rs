@@ -248,6 +248,15 @@ pub enum Command {
         /// Its new policy, if any.
         policy: Option<gabion_protocol::StoragePolicy>,
     },
+    /// As [`Self::ChangeSetting`], for the limit on retentions and on the locks of snapshots.
+    LimitRetention {
+        /// The change.
+        update: SettingUpdate,
+        /// The new limit in milliseconds, if any.
+        limit_ms: Option<u64>,
+        /// The event that reports the change. It is stored together with it.
+        event: Event,
+    },
 }
 
 /// The command that initialises a cluster.
@@ -373,7 +382,9 @@ impl Command {
                 that have it open"
             ),
             Self::ReclaimEarly { .. } => "cannot reclaim space early".to_owned(),
-            Self::ChangeSetting { update, .. } => format!("cannot change {}", update.key),
+            Self::ChangeSetting { update, .. } | Self::LimitRetention { update, .. } => {
+                format!("cannot change {}", update.key)
+            }
         }
     }
 }

@@ -70,7 +70,7 @@ pub use replica::{Damage, Excess, Move, ReplicaEntry, Unknown, UnknownStats, Wan
 pub use roots::{OldestRoot, ServerRoot};
 pub use server::{Condition, Named, Server};
 pub use session::{Answered, Session};
-pub use settings::{FileDefaults, OperatorSettings};
+pub use settings::{FileDefaults, OperatorSettings, RetentionLimit};
 pub use table::*;
 pub use total::{ChangeCount, Total};
 pub use trash::{KeptOpen, Readers, ReclaimProgress, TrashPath, TrashRecord, Unlinked};

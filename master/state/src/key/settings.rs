@@ -25,3 +25,7 @@ pub struct FileDefaults {
     /// How long removed files can be restored, in milliseconds of state time.
     pub trash_ms: u64,
 }
+
+/// How far ahead a new retention or lock may end, in milliseconds. The row exists while an operator has set a limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetentionLimit(pub u64);

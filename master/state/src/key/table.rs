@@ -165,6 +165,7 @@ table! {
         SuspensionKey = 41 => Suspension,
         TokenTimelineKey = 42 => TokenTimeline,
         OperatorSettingsKey = 60 => OperatorSettings,
+        RetentionLimitKey = 61 => RetentionLimit,
         ReadOnlyTreesKey = 90 => ReadOnlyTrees,
     }
 

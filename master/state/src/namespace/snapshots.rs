@@ -23,7 +23,7 @@ use super::symlinks::{self, FinalSymlink, PathEnd, ResolvedPath};
 use super::totals::Weight;
 use crate::access::audit;
 use crate::access::paths::{self, Need};
-use crate::cluster::events;
+use crate::cluster::{events, retention_limit};
 use crate::commands::client_command::rules;
 use crate::commands::command::ClientCommand;
 use crate::commands::refusal::SnapshotRefusal;
@@ -261,6 +261,9 @@ pub(crate) fn lock(
     if new.wall_ms < old.wall_ms {
         let left_ms = old.remaining_ms(now);
         return Err(Refusal::Snapshot(SnapshotRefusal::Locked { left_ms }).into());
+    }
+    if snapshot.deadlines.lock.is_none_or(|old| old.wall_ms < new.wall_ms) {
+        retention_limit::check(tx, new.remaining_ms(now))?;
     }
     snapshot.deadlines.lock = Some(old.extended_to(Deadline::of_lock(now, new.wall_ms)));
     tx.put(&row, &snapshot);

@@ -8,7 +8,7 @@ use gabion_protocol::messages::master::{Period, ScheduleRule, scheduled_name};
 use gabion_protocol::path::FsPath;
 
 use crate::access::inodes;
-use crate::cluster::events;
+use crate::cluster::{events, retention_limit};
 use crate::commands::refusal::{Refusal, SnapshotRefusal};
 use crate::commands::reply::Outcome;
 use crate::history::pins;
@@ -39,6 +39,9 @@ pub(crate) fn set(tx: &mut Tx<'_>, path: &FsPath, rules: &[ScheduleRule], wall_m
         return record(tx, "cleared", row.0, wall_ms);
     }
     check(rules).map_err(Refusal::Snapshot)?;
+    for rule in rules.iter().filter(|rule| rule.locked) {
+        retention_limit::check(tx, rule.keep_ms)?;
+    }
     snapshots::place(&path, &scheduled_name(wall_ms)).map_err(|_| Refusal::PathsTooLong)?;
     let needed: u64 = rules.iter().map(share).sum();
     let has_new_rule = rules.iter().any(|rule| old.iter().all(|(old, _)| old != rule));

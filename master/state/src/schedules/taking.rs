@@ -3,6 +3,7 @@
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::scheduled_name;
 
+use crate::cluster::retention_limit;
 use crate::key::{self, Deadline, Key as _, Now, ScheduleKey, SnapshotDeadlines, SnapshotKey};
 use crate::lookup;
 use crate::namespace::snapshots;
@@ -70,6 +71,7 @@ pub(super) fn take(tx: &mut Tx<'_>, root: Ino, wall_ms: i64) -> Result<(), Apply
     }
     tx.put(&ScheduleKey(root), &schedule);
     let expiry = keep_ms.map(|ms| Deadline::after(now, ms));
+    let lock_ms = lock_ms.map(|ms| retention_limit::cut(tx, ms)).transpose()?;
     let lock = lock_ms.map(|ms| Deadline::of_lock(now, wall_ms.saturating_add_unsigned(ms)));
     let row = free_name(tx, root, &scheduled_name(wall_ms))?;
     snapshots::insert(tx, &row, wall_ms, SnapshotDeadlines { expiry, lock })?;

@@ -17,12 +17,12 @@ use crate::tx::Tx;
 
 /// Returns whether `version` is a draft that may become a new version at the path `to`, if that is known. The new version must be
 /// retained for at least as long.
-pub(super) fn may_move(tx: &Tx<'_>, slot: &Slot, version: &Version, to: Option<&FsPath>) -> bool {
-    let next = retention::by_default(tx, slot).filter(|_| to.is_some_and(|to| slot.shares_root_with(to)));
-    version.is_draft(tx.now())
+pub(super) fn may_move(tx: &Tx<'_>, slot: &Slot, version: &Version, to: Option<&FsPath>) -> Result<bool, RowsError> {
+    let next = retention::by_default(tx, slot)?.filter(|_| to.is_some_and(|to| slot.shares_root_with(to)));
+    Ok(version.is_draft(tx.now())
         && version.retention.is_none_or(|(mode, until)| {
             next.is_some_and(|(next_mode, next_until)| next_mode == mode && next_until.state >= until.state)
-        })
+        }))
 }
 
 /// Returns whether `file` is a draft that may lose the `replaced` ranges. With a retention, they may hold only holes and data that
@@ -33,7 +33,7 @@ pub(super) fn may_overwrite(
     (file, version): (Ino, &Version),
     replaced: &[(u64, u64)],
 ) -> Result<bool, RowsError> {
-    if !may_move(tx, slot, version, Some(&slot.path)) {
+    if !may_move(tx, slot, version, Some(&slot.path))? {
         return Ok(false);
     }
     if version.retention.is_none() {

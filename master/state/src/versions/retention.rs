@@ -7,8 +7,10 @@ use gabion_protocol::messages::master::{RETENTION_MAX, Retention, RetentionMode}
 use super::index;
 use super::slot::Slot;
 use crate::access::inodes;
+use crate::cluster::retention_limit;
 use crate::commands::reply::VersionRefusal;
-use crate::key::{self, Deadline, InodeKey, Version};
+use crate::key::{self, Deadline, InodeKey, Now, Version};
+use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx};
 
 /// Refuses the command if `version` is locked.
@@ -69,10 +71,30 @@ pub(super) fn check_period(ms: u64) -> Result<(), VersionRefusal> {
 }
 
 /// Returns the retention that a new version of `slot` gets.
-pub(super) fn by_default(tx: &Tx<'_>, slot: &Slot) -> Option<(RetentionMode, Deadline)> {
-    let (now, default) = (tx.client_clocks(), slot.settings.default_retention?);
-    let date = now.wall_ms.saturating_add_unsigned(default.period.ms());
-    Some((default.mode, Deadline::of_lock(now, date)))
+pub(super) fn by_default(tx: &Tx<'_>, slot: &Slot) -> Result<Option<(RetentionMode, Deadline)>, RowsError> {
+    let Some(default) = slot.settings.default_retention else {
+        return Ok(None);
+    };
+    let (now, ms) = (tx.client_clocks(), retention_limit::cut(tx, default.period.ms())?);
+    Ok(Some((
+        default.mode,
+        Deadline::of_lock(now, now.wall_ms.saturating_add_unsigned(ms)),
+    )))
+}
+
+/// Returns the retention that a version gets when a mirror replaces its `old` one with `new`.
+pub(super) fn imported(
+    tx: &Tx<'_>,
+    now: Now,
+    old: Option<(RetentionMode, Deadline)>,
+    new: Retention,
+) -> Result<(RetentionMode, Deadline), RowsError> {
+    let limit = now.wall_ms.saturating_add_unsigned(retention_limit::cut(tx, u64::MAX)?);
+    let kept = old
+        .filter(|(mode, _)| *mode == new.mode)
+        .map(|(_, until)| until.wall_ms);
+    let date = new.until_ms.min(kept.map_or(limit, |kept| kept.max(limit)));
+    Ok((new.mode, Deadline::of_lock(now, date)))
 }
 
 /// Replaces the retention of `file`.
@@ -88,8 +110,14 @@ pub(super) fn set(
 ) -> Result<(), ApplyError> {
     let now = tx.client_clocks();
     let new = retention.map(|new| (new.mode, Deadline::of_lock(now, new.until_ms)));
-    if let Some((_, until)) = new {
-        check_period(Deadline::at(now, until.wall_ms).remaining_ms(now))?;
+    if let Some((mode, until)) = new {
+        let ms = Deadline::at(now, until.wall_ms).remaining_ms(now);
+        check_period(ms)?;
+        // A retention from before the limit can still be repeated or shortened.
+        let old = version.active_retention(now);
+        if old.is_none_or(|(old_mode, old)| old_mode != mode || old.wall_ms < until.wall_ms) {
+            retention_limit::check(tx, ms)?;
+        }
     }
     let before =
         key::get(tx.base(), &InodeKey(file))?.and_then(|inode| inode.version().or_else(|| inode.stored_version()));

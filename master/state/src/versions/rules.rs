@@ -105,7 +105,7 @@ pub(crate) fn depart(
     let predates_versioning = inode.versions.take().is_none();
     // Programs publish a temporary file by renaming it. A rename is also the remedy for a name that cannot be versioned.
     if let Departure::Moved(to) = why
-        && (drafts::may_move(tx, &slot, &version, to) || predates_versioning && slot.archive_path(0).is_err())
+        && (drafts::may_move(tx, &slot, &version, to)? || predates_versioning && slot.archive_path(0).is_err())
     {
         cover(tx, &slot)?;
         return Ok(false);
@@ -225,7 +225,7 @@ fn next(tx: &mut Tx<'_>, slot: &Slot, after: u64) -> Result<Version, ApplyError>
 /// As [`next`], with the default retention.
 fn next_file(tx: &mut Tx<'_>, slot: &Slot, after: u64) -> Result<Version, ApplyError> {
     let version = Version {
-        retention: retention::by_default(tx, slot),
+        retention: retention::by_default(tx, slot)?,
         ..next(tx, slot, after)?
     };
     index::note_retention(tx, slot.root, &version)?;

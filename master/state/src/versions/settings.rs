@@ -8,6 +8,7 @@ use gabion_protocol::path::FsPath;
 use super::slot::Slot;
 use super::{index, retention};
 use crate::access::inodes;
+use crate::cluster::retention_limit;
 use crate::commands::reply::{Refusal, VersionRefusal};
 use crate::key::{DentryKey, Inode, InodeKey, VersionRole};
 use crate::tx::{ApplyError, Tx};
@@ -54,6 +55,9 @@ pub(crate) fn change(
     }
     if let Some(default) = new.default_retention {
         retention::check_period(default.period.ms())?;
+        if matches!(change, VersionChange::ObjectLock(_)) {
+            retention_limit::check(tx, default.period.ms())?;
+        }
     }
     if old.is_none() {
         check_suitable(tx, path, ino, &inode)?;

@@ -4,10 +4,10 @@ use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::messages::master::VersionState;
 
 use super::slot::Slot;
-use super::{folders, index};
+use super::{folders, index, retention};
 use crate::assertions::deduct;
 use crate::commands::reply::Refusal;
-use crate::key::{Deadline, Inode, InodeKey, Version, VersionRole};
+use crate::key::{Inode, InodeKey, Version, VersionRole};
 use crate::tx::{ApplyError, Tx};
 
 /// Returns the part that `inode` has in versioning, at the state time `now`.
@@ -46,7 +46,8 @@ pub fn import(tx: &mut Tx<'_>, ino: Ino, state: Option<VersionState>, wall_ms: i
                 Some(old) => old.retention,
                 None => info
                     .retention
-                    .map(|new| (new.mode, Deadline::of_lock(now, new.until_ms))),
+                    .map(|new| retention::imported(tx, now, inode.stored_version().and_then(|old| old.retention), new))
+                    .transpose()?,
             };
             let version = Version {
                 number: info.number,

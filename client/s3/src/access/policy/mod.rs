@@ -5,7 +5,11 @@ mod action;
 mod parse;
 mod pattern;
 
+use std::cmp::Ordering;
+
 pub(crate) use action::{Action, Class, Scope};
+
+use gabion_client::versions::Retention;
 
 use crate::http::network::Network;
 use crate::http::proxies::Peer;
@@ -43,6 +47,8 @@ enum Test {
     Delimiter(Vec<String>),
     SecureTransport(Vec<bool>),
     SourceIp(Vec<Network>),
+    /// The days of the requested retention must compare to one of the numbers in one of these ways.
+    RetentionDays(&'static [Ordering], Vec<i64>),
 }
 
 /// What a request acts on in its bucket.
@@ -57,6 +63,25 @@ pub(crate) enum Target<'a> {
     Object(&'a str),
 }
 
+/// The retention that a request asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RetentionDays {
+    Absent,
+    /// It is in the body. The policy gives the most favourable answer, and must be asked again once the body has arrived.
+    NotYetKnown,
+    /// The days until it ends. As in MinIO, a part of a day counts as a whole one.
+    Remaining(i64),
+}
+
+impl RetentionDays {
+    pub(crate) fn of(retention: Option<Retention>, now_ms: i64) -> Self {
+        const DAY_MS: i64 = 86_400_000;
+        retention.map_or(Self::Absent, |retention| {
+            Self::Remaining((retention.until_ms - now_ms + DAY_MS - 1).div_euclid(DAY_MS))
+        })
+    }
+}
+
 /// What a policy is asked.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Question<'a> {
@@ -65,6 +90,7 @@ pub(crate) struct Question<'a> {
     pub(crate) action: Action,
     pub(crate) target: Target<'a>,
     pub(crate) client: Peer,
+    pub(crate) retention: RetentionDays,
 }
 
 /// What a policy answers. If several statements apply, the greatest answer counts.
@@ -112,7 +138,7 @@ impl Policy {
     pub(crate) fn is_public(&self) -> bool {
         let confines = |condition: &Condition| match &condition.test {
             Test::SourceIp(networks) => !condition.is_negated && !networks.iter().any(Network::is_broad),
-            Test::Prefix(_) | Test::Delimiter(_) | Test::SecureTransport(_) => false,
+            Test::Prefix(_) | Test::Delimiter(_) | Test::SecureTransport(_) | Test::RetentionDays(..) => false,
         };
         self.grants_for_everyone()
             .any(|grant| !grant.conditions.iter().any(confines))
@@ -133,7 +159,10 @@ impl Statement {
         };
         self.actions.contains(&question.action)
             && covers_target()
-            && self.conditions.iter().all(|condition| condition.holds(question))
+            && self
+                .conditions
+                .iter()
+                .all(|condition| condition.holds(question).unwrap_or(!self.is_denial))
     }
 
     fn answer(&self, signer: Option<&str>) -> Answer {
@@ -148,8 +177,9 @@ impl Statement {
 }
 
 impl Condition {
-    /// As in S3, a variable that the request lacks matches no value, so only a negated condition holds for it.
-    fn holds(&self, question: &Question<'_>) -> bool {
+    /// As in S3, a variable that the request lacks matches no value, so only a negated condition holds for it. Returns `None` if
+    /// the variable is not known yet.
+    fn holds(&self, question: &Question<'_>) -> Option<bool> {
         let is_among = |actual: &str, values: &[String]| {
             values.iter().any(|value| match self.has_wildcards {
                 true => pattern::matches(value, actual),
@@ -160,12 +190,17 @@ impl Condition {
         let is_match = match (&self.test, question.target) {
             (Test::SecureTransport(values), _) => values.contains(&is_secure),
             (Test::SourceIp(networks), _) => networks.iter().any(|network| network.contains(address)),
+            (Test::RetentionDays(orderings, values), _) => match question.retention {
+                RetentionDays::Absent => false,
+                RetentionDays::NotYetKnown => return None,
+                RetentionDays::Remaining(days) => values.iter().any(|value| orderings.contains(&days.cmp(value))),
+            },
             (Test::Prefix(values), Target::Listing { prefix, .. }) => is_among(prefix, values),
             (Test::Delimiter(values), Target::Listing { delimiter, .. }) => {
                 delimiter.is_some_and(|text| is_among(text, values))
             }
             (Test::Prefix(_) | Test::Delimiter(_), Target::Bucket | Target::Object(_)) => false,
         };
-        is_match != self.is_negated
+        Some(is_match != self.is_negated)
     }
 }

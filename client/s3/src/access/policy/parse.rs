@@ -1,5 +1,7 @@
 //! Reads a policy, and names the first element that the gateway cannot evaluate.
 
+use std::cmp::Ordering::{self, Equal, Greater, Less};
+
 use s3s::{S3Result, s3_error};
 use serde_json::{Map, Value};
 
@@ -10,6 +12,16 @@ use crate::documents::json_input;
 type Parsed<T> = Result<T, String>;
 
 const VERSIONS: [&str; 2] = ["2012-10-17", "2008-10-17"];
+
+/// The numeric operators, each with the results of a comparison that match.
+const NUMERIC: [(&str, &[Ordering]); 6] = [
+    ("NumericEquals", &[Equal]),
+    ("NumericGreaterThan", &[Greater]),
+    ("NumericGreaterThanEquals", &[Greater, Equal]),
+    ("NumericLessThan", &[Less]),
+    ("NumericLessThanEquals", &[Less, Equal]),
+    ("NumericNotEquals", &[Equal]),
+];
 
 impl Policy {
     /// Returns the policy in `text`, which must be about `bucket` alone. Fails with `MalformedPolicy`.
@@ -143,18 +155,25 @@ fn conditions(value: &Value) -> Parsed<Vec<Condition>> {
         "StringNotEquals",
         "StringNotLike",
     ];
+    let operators = [&operators[..], &NUMERIC.map(|(operator, _)| operator)].concat();
     let mut conditions = Vec::new();
     for (operator, tests) in object(value, "a Condition", &operators)? {
         let tests = tests.as_object().filter(|tests| !tests.is_empty());
         let tests = tests.ok_or_else(|| format!("{operator} must be an object that is not empty"))?;
+        let numeric = NUMERIC.iter().find(|(numeric, _)| numeric == operator);
         for name in tests.keys() {
-            let test = match name.to_ascii_lowercase().as_str() {
-                "aws:securetransport" if operator == "Bool" => Test::SecureTransport(flags(tests, name)?),
-                "aws:sourceip" if operator.ends_with("IpAddress") => {
+            let test = match (name.to_ascii_lowercase().as_str(), numeric) {
+                ("aws:securetransport", _) if operator == "Bool" => {
+                    Test::SecureTransport(scalars(tests, name, "true or false")?)
+                }
+                ("aws:sourceip", _) if operator.ends_with("IpAddress") => {
                     Test::SourceIp(texts(tests, name)?.into_iter().map(str::parse).collect::<Parsed<_>>()?)
                 }
-                "s3:prefix" if operator.starts_with("String") => Test::Prefix(owned(texts(tests, name)?)),
-                "s3:delimiter" if operator.starts_with("String") => Test::Delimiter(owned(texts(tests, name)?)),
+                ("s3:prefix", _) if operator.starts_with("String") => Test::Prefix(owned(texts(tests, name)?)),
+                ("s3:delimiter", _) if operator.starts_with("String") => Test::Delimiter(owned(texts(tests, name)?)),
+                ("s3:object-lock-remaining-retention-days", Some((_, orderings))) => {
+                    Test::RetentionDays(orderings, scalars(tests, name, "a whole number")?)
+                }
                 _ => return Err(format!("the condition key {name:?} is not supported with {operator}")),
             };
             conditions.push(Condition {
@@ -200,12 +219,13 @@ fn texts<'a>(fields: &'a Map<String, Value>, name: &str) -> Parsed<Vec<&'a str>>
     list(fields, name)?.iter().map(text).collect()
 }
 
-fn flags(fields: &Map<String, Value>, name: &str) -> Parsed<Vec<bool>> {
-    let flag = |value: &Value| {
-        let flag = value.to_string().trim_matches('"').to_ascii_lowercase().parse::<bool>();
-        flag.map_err(|_| format!("{name} must be true or false, not {value}"))
+/// Returns the values of the element `name`, which may be written with or without quotes.
+fn scalars<T: std::str::FromStr>(fields: &Map<String, Value>, name: &str, expected: &str) -> Parsed<Vec<T>> {
+    let scalar = |value: &Value| {
+        let parsed = value.to_string().trim_matches('"').to_ascii_lowercase().parse();
+        parsed.map_err(|_| format!("{name} must be {expected}, not {value}"))
     };
-    list(fields, name)?.iter().map(flag).collect()
+    list(fields, name)?.iter().map(scalar).collect()
 }
 
 fn owned(texts: Vec<&str>) -> Vec<String> {
@@ -258,6 +278,16 @@ mod tests {
                 "Condition",
                 json!({ "Bool": { "aws:SecureTransport": "no" } }),
                 "\"no\"",
+            ),
+            (
+                "Condition",
+                json!({ "NumericLessThan": { "s3:object-lock-remaining-retention-days": "1y" } }),
+                "\"1y\"",
+            ),
+            (
+                "Condition",
+                json!({ "StringEquals": { "s3:object-lock-remaining-retention-days": "1" } }),
+                "StringEquals",
             ),
         ] {
             let mut statement = valid.clone();

@@ -1,12 +1,13 @@
 //! The actions that a request needs, besides the main action of its operation.
 
 use gabion_client::versions::VersionId;
+use gabion_protocol::process::wall_ms;
 use hyper::{HeaderMap, Method, Uri};
 use s3s::S3Result;
 
 use super::Rights;
 use crate::access::acl::Acl;
-use crate::access::policy::{Action, Scope, Target};
+use crate::access::policy::{Action, RetentionDays, Scope, Target};
 use crate::http::headers::{header, parameter};
 use crate::objects::locks;
 
@@ -20,6 +21,18 @@ pub(crate) struct Call<'a> {
     pub(crate) version: Option<VersionId>,
     pub(crate) uri: &'a Uri,
     pub(crate) headers: &'a HeaderMap,
+}
+
+/// Returns the retention that a request for `action` asks for in its `headers`. The operation refuses an invalid one.
+pub(crate) fn retention(action: Action, headers: &HeaderMap) -> RetentionDays {
+    match action {
+        Action::PutObjectRetention => RetentionDays::NotYetKnown,
+        Action::PutObject => {
+            let asked = locks::parse_retention(header(headers, locks::MODE), header(headers, locks::UNTIL));
+            RetentionDays::of(asked.unwrap_or_default(), wall_ms())
+        }
+        _ => RetentionDays::Absent,
+    }
 }
 
 /// Fails with `AccessDenied` unless `rights` cover everything in the head of a request. The operation itself checks the

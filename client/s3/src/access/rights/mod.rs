@@ -12,13 +12,14 @@ pub(crate) mod calls;
 use std::sync::Arc;
 
 use gabion_client::versions::VersionId;
-use hyper::StatusCode;
+use hyper::{HeaderMap, StatusCode};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
 use crate::access::acl::{Acl, Ownership};
 use crate::access::keys::AccessKey;
-use crate::access::policy::{Action, Answer, Class, Policy, Question, Target};
+use crate::access::policy::{Action, Answer, Class, Policy, Question, RetentionDays, Target};
 use crate::errors;
+use crate::http::headers::is_true;
 use crate::http::proxies::Peer;
 use crate::settings::{CONTESTED, Kind, Settings};
 
@@ -43,10 +44,13 @@ impl Requester {
 }
 
 /// What one requester may do in one bucket.
+#[derive(Clone)]
 pub(crate) struct Rights {
     pub(crate) requester: Arc<Requester>,
     pub(crate) bucket: String,
     pub(crate) settings: Arc<Settings>,
+    /// The retention that the request asks for.
+    pub(crate) retention: RetentionDays,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,6 +90,13 @@ impl Rights {
             }
             _ => (verdict, action),
         }
+    }
+
+    /// Returns whether the request with these `headers` overrides a retention of `key` in governance mode. It must ask for that, and
+    /// be allowed to.
+    pub(crate) fn bypasses_governance(&self, headers: &HeaderMap, key: &str) -> bool {
+        is_true(headers, "x-amz-bypass-governance-retention")
+            && self.check_object(Action::BypassGovernanceRetention, key, None).is_ok()
     }
 
     /// Fails with `AccessDenied` unless the legal hold of `key` may be lifted. That counts as administration, or else every key that
@@ -209,6 +220,7 @@ impl Rights {
                 action,
                 target,
                 client: self.requester.client,
+                retention: self.retention,
             })
         })
     }

@@ -92,6 +92,7 @@ fn nobody_gets_more_than_was_granted() {
                     }),
                     bucket: "b".to_owned(),
                     settings: Arc::clone(&settings),
+                    retention: RetentionDays::Absent,
                 };
                 for action in Action::ALL {
                     assert_limits(&rights, statements, *action);

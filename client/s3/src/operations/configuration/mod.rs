@@ -115,6 +115,7 @@ async fn write(
             requester: Arc::clone(&request.requester),
             bucket: bucket.name.clone(),
             settings: Arc::new(Settings::new(&stored)),
+            retention: request.rights().retention,
         };
         rights.check(action, Target::Bucket)?;
         check_effect(kind, new, &rights)?;

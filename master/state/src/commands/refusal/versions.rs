@@ -1,5 +1,6 @@
 //! The refusals of versioning and Object Lock **[format]**.
 
+use gabion_protocol::config::Span;
 use gabion_protocol::error::ErrorCode;
 use gabion_protocol::limits::COPY_EXTENTS_MAX;
 use gabion_protocol::messages::master::{RetentionMode, VERSIONS_DIRECTORY};
@@ -42,6 +43,12 @@ pub enum VersionRefusal {
     Retained { mode: RetentionMode, remaining_ms: u64 },
     #[error("the version is under a legal hold")]
     LegalHold,
+    #[error("this cluster limits retentions and locks to {} (`cluster.max_retention`)", span(.limit_ms))]
+    BeyondLimit { limit_ms: u64 },
+}
+
+fn span(ms: &u64) -> Span {
+    Span::from_millis(*ms)
 }
 
 fn remaining(ms: &u64) -> String {
@@ -66,6 +73,7 @@ impl VersionRefusal {
             Self::NotVersioned | Self::NoObjectLock | Self::NotLockable | Self::RetentionTime => {
                 ErrorCode::InvalidArgument
             }
+            Self::BeyondLimit { .. } => ErrorCode::InvalidArgument,
             Self::Retained { .. } | Self::LegalHold => ErrorCode::Retained,
         }
     }
@@ -87,6 +95,7 @@ impl VersionRefusal {
                 ..
             } => "a key with the `manage` right can override this with --bypass-governance",
             Self::LegalHold => "a key with the `manage` right can lift it with `gabion versions hold --lift`",
+            Self::BeyondLimit { .. } => "choose a shorter time, or ask an operator to raise the limit",
             _ => return None,
         })
     }

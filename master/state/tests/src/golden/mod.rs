@@ -997,6 +997,7 @@ fn bytes_are_frozen() {
         versions::all,
         upload_changes::all,
         classes::all,
+        settings::retention_limit,
     ] {
         part(&mut golden);
     }

@@ -25,3 +25,24 @@ pub(super) fn all(golden: &mut Golden) {
     let event = note("A", "b", 1);
     golden.command("change_setting", &Command::ChangeSetting { update, event });
 }
+
+pub(super) fn retention_limit(golden: &mut Golden) {
+    golden.row("retention_limit", &RetentionLimitKey, &RetentionLimit(5));
+    let update = SettingUpdate {
+        after: 5,
+        key: "k".to_owned(),
+        value: None,
+        defaults: None,
+    };
+    let (limit_ms, event) = (Some(6), note("A", "b", 1));
+    golden.command(
+        "limit_retention",
+        &Command::LimitRetention {
+            update,
+            limit_ms,
+            event,
+        },
+    );
+    let refusal = reply::VersionRefusal::BeyondLimit { limit_ms: 7 };
+    golden.line("refusal.beyond_limit", &gabion_protocol::messages::encode(&refusal));
+}

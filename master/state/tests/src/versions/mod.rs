@@ -2,6 +2,7 @@
 //!
 //! | module | subject |
 //! |---|---|
+//! | `limit` | the operator's limit on retentions and on the locks of snapshots |
 //! | `model` | random commands of three keys under a jumping clock, compared with a list of versions for each path |
 //! | `objects` | the locks of S3 keys that end in a slash, and the encoding of rewritten objects |
 //! | `rules` | trees, links, quotas, limits and costs |
@@ -20,6 +21,7 @@ use gabion_state::read::key_listing::Budget;
 use super::*;
 use crate::access::{grant, identity};
 
+mod limit;
 mod model;
 mod objects;
 mod rules;
