@@ -136,6 +136,8 @@ features! {
         MountChannel,
         /// Masters recycle the files of their Raft log. Older releases cannot detect damage in such a file.
         RecycledRaftLog,
+        /// The disks of a chunkserver whose key is revoked can return under a new name and key.
+        RenamedServers,
         /// An operator can limit how far ahead retentions and the locks of snapshots end.
         RetentionLimit,
         /// An S3 object loses its `Content-Encoding` when it is rewritten in place.

@@ -175,8 +175,8 @@ fn add(arguments: &Add) -> Result<String, WireError> {
             && let Some(former) = directory.set_aside(host)?
         {
             advice += &format!(
-                "before you deploy to {host}, stop {former} there, empty its data directories, and delete chunkserver.key and \
-                 chunkserver.toml from /etc/gabion\n"
+                "before you deploy to {host}, stop {former} there, and delete chunkserver.key and chunkserver.toml from \
+                 /etc/gabion; if {former} was removed from the cluster, also empty its data directories\n"
             );
         }
         directory.check_no_chunkserver(host)?;

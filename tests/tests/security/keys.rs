@@ -210,6 +210,32 @@ fn a_revoked_chunkserver_receives_no_replicas() {
 }
 
 #[test]
+fn revoked_chunkservers_return_with_their_data_under_new_keys() {
+    let mut cluster = start(Cluster::plan().masters(1));
+    operate(&cluster, "mkdir /d");
+    cluster.gabion().args(["upload", "-", "/d/f"]).run_with(b"text").ok();
+    operate(&cluster, "snapshot create /d@s");
+    operate(&cluster, "snapshot lock /d@s --for 1d");
+    for name in cluster.chunkservers() {
+        revoke(&cluster, "chunkserver", &name);
+        cluster.kill(&name);
+    }
+    for name in cluster.chunkservers() {
+        let (new, config) = (format!("new-{name}"), &cluster.node(&name).config);
+        cluster.issue("chunkserver", &new, &format!("{new}.key"));
+        let text = std::fs::read_to_string(config).unwrap();
+        let text = text.replacen(&format!("name = \"{name}"), &format!("name = \"{new}"), 1);
+        std::fs::write(config, text.replace(&format!("{name}.key"), &format!("{new}.key"))).unwrap();
+        cluster.start(&name);
+        cluster.wait_server(&new, true);
+        assert_eq!(access(&cluster, &name), "revoked");
+    }
+    assert_eq!(operate(&cluster, "cat /d/.snapshot/s/f").text(), "text");
+    cluster.gabion().args(["upload", "-", "/d/g"]).run_with(b"text").ok();
+    assert_eq!(cluster.fresh_status().servers.len(), 3);
+}
+
+#[test]
 fn below_level_3_the_commands_advise_finishing_the_upgrade() {
     let cluster = Cluster::plan()
         .plain()

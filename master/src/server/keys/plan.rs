@@ -89,7 +89,7 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
         KeyChange::Revoke(key) if key.role == Role::Chunkserver && !plan.changes.is_empty() => {
             plan.warnings.push(format!(
                 "chunkserver {} will be marked as lost, and its chunks will be re-replicated from the other chunkservers; if \
-                 it is still trusted, drain it first; to use its machine again, run `gabion-master cluster add --replace`",
+                 it is still trusted, drain it first; to use its disks again, give it a new key with `gabion-master cluster add --replace`",
                 key.id
             ));
         }

@@ -1,11 +1,14 @@
 //! Chunkservers: their registration, the replicas that they removed, and reports of damaged replicas.
 
+use gabion_protocol::Feature;
 use gabion_protocol::ids::{ChunkId, ReplicaId, ReplicaNumber, ServerId};
+use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, NAME_BYTES_MAX};
 use gabion_protocol::messages::master::{Damage as Found, Registration};
 use gabion_protocol::text;
 
 use super::{conditions, roots};
+use crate::access::keys::{self, Standing};
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{ChunkKey, Damage, DamageKey, Named, Server, ServerKey, ServerNameKey};
 use crate::recovery::restored;
@@ -22,6 +25,9 @@ pub const DAMAGE_TEXT_BYTES_MAX: usize = 200;
 /// foreign directory is refused. An empty directory gets a new number, also under a known name: the old number is
 /// retired, and what the masters know of its replicas stays. If the old directory comes back, it gets the name back and
 /// the other one is retired: the empty directory may have been the mount point of a disk that was not mounted.
+///
+/// A directory whose key is revoked may return under a name that no chunkserver has, and keeps its number and its replicas. Only
+/// the holder of the root key can issue the new key, so an operator cannot make locked data unreadable by revoking keys.
 pub(crate) fn register(
     tx: &mut Tx<'_>,
     name: &str,
@@ -65,7 +71,7 @@ pub(crate) fn register(
 }
 
 /// Refuses a directory that is not the one registered under the number `server`.
-fn admit(tx: &Tx<'_>, server: ServerId, name: &str, registration: &Registration) -> Result<(), ApplyError> {
+fn admit(tx: &mut Tx<'_>, server: ServerId, name: &str, registration: &Registration) -> Result<(), ApplyError> {
     let Some(known) = tx.get(&ServerKey(server))? else {
         if restored::may_have_joined(tx.rows(), server)? {
             return Ok(());
@@ -75,14 +81,27 @@ fn admit(tx: &Tx<'_>, server: ServerId, name: &str, registration: &Registration)
     if conditions::was_removed(tx.rows(), server)? {
         return Err(Refusal::ServerRemoved { server }.into());
     }
-    if known.name != name || known.incarnation != registration.incarnation {
+    let is_renamed = known.name != name;
+    if known.incarnation != registration.incarnation || is_renamed && !may_rename(tx, &known.name, name)? {
         return Err(Refusal::ServerForeign { server }.into());
     }
     if registration.boot < known.boot {
         let boot = known.boot;
         return Err(Refusal::ServerStale { server, boot }.into());
     }
+    // The former name of a retired server belongs to its replacement.
+    if is_renamed && !known.retired {
+        tx.delete(&ServerNameKey(known.name));
+    }
     Ok(())
+}
+
+/// Returns whether the chunkserver named `old` may continue as `new`.
+fn may_rename(tx: &Tx<'_>, old: &str, new: &str) -> Result<bool, RowsError> {
+    let (role, id) = (Role::Chunkserver, old.to_owned());
+    Ok(tx.world.level >= Feature::RenamedServers.level()
+        && keys::standing(tx.rows(), &Identity { role, id })? == Standing::Revoked
+        && tx.get(&ServerNameKey(new.to_owned()))?.is_none())
 }
 
 /// Deletes the rows of replicas that a chunkserver has removed as ordered.

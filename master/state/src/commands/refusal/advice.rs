@@ -69,6 +69,10 @@ impl Refusal {
                 "the cluster no longer uses that chunkserver's replicas; to add the machine again, start the \
                  chunkserver with empty directories, and it will join under a new number"
             }
+            Self::ServerForeign { .. } => {
+                "start the chunkserver with its own directories and name; to give it a new name, first revoke its previous \
+                 key, and then use a name that no chunkserver has"
+            }
             Self::MaintenanceTime { .. } => {
                 "for a longer outage, drain the chunkserver with `gabion admin server drain`"
             }

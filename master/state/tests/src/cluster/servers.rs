@@ -1,6 +1,8 @@
 //! Chunkservers: identity, damage, confirmed removals.
 
-use gabion_protocol::messages::master::Damage;
+use gabion_protocol::Feature;
+use gabion_protocol::keys::{Identity, Role};
+use gabion_protocol::messages::master::{Damage, KeyChange};
 
 use crate::*;
 
@@ -38,6 +40,40 @@ fn a_directory_is_known_by_number_name_life_and_boots() {
         ErrorCode::InvalidArgument
     );
     machine.check();
+}
+
+#[test]
+fn only_a_revoked_directory_returns_under_a_free_name() {
+    let mut machine = Machine::new();
+    Client::new(&machine, 1).put(&mut machine, "/f", 1);
+    let level = Feature::RenamedServers.level();
+    machine.apply(&Command::SetLevel { level: level - 1 }).0.unwrap();
+    assert_eq!(machine.register("c1", Some(1), 1, 5), is(1));
+    // An empty directory has taken the name c3.
+    assert_eq!(machine.register("c3", None, 50, 1), is(5));
+    for id in ["c1", "c3"].map(str::to_owned) {
+        let role = Role::Chunkserver;
+        machine.change_keys(KeyChange::Revoke(Identity { role, id }));
+    }
+    assert!(machine.register("new", Some(1), 1, 6).is_err(), "the level is too low");
+    machine.apply(&Command::SetLevel { level }).0.unwrap();
+    for (name, server, life, boot) in [("new", 2, 2, 6), ("c2", 1, 1, 6), ("new", 1, 9, 6), ("new", 1, 1, 4)] {
+        let refused = machine.register(name, Some(server), life, boot).unwrap_err();
+        assert_eq!(
+            refused.code(),
+            ErrorCode::StaleDirectory,
+            "{name} {server} {life} {boot}"
+        );
+    }
+    for (name, server) in [("new", 1), ("new", 1), ("other", 3)] {
+        assert_eq!(machine.register(name, Some(server), server as u8, 6), is(server));
+        assert_eq!(read::held(&machine.rows, ServerId(server), None, 9).unwrap().len(), 1);
+        machine.check();
+    }
+    assert!(
+        machine.register("copy", Some(1), 1, 7).is_err(),
+        "the new key is not revoked"
+    );
 }
 
 #[test]
