@@ -136,8 +136,8 @@ pub use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, Role};
 pub use gabion_protocol::messages::data::ReplicaCheck;
 pub use gabion_protocol::messages::master::{
     Admin, AdminState, AdminStateChange, AttributeChange, Attributes, BalancePlan, ChunkInfo, ChunkProblem,
-    ChunkReport, ChunkState, Defaults, DiskEncryption, DiskInfo, DiskState, Entry, EntryKind, Extent, Health, Load,
-    MasterInfo, MasterLevel, Page, Program, Programs, QuotaChange, QuotaLimits, QuotaReport, QuotaUse, Replica,
+    ChunkReport, ChunkState, Defaults, DiskEncryption, DiskInfo, DiskState, Entry, EntryKind, Extent, Health, KeptIn,
+    Load, MasterInfo, MasterLevel, Page, Program, Programs, QuotaChange, QuotaLimits, QuotaReport, QuotaUse, Replica,
     ReplicaRepairState, ReplicaReport, ReplicaState, ScrubPass, ScrubProgress, ServerDisks, ServerFill, ServerInfo,
     ServerInventory, ServerMoves, ServerPlan, ServerProgram, ServerScrub, ServerState, SnapshotInfo, Status,
     TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals, TreeProgress, UnhealthyChunk, UpgradeStatus,

@@ -10,7 +10,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::path::FsPath;
+use crate::limits::SNAPSHOT_DIRECTORY;
+use crate::path::{FsPath, PathError};
 
 /// The extended attribute in which the S3 gateway stores an access key with its secret. The masters return it only to
 /// keys that may write its file, because the secret would let a read-only key write through the gateway.
@@ -45,6 +46,22 @@ pub struct DirectoryGrant {
     pub path: FsPath,
     /// What the key may do there.
     pub right: Right,
+}
+
+/// Returns the path on which a `read` grant gives a key the *history* of `directory`: what it held in the snapshots and the old
+/// versions of the directories above it. This needs [`crate::Feature::TreeRestores`] **[format]**.
+///
+/// # Errors
+/// [`PathError`] if that path is too long.
+pub fn history_path(directory: &FsPath) -> Result<FsPath, PathError> {
+    directory.join(SNAPSHOT_DIRECTORY)
+}
+
+/// Returns the directory whose [`history_path`] is `path`, if there is one.
+#[must_use]
+pub fn history_of(path: &FsPath) -> Option<FsPath> {
+    let (directory, name) = path.parent_and_name()?;
+    (name == SNAPSHOT_DIRECTORY && !directory.is_in_snapshot()).then_some(directory)
 }
 
 /// Where a path lies in relation to a key's grants.
@@ -119,6 +136,21 @@ impl Rights {
             }
         }
         reach
+    }
+
+    /// Returns where `path` lies in relation to the directories whose [history](history_path) the key may read. The key must also be
+    /// allowed to read their present.
+    #[must_use]
+    pub fn history_reach(&self, path: &FsPath) -> Reach {
+        let directories = self.grants.iter().filter_map(|grant| history_of(&grant.path));
+        let reaches = directories
+            .filter(|directory| self.allows(Right::Read, directory))
+            .map(|directory| match (directory.holds(path), path.holds(&directory)) {
+                (true, _) => Reach::Inside,
+                (false, true) => Reach::Ancestor,
+                (false, false) => Reach::Outside,
+            });
+        reaches.max().unwrap_or(Reach::Outside)
     }
 
     /// Returns the names in the directory `ancestor` that lead to granted directories.

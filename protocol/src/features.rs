@@ -144,6 +144,9 @@ features! {
         RewrittenObjects,
         /// The leader tells SSDs from hard disks, and directories can have storage policies.
         StorageClasses,
+        /// The masters remember removed directories for restores, restore entries from inside a directory in the trash, and let a key
+        /// read the history of its own directory.
+        TreeRestores,
         /// The writer of an upload can reserve quota as it writes, and can overwrite, truncate and read what it has sent. An append
         /// reserves less than a chunk.
         UploadChanges,

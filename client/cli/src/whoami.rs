@@ -34,8 +34,8 @@ pub(crate) async fn run(context: &Context, arguments: Whoami) -> Result<(), Fail
         output.line(&format!("key     {}", text::printable(name)))?;
         output.line(&format!("role    {}", record.role))?;
         for grant in record.grants {
-            let (right, path) = (grant.right.to_string(), text::printable(grant.path.as_str()));
-            output.line(&format!("{right:<6}  {path}"))?;
+            let (right, path) = crate::admin::key::describe_grant(grant);
+            output.line(&format!("{right:<7} {}", text::printable(path.as_str())))?;
         }
         Ok(())
     })?;

@@ -14,7 +14,7 @@ use gabion_protocol::messages::master::{EditAction, MetadataRead, Query, Respons
 use crate::api::namespace::file_by_file::setting;
 use crate::base::error::{Context as _, unpack};
 use crate::{
-    At, AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, KeyQuery, Metadata,
+    At, AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, KeptIn, KeyQuery, Metadata,
 };
 
 /// How often a call looks for a version that other clients keep moving.
@@ -27,6 +27,14 @@ pub enum Governance {
     Respect,
     /// The deletion succeeds if the key has the `manage` right.
     Bypass,
+}
+
+/// Returns when a version was created, in milliseconds since 1970. A file that predates versioning counts as having always existed,
+/// because programs can set its modification time at will.
+#[must_use]
+pub fn existed_since_ms(version: &Metadata) -> i64 {
+    let numbered = version.version_info().filter(|info| info.number > 0);
+    numbered.map_or(i64::MIN, |info| info.created_ms)
 }
 
 impl At {
@@ -136,7 +144,8 @@ impl Client {
     }
 
     /// Copies the version `id` at `path` to `to` by reference, with its owner and its attributes, and applies `options` in the same step.
-    /// If `to` is `path`, the copy becomes the newest version.
+    /// If `to` is `path`, the copy becomes the newest version, and missing directories above it come back as with
+    /// [`Self::recreate_directories`].
     ///
     /// # Errors
     /// [`ErrorCode::InvalidArgument`] for a delete marker; otherwise as [`Self::copy_version`].
@@ -154,6 +163,10 @@ impl Client {
         if found.version_info().is_some_and(|version| version.is_marker) {
             let message = format!("cannot restore {path}: version {id} is a delete marker");
             return Err(Error::new(ErrorCode::InvalidArgument, message));
+        }
+        if let Some((above, _)) = path.parent_and_name().filter(|_| to == path) {
+            self.recreate_directories(&above, KeptIn::Versions, existed_since_ms(&found))
+                .await?;
         }
         options
             .attributes

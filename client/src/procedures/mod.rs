@@ -6,6 +6,7 @@
 //! | [`sync`] | make one tree like another, and transfer only the differences |
 //! | [`compare`] | find the differences between a local tree and one on the cluster |
 //! | [`snapshot`] | list the changes since a snapshot, or restore it |
+//! | [`versions`] | return a versioned tree to its state at a given time |
 //! | [`mirror`] | keep a directory up to date with one in another cluster |
 //! | [`backup`] | back up the masters' metadata |
 //! | [`salvage`] | rebuild files from chunks that the masters have lost |
@@ -45,6 +46,7 @@ mod filter;
 pub mod mirror;
 mod next_step;
 mod outcome;
+mod permissions;
 pub mod root_rotation;
 pub mod salvage;
 pub mod snapshot;
@@ -53,6 +55,7 @@ pub mod transfer;
 mod tree;
 pub mod upgrade;
 pub mod upload;
+pub mod versions;
 
 pub use control::{Control, Event};
 pub use filter::Filter;
@@ -64,6 +67,7 @@ pub use tree::place::{Place, Route};
 /// Parts that the `gabion` command also uses for its other verbs. They are no part of the stable API.
 #[doc(hidden)]
 pub mod parts {
+    pub use super::permissions::unknown_directory_warning;
     pub use super::transfer::apply::with_advice;
     pub use super::transfer::fetch::not_resumable;
     pub use super::transfer::targets::Targets;
@@ -90,6 +94,9 @@ mod tests {
             snapshot::diff(client, path, path, control, |_| Ok::<_, Error>(())).await?;
             let restore = snapshot::plan_restore(client, path, "", &Default::default()).await?;
             restore.preview(control, |_| Ok::<_, Error>(())).await?;
+            drop(restore.apply(control).await?);
+            let restore = versions::plan_restore(client, path, 0, &Default::default()).await?;
+            restore.preview(control, |_, _| Ok::<_, Error>(())).await?;
             drop(restore.apply(control).await?);
             drop(backup::create(client, local, None, control).await?);
             let salvage = salvage::plan(client, path, &Default::default()).await?;

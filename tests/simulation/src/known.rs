@@ -75,11 +75,6 @@ pub(crate) const ALL: &[Known] = &[
         facts: &["versioning is suspended", "remove", "the trash has nothing"],
     },
     Known {
-        name: "the trash denies a file of a removed directory",
-        breach: Breach::Unrecoverable,
-        facts: &["remove", "its directory is in the trash", "ENOENT"],
-    },
-    Known {
         name: "a copy of a tree reveals old versions",
         breach: Breach::ExtraEntry,
         facts: &["versions", "copy the tree", "the entry is the archive of versions"],
@@ -88,20 +83,6 @@ pub(crate) const ALL: &[Known] = &[
         name: "the preview of a grant omits old versions",
         breach: Breach::WiderAccess,
         facts: &["grant", "the key can read old versions"],
-    },
-    Known {
-        name: "a snapshot that is restored elsewhere opens its private directory",
-        breach: Breach::WiderAccess,
-        facts: &["restore a snapshot elsewhere", "only the top directory differs"],
-    },
-    Known {
-        name: "a restored version opens its private directory",
-        breach: Breach::WiderAccess,
-        facts: &[
-            "restore a version",
-            "its directory was removed",
-            "the file has kept its permissions",
-        ],
     },
     Known {
         name: "an upload opens the private file that it replaces",

@@ -32,6 +32,7 @@ mod programs;
 mod removed_files;
 mod restarts;
 mod restic;
+mod restores;
 mod sharing;
 mod versions;
 mod write_back;

@@ -144,7 +144,7 @@ fn a_restore_warns_if_it_may_reopen_access() {
             assert_eq!(told.contains(&warning), count > 0, "{told}");
         }
     }
-    mount.run("gabion snapshot rm /d@s; mkdir -m 700 p; echo secret | gabion upload - /p/f; rm p/f; rmdir p");
+    mount.run("gabion snapshot rm /d@s; mkdir -m 700 p; echo secret | gabion upload - /p/f; rm p/f; mv p q");
     let told = mount.run("gabion trash restore -qr /p 2>&1");
     assert_eq!(told.matches("warning: recreated /p ").count(), 1, "{told}");
 }

@@ -11,6 +11,7 @@ mod modified_client;
 mod mount;
 mod procedures;
 mod released;
+mod restores;
 mod roots;
 mod tls;
 

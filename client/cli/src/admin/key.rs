@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
+use gabion_client::Error;
 use gabion_client::terminal::{Columns, Failure, Format, Table, or_dash, print, text};
-use gabion_protocol::access::DirectoryGrant;
+use gabion_protocol::FsPath;
+use gabion_protocol::access::{DirectoryGrant, Right, history_of, history_path};
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::messages::master::{DefaultAccess, KeyChange, KeyInfo, KeyPlan, KeyUse};
 use serde::Serialize;
@@ -92,7 +94,10 @@ impl KeyRecord {
             Access::Revoked => "revoked",
             Access::Granted => {
                 let grants = self.grants.iter().flatten();
-                let grants: Vec<_> = grants.map(|grant| format!("{} {}", grant.right, grant.path)).collect();
+                let grants: Vec<_> = grants
+                    .map(describe_grant)
+                    .map(|(right, path)| format!("{right} {path}"))
+                    .collect();
                 return text::printable(&grants.join(", ")).into_owned();
             }
         };
@@ -125,10 +130,17 @@ pub(super) async fn run(context: &Context, command: Key) -> Result<(), Failure> 
         Key::List(printing) => return list(context, printing.output).await,
         Key::Grant(grant) => {
             let (names, path, right) = (grant.names.0, grant.path, grant.right.into());
+            if grant.history {
+                let plan = grant_with_history(context, names, path, right, grant.applying.apply).await?;
+                return show_plan(context, plan, &grant.applying);
+            }
             (KeyChange::Grant { names, path, right }, grant.applying)
         }
         Key::Withdraw(withdraw) => {
-            let (names, path) = (withdraw.names.0, withdraw.path);
+            let (names, mut path) = (withdraw.names.0, withdraw.path);
+            if withdraw.history {
+                path = history_path(&path).map_err(Error::from)?;
+            }
             (KeyChange::Withdraw { names, path }, withdraw.applying)
         }
         Key::Default(default) => (KeyChange::Default(default.access.into()), default.applying),
@@ -143,6 +155,40 @@ pub(super) async fn run(context: &Context, command: Key) -> Result<(), Failure> 
     };
     let plan = context.operator.change_keys(change, applying.apply).await?;
     show_plan(context, plan, &applying)
+}
+
+/// Grants a directory and its history, which the masters store as two grants.
+async fn grant_with_history(
+    context: &Context,
+    names: Vec<String>,
+    path: FsPath,
+    right: Right,
+    apply: bool,
+) -> Result<KeyPlan, Error> {
+    let history = KeyChange::Grant {
+        names: names.clone(),
+        path: history_path(&path)?,
+        right: Right::Read,
+    };
+    // A cluster that cannot grant the history must refuse before anything has changed.
+    let mut second = context.operator.change_keys(history.clone(), false).await?;
+    let mut plan = context
+        .operator
+        .change_keys(KeyChange::Grant { names, path, right }, apply)
+        .await?;
+    if apply {
+        second = context.operator.change_keys(history, true).await?;
+    }
+    plan.changes.extend(second.changes);
+    Ok(plan)
+}
+
+/// Returns the right and the directory of `grant`, as people read them.
+pub(crate) fn describe_grant(grant: &DirectoryGrant) -> (String, FsPath) {
+    match history_of(&grant.path) {
+        Some(directory) => ("history".to_owned(), directory),
+        None => (grant.right.to_string(), grant.path.clone()),
+    }
 }
 
 async fn list(context: &Context, format: Format) -> Result<(), Failure> {
@@ -164,7 +210,12 @@ async fn list(context: &Context, format: Format) -> Result<(), Failure> {
 async fn warn_of_orphaned_grants(context: &Context, keys: &[KeyRecord]) -> Result<(), Failure> {
     let mut holders = BTreeMap::<_, Vec<&str>>::new();
     for key in keys.iter().filter(|key| key.access == Access::Granted) {
-        for grant in key.grants.iter().flatten() {
+        for grant in key
+            .grants
+            .iter()
+            .flatten()
+            .filter(|grant| history_of(&grant.path).is_none())
+        {
             holders.entry(&grant.path).or_default().push(&key.name);
         }
     }
@@ -226,8 +277,6 @@ fn show_plan(context: &Context, plan: KeyPlan, applying: &Applying) -> Result<()
 
 #[cfg(test)]
 mod tests {
-    use gabion_protocol::FsPath;
-    use gabion_protocol::access::Right;
     use gabion_protocol::messages::master::ConnectionKind;
 
     use super::*;

@@ -11,7 +11,7 @@ mod events;
 pub(crate) mod health;
 mod holder;
 mod inventory;
-mod key;
+pub(crate) mod key;
 mod lookup;
 mod missing_files;
 mod monitoring;

@@ -65,6 +65,9 @@ A grant covers the directory and everything below it. A key's first grant confin
 then on, it can use only the directories that it has been granted. Granting the same directory
 again replaces the right. The grant stays with the path if the directory is renamed.
 
+With --history, the keys can also read and restore what the directory held in the snapshots, the old
+versions and the trash of the directories above it. This lasts until you withdraw it.
+
 Examples:
   # Show what two keys would gain
   gabion admin key grant ann,ci /teams/a --write
@@ -79,6 +82,9 @@ pub(crate) struct KeyGrant {
     pub(crate) path: FsPath,
     #[command(flatten)]
     pub(crate) right: RightFlags,
+    /// Also allow reading the directory's past in snapshots and versions that belong to a parent
+    #[arg(long)]
+    pub(crate) history: bool,
     #[command(flatten)]
     pub(crate) applying: Applying,
 }
@@ -121,6 +127,9 @@ pub(crate) struct KeyWithdraw {
     /// Path of the grant, as `gabion admin key list` shows it
     #[arg(value_name = "PATH", value_parser = remote_path)]
     pub(crate) path: FsPath,
+    /// Withdraw only the right that `grant --history` has added
+    #[arg(long)]
+    pub(crate) history: bool,
     #[command(flatten)]
     pub(crate) applying: Applying,
 }

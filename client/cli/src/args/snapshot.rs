@@ -93,6 +93,8 @@ the way of a restored entry, or if you use --delete.
 
 In a versioned directory, files become old versions instead of going to the trash.
 
+If PATH has no snapshot NAME, only PATH is restored from that snapshot of the nearest parent.
+
 Examples:
   # Show what would be restored
   gabion snapshot restore /photos@monday --dry-run

@@ -4,6 +4,7 @@ use clap::{Args, Subcommand};
 use gabion_protocol::messages::master::TrashRef;
 use gabion_protocol::{FsPath, Ino};
 
+use super::attributes::time;
 use super::common::{PrintingSizes, remote_path};
 
 #[derive(Debug, Subcommand)]
@@ -41,6 +42,9 @@ A directory that was removed with `gabion rm -r` is restored in one step. On a m
 programs remove a directory one file at a time, so use -r to restore a directory that was removed
 that way.
 
+Missing parent directories come back with their owners and permissions. You can also name a path
+inside a removed directory.
+
 Examples:
   # Restore a file or directory to its original path
   gabion trash restore /photos
@@ -62,6 +66,10 @@ pub(crate) struct TrashRestore {
     /// --parents
     #[arg(short, long, conflicts_with = "to")]
     pub(crate) recursive: bool,
+    /// With -r, restore only what was removed since TIME, which is in UTC unless it has a zone, and choose the first such removal
+    /// of each path
+    #[arg(long, value_name = "TIME", value_parser = time, requires = "recursive")]
+    pub(crate) at: Option<i64>,
 }
 
 #[derive(Debug, Args)]

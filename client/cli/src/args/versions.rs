@@ -18,7 +18,7 @@ pub(crate) enum Versions {
     /// List the versions of a file, or of all files in a directory tree
     #[command(visible_alias = "ls")]
     List(List),
-    /// Make an old version current again, or copy it to another path
+    /// Bring back an old version, or a whole tree as it was at a given time
     Restore(Restore),
     /// Delete versions permanently
     Rm(Remove),
@@ -100,20 +100,35 @@ pub(crate) struct List {
 #[command(after_help = "\
 The restored content becomes a new version, and no data is duplicated.
 
+With --at, PATH can be a directory. Its files and their directories come back with their owners and
+permissions. Files that were added later are kept unless you use --delete. If the command is
+interrupted, run it again.
+
 Examples:
   # Undo the last change or removal of a file
   gabion versions restore /photos/a.jpg
   # Copy the version that predates versioning
-  gabion versions restore /photos/a.jpg null --to /photos/original.jpg")]
+  gabion versions restore /photos/a.jpg null --to /photos/original.jpg
+  # Show what would return a tree to its state at that time
+  gabion versions restore /photos --at 2027-01-31T14:00 --delete --dry-run")]
 pub(crate) struct Restore {
-    /// File to restore
+    /// File to restore, or with --at also a directory
     #[arg(value_name = "PATH", value_parser = remote_path)]
     pub(crate) path: FsPath,
     /// Version to restore [default: the newest old version]
     pub(crate) version: Option<VersionId>,
-    /// Restore to this path, which must not exist
+    /// Restore to this path; for a single file, it must not exist
     #[arg(long, value_name = "PATH", value_parser = remote_path)]
     pub(crate) to: Option<FsPath>,
+    /// Restore the state at this time, in UTC unless it has a zone
+    #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "version")]
+    pub(crate) at: Option<i64>,
+    /// Also remove the files of the tree that did not exist at that time; they become old versions
+    #[arg(long, requires = "at", conflicts_with = "to")]
+    pub(crate) delete: bool,
+    /// Show what would be restored or removed, without changing anything
+    #[arg(short = 'n', long, requires = "at")]
+    pub(crate) dry_run: bool,
 }
 
 #[derive(Debug, Args)]

@@ -13,5 +13,6 @@ pub(crate) mod snapshot;
 pub(crate) mod trash;
 mod tree_size;
 pub(crate) mod usage;
+mod version_restore;
 pub(crate) mod versions;
 pub(crate) mod xattr;

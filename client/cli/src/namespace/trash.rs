@@ -1,10 +1,12 @@
 //! `gabion trash`: lists, restores and deletes what was removed.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead as _, Write as _};
 use std::time::Duration;
 
-use gabion_client::Removed;
+use gabion_client::procedures::parts::unknown_directory_warning;
 use gabion_client::terminal::{Columns, Failure, Table, Tally, or_dash, print, text};
+use gabion_client::{KeptIn, Removed};
 use gabion_protocol::access::Right;
 use gabion_protocol::config::Span;
 use gabion_protocol::messages::master::{EntryKind, TrashEntry, TrashId, TrashPage, TrashRef};
@@ -122,7 +124,7 @@ pub(crate) async fn restore(context: &Context, restore: TrashRestore) -> Result<
     }
     let mut tally = Tally::default();
     let all = match restore.recursive {
-        true => with_all_below(&restore.what, &context.client.trash_all().await?.entries),
+        true => with_all_below(&restore.what, &removals(context, &restore).await?, restore.at),
         false => restore.what.clone(),
     };
     // An entry was removed from a path without symlinks. One that is there now would lead it into another directory.
@@ -141,43 +143,99 @@ pub(crate) async fn restore(context: &Context, restore: TrashRestore) -> Result<
     })
     .await;
     // These come last, so that they do not get lost among the restored files.
-    for (directory, mode) in recreated {
-        note(format_args!(
-            "warning: recreated {} and any missing parents with mode {mode:03o} and no owner, which may reopen access; \
-             set their permissions again if they were private",
-            text::printable(directory.as_str())
-        ));
+    for directory in recreated {
+        note(format_args!("warning: {}", unknown_directory_warning(&directory)));
     }
     finish(tally, "path", "restored")
 }
 
-/// Replaces each path of `named` by the newest removals at and below it, if there are any. Returns them by depth, because
-/// a tree must be back before what was removed from it earlier.
-fn with_all_below(named: &[TrashRef], trash: &[TrashEntry]) -> Vec<TrashRef> {
-    let (mut all, mut paths) = (Vec::new(), Vec::new());
-    for what in named {
-        let is_below = |path: &&FsPath| matches!(what, TrashRef::Path(top) if top.holds(path));
-        let mut below = trash.iter().map(|entry| &entry.path).filter(is_below).peekable();
-        if below.peek().is_none() {
-            all.push(what.clone());
+/// Returns the removals that a recursive restore may undo. These include the named paths that are missing because a directory above
+/// them is in the trash.
+async fn removals(context: &Context, restore: &TrashRestore) -> Result<Vec<TrashEntry>, Failure> {
+    let mut entries = context.client.trash_all().await?.entries;
+    entries.retain(|entry| restore.at.is_none_or(|at_ms| entry.removed_ms >= at_ms));
+    for what in &restore.what {
+        if let TrashRef::Path(path) = what
+            && matches!(context.find(path).await, Ok(None))
+        {
+            entries.extend(find_within(context, path, restore.at).await?);
         }
-        paths.extend(below.map(|path| (path.names().count(), path)));
     }
-    paths.sort_unstable();
-    paths.dedup();
-    all.extend(paths.into_iter().map(|(_, path)| TrashRef::Path(path.clone())));
+    Ok(entries)
+}
+
+/// Returns what was removed from `path`, whether alone or together with a directory above it.
+async fn find_within(context: &Context, path: &FsPath, at_ms: Option<i64>) -> Result<Option<TrashEntry>, Failure> {
+    let path = path.clone();
+    match context.client.trash_entry(&TrashRef::Within { path, at_ms }).await {
+        // Masters of earlier releases do not know this reference.
+        Err(error) if matches!(error.code(), ErrorCode::NotFound | ErrorCode::Protocol) => Ok(None),
+        found => Ok(Some(found?)),
+    }
+}
+
+/// Replaces each path of `named` by the removals at and below it, if there are any. These are the newest ones, or the first ones
+/// since `at_ms`. Returns them by depth, because a tree must be back before what was removed from it earlier.
+fn with_all_below(named: &[TrashRef], trash: &[TrashEntry], at_ms: Option<i64>) -> Vec<TrashRef> {
+    let reference = |path: &FsPath| match at_ms {
+        Some(_) => TrashRef::Within {
+            path: path.clone(),
+            at_ms,
+        },
+        None => TrashRef::Path(path.clone()),
+    };
+    let (mut all, mut first_removals) = (Vec::new(), BTreeMap::<(usize, &FsPath), u64>::new());
+    for what in named {
+        let is_below = |entry: &&TrashEntry| matches!(what, TrashRef::Path(top) if top.holds(&entry.path));
+        let mut below = trash.iter().filter(is_below).peekable();
+        match what {
+            _ if below.peek().is_some() => {}
+            TrashRef::Path(path) => all.push(reference(path)),
+            _ => all.push(what.clone()),
+        }
+        for TrashEntry { path, id, .. } in below {
+            let first = first_removals.entry((path.names().count(), path)).or_insert(id.removed);
+            *first = id.removed.min(*first);
+        }
+    }
+    // What was removed after a directory above it belongs to a later directory of that name.
+    let is_later = |path: &FsPath, removed: u64| {
+        let mut parents = std::iter::successors(Some(path.clone()), |path| Some(path.parent_and_name()?.0));
+        parents.any(|parent| {
+            first_removals
+                .get(&(parent.names().count(), &parent))
+                .is_some_and(|first| *first < removed)
+        })
+    };
+    let wanted = first_removals
+        .iter()
+        .filter(|((_, path), removed)| at_ms.is_none() || !is_later(path, **removed));
+    all.extend(wanted.map(|((_, path), _)| reference(path)));
     all
 }
 
-/// Restores one entry, and returns a line that describes it. If its directory is missing, adds that and its new mode to `recreated`.
+/// Restores one entry, and returns a line that describes it. Adds the directories that it has created without knowing their
+/// permissions to `recreated`.
 async fn restore_one(
     context: &Context,
     what: &TrashRef,
     restore: &TrashRestore,
-    recreated: &mut Vec<(FsPath, u32)>,
+    recreated: &mut Vec<FsPath>,
 ) -> Result<String, Failure> {
-    // From here on by its id: the path may belong to a newer removal by then.
-    let found = context.client.trash_entry(what).await?;
+    let (found, is_within) = match (context.client.trash_entry(what).await, what) {
+        (Err(error), TrashRef::Path(path)) if error.is_not_found() => {
+            (find_within(context, path, None).await?.ok_or(error)?, true)
+        }
+        (found, _) => (found?, matches!(what, TrashRef::Within { .. })),
+    };
+    // The path may belong to a newer removal by the time of the restore.
+    let id = match is_within {
+        true => TrashRef::Within {
+            path: found.path.clone(),
+            at_ms: Some(found.removed_ms),
+        },
+        false => TrashRef::Ino(found.id.ino),
+    };
     let to = match &restore.to {
         None => found.path.clone(),
         Some(to) => match (context.find(to).await?, found.path.name()) {
@@ -185,11 +243,14 @@ async fn restore_one(
             _ => to.clone(),
         },
     };
-    let id = TrashRef::Ino(found.id.ino);
     let entry = match (context.client.restore(&id, Some(&to)).await, to.parent_and_name()) {
         (Err(error), Some((above, _))) if error.is_not_found() && (restore.parents || restore.recursive) => {
-            let mode = context.client.create_dir_all(&above).await?.mode;
-            recreated.push((above, mode));
+            recreated.extend(
+                context
+                    .client
+                    .recreate_directories(&above, KeptIn::Trash, found.removed_ms)
+                    .await?,
+            );
             context.client.restore(&id, Some(&to)).await?
         }
         (restored, _) => restored.map_err(|error| {
@@ -333,8 +394,17 @@ ID  KIND        SIZE  ENTRIES  REMOVED              GOES                 PATH
     #[test]
     fn a_tree_is_restored_before_what_was_removed_from_it_and_each_path_once() {
         let path = |text| TrashRef::Path(FsPath::parse(text).unwrap());
-        let all = with_all_below(&[path("/d"), path("/other"), path("/")], &page().entries);
+        let all = with_all_below(&[path("/d"), path("/other"), path("/")], &page().entries, None);
         assert_eq!(all, [path("/other"), path("/d"), path("/d/a\u{1b}")]);
+    }
+
+    #[test]
+    fn a_restore_at_a_time_skips_the_files_of_a_later_directory() {
+        let (top, mut entries) = ([TrashRef::Path(FsPath::root())], page().entries);
+        for (removed, count) in [(6, 2), (8, 1)] {
+            entries[0].id.removed = removed;
+            assert_eq!(with_all_below(&top, &entries, Some(0)).len(), count);
+        }
     }
 
     #[test]

@@ -8,10 +8,10 @@ use gabion_client::versions::{
     DefaultRetention, Governance, Retention, RetentionMode, RetentionPeriod, VersionChange, VersionId, VersionInfo,
     Versioning,
 };
-use gabion_client::{AttributeFilter, ChangeOptions, ErrorCode, FsPath, Ino, KeyQuery, Precondition};
+use gabion_client::{AttributeFilter, ChangeOptions, ErrorCode, FsPath, Ino, KeyQuery};
 use serde::Serialize;
 
-use crate::args::versions::{Chosen, Enable, List, Remove, Restore, Status, Versions};
+use crate::args::versions::{Chosen, Enable, List, Remove, Status, Versions};
 use crate::context::{Context, is_absent};
 use crate::each::finish;
 use crate::print::{Named, print_text};
@@ -25,7 +25,7 @@ pub(crate) async fn run(context: &Context, command: Versions) -> Result<(), Fail
         }
         Versions::Status(arguments) => status(context, arguments).await,
         Versions::List(arguments) => list(context, arguments).await,
-        Versions::Restore(arguments) => Box::pin(restore(context, arguments)).await,
+        Versions::Restore(arguments) => Box::pin(super::version_restore::run(context, arguments)).await,
         Versions::Rm(arguments) => Box::pin(remove(context, arguments)).await,
         Versions::Retain(arguments) => {
             let retention = arguments.mode.zip(arguments.until).filter(|_| !arguments.clear);
@@ -329,45 +329,20 @@ fn describe_lock(version: &VersionInfo) -> String {
     )
 }
 
-async fn restore(context: &Context, Restore { path, version, to }: Restore) -> Result<(), Failure> {
-    let id = match version {
-        Some(id) => id,
-        None => previous_version(context, &path).await?,
-    };
-    let options = ChangeOptions {
-        precondition: to.is_some().then_some(Precondition::Absent),
-        ..ChangeOptions::default()
-    };
-    let to = to.as_ref().unwrap_or(&path);
-    let restored = context.client.restore_version(&path, id, to, options).await;
-    let restored = restored.map_err(|error| {
-        Failure::from(error).advise(ErrorCode::PreconditionFailed, "choose a path that does not exist")
-    })?;
-    context.say(&format!(
-        "restored version {id} to {} ({})",
-        text::printable(to.as_str()),
-        text::size(restored.entry.length)
-    ));
-    Ok(())
-}
-
-async fn previous_version(context: &Context, path: &FsPath) -> Result<VersionId, Failure> {
+/// Returns the newest version of the file at `path` that `is_wanted`.
+pub(super) async fn newest_version(
+    context: &Context,
+    path: &FsPath,
+    is_wanted: impl Fn(&VersionInfo) -> bool,
+) -> Result<Option<VersionInfo>, Failure> {
     let mut listing = Listing::of(context, path).await?;
     listing.queries.retain(|(directory, _)| directory != path);
     while let Some(page) = listing.next_page().await? {
-        if let Some(found) = page
-            .iter()
-            .find(|found| found.version.is_old && !found.version.is_marker)
-        {
-            return Ok(found.version.id());
+        if let Some(found) = page.iter().find(|found| is_wanted(&found.version)) {
+            return Ok(Some(found.version));
         }
     }
-    let message = format!("cannot restore {path}: no file at this path has an old version");
-    Err(Failure::code(
-        ErrorCode::NotFound,
-        message,
-        "list the versions with `gabion versions list`",
-    ))
+    Ok(None)
 }
 
 async fn remove(context: &Context, remove: Remove) -> Result<(), Failure> {

@@ -6,4 +6,6 @@ mod same_content;
 mod states;
 
 pub use diff::{Change, Difference, diff};
+pub(super) use restore::resolve;
 pub use restore::{Restore, RestoreOptions, RestoreReport, plan_restore};
+pub(super) use same_content::holds_same;

@@ -2,35 +2,34 @@
 
 use futures_util::StreamExt as _;
 use futures_util::future::try_join_all;
-use gabion_protocol::text::printable;
 
 use super::states::{States, name_of};
 use crate::base::options::options;
 use crate::procedures::compare::Difference;
 use crate::procedures::control::Meter;
+use crate::procedures::permissions::{self, Run};
 use crate::procedures::transfer::apply::change_remote;
 use crate::procedures::transfer::conditional::Current;
 use crate::procedures::transfer::plan::{Act, Plan, Policy, Step};
 use crate::procedures::transfer::preserve::attribute_changes;
-use crate::procedures::tree::lookup::find;
+use crate::procedures::tree::lookup::{find, is_absent};
 use crate::procedures::tree::place::{Place, remote_below};
 use crate::procedures::tree::remote_root::RemoteRoot;
-use crate::procedures::{Control, Event, Outcome};
+use crate::procedures::{Control, Outcome};
 use crate::{
-    AttributeUpdate, Attributes, Client, CopyOptions, Entry, Error, ErrorCode, FsPath, LinkOptions, snapshot_path,
+    AttributeUpdate, Attributes, ChangeOptions, Client, CopyOptions, DirOptions, Entry, Error, ErrorCode, FsPath, Ino,
+    LinkOptions, snapshot_path,
 };
 
 /// Files that are processed at the same time: each takes a few round trips to the masters.
 const AT_ONCE: usize = 64;
-/// The bit of a directory's mode that protects its entries from other users.
-const STICKY: u32 = 0o1000;
 
 options! {
-    /// Options for restoring a snapshot.
+    /// Options for restoring a snapshot or a tree of versions.
     RestoreOptions {
-        /// The directory to restore into. The default is the snapshot's own directory.
+        /// The directory to restore into. The default is the directory that is restored.
         to: Option<FsPath>,
-        /// Move entries that the snapshot does not have to the trash.
+        /// Move entries that the restored state does not have to the trash.
         delete: bool,
     }
 }
@@ -45,6 +44,7 @@ pub struct Restore {
     files: u64,
     bytes: u64,
     target_exists: bool,
+    is_in_place: bool,
 }
 
 /// The result of a restore.
@@ -62,7 +62,8 @@ pub struct RestoreReport {
     pub trashed: u64,
 }
 
-/// Prepares to restore the snapshot `name` of `directory`.
+/// Prepares to restore `directory` from its snapshot `name`. If it has none of that name, the snapshot of the nearest directory above
+/// it is used, and `directory` need not exist any more.
 ///
 /// # Errors
 /// [`ErrorCode::NotFound`] if there is no such snapshot, and any error of reaching the masters.
@@ -73,26 +74,29 @@ pub async fn plan_restore(
     options: &RestoreOptions,
 ) -> Result<Restore, Error> {
     let label = format!("{directory}@{name}");
-    let older = snapshot_path(&resolve(client, directory).await?, name)?;
+    let own = resolve(client, directory).await?;
     let newer = resolve(client, options.to.as_ref().unwrap_or(directory)).await?;
-    let root = match client.stat(&older).await {
-        Err(error) if error.is_not_found() => {
-            let (why, help) = match find(client, directory).await? {
-                Some(_) => (
-                    format!("{directory} has no snapshot named {name}"),
-                    format!("list its snapshots with `gabion snapshot list {directory}`"),
-                ),
-                None => (
-                    format!("{directory} does not exist"),
-                    "list all snapshots with `gabion snapshot list`".to_owned(),
-                ),
-            };
-            let message = format!("cannot restore {label}: {why}");
-            return Err(Error::refused(ErrorCode::NotFound, message, help));
-        }
-        root => root?,
+    let Some((older, root)) = find_in_snapshot(client, &own, name).await? else {
+        let (why, help) = match find(client, directory).await? {
+            Some(_) => (
+                format!("{directory} has no snapshot named {name}"),
+                format!("list its snapshots with `gabion snapshot list {directory}`"),
+            ),
+            None => (
+                format!("{directory} does not exist"),
+                "list all snapshots with `gabion snapshot list`".to_owned(),
+            ),
+        };
+        let message = format!("cannot restore {label}: {why}");
+        return Err(Error::refused(ErrorCode::NotFound, message, help));
     };
-    let all = client.snapshots(Some(directory)).await?;
+    // The progress counts files. Only a snapshot of the directory itself has that number without the directories.
+    let mut files = root.children;
+    if older == snapshot_path(&own, name)? {
+        let all = client.snapshots(Some(directory)).await?;
+        files = all.iter().find(|info| info.name == name).map_or(0, |info| info.files);
+    }
+    let is_in_place = own == newer;
     let target_exists = find(client, &newer).await?.is_some();
     let policy = Policy {
         deletes: options.delete,
@@ -105,13 +109,30 @@ pub async fn plan_restore(
         states: States { client, older, newer },
         policy,
         label,
-        files: all.iter().find(|info| info.name == name).map_or(0, |info| info.files),
+        files,
+        is_in_place,
         bytes: root.length,
         target_exists,
     })
 }
 
-async fn resolve(client: &Client, path: &FsPath) -> Result<FsPath, Error> {
+/// Returns the path and the entry of `directory` in the nearest snapshot `name` that has it, and that the key may read.
+async fn find_in_snapshot(client: &Client, directory: &FsPath, name: &str) -> Result<Option<(FsPath, Entry)>, Error> {
+    let mut next = Some(directory.clone());
+    while let Some(owner) = next {
+        let below = Vec::from_iter(directory.names().skip(owner.names().count())).join("/");
+        let path = remote_below(&snapshot_path(&owner, name)?, &below)?;
+        match client.resolve(&path).await {
+            Ok((found, entry)) if found == path && entry.is_directory() => return Ok(Some((path, entry))),
+            Err(error) if error.code() == ErrorCode::WrongRole && owner != *directory => break,
+            Err(error) if !is_absent(&error) => return Err(error),
+            Ok(_) | Err(_) => next = owner.parent_and_name().map(|(above, _)| above),
+        }
+    }
+    Ok(None)
+}
+
+pub(in crate::procedures) async fn resolve(client: &Client, path: &FsPath) -> Result<FsPath, Error> {
     RemoteRoot::resolve(client, path).await?.locate(path)
 }
 
@@ -129,6 +150,9 @@ impl Restore {
         control: &Control,
         mut each: impl FnMut(&Step) -> Result<(), E>,
     ) -> Result<(), E> {
+        if self.target_exists {
+            control.until_cancelled(self.restore_top(Run::Preview, control)).await?;
+        }
         let mut pending = vec![(String::new(), self.target_exists)];
         while let Some(plan) = control.until_cancelled(self.plan_next(&mut pending)).await? {
             plan.steps
@@ -146,13 +170,14 @@ impl Restore {
     /// Restores the files, each of them atomically. Entries that are in the way go to the trash, and so does the newer
     /// content of restored files. If a restore is interrupted, run it again to do the rest.
     ///
-    /// An [`Event::Warning`] names each existing entry that gets more permissions, or another owner or group.
+    /// A [warning](crate::procedures::Event::Warning) names each existing entry that gets more permissions, or another owner or group.
     ///
     /// # Errors
     /// [`ErrorCode::Interrupted`], or the error of listing a directory. Errors of single entries are in the report.
     pub async fn apply(self, control: &Control) -> Result<RestoreReport, Error> {
-        if !self.target_exists {
-            self.states.client.create_dir(&self.states.newer).await?;
+        match self.target_exists {
+            true => self.restore_top(Run::Apply, control).await?,
+            false => self.create_top().await?,
         }
         let states = &self.states;
         let phase = control.phase(self.files, self.bytes);
@@ -180,6 +205,47 @@ impl Restore {
             }
         }
         Ok(report)
+    }
+
+    /// Gives the existing target the permissions that the directory has in the snapshot, unless it is another directory.
+    async fn restore_top(&self, run: Run, control: &Control) -> Result<(), Error> {
+        if !self.is_in_place {
+            return Ok(());
+        }
+        let States { client, older, newer } = &self.states;
+        let (entry, attributes) = tokio::try_join!(client.stat(older), client.attributes(older))?;
+        permissions::restore_directory(client, newer, (entry.mode, &attributes), run, control).await
+    }
+
+    /// Creates the target as the snapshot has it. A restore in place also creates the missing directories above it.
+    async fn create_top(&self) -> Result<(), Error> {
+        let States { client, older, newer } = &self.states;
+        let missing = match self.is_in_place {
+            true => client.missing_directories(newer).await?,
+            false => vec![newer.clone()],
+        };
+        let sources = std::iter::successors(Some(older.clone()), |path| Some(path.parent_and_name()?.0));
+        let pairs = Vec::from_iter(missing.iter().rev().zip(sources));
+        for (path, source) in pairs.into_iter().rev() {
+            let (entry, mut wanted) = tokio::try_join!(client.stat(&source), client.attributes(&source))?;
+            // A new bucket must not get the settings of another one.
+            wanted.extended.retain(|(name, _)| !name.starts_with("s3."));
+            let directory = DirOptions::default().mode(entry.mode);
+            let mut options = ChangeOptions::default();
+            options.attributes.changes = attribute_changes(wanted, &Attributes::default());
+            match client.at(Ino::ROOT).create_dir(path, directory, options.clone()).await {
+                // At feature level 1, this takes several steps.
+                Err(error) if matches!(error.code(), ErrorCode::Protocol | ErrorCode::WrongVersion) => {
+                    let created = client.create_dir_with(path, directory).await?.into();
+                    Current::read(client, path, &created)
+                        .await?
+                        .update(options.attributes)
+                        .await?;
+                }
+                created => drop(created?),
+            }
+        }
+        Ok(())
     }
 
     /// Plans the entries of the next pending directory, and adds its subdirectories to `pending`.
@@ -242,27 +308,8 @@ async fn check_access(states: &States, step: &Step, control: &Control) -> Result
 
 /// Warns if `step` gives the existing entry at `path` more permissions, or another owner or group.
 fn warn_of_access(step: &Step, path: &FsPath, present: &Attributes, wanted: &Attributes, control: &Control) {
-    let Some(found) = step.found.as_ref().filter(|found| found.target().is_none()) else {
-        return;
-    };
-    let mut changes = Vec::new();
-    // The sticky bit is the only one that takes a permission away.
-    if (step.node.mode ^ STICKY) & !(found.mode ^ STICKY) != 0 {
-        changes.push(format!("mode {:03o} becomes {:03o}", found.mode, step.node.mode));
-    }
-    for (what, present, wanted) in [
-        ("owner", &present.owner, &wanted.owner),
-        ("group", &present.group, &wanted.group),
-    ] {
-        if present != wanted {
-            let [present, wanted] =
-                [present, wanted].map(|name| if name.is_empty() { "(none)" } else { name.as_str() });
-            changes.push(format!("{what} {present} becomes {wanted}"));
-        }
-    }
-    if !changes.is_empty() {
-        let warning = format!("restoring {path} may reopen access to it: {}", changes.join(", "));
-        control.emit(Event::Warning(&printable(&warning)));
+    if let Some(found) = step.found.as_ref().filter(|found| found.target().is_none()) {
+        permissions::warn_of_access(path, (found.mode, present), (step.node.mode, wanted), control);
     }
 }
 

@@ -12,7 +12,7 @@ use crate::{AttributeFilter, Client, Entry, Error, ErrorCode, Extent, FsPath, In
 ///
 /// # Errors
 /// [`Error`] if the masters cannot be asked.
-pub(super) async fn holds_same(
+pub(in crate::procedures) async fn holds_same(
     client: &Client,
     (older, newer): (&FsPath, &FsPath),
     name: &str,

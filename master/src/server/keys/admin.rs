@@ -1,6 +1,7 @@
 //! Answers operators' requests about keys and the audit trail.
 
 use gabion_protocol::Feature;
+use gabion_protocol::access::history_of;
 use gabion_protocol::error::WireError;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{LIST_PAGE_MAX, MESSAGE_BYTES_MAX};
@@ -62,6 +63,10 @@ impl Master {
 
     async fn change_keys(&self, operator: &Identity, change: KeyChange, apply: bool) -> Result<Response, WireError> {
         if let KeyChange::Grant { path, .. } = &change {
+            if history_of(path).is_some() {
+                self.require_level(Feature::TreeRestores.level(), "cannot grant the history of a directory")
+                    .await?;
+            }
             self.recall_path(path).await?;
         }
         let by = operator.holder();

@@ -1,6 +1,6 @@
 //! Describes a change to keys before it is made: what it does, and what the operator may not expect.
 
-use gabion_protocol::access::DirectoryGrant;
+use gabion_protocol::access::{DirectoryGrant, history_of};
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::limits::HEALTH_TEXT_BYTES_MAX;
 use gabion_protocol::messages::master::{DefaultAccess, KeyChange, KeyInfo, KeyPlan, SnapshotAfter, SnapshotInfo};
@@ -59,7 +59,10 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
         }
         match change {
             KeyChange::Grant { path, right, .. } if old != new => {
-                plan.changes.push(format!("{name} gets {right} access to {path}"));
+                plan.changes.push(match history_of(path) {
+                    Some(directory) => format!("{name} can read everything that {directory} has held, in the snapshots, the old versions and the trash of the directories above it"),
+                    None => format!("{name} gets {right} access to {path}"),
+                });
                 if old.grants.is_none() && default == DefaultAccess::Full {
                     plan.warnings.push(format!(
                         "this is the first grant for {name}, who loses access to everything else"
@@ -67,7 +70,10 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
                 }
             }
             KeyChange::Withdraw { path, .. } if old != new => {
-                plan.changes.push(format!("{name} loses the grant on {path}"));
+                plan.changes.push(match history_of(path) {
+                    Some(directory) => format!("{name} loses the history of {directory}"),
+                    None => format!("{name} loses the grant on {path}"),
+                });
             }
             KeyChange::Revoke(_) if old != new => {
                 plan.changes
@@ -75,7 +81,9 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
             }
             _ => {}
         }
-        if let KeyChange::Withdraw { path, .. } = change {
+        if let KeyChange::Withdraw { path, .. } = change
+            && history_of(path).is_none()
+        {
             plan.warnings
                 .extend(access_left(name, new.grants.clone(), default, path));
         }

@@ -127,6 +127,10 @@ impl Master {
             Query::GrowthLeft { path } => at_path("get the quota of", path, |view, path| {
                 read::growth_left(view, path).map(Response::GrowthLeft)
             }),
+            Query::FormerDirectory { path, kept_in, at_ms } => at_path("find", path, move |view, path| {
+                read::former_directories::find(view, path, kept_in, at_ms)
+                    .map(|found| Response::Metadata(Box::new(found)))
+            }),
             Query::Chunk { chunk } => Box::new(move |view| match read::chunk(view, chunk)? {
                 Some(row) => Ok(Response::Chunk(read::chunk_info(chunk, &row))),
                 None => Err(WireError::new(
@@ -345,6 +349,7 @@ fn path_of(query: &mut Query) -> Option<&mut FsPath> {
         )
         | Query::Quota { path }
         | Query::GrowthLeft { path }
+        | Query::FormerDirectory { path, .. }
         | Query::Resolve { path }
         | Query::Place { path } => Some(path),
         _ => None,

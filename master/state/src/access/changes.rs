@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use gabion_protocol::access::DirectoryGrant;
+use gabion_protocol::Feature;
+use gabion_protocol::access::{DirectoryGrant, Right, history_of};
 use gabion_protocol::health::Event;
 use gabion_protocol::keys::{Identity, Role, is_key_name};
 use gabion_protocol::limits::{GRANT_PATH_BYTES_MAX, GRANTS_MAX, KEYS_PER_CHANGE_MAX};
@@ -13,6 +14,7 @@ use crate::cluster::events::{self, HealthChange};
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{AccessPolicyKey, KeyRestriction, KeyRestrictionKey, SuspensionKey};
 use crate::locks::holders;
+use crate::lookup;
 use crate::rows::Rows;
 use crate::tx::{ApplyError, Tx, at_most};
 
@@ -80,22 +82,29 @@ pub fn effects(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Result<Vec
         KeyChange::Revoke(key) => [key.clone()].into(),
         KeyChange::Default(_) => BTreeSet::new(),
     };
+    let has_histories = lookup::level(rows)? >= Feature::TreeRestores.level();
     let effect = |holder: Identity| {
         if !is_key_name(&holder.id) {
             return Err(Refusal::KeyName.into());
         }
         let old = keys::restriction(rows, &holder)?;
-        let new = changed(&holder, old.clone(), change)?;
+        let new = changed(&holder, old.clone(), change, has_histories)?;
         Ok(KeyEffect { holder, old, new })
     };
     holders.into_iter().map(effect).collect()
 }
 
-/// Returns the restrictions of `holder` after `change`.
-fn changed(holder: &Identity, mut row: KeyRestriction, change: &KeyChange) -> Result<KeyRestriction, Refusal> {
+/// Returns the restrictions of `holder` after `change`. `has_histories` says whether a history can be granted.
+fn changed(
+    holder: &Identity,
+    mut row: KeyRestriction,
+    change: &KeyChange,
+    has_histories: bool,
+) -> Result<KeyRestriction, Refusal> {
     match change {
         KeyChange::Grant { path, right, .. } => {
-            if path.is_in_snapshot() {
+            let is_history = has_histories && *right == Right::Read && history_of(path).is_some();
+            if path.is_in_snapshot() && !is_history {
                 return Err(Refusal::InSnapshot { path: path.clone() });
             }
             let grants = row.grants.get_or_insert_default();
@@ -110,7 +119,7 @@ fn changed(holder: &Identity, mut row: KeyRestriction, change: &KeyChange) -> Re
         }
         KeyChange::Withdraw { path, .. } => {
             if let Some(grants) = &mut row.grants {
-                grants.retain(|grant| grant.path != *path);
+                grants.retain(|grant| grant.path != *path && history_of(&grant.path).as_ref() != Some(path));
             }
         }
         KeyChange::Revoke(_) => row.is_revoked = true,

@@ -11,8 +11,8 @@ use gabion_protocol::ids::{ChunkId, Ino};
 use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::path::FsPath;
 
-use super::keys;
 use super::paths::Need;
+use super::{keys, past};
 use crate::commands::reply::Refusal;
 use crate::key::{
     self, Attributes, FormerPath, FormerPathKey, InodeKey, Parent, SessionOwner, SessionOwnerKey, TrashKey,
@@ -59,7 +59,9 @@ pub(crate) fn reach(rows: &dyn Rows, ino: Ino) -> Result<Reach, RowsError> {
     let Some(rights) = rows.rights() else {
         return Ok(Reach::Inside);
     };
-    Ok(match rights.reach(judged_path(rows, ino)?.as_str()) {
+    let path = judged_path(rows, ino)?;
+    Ok(match rights.reach(path.as_str()) {
+        Reach::Outside if past::reach(rows, &path)? == Reach::Inside => Reach::Inside,
         Reach::Ancestor if !is_named_directory(rows, ino)? => Reach::Outside,
         reach => reach,
     })

@@ -16,6 +16,7 @@
 //! | `uses` | when keys were last used |
 //! | [`requests`] | the table with the rule for every command and query |
 //! | [`paths`], `inodes` | the checks of paths and of inode numbers |
+//! | `past` | the right to read the history of a directory |
 //! | [`audit`] | who removed, replaced or renamed what |
 //!
 //! Invariants: a confined key changes nothing outside its `write` grants, except the totals of the directories above them; and
@@ -25,6 +26,7 @@ pub mod audit;
 pub mod changes;
 pub(super) mod inodes;
 pub mod keys;
+pub(super) mod past;
 pub mod paths;
 pub mod requests;
 pub(super) mod uses;

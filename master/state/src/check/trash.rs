@@ -1,11 +1,13 @@
 //! The trash: the rows of a removal belong together, and only inodes that are due may be partly reclaimed.
 
+use std::collections::BTreeSet;
+
 use gabion_protocol::ids::Ino;
 
 use super::{Loaded, Report, count, is_upload};
 use crate::key::{
-    Body, ClockKey, DentryKey, ExtentKey, KeptOpenKey, Key, ReclaimProgressKey, TotalKey, TrashKey, TrashPath,
-    TrashPathKey, TrashTotal, TrashTotalKey,
+    Body, ClockKey, DentryKey, DirectoryExpiryKey, ExtentKey, KeptOpenKey, Key, NextDirectoryExpiryKey,
+    ReclaimProgressKey, RemovedDirectoryKey, TotalKey, TrashKey, TrashPath, TrashPathKey, TrashTotal, TrashTotalKey,
 };
 use crate::namespace::trash;
 
@@ -94,6 +96,20 @@ impl Loaded {
             ));
         }
         self.check_taken_apart(report);
+        self.check_removed_directories(report);
+    }
+
+    /// Checks that each removed directory is going to expire.
+    fn check_removed_directories(&self, report: &mut Report) {
+        let directories = BTreeSet::from_iter(
+            self.all::<RemovedDirectoryKey>()
+                .map(|(row, _)| (row.path, row.removed)),
+        );
+        let expiring = BTreeSet::from_iter(self.all::<DirectoryExpiryKey>().map(|(row, _)| (row.path, row.removed)));
+        let first = self.all::<DirectoryExpiryKey>().map(|(row, _)| row.deadline).min();
+        if directories != expiring || first != self.get(&NextDirectoryExpiryKey).map(|next| next.0) {
+            report.find("the removed directories do not match the rows that record when they expire".to_owned());
+        }
     }
 
     /// Checks that a partly reclaimed inode has no rows left before the recorded progress.

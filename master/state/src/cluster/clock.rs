@@ -8,7 +8,7 @@ use crate::commands::reply::Outcome;
 use crate::files::upload_end;
 use crate::history::prune;
 use crate::key::ClockKey;
-use crate::namespace::{reclaim, unlinked};
+use crate::namespace::{reclaim, removed_directories, unlinked};
 use crate::recovery::restored;
 use crate::replication::{chunks, inventory};
 use crate::rows::RowsError;
@@ -28,6 +28,7 @@ pub(crate) fn tick(tx: &mut Tx<'_>, advance_ms: u64) -> Result<Outcome, RowsErro
         sessions::expire(tx, &mut swept.sessions, TICK_ROWS_MAX)?,
         upload_end::expire(tx, &mut swept.uploads, TICK_ROWS_MAX)?,
         reclaim(tx, &mut swept.trash)?,
+        removed_directories::expire(tx, TICK_ROWS_MAX)?,
         prune::in_tick(tx, TICK_ROWS_MAX)?,
         may_delete && chunks::drop_garbage(tx, &mut swept.garbage, TICK_ROWS_MAX)?,
         conditions::advance_removals(tx, TICK_ROWS_MAX)?,

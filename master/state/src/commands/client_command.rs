@@ -187,12 +187,13 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         Is::Remove { path, .. } => on("remove ", path).writes(path),
         // Files in the trash stay, with rows that say how to restore them: only removing them for good frees space.
         Is::MoveToTrash { path, .. } => on("remove ", path).writes(path).needs_space(),
-        Is::Restore { what, to } => match what {
-            TrashRef::Ino(_) | TrashRef::Path(_) => {
-                let rules = on("restore ", what).access(Paths).needs_space();
-                if let Some(to) = to { rules.writes(to) } else { rules }
-            }
-        },
+        Is::Restore { what, to } => {
+            let rules = on("restore ", what).access(Paths).needs_space().needs_level(match what {
+                TrashRef::Ino(_) | TrashRef::Path(_) => LEVEL_FIRST,
+                TrashRef::Within { .. } => Feature::TreeRestores.level(),
+            });
+            if let Some(to) = to { rules.writes(to) } else { rules }
+        }
         Is::EmptyTrash { entries } => on("empty the trash", &"").access(Paths).list("trash entries", entries.len()),
         Is::CreateSnapshot { path, name } => on("create the snapshot ", path).and("@", name).writes(path).needs_space(),
         Is::RemoveSnapshot { path, name } => on("remove the snapshot ", path).and("@", name).writes(path),

@@ -40,6 +40,14 @@ impl Attributes {
         self
     }
 
+    /// Returns the attributes that are remembered for a removed directory. Those of the S3 gateway would bring back a key, or the
+    /// settings of a bucket.
+    #[must_use]
+    pub fn without_s3(mut self) -> Self {
+        self.extended.retain(|name, _| !name.starts_with("s3."));
+        self.without_hidden()
+    }
+
     /// Returns whether there is neither an owner, nor a group, nor an extended attribute.
     #[must_use]
     pub fn is_empty(&self) -> bool {

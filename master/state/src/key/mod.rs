@@ -73,7 +73,9 @@ pub use session::{Answered, Session};
 pub use settings::{FileDefaults, OperatorSettings, RetentionLimit};
 pub use table::*;
 pub use total::{ChangeCount, Total};
-pub use trash::{KeptOpen, Readers, ReclaimProgress, TrashPath, TrashRecord, Unlinked};
+pub use trash::{
+    KeptOpen, NextDirectoryExpiry, Readers, ReclaimProgress, RemovedDirectory, TrashPath, TrashRecord, Unlinked,
+};
 pub use upload::{Resumable, UploadTarget, WriteLease};
 pub use versions::{Version, VersionRole, VersionedTree};
 

@@ -166,6 +166,7 @@ table! {
         TokenTimelineKey = 42 => TokenTimeline,
         OperatorSettingsKey = 60 => OperatorSettings,
         RetentionLimitKey = 61 => RetentionLimit,
+        NextDirectoryExpiryKey = 62 => NextDirectoryExpiry,
         ReadOnlyTreesKey = 90 => ReadOnlyTrees,
     }
 
@@ -503,6 +504,24 @@ table! {
 
     /// The mounts that may hold leases on directories, by the incarnation of their process.
     Subscriber = 70: SubscriberKey([u8; 16]) => Subscriber,
+
+    /// The directories that were removed while files from them were in the trash, the newest removal of each path first.
+    RemovedDirectory = 75: RemovedDirectoryKey {
+        /// The path that was removed.
+        path: FsPath,
+        /// The revision of the removal.
+        removed: Reverse<Revision>,
+    } => RemovedDirectory,
+
+    /// Index of the removed directories by the state time at which they expire.
+    DirectoryExpiry = 76: DirectoryExpiryKey {
+        /// That state time.
+        deadline: StateTime,
+        /// The path that was removed.
+        path: FsPath,
+        /// The revision of the removal.
+        removed: Reverse<Revision>,
+    } => KeyOnly,
 
     /// The versioned directories, and all directories above them.
     VersionedTree = 80: VersionedTreeKey(Ino) => VersionedTree,

@@ -4,7 +4,7 @@ use gabion_protocol::ids::{Ino, StateTime};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
-use super::{Revision, Value, decode_postcard, unknown_version, versioned};
+use super::{Attributes, Revision, Value, decode_postcard, unknown_version, versioned};
 
 /// A removal that can be undone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +25,21 @@ pub struct TrashPath {
     /// The inode.
     pub ino: Ino,
 }
+
+/// A directory that was removed permanently while files from it were in the trash.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemovedDirectory {
+    /// Its permission bits.
+    pub mode: u32,
+    /// Its owner, group and extended attributes.
+    pub attributes: Attributes,
+    /// The time of the removal, in milliseconds since 1970.
+    pub removed_ms: i64,
+}
+
+/// The state time at which the first [`RemovedDirectory`] expires. The row exists as long as one of those does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NextDirectoryExpiry(pub StateTime);
 
 /// How far an inode is reclaimed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,6 +11,7 @@
 //! | `tree_copies` | copying directories by reference |
 //! | `snapshots` | names for a directory's content at one revision |
 //! | `trash` | removals that can be undone |
+//! | `trashed_trees`, `removed_directories` | the entries inside a directory in the trash; the permissions of removed directories |
 //! | [`unlinked`], `reclaim` | removed files that clients may still read; deleting them in bounded steps |
 
 pub(super) mod attributes;
@@ -20,11 +21,13 @@ pub(super) mod link_changes;
 pub(super) mod names;
 pub(super) mod quotas;
 pub(super) mod reclaim;
+pub(super) mod removed_directories;
 pub(super) mod revisions;
 pub(super) mod snapshots;
 pub(super) mod symlinks;
 pub(super) mod targets;
 pub(super) mod totals;
 pub(super) mod trash;
+pub(super) mod trashed_trees;
 pub mod tree_copies;
 pub mod unlinked;

@@ -12,8 +12,8 @@ use super::entries::{self, check_removal, is_empty, make};
 pub(crate) use super::entries::{directory, find, find_directory, prefix, removable};
 use super::symlinks::{self, FinalSymlink, PathEnd};
 use super::totals::Weight;
-use super::unlinked;
 use super::unlinked::Top;
+use super::{removed_directories, unlinked};
 use crate::access::paths::{self, Need};
 use crate::access::{audit, inodes};
 use crate::commands::reply::{Outcome, Refusal};
@@ -21,6 +21,7 @@ use crate::key::{Body, Content, Dentry, DentryKey, Inode, InodeKey, TotalKey};
 use crate::lookup;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, if_allowed};
+use crate::versions::directories;
 use crate::versions::rules::{self, Departure};
 
 /// As [`entries::attach`]. In a versioned directory, a file becomes the newest version at its path.
@@ -33,6 +34,7 @@ pub(crate) fn link(tx: &mut Tx<'_>, parent: Ino, name: &str, ino: Ino, mut inode
 pub(crate) fn unlink(tx: &mut Tx<'_>, path: &FsPath, ino: Ino) -> Result<(Inode, Weight), ApplyError> {
     let (mut inode, weight) = entries::detach(tx, path, ino)?;
     rules::depart(tx, path, ino, &mut inode, Departure::Moved(None))?;
+    directories::remember(tx, path, ino, &inode)?;
     Ok((inode, weight))
 }
 
@@ -121,6 +123,7 @@ pub(crate) fn rename(tx: &mut Tx<'_>, from: &FsPath, to: &FsPath, replace: bool)
     }
     let (mut inode, weight) = entries::detach(tx, from, source.ino)?;
     rules::depart(tx, from, source.ino, &mut inode, Departure::Moved(Some(to)))?;
+    directories::remember(tx, from, source.ino, &inode)?;
     if !weight.fits(to) {
         return Err(Refusal::PathsTooLong.into());
     }
@@ -212,6 +215,8 @@ pub(crate) fn remove(tx: &mut Tx<'_>, path: &FsPath, recursive: bool) -> Result<
 pub(crate) fn discard(tx: &mut Tx<'_>, ino: Ino, path: &FsPath, action: AuditAction) -> Result<Weight, ApplyError> {
     let (mut inode, weight) = entries::detach(tx, path, ino)?;
     audit::record(tx, action, (path, None), weight)?;
+    directories::remember(tx, path, ino, &inode)?;
+    removed_directories::remember(tx, path, ino, &inode)?;
     let why = match action {
         AuditAction::Replace => Departure::Replaced,
         _ => Departure::Removed,

@@ -282,11 +282,15 @@ fn path_of(rows: &dyn Rows, ino: Ino) -> Result<FsPath, RowsError> {
     path.ok_or_else(|| key::corrupt(&InodeKey(ino).encode(), "it cannot be reached from the root directory"))
 }
 
-/// Returns what clients are told about a snapshot.
+/// Returns what clients are told about a snapshot. The totals are zero for a key that may read only a part of it.
 pub(crate) fn info(rows: &dyn Rows, row: &SnapshotKey, snapshot: Snapshot) -> Result<SnapshotInfo, RowsError> {
-    let total = history::require(rows, &TotalKey(row.root), Some(snapshot.moment))?;
+    let directory = path_of(rows, row.root)?;
+    let total = match paths::allows(rows, Need::READ, &directory) {
+        true => history::require(rows, &TotalKey(row.root), Some(snapshot.moment))?,
+        false => key::Total::default(),
+    };
     Ok(SnapshotInfo {
-        directory: path_of(rows, row.root)?,
+        directory,
         root: row.root,
         name: row.name.clone(),
         moment: snapshot.moment.0,

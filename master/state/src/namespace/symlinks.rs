@@ -31,6 +31,7 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LINKS_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX, SNAPSHOT_DIRECTORY, WALK_NAMES_MAX};
 use gabion_protocol::path::FsPath;
 
+use crate::access::past;
 use crate::access::paths::Need;
 use crate::commands::reply::Refusal;
 use crate::history;
@@ -110,6 +111,7 @@ pub(crate) fn walk_visible(
     };
     match reach {
         Reach::Inside => Ok((way, reach)),
+        Reach::Outside if past::reach(rows, &way.path)? == Reach::Inside => Ok((way, Reach::Inside)),
         Reach::Ancestor if is_directory => Ok((way, reach)),
         Reach::Ancestor | Reach::Outside => Err(Need::READ.denial(rights, path).into()),
     }
@@ -131,8 +133,10 @@ pub(crate) fn walk_as_of(
         _ => &way.path,
     };
     match rows.rights() {
-        Some(rights) if !need.is_met(rights, checked) => Err(need.denial(rights, path).into()),
-        Some(_) | None => Ok(way),
+        Some(rights) if need.is_met(rights, checked) => Ok(way),
+        Some(_) if need == Need::READ && past::reach(rows, checked)? == Reach::Inside => Ok(way),
+        Some(rights) => Err(need.denial(rights, path).into()),
+        None => Ok(way),
     }
 }
 
@@ -225,7 +229,13 @@ impl<'a> Walk<'a> {
         };
         let names = self.way.iter().map(|(name, _)| &**name).chain([name]);
         let next: String = names.flat_map(|name| ["/", name]).collect();
-        self.inside_from = match rights.reach(&next) {
+        let mut reach = rights.reach(&next);
+        if reach == Reach::Outside
+            && let Ok(next) = FsPath::parse(&next)
+        {
+            reach = past::reach(self.rows, &next)?;
+        }
+        self.inside_from = match reach {
             Reach::Inside => Some(self.way.len() + 1),
             Reach::Ancestor => None,
             Reach::Outside => return Err(self.need.denial(rights, self.asked).into()),

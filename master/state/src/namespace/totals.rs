@@ -242,7 +242,7 @@ pub(crate) fn check(tx: &Tx<'_>) -> Result<(), ApplyError> {
 }
 
 /// Changes the totals of `directory` and all above with `change`, which also gets the length of each directory's own
-/// name in bytes.
+/// name in bytes. It ends at the root, or at a directory in the trash.
 fn climb(tx: &mut Tx<'_>, directory: Ino, mut change: impl FnMut(&mut Total, usize)) -> Result<(), RowsError> {
     let mut at = directory;
     for _ in 0..=DEPTH_MAX {
@@ -250,8 +250,10 @@ fn climb(tx: &mut Tx<'_>, directory: Ino, mut change: impl FnMut(&mut Total, usi
         let mut total = tx.require(&TotalKey(at))?;
         change(&mut total, inode.as_ref().map_or(0, |inode| inode.parent.name.len()));
         tx.put(&TotalKey(at), &total);
-        let Some(inode) = inode else { return Ok(()) };
-        at = inode.parent.ino;
+        match inode {
+            Some(inode) if inode.has_name() || tx.get(&TrashKey(at))?.is_none() => at = inode.parent.ino,
+            Some(_) | None => return Ok(()),
+        }
     }
     Err(key::corrupt(
         &InodeKey(directory).encode(),

@@ -20,7 +20,7 @@ use gabion_protocol::path::FsPath;
 use super::symlinks::{self, FinalSymlink};
 use super::totals::Weight;
 use super::unlinked;
-use super::{entries, names};
+use super::{entries, names, trashed_trees};
 use crate::access::audit;
 use crate::access::paths::{self, Need};
 use crate::assertions::deduct;
@@ -29,6 +29,7 @@ use crate::key::{
     self, ClockKey, DentryKey, Inode, InodeKey, Key as _, KeyOnly, ReclaimKey, TrashKey, TrashPath, TrashPathKey,
     TrashRecord, TrashTerms, TrashTermsKey, TrashTotal, TrashTotalKey,
 };
+use crate::lookup;
 use crate::posix::hard_links;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most, if_allowed};
@@ -137,6 +138,14 @@ fn count(tx: &mut Tx<'_>, weight: Weight, change: fn(u64, u64) -> u64) -> Result
     Ok(())
 }
 
+/// Makes an inode that was taken out of a directory in the trash the removal `kept`. The totals include its contents already.
+pub(super) fn list_separately(tx: &mut Tx<'_>, ino: Ino, inode: Inode, kept: &TrashRecord) -> Result<(), RowsError> {
+    unlinked::put(tx, ino, inode, kept.deadline);
+    tx.put(&path_key(kept), &TrashPath { ino });
+    tx.put(&TrashKey(ino), kept);
+    count(tx, Weight::default(), u64::wrapping_add)
+}
+
 /// Returns the inode that was last removed from a path.
 fn newest_of(rows: &dyn Rows, path: &FsPath) -> Result<Option<Ino>, RowsError> {
     if !paths::allows(rows, Need::READ, path) {
@@ -150,6 +159,11 @@ fn newest_of(rows: &dyn Rows, path: &FsPath) -> Result<Option<Ino>, RowsError> {
 pub(crate) fn find(rows: &dyn Rows, what: &TrashRef) -> Result<(Ino, TrashRecord), ApplyError> {
     let ino = match what {
         TrashRef::Ino(ino) => Some(*ino),
+        TrashRef::Within { path, at_ms } => {
+            let trashed_trees::Found { ino, removal } = trashed_trees::require(rows, path, *at_ms)?;
+            let path = path.clone();
+            return Ok((ino, TrashRecord { path, ..removal }));
+        }
         TrashRef::Path(path) => match newest_of(rows, path)? {
             Some(ino) => Some(ino),
             // It may be stored under the path to which a symlink in this one leads.
@@ -167,11 +181,24 @@ pub(crate) fn find(rows: &dyn Rows, what: &TrashRef) -> Result<(Ino, TrashRecord
     {
         return Ok((ino, kept));
     }
+    if let TrashRef::Path(path) = what
+        && lookup::level(rows)? >= Feature::TreeRestores.level()
+        && let Some(found) = trashed_trees::search(rows, path, None)?.filter(|found| found.removal.path != *path)
+    {
+        return Err(Refusal::InTrashedDirectory {
+            directory: found.removal.path,
+        }
+        .into());
+    }
     Err(Refusal::NotInTrash { what: what.clone() }.into())
 }
 
 /// Restores a removed inode to the path `to`, or to its former path if that is `None`.
 pub(crate) fn restore(tx: &mut Tx<'_>, what: &TrashRef, to: Option<&FsPath>) -> Result<Outcome, ApplyError> {
+    let what = match what {
+        TrashRef::Within { path, at_ms } => &TrashRef::Ino(trashed_trees::split_off(tx, path, *at_ms)?),
+        TrashRef::Ino(_) | TrashRef::Path(_) => what,
+    };
     let (ino, kept) = find(tx.rows(), what)?;
     if let Some(rights) = tx.rows().rights()
         && !rights.allows_name(&kept.path)

@@ -1,11 +1,13 @@
 //! Queries about snapshots, schedules, and the differences between two directories.
 
+use gabion_protocol::access::Reach;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{DiffPage, ScheduleInfo, SnapshotAfter, SnapshotDetails, SnapshotPage};
 use gabion_protocol::path::FsPath;
 
+use crate::access::past;
 use crate::access::paths::{self, Need};
 use crate::commands::reply::Refusal;
 use crate::key::{self, Deadline, Dentry, Key, Now, ScheduleKey, SnapshotKey};
@@ -101,7 +103,8 @@ fn row_of(after: &SnapshotAfter) -> SnapshotKey {
     SnapshotKey { root, name }
 }
 
-/// Describes at most `limit` rows that belong to directories which the key may read, and returns whether more follow.
+/// Describes at most `limit` rows that belong to directories which the key may read, or which lie above one whose history it may
+/// read. Also returns whether more follow.
 fn page<K: Key<First = Ino>, T>(
     rows: &dyn Rows,
     of: Option<&FsPath>,
@@ -122,7 +125,10 @@ fn page<K: Key<First = Ino>, T>(
         for (row, value) in scanned {
             if let Some(ino) = history::inode_of(&row.row_key()).filter(|ino| Some(*ino) != directory) {
                 let live = lookup::path_of(rows, ino)?.and_then(|path| FsPath::parse(&path).ok());
-                (directory, path) = (Some(ino), live.filter(|path| paths::allows(rows, Need::READ, path)));
+                let is_visible = |path: &FsPath| {
+                    paths::allows(rows, Need::READ, path) || past::reach_of_present(rows, path) == Reach::Ancestor
+                };
+                (directory, path) = (Some(ino), live.filter(is_visible));
             }
             match &path {
                 Some(_) if found.len() == limit => return Ok((found, true)),

@@ -7,13 +7,13 @@ use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
     AttributeFilter, Attributes, Computed, ComputedFields, FileTime, Metadata, MetadataPage, MetadataQuery,
-    MetadataRead, PosixStat,
+    MetadataRead, PosixStat, VersionState,
 };
 use gabion_protocol::path::FsPath;
 
 use super::handles::own_name;
 use super::{Place, ReadError, absolute, children, inode, snapshot_list};
-use crate::access::inodes;
+use crate::access::{inodes, past};
 use crate::key::{
     self, AttributesKey, Delegation, DelegationKey, DentryKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey,
 };
@@ -51,8 +51,11 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
             modified: time,
             changed: time,
         };
+        let has_versions =
+            filter.wants(Computed::Versions) && inode.versioning().is_some() && past::leads_to_history(rows, ino)?;
         let computed = ComputedFields {
             posix: has_posix.then_some(stat),
+            versions: inode.versioning().filter(|_| has_versions).map(VersionState::Directory),
             ..ComputedFields::default()
         };
         return Ok(Metadata {

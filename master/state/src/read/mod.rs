@@ -2,6 +2,7 @@
 //! command.
 
 pub mod about_snapshots;
+pub mod former_directories;
 mod handles;
 pub mod key_listing;
 pub mod locks;

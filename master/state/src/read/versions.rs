@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use gabion_protocol::access::Right;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::{
     AttributeFilter, KeyPage, KeyQuery, ListedKey, ListedVersion, Metadata, VersionId, VersionPage,
@@ -15,7 +14,7 @@ use gabion_protocol::path::FsPath;
 
 use super::key_listing::{self, Budget};
 use super::{ReadError, metadata, page_limit};
-use crate::access::inodes;
+use crate::access::past;
 use crate::commands::reply::{Refusal, VersionRefusal};
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::rows::{Rows, RowsError};
@@ -24,7 +23,7 @@ use crate::versions::slot::{self, Slot};
 /// Returns the version `id` at `path`, or the newest one, with the path at which it is stored.
 ///
 /// # Errors
-/// [`VersionRefusal::NoSuchVersion`]. An old version needs the right to read the whole versioned directory.
+/// [`VersionRefusal::NoSuchVersion`]. An old version needs the right to read its history or the whole versioned directory.
 pub fn find(
     rows: &dyn Rows,
     path: &FsPath,
@@ -34,7 +33,7 @@ pub fn find(
     let mut path = symlinks::walk(rows, path, FinalSymlink::Keep)?.path;
     let found = slot::find(rows, &path, id)?.ok_or(VersionRefusal::NoSuchVersion)?;
     if let Some(slot) = Slot::of(rows, &path)?.filter(|_| found.version.is_old) {
-        inodes::require(rows, slot.root, Right::Read)?;
+        past::require_old_versions(rows, &slot)?;
         path = slot.path_of(&found.version)?;
     }
     let described = metadata::stat(rows, gabion_protocol::Ino::ROOT, &path, &filter.clone().and_versions())?;
@@ -44,7 +43,7 @@ pub fn find(
 /// Returns a page of the versions below the directory at `path`. It may be short or empty although more follow.
 ///
 /// # Errors
-/// As [`key_listing::list`]. The key must be allowed to read the whole versioned directory.
+/// As [`key_listing::list`]. The key must be allowed to read the history of `path` or the whole versioned directory.
 pub fn list(rows: &dyn Rows, path: &FsPath, query: &KeyQuery, budget: Budget) -> Result<VersionPage, ReadError> {
     let path = &symlinks::walk(rows, path, FinalSymlink::Follow)?.path;
     let slot = Slot::of_directory(rows, path)?;
@@ -61,7 +60,7 @@ pub fn list(rows: &dyn Rows, path: &FsPath, query: &KeyQuery, budget: Budget) ->
     };
     let mut archive = None;
     if let Some(slot) = slot {
-        inodes::require(rows, slot.root, Right::Read)?;
+        past::require_old_versions(rows, &slot)?;
         archive = slot.archive_directory(rows)?;
     }
     let old = archive.map(|archive| key_listing::list_below(rows, (archive, None), query, budget));

@@ -12,6 +12,7 @@
 //! | `object_metadata` | the attributes whose change counts as a write, and the one that a write removes |
 //! | `actions` | deleting a version, and adding a delete marker |
 //! | `settings`, `retention` | the settings of a directory; the lock of a version |
+//! | `directories` | the permissions of removed directories |
 //! | `folders` | the lock of an S3 key that ends in a slash |
 //! | `transfer` | the state that clients see and mirrors copy |
 //!
@@ -20,6 +21,7 @@
 
 pub(crate) mod actions;
 mod archive;
+pub(crate) mod directories;
 mod drafts;
 pub(crate) mod folders;
 pub(crate) mod index;

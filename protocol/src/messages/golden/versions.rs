@@ -34,3 +34,16 @@ pub(super) fn versions() -> Vec<String> {
         lines("error code", &[ErrorCode::Retained, ErrorCode::Versioned]),
     ].concat()
 }
+
+#[test]
+fn the_query_for_a_former_directory_keeps_its_bytes() {
+    use master::{KeptIn, Query};
+    for (kept_in, number) in [(KeptIn::Trash, 0), (KeptIn::Versions, 1)] {
+        let query = Query::FormerDirectory {
+            path: path(),
+            kept_in,
+            at_ms: 3,
+        };
+        assert_eq!(encode(&query), [31, 2, b'/', b'p', number, 6]);
+    }
+}

@@ -102,6 +102,7 @@ impl Call {
                 Query::Versions { .. } => files.since(Feature::Versions),
                 Query::Mirror(_) => files.since(Feature::Mirrors),
                 Query::GrowthLeft { .. } => files.since(Feature::GrowthLeft),
+                Query::FormerDirectory { .. } | Query::Trashed { what: super::TrashRef::Within { .. } } => files.since(Feature::TreeRestores),
                 Query::ServerEstimate { .. } => files.since(Feature::LargeFleets),
                 _ if fields.base.is_some() => files.since(Feature::Handles),
                 _ => files,

@@ -167,4 +167,14 @@ pub enum Query {
         /// The file, or the directory of a file that has only one name.
         path: FsPath,
     },
+    /// Reads the permissions, the owner and the attributes of the directory that a path had at some time. Masters know it from
+    /// [`crate::Feature::TreeRestores`] on. Answer: `Response::Metadata`, without an inode number or times.
+    FormerDirectory {
+        /// The path, without symlinks.
+        path: FsPath,
+        /// Where the files that were removed from the directory are kept.
+        kept_in: super::KeptIn,
+        /// The time, in milliseconds since 1970.
+        at_ms: i64,
+    },
 }

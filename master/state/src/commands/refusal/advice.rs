@@ -23,6 +23,7 @@ impl Refusal {
             }
             Self::Symlink { .. } => "remove the symlink, or name the directory that it points to as the destination",
             Self::NotInTrash { .. } => "list the trash with `gabion trash list`",
+            Self::InTrashedDirectory { .. } => "name that directory instead",
             Self::NoPlaceToRestore { .. } => {
                 "add --parents to create the missing directories, or restore to another path with --to PATH"
             }

@@ -31,6 +31,7 @@ impl Refusal {
             Self::NotFound { .. }
             | Self::ServerUnknown { .. }
             | Self::NotInTrash { .. }
+            | Self::InTrashedDirectory { .. }
             | Self::NoPlaceToRestore { .. }
             | Self::NoAttribute { .. }
             | Self::FileGone { .. } => ErrorCode::NotFound,

@@ -528,6 +528,9 @@ pub enum Refusal {
     /// A rule of mirrors forbids the request.
     #[error("{0}")]
     Mirror(mirror::MirrorRefusal),
+    /// The path has no entry of its own in the trash.
+    #[error("it was removed together with the directory {directory}, which is in the trash")]
+    InTrashedDirectory { directory: FsPath },
 }
 
 impl Refusal {

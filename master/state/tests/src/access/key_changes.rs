@@ -74,7 +74,7 @@ fn a_change_that_is_repeated_or_exceeds_a_limit_changes_nothing() {
             Some(Refusal::KeyName),
         ),
         (
-            grant("ann", "/a/.snapshot", Right::Read),
+            grant("ann", "/a/.snapshot", Right::Write),
             Some(Refusal::InSnapshot {
                 path: path("/a/.snapshot"),
             }),

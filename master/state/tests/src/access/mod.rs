@@ -173,7 +173,7 @@ impl Machine {
     }
 
     /// Calls `read` with the rows as the key `name` sees them.
-    fn read_as<T>(&self, name: &str, read: impl FnOnce(&dyn Rows) -> T) -> T {
+    pub(crate) fn read_as<T>(&self, name: &str, read: impl FnOnce(&dyn Rows) -> T) -> T {
         match keys::standing(&self.rows, &identity(name)).unwrap() {
             Standing::Confined(rights) => read(&Confined {
                 rows: &self.rows,

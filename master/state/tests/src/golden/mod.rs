@@ -32,6 +32,7 @@ mod mirrors;
 mod posix;
 mod quotas;
 mod recovery;
+mod restores;
 mod roots;
 mod salvage;
 mod schedules;
@@ -998,6 +999,7 @@ fn bytes_are_frozen() {
         upload_changes::all,
         classes::all,
         settings::retention_limit,
+        restores::all,
     ] {
         part(&mut golden);
     }
@@ -1027,6 +1029,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
     all.push(Refusal::Versions(reply::VersionRefusal::LegalHold));
     all.push(Refusal::Snapshot(SnapshotRefusal::TooMany));
     all.push(Refusal::Mirror(reply::MirrorRefusal::ReadOnly));
+    all.push(Refusal::InTrashedDirectory { directory: path("/a") });
     assert_eq!(all.len(), super::access::variants::<Refusal>());
     for (number, refusal) in all.into_iter().enumerate() {
         assert_eq!(

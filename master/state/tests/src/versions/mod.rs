@@ -5,6 +5,7 @@
 //! | `limit` | the operator's limit on retentions and on the locks of snapshots |
 //! | `model` | random commands of three keys under a jumping clock, compared with a list of versions for each path |
 //! | `objects` | the locks of S3 keys that end in a slash, and the encoding of rewritten objects |
+//! | `restores` | the permissions of removed directories, entries inside the trash, and the right to a history |
 //! | `rules` | trees, links, quotas, limits and costs |
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use crate::access::{grant, identity};
 mod limit;
 mod model;
 mod objects;
+mod restores;
 mod rules;
 
 const DAY_MS: u64 = 86_400_000;

@@ -22,15 +22,32 @@ pub enum TrashRef {
     Ino(Ino),
     /// The entry that was removed last from this path.
     Path(FsPath),
+    /// What was removed from this path, whether alone or together with a directory above it. Needs
+    /// [`crate::Feature::TreeRestores`].
+    Within {
+        /// The path.
+        path: FsPath,
+        /// Chooses the first removal from this time on, in milliseconds since 1970. The default is the last removal.
+        at_ms: Option<i64>,
+    },
 }
 
 impl std::fmt::Display for TrashRef {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Ino(ino) => write!(f, "{ino}"),
-            Self::Path(path) => write!(f, "{path}"),
+            Self::Path(path) | Self::Within { path, .. } => write!(f, "{path}"),
         }
     }
+}
+
+/// Where removed files are kept, together with the permissions of their directories.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KeptIn {
+    /// The trash.
+    Trash,
+    /// The old versions of a versioned directory.
+    Versions,
 }
 
 /// A file or a whole tree in the trash.

@@ -1,6 +1,6 @@
 //! An operator takes, restores and removes snapshots.
 //!
-//! A snapshot never changes. A restore brings back exactly its files, and lets nobody read more than before unless it warns.
+//! A snapshot never changes. A restore brings back exactly its files and permissions, and lets nobody read more than before unless it warns.
 
 use std::sync::Arc;
 
@@ -100,17 +100,10 @@ impl Snapshot {
         (result.await, warnings.lock().clone())
     }
 
-    /// Returns the result of a restore. The manual does not say which permissions the top directory gets.
-    fn restored(&self) -> Image {
-        let mut image = self.image.clone();
-        image.0.entry(String::new()).and_modify(|top| top.permissions = None);
-        image
-    }
-
     async fn restore_in_place(&self, tree: &mut Tree) {
         let before = tree.image.clone();
         let (result, warnings) = self.restore(tree, top()).await;
-        tree.conclude_restore("", self.restored(), result).await;
+        tree.conclude_restore("", self.image.clone(), result).await;
         for file in before.0.keys().filter(|file| tree.image.is_wider(&before, file)) {
             // A warning about one name of a file covers the others.
             let mut causes = ancestors(file).chain(before.names(before.0[file].id).map(String::as_str));
@@ -122,21 +115,9 @@ impl Snapshot {
 
     async fn restore_elsewhere(&self, tree: &Tree) {
         let (copy, facts) = (elsewhere(), tree.facts(["restore a snapshot elsewhere"]));
-        let (result, warnings) = self.restore(tree, copy.clone()).await;
+        let (result, _) = self.restore(tree, copy.clone()).await;
         result.expect("a snapshot can be restored to a plain directory");
-        let found = tree.site.read(&copy).await;
-        found.check(&self.restored(), &facts);
-        if let Some(file) = found
-            .0
-            .keys()
-            .find(|file| !warnings.contains(copy.as_str()) && found.is_wider(&self.image, file))
-        {
-            known::report(
-                Breach::WiderAccess,
-                &known::with(&facts, ["only the top directory differs"]),
-                file,
-            );
-        }
+        tree.site.read(&copy).await.check(&self.image, &facts);
         must(async || tree.site.admin.delete_all(&copy).await).await;
     }
 }

@@ -13,7 +13,7 @@ use crate::tree::doors::Door;
 use crate::tree::feature::Feature;
 use crate::tree::model::call::Action;
 use crate::tree::model::exceptions;
-use crate::tree::model::image::{Image, Node, ancestors};
+use crate::tree::model::image::{Image, ancestors};
 use crate::tree::site::{at, elsewhere, insist, must};
 use crate::tree::state::{Record, Tree};
 use crate::workload::one_in;
@@ -126,7 +126,7 @@ async fn restore_version(tree: &mut Tree, file: &str, before: &Image) -> bool {
     let (mut expected, mut facts) = (tree.image.clone(), tree.facts(["restore a version"]));
     expected.0.insert(file.to_owned(), before.0[file].clone());
     for directory in ancestors(file).filter(|directory| !tree.image.is_directory(directory)) {
-        expected.0.insert(directory.to_owned(), Node::new(None, None));
+        expected.0.insert(directory.to_owned(), before.0[directory].clone());
         facts.insert("its directory was removed");
     }
     let (team, path) = (&tree.site.team, at(file));
@@ -136,7 +136,6 @@ async fn restore_version(tree: &mut Tree, file: &str, before: &Image) -> bool {
     })
     .await;
     if tree.conclude_restore(file, expected, result.map(drop)).await && tree.image.is_wider(before, file) {
-        facts.insert("the file has kept its permissions");
         known::report(Breach::WiderAccess, &facts, file);
     }
     true

@@ -1,0 +1,88 @@
+//! Brings back the permissions of a directory, and warns if a restore may give someone access.
+
+use gabion_protocol::text::printable;
+
+use super::transfer::conditional::Current;
+use super::transfer::preserve::attribute_changes;
+use super::tree::listing::Node;
+use super::{Control, Event};
+use crate::{AttributeUpdate, Attributes, Client, EntryKind, Error, FsPath};
+
+/// The bit of a directory's mode that protects its entries from other users.
+const STICKY: u32 = 0o1000;
+
+/// The mode of an entry, and the attributes that have its owner and its group.
+pub(super) type Permissions<'a> = (u32, &'a Attributes);
+
+/// Whether a restore makes its changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Run {
+    Preview,
+    Apply,
+}
+
+/// Returns the warning for a directory that a restore has created without knowing its former permissions.
+#[must_use]
+pub fn unknown_directory_warning(path: &FsPath) -> String {
+    format!(
+        "recreated {} with mode 755 and no owner, which may reopen access; set its permissions again if it was private",
+        printable(path.as_str())
+    )
+}
+
+/// Warns if the existing entry at `path` gets more permissions, or another owner or group.
+pub(super) fn warn_of_access(
+    path: &FsPath,
+    (present_mode, present): Permissions<'_>,
+    (mode, wanted): Permissions<'_>,
+    control: &Control,
+) {
+    let mut changes = Vec::new();
+    // The sticky bit is the only one that takes a permission away.
+    if (mode ^ STICKY) & !(present_mode ^ STICKY) != 0 {
+        changes.push(format!("mode {present_mode:03o} becomes {mode:03o}"));
+    }
+    for (what, present, wanted) in [
+        ("owner", &present.owner, &wanted.owner),
+        ("group", &present.group, &wanted.group),
+    ] {
+        if present != wanted {
+            let [present, wanted] =
+                [present, wanted].map(|name| if name.is_empty() { "(none)" } else { name.as_str() });
+            changes.push(format!("{what} {present} becomes {wanted}"));
+        }
+    }
+    if !changes.is_empty() {
+        let warning = format!("restoring {path} may reopen access to it: {}", changes.join(", "));
+        control.emit(Event::Warning(&printable(&warning)));
+    }
+}
+
+/// Gives the existing directory `path` this mode, owner and group. It keeps its extended attributes, which may be the settings of a
+/// bucket or a volume.
+pub(super) async fn restore_directory(
+    client: &Client,
+    path: &FsPath,
+    (mode, wanted): Permissions<'_>,
+    run: Run,
+    control: &Control,
+) -> Result<(), Error> {
+    let current = Current::read(client, path, &Node::of(EntryKind::Directory)).await?;
+    if !current.entry.is_directory() {
+        return Ok(());
+    }
+    warn_of_access(path, (current.entry.mode, &current.attributes), (mode, wanted), control);
+    let wanted = Attributes {
+        extended: current.attributes.extended.clone(),
+        ..wanted.clone()
+    };
+    let update = AttributeUpdate {
+        mode: (mode != current.entry.mode).then_some(mode),
+        modified_ms: None,
+        changes: attribute_changes(wanted, &current.attributes),
+    };
+    match run {
+        Run::Preview => Ok(()),
+        Run::Apply => current.update(update).await,
+    }
+}

@@ -1,0 +1,52 @@
+//! Lets a confined key read the history of its directory, although the snapshot or the archive belongs to a directory above it.
+//!
+//! A path in a snapshot or an archive is judged by the present path that it stands for. The key may pass through the directories on
+//! the way, but cannot list them.
+
+use gabion_protocol::access::{Reach, Right};
+use gabion_protocol::ids::Ino;
+use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
+use gabion_protocol::messages::master::VERSIONS_DIRECTORY;
+use gabion_protocol::path::FsPath;
+
+use super::inodes;
+use crate::lookup;
+use crate::rows::{Rows, RowsError};
+use crate::tx::ApplyError;
+use crate::versions::Slot;
+
+/// Returns where the present `path` lies in relation to the histories that the reader of `rows` may read.
+pub(crate) fn reach_of_present(rows: &dyn Rows, path: &FsPath) -> Reach {
+    rows.rights().map_or(Reach::Inside, |rights| rights.history_reach(path))
+}
+
+/// As [`reach_of_present`], for a path without symlinks in a snapshot or an archive. Every other path is outside.
+pub(crate) fn reach(rows: &dyn Rows, path: &FsPath) -> Result<Reach, RowsError> {
+    let mut names = Vec::from_iter(path.names());
+    if let Some(at) = names.iter().position(|name| *name == SNAPSHOT_DIRECTORY) {
+        names.drain(at..names.len().min(at + 2));
+    } else if names.contains(&VERSIONS_DIRECTORY)
+        && let Some(slot) = Slot::of(rows, path)?.filter(Slot::is_in_archive)
+        && let Some(root) = lookup::path_of(rows, slot.root)?
+    {
+        names.remove(root.matches('/').count());
+    } else {
+        return Ok(Reach::Outside);
+    }
+    let present = FsPath::parse(&format!("/{}", names.join("/")));
+    Ok(present.map_or(Reach::Outside, |present| reach_of_present(rows, &present)))
+}
+
+/// Returns whether the reader of `rows` may read the history of a directory at or below the live `directory`.
+pub(crate) fn leads_to_history(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
+    let path = lookup::path_of(rows, directory)?.and_then(|path| FsPath::parse(&path).ok());
+    Ok(path.is_some_and(|path| reach_of_present(rows, &path) != Reach::Outside))
+}
+
+/// Refuses the request unless the reader of `rows` may read the old versions at and below `slot`.
+pub(crate) fn require_old_versions(rows: &dyn Rows, slot: &Slot) -> Result<(), ApplyError> {
+    match reach_of_present(rows, &slot.path) {
+        Reach::Inside => Ok(()),
+        Reach::Ancestor | Reach::Outside => inodes::require(rows, slot.root, Right::Read),
+    }
+}

@@ -1,0 +1,93 @@
+//! Remembers the permissions of a removed directory for as long as the trash may have files from it.
+//!
+//! A program in a mount removes a tree file by file. Its directories are empty when their turn comes, and do not go to the trash.
+//!
+//! Invariant: each [`RemovedDirectory`] has one [`DirectoryExpiryKey`], and [`NextDirectoryExpiry`] is the earliest of those.
+
+use std::cmp::Reverse;
+
+use gabion_protocol::Feature;
+use gabion_protocol::ids::Ino;
+use gabion_protocol::limits::LIST_PAGE_MAX;
+use gabion_protocol::path::FsPath;
+
+use crate::key::{
+    self, AttributesKey, DirectoryExpiryKey, Inode, Key as _, KeyOnly, NextDirectoryExpiry, NextDirectoryExpiryKey,
+    RemovedDirectory, RemovedDirectoryKey, Revision, TrashPathKey, TrashTermsKey,
+};
+use crate::rows::{Rows, RowsError};
+use crate::tx::Tx;
+
+/// Remembers `inode`, which has permanently lost the name `path`, if it is a directory from which the trash has files.
+pub(super) fn remember(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, inode: &Inode) -> Result<(), RowsError> {
+    if !inode.is_directory() || tx.world.level < Feature::TreeRestores.level() {
+        return Ok(());
+    }
+    let below = [TrashPathKey::ALL, path.as_str().as_bytes(), b"/"].concat();
+    let (path, removed) = (path.clone(), Reverse(tx.moment()));
+    let row = RemovedDirectoryKey {
+        path: path.clone(),
+        removed,
+    };
+    if tx.rows().scan(&below, &key::prefix_end(&below), 1)?.is_empty() || tx.get(&row)?.is_some() {
+        return Ok(());
+    }
+    let directory = RemovedDirectory {
+        mode: inode.mode,
+        attributes: tx.get(&AttributesKey(ino))?.unwrap_or_default().without_s3(),
+        removed_ms: tx.client_clocks().wall_ms,
+    };
+    tx.put(&row, &directory);
+    let deadline = tx.now().plus(tx.get(&TrashTermsKey)?.unwrap_or_default().keep_ms);
+    tx.put(
+        &DirectoryExpiryKey {
+            deadline,
+            path,
+            removed,
+        },
+        &KeyOnly,
+    );
+    if tx.get(&NextDirectoryExpiryKey)?.is_none_or(|next| deadline < next.0) {
+        tx.put(&NextDirectoryExpiryKey, &NextDirectoryExpiry(deadline));
+    }
+    Ok(())
+}
+
+/// Returns the first directory that was removed from `path` at `at_ms` or later, with the revision of its removal.
+pub(crate) fn first_since(
+    rows: &dyn Rows,
+    path: &FsPath,
+    at_ms: i64,
+) -> Result<Option<(Revision, RemovedDirectory)>, RowsError> {
+    let found =
+        key::scan_prefix::<RemovedDirectoryKey>(rows, &RemovedDirectoryKey::prefix(path.clone()), LIST_PAGE_MAX)?;
+    let first = found.into_iter().rfind(|(_, directory)| directory.removed_ms >= at_ms);
+    Ok(first.map(|(row, directory)| (row.removed.0, directory)))
+}
+
+/// Forgets at most `limit` directories that have expired, and returns whether more are due.
+pub(crate) fn expire(tx: &mut Tx<'_>, limit: usize) -> Result<bool, RowsError> {
+    let Some(next) = tx.get(&NextDirectoryExpiryKey)?.filter(|next| next.0 <= tx.now()) else {
+        return Ok(false);
+    };
+    let (from, to) = (
+        DirectoryExpiryKey::prefix(next.0),
+        key::prefix_end(DirectoryExpiryKey::ALL),
+    );
+    for (count, (row, _)) in key::scan::<DirectoryExpiryKey>(tx.rows(), &from, &to, limit + 1)?
+        .into_iter()
+        .enumerate()
+    {
+        if count == limit || row.deadline > tx.now() {
+            tx.put(&NextDirectoryExpiryKey, &NextDirectoryExpiry(row.deadline));
+            return Ok(row.deadline <= tx.now());
+        }
+        tx.delete(&row);
+        tx.delete(&RemovedDirectoryKey {
+            path: row.path,
+            removed: row.removed,
+        });
+    }
+    tx.delete(&NextDirectoryExpiryKey);
+    Ok(false)
+}

@@ -1,0 +1,95 @@
+//! Finds the permissions that a directory had before it was removed, so that a restore can create it again.
+
+use gabion_protocol::ids::Ino;
+use gabion_protocol::messages::master::{Attributes, Entry, EntryKind, KeptIn, Metadata};
+use gabion_protocol::path::FsPath;
+
+use super::ReadError;
+use crate::access::past;
+use crate::commands::reply::Refusal;
+use crate::key::{self, AttributesKey, InodeKey};
+use crate::namespace::symlinks::{self, FinalSymlink, PathEnd};
+use crate::namespace::{removed_directories, trashed_trees};
+use crate::rows::Rows;
+use crate::versions::Slot;
+use crate::versions::directories::Remembered;
+
+/// Returns the directory that was at `path` at the time `at_ms`. That is the first one that was removed since, or else the present one.
+///
+/// # Errors
+/// [`Refusal::NotFound`] if that is not known; otherwise as [`super::stat`].
+pub fn find(rows: &dyn Rows, path: &FsPath, kept_in: KeptIn, at_ms: i64) -> Result<Metadata, ReadError> {
+    let way = symlinks::walk(rows, path, FinalSymlink::Keep)?;
+    let unknown = || Err(Refusal::NotFound { path: path.clone() }.into());
+    let describe = |directory| {
+        let mode = key::require(rows, &InodeKey(directory))?.mode;
+        let attributes = key::get(rows, &AttributesKey(directory))?.unwrap_or_default();
+        Ok(described(path, mode, attributes.without_s3()))
+    };
+    // If the path has a symlink, the rights were checked for another one.
+    if way.path != *path || path.is_in_snapshot() {
+        return unknown();
+    }
+    let present = match way.end {
+        PathEnd::Entry { dentry, .. } if dentry.directory => Some(dentry.ino),
+        _ => None,
+    };
+    match kept_in {
+        KeptIn::Trash => {
+            let mut trashed = trashed_trees::search(rows, path, Some(at_ms))?;
+            if let Some(found) = &trashed
+                && !key::require(rows, &InodeKey(found.ino))?.is_directory()
+            {
+                trashed = None;
+            }
+            let removed = removed_directories::first_since(rows, path, at_ms)?;
+            match (removed, trashed) {
+                (Some((revision, removed)), trashed)
+                    if trashed.as_ref().is_none_or(|found| revision < found.removal.removed) =>
+                {
+                    return Ok(described(path, removed.mode, removed.attributes));
+                }
+                (_, Some(found)) => return describe(found.ino),
+                (_, None) => {}
+            }
+        }
+        KeptIn::Versions => {
+            if let Some(slot) = Slot::of(rows, path)? {
+                past::require_old_versions(rows, &slot)?;
+                match Remembered::at(rows, &slot)?.filter(|former| former.until_ms >= at_ms || present.is_none()) {
+                    Some(former) if former.from_ms > at_ms => return unknown(),
+                    Some(former) => return Ok(described(path, former.mode, former.attributes)),
+                    None => {}
+                }
+            }
+        }
+    }
+    present.map_or_else(unknown, describe)
+}
+
+/// Describes a directory of which only the mode and the attributes are known.
+fn described(path: &FsPath, mode: u32, attributes: key::Attributes) -> Metadata {
+    Metadata {
+        entry: Entry {
+            name: path.name().unwrap_or_default().to_owned(),
+            ino: Ino(0),
+            kind: EntryKind::Directory,
+            length: 0,
+            crc: 0,
+            replicas: 0,
+            chunk_bytes: 0,
+            children: 0,
+            mode,
+            modified_ms: 0,
+            degraded: false,
+        },
+        generation: 0,
+        changed_ms: 0,
+        parent: None,
+        attributes: Attributes {
+            owner: attributes.owner,
+            group: attributes.group,
+            extended: attributes.extended.into_iter().collect(),
+        },
+    }
+}

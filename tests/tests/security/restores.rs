@@ -1,0 +1,41 @@
+//! A team can restore its directory from the snapshots and versions of a parent, once an operator allows it.
+
+use gabion_tests::Cluster;
+
+use super::{operate, start, two_teams};
+
+#[test]
+fn a_team_restores_its_directory_once_it_has_the_history() {
+    let cluster = start(Cluster::plan().masters(1));
+    let (ann, _) = two_teams(&cluster);
+    operate(&cluster, "versions enable /teams");
+    ann.may(&cluster, "upload --parents - /teams/a/d/f");
+    operate(&cluster, "snapshot create /teams@s");
+    let written = jiff::Timestamp::now();
+    let versions = operate(&cluster, "versions list /teams/a/d/f -o json").json();
+    let id = versions["versions"][0]["version"].as_str().unwrap();
+    let restores = [
+        "snapshot restore /teams/a@s".to_owned(),
+        format!("versions restore /teams/a/d/f {id}"),
+        format!("versions restore /teams/a --at {written}"),
+    ];
+    ann.may(&cluster, "rm -r /teams/a/d");
+    for line in &restores {
+        assert_ne!(ann.tool(&cluster, line).run().code(), 0, "{line}");
+    }
+    operate(&cluster, "admin key grant ann /teams/a --write --history --apply");
+    assert!(
+        ann.may(&cluster, "whoami")
+            .contains("write   /teams/a\nhistory /teams/a\n")
+    );
+    assert!(ann.may(&cluster, "snapshot list").contains("/teams@s"));
+    for line in &restores {
+        ann.may(&cluster, line);
+        assert_eq!(ann.may(&cluster, "cat /teams/a/d/f"), "text", "{line}");
+        ann.may(&cluster, "rm -r /teams/a/d");
+    }
+    ann.may_not(&cluster, "cat /teams/.snapshot/s/b/secret");
+    operate(&cluster, "admin key withdraw ann /teams/a --history --apply");
+    ann.may_not(&cluster, "cat /teams/.snapshot/s/a/d/f");
+    ann.may(&cluster, "ls /teams/a");
+}
