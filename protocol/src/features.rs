@@ -134,6 +134,9 @@ features! {
         GrowthLeft,
         /// A mount gets its renewals, recalls and notices with one request.
         MountChannel,
+        /// A versioned directory allows hard links, long names and the renaming of trees. Suspending it leaves the trash on, and a
+        /// copy of it has no old versions.
+        OrdinaryVersions,
         /// Masters recycle the files of their Raft log. Older releases cannot detect damage in such a file.
         RecycledRaftLog,
         /// The disks of a chunkserver whose key is revoked can return under a new name and key.

@@ -366,7 +366,7 @@ Removed files and directories stay in the trash for a day by default (the `clust
 and still take up disk space during that time. `gabion trash list` shows them, and `gabion trash
 restore PATH` restores a file or a whole tree in one step.
 
-In a versioned directory, files become old versions instead of going to the trash.
+While versioning is enabled, files become old versions instead of going to the trash.
 
 Examples:
   # Move a file to the trash

@@ -1,11 +1,11 @@
-//! Predicts whether a write fits its quotas and the disks.
+//! Predicts whether a write fits its quotas and the disks, together with the old version that it may leave.
 //!
 //! Many programs ignore the result of `close`, so a write that may not fit is not buffered. The masters decide on it
 //! before it returns. A wrong prediction therefore costs time, and never refuses a write that fits.
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use gabion_client::{Capacity, Client, Defaults, Error, Ino};
@@ -36,7 +36,16 @@ pub(crate) struct Space {
 
 /// How far [`Space::used`] may rise under one limit, and until when that counts.
 #[derive(Debug, Default)]
-pub(crate) struct Allowance(Mutex<Option<(u64, Instant)>>);
+struct Allowance(Mutex<Option<(u64, Instant)>>);
+
+/// What a handle knows of the writes that its file accepts.
+#[derive(Debug, Default)]
+pub(crate) struct Room {
+    growth: Allowance,
+    /// Quotas do not limit these, unless the file is versioned.
+    overwrites: Allowance,
+    has_overwritten: AtomicBool,
+}
 
 /// What a write needs.
 #[derive(Debug)]
@@ -49,10 +58,11 @@ pub(crate) struct Demand<'a> {
     pub(crate) layout: Defaults,
     /// Bytes that must remain free on the disks afterwards.
     pub(crate) margin: u64,
-    /// The inode whose quotas apply: the file's directory, or the file if it has several names. It is `None` if none applies.
+    /// The inode whose quotas apply: the file, or its directory if that is delegated. It is `None` if none applies.
     pub(crate) counted_in: Option<Ino>,
-    /// What the handle knows of those quotas.
-    pub(crate) quota: &'a Allowance,
+    /// The file, if it may be versioned.
+    pub(crate) versioned: Option<Ino>,
+    pub(crate) quota: &'a Room,
 }
 
 impl Space {
@@ -65,12 +75,13 @@ impl Space {
     }
 
     /// Records in a handle's `quota` that the masters have found none when they were asked at `asked`.
-    pub(crate) async fn found_no_quota(&self, quota: &Allowance, asked: Instant) {
-        quota
-            .0
-            .lock()
-            .await
-            .get_or_insert((u64::MAX, asked + self.quota_lifetime));
+    pub(crate) async fn found_no_quota(&self, quota: &Room, asked: Instant) {
+        for Allowance(known) in [&quota.growth, &quota.overwrites] {
+            known
+                .lock()
+                .await
+                .get_or_insert((u64::MAX, asked + self.quota_lifetime));
+        }
     }
 
     /// Counts a write, and returns whether it probably fits after the `buffered` bytes that the cluster has not seen yet.
@@ -82,14 +93,28 @@ impl Space {
             let Some(inode) = demand.counted_in.filter(|_| demand.growth > 0) else {
                 return true;
             };
-            let ask = async || Ok((left_under_quotas(client, inode).await?, self.quota_lifetime));
-            demand.quota.covers(stored, needed, QUOTA_LIFETIME, ask).await
+            let ask = async || Ok((room(client.at(inode).growth_left().await)?, self.quota_lifetime));
+            demand.quota.growth.covers(stored, needed, QUOTA_LIFETIME, ask).await
+        };
+        let keeps_version = async {
+            let overwrites = demand.growth < demand.bytes;
+            // A later write that grows the file must fit beside the version that an earlier, buffered one will leave.
+            let has_overwritten = demand.quota.has_overwritten.fetch_or(overwrites, Ordering::Relaxed);
+            let Some(file) = demand.versioned.filter(|_| overwrites || has_overwritten) else {
+                return true;
+            };
+            let ask = async || Ok((room(client.at(file).room_for_overwrites().await)?, QUOTA_LIFETIME));
+            demand
+                .quota
+                .overwrites
+                .covers(stored, needed, QUOTA_LIFETIME, ask)
+                .await
         };
         let Defaults { replicas, chunk_bytes } = demand.layout;
         let disks = Arc::clone(self.disks.lock().entry((replicas, chunk_bytes)).or_default());
         let ask = async || left_on_disks(client, demand.layout).await;
         let on_disks = disks.covers(stored, needed.saturating_add(demand.margin), DISKS_LIFETIME, ask);
-        tokio::join!(within_quotas, on_disks) == (true, true)
+        tokio::join!(within_quotas, keeps_version, on_disks) == (true, true, true)
     }
 }
 
@@ -117,8 +142,9 @@ impl Allowance {
     }
 }
 
-async fn left_under_quotas(client: &Client, inode: Ino) -> Result<u64, Error> {
-    match client.at(inode).growth_left().await {
+/// Returns what the masters have answered about the room for a file's writes.
+fn room(answer: Result<u64, Error>) -> Result<u64, Error> {
+    match answer {
         // The file has been removed, or its directory has, probably together with the file.
         Err(error) if error.is_not_found() => Ok(0),
         left => left,

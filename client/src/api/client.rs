@@ -10,7 +10,7 @@ use gabion_protocol::keys::Role;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 use gabion_protocol::messages::master::{Defaults, Entry, Extent, Op, Page, Query, Response};
 use gabion_protocol::net::Dialer;
-use gabion_protocol::{FsPath, WireError};
+use gabion_protocol::{FsPath, Ino, WireError};
 
 use crate::base::error::{Context as _, unpack};
 use crate::data::read::{FileReader, keep_readable};
@@ -250,6 +250,9 @@ impl Client {
 
     /// Moves the file, directory or symlink `from` to the path `to`, which must be free, and returns its entry.
     ///
+    /// A tree of more than 1,000 entries takes several steps if it moves within, into or out of a [versioned](crate::versions)
+    /// directory. If such a move is interrupted, the same call finishes it.
+    ///
     /// # Errors
     /// [`ErrorCode::NotFound`] if there is nothing at `from` or the directory above `to` is missing,
     /// [`ErrorCode::Exists`] if `to` is taken, [`ErrorCode::InvalidArgument`] if `to` lies below `from` or one of them
@@ -261,7 +264,8 @@ impl Client {
     }
 
     /// Moves the file, directory or symlink `from` to the path `to` in one step, and returns its entry. A file or
-    /// symlink that is at `to` is replaced, and so is an empty directory if `from` is a directory too.
+    /// symlink that is at `to` is replaced, and so is an empty directory if `from` is a directory too. A large
+    /// versioned tree takes several steps, as for [`Self::move_to`].
     ///
     /// # Errors
     /// [`ErrorCode::IsDirectory`] or [`ErrorCode::NotDirectory`] if only one of the two is a directory,
@@ -279,7 +283,13 @@ impl Client {
             replace,
         };
         let answer = self.state.masters.command(op).await;
-        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot rename {from} to {to}"))
+        let moved =
+            unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot rename {from} to {to}"));
+        let Err(error) = moved else { return moved };
+        let names = self.at(Ino::ROOT);
+        Ok(Box::pin(names.move_in_parts(error, from, (Ino::ROOT, to), replace))
+            .await?
+            .entry)
     }
 
     /// Deletes the file, symlink or empty directory at `path` for good and returns what was deleted.

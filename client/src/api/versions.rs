@@ -7,7 +7,8 @@
 use gabion_protocol::limits::LIST_PAGE_MAX;
 pub use gabion_protocol::messages::master::{
     DefaultRetention, ListedVersion, RETENTION_MAX, Retention, RetentionMode, RetentionPeriod, VERSIONS_DIRECTORY,
-    VersionChange, VersionId, VersionInfo, VersionPage, Versioning, split_version_position, version_position,
+    VersionChange, VersionId, VersionInfo, VersionPage, Versioning, archived_path, split_version_position,
+    version_position,
 };
 use gabion_protocol::messages::master::{EditAction, MetadataRead, Query, Response, VersionAction};
 

@@ -100,6 +100,8 @@ pub struct Tx<'b> {
     pub(super) is_verbatim: bool,
     /// Whether the command only removes entries. Its delete markers may then exceed a quota.
     pub(super) is_removal: bool,
+    /// Whether the changes only serve a prediction, and will be dropped. Copies then need no extents.
+    pub(super) is_trial: bool,
     batch: Batch<'b>,
 }
 
@@ -116,6 +118,7 @@ impl<'b> Tx<'b> {
             claimant: None,
             is_verbatim: false,
             is_removal: false,
+            is_trial: false,
             batch: Batch::new(base),
         }
     }

@@ -9,7 +9,7 @@ use std::fmt::Display;
 /// The beginning of the log message that names a known failure.
 pub(crate) const COUNTER: &str = "known failure: ";
 
-/// Phrases that describe a call and its circumstances, such as `rename`, `versions` and `a file has several names`.
+/// Phrases that describe a call and its circumstances, such as `rename`, `versions` and `the change does not fit the quota`.
 pub(crate) type Facts = BTreeSet<&'static str>;
 
 /// The ways in which a promise to users can be broken.
@@ -39,51 +39,6 @@ pub(crate) struct Known {
 }
 
 pub(crate) const ALL: &[Known] = &[
-    Known {
-        name: "only close reports that a version exceeds the quota",
-        breach: Breach::WrongContent,
-        facts: &[
-            "versions",
-            "only close failed",
-            "EDQUOT",
-            "the old version does not fit the quota",
-        ],
-    },
-    Known {
-        name: "only close reports that a hard link cannot be versioned",
-        breach: Breach::WrongContent,
-        facts: &["versions", "only close failed", "EXDEV", "a file has several names"],
-    },
-    Known {
-        name: "only close reports that a long name cannot be versioned",
-        breach: Breach::WrongContent,
-        facts: &[
-            "versions",
-            "only close failed",
-            "ENAMETOOLONG",
-            "a name has more than 238 bytes",
-        ],
-    },
-    Known {
-        name: "mv of a versioned directory loses later writes to its open files",
-        breach: Breach::WrongContent,
-        facts: &["versions", "mv has copied the open file"],
-    },
-    Known {
-        name: "suspended versioning turns off the trash",
-        breach: Breach::Unrecoverable,
-        facts: &["versioning is suspended", "remove", "the trash has nothing"],
-    },
-    Known {
-        name: "a copy of a tree reveals old versions",
-        breach: Breach::ExtraEntry,
-        facts: &["versions", "copy the tree", "the entry is the archive of versions"],
-    },
-    Known {
-        name: "the preview of a grant omits old versions",
-        breach: Breach::WiderAccess,
-        facts: &["grant", "the key can read old versions"],
-    },
     Known {
         name: "an upload opens the private file that it replaces",
         breach: Breach::WiderAccess,

@@ -40,14 +40,66 @@ fn programs_in_a_mount_leave_versions() {
             exec 3> open; echo kept >&3; sync open; rm open; echo more >&3; exec 3>&-
             [[ $(history $V/open) == "- kept" ]]
 
-            mkdir d; echo x > d/x; mv d e
+            mkdir d; echo x | gabion upload - $V/d/x; mv d e
             [[ $(history $V/d) == "- x" && $(history $V/e) == x ]]
-            fails cross-device ln e/x link
+            ln e/x link; echo y >> link
+            [[ $(history $V/e) == "x y x x" && $(history $V/link) == "x y x" ]]
             echo 1 > s; gabion versions suspend $V; echo 2 > s; echo 3 > s
             [[ $(history $V/s) == "3 1" && $(id $V/s 1) == null ]]
             gabion versions rm --all $V; cd ..; rm -r v"#;
         Mount::start(&cluster, options).run(&format!("{FUNCTIONS}\nD={directory}{script}"));
     }
+}
+
+#[test]
+fn a_write_whose_old_version_does_not_fit_fails_before_close() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let mount = Mount::start(&cluster, &[]);
+    mount.run("mkdir v; printf 123456 > v/f; gabion versions enable /v");
+    cluster
+        .operator()
+        .args(["quota", "set", "/v", "--bytes", "10"])
+        .run()
+        .ok();
+    let mut program = mount.program();
+    program.fails("write(open('v/f', O_WRONLY | O_APPEND), b'7')", "EDQUOT");
+    program.fails("write(open('v/f', O_WRONLY), b'7')", "EDQUOT");
+    mount.run("[[ $(gabion cat /v/f) == 123456 ]]; gabion versions rm --all /v");
+}
+
+#[test]
+fn a_large_directory_is_renamed_with_its_open_files_even_after_an_interruption() {
+    needs!();
+    let cluster = Cluster::plan().masters(1).start();
+    for (directory, options) in [("plain", &[][..]), ("queued", &["--write-back"])] {
+        let script = r#"
+            mkdir -p $D/v $D/out/run/flat; gabion versions enable /$D/v; cd $D/out/run
+            (cd flat; touch {0..1000}); exec 3> log; echo started >&3
+            touch $'z\1'; fails 'too long' mv -T $M/$D/out/run $M/$D/v/job; rm $'z\1'
+            fails 'mv -T' gabion mv /$D/out/run /$D/v/job
+            mv -T $M/$D/out/run $M/$D/v/job; echo moved >&3; echo here > cwd; cd $M/$D
+            [[ -z $(ls out) && $(ls v/job/flat | wc -l) == 1001 ]]
+            mv v/job/flat v/flat; [[ $(ls v/flat | wc -l) == 1001 && $(ls v/job | xargs) == 'cwd log' ]]
+            gabion mv /$D/v/flat /$D/out; echo done >&3; exec 3>&-
+            [[ $(gabion cat /$D/v/job/log | xargs) == 'started moved done' && $(ls out/flat | wc -l) == 1001 ]]"#;
+        Mount::start(&cluster, options).run(&format!("D={directory}{script}"));
+    }
+}
+
+#[test]
+fn copies_and_restores_say_what_happens_to_history() {
+    needs!();
+    let cluster = Cluster::borrowed();
+    let script = r#"
+        mkdir v; gabion versions enable /v; echo 1 > v/f; echo 2 > v/f; chmod 600 v/f
+        [[ $(gabion cp -r /v /copy 2>&1) == *'not versioned'* && $(ls -A copy) == f ]]
+        gabion versions suspend /v; echo 3 > v/f
+        said=$(gabion versions restore /v/f $(id /v/f 3) 2>&1)
+        [[ $said == *'moved to the trash'* && $said == *'may reopen access'* ]]
+        gabion trash restore /v/f --to /kept; [[ $(cat v/f kept | xargs) == '1 3' ]]
+        gabion versions rm --all /v"#;
+    Mount::start(&cluster, &[]).run(&format!("{FUNCTIONS}{script}"));
 }
 
 #[test]

@@ -76,9 +76,19 @@ fn an_old_version_keeps_its_attributes_and_needs_its_own_permission() {
     s3.request("DELETE", old)
         .header("x-amz-if-match-size", 5)
         .fails(412, "PreconditionFailed");
-    let too_long = &format!("/data/{}", "n".repeat(239));
-    s3.request("PUT", too_long).fails(400, "InvalidArgument");
-    s3.request("DELETE", too_long).ok();
+    s3.request("PUT", "/data/a%01b").fails(400, "InvalidArgument");
+    s3.request("DELETE", "/data/a%01b").ok();
+    let longest = &format!("data/{}", "n".repeat(255));
+    s3.request("PUT", &format!("/{longest}")).ok();
+    s3.request("DELETE", &format!("/{longest}")).ok();
+    let ids = get(&s3, "/data?versions&prefix=n").all("VersionId");
+    assert_eq!(ids.len(), 2);
+    let copies = ids.iter().map(|id| {
+        copy(&s3, &format!("{longest}?versionId={id}"), "/data/copy")
+            .send()
+            .status
+    });
+    assert_eq!(copies.filter(|status| *status == 200).count(), 1);
 
     let position = version_position("d/k", u64::from_str_radix(&id, 16).unwrap());
     s3.request("GET", &encode(&format!("/data/.versions/{position}")))

@@ -91,7 +91,7 @@ interrupted, run it again. The current version of each modified file is moved to
 Entries that were added after the snapshot are kept. They are moved to the trash only if they are in
 the way of a restored entry, or if you use --delete.
 
-In a versioned directory, files become old versions instead of going to the trash.
+While versioning is enabled, files become old versions instead of going to the trash.
 
 If PATH has no snapshot NAME, only PATH is restored from that snapshot of the nearest parent.
 

@@ -167,7 +167,7 @@ With --delete, entries that are not in SRC are removed from DST. Entries on the 
 trash, but local entries are deleted permanently. If any file could not be listed, compared or
 transferred, nothing is removed.
 
-In a versioned directory, files become old versions instead of going to the trash.", "\
+While versioning is enabled, files become old versions instead of going to the trash.", "\
 Examples:
   # Upload new and changed files
   gabion sync photos gabion:/photos

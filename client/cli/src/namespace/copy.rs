@@ -98,6 +98,7 @@ async fn copy_tree(context: &Context, source: &FsPath, to: &FsPath, options: Cop
         Failure::from(error).advise(ErrorCode::Exists, help)
     })?;
     let all = copier.progress();
+    let files_with_versions = all.files_total;
     let progress = Progress::new(context.quiet, all.files_total, all.bytes_total);
     let bar = progress.file(source.as_str(), all.bytes_total);
     let done = loop {
@@ -120,6 +121,12 @@ async fn copy_tree(context: &Context, source: &FsPath, to: &FsPath, options: Cop
         return Err(failure);
     }
     let all = copier.progress();
+    if all.files < files_with_versions {
+        context.say(&format!(
+            "the copy {} is not versioned, and has none of the original's old versions",
+            text::printable(to.as_str())
+        ));
+    }
     Ok(TreeSize {
         files: all.files,
         directories: all.directories + 1,

@@ -170,6 +170,7 @@ pub(crate) async fn restore(context: &Context, restore: SnapshotRestore) -> Resu
     let report = plan.apply(&control).await?;
     let target = restore.to.as_ref().unwrap_or(&of.directory);
     let fate = match Box::pin(super::versions::versioned_directory(context, target)).await {
+        Ok(Some((_, settings))) if settings.is_suspended => "moved to the trash or kept as old versions",
         Ok(Some(_)) => "replaced or removed (see `gabion versions list`)",
         Ok(None) | Err(_) => "moved to the trash",
     };

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use gabion_client::procedures::parts::unknown_directory_warning;
 use gabion_client::terminal::{Columns, Failure, Table, Tally, or_dash, print, text};
+use gabion_client::versions::split_version_position;
 use gabion_client::{KeptIn, Removed};
 use gabion_protocol::access::Right;
 use gabion_protocol::config::Span;
@@ -184,10 +185,12 @@ fn with_all_below(named: &[TrashRef], trash: &[TrashEntry], at_ms: Option<i64>) 
         },
         None => TrashRef::Path(path.clone()),
     };
+    // An old version that was displaced from its archive can only be restored elsewhere.
+    let has_place = |entry: &&TrashEntry| split_version_position(entry.path.as_str()).is_none();
     let (mut all, mut first_removals) = (Vec::new(), BTreeMap::<(usize, &FsPath), u64>::new());
     for what in named {
         let is_below = |entry: &&TrashEntry| matches!(what, TrashRef::Path(top) if top.holds(&entry.path));
-        let mut below = trash.iter().filter(is_below).peekable();
+        let mut below = trash.iter().filter(is_below).filter(has_place).peekable();
         match what {
             _ if below.peek().is_some() => {}
             TrashRef::Path(path) => all.push(reference(path)),

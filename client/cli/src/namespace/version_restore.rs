@@ -5,10 +5,10 @@ use gabion_client::procedures::transfer::Act;
 use gabion_client::procedures::versions::{RestoreOptions, plan_restore};
 use gabion_client::terminal::{Failure, Output, text};
 use gabion_client::versions::{VersionId, VersionInfo, existed_since_ms};
-use gabion_client::{AttributeFilter, ChangeOptions, ErrorCode, Ino, KeptIn, Precondition};
+use gabion_client::{AttributeFilter, ChangeOptions, ErrorCode, FsPath, Ino, KeptIn, Metadata, Precondition};
 use gabion_protocol::output::note;
 
-use super::versions::newest_version;
+use super::versions::{newest_version, versioned_directory};
 use crate::args::versions::Restore;
 use crate::context::{Context, is_absent};
 use crate::each::finish;
@@ -66,6 +66,10 @@ async fn restore_file(context: &Context, Restore { path, to, .. }: &Restore, id:
         ..ChangeOptions::default()
     };
     let to = to.as_ref().unwrap_or(path);
+    let replaced = match options.precondition {
+        None => Box::pin(make_room(context, path, id)).await?,
+        Some(_) => None,
+    };
     let restored = client.restore_version(path, id, to, options).await.map_err(|error| {
         Failure::from(error).advise(ErrorCode::PreconditionFailed, "choose a path that does not exist")
     })?;
@@ -74,6 +78,55 @@ async fn restore_file(context: &Context, Restore { path, to, .. }: &Restore, id:
         text::printable(to.as_str()),
         text::size(restored.entry.length)
     ));
+    if let Some(replaced) = replaced {
+        warn_of_access(context, to, &replaced).await?;
+    }
+    Ok(())
+}
+
+/// Returns the file that a restore of the version `id` replaces, and moves it to the trash if no version would keep it.
+async fn make_room(context: &Context, path: &FsPath, id: VersionId) -> Result<Option<Metadata>, Failure> {
+    let names = context.client.at(Ino::ROOT);
+    // A restore that cannot begin must not remove anything.
+    let (_, wanted) = names.find_version(path, Some(id), AttributeFilter::None).await?;
+    let (_, newest) = names.find_version(path, None, AttributeFilter::None).await?;
+    let version = newest.version_info().unwrap_or_default();
+    if version.is_marker
+        || wanted
+            .version_info()
+            .is_none_or(|wanted| wanted.is_marker || !wanted.is_old)
+    {
+        return Ok(None);
+    }
+    let directory = versioned_directory(context, path).await?;
+    if version.id() == VersionId::Null && directory.is_some_and(|(_, settings)| settings.is_suspended) {
+        let fate = match context.client.trash_page(None, 1).await?.keep_ms {
+            0 => "is replaced permanently",
+            _ => context
+                .client
+                .move_to_trash(path)
+                .await
+                .map(|_| "was moved to the trash")?,
+        };
+        context.say(&format!(
+            "versioning is suspended, so the present content of {} {fate}",
+            text::printable(path.as_str())
+        ));
+    }
+    Ok(Some(newest))
+}
+
+/// Warns if the restored file at `path` may be open to somebody who could not use the `replaced` one.
+async fn warn_of_access(context: &Context, path: &FsPath, replaced: &Metadata) -> Result<(), Failure> {
+    let restored = context.client.at(Ino::ROOT).stat(path, AttributeFilter::None).await?;
+    let [old, new] = [replaced, &restored].map(|file| (&file.attributes.owner, &file.attributes.group));
+    if restored.entry.mode & !replaced.entry.mode != 0 || old != new {
+        note(format_args!(
+            "warning: restoring {} may reopen access to it: it has the version's owner, group and mode {:03o} again",
+            text::printable(path.as_str()),
+            restored.entry.mode
+        ));
+    }
     Ok(())
 }
 

@@ -22,7 +22,7 @@ use super::read_turns::ReaderId;
 use crate::errors::{Errno, Result, by_inode};
 use crate::journal::format::{ALL_STORED, ParkedHandle, REPORTED_LOSS, Record, SavedHandle};
 use crate::locks::Author;
-use crate::space::Allowance;
+use crate::space::Room;
 
 /// How often a read begins again because another client has changed the file under it.
 const READ_ATTEMPTS: usize = 8;
@@ -46,7 +46,7 @@ pub(crate) struct Handle {
     editing: RwLock<()>,
     read_ahead: ReadAhead,
     /// The room under the file's quotas. Each handle has its own, so that a program sees all that was stored before its `open`.
-    pub(crate) quota: Allowance,
+    pub(crate) quota: Room,
 }
 
 #[derive(Debug)]
@@ -113,7 +113,7 @@ impl Handle {
             }),
             editing: RwLock::default(),
             read_ahead: ReadAhead::default(),
-            quota: Allowance::default(),
+            quota: Room::default(),
         }
     }
 

@@ -1,17 +1,18 @@
-//! Renaming and exchanging. Each is one command, like the changes in [`super::names`].
+//! Renaming and exchanging. Each is one command, like the changes in [`super::names`], except for a large versioned tree.
 
 use std::time::Instant;
 
-use gabion_client::{AttributeChange, Ino, Metadata, Precondition};
-use gabion_protocol::messages::master::{EditAction, Mutated};
+use gabion_client::{AttributeChange, ChangeOptions, Ino, Metadata, Precondition};
+use gabion_protocol::Feature;
+use gabion_protocol::messages::master::{Edit, EditAction, Mutated};
 
 use super::names::new_file;
 use super::removal::ATTEMPTS;
 use super::tables::Filesystem;
 use crate::callers::Caller;
 use crate::context::Change;
-use crate::errors::{Errno, Result};
-use crate::locks::Author;
+use crate::errors::{Errno, Result, by_name};
+use crate::locks::{Author, Clients};
 use crate::nodes::{Node, Place};
 
 impl Filesystem {
@@ -62,6 +63,10 @@ impl Filesystem {
             };
             match attempt.await {
                 Err(Errno::ESTALE) => {}
+                // After this error, `mv` would copy the files, and programs would keep writing to the removed originals.
+                Err(Errno::EXDEV) if whiteout.is_none() && self.can_move_in_parts() => {
+                    return Box::pin(self.move_in_parts(author, (from.0, &source), (to, &target), replaces)).await;
+                }
                 moved => {
                     self.arrived(to, moved?.entry.ok_or(Errno::EIO)?, sent);
                     return Ok(());
@@ -76,6 +81,61 @@ impl Filesystem {
             };
         }
         Err(Errno::EBUSY)
+    }
+
+    fn can_move_in_parts(&self) -> bool {
+        self.context.client.is_known_at_level(Feature::OrdinaryVersions.level())
+    }
+
+    /// Moves the directory at `source`, which has too many versioned files for one command.
+    async fn move_in_parts(
+        &self,
+        author: Author,
+        (parent, source): (Node, &Place),
+        (to, target): ((Node, &str), &Place),
+        replaces: bool,
+    ) -> Result<()> {
+        let rename = Edit {
+            base: target.base,
+            path: target.path.clone(),
+            action: EditAction::Rename {
+                from_base: source.base,
+                from: source.path.clone(),
+                replace: replaces,
+            },
+            options: ChangeOptions::default(),
+        };
+        let direct = match &self.context.write_back {
+            Some(write_back) => Some(write_back.begin_edit(&rename).await.map_err(by_name)?),
+            None => None,
+        };
+        let directory = self.find(source).await?.entry.ino;
+        let attempt = |clients: Clients| async move {
+            let names = clients.names.at(target.base);
+            names.move_directory_here(directory, &target.path, replaces).await
+        };
+        let moved = self.context.locks.change(&[author], attempt).await;
+        for node in [parent, to.0, self.context.nodes.live(directory)] {
+            self.context.cache.outdate(node);
+        }
+        // `mv` tries again after an error, and reports only that the destination is busy.
+        let moved =
+            moved.inspect_err(|error| tracing::warn!(error = ?error.report(), "could not move all of a directory"));
+        // After a failure, some files may have moved. The change then stays in doubt, which makes write-back forget what it knows.
+        let moved = moved.map_err(by_name)?;
+        // A directory with very many entries has a new inode now. The kernel finds that when the old one fails with `ESTALE`.
+        self.context.history.keep_name(to.0, to.1, &moved.entry);
+        if let Some(direct) = direct {
+            let answer = Mutated {
+                entry: Some(moved),
+                ..Mutated::default()
+            };
+            direct.end_edit(&rename, &Ok(answer));
+        }
+        self.context
+            .history
+            .moved_from(self.context.nodes.live(directory), to.0, to.1);
+        Ok(())
     }
 
     /// Swaps two entries.

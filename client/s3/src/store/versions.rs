@@ -1,6 +1,6 @@
 //! Finds one version of an object.
 
-use gabion_client::versions::{VERSIONS_DIRECTORY, VersionId, version_position};
+use gabion_client::versions::{VERSIONS_DIRECTORY, VersionId, archived_path};
 use gabion_client::{AttributeFilter, FileReader, FsPath, Metadata};
 use hyper::header::{ALLOW, HeaderValue, LAST_MODIFIED};
 use s3s::{S3Error, S3Result, s3_error};
@@ -79,7 +79,7 @@ impl Object {
         let Some(version) = found.version_info().filter(|version| version.is_old) else {
             return Ok(self.path.clone());
         };
-        let position = version_position(&self.key, version.number);
+        let position = archived_path(&self.key, version.number);
         FsPath::parse(&format!("{}/{VERSIONS_DIRECTORY}/{position}", self.bucket.path)).map_err(S3Error::internal_error)
     }
 

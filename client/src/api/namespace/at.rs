@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use gabion_protocol::messages::master::{
     AttributeFilter, ChangeOptions, Computed, EditAction, Metadata, MetadataPage, MetadataQuery, MetadataRead,
-    Precondition, Query, QuotaReport, Response,
+    Precondition, Query, QuotaReport, Response, VersionAction,
 };
 use gabion_protocol::{ErrorCode, Feature, FsPath, Ino, WireError};
 
@@ -18,7 +18,8 @@ use crate::{Client, CreateOptions, DirOptions, Error, FileReader};
 /// and `/` the inode itself, whatever it or a directory above is renamed to. Symlinks may lead out of it, unless
 /// [`At::no_symlinks`] forbids them.
 ///
-/// Each change is one step together with its [`ChangeOptions`].
+/// Each change is one step together with its [`ChangeOptions`]. Only the move of a large versioned tree takes several, as
+/// [`Client::move_to`] describes, and it must have no options.
 ///
 /// # Errors
 /// Each call fails as the one of [`Client`] with the same name does. Besides: [`ErrorCode::NotFound`] if the inode was
@@ -147,15 +148,30 @@ impl At {
     }
 
     /// Returns by how many bytes the quotas let the base grow, which is a file or a directory; `u64::MAX` if none limits it. A
-    /// file counts once for each of its names.
+    /// file counts once for each of its names. It cannot grow at all if a write would fail to keep its old version.
     pub async fn growth_left(&self) -> Result<u64, Error> {
-        let query = Query::GrowthLeft { path: FsPath::root() };
-        match self.state.masters.query_from(Some(self.base), query).await {
-            Err(error) if error.code == ErrorCode::Protocol => self.growth_left_under_one_name().await,
-            answer => {
-                unpack!(answer, Response::GrowthLeft(bytes) => bytes).context(|| "cannot read the quota".to_owned())
-            }
+        match self.forecast(false).await {
+            Err(error) if error.code() == ErrorCode::Protocol => self.growth_left_under_one_name().await,
+            left => left.map(Option::unwrap_or_default),
         }
+    }
+
+    /// Does what [`Self::growth_left`] does for writes that replace existing bytes. Only an old version that they leave limits those.
+    #[doc(hidden)]
+    pub async fn room_for_overwrites(&self) -> Result<u64, Error> {
+        match self.forecast(true).await {
+            Err(error) if error.code() == ErrorCode::Protocol => Ok(u64::MAX),
+            left => left.map(Option::unwrap_or_default),
+        }
+    }
+
+    async fn forecast(&self, overwrites: bool) -> Result<Option<u64>, Error> {
+        let query = Query::GrowthLeft {
+            path: FsPath::root(),
+            overwrites,
+        };
+        let answer = self.state.masters.query_from(Some(self.base), query).await;
+        unpack!(answer, Response::GrowthLeft(bytes) => bytes).context(|| "cannot read the quota".to_owned())
     }
 
     /// Estimates [`Self::growth_left`] for masters that do not know that query.
@@ -273,10 +289,55 @@ impl At {
             from: from.clone(),
             replace,
         };
+        // A condition or an attribute belongs to a single step.
+        let is_plain = options == ChangeOptions::default();
         let answer = self.send(base, to, action, options).await;
-        answer
+        let moved = answer
             .and_then(metadata)
-            .context(|| format!("cannot rename {from} to {to}"))
+            .context(|| format!("cannot rename {from} to {to}"));
+        match moved {
+            Err(error) if is_plain => Box::pin(self.move_in_parts(error, from, (base, to), replace)).await,
+            moved => moved,
+        }
+    }
+
+    /// Carries out a rename that has failed with `refusal`, if it only concerns too many [versioned](crate::versions) files for one
+    /// step. Otherwise this returns `refusal`.
+    pub(crate) async fn move_in_parts(
+        &self,
+        refusal: Error,
+        from: &FsPath,
+        (base, to): (Ino, &FsPath),
+        replace: bool,
+    ) -> Result<Metadata, Error> {
+        if refusal.code() != ErrorCode::Versioned || !self.state.masters.has_reached(Feature::OrdinaryVersions.level())
+        {
+            return Err(refusal);
+        }
+        let source = self.stat(from, AttributeFilter::None).await?.entry.ino;
+        self.rebased(base).move_directory_here(source, to, replace).await
+    }
+
+    /// Moves the directory `source` to `path` in as many steps as its [versioned](crate::versions) files need, or finishes such a
+    /// move. This needs feature level 5.
+    #[doc(hidden)]
+    pub async fn move_directory_here(&self, source: Ino, path: &FsPath, replace: bool) -> Result<Metadata, Error> {
+        let mut has_begun = false;
+        loop {
+            let action = EditAction::Version(VersionAction::MovePart { source, replace });
+            match self.send(self.base, path, action, ChangeOptions::default()).await {
+                Ok(Response::Done) => has_begun = true,
+                Err(error) if has_begun => {
+                    let help = "some files have been moved; move the others with `gabion mv -T SOURCE DESTINATION`";
+                    return Err(error.help(help).into());
+                }
+                answer => {
+                    return answer
+                        .and_then(metadata)
+                        .context(|| format!("cannot move a directory to {path}"));
+                }
+            }
+        }
     }
 
     pub(crate) async fn change(

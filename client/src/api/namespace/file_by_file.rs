@@ -24,27 +24,37 @@ impl Client {
             let remove = |entry: Entry| async move {
                 let path = directory.join(&entry.name)?;
                 match disposal {
-                    Disposal::Trash => client.move_all_to_trash(&path).await.map(|trashed| trashed.removed),
-                    Disposal::Delete => client.delete_all(&path).await,
+                    Disposal::Trash => {
+                        let trashed = client.move_all_to_trash(&path).await?;
+                        Ok((trashed.removed, trashed.id.is_some() && trashed.removed.files > 0))
+                    }
+                    Disposal::Delete => Ok::<_, Error>((client.delete_all(&path).await?, false)),
                 }
             };
             let mut sum = Removed {
                 directories: 1,
                 ..Removed::default()
             };
-            let add = |removed: Removed| {
+            let mut uses_trash = false;
+            let add = |(removed, is_in_trash): (Removed, bool)| {
+                uses_trash |= is_in_trash;
                 sum.files += removed.files;
                 sum.directories += removed.directories;
                 sum.bytes += removed.bytes;
             };
             client.for_entries(directory, remove, add).await?;
-            match client.delete(directory).await {
+            // Files in the trash must be able to return to a directory with the same permissions.
+            let removed = match uses_trash {
+                true => client.move_to_trash(directory).await.map(drop),
+                false => client.delete(directory).await.map(drop),
+            };
+            match removed {
                 Err(error) if error.code() == ErrorCode::NotEmpty => {
                     let message = format!("cannot remove {directory}: it still holds old versions or new files");
                     let help = "`gabion versions rm --all` deletes all versions permanently";
                     Err(WireError::new(ErrorCode::NotEmpty, message).help(help).into())
                 }
-                deleted => deleted.map(|_| sum),
+                removed => removed.map(|()| sum),
             }
         }
         .boxed()

@@ -37,7 +37,8 @@ impl Client {
     /// Moves what is at `path` to the trash in one step, a directory with all it holds. [`Client::restore`] brings it
     /// back. If the cluster keeps no trash, everything is deleted for good.
     ///
-    /// A tree with [versioned](crate::versions) files is removed file by file. Those become old versions instead.
+    /// A tree with [versioned](crate::versions) files is removed file by file. Those become old versions instead. While
+    /// versioning is suspended, they do go to the trash.
     ///
     /// # Errors
     /// As [`Client::delete_all`].

@@ -7,12 +7,12 @@ use gabion_protocol::messages::master::{DefaultAccess, KeyChange, KeyInfo, KeyPl
 use gabion_protocol::path::FsPath;
 use gabion_protocol::text::{count, cut};
 
-use gabion_state::Refusal;
 use gabion_state::access::changes::KeyEffect;
 use gabion_state::access::keys;
 use gabion_state::key::{self, Key as _, TrashPathKey};
 use gabion_state::read::{self, ReadError};
 use gabion_state::rows::{Rows, RowsError};
+use gabion_state::{Refusal, versions};
 
 /// Names that one sentence lists at most.
 const NAMES_MAX: usize = 10;
@@ -192,7 +192,8 @@ fn other_holders(directory: &FsPath, names: &[String], known: &[KeyInfo]) -> Opt
         .map(|names| format!("these keys already have a grant on {directory} or below it: {names}"))
 }
 
-/// Returns warnings about the old contents of `directory` that a grant exposes: its snapshots, and its entries in the trash.
+/// Returns warnings about the old contents of `directory` that a grant exposes: its snapshots, its old versions, and its entries in
+/// the trash.
 fn exposed(rows: &dyn Rows, directory: &FsPath) -> Result<Vec<String>, ReadError> {
     let mut warnings = Vec::new();
     let (mut snapshots, mut more) = (Vec::<SnapshotInfo>::new(), true);
@@ -211,6 +212,17 @@ fn exposed(rows: &dyn Rows, directory: &FsPath) -> Result<Vec<String>, ReadError
             "the grant includes {}: {}",
             count(names.len() as u64, "snapshot"),
             listed(&names)
+        ));
+    }
+    let (mut versioned, mut old) = (Vec::new(), 0);
+    for (ino, archive) in versions::archives_within(rows, read::stat(rows, directory)?.ino)? {
+        versioned.push(read::absolute(rows, ino, &FsPath::root())?.to_string());
+        old += archive.files;
+    }
+    if !versioned.is_empty() {
+        warnings.push(format!(
+            "the grant includes the old versions of replaced and removed files ({old} with delete markers) in: {}",
+            listed(&versioned)
         ));
     }
     let removed = removed_below(rows, directory)?;

@@ -124,8 +124,8 @@ impl Master {
             Query::Quota { path } => at_path("get the quota of", path, |view, path| {
                 read::quota(view, path).map(Response::Quota)
             }),
-            Query::GrowthLeft { path } => at_path("get the quota of", path, |view, path| {
-                read::growth_left(view, path).map(Response::GrowthLeft)
+            Query::GrowthLeft { path, overwrites } => at_path("get the quota of", path, move |view, path| {
+                read::growth_left(view, path, overwrites).map(Response::GrowthLeft)
             }),
             Query::FormerDirectory { path, kept_in, at_ms } => at_path("find", path, move |view, path| {
                 read::former_directories::find(view, path, kept_in, at_ms)
@@ -348,7 +348,7 @@ fn path_of(query: &mut Query) -> Option<&mut FsPath> {
             SnapshotQuery::Details { path: Some(path), .. } | SnapshotQuery::Schedules { path: Some(path), .. },
         )
         | Query::Quota { path }
-        | Query::GrowthLeft { path }
+        | Query::GrowthLeft { path, .. }
         | Query::FormerDirectory { path, .. }
         | Query::Resolve { path }
         | Query::Place { path } => Some(path),

@@ -62,7 +62,7 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Request)> {
         Read: Keys { path: directory(), keys: KeyQuery::default() },
         Read: Versions { path: directory(), keys: KeyQuery::default() },
         Read: Quota { path: directory() },
-        Read: GrowthLeft { path: file() },
+        Read: GrowthLeft { path: file(), overwrites: false },
         Read: FormerDirectory { path: directory(), kept_in: KeptIn::Trash, at_ms: i64::MAX },
         Read: Snapshots { path: Some(directory()), after: None, limit: 9 },
         Read: Snapshots { path: None, after: None, limit: 9 },

@@ -4,7 +4,6 @@
 //! the way, but cannot list them.
 
 use gabion_protocol::access::{Reach, Right};
-use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::messages::master::VERSIONS_DIRECTORY;
 use gabion_protocol::path::FsPath;
@@ -35,12 +34,6 @@ pub(crate) fn reach(rows: &dyn Rows, path: &FsPath) -> Result<Reach, RowsError> 
     }
     let present = FsPath::parse(&format!("/{}", names.join("/")));
     Ok(present.map_or(Reach::Outside, |present| reach_of_present(rows, &present)))
-}
-
-/// Returns whether the reader of `rows` may read the history of a directory at or below the live `directory`.
-pub(crate) fn leads_to_history(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
-    let path = lookup::path_of(rows, directory)?.and_then(|path| FsPath::parse(&path).ok());
-    Ok(path.is_some_and(|path| reach_of_present(rows, &path) != Reach::Outside))
 }
 
 /// Refuses the request unless the reader of `rows` may read the old versions at and below `slot`.

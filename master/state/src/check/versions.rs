@@ -21,7 +21,7 @@ impl Loaded {
             let Some(version) = inode.version() else { continue };
             for name in inode.names().filter(|name| self.is_settled(name.ino, &in_round)) {
                 let Some((root, path)) = self.versioned_path(name) else {
-                    if inode.versions.is_some() {
+                    if inode.versions.is_some() && inode.names().all(|name| self.versioned_path(name).is_none()) {
                         report.find(format!("inode {ino} is a version, but is not in a versioned directory"));
                     }
                     continue;
@@ -31,7 +31,10 @@ impl Loaded {
                     _ => (!version.is_old).then_some((path.as_str(), version.number)),
                 };
                 match position.filter(|(_, number)| *number == version.number) {
-                    Some((key, _)) => slots.entry((root, key.to_owned())).or_default().push(version),
+                    Some((key, _)) => slots
+                        .entry((root, key.trim_end_matches('/').to_owned()))
+                        .or_default()
+                        .push(version),
                     None => report.find(format!("inode {ino} is stored at {path:?}, but is {version:?}")),
                 }
             }
@@ -42,7 +45,11 @@ impl Loaded {
                 continue;
             };
             let is_older = |version: &Version| version.is_old && version.number < newest.number;
-            let can_be_found = |version: &Version| !version.is_null() || version.number == newest.null_number;
+            let guide = older
+                .last()
+                .filter(|_| !newest.is_old && !newest.is_null())
+                .unwrap_or(newest);
+            let can_be_found = |version: &Version| !version.is_null() || version.number == guide.null_number;
             if newest.is_old != newest.is_marker || !older.iter().all(is_older) || !older.iter().all(can_be_found) {
                 report.find(format!(
                     "the versions of {key:?} in directory {root} are inconsistent: {versions:?}"

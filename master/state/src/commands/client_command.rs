@@ -336,6 +336,7 @@ fn edit_rules(edit: &Edit) -> Rules<'_> {
             VersionAction::Update(_) => on("change ", &edit.path).needs_space(),
             VersionAction::Delete { .. } => on("delete a version of ", &edit.path),
             VersionAction::AddMarker => on("remove ", &edit.path).needs_space(),
+            VersionAction::MovePart { .. } => on("move a directory to ", &edit.path).needs_space().needs_level(Feature::OrdinaryVersions.level()),
         }
         .needs_level(Feature::Versions.level()),
         EditAction::Allocate(_) => on("change file ", &edit.base).needs_level(Feature::AtomicCalls.level()),

@@ -14,7 +14,7 @@
 use gabion_protocol::Feature;
 use gabion_protocol::checksum::{self, RunningCrc};
 use gabion_protocol::ids::{Ino, SessionId};
-use gabion_protocol::limits::{BATCH_ROWS_MAX, COPY_EXTENTS_MAX, FILE_BYTES_MAX};
+use gabion_protocol::limits::{BATCH_ROWS_MAX, FILE_BYTES_MAX, VERSION_EXTENTS_MAX};
 use gabion_protocol::messages::master::{Change, FileChange, FileTime, Seal, SharedChunk, SpliceAt};
 
 use super::uploads::{self, Owner};
@@ -236,7 +236,7 @@ fn truncate(tx: &mut Tx<'_>, file: Ino, asked: u64, wall_ms: i64) -> Result<Outc
     let content = names::reachable(tx, file)?;
     // A file that one command can copy is also cut in one, because each further step would leave another version.
     let is_copied = rules::before_write(tx, file, &[(asked, u64::MAX)])?;
-    let limit = if is_copied { COPY_EXTENTS_MAX } else { BATCH_ROWS_MAX };
+    let limit = if is_copied { VERSION_EXTENTS_MAX } else { BATCH_ROWS_MAX };
     let length = match asked < content.length && !is_copied {
         true => shortened(tx.rows(), file, asked, content.length)?,
         false => asked,

@@ -2,7 +2,7 @@
 //! versions. Commands use `names`, which adds those rules.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::COPY_EXTENTS_MAX;
+use gabion_protocol::limits::VERSION_EXTENTS_MAX;
 use gabion_protocol::path::FsPath;
 
 use super::totals::{self, Weight};
@@ -154,7 +154,7 @@ pub(super) fn is_empty(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsErro
 
 /// Refuses to remove the directory `ino` if it, or a directory below it, has a snapshot reference: its snapshots could
 /// not be reached.
-pub(super) fn check_removal(rows: &dyn Rows, path: &FsPath, ino: Ino) -> Result<(), ApplyError> {
+pub(crate) fn check_removal(rows: &dyn Rows, path: &FsPath, ino: Ino) -> Result<(), ApplyError> {
     if pins::exist_below(rows, ino)? {
         return Err(Refusal::HasSnapshots { path: path.clone() }.into());
     }
@@ -192,7 +192,10 @@ pub(crate) fn duplicate(tx: &mut Tx<'_>, ino: Ino, inode: &Inode, path: &FsPath)
         // The chunks still count for the file that they were written for.
         content.degraded = 0;
     }
-    for (row, extent) in key::scan_prefix::<ExtentKey>(tx.rows(), &ExtentKey::prefix(ino), COPY_EXTENTS_MAX)? {
+    if tx.is_trial {
+        return Ok((number, copy));
+    }
+    for (row, extent) in key::scan_prefix::<ExtentKey>(tx.rows(), &ExtentKey::prefix(ino), VERSION_EXTENTS_MAX)? {
         chunks::add_reference(tx, extent.chunk)?;
         tx.put(&ExtentKey::at(number, row.offset), &Extent { since, ..extent });
     }

@@ -22,6 +22,7 @@ use crate::lookup;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, if_allowed};
 use crate::versions::directories;
+use crate::versions::large_moves;
 use crate::versions::rules::{self, Departure};
 
 /// As [`entries::attach`]. In a versioned directory, a file becomes the newest version at its path.
@@ -114,6 +115,9 @@ pub(crate) fn rename(tx: &mut Tx<'_>, from: &FsPath, to: &FsPath, replace: bool)
         return Err(Refusal::IntoItself.into());
     }
     let parent = find_directory(tx.rows(), &above)?;
+    if source.directory {
+        large_moves::refuse_unfinished(tx, source.ino, (parent, name))?;
+    }
     if let Some(target) = tx.get(&DentryKey::new(parent, name))? {
         // POSIX demands that both names stay if they lead to the same file.
         if replace && target.ino == source.ino {
@@ -133,7 +137,13 @@ pub(crate) fn rename(tx: &mut Tx<'_>, from: &FsPath, to: &FsPath, replace: bool)
 }
 
 /// Removes the target of a rename, if the rules of rename(2) allow that.
-fn make_way(tx: &mut Tx<'_>, source: Dentry, target: Dentry, to: &FsPath, replace: bool) -> Result<(), ApplyError> {
+pub(crate) fn make_way(
+    tx: &mut Tx<'_>,
+    source: Dentry,
+    target: Dentry,
+    to: &FsPath,
+    replace: bool,
+) -> Result<(), ApplyError> {
     let path = to.clone();
     if !replace {
         return Err(Refusal::Exists { path }.into());

@@ -130,7 +130,7 @@ pub(crate) fn add(tx: &mut Tx<'_>, directory: Ino, name: &str, weight: Weight) -
 }
 
 /// Subtracts the weight of an inode that was unlinked from `directory` from the totals of that directory and all above.
-pub(super) fn subtract(tx: &mut Tx<'_>, directory: Ino, weight: Weight) -> Result<(), RowsError> {
+pub(crate) fn subtract(tx: &mut Tx<'_>, directory: Ino, weight: Weight) -> Result<(), RowsError> {
     let mut change = Some(EntryChange::of(tx, weight, -1));
     climb(tx, directory, |total, _| {
         if let Some(change) = change.take() {
@@ -147,6 +147,27 @@ pub(super) fn subtract(tx: &mut Tx<'_>, directory: Ino, weight: Weight) -> Resul
             (total.deepest, total.longest) = (0, 0);
         }
     })
+}
+
+/// Subtracts a subdirectory that a copy omits from the totals of `directory` and all above it, up to the unnamed top of that copy.
+pub(super) fn leave_out(tx: &mut Tx<'_>, mut directory: Ino, weight: Weight) -> Result<(), RowsError> {
+    let mut change = Some(EntryChange {
+        time: None,
+        subdirectories: -1,
+    });
+    while directory != Parent::NOWHERE {
+        let mut total = tx.require(&TotalKey(directory))?;
+        if let Some(change) = change.take() {
+            change.record(&mut total);
+        }
+        weight.count(&mut total, u64::saturating_sub);
+        if total.files == 0 && total.directories == 0 {
+            (total.deepest, total.longest) = (0, 0);
+        }
+        tx.put(&TotalKey(directory), &total);
+        directory = tx.require(&InodeKey(directory))?.parent.ino;
+    }
+    Ok(())
 }
 
 /// Changes the totals above all names of `file`, whose length changes from `before` to `after` bytes. A file that is kept open

@@ -67,14 +67,12 @@ pub(crate) fn put(tx: &mut Tx<'_>, path: &FsPath, recursive: bool, wall_ms: i64)
     if !hard_links::fits_trash(&tx.require(&InodeKey(ino))?) {
         return hard_links::remove_past_trash(tx, ino, path);
     }
-    let kept = TrashRecord {
+    let row = TrashPathKey {
         path: path.clone(),
-        removed: tx.moment(),
-        removed_ms: wall_ms,
-        deadline: tx.now().plus(keep_ms),
+        removed: Reverse(tx.moment()),
     };
     // The index by path has room for only one removal of a path in each log entry.
-    if tx.changes().contains_key(&path_key(&kept).row_key()) {
+    if tx.changes().contains_key(&row.row_key()) {
         return Err(Refusal::NotMutation.into());
     }
     let (mut inode, weight) = names::unlink(tx, path, ino)?;
@@ -90,11 +88,7 @@ pub(crate) fn put(tx: &mut Tx<'_>, path: &FsPath, recursive: bool, wall_ms: i64)
         unlinked::stop_keeping_linked(tx, ino, &inode)?;
         (ino, inode)
     };
-    unlinked::put(tx, ino, inode, kept.deadline);
-    tx.put(&path_key(&kept), &TrashPath { ino });
-    tx.put(&TrashKey(ino), &kept);
-    count(tx, weight, u64::wrapping_add)?;
-    audit::record(tx, AuditAction::Trash, (path, None), weight)?;
+    insert(tx, path, (ino, inode), weight, wall_ms)?;
     Ok(Outcome::Trashed {
         ino,
         files: weight.files,
@@ -102,6 +96,27 @@ pub(crate) fn put(tx: &mut Tx<'_>, path: &FsPath, recursive: bool, wall_ms: i64)
         bytes: weight.bytes,
         keep_ms,
     })
+}
+
+/// Adds an inode to the trash, which has just lost its only name `path`.
+pub(crate) fn insert(
+    tx: &mut Tx<'_>,
+    path: &FsPath,
+    (ino, inode): (Ino, Inode),
+    weight: Weight,
+    wall_ms: i64,
+) -> Result<(), RowsError> {
+    let kept = TrashRecord {
+        path: path.clone(),
+        removed: tx.moment(),
+        removed_ms: wall_ms,
+        deadline: tx.now().plus(terms(tx.rows())?.keep_ms),
+    };
+    unlinked::put(tx, ino, inode, kept.deadline);
+    tx.put(&path_key(&kept), &TrashPath { ino });
+    tx.put(&TrashKey(ino), &kept);
+    count(tx, weight, u64::wrapping_add)?;
+    audit::record(tx, AuditAction::Trash, (path, None), weight)
 }
 
 /// Returns whether a client keeps the file `ino` open, and one command can copy it for the trash.

@@ -7,17 +7,18 @@
 //! changes meanwhile, and starting again moves no bytes.
 //!
 //! Invariants: a copy in progress has a snapshot reference; what is built has no name until it is complete; a directory's
-//! total is that of the original from the beginning, so that a step writes no more than what it copies.
+//! total is that of the original from the beginning, so that a step writes no more than what it copies. Old versions
+//! are subtracted when the copy reaches and skips them.
 
 use gabion_protocol::ids::{Ino, SessionId, UploadGeneration};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, COPY_EXTENTS_MAX};
-use gabion_protocol::messages::master::{SizeHint, TreeCopy as Step, TreeProgress, UploadOptions};
+use gabion_protocol::messages::master::{SizeHint, TreeCopy as Step, TreeProgress, UploadOptions, VERSIONS_DIRECTORY};
 use gabion_protocol::path::FsPath;
 
 use super::names;
 use super::snapshots::{self, Place, ResolvedEntry};
 use super::symlinks::{self, FinalSymlink};
-use super::totals::Weight;
+use super::totals::{self, Weight};
 use super::{quotas, targets, unlinked};
 use crate::access::inodes;
 use crate::access::paths::Need;
@@ -32,7 +33,7 @@ use crate::mirrors::guard;
 use crate::replication::chunks;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx};
-use crate::versions::slot::Slot;
+use crate::versions::{self, Slot};
 use crate::{history, lookup};
 
 /// Directories that one page of entries may add to those still to be copied. It bounds the row that holds these.
@@ -94,7 +95,7 @@ fn begin(
     if !Weight::of_directory(&total).fits(to) {
         return Err(Refusal::PathsTooLong.into());
     }
-    // The last step would refuse this too.
+    // The last step might refuse this, because it would have to give each file a version.
     if total.files > 0 && Slot::of(tx.rows(), to)?.is_some() {
         return Err(VersionRefusal::WholeTree.into());
     }
@@ -104,8 +105,15 @@ fn begin(
     };
     let upload = uploads::begin(tx, session, to, options, content);
     let copy = tx.next_ino()?;
-    let room = SizeHint::Whole { length: total.bytes };
-    quotas::open(tx, copy, &upload, room, total.files.saturating_add(total.directories))?;
+    let (mut length, mut entries) = (total.bytes, total.files.saturating_add(total.directories));
+    if versions::is_ordinary(tx) {
+        // For a snapshot, the present archives are only an estimate. The last step checks the real size.
+        for (_, archive) in versions::archives_within(tx.rows(), original.ino)? {
+            length = length.saturating_sub(archive.bytes);
+            entries = entries.saturating_sub(archive.files + archive.directories + 1);
+        }
+    }
+    quotas::open(tx, copy, &upload, SizeHint::Whole { length }, entries)?;
     uploads::insert_upload(tx, copy, options.mode, upload, Vec::new());
     let mut row = TreeCopy {
         root: Ino::ROOT,
@@ -234,6 +242,15 @@ fn go_on_with_directory(tx: &mut Tx<'_>, row: &mut TreeCopy, left: &mut Left, wa
             break;
         }
         left.entries = left.entries.saturating_sub(1);
+        if name == VERSIONS_DIRECTORY
+            && versions::is_ordinary(tx)
+            && Place::read(tx.rows(), frame.source, at)?.inode.hides(&name)
+        {
+            let archive = history::require(tx.rows(), &TotalKey(dentry.ino), at)?;
+            totals::leave_out(tx, frame.target, Weight::of_directory(&archive))?;
+            frame.last = name;
+            continue;
+        }
         let original = Place::read(tx.rows(), dentry.ino, at)?;
         let since = tx.moment();
         let parent = Parent {

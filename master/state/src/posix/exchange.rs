@@ -6,6 +6,7 @@ use gabion_protocol::path::FsPath;
 use crate::access::audit;
 use crate::access::paths::Need;
 use crate::commands::reply::{Outcome, Refusal};
+use crate::key::InodeKey;
 use crate::namespace::names;
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::tx::{ApplyError, Tx};
@@ -24,16 +25,20 @@ pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, other: &FsPath) -> Result<Outc
     if path.holds(other) || other.holds(path) {
         return Err(Refusal::IntoItself.into());
     }
-    let moves = [
-        (here, names::unlink(tx, path, here)?, path, other),
-        (there, names::unlink(tx, other, there)?, other, path),
-    ];
-    for (ino, (inode, weight), from, to) in moves {
+    // Each inode is stored in between, because moving a versioned tree changes its files, and the other entry may be one of them.
+    let mut moves = Vec::new();
+    for (ino, from, to) in [(here, path, other), (there, other, path)] {
+        let (inode, weight) = names::unlink(tx, from, ino)?;
+        tx.put(&InodeKey(ino), &inode);
+        moves.push((ino, weight, from, to));
+    }
+    for (ino, weight, from, to) in moves {
         if !weight.fits(to) {
             return Err(Refusal::PathsTooLong.into());
         }
         let (above, name) = to.parent_and_name().ok_or(Refusal::Root)?;
         let directory = names::find_directory(tx.rows(), &above)?;
+        let inode = tx.require(&InodeKey(ino))?;
         names::link(tx, directory, name, ino, inode)?;
         audit::record(tx, AuditAction::Rename, (from, Some(to)), weight)?;
     }

@@ -12,7 +12,9 @@ use std::ops::ControlFlow;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LIST_PAGE_MAX, NAME_BYTES_MAX};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{KeyPage, KeyQuery, ListedKey, VERSIONS_DIRECTORY};
+use gabion_protocol::messages::master::{
+    KeyPage, KeyQuery, ListedKey, SHORT_NAME_BYTES_MAX, VERSION_SEPARATOR, VERSIONS_DIRECTORY,
+};
 use gabion_protocol::path::{FsPath, check_name};
 
 use super::{Place, ReadError, metadata, page_limit, resolve};
@@ -47,18 +49,31 @@ pub fn list(rows: &dyn Rows, path: &FsPath, query: &KeyQuery, budget: Budget) ->
     if !top.inode.is_directory() {
         return Err(Refusal::NotDirectory { path: path.clone() }.into());
     }
-    Ok(list_below(rows, (top.ino, top.at), query, budget)?)
+    let tree = Tree {
+        rows,
+        at: top.at,
+        is_archive: false,
+    };
+    Ok(list_below(tree, top.ino, query, budget)?)
 }
 
-/// As [`list`], for the directory `top` at a revision.
-pub(super) fn list_below(
-    rows: &dyn Rows,
-    (top, at): (Ino, Option<Revision>),
-    query: &KeyQuery,
-    budget: Budget,
-) -> Result<KeyPage, RowsError> {
+/// As [`list`], for the directory `top` in an archive of versions. Each key is the position of a version, wherever that is stored.
+pub(super) fn list_archive(rows: &dyn Rows, top: Ino, query: &KeyQuery, budget: Budget) -> Result<KeyPage, RowsError> {
+    list_below(
+        Tree {
+            rows,
+            at: None,
+            is_archive: true,
+        },
+        top,
+        query,
+        budget,
+    )
+}
+
+fn list_below(tree: Tree<'_>, top: Ino, query: &KeyQuery, budget: Budget) -> Result<KeyPage, RowsError> {
     let mut walk = Walk {
-        tree: Tree { rows, at },
+        tree,
         query,
         limit: page_limit(query.limit, LIST_PAGE_MAX),
         budget,
@@ -77,9 +92,30 @@ pub(super) fn list_below(
 struct Tree<'a> {
     rows: &'a dyn Rows,
     at: Option<Revision>,
+    is_archive: bool,
 }
 
+/// In a directory of an archive, the names before this one are the versions of the directory's own name.
+const AFTER_OWN_VERSIONS: &str = "\u{2}";
+
 impl Tree<'_> {
+    /// Returns whether a directory of this `name` holds the versions of a file of the same name, because it is too long for a suffix.
+    fn nests_versions(self, name: &str) -> bool {
+        self.is_archive && name.len() > SHORT_NAME_BYTES_MAX
+    }
+
+    /// Returns whether `directory`, which has this `name`, holds nothing but such versions.
+    fn has_only_own_versions(self, directory: Ino, name: &str) -> Result<bool, RowsError> {
+        if !self.nests_versions(name) {
+            return Ok(false);
+        }
+        let (from, all) = (
+            DentryKey::new(directory, AFTER_OWN_VERSIONS).encode(),
+            DentryKey::prefix(directory),
+        );
+        Ok(self.rows.scan(&from, &key::prefix_end(&all), 1)?.is_empty())
+    }
+
     /// Returns the directory `name` in `parent`; `None` if nothing or something else has that name.
     fn subdirectory(self, parent: Ino, name: &str) -> Result<Option<Ino>, RowsError> {
         // The name is any text of a client. With a NUL byte it would match the history of another name.
@@ -122,6 +158,8 @@ struct Children<'a> {
     /// Directories whose row was passed and whose turn has not come. Each name is a beginning of the next one, so the
     /// last comes first, and there are at most [`NAME_BYTES_MAX`].
     deferred: Vec<Child>,
+    /// A long name whose nested versions come next, and the row in its directory after which they continue.
+    nested: Option<(String, DentryKey)>,
 }
 
 impl<'a> Children<'a> {
@@ -129,7 +167,16 @@ impl<'a> Children<'a> {
     fn new(tree: Tree<'a>, directory: Ino, prefix: &str, after: &str) -> Result<Self, RowsError> {
         let first = DentryKey::new(directory, prefix).encode();
         let to = key::prefix_end(&first);
-        let from = first.max(key::after(&DentryKey::new(directory, after)));
+        let mut from = first.max(key::after(&DentryKey::new(directory, after)));
+        if tree.is_archive {
+            from = from.max(DentryKey::new(directory, AFTER_OWN_VERSIONS).encode());
+        }
+        let (name, version) = after.split_at(after.find(VERSION_SEPARATOR).unwrap_or(after.len()));
+        let nested = match tree.nests_versions(name) && name.starts_with(prefix) && !name.contains('/') {
+            true => tree.subdirectory(directory, name)?,
+            false => None,
+        };
+        let nested = nested.map(|ino| (name.to_owned(), DentryKey::new(ino, version)));
         // The directories that a walk from the beginning would hold deferred at `after`.
         let mut deferred = Vec::new();
         for end in 1..=after.len().min(NAME_BYTES_MAX) {
@@ -148,13 +195,14 @@ impl<'a> Children<'a> {
             to,
             scanned: VecDeque::new(),
             deferred,
+            nested,
         })
     }
 
     /// Returns the next child. It reads up to `wanted` names at a time, and counts them down in `names`.
     fn next(&mut self, wanted: usize, names: &mut usize) -> Result<Option<Child>, RowsError> {
         loop {
-            if self.scanned.is_empty() {
+            while self.scanned.is_empty() && (self.from.is_some() || self.nested.is_some()) {
                 self.scan(wanted, names)?;
             }
             let is_due = |due: &mut Child| self.scanned.front().is_none_or(|(name, _)| due.name < *name);
@@ -171,14 +219,36 @@ impl<'a> Children<'a> {
     }
 
     fn scan(&mut self, wanted: usize, names: &mut usize) -> Result<(), RowsError> {
+        // Half of the budget at most: the walk stops when all is spent, and what was read ahead is lost then.
+        let limit = wanted.min(*names / 2).clamp(1, SCAN_NAMES_MAX);
+        if let Some((name, after)) = self.nested.take() {
+            let end = DentryKey::new(after.parent, AFTER_OWN_VERSIONS).encode();
+            let from = key::after(&after);
+            let found = match from < end {
+                true => key::scan::<DentryKey>(self.tree.rows, &from, &end, limit)?,
+                false => Vec::new(),
+            };
+            *names = names.saturating_sub(found.len());
+            self.scanned.extend(
+                found
+                    .iter()
+                    .map(|(row, dentry)| (format!("{name}{}", row.name), Some(*dentry))),
+            );
+            self.nested = found.get(limit - 1).map(|(last, _)| (name, last.clone()));
+            return Ok(());
+        }
         let Some(from) = self.from.take() else {
             return Ok(());
         };
-        // Half of the budget at most: the walk stops when all is spent, and what was read ahead is lost then.
-        let limit = wanted.min(*names / 2).clamp(1, SCAN_NAMES_MAX);
         let page = history::scan_some::<DentryKey>(self.tree.rows, &from, &self.to, limit, self.tree.at, names)?;
-        let found = page.found.into_iter();
-        self.scanned.extend(found.map(|(key, dentry)| (key.name, Some(dentry))));
+        for (row, dentry) in page.found {
+            self.scanned.push_back((row.name.clone(), Some(dentry)));
+            if dentry.directory && self.tree.nests_versions(&row.name) {
+                self.from = Some(key::after(&row));
+                self.nested = Some((row.name, DentryKey::new(dentry.ino, "")));
+                return Ok(());
+            }
+        }
         if let Some(last) = page.last {
             let last: DentryKey = key::decode(&last)?;
             self.from = Some(key::after(&last));
@@ -277,6 +347,7 @@ impl Walk<'_> {
                 self.object(place.named(directory, last_name(key)), key)?
             }
             Some(_) if self.tree.hides(directory, last_name(key))? => None,
+            Some(dentry) if self.tree.has_only_own_versions(dentry.ino, last_name(key))? => None,
             Some(dentry) if self.query.is_recursive => return self.directory(dentry.ino, key),
             Some(dentry) if self.may_hold_keys(dentry.ino)? => Some(ListedKey {
                 key: key.to_owned(),
@@ -324,7 +395,7 @@ impl Walk<'_> {
     /// Returns whether `directory` is a common prefix. Totals count symlinks and special files as files, so one that
     /// holds nothing else is a common prefix too.
     fn may_hold_keys(&mut self, directory: Ino) -> Result<bool, RowsError> {
-        let Tree { rows, at } = self.tree;
+        let Tree { rows, at, .. } = self.tree;
         let total = history::require(rows, &TotalKey(directory), at)?;
         if total.files > 0 || self.query.marker_attribute.is_none() {
             return Ok(total.files > 0);

@@ -13,7 +13,7 @@ use gabion_protocol::path::FsPath;
 
 use super::handles::own_name;
 use super::{Place, ReadError, absolute, children, inode, snapshot_list};
-use crate::access::{inodes, past};
+use crate::access::inodes;
 use crate::key::{
     self, AttributesKey, Delegation, DelegationKey, DentryKey, Inode, InodeKey, Key as _, Parent, Total, TotalKey,
 };
@@ -51,11 +51,12 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
             modified: time,
             changed: time,
         };
-        let has_versions =
-            filter.wants(Computed::Versions) && inode.versioning().is_some() && past::leads_to_history(rows, ino)?;
+        // Like a quota, the versioning of a directory applies to a key that may only use a part of it.
+        let settings = inode.versioning().filter(|_| filter.wants(Computed::Versions));
+        let shows_settings = settings.is_some() && lookup::level(rows)? >= Feature::OrdinaryVersions.level();
         let computed = ComputedFields {
             posix: has_posix.then_some(stat),
-            versions: inode.versioning().filter(|_| has_versions).map(VersionState::Directory),
+            versions: settings.filter(|_| shows_settings).map(VersionState::Directory),
             ..ComputedFields::default()
         };
         return Ok(Metadata {

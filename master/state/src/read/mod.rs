@@ -281,12 +281,13 @@ pub fn quota(rows: &dyn Rows, path: &FsPath) -> Result<QuotaReport, ReadError> {
     quotas::report(rows, path)
 }
 
-/// Returns by how many bytes the quotas let the file at `path` grow, or a file in it if `path` is a directory.
+/// Returns by how many bytes the quotas let the file at `path` grow, or a file in it if `path` is a directory. Returns `None`
+/// if versioning would refuse a write, which `overwrites` existing bytes or does not.
 ///
 /// # Errors
 /// As [`quota`].
-pub fn growth_left(rows: &dyn Rows, path: &FsPath) -> Result<u64, ReadError> {
-    quotas::growth_left(rows, path)
+pub fn growth_left(rows: &dyn Rows, path: &FsPath, overwrites: bool) -> Result<Option<u64>, ReadError> {
+    crate::versions::forecast::growth_left(rows, path, overwrites)
 }
 
 /// Returns at most `limit` entries of the trash after `after`; those that will be deleted first come first. A

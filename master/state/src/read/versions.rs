@@ -63,7 +63,7 @@ pub fn list(rows: &dyn Rows, path: &FsPath, query: &KeyQuery, budget: Budget) ->
         past::require_old_versions(rows, &slot)?;
         archive = slot.archive_directory(rows)?;
     }
-    let old = archive.map(|archive| key_listing::list_below(rows, (archive, None), query, budget));
+    let old = archive.map(|archive| key_listing::list_archive(rows, archive, query, budget));
     let old = old.transpose()?.unwrap_or_default();
     let current = match key_listing::list(rows, path, query, budget) {
         // The directory may have been removed together with its files.

@@ -6,24 +6,25 @@ use gabion_protocol::messages::master::{AttributeFilter, AuditAction, VersionAct
 use gabion_protocol::path::FsPath;
 
 use super::slot::{self, Found, Slot};
-use super::{archive, retention, rules};
+use super::{archive, large_moves, retention, rules, succession};
 use crate::access::inodes;
 use crate::commands::reply::{Outcome, VersionRefusal};
-use crate::namespace::names;
+use crate::namespace::{names, trash};
 use crate::read::metadata;
 use crate::rows::RowsError;
-use crate::tx::{ApplyError, Tx};
+use crate::tx::{ApplyError, Tx, if_allowed};
 
 /// Returns the file with which the precondition of `action` at `path` is compared.
 pub(crate) fn subject(tx: &Tx<'_>, path: &FsPath, action: VersionAction) -> Result<Option<Ino>, RowsError> {
     let found = match action {
         VersionAction::Update(id) | VersionAction::Delete { id, .. } => slot::find(tx.rows(), path, Some(id))?,
         VersionAction::AddMarker => slot::current(tx.rows(), path)?,
+        VersionAction::MovePart { .. } => return Ok(if_allowed(names::find(tx.rows(), path))?.map(|entry| entry.ino)),
     };
     Ok(found.map(|found| found.ino))
 }
 
-/// Carries out `action` at a path without symlinks. Only an update returns an entry, which then gets the edit's attributes.
+/// Carries out `action` at a path without symlinks. Only an update and a finished move return an entry, which then gets the edit's attributes.
 pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, action: VersionAction) -> Result<Outcome, ApplyError> {
     let slot = Slot::of(tx.rows(), path)?;
     match action {
@@ -48,12 +49,20 @@ pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, action: VersionAction) -> Resu
             match slot::current(tx.rows(), path)? {
                 Some(current) => {
                     tx.is_removal = true;
-                    names::discard(tx, current.ino, path, AuditAction::Remove)?;
+                    if rules::govern_removal(tx, path, current.ino)? {
+                        names::discard(tx, current.ino, path, AuditAction::Remove)?;
+                    } else {
+                        let wall_ms = tx.client_clocks().wall_ms;
+                        trash::put(tx, path, false, wall_ms)?;
+                        // A draft may have left no marker. If there is one, it is the null version, and this replaces it.
+                        succession::add_marker(tx, &slot)?;
+                    }
                 }
-                None => rules::add_marker(tx, &slot)?,
+                None => succession::add_marker(tx, &slot)?,
             }
             describe(tx, &require(tx, path, None)?)
         }
+        VersionAction::MovePart { source, replace } => large_moves::step(tx, source, path, replace),
     }
 }
 

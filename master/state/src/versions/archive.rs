@@ -1,16 +1,17 @@
 //! Adds files to the archive, and takes them out. Its directories exist only while they hold a version.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::COPY_EXTENTS_MAX;
+use gabion_protocol::limits::{COPY_EXTENTS_MAX, VERSION_EXTENTS_MAX};
 use gabion_protocol::messages::master::{AuditAction, VERSIONS_DIRECTORY};
 use gabion_protocol::path::FsPath;
 
+use super::is_ordinary;
 use super::slot::{Found, Slot};
 use crate::access::audit;
 use crate::commands::reply::{Refusal, VersionRefusal};
 use crate::key::{DentryKey, Inode, Version};
-use crate::namespace::entries;
 use crate::namespace::totals::Weight;
+use crate::namespace::{entries, trash};
 use crate::tx::{ApplyError, Tx, if_allowed};
 
 /// The permission bits of the archive. A mount's local users must not find files there that a directory has hidden from them.
@@ -22,8 +23,12 @@ pub(super) fn insert(
     slot: &Slot,
     ino: Ino,
     mut inode: Inode,
-    version: Version,
+    mut version: Version,
 ) -> Result<(), ApplyError> {
+    // A version that was shared by several paths may have the number of another path's null version.
+    if is_ordinary(tx) && !version.is_null() {
+        version.null_number = slot.old_null_number(tx.rows())?;
+    }
     if tx.get(&DentryKey::new(slot.root, VERSIONS_DIRECTORY))?.is_none() {
         let wall_ms = tx.client_clocks().wall_ms;
         entries::make(tx, slot.root, VERSIONS_DIRECTORY, MODE, wall_ms)?;
@@ -36,26 +41,36 @@ pub(super) fn insert(
     place(tx, &slot.archive_path(version.number)?, ino, inode)
 }
 
-/// Returns whether one command can copy `inode`.
-pub(super) fn can_copy(inode: &Inode) -> bool {
-    inode.file().is_some_and(|file| file.extents <= COPY_EXTENTS_MAX as u64)
+/// Returns whether one command can make `count` copies of `inode`.
+pub(super) fn can_copy(tx: &Tx<'_>, inode: &Inode, count: usize) -> bool {
+    let limit = if is_ordinary(tx) {
+        VERSION_EXTENTS_MAX
+    } else {
+        COPY_EXTENTS_MAX
+    };
+    inode
+        .file()
+        .is_some_and(|file| file.extents.saturating_mul(count as u64) <= limit as u64)
 }
 
-/// Stores a copy of the file `ino` as an old `version` of `slot`. The copy shares the file's chunks.
-pub(super) fn insert_copy(
+/// Stores a copy of the file `ino` as an old `version` of each of `slots`. The copies share the file's chunks.
+pub(super) fn insert_copies(
     tx: &mut Tx<'_>,
-    slot: &Slot,
+    slots: &[&Slot],
     ino: Ino,
     inode: &Inode,
     version: Version,
 ) -> Result<(), ApplyError> {
-    if !can_copy(inode) {
+    if !can_copy(tx, inode, slots.len()) {
         return Err(VersionRefusal::TooManyExtents.into());
     }
-    let (number, mut copy) = entries::duplicate(tx, ino, inode, &slot.path)?;
-    // A gateway trusts a stored ETag only at generation 0.
-    copy.generation = inode.generation;
-    insert(tx, slot, number, copy, version)
+    for slot in slots {
+        let (number, mut copy) = entries::duplicate(tx, ino, inode, &slot.path)?;
+        // A gateway trusts a stored ETag only at generation 0.
+        copy.generation = inode.generation;
+        insert(tx, slot, number, copy, version)?;
+    }
+    Ok(())
 }
 
 /// Gives an inode the free name `path`, and creates the directories above it.
@@ -89,7 +104,9 @@ fn take(tx: &mut Tx<'_>, slot: &Slot, path: &FsPath, found: &Found) -> Result<(I
 pub(super) fn destroy(tx: &mut Tx<'_>, slot: &Slot, found: &Found) -> Result<(), ApplyError> {
     let path = slot.path_of(&found.version)?;
     let (mut inode, weight) = take(tx, slot, &path, found)?;
-    inode.versions = None;
+    if !is_ordinary(tx) || Slot::of_names(tx.rows(), inode.names())?.is_none() {
+        inode.versions = None;
+    }
     // The path in the archive identifies the version, and tells this record from that of a removal which keeps it.
     let archived = slot.archive_path(found.version.number);
     audit::record(
@@ -99,6 +116,19 @@ pub(super) fn destroy(tx: &mut Tx<'_>, slot: &Slot, found: &Found) -> Result<(),
         weight,
     )?;
     Ok(entries::release(tx, found.ino, inode, &path)?)
+}
+
+/// Removes an old null version, which a new one replaces. No user has asked for that, so its content goes to the trash. It has its
+/// path in the archive there, which only those may read who could read it before.
+pub(super) fn displace(tx: &mut Tx<'_>, slot: &Slot, found: &Found) -> Result<(), ApplyError> {
+    if !is_ordinary(tx) || found.version.is_marker || trash::terms(tx.rows())?.keep_ms == 0 {
+        return destroy(tx, slot, found);
+    }
+    let path = slot.archive_path(found.version.number)?;
+    let (mut inode, weight) = take(tx, slot, &path, found)?;
+    inode.versions = None;
+    let wall_ms = tx.client_clocks().wall_ms;
+    Ok(trash::insert(tx, &path, (found.ino, inode), weight, wall_ms)?)
 }
 
 /// Moves an old version back to the path of `slot`.

@@ -18,22 +18,44 @@ use crate::tx::Tx;
 /// Returns whether `version` is a draft that may become a new version at the path `to`, if that is known. The new version must be
 /// retained for at least as long.
 pub(super) fn may_move(tx: &Tx<'_>, slot: &Slot, version: &Version, to: Option<&FsPath>) -> Result<bool, RowsError> {
-    let next = retention::by_default(tx, slot)?.filter(|_| to.is_some_and(|to| slot.shares_root_with(to)));
+    match to.is_some_and(|to| slot.shares_root_with(to)) {
+        true => may_continue(tx, std::slice::from_ref(slot), version),
+        false => may_continue(tx, &[], version),
+    }
+}
+
+/// Returns whether `version` is a draft, and a new version at `slots` would be retained for at least as long.
+pub(super) fn may_continue(tx: &Tx<'_>, slots: &[Slot], version: &Version) -> Result<bool, RowsError> {
+    let next = retention::by_default(tx, slots)?;
     Ok(version.is_draft(tx.now())
         && version.retention.is_none_or(|(mode, until)| {
             next.is_some_and(|(next_mode, next_until)| next_mode == mode && next_until.state >= until.state)
         }))
 }
 
-/// Returns whether `file` is a draft that may lose the `replaced` ranges. With a retention, they may hold only holes and data that
-/// the previous version has too.
-pub(super) fn may_overwrite(
+/// Returns whether a mount's removal of `slot` only completes a move of the draft `version` to its `other` name. Programs such as
+/// Git publish a temporary file by linking it and then removing it.
+pub(super) fn is_published(
     tx: &Tx<'_>,
     slot: &Slot,
+    version: &Version,
+    other: Option<&Slot>,
+) -> Result<bool, RowsError> {
+    match other.filter(|_| tx.mutation_time.is_some()) {
+        Some(other) => may_move(tx, slot, version, Some(&other.path)),
+        None => Ok(false),
+    }
+}
+
+/// Returns whether `file` is a draft that may lose the `replaced` ranges. With a retention, they may hold only holes and data that
+/// the previous version at `slot` has too.
+pub(super) fn may_overwrite(
+    tx: &Tx<'_>,
+    (slot, all_slots): (&Slot, &[Slot]),
     (file, version): (Ino, &Version),
     replaced: &[(u64, u64)],
 ) -> Result<bool, RowsError> {
-    if !may_move(tx, slot, version, Some(&slot.path))? {
+    if !may_continue(tx, all_slots, version)? {
         return Ok(false);
     }
     if version.retention.is_none() {

@@ -43,7 +43,7 @@ pub(super) fn before_replacement(tx: &mut Tx<'_>, folder: Ino, changes: &[Attrib
     Ok(())
 }
 
-/// Refuses the command if the tree `top`, which has no files, contains a locked folder or is too large to search.
+/// Refuses the command if the tree `top` contains a locked folder or is too large to search.
 pub(super) fn refuse_locked_in(tx: &Tx<'_>, top: Ino) -> Result<(), ApplyError> {
     if !can_be_locked(tx) {
         return Ok(());
@@ -55,7 +55,12 @@ pub(super) fn refuse_locked_in(tx: &Tx<'_>, top: Ino) -> Result<(), ApplyError> 
         }
         let below = key::scan_prefix::<DentryKey>(tx.rows(), &DentryKey::prefix(directory), budget + 1)?;
         budget = budget.checked_sub(below.len()).ok_or(VersionRefusal::WholeTree)?;
-        pending.extend(below.into_iter().map(|(_, dentry)| dentry.ino));
+        pending.extend(
+            below
+                .into_iter()
+                .filter(|(_, dentry)| dentry.directory)
+                .map(|(_, dentry)| dentry.ino),
+        );
     }
     Ok(())
 }

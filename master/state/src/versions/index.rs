@@ -4,9 +4,9 @@
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
-use gabion_protocol::messages::master::RetentionMode;
+use gabion_protocol::messages::master::{RetentionMode, VERSIONS_DIRECTORY};
 
-use crate::key::{self, Deadline, Inode, InodeKey, Key as _, Version, VersionedTreeKey};
+use crate::key::{self, Deadline, DentryKey, Inode, InodeKey, Key as _, Total, TotalKey, Version, VersionedTreeKey};
 use crate::rows::{Rows, RowsError};
 use crate::tx::Tx;
 
@@ -80,4 +80,24 @@ pub fn compliance_until(rows: &dyn Rows, directory: Ino) -> Result<Option<Deadli
         }
     }
     Ok(latest)
+}
+
+/// Returns the versioned directories at or below `directory` that have old versions, each with the total of its archive.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn archives_within(rows: &dyn Rows, directory: Ino) -> Result<Vec<(Ino, Total)>, RowsError> {
+    let mut found = Vec::new();
+    if !contains_versioned(rows, directory)? {
+        return Ok(found);
+    }
+    for (VersionedTreeKey(ino), _) in key::scan_prefix::<VersionedTreeKey>(rows, VersionedTreeKey::ALL, usize::MAX)? {
+        if let Some(archive) = key::get(rows, &DentryKey::new(ino, VERSIONS_DIRECTORY))?
+            && key::require(rows, &InodeKey(ino))?.versioning().is_some()
+            && way_up(rows, ino)?.contains(&directory)
+        {
+            found.push((ino, key::require(rows, &TotalKey(archive.ino))?));
+        }
+    }
+    Ok(found)
 }

@@ -8,6 +8,9 @@
 //! | `index`, `slot` | finding the versioned directory above a path, and the versions at that path |
 //! | `archive` | adding files to the archive, and taking them out |
 //! | `rules` | what happens when a file gets a name, loses one, or is written to |
+//! | `succession` | the number and the retention of a new version; delete markers |
+//! | `trees`, `large_moves` | moving a directory in one command, and in several |
+//! | `forecast` | whether a write would be accepted |
 //! | `drafts` | when a file that is still being written needs no old version |
 //! | `object_metadata` | the attributes whose change counts as a write, and the one that a write removes |
 //! | `actions` | deleting a version, and adding a delete marker |
@@ -24,14 +27,23 @@ mod archive;
 pub(crate) mod directories;
 mod drafts;
 pub(crate) mod folders;
+pub(crate) mod forecast;
 pub(crate) mod index;
+pub(crate) mod large_moves;
 pub(crate) mod object_metadata;
 pub(crate) mod retention;
 pub(crate) mod rules;
 pub(crate) mod settings;
 pub(crate) mod slot;
+mod succession;
 pub(crate) mod transfer;
+mod trees;
 
-pub use index::compliance_until;
+pub use index::{archives_within, compliance_until};
 pub use slot::Slot;
 pub use transfer::{export, import};
+
+/// Returns whether the cluster has reached [`gabion_protocol::Feature::OrdinaryVersions`].
+pub(crate) fn is_ordinary(tx: &crate::tx::Tx<'_>) -> bool {
+    tx.world.level >= gabion_protocol::Feature::OrdinaryVersions.level()
+}

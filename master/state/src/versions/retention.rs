@@ -4,8 +4,8 @@ use gabion_protocol::access::Right;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::{RETENTION_MAX, Retention, RetentionMode};
 
-use super::index;
 use super::slot::Slot;
+use super::{index, is_ordinary};
 use crate::access::inodes;
 use crate::cluster::retention_limit;
 use crate::commands::reply::VersionRefusal;
@@ -70,14 +70,18 @@ pub(super) fn check_period(ms: u64) -> Result<(), VersionRefusal> {
     }
 }
 
-/// Returns the retention that a new version of `slot` gets.
-pub(super) fn by_default(tx: &Tx<'_>, slot: &Slot) -> Result<Option<(RetentionMode, Deadline)>, RowsError> {
-    let Some(default) = slot.settings.default_retention else {
+/// Returns the retention that a new version at `slots` gets. It satisfies the default of each, up to the cluster's limit.
+pub(super) fn by_default(tx: &Tx<'_>, slots: &[Slot]) -> Result<Option<(RetentionMode, Deadline)>, RowsError> {
+    let defaults = || slots.iter().filter_map(|slot| slot.settings.default_retention);
+    let mode = defaults()
+        .map(|default| default.mode)
+        .max_by_key(|mode| *mode == RetentionMode::Compliance);
+    let Some((mode, period_ms)) = mode.zip(defaults().map(|default| default.period.ms()).max()) else {
         return Ok(None);
     };
-    let (now, ms) = (tx.client_clocks(), retention_limit::cut(tx, default.period.ms())?);
+    let (now, ms) = (tx.client_clocks(), retention_limit::cut(tx, period_ms)?);
     Ok(Some((
-        default.mode,
+        mode,
         Deadline::of_lock(now, now.wall_ms.saturating_add_unsigned(ms)),
     )))
 }
@@ -102,7 +106,7 @@ pub(super) fn set(
     tx: &mut Tx<'_>,
     Lockable {
         file,
-        slot,
+        slots,
         mut version,
     }: Lockable,
     retention: Option<Retention>,
@@ -128,20 +132,29 @@ pub(super) fn set(
         (Some((old_mode, old)), Some((mode, until))) if mode == old_mode && until.wall_ms >= old.wall_ms => {
             Some((mode, old.extended_to(until)))
         }
-        _ => check_not_retained(tx, &slot, &version, bypass_governance).map(|()| new)?,
+        _ => {
+            for slot in &slots {
+                check_not_retained(tx, slot, &version, bypass_governance)?;
+            }
+            new
+        }
     };
-    index::note_retention(tx, slot.root, &version)?;
+    for slot in &slots {
+        index::note_retention(tx, slot.root, &version)?;
+    }
     store(tx, file, version)
 }
 
 /// Places or lifts the legal hold of `file`.
 pub(super) fn set_legal_hold(
     tx: &mut Tx<'_>,
-    Lockable { file, slot, version }: Lockable,
+    Lockable { file, slots, version }: Lockable,
     has_legal_hold: bool,
 ) -> Result<(), ApplyError> {
     if version.has_legal_hold && !has_legal_hold {
-        inodes::require(tx.rows(), slot.root, Right::Manage)?;
+        for slot in &slots {
+            inodes::require(tx.rows(), slot.root, Right::Manage)?;
+        }
     }
     store(
         tx,
@@ -156,15 +169,21 @@ pub(super) fn set_legal_hold(
 /// A version that can be locked, and the file or folder that holds it.
 pub(super) struct Lockable {
     file: Ino,
-    slot: Slot,
+    /// All its versioned paths. Only a key that manages each of them can end a lock early.
+    slots: Vec<Slot>,
     version: Version,
 }
 
 /// Returns the version that `file` holds, if it can be locked. A directory can if it `is_marked` as a folder.
 pub(super) fn lockable(tx: &Tx<'_>, file: Ino, is_marked: bool) -> Result<Lockable, ApplyError> {
     let inode = tx.require(&InodeKey(file))?;
-    let slot = Slot::of_names(tx.rows(), inode.names())?.filter(|slot| slot.settings.has_object_lock);
-    let slot = slot.ok_or(VersionRefusal::NoObjectLock)?;
+    let mut slots = Slot::all_of(tx.rows(), inode.names())?;
+    if !is_ordinary(tx) {
+        slots.truncate(1);
+    }
+    if !slots.iter().any(|slot| slot.settings.has_object_lock) {
+        return Err(VersionRefusal::NoObjectLock.into());
+    }
     let of_folder = (is_marked && inode.is_directory()).then(Version::default);
     let version = inode
         .version()
@@ -172,10 +191,10 @@ pub(super) fn lockable(tx: &Tx<'_>, file: Ino, is_marked: bool) -> Result<Lockab
         .or(of_folder)
         .filter(|version| !version.is_marker)
         .ok_or(VersionRefusal::NotLockable)?;
-    if inode.has_several_names() {
+    if inode.has_several_names() && !is_ordinary(tx) {
         return Err(VersionRefusal::HardLink.into());
     }
-    Ok(Lockable { file, slot, version })
+    Ok(Lockable { file, slots, version })
 }
 
 /// Stores a version whose lock has changed. A draft becomes permanent.

@@ -1,29 +1,30 @@
 //! Keeps versions. Every command calls these functions when a file gets a name, loses one, or is written to.
+//!
+//! A file with hard links is the current version at each of its versioned paths, under one number. Each path has its own old
+//! versions.
+
+use std::slice;
 
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::{DRAFT_MS, Versioning};
 use gabion_protocol::path::FsPath;
 
 use super::slot::Slot;
-use super::{archive, drafts, folders, index, object_metadata, retention};
+use super::succession::{add_marker, cover, next_file};
+use super::{archive, drafts, folders, index, is_ordinary, object_metadata, trees};
 use crate::commands::reply::{Refusal, VersionRefusal};
-use crate::key::{self, Body, Content, Inode, InodeKey, Parent, Version};
+use crate::key::{self, Inode, InodeKey, Parent, Version};
 use crate::namespace::totals::Weight;
 use crate::namespace::unlinked;
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx, if_allowed};
-
-/// The low bits of a version's number, which come from the revision.
-const REVISION_BITS: u32 = 20;
-/// The latest time that a version's number can hold. It leaves room for the numbers that follow.
-const NUMBER_MS_MAX: i64 = 1 << 43;
 
 /// Returns whether the command may concern any version.
 pub(super) fn apply(tx: &Tx<'_>) -> Result<bool, RowsError> {
     Ok(!tx.is_verbatim && index::contains_versioned(tx.rows(), Ino::ROOT)?)
 }
 
-/// Makes `inode` the newest version at `name`, which it is about to get.
+/// Makes `inode` the newest version at `name`, which it is about to get. For a directory, this applies to each file below it.
 pub(crate) fn arrive(
     tx: &mut Tx<'_>,
     (directory, name): (Ino, &str),
@@ -38,28 +39,56 @@ pub(crate) fn arrive(
         name: name.to_owned(),
         since: tx.moment(),
     };
-    let Some(slot) = Slot::of_names(tx.rows(), [&name].into_iter().chain(inode.names()))? else {
-        return Ok(());
-    };
-    if inode.has_name() {
+    let (slot, other) = (
+        Slot::of_names(tx.rows(), [&name])?,
+        Slot::of_names(tx.rows(), inode.names())?,
+    );
+    let is_versioned_link = inode.has_name() && (slot.is_some() || other.is_some());
+    if is_versioned_link && (!is_ordinary(tx) || other.is_some_and(|other| other.is_in_archive())) {
         return Err(VersionRefusal::HardLink.into());
     }
+    let Some(slot) = slot else { return Ok(()) };
     if inode.is_directory() && index::contains_versioned(tx.rows(), ino)? {
         return Err(VersionRefusal::Nested.into());
     }
     if is_tree(tx, ino, inode)? {
-        return Err(VersionRefusal::WholeTree.into());
+        for (file, paths) in trees::files_to_move(tx, ino)? {
+            let mut inode = tx.require(&InodeKey(file))?;
+            enter(tx, slot.below(&paths)?, file, &mut inode)?;
+            tx.put_changed(file, &mut inode);
+        }
     }
-    if inode.version().is_none() {
+    match inode.version() {
+        Some(_) => enter(tx, vec![slot], ino, inode),
         // A symlink or a special file may have replaced a regular one.
-        return cover(tx, &slot);
+        None => cover(tx, &slot),
     }
-    let mut version = next_file(tx, &slot, 0)?;
+}
+
+/// Makes the regular file `inode` the newest version at `slots`. It needs a new number for that, so the versioned paths that it
+/// has already keep its present version.
+fn enter(tx: &mut Tx<'_>, mut slots: Vec<Slot>, ino: Ino, inode: &mut Inode) -> Result<(), ApplyError> {
+    let before = key::get(tx.base(), &InodeKey(ino))?;
     // A mount creates a file before it writes the content.
-    if tx.mutation_time.is_some() && key::get(tx.base(), &InodeKey(ino))?.is_none() {
-        version.draft_until = Some(tx.now().plus(DRAFT_MS));
+    let mut draft_until = (tx.mutation_time.is_some() && before.is_none()).then(|| tx.now().plus(DRAFT_MS));
+    let (others, mut after) = (Slot::all_of(tx.rows(), inode.names())?, 0);
+    slots.extend(others.iter().cloned());
+    if let Some(version) = inode.version().filter(|_| !others.is_empty()) {
+        // No client has seen a version that this command has created, but it may have inherited the lock of a draft.
+        let is_seen = before
+            .and_then(|inode| inode.version())
+            .is_some_and(|old| old.number == version.number);
+        let matters = is_seen || version.retention.is_some() || version.has_legal_hold;
+        if matters && !drafts::may_continue(tx, &slots, &version)? {
+            let keeping = Vec::from_iter(others.iter().filter(|slot| is_kept(slot.settings, &version)));
+            archive::insert_copies(tx, &keeping, ino, inode, version)?;
+        }
+        (draft_until, after) = (version.draft_until, version.number);
     }
-    inode.set_version(version);
+    inode.set_version(Version {
+        draft_until,
+        ..next_file(tx, &slots, after)?
+    });
     Ok(())
 }
 
@@ -78,7 +107,8 @@ pub(crate) enum Departure<'a> {
     Removed,
 }
 
-/// Keeps the version that `inode` was at `path`, which it has just lost. Returns whether the inode itself has moved to the archive.
+/// Keeps the version that `inode` was at `path`, which it has just lost. For a directory, this applies to each file below it.
+/// Returns whether the inode itself has moved to the archive.
 pub(crate) fn depart(
     tx: &mut Tx<'_>,
     path: &FsPath,
@@ -93,37 +123,63 @@ pub(crate) fn depart(
     let (slot, is_moved) = (Slot::of(tx.rows(), path)?, matches!(why, Departure::Moved(_)));
     if inode.is_directory() && (slot.is_some() || !is_moved && index::contains_versioned(tx.rows(), ino)?) {
         if is_tree(tx, ino, inode)? {
-            return Err(VersionRefusal::WholeTree.into());
+            let slot = slot.as_ref().filter(|_| is_moved).ok_or(VersionRefusal::WholeTree)?;
+            // The files below must no longer seem to have their old paths.
+            tx.put(&InodeKey(ino), inode);
+            for (file, paths) in trees::files_to_move(tx, ino)? {
+                let mut inode = tx.require(&InodeKey(file))?;
+                leave(tx, &slot.below(&paths)?, file, &mut inode, why)?;
+                tx.put_changed(file, &mut inode);
+            }
         }
         if slot.as_ref().is_none_or(|slot| slot.settings.has_object_lock) {
             folders::refuse_locked_in(tx, ino)?;
         }
     }
-    let (Some(slot), Some(version)) = (slot, inode.version()) else {
+    match slot {
+        Some(slot) => leave(tx, slice::from_ref(&slot), ino, inode, why),
+        None => Ok(false),
+    }
+}
+
+/// Does what [`depart`] does for a single inode, which has lost the paths `slots`.
+fn leave(tx: &mut Tx<'_>, slots: &[Slot], ino: Ino, inode: &mut Inode, why: Departure<'_>) -> Result<bool, ApplyError> {
+    let Some(version) = inode.version() else {
         return Ok(false);
     };
-    let predates_versioning = inode.versions.take().is_none();
-    // Programs publish a temporary file by renaming it. A rename is also the remedy for a name that cannot be versioned.
-    if let Departure::Moved(to) = why
-        && (drafts::may_move(tx, &slot, &version, to)? || predates_versioning && slot.archive_path(0).is_err())
-    {
-        cover(tx, &slot)?;
-        return Ok(false);
+    let (predates_versioning, other) = (inode.versions.is_none(), Slot::of_names(tx.rows(), inode.names())?);
+    if other.is_none() || !is_ordinary(tx) {
+        inode.versions = None;
     }
-    let stays_open = archive::can_copy(inode) && unlinked::is_kept_open(tx.rows(), ino, tx.now())?;
-    let (is_kept, lives_on) = (
-        is_kept(slot.settings, &version),
-        is_moved || inode.has_name() || stays_open,
-    );
-    match (is_kept, lives_on) {
-        (true, true) => archive::insert_copy(tx, &slot, ino, inode, version)?,
-        (true, false) => archive::insert(tx, &slot, ino, inode.clone(), version)?,
-        (false, _) => {}
+    let stays_open = archive::can_copy(tx, inode, 1) && unlinked::is_kept_open(tx.rows(), ino, tx.now())?;
+    let lives_on = matches!(why, Departure::Moved(_)) || inode.has_name() || stays_open;
+    let mut is_archived = false;
+    for slot in slots {
+        let is_passing = match why {
+            // Programs publish a temporary file by renaming it. A rename is also the remedy for a name that cannot be versioned.
+            Departure::Moved(to) => {
+                drafts::may_move(tx, slot, &version, to)? || predates_versioning && slot.archive_path(0).is_err()
+            }
+            Departure::Removed => drafts::is_published(tx, slot, &version, other.as_ref())?,
+            Departure::Replaced => false,
+        };
+        if is_passing {
+            cover(tx, slot)?;
+            continue;
+        }
+        match (is_kept(slot.settings, &version), lives_on) {
+            (true, true) => archive::insert_copies(tx, &[slot], ino, inode, version)?,
+            (true, false) => {
+                archive::insert(tx, slot, ino, inode.clone(), version)?;
+                is_archived = true;
+            }
+            (false, _) => {}
+        }
+        if why != Departure::Replaced {
+            add_marker(tx, slot)?;
+        }
     }
-    if why != Departure::Replaced {
-        add_marker(tx, &slot)?;
-    }
-    Ok(is_kept && !lives_on)
+    Ok(is_archived)
 }
 
 /// Returns whether `version` survives when a newer one is created.
@@ -131,20 +187,24 @@ pub(crate) fn is_kept(settings: Versioning, version: &Version) -> bool {
     !(settings.is_suspended && version.is_null())
 }
 
-/// Returns whether the removal of `ino` from `path` is subject to versioning, and so must not use the trash.
+/// Returns whether versions take the place of the trash when `ino` is removed from `path`. They do only if they keep all of it.
 pub(crate) fn govern_removal(tx: &Tx<'_>, path: &FsPath, ino: Ino) -> Result<bool, RowsError> {
     if !apply(tx)? {
         return Ok(false);
     }
     let inode = tx.require(&InodeKey(ino))?;
-    Ok(match inode.version() {
-        Some(_) => Slot::of(tx.rows(), path)?.is_some(),
-        None => {
-            inode.is_directory()
-                && index::contains_versioned(tx.rows(), ino)?
-                && (is_tree(tx, ino, &inode)? || if_allowed(folders::refuse_locked_in(tx, ino))?.is_none())
-        }
-    })
+    if inode.is_directory() && index::contains_versioned(tx.rows(), ino)? {
+        return Ok(is_tree(tx, ino, &inode)? || if_allowed(folders::refuse_locked_in(tx, ino))?.is_none());
+    }
+    let Some(slot) = Slot::of(tx.rows(), path)? else {
+        return Ok(false);
+    };
+    let Some(version) = inode.version() else {
+        return Ok(!slot.settings.is_suspended && is_tree(tx, ino, &inode)?);
+    };
+    let others = Slot::all_of(tx.rows(), inode.names())?;
+    let other = others.iter().find(|other| other.path != *path);
+    Ok(!is_ordinary(tx) || is_kept(slot.settings, &version) && !drafts::is_published(tx, &slot, &version, other)?)
 }
 
 /// The range that a write replaces if it empties the file first, as `O_TRUNC` does.
@@ -166,99 +226,30 @@ fn begin_draft(tx: &mut Tx<'_>, file: Ino, replaced: &[(u64, u64)]) -> Result<bo
         return Ok(false);
     }
     let mut inode = tx.require(&InodeKey(file))?;
-    let (Some(slot), Some(version)) = (Slot::of_names(tx.rows(), inode.names())?, inode.version()) else {
+    let slots = Slot::all_of(tx.rows(), inode.names())?;
+    let Some(version) = inode.version().filter(|_| !slots.is_empty()) else {
         return Ok(false);
     };
-    if slot.is_in_archive() {
+    if slots.iter().any(Slot::is_in_archive) {
         return Err(Refusal::FileGone { file }.into());
     }
-    if inode.has_several_names() {
+    if inode.has_several_names() && !is_ordinary(tx) {
         return Err(VersionRefusal::HardLink.into());
     }
     let has_content = inode.file().is_some_and(|content| content.length > 0);
-    let ends_draft = replaced.contains(&WHOLE_FILE) && has_content && archive::can_copy(&inode);
-    let needs_copy = is_kept(slot.settings, &version)
-        && (ends_draft || !drafts::may_overwrite(tx, &slot, (file, &version), replaced)?);
-    if needs_copy {
-        archive::insert_copy(tx, &slot, file, &inode, version)?;
+    let ends_draft = replaced.contains(&WHOLE_FILE) && has_content && archive::can_copy(tx, &inode, slots.len());
+    let mut keeping = Vec::new();
+    for slot in slots.iter().filter(|slot| is_kept(slot.settings, &version)) {
+        if ends_draft || !drafts::may_overwrite(tx, (slot, &slots), (file, &version), replaced)? {
+            keeping.push(slot);
+        }
     }
+    archive::insert_copies(tx, &keeping, file, &inode, version)?;
     let draft_until = Some(tx.now().plus(DRAFT_MS));
     inode.set_version(Version {
         draft_until,
-        ..next_file(tx, &slot, version.number)?
+        ..next_file(tx, &slots, version.number)?
     });
     tx.put_changed(file, &mut inode);
-    Ok(needs_copy)
-}
-
-/// Returns a version that is newer than those in the archive, and than the number `after`. While versioning is suspended, it is the
-/// null version, and the previous one is destroyed.
-fn next(tx: &mut Tx<'_>, slot: &Slot, after: u64) -> Result<Version, ApplyError> {
-    let previous = slot
-        .newest_old(tx.rows())?
-        .map(|found| found.version)
-        .unwrap_or_default();
-    let created_ms = tx.client_clocks().wall_ms;
-    // The time keeps numbers unique after a restore or the promotion of a mirror, and the revision if the clock goes back.
-    let time = created_ms.clamp(0, NUMBER_MS_MAX).unsigned_abs();
-    let time = time.max((previous.number.max(after) >> REVISION_BITS) + 1);
-    let number = (time << REVISION_BITS) | (tx.moment().0 % (1 << REVISION_BITS));
-    slot.archive_path(number)?;
-    let mut null_number = previous.null_number;
-    if slot.settings.is_suspended {
-        if let Some(null) = slot
-            .old(tx.rows(), null_number)?
-            .filter(|found| found.version.is_null())
-        {
-            archive::destroy(tx, slot, &null)?;
-        }
-        null_number = number;
-    }
-    Ok(Version {
-        number,
-        null_number,
-        created_ms,
-        ..Version::default()
-    })
-}
-
-/// As [`next`], with the default retention.
-fn next_file(tx: &mut Tx<'_>, slot: &Slot, after: u64) -> Result<Version, ApplyError> {
-    let version = Version {
-        retention: retention::by_default(tx, slot)?,
-        ..next(tx, slot, after)?
-    };
-    index::note_retention(tx, slot.root, &version)?;
-    Ok(version)
-}
-
-/// Adds a delete marker to a slot without a current version.
-pub(super) fn add_marker(tx: &mut Tx<'_>, slot: &Slot) -> Result<(), ApplyError> {
-    let version = Version {
-        is_marker: true,
-        ..next(tx, slot, 0)?
-    };
-    let settings = tx.world.cluster.settings;
-    let content = Content {
-        length: 0,
-        crc: Some(0),
-        replicas: settings.replicas,
-        chunk_bytes: settings.chunk_bytes,
-        extents: 0,
-        degraded: 0,
-        holes: 0,
-    };
-    let (ino, inode) = (
-        tx.next_ino()?,
-        Inode::new(Body::File(content), 0o444, version.created_ms, tx.moment()),
-    );
-    archive::insert(tx, slot, ino, inode, version)
-}
-
-/// Adds a delete marker if an old file would otherwise be the newest version.
-fn cover(tx: &mut Tx<'_>, slot: &Slot) -> Result<(), ApplyError> {
-    match slot.newest_old(tx.rows())? {
-        Some(newest) if !newest.version.is_marker => add_marker(tx, slot),
-        Some(_) | None => Ok(()),
-    }
+    Ok(!keeping.is_empty())
 }

@@ -1,20 +1,21 @@
 //! Finds the versioned directory above a path, and the versions at that path. No path here contains a symlink.
 
+use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::{
-    VERSION_SEPARATOR, VERSIONS_DIRECTORY, VersionId, Versioning, version_position,
+    SHORT_NAME_BYTES_MAX, VERSION_SEPARATOR, VERSIONS_DIRECTORY, VersionId, Versioning, archived_path, version_position,
 };
 use gabion_protocol::path::FsPath;
 
 use super::index;
-use crate::commands::reply::VersionRefusal;
+use crate::commands::reply::{Refusal, VersionRefusal};
 use crate::key::{self, Dentry, DentryKey, Inode, InodeKey, Key as _, Parent, Version};
 use crate::lookup;
 use crate::rows::{Rows, RowsError};
 use crate::tx::ApplyError;
 
 /// A path in a versioned directory.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Slot {
     pub(crate) path: FsPath,
     /// The versioned directory.
@@ -22,6 +23,8 @@ pub struct Slot {
     /// The length of that directory's path.
     root_bytes: usize,
     pub(crate) settings: Versioning,
+    /// Whether the feature level lets the archive hold the versions of long names.
+    allows_long_names: bool,
 }
 
 /// A version, and the file that holds it.
@@ -51,6 +54,7 @@ impl Slot {
                     root,
                     root_bytes,
                     settings,
+                    allows_long_names: lookup::level(rows)? >= Feature::OrdinaryVersions.level(),
                 }));
             }
             let Some(name) = names.next() else { break };
@@ -78,6 +82,32 @@ impl Slot {
         Ok(None)
     }
 
+    /// Returns the slots for all of `names` that are in a versioned directory.
+    pub(super) fn all_of<'a>(
+        rows: &dyn Rows,
+        names: impl IntoIterator<Item = &'a Parent>,
+    ) -> Result<Vec<Self>, RowsError> {
+        let slots = names.into_iter().map(|name| Self::of_names(rows, [name]));
+        slots.filter_map(Result::transpose).collect()
+    }
+
+    /// Returns the slots for paths below this one. Each begins with a slash.
+    pub(super) fn below(&self, paths: &[String]) -> Result<Vec<Self>, Refusal> {
+        let slot = |below| {
+            let path = FsPath::parse(&format!("{}{below}", self.path)).map_err(|_| Refusal::PathsTooLong)?;
+            Ok(Self { path, ..*self })
+        };
+        paths.iter().map(slot).collect()
+    }
+
+    /// Returns the path below the archive of the version `number`.
+    fn position(&self, number: u64) -> String {
+        match self.allows_long_names {
+            true => archived_path(self.key(), number),
+            false => version_position(self.key(), number),
+        }
+    }
+
     /// Returns the path relative to the versioned directory.
     fn key(&self) -> &str {
         self.path.as_str().get(self.root_bytes + 1..).unwrap_or_default()
@@ -96,10 +126,7 @@ impl Slot {
 
     /// Returns the path at which the version `number` is stored once it is old.
     pub(crate) fn archive_path(&self, number: u64) -> Result<FsPath, VersionRefusal> {
-        let (root, position) = (
-            &self.path.as_str()[..self.root_bytes],
-            version_position(self.key(), number),
-        );
+        let (root, position) = (&self.path.as_str()[..self.root_bytes], self.position(number));
         let path = FsPath::parse(&format!("{root}/{VERSIONS_DIRECTORY}/{position}")).ok();
         path.filter(|_| !self.key().contains(VERSION_SEPARATOR))
             .ok_or(VersionRefusal::Name)
@@ -128,7 +155,10 @@ impl Slot {
 
     /// Returns the newest version in the archive.
     pub(crate) fn newest_old(&self, rows: &dyn Rows) -> Result<Option<Found>, RowsError> {
-        let (above, name) = self.key().rsplit_once('/').unwrap_or_else(|| ("", self.key()));
+        let (above, name) = match self.key().rsplit_once('/').unwrap_or_else(|| ("", self.key())) {
+            (_, name) if self.allows_long_names && name.len() > SHORT_NAME_BYTES_MAX => (self.key(), ""),
+            split => split,
+        };
         let Some(directory) = self.in_archive(rows, above)? else {
             return Ok(None);
         };
@@ -137,9 +167,14 @@ impl Slot {
         read(rows, first.map(|(_, dentry)| dentry.ino))
     }
 
+    /// Returns the number of the null version if that is in the archive. Otherwise the result belongs to no old null version.
+    pub(super) fn old_null_number(&self, rows: &dyn Rows) -> Result<u64, RowsError> {
+        Ok(self.newest_old(rows)?.map_or(0, |found| found.version.null_number))
+    }
+
     /// Returns the version `number` if it is in the archive.
     pub(super) fn old(&self, rows: &dyn Rows, number: u64) -> Result<Option<Found>, RowsError> {
-        read(rows, self.in_archive(rows, &version_position(self.key(), number))?)
+        read(rows, self.in_archive(rows, &self.position(number))?)
     }
 }
 
@@ -179,10 +214,11 @@ pub(crate) fn find(rows: &dyn Rows, path: &FsPath, id: Option<VersionId>) -> Res
         (current, _) => current,
     };
     let Some(newest) = newest else { return Ok(None) };
-    let number = match id {
-        None => newest.version.number,
-        Some(VersionId::Null) => newest.version.null_number,
-        Some(VersionId::Number(number)) => number,
+    let number = match (id, &slot) {
+        (Some(VersionId::Number(number)), _) => number,
+        // The current version cannot lead to the null version, because it may be shared by several paths.
+        (Some(VersionId::Null), Some(slot)) if !newest.version.is_null() => slot.old_null_number(rows)?,
+        (Some(VersionId::Null) | None, _) => newest.version.number,
     };
     let found = match slot {
         _ if number == newest.version.number => Some(newest),

@@ -82,9 +82,9 @@ pub use files::snapshots::{
 pub use files::trash::{KeptIn, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals};
 pub use files::tree::{TreeCopy, TreeProgress};
 pub use files::versions::{
-    DRAFT_MS, DefaultRetention, RETENTION_MAX, Retention, RetentionMode, RetentionPeriod, VERSION_SEPARATOR,
-    VERSIONS_DIRECTORY, VersionAction, VersionChange, VersionId, VersionInfo, VersionState, Versioning,
-    split_version_position, version_position,
+    DRAFT_MS, DefaultRetention, RETENTION_MAX, Retention, RetentionMode, RetentionPeriod, SHORT_NAME_BYTES_MAX,
+    VERSION_SEPARATOR, VERSIONS_DIRECTORY, VersionAction, VersionChange, VersionId, VersionInfo, VersionState,
+    Versioning, archived_path, split_version_position, version_position,
 };
 pub use freshness::Freshness;
 pub use mounts::channel::{

@@ -164,8 +164,10 @@ pub enum Query {
     /// Reads by how many bytes the quotas let a file grow. Masters know it from [`crate::Feature::GrowthLeft`] on. Answer:
     /// `Response::GrowthLeft`.
     GrowthLeft {
-        /// The file, or the directory of a file that has only one name.
+        /// The file, or the directory of a file that has only one name and is not versioned.
         path: FsPath,
+        /// Whether the write replaces existing bytes, which may cause a further old version. If it causes none, no quota limits it.
+        overwrites: bool,
     },
     /// Reads the permissions, the owner and the attributes of the directory that a path had at some time. Masters know it from
     /// [`crate::Feature::TreeRestores`] on. Answer: `Response::Metadata`, without an inode number or times.

@@ -427,8 +427,9 @@ pub enum Response {
     Storage(super::StorageAnswer),
     /// The ids of the chunkserver's disks that reads and new chunks should avoid, because they are slow.
     AvoidedDisks(Vec<[u8; 16]>),
-    /// The number of bytes by which a file may grow; `u64::MAX` if no quota limits that.
-    GrowthLeft(u64),
+    /// The number of bytes by which a file may grow; `u64::MAX` if no quota limits that. It is `None` if every write would fail,
+    /// because the file's present content cannot be kept as an old version.
+    GrowthLeft(Option<u64>),
     /// The answer to the poll of a mount.
     Polled(Box<super::PollAnswer>),
     /// The same as [`Self::Delegated`], but a subdirectory has snapshots. The masters refuse to remove that one.

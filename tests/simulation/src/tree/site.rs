@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use gabion_client::versions::{VERSIONS_DIRECTORY, VersionId, VersionInfo};
+use gabion_client::versions::{VersionId, VersionInfo};
 use gabion_client::{
     AttributeFilter, Client, Config, Error, ErrorCode, FsPath, Ino, KeyChange, KeyQuery, Metadata, QuotaChange,
     QuotaLimits, QuotaUse, Right, Role,
@@ -182,7 +182,7 @@ async fn read_tree(client: &Client, top: &FsPath, contents: &mut Contents) -> Im
             };
             contents.insert(key, bytes.clone());
             content = Some(bytes);
-        } else if entry.name != VERSIONS_DIRECTORY {
+        } else {
             let page = must(async || names.list(&place, None, 1000, AttributeFilter::All).await).await;
             pending.extend(
                 page.entries

@@ -3,17 +3,18 @@
 //! Calls take turns, so the model always knows the one right answer. After each call, the observed state becomes the model. That is
 //! how a seed continues after an unknown outcome or a known failure.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
 use gabion_client::Error;
 use rustix::io::Errno;
 
-use super::doors::mounted::{MV_COPIED, ONLY_CLOSE_FAILED, is_outage};
+use super::doors::mounted::{ONLY_CLOSE_FAILED, is_outage};
 use super::doors::{Door, Doors, library};
-use super::model::call::{Action, Call, DIRECTORY_MODE, FILE_MODE, facts_about};
+use super::model::call::{Action, Call, DIRECTORY_MODE, FILE_MODE};
 use super::model::exceptions;
-use super::model::image::{Image, Permissions, SUPERUSER, ancestors, is_within};
+use super::model::image::{Image, Permissions, SUPERUSER, ancestors};
 use super::pairs::Pairs;
 use super::site::{Site, must, top};
 use crate::known::{self, Breach, Facts};
@@ -136,7 +137,7 @@ impl Tree {
             door,
             user,
             incarnation,
-            facts: self.facts(call.facts(&self.image)),
+            facts: self.facts(call.facts()),
             queued: Vec::new(),
             is_synced: false,
         }
@@ -205,13 +206,7 @@ impl Tree {
             is_atomic = false;
         }
         // No known failure excuses a state through which the call does not even pass, so these checks omit the call's facts.
-        if facts.contains(MV_COPIED) {
-            states.insert(states.len() - 1, with_empty_copies(expected.clone(), call.paths()[1]));
-            found.check_among(&states, &self.settings);
-            if !may_lose_queue {
-                found.check_moved(&before, &call.path, call.paths()[1], &self.settings);
-            }
-        } else if is_atomic && result.is_err() && !is_interrupted {
+        if is_atomic && result.is_err() && !is_interrupted {
             found.check(&before, &self.settings);
         } else {
             found.check_stage(&states, is_atomic, &self.settings);
@@ -219,9 +214,7 @@ impl Tree {
         let has_succeeded = result.is_ok() && !is_interrupted;
         if has_succeeded || (result.is_ok() && is_synced) {
             found.check(&expected, &facts);
-            if !facts.contains(MV_COPIED) {
-                found.check_links(&expected, &self.settings);
-            }
+            found.check_links(&expected, &self.settings);
         }
         if matches!(call.action, Action::Upload(_)) && found.is_wider(&before, &call.path) {
             let is_default = found.0[&call.path].permissions
@@ -231,12 +224,6 @@ impl Tree {
                 });
             facts.extend(is_default.then_some("the file has the default permissions"));
             known::report(Breach::WiderAccess, &facts, &call);
-        }
-        if facts.contains(MV_COPIED) {
-            self.written += before
-                .files(&call.path)
-                .map(|(_, node)| node.length() as u64)
-                .sum::<u64>();
         }
         self.image = found.clone();
         self.records.push(Record {
@@ -283,11 +270,14 @@ impl Tree {
             expected.bytes().saturating_sub(found.bytes()),
             expected.0.len().saturating_sub(found.0.len()),
         );
-        // If the old content stays, all of the new content needs room.
-        let new = Vec::from_iter(paths.iter().flat_map(|path| expected.within(path)));
-        let new_bytes = new.iter().map(|(_, node)| node.length() as u64).sum();
-        // The archive of versions repeats the directories, and is one itself.
-        let archived = paths.iter().flat_map(|path| ancestors(path)).count();
+        // If the old content stays, all of the new content needs room, under each of its names.
+        let changed = paths.iter().flat_map(|path| expected.within(path));
+        let new = BTreeSet::from_iter(changed.flat_map(|(_, node)| expected.names(node.id)));
+        let new_bytes = new.iter().map(|path| expected.0[*path].length() as u64).sum();
+        // The archive of versions repeats the directories, and is one itself. A name may leave a version, a delete marker, and a
+        // directory for both if it is long.
+        let places = paths.iter().copied().chain(new.iter().map(|path| path.as_str()));
+        let archived = BTreeSet::from_iter(places.flat_map(ancestors)).len() + 2 * new.len();
         let facts = [
             Some("quotas"),
             exceeds(bytes, entries).then_some("the change does not fit the quota"),
@@ -315,11 +305,6 @@ impl Tree {
                         fullest.0.insert(path.clone(), node.clone());
                     }
                 }
-                facts.extend(
-                    [&self.image, &expected]
-                        .into_iter()
-                        .flat_map(|image| facts_about(image, &[path])),
-                );
                 facts.extend(self.quota_facts(&found, &fullest, &[path]).await);
                 exceptions::check(&facts, exceptions::errno(error), error);
                 found.check_among(&[cleared, unfinished], &facts);
@@ -355,13 +340,4 @@ pub(super) struct Attempt {
     pub(super) queued: Vec<Image>,
     /// Whether the program has also synced the file, so that no fault excuses the loss of a successful call.
     pub(super) is_synced: bool,
-}
-
-/// Returns the state in which `mv` has created the entries within `top`, but has neither filled them nor set their permissions.
-fn with_empty_copies(mut image: Image, top: &str) -> Image {
-    for (_, node) in image.0.iter_mut().filter(|(path, _)| is_within(path, top)) {
-        node.content.iter_mut().for_each(Bytes::clear);
-        node.permissions = None;
-    }
-    image
 }

@@ -40,6 +40,9 @@ const REPLACED: [(&str, &str); 3] = [
     ),
 ];
 
+/// Recorded commands that failed because of a limit that no longer exists.
+const NOW_SUCCEED: [&str; 1] = ["echo inner | gabion upload -p - /reports/sub/b && gabion mv /reports/sub /moved"];
+
 /// A command and what it said.
 #[derive(Default)]
 struct Step {
@@ -66,6 +69,7 @@ fn steps(session: &'static str) -> Vec<Step> {
         } else if !line.is_empty() && !line.starts_with('#') {
             let step = steps.last_mut().expect("a command comes before what it said");
             match line.strip_prefix("? ") {
+                Some(_) if NOW_SUCCEED.contains(&step.command) => {}
                 Some(code) => step.code = code.parse().expect("an exit code is a number"),
                 None => step.output.push(line),
             }

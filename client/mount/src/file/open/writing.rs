@@ -15,7 +15,7 @@ use crate::errors::{Errno, Result, by_inode};
 use crate::file::batch::{Batch, Edit, EditOptions};
 use crate::file::changes::Stored;
 use crate::locks::{Author, Clients};
-use crate::space::{Allowance, Demand};
+use crate::space::{Demand, Room};
 use crate::times::{SeenTimes, Times};
 use crate::write_back::WriteBack;
 
@@ -44,8 +44,9 @@ impl OpenFile {
         self.state().check(losses)
     }
 
-    /// Returns whether the masters will probably accept an edit: the file still exists, and the edit fits the quotas and the disks.
-    pub(crate) async fn probably_accepts(&self, edit: &Edit, quota: &Allowance) -> bool {
+    /// Returns whether the masters will probably accept an edit: the file still exists, its old version can be kept, and the edit fits
+    /// the quotas and the disks.
+    pub(crate) async fn probably_accepts(&self, edit: &Edit, quota: &Room) -> bool {
         let context = &self.context;
         if context.write_back_says(WriteBack::has_failed) {
             return false;
@@ -65,6 +66,7 @@ impl OpenFile {
                 },
                 margin: 0,
                 counted_in: view.known().parent,
+                versioned: None,
                 quota,
             };
             (demand, view.known().posix().is_some_and(|posix| posix.links > 1))
@@ -77,8 +79,14 @@ impl OpenFile {
             demand.counted_in = directory.filter(|_| !may_be_queued);
             demand.margin = if may_be_queued { WriteBack::BYTES_LEFT_MIN } else { 0 };
         }
-        if has_several_names && !context.write_back_says(|write_back| write_back.is_new(self.place.base)) {
-            demand.counted_in = demand.counted_in.and(Some(self.place.base));
+        // No file in a delegated directory is versioned, unless it has another name.
+        let file = self.place.base;
+        let is_delegated = |write_back: &WriteBack| {
+            write_back.is_new(file) || !has_several_names && write_back.knows(file, &self.place.path)
+        };
+        if !context.write_back_says(is_delegated) {
+            demand.counted_in = demand.counted_in.and(Some(file));
+            demand.versioned = demand.counted_in;
         }
         // The other edits are stored immediately anyway, or need no space.
         demand.bytes == 0

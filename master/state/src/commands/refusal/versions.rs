@@ -2,7 +2,6 @@
 
 use gabion_protocol::config::Span;
 use gabion_protocol::error::ErrorCode;
-use gabion_protocol::limits::COPY_EXTENTS_MAX;
 use gabion_protocol::messages::master::{RetentionMode, VERSIONS_DIRECTORY};
 use serde::{Deserialize, Serialize};
 
@@ -15,15 +14,15 @@ pub enum VersionRefusal {
     NoSuchVersion,
     #[error("{VERSIONS_DIRECTORY} holds the old versions, and is read-only")]
     ReadOnly,
-    #[error("a directory with versioned files cannot be moved, copied or removed in one step")]
+    #[error("this directory cannot be moved, copied or removed in one step, because each of its files needs a version")]
     WholeTree,
-    #[error("a versioned directory does not support hard links")]
+    #[error("an old version cannot have hard links, and a current one needs feature level 5 for them")]
     HardLink,
     #[error(
-        "the path of a versioned file must not contain the byte 0x01, and is limited to 4,069 bytes, 127 components and 238 bytes in the last one"
+        "the path of a versioned file must not contain the byte 0x01, and is limited to 4,068 bytes and 126 components; a name of more than 238 bytes needs feature level 5"
     )]
     Name,
-    #[error("the current version has more than {COPY_EXTENTS_MAX} extents, which is too many to keep a copy of it")]
+    #[error("the current version has too many extents to keep a copy of it")]
     TooManyExtents,
     #[error("the previous version cannot become current, because another entry blocks its path")]
     PathTaken,
@@ -45,6 +44,8 @@ pub enum VersionRefusal {
     LegalHold,
     #[error("this cluster limits retentions and locks to {} (`cluster.max_retention`)", span(.limit_ms))]
     BeyondLimit { limit_ms: u64 },
+    #[error("an earlier move of this directory was interrupted, and the destination's parent holds the rest of it")]
+    UnfinishedMove,
 }
 
 fn span(ms: &u64) -> Span {
@@ -69,7 +70,9 @@ impl VersionRefusal {
             Self::WholeTree | Self::HardLink => ErrorCode::Versioned,
             Self::Name => ErrorCode::InvalidPath,
             Self::TooManyExtents => ErrorCode::LimitExceeded,
-            Self::PathTaken | Self::Nested | Self::NameTaken | Self::LockNeedsVersioning => ErrorCode::Conflict,
+            Self::PathTaken | Self::Nested | Self::NameTaken | Self::LockNeedsVersioning | Self::UnfinishedMove => {
+                ErrorCode::Conflict
+            }
             Self::NotVersioned | Self::NoObjectLock | Self::NotLockable | Self::RetentionTime => {
                 ErrorCode::InvalidArgument
             }
@@ -83,7 +86,10 @@ impl VersionRefusal {
             Self::NotVersioned => "enable versioning with `gabion versions enable`",
             Self::NoSuchVersion => "list the versions with `gabion versions list`",
             Self::ReadOnly => "use `gabion versions restore` or `gabion versions rm`",
-            Self::WholeTree => "copy the files with `gabion cp -r`, and remove them with `gabion rm -r`",
+            Self::WholeTree => {
+                "`gabion cp -r` and `gabion rm -r` work file by file, and so does `gabion mv` from feature level 5 on"
+            }
+            Self::UnfinishedMove => "finish that move with `gabion mv -T SOURCE DESTINATION`",
             Self::HardLink | Self::TooManyExtents => {
                 "work on a copy outside the directory, and then replace the file with it"
             }

@@ -24,4 +24,5 @@ pub(super) fn all(golden: &mut Golden) {
         LockNeedsVersioning, NoObjectLock, NotLockable, RetentionTime, Retained { mode, remaining_ms: 5 }, LegalHold,
     ];
     golden.line("refusals.versions", &gabion_protocol::messages::encode(&refusals));
+    golden.line("refusals.versions.unfinished_move", &gabion_protocol::messages::encode(&UnfinishedMove));
 }

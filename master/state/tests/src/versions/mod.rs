@@ -4,9 +4,11 @@
 //! |---|---|
 //! | `limit` | the operator's limit on retentions and on the locks of snapshots |
 //! | `model` | random commands of three keys under a jumping clock, compared with a list of versions for each path |
+//! | `moves` | renames of directories, in one step and in several |
+//! | `ordinary` | hard links, long names, forecasts of writes, the trash and copies, from feature level 5 on |
 //! | `objects` | the locks of S3 keys that end in a slash, and the encoding of rewritten objects |
 //! | `restores` | the permissions of removed directories, entries inside the trash, and the right to a history |
-//! | `rules` | trees, links, quotas, limits and costs |
+//! | `rules` | trees, links, quotas, limits and costs at feature level 4 |
 
 use std::collections::BTreeMap;
 
@@ -14,8 +16,8 @@ use gabion_protocol::Feature;
 use gabion_protocol::access::Right;
 use gabion_protocol::checksum::crc;
 use gabion_protocol::messages::master::{
-    AttributeFilter, ChangeOptions, ChangedRange, Edit, EditAction, KeyQuery, ListedVersion, RangeChanges, Retention,
-    RetentionMode, SealedChunk, VersionAction, VersionChange, VersionId,
+    AttributeFilter, ChangeOptions, ChangedRange, Edit, EditAction, KeyQuery, ListedVersion, QuotaChange, QuotaLimits,
+    RangeChanges, Retention, RetentionMode, SealedChunk, VersionAction, VersionChange, VersionId,
 };
 use gabion_state::read::key_listing::Budget;
 
@@ -24,7 +26,9 @@ use crate::access::{grant, identity};
 
 mod limit;
 mod model;
+mod moves;
 mod objects;
+mod ordinary;
 mod restores;
 mod rules;
 
@@ -72,6 +76,32 @@ impl World {
         };
         world.run(mkdir("/v")).unwrap();
         world
+    }
+
+    /// Returns a world in which `/v` is versioned, at the feature level of [`Feature::OrdinaryVersions`].
+    fn ordinary() -> Self {
+        let mut world = Self::new();
+        world.reach(Feature::OrdinaryVersions);
+        world.change("/v", VersionChange::Enable).unwrap();
+        world
+    }
+
+    fn set_quota(&mut self, at: &str, bytes: u64) {
+        let change = QuotaChange::Set(QuotaLimits {
+            bytes: Some(bytes),
+            entries: None,
+        });
+        self.run(ClientCommand::SetQuota { path: path(at), change }).unwrap();
+    }
+
+    /// Returns the content of each version at `at`, the newest first. A delete marker is `-`.
+    fn history(&self, at: &str) -> Vec<String> {
+        self.machine.check();
+        let versions = self.ids().into_iter().filter(|(other, _)| other == at);
+        let contents = versions.map(|(_, id)| String::from_utf8(self.read(&self.stored_at(at, id))).unwrap());
+        contents
+            .map(|content| if content.is_empty() { "-".to_owned() } else { content })
+            .collect()
     }
 
     /// Continues in a new session of `key`.

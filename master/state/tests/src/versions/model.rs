@@ -1,6 +1,7 @@
 //! Predicts whether each random command succeeds, and which versions exist afterwards.
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use gabion_protocol::messages::master::{
     Change, DRAFT_MS, DefaultRetention, FileChange, RetentionPeriod, SpliceAt, Versioning, version_position,
@@ -11,6 +12,8 @@ use crate::random::Random;
 
 /// The first three sort differently by name and by key, and `a` and `a/b` cannot both be current.
 const KEYS: [&str; 5] = ["a", "a b", "a/b", "d/e", "d/f/g"];
+/// The same with a name that is too long for the suffix of a version.
+static LONG_KEYS: LazyLock<[&str; 5]> = LazyLock::new(|| KEYS.map(|key| &*key.replace('a', &"a".repeat(250)).leak()));
 const MODES: [RetentionMode; 2] = [RetentionMode::Governance, RetentionMode::Compliance];
 
 #[derive(Debug, Clone, Default)]
@@ -40,6 +43,9 @@ struct Model {
     world: World,
     random: Random,
     settings: Versioning,
+    names: [&'static str; 5],
+    /// Whether the cluster has reached [`Feature::OrdinaryVersions`].
+    is_ordinary: bool,
     /// The versions of each key, the oldest first.
     keys: BTreeMap<&'static str, Vec<Version>>,
     used_numbers: BTreeSet<(&'static str, u64)>,
@@ -49,8 +55,12 @@ struct Model {
 
 impl Model {
     fn new(seed: u64) -> Self {
-        let (mut world, mut keys) = (World::new(), BTreeMap::from(KEYS.map(|key| (key, Vec::new()))));
-        for (key, byte) in [("a", 254), ("d/e", 255)] {
+        let (is_ordinary, names) = (!seed.is_multiple_of(3), if seed % 3 == 2 { *LONG_KEYS } else { KEYS });
+        let (mut world, mut keys) = (World::new(), BTreeMap::from(names.map(|key| (key, Vec::new()))));
+        if is_ordinary {
+            world.reach(Feature::OrdinaryVersions);
+        }
+        for (key, byte) in [(names[0], 254), ("d/e", 255)] {
             world.put(&format!("/v/{key}"), &[byte; 8]).unwrap();
             keys.insert(
                 key,
@@ -66,6 +76,8 @@ impl Model {
             world,
             random: Random(seed),
             settings: Versioning::default(),
+            names,
+            is_ordinary,
             keys,
             used_numbers: BTreeSet::new(),
             snapshot: Vec::new(),
@@ -85,7 +97,8 @@ impl Model {
     }
 
     fn is_blocked(&self, key: &str) -> bool {
-        key == "a" && self.current("a/b").is_some() || key == "a/b" && self.current("a").is_some()
+        let [file, _, below, ..] = self.names;
+        key == file && self.current(below).is_some() || key == below && self.current(file).is_some()
     }
 
     fn may_manage(&self) -> bool {
@@ -129,7 +142,7 @@ impl Model {
 
     fn step(&mut self, step: u8, allows_lock: bool) {
         self.world.use_key(["root", "manager", "writer"][self.random.below(3)]);
-        let key = KEYS[self.random.below(KEYS.len())];
+        let key = self.names[self.random.below(KEYS.len())];
         let (at, new) = (&format!("/v/{key}"), vec![step; 1 + self.random.below(6)]);
         match self.random.below(20) {
             0..=2 => {
@@ -139,6 +152,7 @@ impl Model {
             }
             3..=6 => self.write(key, at, &new),
             7 | 8 => self.remove(key, at),
+            10 if self.is_ordinary => self.move_tree(),
             9 | 10 => self.rename(key, at),
             11..=13 => self.delete(key, at),
             14..=16 => self.lock(key, at),
@@ -146,9 +160,9 @@ impl Model {
             18 => self.world.wall_ms += [1, 3, -2][self.random.below(3)] * DAY_MS as i64,
             _ => self.world.wait([1, DRAFT_MS, 2 * DAY_MS][self.random.below(3)]),
         }
-        if self.current("a").is_none() {
+        if self.current(self.names[0]).is_none() {
             // As a gateway does, remove the directory if it is empty.
-            let _ = self.world.run(remove("/v/a", false));
+            let _ = self.world.run(remove(&format!("/v/{}", self.names[0]), false));
         }
     }
 
@@ -217,6 +231,10 @@ impl Model {
             1 => (EditAction::Remove, self.current(key).is_some()),
             _ => (EditAction::MoveToTrash, self.current(key).is_some()),
         };
+        let goes_to_trash = self.is_ordinary
+            && self.settings.is_suspended
+            && action == EditAction::MoveToTrash
+            && self.keys[key].last().is_some_and(|version| version.is_null);
         if expect(
             self.world.edit(
                 at,
@@ -227,14 +245,29 @@ impl Model {
                 },
             ),
             succeeds,
-        ) {
+        ) && (!goes_to_trash || !self.drop_draft(key, false) || self.current(key).is_some())
+        {
             self.add(key, None, 0);
+        }
+    }
+
+    /// Moves the directory `d` out of the versioned one, and back.
+    fn move_tree(&mut self) {
+        self.world.run(rename("/v/d", "/d", false)).unwrap();
+        self.world.machine.check();
+        self.world.run(rename("/d", "/v/d", false)).unwrap();
+        for key in ["d/e", "d/f/g"] {
+            let Some(bytes) = self.current(key) else { continue };
+            if !self.drop_draft(key, false) || self.current(key).is_some() {
+                self.add(key, None, 0);
+            }
+            self.add(key, Some(bytes), 0);
         }
     }
 
     fn rename(&mut self, key: &str, at: &str) {
         let Some(bytes) = self.current(key) else { return };
-        let other = self.random.pick(KEYS).filter(|other| *other != key);
+        let other = self.random.pick(self.names).filter(|other| *other != key);
         let to = other.map_or_else(|| "/outside".to_owned(), |other| format!("/v/{other}"));
         let _ = self.world.run(ClientCommand::Mkdir {
             path: path(&to).parent_and_name().unwrap().0,
@@ -407,7 +440,7 @@ impl Model {
                 .keys
                 .iter()
                 .map(|listed| listed.key.as_str())
-                .eq(KEYS.into_iter().filter(|key| self.current(key).is_some()))
+                .eq(self.names.into_iter().filter(|key| self.current(key).is_some()))
         );
         self.compare_pages(all);
     }
@@ -416,7 +449,7 @@ impl Model {
     fn compare_pages(&mut self, mut expected: Vec<ListedVersion>) {
         let after = self.random.pick(&self.used_numbers).filter(|_| !self.random.one_in(4));
         let query = KeyQuery {
-            prefix: ["", "", "a", "a/", "d/", ".versions/"][self.random.below(6)].to_owned(),
+            prefix: ["", "", "a", "a/", "d/", ".versions/"][self.random.below(6)].replace('a', self.names[0]),
             after: after.map(|(key, number)| version_position(key, *number)),
             is_recursive: self.random.one_in(2),
             limit: 1 + self.random.below(5) as u32,

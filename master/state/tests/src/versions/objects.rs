@@ -33,14 +33,14 @@ impl World {
         world
     }
 
-    fn reach(&mut self, feature: Feature) {
+    pub(super) fn reach(&mut self, feature: Feature) {
         self.machine
             .apply(&Command::SetLevel { level: feature.level() })
             .0
             .unwrap();
     }
 
-    fn update(&mut self, at: &str, changes: Vec<AttributeChange>) -> Result<Outcome, ErrorCode> {
+    pub(super) fn update(&mut self, at: &str, changes: Vec<AttributeChange>) -> Result<Outcome, ErrorCode> {
         let mut options = ChangeOptions::default();
         options.attributes.changes = changes;
         self.edit(at, EditAction::Update, options)

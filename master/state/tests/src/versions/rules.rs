@@ -26,14 +26,14 @@ fn with_compliance() -> World {
 
 impl World {
     /// Returns the path and the id of each version.
-    fn ids(&self) -> Vec<(String, VersionId)> {
+    pub(super) fn ids(&self) -> Vec<(String, VersionId)> {
         let all = self.list(KeyQuery::default(), UNLIMITED).into_iter();
         all.map(|listed| (format!("/v/{}", listed.key), VersionId::Number(listed.number())))
             .collect()
     }
 
     /// Creates `/one` with a single byte, and a file with as many extents as one command can copy.
-    fn compose_largest_copy(&mut self, at: &str) {
+    pub(super) fn compose_largest_copy(&mut self, at: &str) {
         self.put("/one", b"x").unwrap();
         for (to, source, count) in [("/many", "/one", 100), (at, "/many", COPY_EXTENTS_MAX / 100)] {
             let sources = vec![path(source); count];

@@ -33,6 +33,21 @@ fn reservations_and_patches() {
 
 #[test]
 fn growth_left() {
-    assert_eq!(encode(&Query::GrowthLeft { path: path() }), [30, 2, b'/', b'p']);
-    assert_eq!(encode(&Response::GrowthLeft(7)), [100, 7]);
+    assert_eq!(
+        encode(&Query::GrowthLeft {
+            path: path(),
+            overwrites: true
+        }),
+        [30, 2, b'/', b'p', 1]
+    );
+    assert_eq!(encode(&Response::GrowthLeft(Some(7))), [100, 1, 7]);
+}
+
+#[test]
+fn move_part() {
+    let action = master::VersionAction::MovePart {
+        source: Ino(9),
+        replace: true,
+    };
+    assert_eq!(encode(&action), [3, 9, 1]);
 }

@@ -5,20 +5,39 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ids::Ino;
+use crate::limits::NAME_BYTES_MAX;
+
 /// The subdirectory of a versioned directory that holds the old versions. Listings omit it.
 pub const VERSIONS_DIRECTORY: &str = ".versions";
 /// Separates a key from the version's number. It sorts before every other character that a name can contain.
 pub const VERSION_SEPARATOR: char = '\u{1}';
+/// The longest name to which the separator and a version's number can be added.
+pub const SHORT_NAME_BYTES_MAX: usize = NAME_BYTES_MAX - 17;
 /// A draft becomes permanent when it has not been written to for this many milliseconds.
 pub const DRAFT_MS: u64 = 60_000;
 /// The longest retention, as in Amazon S3.
 pub const RETENTION_MAX: RetentionPeriod = RetentionPeriod::Years(100);
 
-/// Returns a text that sorts by key, and then from the newest version to the oldest. It is the version's position in a listing,
-/// and the path of an old version below [`VERSIONS_DIRECTORY`]. No version of a key comes after the number 0.
+/// Returns a text that sorts by key, and then from the newest version to the oldest. It is the version's position in a listing.
+/// No version of a key comes after the number 0.
 #[must_use]
 pub fn version_position(key: &str, number: u64) -> String {
     format!("{key}{VERSION_SEPARATOR}{:016x}", !number)
+}
+
+/// Returns the path of an old version below [`VERSIONS_DIRECTORY`]. That is its [`version_position`], unless the key's last name is
+/// too long for that. The name is then a directory, and the separator begins the name of the file in it.
+#[must_use]
+pub fn archived_path(key: &str, number: u64) -> String {
+    match key
+        .rsplit('/')
+        .next()
+        .is_some_and(|name| name.len() > SHORT_NAME_BYTES_MAX)
+    {
+        true => version_position(&format!("{key}/"), number),
+        false => version_position(key, number),
+    }
 }
 
 /// Splits a [`version_position`] into its key and its number.
@@ -213,4 +232,12 @@ pub enum VersionAction {
     },
     /// Adds a delete marker, even if no file is at the path.
     AddMarker,
+    /// Moves some entries of a directory that is too large to be renamed in one step. The answer is `Response::Done` until the whole
+    /// directory is at the path. This needs [`crate::Feature::OrdinaryVersions`].
+    MovePart {
+        /// The directory to move.
+        source: Ino,
+        /// Whether it may replace an empty directory.
+        replace: bool,
+    },
 }

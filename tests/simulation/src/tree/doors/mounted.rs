@@ -12,8 +12,6 @@ use crate::tree::site::WAIT;
 
 /// The fact that a program was told of no error, because it ignores the result of `close`.
 pub(crate) const ONLY_CLOSE_FAILED: &str = "only close failed";
-/// The fact that `rename` was refused, so that `mv` has fallen back on copying.
-pub(crate) const MV_COPIED: &str = "mv has copied";
 
 /// Returns whether a fault can cause this error.
 pub(crate) fn is_outage(errno: Errno) -> bool {
@@ -75,15 +73,7 @@ impl Mounted {
             Action::Truncate(length) => process.truncate(path, *length as u64).await?,
             Action::MakeDirectory => process.mkdir(path, DIRECTORY_MODE).await?,
             Action::Remove => self.remove(&process, &call.path, image).await?,
-            Action::Rename(to) => match process.rename(path, &self.path(to), RenameFlags::empty()).await {
-                Err(Errno::XDEV) if image.is_directory(&call.path) => {
-                    exceptions::check(facts, Errno::XDEV, call);
-                    facts.insert(MV_COPIED);
-                    self.copy(&call.path, to, image).await?;
-                    self.remove(&process, &call.path, image).await?;
-                }
-                renamed => renamed?,
-            },
+            Action::Rename(to) => process.rename(path, &self.path(to), RenameFlags::empty()).await?,
             Action::Link(to) => process.link(path, &self.path(to)).await?,
             Action::SetMode(mode) => process.chmod(path, *mode).await?,
             Action::SetOwner(owner) => process.chown(path, Some(*owner), None).await?,
@@ -98,22 +88,6 @@ impl Mounted {
                 Some(_) => process.unlink(&self.path(path)).await?,
                 None => process.rmdir(&self.path(path)).await?,
             }
-        }
-        Ok(())
-    }
-
-    async fn copy(&self, from: &str, to: &str, image: &Image) -> Result<()> {
-        let process = self.superuser();
-        for (path, _) in image.within(from) {
-            let (old, new) = (&self.path(path), &self.path(&path.replacen(from, to, 1)));
-            let stat = process.stat(old).await?;
-            if stat.is_directory() {
-                process.mkdir(new, DIRECTORY_MODE).await?;
-            } else {
-                process.write_file(new, &process.read_file(old).await?).await?;
-            }
-            process.chown(new, Some(stat.uid), None).await?;
-            process.chmod(new, stat.mode & 0o777).await?;
         }
         Ok(())
     }

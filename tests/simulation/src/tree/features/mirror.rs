@@ -121,7 +121,7 @@ impl Link {
         if Door::Library.offers(&call, &tree.image) && !matches!(call.action, Action::Read | Action::List) {
             let result = library::call(&self.second.team, &call, &tree.image).await;
             let mut facts = tree.facts(["mirrors", "the directory is the target"]);
-            facts.extend(call.facts(&tree.image));
+            facts.extend(call.facts());
             exceptions::check(&facts, result.expect_err("the target refuses changes"), call);
         }
     }

@@ -10,6 +10,7 @@ use gabion_client::{AttributeFilter, ChangeOptions, ErrorCode, Ino};
 use gabion_simulated_kernel as kernel;
 
 use super::versions;
+use crate::operators::upgrade;
 use crate::tree::feature::Feature;
 use crate::tree::site::{at, insist, must};
 use crate::tree::state::Tree;
@@ -33,6 +34,10 @@ impl Feature for ObjectLock {
     const NAME: &'static str = "Object Lock";
 
     async fn step(&mut self, tree: &mut Tree) {
+        // The promises about versions are those of the newest feature level.
+        if upgrade::is_pending() {
+            return;
+        }
         if tree.settings.insert(Self::NAME) {
             versions::enable(tree).await;
         }
@@ -93,22 +98,8 @@ async fn retain_any(tree: &mut Tree) -> Option<Retained> {
     let locked = match insist(async || tree.site.team.at(Ino::ROOT).update(&at(&file), lock.into()).await).await {
         // The leader's clock has passed the date already.
         Err(error) if error.code() == ErrorCode::InvalidArgument && !tree.is_calm => return None,
-        // A file with hard links cannot be retained. Its other name may lie in a removed directory, which the model has forgotten.
-        Err(error) if error.code() == ErrorCode::Versioned => {
-            let names = tree.site.admin.at(Ino::ROOT);
-            let found = must(async || names.stat(&at(&file), AttributeFilter::for_stat()).await).await;
-            assert!(found.posix().is_some_and(|posix| posix.links > 1), "{}", error.report());
-            tree.meet(ObjectLock::NAME, &file);
-            return None;
-        }
         locked => locked.expect("a version can be retained"),
     };
-    let id = tree.image.0.get(&file)?.id;
-    assert_eq!(
-        tree.image.names(id).count(),
-        1,
-        "another name could change the retained {file}"
-    );
     tracing::info!(file, "tree: a version was retained");
     tree.meet(ObjectLock::NAME, &file);
     let end = began + Duration::from_millis((until_ms - locked.changed_ms).try_into().unwrap_or(0));

@@ -3,10 +3,9 @@
 use bytes::Bytes;
 
 use crate::faults::choose;
-use crate::known::Facts;
 use crate::mount::File;
 use crate::tree::doors::Door;
-use crate::tree::doors::mounted::{MV_COPIED, ONLY_CLOSE_FAILED, flags, write};
+use crate::tree::doors::mounted::{ONLY_CLOSE_FAILED, flags, write};
 use crate::tree::feature::Feature;
 use crate::tree::model::call::{Action, new_content};
 use crate::tree::state::{Record, Tree};
@@ -24,7 +23,6 @@ struct Open {
     incarnation: u64,
     appends: bool,
     must_reopen: bool,
-    facts: Facts,
 }
 
 impl Feature for OpenFiles {
@@ -32,7 +30,7 @@ impl Feature for OpenFiles {
 
     async fn step(&mut self, tree: &mut Tree) {
         for open in std::mem::take(&mut self.0) {
-            if open.write(tree).await && open.facts.is_empty() {
+            if open.write(tree).await {
                 self.0.push(open);
             } else {
                 // The program has synced each write, so this can only repeat an error.
@@ -46,24 +44,6 @@ impl Feature for OpenFiles {
     }
 
     fn notice(&mut self, _: &mut Tree, record: &Record) {
-        if let (Action::Rename(to), true) = (
-            &record.call.action,
-            record.has_succeeded && record.facts.contains(MV_COPIED),
-        ) {
-            for (path, node) in record.before.files(&record.call.path) {
-                // A program on another mount is told that its file is gone.
-                let is_moved = |open: &&mut Open| open.id == node.id && record.door == Door::Mount(open.mount);
-                for open in self
-                    .0
-                    .iter_mut()
-                    .filter(is_moved)
-                    .filter(|_| record.after.names(node.id).count() == 0)
-                {
-                    open.id = record.after.0[&path.replacen(&record.call.path, to, 1)].id;
-                    open.facts.insert("mv has copied the open file");
-                }
-            }
-        }
         for open in &mut self.0 {
             open.must_reopen |= open.is_ended_by(record);
         }
@@ -91,7 +71,6 @@ impl Open {
             incarnation,
             appends: matches!(action, Action::Append(_)),
             must_reopen: false,
-            facts: Facts::new(),
         })
     }
 
@@ -117,9 +96,7 @@ impl Open {
             Action::scatter(tree.image.0[&path].length())
         };
         let mut attempt = tree.begin(Door::Mount(self.mount), &action.clone().at(&path));
-        attempt
-            .facts
-            .extend(self.facts.iter().chain(&["the file has stayed open"]));
+        attempt.facts.insert("the file has stayed open");
         let result = write(&self.file, &action).await.and(self.file.fsync().await);
         attempt.is_synced = true;
         let has_succeeded = tree.conclude(attempt, result.map(|()| true)).await;

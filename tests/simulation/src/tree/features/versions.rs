@@ -10,8 +10,11 @@ use gabion_client::versions::{Governance, VersionChange, VersionId};
 use gabion_client::{ChangeOptions, Client, ErrorCode, Ino};
 
 use crate::known::{self, Breach};
+use crate::operators::upgrade;
+use crate::tree::doors::Door;
 use crate::tree::feature::Feature;
 use crate::tree::model::call::{Action, new_content};
+use crate::tree::model::image::Node;
 use crate::tree::site::{at, insist, must, top};
 use crate::tree::state::{Record, Tree};
 use crate::workload::{is_accepted, one_in, put};
@@ -41,6 +44,10 @@ impl Feature for Versions {
     const NAME: &'static str = "versions";
 
     async fn step(&mut self, tree: &mut Tree) {
+        // The promises about versions are those of the newest feature level.
+        if upgrade::is_pending() {
+            return;
+        }
         if !tree.settings.contains(Self::NAME) || tree.settings.contains(SUSPENDED) {
             enable(tree).await;
         } else if !tree.settings.contains("Object Lock") && one_in(2) {
@@ -57,6 +64,7 @@ impl Feature for Versions {
         tree: &mut Tree,
         Record {
             call,
+            door,
             facts,
             before,
             after,
@@ -75,7 +83,10 @@ impl Feature for Versions {
             Action::Rename(to) => to,
             _ => return,
         };
-        for (path, node) in before.files(replaced).filter(|(_, node)| node.length() > 0) {
+        // A draft counts as renamed if a mount removes one of its names.
+        let may_be_renamed = matches!((door, &call.action), (Door::Mount(_), Action::Remove));
+        let is_kept = |node: &Node| node.length() > 0 && !(may_be_renamed && before.names(node.id).count() > 1);
+        for (path, node) in before.files(replaced).filter(|(_, node)| is_kept(node)) {
             self.promised
                 .extend(node.content.clone().map(|content| (path.clone(), content)));
         }

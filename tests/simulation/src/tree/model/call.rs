@@ -12,8 +12,6 @@ use crate::workload::{next_number, one_in};
 
 pub(crate) const FILE_MODE: u32 = 0o644;
 pub(crate) const DIRECTORY_MODE: u32 = 0o777;
-/// The longest name that versioning accepts.
-const VERSIONED_NAME_MAX: usize = 238;
 
 #[derive(Clone)]
 pub(crate) enum Action {
@@ -183,10 +181,8 @@ impl Call {
         if is_allowed { user } else { SUPERUSER }
     }
 
-    pub(crate) fn facts(&self, image: &Image) -> Facts {
-        let mut facts = facts_about(image, &self.paths());
-        facts.extend(self.action.terms());
-        facts
+    pub(crate) fn facts(&self) -> Facts {
+        self.action.terms().iter().copied().collect()
     }
 
     /// Returns the states through which the call takes the tree. The last one is its result.
@@ -249,27 +245,6 @@ impl Call {
         let id = image.0[&self.path].id;
         image.0.values_mut().filter(|node| node.id == id).for_each(change);
     }
-}
-
-/// Describes the entries at and below `paths`.
-pub(crate) fn facts_about(image: &Image, paths: &[&str]) -> Facts {
-    let files = || paths.iter().flat_map(|path| image.files(path));
-    let mut names = files()
-        .map(|(path, _)| path.as_str())
-        .chain(paths.iter().copied())
-        .flat_map(|path| path.split('/'));
-    let facts = [
-        names
-            .any(|name| name.len() > VERSIONED_NAME_MAX)
-            .then_some("a name has more than 238 bytes"),
-        files()
-            .any(|(_, node)| image.names(node.id).count() > 1)
-            .then_some("a file has several names"),
-        files()
-            .any(|(path, _)| !paths.contains(&path.as_str()))
-            .then_some("the directory contains files"),
-    ];
-    facts.into_iter().flatten().collect()
 }
 
 impl fmt::Display for Call {

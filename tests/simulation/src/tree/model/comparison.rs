@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use gabion_client::versions::VERSIONS_DIRECTORY;
-
 use super::image::{Image, Node};
 use crate::known::{self, Breach, Facts};
 
@@ -18,12 +16,9 @@ impl Image {
     #[track_caller]
     pub(crate) fn check_among(&self, possible: &[Self], facts: &Facts) {
         for (path, breach) in self.differences(possible) {
-            let archive = path
-                .ends_with(VERSIONS_DIRECTORY)
-                .then_some("the entry is the archive of versions");
             let expected = Vec::from_iter(possible.iter().map(|image| image.0.get(path)));
             let details = format!("{path:.30} is {:?}, but should be among {expected:?}", self.0.get(path));
-            known::report(breach, &known::with(facts, archive), details);
+            known::report(breach, facts, details);
         }
     }
 
@@ -51,16 +46,6 @@ impl Image {
                     facts,
                     format!("{path:.30} has the wrong hard links"),
                 );
-            }
-        }
-    }
-
-    /// Checks that each file that was within `from` is complete under its old name, or under its new one within `to`.
-    #[track_caller]
-    pub(crate) fn check_moved(&self, before: &Self, from: &str, to: &str, facts: &Facts) {
-        for (path, node) in before.files(from) {
-            if ![self.content(path), self.content(&path.replacen(from, to, 1))].contains(&node.content.as_ref()) {
-                known::report(Breach::MissingEntry, facts, format!("a move has lost {path:.30}"));
             }
         }
     }
