@@ -132,6 +132,9 @@ features! {
         FolderLocks,
         /// The leader computes by how much the quotas let a file grow.
         GrowthLeft,
+        /// Mirrors record their failures, repair lost data, roll back without copying, and work with a key that can only read the
+        /// source. Mirrors and schedules remember the paths of their directories.
+        MirrorRecovery,
         /// A mount gets its renewals, recalls and notices with one request.
         MountChannel,
         /// A versioned directory allows hard links, long names and the renaming of trees. Suspending it leaves the trash on, and a

@@ -20,6 +20,8 @@ use crate::args::{Connection, Verb};
 pub(crate) struct Context {
     pub(crate) client: Client,
     pub(crate) operator: Operator,
+    /// The configuration that `client` was created with.
+    pub(crate) config: Config,
     pub(crate) quiet: bool,
     /// How long a request is retried while the cluster is unavailable.
     pub(crate) timeout: Duration,
@@ -37,7 +39,7 @@ impl Context {
         .for_recovery_tool()
         .with_tls(connection.tls)
         .with_bandwidth(verb.bandwidth());
-        let timeout = config.wait;
+        let (timeout, own_config) = (config.wait, config.clone());
         let client = match verb {
             Verb::Admin(admin) if admin.works_without_leader() => Client::connect_lazily(config).await?,
             // These open their session together with their first query.
@@ -47,6 +49,7 @@ impl Context {
         Ok(Self {
             operator: client.operator(),
             client,
+            config: own_config,
             quiet: connection.quiet,
             timeout,
             stop,

@@ -299,9 +299,12 @@ fn client(tx: &mut Tx<'_>, request: &ClientRequest) -> Result<Outcome, ApplyErro
     snapshots::check_written(&request.op)?;
     access::requests::check_command(tx.rows(), &request.op)?;
     let outcome = carry_out(tx, request)?;
-    if !matches!(request.op, ClientCommand::Mirror(_)) {
-        mirrors::guard::check(tx)?;
+    if let ClientCommand::Mirror(command) = &request.op {
+        totals::check(tx)?;
+        mirrors::quota::check(tx, command.end)?;
+        return Ok(outcome);
     }
+    mirrors::guard::check(tx)?;
     totals::check(tx)?;
     quotas::check(tx)?;
     Ok(outcome)

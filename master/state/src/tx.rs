@@ -102,6 +102,8 @@ pub struct Tx<'b> {
     pub(super) is_removal: bool,
     /// Whether the changes only serve a prediction, and will be dropped. Copies then need no extents.
     pub(super) is_trial: bool,
+    /// Whether the command moves extents to a chunk with the same bytes. Snapshots then see the new extents instead of the old ones.
+    pub(super) is_repair: bool,
     batch: Batch<'b>,
 }
 
@@ -119,6 +121,7 @@ impl<'b> Tx<'b> {
             is_verbatim: false,
             is_removal: false,
             is_trial: false,
+            is_repair: false,
             batch: Batch::new(base),
         }
     }

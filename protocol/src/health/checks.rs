@@ -252,6 +252,11 @@ checks! {
         "No snapshot protects the recent changes in that directory.",
         "Find the directory with `gabion snapshot schedule list`. The finding WORKER_FAILING gives the cause, such as a \
          mount whose queued changes cannot be stored.";
+    SCHEDULE_DISPLACED: Warning, exit EXIT_WARNING, grace 0,
+        "A directory with a snapshot schedule has moved, and a directory without a schedule has taken its path.",
+        "The schedule has stayed with the old directory, so it does not protect the files at that path.",
+        "Find the paths with `gabion snapshot schedule list`, and give the new directory a schedule. If it needs none, set \
+         the old directory's schedule again, or clear it.";
     STORAGE_MISPLACED: Warning, exit EXIT_WARNING, grace 600,
         "Some replicas are in the wrong storage class, because too few chunkservers or racks have room in the right one.",
         "No data is at risk. Files that belong on SSDs are slower, and files that belong on hard disks take space on SSDs.",
@@ -262,6 +267,20 @@ checks! {
         "If you lose the source, you lose all changes since then. The source also keeps deleted data for the mirror.",
         "Check that `gabion mirror run` is running at the target, and read its log. After a promotion, run `gabion mirror \
          failback` at the former source. If the mirror is no longer needed, run `gabion mirror remove`.";
+    MIRROR_FAILING: Warning, exit EXIT_WARNING, grace 0,
+        "The last round of a mirror has failed. The source reports this too, if the mirror's process can reach it.",
+        "The copy is falling behind, or has damaged files that cannot be repaired.",
+        "Read the error with `gabion mirror status`, and remove its cause. The next successful round ends the finding.";
+    MIRROR_SPLIT: Warning, exit EXIT_WARNING, grace 0,
+        "Both ends of a mirror are writable, because the target was promoted and the former source has returned.",
+        "The sites diverge. A failback moves the changes at the former source to a snapshot, and does not merge them.",
+        "Keep clients away from the former source, and run `gabion mirror failback` there.";
+    MIRROR_DISPLACED: Warning, exit EXIT_WARNING, grace 0,
+        "The directory of a mirror has moved, and a directory without a mirror has taken its path. The target learns \
+         this with the next round. If the mirror's key has no grant on the new path, it reports MIRROR_FAILING instead.",
+        "The mirror has stayed with the old directory, so the files at that path have no copy.",
+        "Find the paths with `gabion mirror status`. To mirror the new directory, remove the mirror and create it again \
+         with `--adopt`. To keep the old one, run `gabion mirror set NAME --accept-move` where it has moved.";
     GRANTS_UNPROTECTED: Warning, exit EXIT_WARNING, grace 0,
         "Some keys are confined to directories, but keys without a grant can still access everything, or TLS is \
          not required.",

@@ -31,6 +31,14 @@ pub struct MasterFacts {
     pub configured_masters: usize,
     /// The mirrors whose lag exceeds its limit.
     pub late_mirrors: Subjects,
+    /// The mirrors whose last round has failed.
+    pub failing_mirrors: Subjects,
+    /// The mirrors whose ends are both writable.
+    pub split_mirrors: Subjects,
+    /// The mirrors that no longer cover the path of their directory.
+    pub displaced_mirrors: Subjects,
+    /// The number of schedules that no longer cover the path of their directory.
+    pub displaced_schedules: u64,
     /// The bytes of the replicas for which their storage class has no room.
     pub misplaced_bytes: u64,
     /// The disks that are much slower than others of their kind.
@@ -64,6 +72,16 @@ impl MasterFacts {
             "snapshot schedule list",
         );
 
+        let displaced = self.displaced_schedules;
+        let summary = count(displaced, "snapshot schedule") + " left behind by a replaced directory";
+        add(
+            &SCHEDULE_DISPLACED,
+            displaced,
+            &summary,
+            Vec::new(),
+            "snapshot schedule list",
+        );
+
         let chunks = self.chunks_in_one_rack;
         let summary = count(chunks, "chunk") + " with all replicas in one rack";
         add(&CHUNKS_ONE_RACK, chunks, &summary, Vec::new(), "admin server list");
@@ -87,12 +105,18 @@ impl MasterFacts {
         found.extend(about(&DISK_SLOW, ("disk", "slow"), self.slow_disks, detail));
         let words = ("background worker", &*format!("failing on m{}", overview.made_by));
         found.extend(about(&WORKER_FAILING, words, self.failing_workers, detail));
-        found.extend(about(
-            &MIRROR_BEHIND,
-            ("mirror", "behind"),
-            self.late_mirrors,
-            "mirror status",
-        ));
+        for (check, state, mirrors) in [
+            (&MIRROR_BEHIND, "behind", self.late_mirrors),
+            (&MIRROR_FAILING, "failing", self.failing_mirrors),
+            (&MIRROR_SPLIT, "writable at both sites", self.split_mirrors),
+            (
+                &MIRROR_DISPLACED,
+                "left behind by a replaced directory",
+                self.displaced_mirrors,
+            ),
+        ] {
+            found.extend(about(check, ("mirror", state), mirrors, "mirror status"));
+        }
         found.iter_mut().for_each(shorten);
         found
     }

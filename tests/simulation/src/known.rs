@@ -49,26 +49,6 @@ pub(crate) const ALL: &[Known] = &[
         breach: Breach::WrongReport,
         facts: &["statfs", "the quota is below the mounted directory"],
     },
-    Known {
-        name: "a mirror needs more quota than its source",
-        breach: Breach::Refusal,
-        facts: &["mirror a tree that fits the quota", "EDQUOT"],
-    },
-    Known {
-        name: "a failback locks the whole tree for one retained file",
-        breach: Breach::Waste,
-        facts: &["fail back", "a snapshot was locked unasked", "Object Lock"],
-    },
-    Known {
-        name: "health omits that both sites are writable",
-        breach: Breach::WrongReport,
-        facts: &["health", "both sites are writable"],
-    },
-    Known {
-        name: "health omits that all rounds of a mirror fail",
-        breach: Breach::WrongReport,
-        facts: &["health", "the source refuses the mirror's key"],
-    },
 ];
 
 /// Fails the seed, unless this failure is known.

@@ -27,7 +27,16 @@ pub(super) fn all(cluster: &Cluster, live: &Value, scheduled: Vec<Value>) -> Val
     let mut mirrors = query_json(cluster, &["mirror", "status"])["mirrors"].take();
     for mirror in mirrors.as_array_mut().expect("mirrors are a list") {
         let fields = mirror.as_object_mut().expect("a mirror is an object");
-        fields.retain(|name, _| name != "lag_seconds" && name != "behind");
+        // The lag changes by itself, and release 0.3.0 has none of the other fields.
+        let omitted = [
+            "lag_seconds",
+            "behind",
+            "error",
+            "both_writable",
+            "unprotected_path",
+            "allowed_key",
+        ];
+        fields.retain(|name, _| !omitted.contains(&name.as_str()));
     }
     json!({
         "versioned": versioned,

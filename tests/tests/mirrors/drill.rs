@@ -18,15 +18,23 @@ fn follow_manual(heading: &str, site: &Site, peer: &Site) -> Vec<Outcome> {
         .lines()
         .filter_map(|line| line.strip_prefix("       gabion mirror "));
     let run = |command: &str| {
-        let is_plan = ["promote", "switch", "failback"]
-            .iter()
-            .any(|verb| command == format!("{verb} projects"));
+        let is_plan = !command.contains("--apply")
+            && ["promote", "switch", "failback"]
+                .iter()
+                .any(|verb| command.starts_with(verb));
         let facts = || {
             is_plan
                 .then(|| site.status())
                 .map(|status| ["role", "state", "snapshot"].map(|field| status[field].clone()))
         };
-        let (before, outcome) = (facts(), site.mirror(peer, command).run().ok());
+        // The manual's configuration has a key that can only read at the peer.
+        let tool = match command.split_once(" --peer-key-file ") {
+            Some((before, after)) => {
+                site.mirror(peer, &format!("{before}{}", after.trim_start_matches("peer-admin.key")))
+            }
+            None => site.mirror_reading(peer, command),
+        };
+        let (before, outcome) = (facts(), tool.run().ok());
         assert_eq!(facts(), before, "{command} has changed something");
         outcome
     };
@@ -75,6 +83,10 @@ fn a_lost_site_returns_without_losing_a_write_of_either() {
         .mirror(&first, "failback projects --apply")
         .run()
         .fails(4, &["at the other site"]);
+    first
+        .mirror_reading(&second, "failback projects")
+        .run()
+        .fails(6, &["at the other site"]);
     let outcomes = follow_manual("Fail back", &first, &second);
     let named = outcomes
         .iter()
@@ -106,6 +118,7 @@ fn a_lost_site_returns_without_losing_a_write_of_either() {
         Vec::from_iter(texts.filter_map(|text| text.strip_prefix("the key mirror "))),
         [
             "created the mirror projects with the role target",
+            "allowed the key peer to copy from the mirror projects with read access",
             "changed the role of the mirror projects from target to source",
             "changed the role of the mirror projects from source to demoted",
             "changed the role of the mirror projects from demoted to target",
@@ -119,12 +132,11 @@ fn a_lost_site_returns_without_losing_a_write_of_either() {
 fn a_round_that_cannot_finish_prevents_neither_promotion_nor_removal() {
     let (first, second) = Site::pair(small().start(), small().start());
     let get_stuck = |source: &Site, target: &Site| {
-        target.gabion("snapshot create /projects/d@kept").run().ok();
+        target.operate("quota set /projects --bytes 10");
         source.gabion("rm -r /projects/d").run().ok();
-        target
-            .mirror(source, "run projects --once")
-            .run()
-            .fails(4, &["snapshot"]);
+        source.put("large", b"more than ten bytes");
+        target.mirror(source, "run projects --once").run().fails(9, &["quota"]);
+        target.operate("quota clear /projects");
     };
     first.put("d/file", b"data");
     second
@@ -134,7 +146,6 @@ fn a_round_that_cannot_finish_prevents_neither_promotion_nor_removal() {
     second.update(&first);
     get_stuck(&first, &second);
     second.gabion("mirror promote projects --apply").run().ok();
-    second.gabion("snapshot rm /projects/d@kept").run().ok();
 
     // A mirror of a subdirectory prevents the failback.
     first.gabion("mkdir /projects/inner").run().ok();

@@ -5,6 +5,7 @@
 mod adoption;
 mod drill;
 mod kills;
+mod problems;
 mod speed;
 mod trees;
 
@@ -17,7 +18,7 @@ use gabion_tests::load::survey;
 use gabion_tests::{Cluster, Plan};
 use serde_json::Value;
 
-/// A cluster with the directory `/projects`, and a key that may manage nothing else.
+/// A cluster with the directory `/projects`, a key that may manage nothing else, and the key `peer` that may only read it.
 struct Site {
     cluster: Cluster,
     key: PathBuf,
@@ -32,7 +33,11 @@ fn small() -> Plan {
 
 impl Site {
     fn new(cluster: Cluster) -> Self {
-        for command in ["mkdir /projects", "admin key grant mirror /projects --manage --apply"] {
+        for command in [
+            "mkdir /projects",
+            "admin key grant mirror /projects --manage --apply",
+            "admin key grant peer /projects --read --apply",
+        ] {
             cluster.operator().args(command.split(' ')).run().ok();
         }
         let (key, masters) = (
@@ -71,6 +76,17 @@ impl Site {
         let tool = self.gabion(&format!("mirror {arguments}"));
         tool.env("GABION_PEER_MASTERS", &peer.masters)
             .env("GABION_PEER_KEY_FILE", &peer.key)
+    }
+
+    /// Does what [`Self::mirror`] does, with a key that may only read at `peer`.
+    fn mirror_reading(&self, peer: &Self, arguments: &str) -> Tool {
+        let key = peer.cluster.path().join("peer.key");
+        let key = if key.exists() {
+            key
+        } else {
+            peer.cluster.issue("client", "peer", "peer.key")
+        };
+        self.mirror(peer, arguments).env("GABION_PEER_KEY_FILE", key)
     }
 
     /// Brings this target up to date, and returns the bytes that it has received.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use gabion_client::ClientTls;
 use gabion_protocol::FsPath;
 use gabion_protocol::config::{Size, Span};
@@ -16,10 +16,12 @@ pub(crate) enum Mirror {
     Create(Create),
     /// Copy the source's changes to this cluster, once or continuously
     Run(Run),
-    /// Show the role, lag and progress of this cluster's mirrors
+    /// Show the role, lag, progress and problems of this cluster's mirrors
     Status(Status),
-    /// Change the lag at which this cluster reports a mirror
+    /// Change the settings of a mirror in this cluster
     Set(Set),
+    /// Replace the data that this cluster has lost with the other cluster's copy
+    Repair(Repair),
     /// Make this copy writable, without contacting the source
     #[command(after_help = "\
 Use this when the source is lost. The directory gets the state of the last complete round.
@@ -34,7 +36,7 @@ Run this at the target. Both directories are read-only during the last round.
 
 Examples:
   # Take over before maintenance at the other site
-  gabion mirror switch projects --peer-masters m1.example.net:7001 --peer-key-file peer.key --apply")]
+  gabion mirror switch projects --peer-masters m1.example.net:7001 --peer-key-file peer-admin.key --apply")]
     Switch(Switch),
     /// Make this cluster the source again after the other one was promoted
     Failback(Failback),
@@ -60,7 +62,7 @@ pub(crate) struct Peer {
         required = true
     )]
     pub(crate) peer_masters: Vec<String>,
-    /// Client key for the other cluster, which needs `manage` on the directory there
+    /// Client key for the other cluster, which needs `manage` on the directory there; to run or repair, `read` is enough for the key of --allow-key
     #[arg(long, env = "GABION_PEER_KEY_FILE", value_name = "FILE")]
     pub(crate) peer_key_file: PathBuf,
     /// Like --tls, but for the other cluster
@@ -84,7 +86,7 @@ Run this at the target. It copies nothing yet; `gabion mirror run` does that.
 
 Examples:
   # Mirror the other cluster's /projects to the same path here
-  gabion mirror create projects /projects /projects --peer-masters m1.example.net:7001 --peer-key-file peer.key")]
+  gabion mirror create projects /projects /projects --peer-masters m1.example.net:7001 --peer-key-file peer-admin.key")]
 pub(crate) struct Create {
     /// Name of the mirror, which appears in findings and metrics
     pub(crate) name: String,
@@ -100,6 +102,9 @@ pub(crate) struct Create {
     /// Report the mirror in both clusters' health when the copy is older than this
     #[arg(long, value_name = "DURATION", default_value = "1h")]
     pub(crate) max_lag: Span,
+    /// In both clusters, let the client key NAME copy from the mirror with only `read` on the directory
+    #[arg(long, value_name = "NAME")]
+    pub(crate) allow_key: Option<String>,
     #[command(flatten)]
     pub(crate) peer: Peer,
 }
@@ -107,7 +112,8 @@ pub(crate) struct Create {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Run this at the target. It continues an interrupted round. Without --once, it retries after errors,
-and it waits while this cluster is the source.
+and reads the key files again before each round. While this cluster is the source, it repairs lost
+data from the target, and reports if the other site is writable too.
 
 Examples:
   # Keep the copy up to date with at most 50 MiB per second
@@ -148,13 +154,37 @@ pub(crate) struct Status {
 #[command(after_help = "\
 Examples:
   # Allow for a mirror that runs only at night
-  gabion mirror set projects --max-lag 26h")]
+  gabion mirror set projects --max-lag 26h
+  # Let the other site use a key that can only read
+  gabion mirror set projects --allow-key peer")]
+#[command(group(ArgGroup::new("setting").required(true).multiple(true)))]
 pub(crate) struct Set {
     /// Name of the mirror
     pub(crate) name: String,
     /// Report the mirror in this cluster's health when the copy is older than this
-    #[arg(long, value_name = "DURATION")]
-    pub(crate) max_lag: Span,
+    #[arg(long, value_name = "DURATION", group = "setting")]
+    pub(crate) max_lag: Option<Span>,
+    /// Let the client key NAME copy from this end with only `read` on the directory; '' allows none
+    #[arg(long, value_name = "NAME", group = "setting")]
+    pub(crate) allow_key: Option<String>,
+    /// Stop reporting that another directory has taken the former path of this one
+    #[arg(long, group = "setting")]
+    pub(crate) accept_move: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Run this at the damaged site, which may be the source or the target. It repairs the files of the last
+complete round. `gabion mirror run` does the same automatically.
+
+Examples:
+  # Fetch the files that this cluster has lost
+  gabion mirror repair projects --peer-masters m4.example.net:7001 --peer-key-file peer.key")]
+pub(crate) struct Repair {
+    /// Name of the mirror
+    pub(crate) name: String,
+    #[command(flatten)]
+    pub(crate) link: Link,
 }
 
 #[derive(Debug, Args)]
@@ -189,7 +219,7 @@ Run this at the former source. Its changes that never reached the other cluster 
 
 Examples:
   # Return to this site
-  gabion mirror failback projects --peer-masters m4.example.net:7001 --peer-key-file peer.key --apply")]
+  gabion mirror failback projects --peer-masters m4.example.net:7001 --peer-key-file peer-admin.key --apply")]
 pub(crate) struct Failback {
     #[command(flatten)]
     pub(crate) switch: Switch,

@@ -6,7 +6,7 @@ mod service;
 mod status;
 
 use futures_util::future::LocalBoxFuture;
-use gabion_client::procedures::mirror::{End, Goal};
+use gabion_client::procedures::mirror::Goal;
 use gabion_client::terminal::Failure;
 
 use crate::args::mirror::Mirror;
@@ -17,10 +17,8 @@ pub(crate) fn run(context: &Context, command: Mirror) -> LocalBoxFuture<'_, Resu
         Mirror::Create(create) => Box::pin(roles::create(context, create)),
         Mirror::Run(run) => Box::pin(service::run(context, run)),
         Mirror::Status(status) => Box::pin(status::show(context, status)),
-        Mirror::Set(set) => Box::pin(async move {
-            let mut end = End::find(&context.client, &set.name).await?;
-            Ok(end.set_max_lag(set.max_lag.0).await?)
-        }),
+        Mirror::Set(set) => Box::pin(roles::set(context, set)),
+        Mirror::Repair(repair) => Box::pin(service::repair(context, repair)),
         Mirror::Promote(change) => Box::pin(roles::promote(context, change)),
         Mirror::Switch(switch) => Box::pin(roles::switch(context, switch, Goal::Switch)),
         Mirror::Failback(back) => Box::pin(roles::switch(

@@ -1,12 +1,16 @@
 //! The client of the other cluster.
 
-use gabion_client::{Client, Error};
+use gabion_client::{Client, Config, Error};
 
 use crate::args::mirror::Peer;
 use crate::context::Context;
 
 /// Returns a client that uses none of this cluster's configuration. It connects with its first request.
 pub(super) async fn connect(context: &Context, peer: &Peer, bandwidth: u64) -> Result<Client, Error> {
+    Client::connect_lazily(config(context, peer, bandwidth)?).await
+}
+
+pub(super) fn config(context: &Context, peer: &Peer, bandwidth: u64) -> Result<Config, Error> {
     let masters = peer
         .peer_masters
         .iter()
@@ -17,5 +21,5 @@ pub(super) async fn connect(context: &Context, peer: &Peer, bandwidth: u64) -> R
         .masters(masters)
         .key_file(&peer.peer_key_file);
     let config = builder.wait(context.timeout).bandwidth(bandwidth).config()?;
-    Client::connect_lazily(config.with_tls(peer.peer_tls)).await
+    Ok(config.with_tls(peer.peer_tls))
 }

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use gabion_client::procedures::mirror::{self, End, MirrorInfo, MirrorRole};
+use gabion_client::procedures::mirror::{self, End, MirrorCondition, MirrorInfo, MirrorRole};
 use gabion_client::snapshot_path;
 use gabion_client::terminal::{Columns, Failure, print, text};
+use gabion_protocol::output::note;
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::rough_span;
 use serde::Serialize;
@@ -28,10 +29,17 @@ struct Record {
     snapshot: String,
     round_entries: Option<u64>,
     round_bytes: Option<u64>,
+    /// The error of the last round, if it has failed.
+    error: Option<String>,
+    both_writable: bool,
+    /// The path, at either site, at which another directory has replaced the mirror's.
+    unprotected_path: Option<String>,
+    allowed_key: Option<String>,
 }
 
 impl Record {
-    fn new(end: &End) -> Result<Self, Failure> {
+    fn new(end: &End, condition: &MirrorCondition) -> Result<Self, Failure> {
+        let displacement = condition.displacement.as_ref().or(condition.peer_displacement.as_ref());
         let (MirrorInfo { path, state, .. }, now) = (end.info(), wall_ms());
         Ok(Self {
             name: state.name.clone(),
@@ -52,6 +60,10 @@ impl Record {
             snapshot: snapshot_path(path, &state.base.name)?.to_string(),
             round_entries: state.round.as_ref().map(|round| round.entries),
             round_bytes: state.round.as_ref().map(|round| round.bytes),
+            error: condition.error.clone(),
+            both_writable: condition.are_both_writable,
+            unprotected_path: displacement.map(|moved| moved.former.to_string()),
+            allowed_key: condition.allowed_key.clone(),
         })
     }
 
@@ -60,7 +72,7 @@ impl Record {
     }
 
     fn progress(&self) -> String {
-        match self.round_entries.zip(self.round_bytes) {
+        let progress = match self.round_entries.zip(self.round_bytes) {
             Some((entries, bytes)) => format!(
                 "{} ({}, {})",
                 self.state,
@@ -68,7 +80,45 @@ impl Record {
                 text::size(bytes)
             ),
             None => self.state.to_owned(),
-        }
+        };
+        let problems = [
+            (self.error.is_some(), ", failing"),
+            (self.both_writable, ", split"),
+            (self.unprotected_path.is_some(), ", displaced"),
+        ];
+        problems
+            .iter()
+            .filter(|(applies, _)| *applies)
+            .fold(progress, |all, (_, word)| all + word)
+    }
+}
+
+/// Explains the problems of the mirror `name` on standard error.
+pub(super) fn warn(name: &str, condition: &MirrorCondition) {
+    let mut lines = Vec::from_iter(
+        condition
+            .error
+            .iter()
+            .map(|error| format!("the last round has failed: {error}")),
+    );
+    if condition.are_both_writable {
+        lines.push(
+            "both sites are writable since a promotion; run `gabion mirror failback` at the former source".to_owned(),
+        );
+    }
+    for (site, moved) in [
+        ("in this cluster", &condition.displacement),
+        ("at the other site", &condition.peer_displacement),
+    ] {
+        lines.extend(moved.iter().map(|moved| {
+            format!(
+                "{} {site} is no longer mirrored; the mirror has moved to {}",
+                moved.former, moved.current
+            )
+        }));
+    }
+    for line in lines {
+        note(format!("warning: {name}: {}", text::printable(&line)));
     }
 }
 
@@ -77,7 +127,12 @@ pub(super) async fn show(context: &Context, status: Status) -> Result<(), Failur
         Some(name) => vec![End::find(&context.client, name).await?],
         None => mirror::list(&context.client).await?,
     };
-    let records: Vec<Record> = ends.iter().map(Record::new).collect::<Result<_, _>>()?;
+    let (mut records, mut conditions) = (Vec::new(), Vec::new());
+    for end in &ends {
+        let condition = end.condition().await?;
+        records.push(Record::new(end, &condition)?);
+        conditions.push(condition);
+    }
     print(status.printing.output, &Named("mirrors", &records), &records, || {
         Columns::of(&records)
             .words("name", |record| &record.name)
@@ -86,5 +141,9 @@ pub(super) async fn show(context: &Context, status: Status) -> Result<(), Failur
             .words("state", Record::progress)
             .names("snapshot", |record| &record.snapshot)
             .table()
-    })
+    })?;
+    for (record, condition) in records.iter().zip(&conditions).filter(|_| !context.quiet) {
+        warn(&record.name, condition);
+    }
+    Ok(())
 }

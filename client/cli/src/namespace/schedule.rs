@@ -39,6 +39,13 @@ pub(crate) async fn run(context: &Context, verb: Schedule) -> Result<(), Failure
             print(list.printing.output, &Named("rules", &records), &records, || {
                 table(&records)
             })?;
+            for moved in context.client.displaced_schedules().await? {
+                let (former, current) = (&moved.former, &moved.current);
+                if list.path.as_ref().is_none_or(|path| path == former || path == current) {
+                    let line = format!("warning: {former} has no schedule; its schedule has moved to {current}");
+                    context.say(&text::printable(&line));
+                }
+            }
         }
     }
     Ok(())

@@ -1,7 +1,9 @@
 //! Snapshots: what a directory held at one moment, readable at `DIRECTORY/.snapshot/NAME/…`.
 
+use gabion_protocol::Feature;
 use gabion_protocol::FsPath;
 use gabion_protocol::limits::{LIST_PAGE_MAX, SNAPSHOT_DIRECTORY};
+use gabion_protocol::messages::master::mirrors::Displacement;
 use gabion_protocol::messages::master::{
     LockEnd, Op, Query, Response, ScheduleInfo, ScheduleRule, SnapshotAfter, SnapshotAnswer, SnapshotChange,
     SnapshotDetails, SnapshotInfo, SnapshotQuery,
@@ -154,6 +156,29 @@ impl Client {
                 return Ok(all);
             }
         }
+    }
+
+    /// Returns the schedules whose directories have moved, and have been replaced by directories without a schedule.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters.
+    pub async fn displaced_schedules(&self) -> Result<Vec<Displacement>, Error> {
+        if !self.has_mirror_recovery().await? {
+            return Ok(Vec::new());
+        }
+        let answer = self
+            .state
+            .masters
+            .query(Query::AboutSnapshots(SnapshotQuery::Displaced))
+            .await;
+        unpack!(answer, Response::AboutSnapshots(SnapshotAnswer::Displaced(found)) => found)
+            .context(|| cannot_list("schedules", None))
+    }
+
+    /// Returns whether the cluster has [`Feature::MirrorRecovery`]. A client learns the level with its session.
+    pub(crate) async fn has_mirror_recovery(&self) -> Result<bool, Error> {
+        self.open_session().await?;
+        Ok(self.state.masters.has_reached(Feature::MirrorRecovery.level()))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use gabion_protocol::messages::master::mirrors::{Cursor, MirrorAnswer, MirrorQuery, MirrorSnapshot, TreeChange};
 
-use super::end::{End, ask, unexpected};
+use super::end::{End, unexpected};
 use crate::Error;
 
 /// Two snapshots of one end.
@@ -25,7 +25,8 @@ impl Pages<'_> {
         let Some(Changes { end, from, to }) = self.changes else {
             return Ok(None);
         };
-        let session = end.client.state.masters.session().await?.id();
+        let session = end.client.state.masters.session().await;
+        let session = session.map_err(|error| end.blame(error.into()))?.id();
         let query = MirrorQuery::Changes {
             end: end.info.end,
             from: from.cloned(),
@@ -33,7 +34,7 @@ impl Pages<'_> {
             after: self.after.clone(),
             session,
         };
-        let MirrorAnswer::Changes(page) = ask(&end.client, query).await? else {
+        let MirrorAnswer::Changes(page) = end.ask(query).await? else {
             return Err(unexpected());
         };
         let page = *page;

@@ -40,7 +40,7 @@ const MEMORY_BYTES: usize = 144 << 20;
 /// The most steps that are begun but not yet applied.
 const STEPS_MAX: usize = 1536;
 /// The most steps of one command. The masters would rarely take more.
-const BATCH_STEPS_MAX: usize = 200;
+pub(super) const BATCH_STEPS_MAX: usize = 200;
 /// The most large chunks that are sent to the target at a time. Each takes write memory on its chunkservers.
 const UPLOADS_MAX: usize = 16;
 
@@ -58,7 +58,7 @@ pub(super) async fn run(changes: Changes<'_>, target: &End, after: Option<Cursor
     let ((page_sender, pages), (steps, pending)) = (mpsc::channel(2), mpsc::channel(STEPS_MAX));
     let uploads = Uploads {
         state: Arc::clone(&target.client.state),
-        scratch: below(&target.info.path, &format!("/.mirror-{}", target.info.state.writer))?,
+        scratch: scratch(target)?,
         turns: Semaphore::new(UPLOADS_MAX),
     };
     let starter = Starter {
@@ -81,14 +81,19 @@ pub(super) async fn run(changes: Changes<'_>, target: &End, after: Option<Cursor
     Ok(all.await?.2)
 }
 
-fn below(directory: &FsPath, path: &str) -> Result<FsPath, Error> {
+pub(super) fn below(directory: &FsPath, path: &str) -> Result<FsPath, Error> {
     let whole = format!("{}{path}", directory.as_str().trim_end_matches('/'));
     FsPath::parse(whole.trim_end_matches('/'))
         .map_err(|error| Error::new(ErrorCode::InvalidPath, format!("cannot mirror {whole}: {error}")))
 }
 
+/// Returns a free path in the directory of `end`, at which uploads for large chunks are opened.
+pub(super) fn scratch(end: &End) -> Result<FsPath, Error> {
+    below(&end.info.path, &format!("/.mirror-{}", end.info.state.writer))
+}
+
 /// Returns the path from a mirror's directory to `path` in one of its snapshots.
-fn in_snapshot(snapshot: &MirrorSnapshot, path: &FsPath) -> Result<FsPath, Error> {
+pub(super) fn in_snapshot(snapshot: &MirrorSnapshot, path: &FsPath) -> Result<FsPath, Error> {
     below(
         &FsPath::root(),
         &format!("/{SNAPSHOT_DIRECTORY}/{}{}", snapshot.name, path.as_str()),
@@ -225,7 +230,7 @@ impl Starter<'_> {
 
     /// Returns the file on the target that a change at `path` writes to. The change either `is_first` for that path, or continues the last one.
     async fn target_file(&mut self, path: &FsPath, is_first: bool, former: Option<FsPath>) -> Result<NewFile, Error> {
-        let End { client, info } = self.target;
+        let End { client, info, .. } = self.target;
         let start = info.state.rolls_back_from().unwrap_or(&info.state.base);
         let path = match (is_first, former, self.file) {
             (true, None, _) => return self.new_file().await,
@@ -268,7 +273,7 @@ impl Starter<'_> {
     }
 
     fn reader(&self, path: &FsPath, located: Located) -> Result<FileReader, Error> {
-        let End { client, info } = self.changes.end;
+        let End { client, info, .. } = self.changes.end;
         let whole = in_snapshot(self.changes.to, path).and_then(|path| below(&info.path, path.as_str()));
         // A path at the limits does not fit below `.snapshot`, so the masters find the file by its inode.
         let path = in_snapshot(self.changes.to, &FsPath::root())?;
@@ -294,7 +299,8 @@ impl Starter<'_> {
                     reader.ok_or_else(unexpected)?.clone(),
                     READ_BYTES.min(span.length - done),
                 );
-                reads.push(self.window.read(file, span.offset.saturating_add(done), length).await);
+                let (offset, blame) = (span.offset.saturating_add(done), self.changes.end.blamer());
+                reads.push(self.window.read(file, offset, length, blame).await);
                 done += length;
             }
             all.push(reads);
@@ -411,7 +417,8 @@ async fn apply(target: &End, mut pending: mpsc::Receiver<Pending>) -> Result<(u6
         let mut batch: VecDeque<Ready> = batch.into_iter().collect::<Result<_, _>>()?;
         while let Some(first) = batch.front() {
             let cannot = format!("cannot mirror {} or the entries after it", first.step.path);
-            let answer = target.write(RoundAction::Apply(fitting(&batch))).await;
+            let steps = fitting(batch.iter().map(|ready| &ready.step));
+            let answer = target.write(RoundAction::Apply(steps)).await;
             let MirrorAnswer::Applied(done) = answer.map_err(|error| error.context(cannot))? else {
                 return Err(unexpected());
             };
@@ -429,9 +436,9 @@ async fn apply(target: &End, mut pending: mpsc::Receiver<Pending>) -> Result<(u6
 }
 
 /// Returns the first steps of `batch` that fit a message, and at least one.
-fn fitting(batch: &VecDeque<Ready>) -> Vec<Step> {
+pub(super) fn fitting<'a, S: Clone + serde::Serialize + 'a>(batch: impl Iterator<Item = &'a S>) -> Vec<S> {
     let (mut steps, mut bytes) = (Vec::new(), 0);
-    for Ready { step, .. } in batch {
+    for step in batch {
         bytes += encode(step).len();
         if bytes > MESSAGE_BYTES_MAX / 2 && !steps.is_empty() {
             break;

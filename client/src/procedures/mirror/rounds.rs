@@ -4,7 +4,7 @@ use gabion_protocol::messages::master::mirrors::{MirrorAction, MirrorRole, Mirro
 
 use super::end::End;
 use super::pages::Changes;
-use super::pipeline;
+use super::{pipeline, rollback};
 use crate::procedures::Control;
 use crate::{Error, ErrorCode};
 
@@ -16,21 +16,13 @@ pub struct Report {
     pub entries: u64,
     /// The bytes of file data that were received.
     pub bytes: u64,
+    /// The number of the target's files whose lost data was fetched again.
+    pub repaired: u64,
+    /// The number of files that the source cannot read, although the target has them.
+    pub damaged_at_source: u64,
 }
 
 /// Brings `target` up to the state that `source` has now. It first completes an interrupted round.
-///
-/// # Errors
-/// [`ErrorCode::HolderEnded`] if another process takes the mirror over, [`ErrorCode::Conflict`] if the ends have other roles, and any
-/// error of reading from the source or writing to the target.
-pub async fn update(source: &mut End, target: &mut End, control: &Control) -> Result<Report, Error> {
-    let mut report = Report::default();
-    control
-        .until_cancelled(Box::pin(catch_up(source, target, &mut report)))
-        .await?;
-    Ok(report)
-}
-
 pub(super) async fn catch_up(source: &mut End, target: &mut End, report: &mut Report) -> Result<(), Error> {
     target.act(MirrorAction::Attach).await?;
     let mut is_current = false;
@@ -53,7 +45,7 @@ pub(super) async fn catch_up(source: &mut End, target: &mut End, report: &mut Re
             let offered = source.info.state.offered.clone().ok_or_else(super::end::unexpected)?;
             target.advance(RoundAction::Begin(offered)).await?;
         } else if receiving(target).is_some_and(|snapshot| source.info.state.offered != Some(snapshot)) {
-            target.advance(RoundAction::Undo).await?;
+            begin_undo(target).await?;
         }
         complete(Some(source), target, report).await?;
     }
@@ -86,8 +78,12 @@ pub(super) async fn complete(source: Option<&End>, target: &mut End, report: &mu
                 to: &state.base,
             },
         };
-        let (entries, bytes) = Box::pin(pipeline::run(changes, target, round.cursor.clone())).await?;
-        (round.entries, round.bytes) = (round.entries + entries, round.bytes + bytes);
+        if state.rolls_back_from().is_some() && target.has_recovery().await? {
+            Box::pin(rollback::run(changes, round.cursor.clone())).await?;
+        } else {
+            let (entries, bytes) = Box::pin(pipeline::run(changes, target, round.cursor.clone())).await?;
+            (round.entries, round.bytes) = (round.entries + entries, round.bytes + bytes);
+        }
     }
     while target.info.state.round.is_some() {
         target.advance(RoundAction::Finish).await?;
@@ -99,17 +95,17 @@ pub(super) async fn complete(source: Option<&End>, target: &mut End, report: &mu
     Ok(())
 }
 
-/// Abandons the snapshot that `target` is receiving, for example because a file in it cannot be read. The next [`update`] rolls back,
+/// Abandons the snapshot that `target` is receiving, for example because a file in it cannot be read. The next [`super::update`] rolls back,
 /// and then takes a new snapshot.
 ///
 /// # Errors
-/// As [`update`].
+/// As [`super::update`].
 pub async fn abandon_round(source: &mut End, target: &mut End) -> Result<(), Error> {
     target.act(MirrorAction::Attach).await?;
     let Some(snapshot) = receiving(target) else {
         return Ok(());
     };
-    target.advance(RoundAction::Undo).await?;
+    begin_undo(target).await?;
     source.act(MirrorAction::Withdraw(snapshot)).await
 }
 
@@ -122,10 +118,16 @@ pub async fn roll_back(target: &mut End, control: &Control) -> Result<(), Error>
     control.until_cancelled(Box::pin(undo(target))).await
 }
 
-async fn undo(target: &mut End) -> Result<(), Error> {
-    if receiving(target).is_some() {
+/// Turns the round that `target` is receiving into a rollback. That takes several commands if retained versions are being rescued.
+async fn begin_undo(target: &mut End) -> Result<(), Error> {
+    while receiving(target).is_some() {
         target.advance(RoundAction::Undo).await?;
     }
+    Ok(())
+}
+
+async fn undo(target: &mut End) -> Result<(), Error> {
+    begin_undo(target).await?;
     complete(None, target, &mut Report::default()).await
 }
 

@@ -1,13 +1,15 @@
 //! Planned switches and failback. The plan follows from the roles of both ends, so a second attempt continues where the first stopped.
 
 use gabion_protocol::messages::master::mirrors::{MirrorAction, MirrorRole, MirrorState};
+use gabion_protocol::text::{count, size};
 
 use super::end::{End, list};
 use super::rounds::{Report, catch_up, complete, make_writable};
+use super::{repair, service};
 use crate::procedures::Control;
 use crate::{Error, ErrorCode};
 
-const RESYNCHRONISE: &str =
+pub(super) const RESYNCHRONISE: &str =
     "the ends have no snapshot in common; remove both, and create the mirror again with --adopt";
 
 /// What this end is to become.
@@ -62,7 +64,7 @@ pub fn plan_switch(local: End, peer: End, goal: Goal) -> Result<SwitchPlan, Erro
 }
 
 /// Returns whether the base of `end` is a copy of a snapshot that `other` still has.
-fn has_followed(end: &MirrorState, other: &MirrorState) -> bool {
+pub(super) fn has_followed(end: &MirrorState, other: &MirrorState) -> bool {
     other
         .snapshots()
         .any(|snapshot| Some(snapshot) == end.received.as_ref())
@@ -100,7 +102,9 @@ impl SwitchPlan {
     /// Looks for obstacles that [`Self::apply`] would meet only midway. This changes nothing.
     ///
     /// # Errors
-    /// [`ErrorCode::Conflict`] if the ends have no snapshot in common, or if another mirror is in the way.
+    /// [`ErrorCode::Conflict`] if the ends have no snapshot in common, or if another mirror is in the way; [`ErrorCode::WrongRole`] if
+    /// a key lacks a right; [`ErrorCode::QuotaExceeded`] if the peer's files do not fit; [`ErrorCode::Unreachable`] if damaged files
+    /// cannot be repaired yet.
     pub async fn check(&self) -> Result<(), Error> {
         let state = &self.local.info.state;
         if state.role == MirrorRole::Target && state.received.is_some() {
@@ -116,6 +120,21 @@ impl SwitchPlan {
         for (stage, end) in [(Stage::Rejoin, &self.local), (Stage::DemotePeer, &self.peer)] {
             if self.stages.contains(&stage) {
                 check_demotion(end).await?;
+            }
+        }
+        self.local.check_managed().await?;
+        if self.stages.contains(&Stage::ReversePeer) {
+            self.peer.check_managed().await?;
+        }
+        if self.stages.contains(&Stage::CatchUp) {
+            check_quotas(&self.local, &self.peer).await?;
+        }
+        if self.stages.contains(&Stage::DemotePeer) {
+            // A running service may replace the common snapshot meanwhile.
+            match repair::plan(&self.local, &self.peer).await {
+                Ok(Some(plan)) => plan.outcome.check_waiting()?,
+                Err(error) if !error.is_not_found() && error.code() != ErrorCode::Conflict => return Err(error),
+                Ok(None) | Err(_) => {}
             }
         }
         Ok(())
@@ -135,6 +154,7 @@ impl SwitchPlan {
                 }
             }
         }
+        Box::pin(service::publish(&mut self.local, Some(&mut self.peer), None)).await;
         Ok(report)
     }
 
@@ -143,7 +163,13 @@ impl SwitchPlan {
         match stage {
             Stage::Rejoin => reverse(local, peer, report).await,
             Stage::CatchUp => catch_up(peer, local, report).await,
-            Stage::DemotePeer => peer.act(MirrorAction::Demote).await,
+            Stage::DemotePeer => {
+                // Data that both sites have lost is no reason to keep the roles.
+                let repairs = repair::run(local, peer).await?;
+                repairs.check_waiting()?;
+                report.repaired += repairs.repaired.len() as u64;
+                peer.act(MirrorAction::Demote).await
+            }
             Stage::Promote => make_writable(local).await,
             Stage::ReversePeer => reverse(peer, local, report).await,
         }
@@ -153,14 +179,42 @@ impl SwitchPlan {
 /// Checks that `end` can become a target. Its directory must neither contain that of another mirror, nor be read-only already.
 async fn check_demotion(end: &End) -> Result<(), Error> {
     let own = &end.info;
-    for End { info: other, .. } in list(&end.client).await? {
+    for End { info: other, .. } in list(&end.client).await.map_err(|error| end.blame(error))? {
         let would_form_chain = other.path == own.path && other.state.role == MirrorRole::Source;
         if other.end != own.end && own.path.holds(&other.path) && !would_form_chain {
             let message = format!(
                 "cannot make {} a target: it overlaps with the mirror {}",
                 own.path, other.state.name
             );
-            return Err(Error::refused(ErrorCode::Conflict, message, "remove that mirror first"));
+            return Err(end.blame(Error::refused(ErrorCode::Conflict, message, "remove that mirror first")));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the files of `peer` fit the quotas at and above the directory of `local`.
+async fn check_quotas(local: &End, peer: &End) -> Result<(), Error> {
+    let wanted = peer
+        .client
+        .quota(&peer.info.path)
+        .await
+        .map_err(|error| peer.blame(error))?
+        .own;
+    let here = local.client.quota(&local.info.path).await?;
+    let [files, directories, bytes] = local.info.state.base.totals;
+    for quota in here.above.iter().chain([&here.own]) {
+        // A round may always keep the size of its base.
+        let lacks = |limit: Option<u64>, outside: u64, wanted: u64, base: u64| {
+            Some(outside.saturating_add(wanted).saturating_sub(limit?)).filter(|lack| *lack > 0 && wanted > base)
+        };
+        let outside = (quota.bytes + quota.reserved_bytes).saturating_sub(here.own.bytes);
+        let in_bytes = lacks(quota.limits.bytes, outside, wanted.bytes, bytes).map(size);
+        let outside = (quota.entries + quota.reserved_entries).saturating_sub(here.own.entries);
+        let in_entries = lacks(quota.limits.entries, outside, wanted.entries, files + directories);
+        if let Some(lack) = in_bytes.or_else(|| in_entries.map(|lack| count(lack, "entry"))) {
+            let message = format!("the other site's files exceed a quota of this cluster by {lack}");
+            let help = format!("raise the quota that `gabion quota get {}` lists", local.info.path);
+            return Err(Error::refused(ErrorCode::QuotaExceeded, message, help));
         }
     }
     Ok(())

@@ -47,7 +47,14 @@ impl Window {
     }
 
     /// Waits for room in the window, and then starts a read in the background.
-    pub(super) async fn read(&mut self, file: FileReader, offset: u64, length: u64) -> Reading {
+    /// `blame` adds the site to its error.
+    pub(super) async fn read(
+        &mut self,
+        file: FileReader,
+        offset: u64,
+        length: u64,
+        blame: impl Fn(Error) -> Error + Send + 'static,
+    ) -> Reading {
         let has_room = |load: &Load| load.reads < READS_MAX && load.bytes + length <= load.limit as u64 * READ_BYTES;
         // This cannot fail while the sender exists.
         let _ = self.load.subscribe().wait_for(has_room).await;
@@ -69,7 +76,7 @@ impl Window {
                     );
                 }
             });
-            bytes.map(crate::data::read::compact)
+            bytes.map(crate::data::read::compact).map_err(blame)
         }))
     }
 }

@@ -280,11 +280,13 @@ impl Master {
         if overview.is_from_leader() {
             facts.unencrypted = self.unencrypted_servers(log).await?;
             facts.slow_disks = self.slow_disks().await?;
-            facts.late_mirrors = self.late_mirrors().await?;
+            self.add_mirror_facts(&mut facts).await?;
             facts.misplaced_bytes = self.memory.classes.lock().stuck_bytes();
             facts.chunks_in_one_rack = counts.in_one_rack;
             let overdue = self.read_stale(|view| gabion_state::schedules::overdue(view, wall_ms()));
             facts.overdue_schedules = overdue.await?.len() as u64;
+            let displaced = self.read_stale(|view| gabion_state::schedules::displaced(view));
+            facts.displaced_schedules = displaced.await?.len() as u64;
             facts.uncounted_losses = self.uncounted_losses(overview, counts, log);
         }
         Ok(facts)

@@ -1,20 +1,23 @@
 //! Queries about mirrors.
 
+use std::collections::BTreeSet;
+
 use gabion_protocol::error::WireError;
-use gabion_protocol::health::Subjects;
+use gabion_protocol::health::MasterFacts;
+use gabion_protocol::ids::ServerId;
 use gabion_protocol::keys::Identity;
-use gabion_protocol::messages::master::Response;
 use gabion_protocol::messages::master::mirrors::{MirrorAnswer, MirrorQuery, MirrorState};
+use gabion_protocol::messages::master::{Health, Response};
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::rough_span;
 
-use super::query::{PAGE_BYTES_MAX, refused};
+use super::query::{COUNT_WAIT, PAGE_BYTES_MAX, refused};
 use crate::server::access::Signer;
 use crate::server::shared::Master;
 use gabion_raft::store::state_db::View;
 use gabion_state::key::Revision;
 use gabion_state::mirrors::changes::{self, Budget};
-use gabion_state::mirrors::ends;
+use gabion_state::mirrors::{condition, damage, ends};
 use gabion_state::read::ReadError;
 
 /// The limits of a page of changes. Each page costs a distant mirror one round trip.
@@ -36,10 +39,22 @@ impl Master {
         query: MirrorQuery,
     ) -> Result<Response, WireError> {
         let (keys, asker, fleet) = (self.keys.clone(), asker.clone(), self.fleet_now());
+        let serving = match query {
+            MirrorQuery::Damage { .. } => self.servers_if_damaged().await?,
+            _ => None,
+        };
         let answer = move |view: &View| -> Result<MirrorAnswer, ReadError> {
             Ok(match &query {
                 MirrorQuery::List { after } => MirrorAnswer::List(ends::list(view, *after)?),
                 MirrorQuery::Show(end) => MirrorAnswer::End(Box::new(ends::show(view, *end)?)),
+                MirrorQuery::Condition(end) => MirrorAnswer::Condition(Box::new(condition::show(view, *end)?)),
+                MirrorQuery::Damage { end, snapshot, after } => {
+                    let answers = serving
+                        .as_ref()
+                        .map(|serving| move |server: ServerId| serving.contains(&server));
+                    let answers = answers.as_ref().map(|answers| answers as &damage::Answers<'_>);
+                    MirrorAnswer::Damage(damage::page(view, (*end, snapshot), *after, BUDGET, answers)?)
+                }
                 MirrorQuery::Changes {
                     end,
                     from,
@@ -71,19 +86,40 @@ impl Master {
         Ok(all.into_iter().map(|(_, state)| state).collect())
     }
 
-    /// Returns the mirrors whose lag exceeds its limit.
-    pub(in crate::server) async fn late_mirrors(&self) -> Result<Subjects, WireError> {
-        let (all, now) = (self.mirror_states().await?, wall_ms());
-        let describe = |late: &MirrorState| {
-            (
-                late.name.clone(),
-                format!("the copy is {} old", rough_span(late.lag(now))),
-            )
-        };
-        Ok(all
-            .iter()
-            .filter(|mirror| mirror.is_behind(now))
-            .map(describe)
-            .collect())
+    /// Adds the problems of mirrors to `facts`. Errors and displacements are left to `gabion mirror status`, because they have paths.
+    pub(in crate::server) async fn add_mirror_facts(&self, facts: &mut MasterFacts) -> Result<(), WireError> {
+        let now = wall_ms();
+        for (state, condition) in self.read_stale(|view| condition::all(view)).await? {
+            let is_displaced = condition.displacement.is_some() || condition.peer_displacement.is_some();
+            for (applies, mirrors) in [
+                (state.is_behind(now), &mut facts.late_mirrors),
+                (condition.error.is_some(), &mut facts.failing_mirrors),
+                (condition.are_both_writable, &mut facts.split_mirrors),
+                (is_displaced, &mut facts.displaced_mirrors),
+            ] {
+                if applies {
+                    mirrors.push((
+                        state.name.clone(),
+                        format!("the copy is {} old", rough_span(state.lag(now))),
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the chunkservers that are not lost, unless a current count shows that no chunk is missing.
+    async fn servers_if_damaged(&self) -> Result<Option<BTreeSet<ServerId>>, WireError> {
+        let counts = self.count_chunks(COUNT_WAIT).await;
+        let summary = counts.summary();
+        if summary.missing == 0
+            && summary.counted_at_ms.is_some()
+            && !self.memory.replica_counts.has_loss_after(&counts)
+        {
+            return Ok(None);
+        }
+        let (at, mut servers) = (self.fleet_now(), self.serving().await?);
+        servers.retain(|id, server| at.fleet.health(*id, server.incarnation, at.now) != Health::Lost);
+        Ok(Some(servers.into_keys().collect()))
     }
 }

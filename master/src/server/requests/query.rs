@@ -29,7 +29,7 @@ use gabion_state::repair;
 use gabion_state::write_back::{conflicts, delegations};
 
 /// How long a request waits for a new count of replicas before it takes the previous one.
-const COUNT_WAIT: Duration = Duration::from_millis(1500);
+pub(super) const COUNT_WAIT: Duration = Duration::from_millis(1500);
 /// Only operators wait for a count that takes longer than this. A mount asks for the status before it buffers a write.
 const QUICK_COUNT: Duration = Duration::from_millis(250);
 

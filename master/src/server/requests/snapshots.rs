@@ -31,6 +31,11 @@ fn answer(view: &View, query: &SnapshotQuery) -> Result<SnapshotAnswer, WireErro
             let more = cut(&mut schedules) || more;
             SnapshotAnswer::Schedules { schedules, more }
         }
+        SnapshotQuery::Displaced => {
+            let mut displaced = gabion_state::schedules::displaced(view)?;
+            cut(&mut displaced);
+            SnapshotAnswer::Displaced(displaced)
+        }
         SnapshotQuery::Diff { older, newer, after } => {
             let page = diff(view, older, newer, after.as_deref(), PAGE_BYTES_MAX);
             SnapshotAnswer::Diff(page.map_err(|error| refused(&format!("cannot compare {older} with {newer}"), error))?)

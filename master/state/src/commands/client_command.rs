@@ -233,16 +233,20 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         }
         .access(Inode(*file, Right::Write)),
         Is::Edit(edit) => edit_rules(edit),
+        // Each action checks the key's right when it looks the end up. See `mirrors::ends`.
         Is::Mirror(command) => match command.action {
             MirrorAction::Create(_) => on("create the mirror", &"").needs_space(),
             MirrorAction::Offer => on("take a snapshot of the mirror's source", &"").needs_space(),
             MirrorAction::Round { action: RoundAction::Apply(_), .. } => on("apply the changes", &"").needs_space(),
+            MirrorAction::Round { action: RoundAction::Revert(_), .. } => on("roll the mirror back", &"").needs_space().needs_level(Feature::MirrorRecovery.level()),
             MirrorAction::Attach | MirrorAction::Round { .. } => on("update the mirror", &""),
             MirrorAction::Confirm(_) | MirrorAction::Withdraw(_) => on("release a snapshot of the mirror's source", &""),
             MirrorAction::Remove | MirrorAction::SetMaxLag(_) | MirrorAction::Demote | MirrorAction::Promote
             | MirrorAction::Reverse { .. } => on("change the mirror", &""),
+            MirrorAction::Report(_) | MirrorAction::Allow(_) | MirrorAction::AcceptMove => on("change the mirror", &"").needs_level(Feature::MirrorRecovery.level()),
+            MirrorAction::Repair(_) => on("replace the lost data", &"").needs_space().needs_level(Feature::MirrorRecovery.level()),
         }
-        .access(Inode(command.end.root, Right::Manage)).needs_level(Feature::Mirrors.level()),
+        .access(Paths).needs_level(Feature::Mirrors.level()),
         Is::Mutate(mutations) => {
             let mut rules = match mutations.as_slice() {
                 [only] => edit_rules(&only.edit),

@@ -165,16 +165,7 @@ fn insert(
     chunk: &SealedChunk,
     ranges: &[ChangedRange],
 ) -> Result<bool, ApplyError> {
-    let (owner, seal) = (Owner::new(session, chunk.upload, chunk.generation), &chunk.seal);
-    let (inode, mut upload) = owner.claim_chunks(tx)?;
-    let (granted, asked) = (upload.content.replicas, content.replicas);
-    if granted != asked {
-        return Err(Refusal::PoolReplicas { granted, asked }.into());
-    }
-    uploads::in_order(std::slice::from_ref(seal), upload.content.chunk_bytes)?;
-    uploads::take_open(&mut upload.open, seal.chunk)?;
-    let is_degraded = chunks::seal(tx, seal, file)?;
-    uploads::save_or_delete_pool(tx, owner, inode, upload)?;
+    let (is_degraded, seal) = (take_chunk(tx, session, (file, content.replicas), chunk)?, &chunk.seal);
     let mut chunk_offset = 0;
     for range in ranges.iter().filter(|range| range.crc.is_some()) {
         // The seal has counted the first one.
@@ -191,6 +182,26 @@ fn insert(
         tx.put(&ExtentKey::at(file, range.offset), &extent);
         chunk_offset += range.length;
     }
+    Ok(is_degraded)
+}
+
+/// Takes `chunk` from its upload, and seals it for one extent of a file with `asked` replicas. Returns whether the chunk is degraded.
+pub(crate) fn take_chunk(
+    tx: &mut Tx<'_>,
+    session: SessionId,
+    (file, asked): (Ino, u8),
+    chunk: &SealedChunk,
+) -> Result<bool, ApplyError> {
+    let (owner, seal) = (Owner::new(session, chunk.upload, chunk.generation), &chunk.seal);
+    let (inode, mut upload) = owner.claim_chunks(tx)?;
+    let granted = upload.content.replicas;
+    if granted != asked {
+        return Err(Refusal::PoolReplicas { granted, asked }.into());
+    }
+    uploads::in_order(std::slice::from_ref(seal), upload.content.chunk_bytes)?;
+    uploads::take_open(&mut upload.open, seal.chunk)?;
+    let is_degraded = chunks::seal(tx, seal, file)?;
+    uploads::save_or_delete_pool(tx, owner, inode, upload)?;
     Ok(is_degraded)
 }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::{LISTED_SNAPSHOTS_MAX, SNAPSHOTS_MAX};
+use gabion_protocol::messages::master::mirrors::MIRRORS_MAX;
 
 use super::prune;
 use super::scope::{SnapshotScope, inode_of};
@@ -19,17 +20,22 @@ use crate::key::{
 use crate::rows::{Rows, RowsError, changes_of_kind};
 use crate::tx::{ApplyError, Tx};
 
+/// How many pins mirrors may have beyond the limit **[format]**. An end needs at most three at a time.
+const MIRRORS_RESERVE: usize = 4 * MIRRORS_MAX;
+
 /// What has created a pin. A schedule is limited when it is set, so that nobody can crowd out its snapshots later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     Request,
     Schedule,
+    /// Counts as a request, but may exceed the limit, so that other snapshots cannot prevent a round or a promotion.
+    Mirror,
 }
 
 impl Origin {
     fn count(self, summary: &mut PinSummary) -> &mut u32 {
         match self {
-            Self::Request => &mut summary.requested,
+            Self::Request | Self::Mirror => &mut summary.requested,
             Self::Schedule => &mut summary.scheduled,
         }
     }
@@ -123,7 +129,12 @@ pub(crate) fn add(tx: &mut Tx<'_>, root: Ino, at: Option<Revision>, origin: Orig
         }
         SnapshotRefs::Indexed(summary) => {
             *origin.count(summary) += 1;
-            if summary.requested as usize > SNAPSHOTS_MAX {
+            let limit = match origin {
+                Origin::Request => SNAPSHOTS_MAX,
+                _ if tx.world.level >= Feature::MirrorRecovery.level() => SNAPSHOTS_MAX + MIRRORS_RESERVE,
+                Origin::Schedule | Origin::Mirror => SNAPSHOTS_MAX,
+            };
+            if summary.requested as usize > limit {
                 return Err(Refusal::Snapshot(SnapshotRefusal::TooMany).into());
             }
             if let Some(at) = at {

@@ -84,7 +84,8 @@ pub(crate) fn preserve(tx: &mut Tx<'_>) -> Result<(), RowsError> {
 fn stamp_changes(tx: &mut Tx<'_>, newest: Revision) -> Result<OldValues, RowsError> {
     let (mut old, mut stamped) = (OldValues::new(), Vec::new());
     for (key, new) in tx.changes() {
-        let Some(stamp) = Kind::of(key).and_then(Stamp::of) else {
+        let kind = Kind::of(key).filter(|kind| !tx.is_repair || *kind != Kind::Extent);
+        let Some(stamp) = kind.and_then(Stamp::of) else {
             continue;
         };
         let corrupt = |why| key::corrupt(key, why);

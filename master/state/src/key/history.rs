@@ -2,6 +2,7 @@
 
 use gabion_protocol::ids::{ChunkId, Ino};
 use gabion_protocol::messages::master::ScheduleRule;
+use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
 use super::{Deadline, Extent, Kind, Revision, Value, corrupt, decode_postcard, unknown_version, versioned};
@@ -53,6 +54,29 @@ impl Value for Snapshot {
 pub struct Schedule {
     /// The rules, each with the beginning of its next period.
     pub rules: Vec<(ScheduleRule, Deadline)>,
+    /// The last paths at which the directory was seen, from feature level 5 on.
+    #[serde(skip)]
+    pub paths: Vec<FsPath>,
+}
+
+/// A schedule without paths is written in version 1.
+impl Value for Schedule {
+    const VERSION: u8 = 2;
+
+    fn encode(&self) -> Vec<u8> {
+        match self.paths.is_empty() {
+            true => versioned(1, self),
+            false => versioned(Self::VERSION, &(self, &self.paths)),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        match bytes.split_first() {
+            Some((2, rest)) => decode_postcard(rest).map(|(schedule, paths)| Self { paths, ..schedule }),
+            Some((1, rest)) => decode_postcard(rest),
+            _ => Err(unknown_version(bytes)),
+        }
+    }
 }
 
 /// A value that was valid from the revision `since` until that in its key.

@@ -92,6 +92,8 @@ macro_rules! value {
     (SnapshotRefs) => {};
     (Compaction) => {};
     (KeptOpen) => {};
+    (Mirror) => {};
+    (Schedule) => {};
     ($value:ident) => {
         impl Value for $value {}
     };
@@ -533,6 +535,18 @@ table! {
         /// The number that both ends share.
         id: u64,
     } => Mirror,
+
+    /// The work that is left to rescue the retained versions which a mirror's round has harmed.
+    Rescue = 91: RescueKey {
+        /// The mirror's directory.
+        root: Ino,
+        /// The revision of the mirror's snapshot that still has the versions.
+        revision: Revision,
+        /// [`RescueTask::SEARCH`] or [`RescueTask::COPY`].
+        task: u8,
+        /// The inode to search or to copy.
+        ino: Ino,
+    } => RescueTask,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

@@ -5,6 +5,7 @@ use gabion_protocol::messages::master::mirrors::MirrorSnapshot;
 
 use super::guard;
 use crate::history;
+use crate::history::pins::Origin;
 use crate::key::{Revision, SnapshotDeadlines, SnapshotKey, TotalKey};
 use crate::namespace::snapshots;
 use crate::tx::{ApplyError, Tx, if_allowed};
@@ -42,7 +43,13 @@ impl Bases {
         while tx.get(&row)?.is_some() {
             row.name.push('0');
         }
-        let snapshot = snapshots::insert_as_of(tx, &row, at, self.wall_ms, SnapshotDeadlines::default())?;
+        let snapshot = snapshots::insert_as_of(
+            tx,
+            &row,
+            (at, Origin::Mirror),
+            self.wall_ms,
+            SnapshotDeadlines::default(),
+        )?;
         let total = history::require(tx.rows(), &TotalKey(self.root), at)?;
         Ok(MirrorSnapshot {
             name: row.name,

@@ -18,7 +18,7 @@ use gabion_protocol::path::FsPath;
 
 use super::spans::{self, Window};
 use super::{ends, nodes};
-use crate::commands::reply::{MirrorRefusal, Refusal};
+use crate::commands::reply::Refusal;
 use crate::history::diff::{self, DifferingNames};
 use crate::key::{self, Body, Dentry, DentryKey, Inode, InodeKey, Key as _, Parent, Revision, TotalKey};
 use crate::rows::{Rows, RowsError};
@@ -43,7 +43,7 @@ pub type Locate<'a> = dyn FnMut(Entry, u64) -> Result<Located, RowsError> + 'a;
 /// Returns the changes that lead `from` one snapshot of `end` `to` another, beginning `after` a position.
 ///
 /// # Errors
-/// A refusal if the end does not have both snapshots, or if the key may not manage its directory.
+/// A refusal if the end does not have both snapshots, or if the key may not copy from it.
 pub fn page<'a>(
     rows: &'a dyn Rows,
     end: MirrorEnd,
@@ -52,13 +52,9 @@ pub fn page<'a>(
     left: Budget,
     locate: &'a mut Locate<'a>,
 ) -> Result<ChangePage, ApplyError> {
-    let state = ends::find(rows, end)?.state;
-    if !from
-        .into_iter()
-        .chain([to])
-        .all(|asked| state.snapshots().any(|own| own == asked))
-    {
-        return Err(MirrorRefusal::NoCommonSnapshot.into());
+    let state = ends::find_for_peer(rows, end)?.state;
+    for asked in from.into_iter().chain([to]) {
+        ends::require_snapshot(&state, asked)?;
     }
     let mut walk = Walk {
         rows,
@@ -194,7 +190,7 @@ impl Walk<'_> {
         inode: &Inode,
         is_kept: bool,
     ) -> Result<(Option<EntryChange>, Option<Revision>, bool), ApplyError> {
-        let node = nodes::read(self.rows, ino, inode, self.to)?;
+        let node = nodes::read(self.rows, self.root, (ino, inode), self.to)?;
         let (mut placement, mut old, mut has_node) = (Placement::New(kind(inode)), None, true);
         let mut has_content = placement == Placement::New(NodeKind::File);
         if let Some(from) = self.from
@@ -206,7 +202,7 @@ impl Walk<'_> {
             }
         {
             (placement, old) = (known, Some(from));
-            has_node = nodes::read(self.rows, ino, &before, from)? != node;
+            has_node = nodes::read(self.rows, self.root, (ino, &before), from)? != node;
             has_content &= before.generation != inode.generation;
         }
         if ino == self.root {

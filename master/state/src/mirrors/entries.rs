@@ -9,6 +9,7 @@ use gabion_protocol::messages::master::mirrors::{EntryChange, NewFile, NodeKind,
 use gabion_protocol::messages::master::{AuditAction, UploadOptions};
 use gabion_protocol::path::FsPath;
 
+use super::kept::Kept;
 use super::retained::Start;
 use super::{guard, nodes};
 use crate::commands::reply::Refusal;
@@ -60,7 +61,8 @@ impl Tree {
         self.find_as_of(tx, path, None)
     }
 
-    fn find_as_of(&self, tx: &Tx<'_>, path: &FsPath, at: Option<Revision>) -> Result<Ino, ApplyError> {
+    /// Returns the inode that had `path` at the revision `at`, or the live one.
+    pub(super) fn find_as_of(&self, tx: &Tx<'_>, path: &FsPath, at: Option<Revision>) -> Result<Ino, ApplyError> {
         // The old values of what this command has changed reach the history only at its end.
         let rows = if at.is_some() { tx.base() } else { tx.rows() };
         path.names().try_fold(self.root, |directory, name| {
@@ -205,11 +207,13 @@ impl Tree {
     }
 
     /// Deletes some parked entries after the position `swept`, and returns the next position unless none is left. Trees are deleted
-    /// entry by entry, because the names in a removed directory would still count as hard links in the new base.
+    /// entry by entry, because the names in a removed directory would still count as hard links in the new base. A directory with snapshots is
+    /// emptied, and then goes to `kept`.
     pub(super) fn sweep(
         &self,
         tx: &mut Tx<'_>,
         swept: Option<(Ino, String)>,
+        kept: Option<&Kept>,
     ) -> Result<Option<(Ino, String)>, ApplyError> {
         let (parent, name) = swept.unwrap_or_else(|| (self.root, self.parked.clone()));
         let mut at = DentryKey { parent, name };
@@ -230,11 +234,15 @@ impl Tree {
                     }
                 };
             let path = path_of(tx, &at)?;
-            if tx.get(&TotalKey(ino))?.is_some() && history::pins::exist_below(tx.rows(), ino)? {
-                return Err(Refusal::HasSnapshots { path }.into());
-            }
             self.start.keep(tx, ino)?;
-            names::discard(tx, ino, &path, AuditAction::Remove)?;
+            if tx.get(&TotalKey(ino))?.is_some() && history::pins::exist_below(tx.rows(), ino)? {
+                let former = history::get(tx.base(), &InodeKey(ino), Some(self.start.revision))?;
+                let name = former.map_or_else(|| at.name.clone(), |former| former.parent.name);
+                kept.ok_or(Refusal::HasSnapshots { path })?
+                    .take_snapshots(tx, ino, &name)?;
+            } else {
+                names::discard(tx, ino, &path, AuditAction::Remove)?;
+            }
         }
         Ok(Some((at.parent, at.name)))
     }

@@ -10,19 +10,30 @@
 //! | `nodes` | reads and sets the attributes that are copied |
 //! | `rounds` | begins, advances and ends a round |
 //! | `entries`, `content` | apply one step |
-//! | `retained` | keeps locked versions that a round would harm |
+//! | `sharing` | gives a file the content that it has in a snapshot |
+//! | `quota` | checks a round against the quotas |
+//! | `retained`, `rescue` | find the locked versions that a round harms, and copy them |
+//! | `kept` | moves what a round must not delete out of the directory |
+//! | [`condition`] | records and reports problems |
+//! | [`damage`] | lists and replaces lost data |
 //!
 //! Invariants: between rounds, a target equals its base; the cursor changes in the same log entry as the tree, so each step is applied
 //! exactly once; a round deletes no inode before all its steps are applied.
 
 mod bases;
 pub mod changes;
+pub mod condition;
 mod content;
+pub mod damage;
 pub mod ends;
 mod entries;
 pub(crate) mod guard;
+mod kept;
 mod nodes;
+pub(crate) mod quota;
+mod rescue;
 mod retained;
 pub(crate) mod roles;
 mod rounds;
+mod sharing;
 mod spans;

@@ -6,6 +6,7 @@ use gabion_protocol::messages::master::mirrors::Node;
 use gabion_protocol::messages::master::{AttributeChange, Attributes};
 use gabion_protocol::path::FsPath;
 
+use crate::access::inodes;
 use crate::commands::reply::Refusal;
 use crate::key::{AttributesKey, Inode, InodeKey, Revision, TotalKey};
 use crate::namespace::{attributes, names};
@@ -13,11 +14,13 @@ use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};
 use crate::{history, versions};
 
-/// Returns the attributes of `inode`, which was read at the revision `at`.
-pub(super) fn read(rows: &dyn Rows, ino: Ino, inode: &Inode, at: Revision) -> Result<Node, RowsError> {
+/// Returns the attributes of `inode`, which was read at the revision `at`. S3 secrets are left out unless the key may write the
+/// mirror's directory `root`.
+pub(super) fn read(rows: &dyn Rows, root: Ino, (ino, inode): (Ino, &Inode), at: Revision) -> Result<Node, RowsError> {
     let stored = history::get(rows, &AttributesKey(ino), Some(at))?
         .unwrap_or_default()
         .without_hidden();
+    let stored = inodes::without_secrets(rows, root, stored)?;
     let total = inode
         .is_directory()
         .then(|| history::require(rows, &TotalKey(ino), Some(at)));

@@ -1,17 +1,21 @@
-//! Keeps the versions that Object Lock retains in compliance mode.
+//! Finds the versions that Object Lock retains in compliance mode, and that a round harms.
 //!
 //! A round may harm such a version: in a rollback, or because the source has broken its own lock. Refusing would stop the mirror for
-//! years. Instead, the snapshot that the round starts from is locked until the retention ends.
+//! years. Instead, `rescue` copies the version at the end of the round. If there is no place for the copy, the snapshot that the round
+//! starts from is locked until the retention ends.
+
+use std::cell::Cell;
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::mirrors::MirrorState;
+use gabion_protocol::messages::master::mirrors::MirrorSnapshot;
 use gabion_protocol::messages::master::{RetentionMode, VersionState};
 use gabion_protocol::path::FsPath;
 
 use super::bases::Bases;
+use super::rescue;
 use crate::cluster::events;
 use crate::history;
-use crate::key::{Deadline, Inode, InodeKey, Revision, SnapshotKey, Total, TotalKey, Version};
+use crate::key::{Deadline, Inode, InodeKey, RescueKey, RescueTask, Revision, SnapshotKey, Total, TotalKey, Version};
 use crate::rows::RowsError;
 use crate::tx::Tx;
 use crate::versions::{self, Slot, folders};
@@ -21,9 +25,17 @@ pub(super) struct Start {
     row: SnapshotKey,
     pub(super) revision: Revision,
     wall_ms: i64,
+    can_rescue: bool,
+    /// No version that this command has left to the rescue is retained beyond this deadline.
+    pub(super) harmed_until: Cell<Option<Deadline>>,
 }
 
-fn retained_until(version: &Version) -> Option<Deadline> {
+/// Returns the later of two optional deadlines.
+pub(super) fn later(one: Option<Deadline>, other: Option<Deadline>) -> Option<Deadline> {
+    one.into_iter().chain(other).reduce(Deadline::extended_to)
+}
+
+pub(super) fn retained_until(version: &Version) -> Option<Deadline> {
     version
         .retention
         .filter(|(mode, _)| *mode == RetentionMode::Compliance)
@@ -31,8 +43,7 @@ fn retained_until(version: &Version) -> Option<Deadline> {
 }
 
 impl Start {
-    pub(super) fn of(state: &MirrorState, Bases { root, wall_ms }: Bases) -> Self {
-        let snapshot = state.rolls_back_from().unwrap_or(&state.base);
+    pub(super) fn new(snapshot: &MirrorSnapshot, Bases { root, wall_ms }: Bases, can_rescue: bool) -> Self {
         Self {
             row: SnapshotKey {
                 root,
@@ -40,10 +51,31 @@ impl Start {
             },
             revision: Revision(snapshot.revision),
             wall_ms,
+            can_rescue,
+            harmed_until: Cell::new(None),
         }
     }
 
-    fn lock(&self, tx: &mut Tx<'_>, until: Option<Deadline>) -> Result<(), RowsError> {
+    /// Requests the rescue `task` for the inode `ino`, or else locks the snapshot.
+    fn protect(&self, tx: &mut Tx<'_>, (task, ino): (u8, Ino), until: Option<Deadline>) -> Result<(), RowsError> {
+        if !self.can_rescue || until.is_none_or(|until| until.has_passed(tx.clocks(self.wall_ms))) {
+            return self.lock(tx, until);
+        }
+        self.harmed_until.set(later(self.harmed_until.get(), until));
+        let (root, revision) = (self.row.root, self.revision);
+        rescue::request(
+            tx,
+            &RescueKey {
+                root,
+                revision,
+                task,
+                ino,
+            },
+        )
+    }
+
+    /// Locks the snapshot, unless `until` has passed.
+    pub(super) fn lock(&self, tx: &mut Tx<'_>, until: Option<Deadline>) -> Result<(), RowsError> {
         if let Some(until) = until.filter(|until| !until.has_passed(tx.clocks(self.wall_ms))) {
             let mut snapshot = tx.require(&self.row)?;
             if snapshot.deadlines.lock.is_none() {
@@ -59,7 +91,7 @@ impl Start {
     /// Keeps all retained versions of the mirror.
     pub(super) fn keep_all(&self, tx: &mut Tx<'_>) -> Result<(), RowsError> {
         let until = versions::compliance_until(tx.rows(), self.row.root)?;
-        self.lock(tx, until)
+        self.protect(tx, (RescueTask::SEARCH, self.row.root), until)
     }
 
     /// Keeps the file `ino` if it is retained, before it is overwritten or deleted. A file that this round has created needs no keeping.
@@ -72,7 +104,11 @@ impl Start {
         if until.is_some()
             && let Some(old) = history::get(tx.base(), &InodeKey(ino), Some(self.revision))?
         {
-            self.lock(tx, old.stored_version().as_ref().and_then(retained_until))?;
+            self.protect(
+                tx,
+                (RescueTask::COPY, ino),
+                old.stored_version().as_ref().and_then(retained_until),
+            )?;
         }
         Ok(())
     }

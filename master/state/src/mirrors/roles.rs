@@ -1,6 +1,8 @@
 //! Creates and removes the ends of mirrors, and changes their roles.
 
+use gabion_protocol::access::Right;
 use gabion_protocol::ids::SessionId;
+use gabion_protocol::keys::is_key_name;
 use gabion_protocol::messages::master::mirrors::{
     MIRROR_NAME_BYTES_MAX, MIRRORS_MAX, MirrorAction, MirrorAnswer, MirrorCommand, MirrorEnd, MirrorRole,
     MirrorSnapshot, MirrorState, NewMirror, RoundKind,
@@ -9,11 +11,12 @@ use gabion_protocol::path::FsPath;
 
 use super::bases::Bases;
 use super::retained::Start;
-use super::{ends, guard, rounds};
+use super::{condition, damage, ends, guard, rescue, rounds};
+use crate::access::inodes;
 use crate::cluster::events;
 use crate::commands::reply::{MirrorRefusal, Outcome, Refusal};
-use crate::key::{Mirror, ReadOnlyTrees, ReadOnlyTreesKey};
-use crate::namespace::names;
+use crate::key::{Mirror, MirrorNotes, ReadOnlyTrees, ReadOnlyTreesKey};
+use crate::namespace::{displacement, names};
 use crate::rows::Rows;
 use crate::tx::{ApplyError, Tx, at_most};
 use crate::versions::Slot;
@@ -33,12 +36,15 @@ pub(crate) fn run(
     };
     let mut row = match action {
         MirrorAction::Create(new) => create(tx, end, new, bases)?,
+        MirrorAction::Offer | MirrorAction::Confirm(_) | MirrorAction::Withdraw(_) | MirrorAction::Report(_) => {
+            ends::find_for_peer(tx.rows(), end)?
+        }
         _ => ends::find(tx.rows(), end)?,
     };
     // Old versions are stored at the top of their versioned directory, so a part of one cannot be mirrored.
     if !matches!(
         action,
-        MirrorAction::Remove | MirrorAction::Attach | MirrorAction::Promote
+        MirrorAction::Remove | MirrorAction::Attach | MirrorAction::Promote | MirrorAction::Report(_)
     ) && Slot::of(tx.rows(), &names::absolute(tx.rows(), end.root, &FsPath::root())?)?.is_some()
     {
         return Err(MirrorRefusal::InVersioned.into());
@@ -46,7 +52,11 @@ pub(crate) fn run(
     let (old, mut answer) = (row.state.clone(), None);
     match (action, old.role) {
         (MirrorAction::Create(_), _) => {}
-        (MirrorAction::Remove, _) => remove(tx, &old, bases)?,
+        (MirrorAction::Remove, _) => remove(tx, &row, bases)?,
+        (MirrorAction::Report(observation), _) => condition::record(&mut row, observation),
+        (MirrorAction::Allow(key), _) => allow(tx, &mut row, key.as_deref(), wall_ms)?,
+        (MirrorAction::AcceptMove, _) => row.notes.paths.clear(),
+        (MirrorAction::Repair(replacement), _) => damage::repair(tx, session, (end.root, &old), replacement)?,
         (MirrorAction::SetMaxLag(ms), _) => row.state.max_lag_ms = *ms,
         (MirrorAction::Offer, Source | Demoted) => {
             if old.offered.is_none() {
@@ -65,9 +75,7 @@ pub(crate) fn run(
         }
         (MirrorAction::Promote, _) => row.state.role = Source,
         (MirrorAction::Reverse { common, copy }, Source | Demoted) => {
-            if !old.snapshots().any(|own| own == common) {
-                return Err(MirrorRefusal::NoCommonSnapshot.into());
-            }
+            ends::require_snapshot(&old, common)?;
             confirm(tx, &mut row.state, common, bases)?;
             if let Some(unused) = row.state.offered.take() {
                 bases.release(tx, &unused)?;
@@ -82,6 +90,12 @@ pub(crate) fn run(
         }
         (MirrorAction::Round { .. }, _) => return Err(MirrorRefusal::Superseded.into()),
         (_, role) => return Err(MirrorRefusal::Role(role).into()),
+    }
+    if row.state.role != old.role {
+        condition::forget(&mut row.notes);
+    }
+    if !matches!(action, MirrorAction::Round { .. }) {
+        displacement::remember(tx, end.root, &mut row.notes.paths)?;
     }
     match action {
         MirrorAction::Remove => tx.delete(&ends::row_key(end)),
@@ -108,6 +122,7 @@ fn role_change(action: &MirrorAction, old: &MirrorState, new: MirrorRole) -> Opt
 }
 
 fn create(tx: &mut Tx<'_>, end: MirrorEnd, new: &NewMirror, bases: Bases) -> Result<Mirror, ApplyError> {
+    inodes::require(tx.rows(), end.root, Right::Manage)?;
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if !(1..=MIRROR_NAME_BYTES_MAX).contains(&new.name.len()) || !new.name.bytes().all(is_allowed) {
         return Err(MirrorRefusal::Name.into());
@@ -148,13 +163,32 @@ fn create(tx: &mut Tx<'_>, end: MirrorEnd, new: &NewMirror, bases: Bases) -> Res
         state,
         reserved: Vec::new(),
         swept: None,
+        notes: MirrorNotes::default(),
     })
 }
 
-fn remove(tx: &mut Tx<'_>, state: &MirrorState, bases: Bases) -> Result<(), ApplyError> {
+fn allow(tx: &mut Tx<'_>, row: &mut Mirror, key: Option<&str>, wall_ms: i64) -> Result<(), ApplyError> {
+    if !key.is_none_or(is_key_name) {
+        return Err(Refusal::KeyName.into());
+    }
+    row.notes.allowed_key = key.map(str::to_owned);
+    let key = key.map_or_else(|| "no key".to_owned(), |key| format!("the key {key}"));
+    let text = format!(
+        "allowed {key} to copy from the mirror {} with read access",
+        row.state.name
+    );
+    Ok(events::record_for_sender(tx, &text, wall_ms)?)
+}
+
+fn remove(tx: &mut Tx<'_>, Mirror { state, notes, .. }: &Mirror, bases: Bases) -> Result<(), ApplyError> {
     // In the middle of a round, only the snapshots hold a consistent state.
     if state.can_roll_back() {
-        return Ok(Start::of(state, bases).keep_all(tx)?);
+        rescue::cancel(tx, bases.root)?;
+        for snapshot in state.snapshots() {
+            Start::new(snapshot, bases, false).lock(tx, notes.rescue.harmed_until)?;
+        }
+        let start = state.rolls_back_from().unwrap_or(&state.base);
+        return Ok(Start::new(start, bases, false).keep_all(tx)?);
     }
     state.snapshots().try_for_each(|snapshot| bases.release(tx, snapshot))
 }

@@ -4,19 +4,23 @@ use std::ops::Range;
 
 use gabion_protocol::ids::{Ino, SessionId};
 use gabion_protocol::messages::master::mirrors::{
-    Cursor, MIRROR_INODES, MirrorAnswer, Round, RoundAction, RoundKind, Step,
+    Cursor, EntryChange, MIRROR_INODES, MirrorAnswer, NewFile, Reversal, Round, RoundAction, RoundKind, Step,
 };
+use gabion_protocol::path::FsPath;
 
 use super::bases::Bases;
-use super::content;
 use super::entries::Tree;
-use super::retained::Start;
+use super::kept::Kept;
+use super::retained::{Start, later};
+use super::sharing::{self, Original};
+use super::{content, rescue};
 use crate::commands::reply::{MirrorRefusal, Refusal};
-use crate::key::Mirror;
+use crate::history;
+use crate::key::{InodeKey, Mirror, Revision};
 use crate::tx::{ApplyError, Tx, at_most};
 
 /// A command begins no further step after it has changed this many rows **[format]**, because other commands wait meanwhile.
-const ROWS_MAX: usize = 2000;
+pub(super) const ROWS_MAX: usize = 2000;
 /// The most ranges of reserved inode numbers **[format]**.
 const RESERVATIONS_MAX: usize = 16;
 
@@ -43,7 +47,13 @@ pub(super) fn run(
     // Directories must keep the times of the source, and the source's audit trail already says who removed what.
     tx.change_ms = None;
     tx.is_verbatim = true;
-    let start = Start::of(&row.state, bases);
+    let kept = Kept::beside(tx, bases.root, &row.state.name, bases.wall_ms)?;
+    let start = Start::new(
+        row.state.rolls_back_from().unwrap_or(&row.state.base),
+        bases,
+        kept.is_some(),
+    );
+    let base = Revision(row.state.base.revision);
     let Some(round) = &mut row.state.round else {
         let RoundAction::Begin(snapshot) = action else {
             return Err(Refusal::OutOfOrder.into());
@@ -53,39 +63,91 @@ pub(super) fn run(
         return Ok(None);
     };
     let tree = Tree::new(tx, bases.root, start, round.began, bases.wall_ms)?;
+    let (is_rollback, mut answer) = (!matches!(round.kind, RoundKind::Receive(_)), None);
     match action {
-        RoundAction::Undo if matches!(round.kind, RoundKind::Receive(_)) => {
-            let unfinished = bases.take(tx, "unfinished", &row.state.name)?;
-            begin(tx, row, RoundKind::Undo(unfinished));
-        }
+        RoundAction::Undo if !is_rollback => match kept.filter(|_| row.notes.rescue.copies.is_some()) {
+            // The steps of a rollback could delete the copies, so the rescue must end first. The client repeats the command.
+            Some(kept) => rescue::advance(tx, row, &kept, bases)?,
+            None => {
+                let unfinished = bases.take(tx, "unfinished", &row.state.name)?;
+                begin(tx, row, RoundKind::Undo(unfinished));
+            }
+        },
         RoundAction::Reserve => {
             at_most(row.reserved.len() + 1, RESERVATIONS_MAX)?;
             let inodes = tx.reserve_inos(MIRROR_INODES)?;
             row.reserved.push(inodes.clone());
-            return Ok(Some(MirrorAnswer::Inodes(inodes)));
+            answer = Some(MirrorAnswer::Inodes(inodes));
         }
         RoundAction::Apply(steps) if !round.is_applied => {
-            let mut done = 0;
-            for step in steps {
-                if tx.changes().len() >= ROWS_MAX || !apply(tx, session, &tree, (&mut *round, &mut row.reserved), step)?
-                {
-                    break;
-                }
-                done += 1;
-            }
-            return Ok(Some(MirrorAnswer::Applied(done)));
+            let reserved = &mut row.reserved;
+            answer = Some(each(tx, steps, |tx, step| {
+                apply(tx, session, &tree, (&mut *round, &mut *reserved), step)
+            })?);
+        }
+        RoundAction::Revert(steps) if is_rollback && !round.is_applied => {
+            answer = Some(each(tx, steps, |tx, step| {
+                revert(tx, &tree, (&mut *round, base), step)
+            })?);
         }
         RoundAction::Finish => {
             round.is_applied = true;
-            row.swept = tree.sweep(tx, row.swept.take())?;
+            row.swept = tree.sweep(tx, row.swept.take(), kept.as_ref())?;
+            if let Some(kept) = kept.filter(|_| row.swept.is_none() && tx.changes().is_empty()) {
+                rescue::advance(tx, row, &kept, bases)?;
+            }
             // The new base gets a command of its own, so that nothing changes at its revision.
             if row.swept.is_none() && tx.changes().is_empty() {
                 finish(tx, row, bases)?;
             }
         }
-        RoundAction::Begin(_) | RoundAction::Undo | RoundAction::Apply(_) => return Err(Refusal::OutOfOrder.into()),
+        RoundAction::Begin(_) | RoundAction::Undo | RoundAction::Apply(_) | RoundAction::Revert(_) => {
+            return Err(Refusal::OutOfOrder.into());
+        }
     }
-    Ok(None)
+    row.notes.rescue.harmed_until = later(row.notes.rescue.harmed_until, tree.start.harmed_until.get());
+    Ok(answer)
+}
+
+/// Passes `steps` to `apply` until the command is full or a step is incomplete, and answers how many are complete.
+fn each<S>(
+    tx: &mut Tx<'_>,
+    steps: &[S],
+    mut apply: impl FnMut(&mut Tx<'_>, &S) -> Result<bool, ApplyError>,
+) -> Result<MirrorAnswer, ApplyError> {
+    let mut done = 0;
+    for step in steps {
+        if tx.changes().len() >= ROWS_MAX || !apply(tx, step)? {
+            break;
+        }
+        done += 1;
+    }
+    Ok(MirrorAnswer::Applied(done))
+}
+
+/// Changes the entry at `path`, unless the cursor is in the middle of that file. Returns the inode there, and the cursor's offset in it.
+fn enter(
+    tx: &mut Tx<'_>,
+    tree: &Tree,
+    (round, reserved): (&mut Round, &mut Vec<Range<u64>>),
+    (path, entry): (&FsPath, Option<&EntryChange>),
+    new_file: Option<NewFile>,
+) -> Result<(Option<Ino>, Option<u64>), ApplyError> {
+    match (&round.cursor, entry) {
+        (Some(last), _) if last.offset.is_some() && last.path == *path => Ok((Some(tree.find(tx, path)?), last.offset)),
+        (last, Some(entry))
+            if last
+                .as_ref()
+                .is_none_or(|last| last.offset.is_none() && last.path.names().lt(path.names())) =>
+        {
+            if let Some(file) = new_file {
+                take_reserved(reserved, file.ino)?;
+            }
+            round.entries += 1;
+            Ok((tree.change(tx, path, entry, new_file)?, None))
+        }
+        _ => Err(Refusal::OutOfOrder.into()),
+    }
 }
 
 /// Applies one step, or a part of it. Returns whether it is complete.
@@ -96,35 +158,19 @@ fn apply(
     (round, reserved): (&mut Round, &mut Vec<Range<u64>>),
     step: &Step,
 ) -> Result<bool, ApplyError> {
-    let (ino, mut offset) = match (&round.cursor, &step.entry) {
-        (
-            Some(Cursor {
-                path,
-                offset: Some(offset),
-            }),
-            _,
-        ) if *path == step.path => (Some(tree.find(tx, path)?), Some(*offset)),
-        (last, Some(entry))
-            if last
-                .as_ref()
-                .is_none_or(|last| last.offset.is_none() && last.path.names().lt(step.path.names())) =>
-        {
-            if let Some(file) = step.new_file {
-                take_reserved(reserved, file.ino)?;
-            }
-            round.entries += 1;
-            (
-                tree.change(tx, &step.path, entry, step.new_file)?,
-                step.content.as_ref().map(|_| 0),
-            )
-        }
-        _ => return Err(Refusal::OutOfOrder.into()),
-    };
+    let (ino, mut offset) = enter(
+        tx,
+        tree,
+        (&mut *round, reserved),
+        (&step.path, step.entry.as_ref()),
+        step.new_file,
+    )?;
     let mut is_complete = true;
     if let Some((changes, end)) = &step.content {
         let file = ino.ok_or(Refusal::OutOfOrder)?;
         tree.start.keep(tx, file)?;
         is_complete = content::write(tx, session, file, (changes, *end), tree.wall_ms)?;
+        offset = offset.or(Some(0));
         if is_complete {
             offset = end.next_offset();
             round.bytes += changes.chunk.as_ref().map_or(0, |chunk| chunk.seal.length);
@@ -135,6 +181,41 @@ fn apply(
         offset,
     });
     Ok(is_complete)
+}
+
+/// Applies one step of a rollback to the revision `base`, or a part of it. Returns whether it is complete.
+fn revert(
+    tx: &mut Tx<'_>,
+    tree: &Tree,
+    (round, base): (&mut Round, Revision),
+    step: &Reversal,
+) -> Result<bool, ApplyError> {
+    let mut cursor = Cursor {
+        path: step.path.clone(),
+        offset: None,
+    };
+    // The first step of a file has restored all of its content.
+    if step.entry.is_none() && round.cursor.as_ref() == Some(&cursor) {
+        return Ok(true);
+    }
+    let (ino, offset) = enter(
+        tx,
+        tree,
+        (&mut *round, &mut Vec::new()),
+        (&step.path, step.entry.as_ref()),
+        None,
+    )?;
+    if step.has_content || offset.is_some() {
+        let file = ino.ok_or(Refusal::OutOfOrder)?;
+        tree.start.keep(tx, file)?;
+        let original = Original {
+            ino: tree.find_as_of(tx, &step.path, Some(base))?,
+            at: base,
+        };
+        let is_new = history::get(tx.base(), &InodeKey(file), Some(tree.start.revision))?.is_none();
+        cursor.offset = sharing::share(tx, original, (file, is_new), offset.unwrap_or(0), tree.wall_ms)?;
+    }
+    Ok(round.cursor.insert(cursor).offset.is_none())
 }
 
 /// Uses up the reserved number `ino`, and all lower ones.

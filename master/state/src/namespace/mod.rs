@@ -10,11 +10,13 @@
 //! | `quotas` | limits on a directory, and the space that writes in progress reserve |
 //! | `tree_copies` | copying directories by reference |
 //! | `snapshots` | names for a directory's content at one revision |
+//! | `displacement` | directories whose mirror or schedule no longer covers their former path |
 //! | `trash` | removals that can be undone |
 //! | `trashed_trees`, `removed_directories` | the entries inside a directory in the trash; the permissions of removed directories |
 //! | [`unlinked`], `reclaim` | removed files that clients may still read; deleting them in bounded steps |
 
 pub(super) mod attributes;
+pub(super) mod displacement;
 pub(super) mod edits;
 pub(super) mod entries;
 pub(super) mod link_changes;

@@ -86,6 +86,14 @@ pub(crate) fn forget(tx: &mut Tx<'_>, directory: Ino) -> Result<(), RowsError> {
 /// Refuses a command that makes a directory hold more than its quota. If several quotas are exceeded, the refusal names
 /// the one with the least space left.
 pub(crate) fn check(tx: &Tx<'_>) -> Result<(), ApplyError> {
+    check_except(tx, &|_, _, _| Ok(false))
+}
+
+/// Decides whether a directory may exceed its quota. It gets the directory, whether the limit is in bytes, and the excess.
+pub(crate) type Excuse<'a> = dyn Fn(Ino, bool, u64) -> Result<bool, RowsError> + 'a;
+
+/// Does what [`check`] does, but accepts each excess that `is_excused`.
+pub(crate) fn check_except(tx: &Tx<'_>, is_excused: &Excuse<'_>) -> Result<(), ApplyError> {
     if tx.is_removal || in_use(tx.rows())?.quotas == 0 {
         return Ok(());
     }
@@ -106,6 +114,9 @@ pub(crate) fn check(tx: &Tx<'_>) -> Result<(), ApplyError> {
             };
             // A removed directory grows with a file that it has a hard link to. Its quota must not stop writes to that file.
             if tx.world.level >= Feature::Posix.level() && way_up(tx.rows(), directory)?.is_none() {
+                continue;
+            }
+            if is_excused(directory, is_bytes, after - limit)? {
                 continue;
             }
             let left = limit.saturating_sub(before);

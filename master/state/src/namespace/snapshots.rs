@@ -172,18 +172,18 @@ pub(crate) fn insert(
     deadlines: SnapshotDeadlines,
 ) -> Result<Snapshot, ApplyError> {
     let at = guard::last_complete(tx.rows(), row.root)?;
-    insert_as_of(tx, row, at, created_ms, deadlines)
+    insert_as_of(tx, row, (at, origin(deadlines)), created_ms, deadlines)
 }
 
 /// Takes the snapshot `row` of the live tree, or `at` the revision of another snapshot.
 pub(crate) fn insert_as_of(
     tx: &mut Tx<'_>,
     row: &SnapshotKey,
-    at: Option<Revision>,
+    (at, origin): (Option<Revision>, Origin),
     created_ms: i64,
     deadlines: SnapshotDeadlines,
 ) -> Result<Snapshot, ApplyError> {
-    let moment = pins::add(tx, row.root, at, origin(deadlines))?.moment;
+    let moment = pins::add(tx, row.root, at, origin)?.moment;
     let snapshot = Snapshot {
         moment,
         created_ms,

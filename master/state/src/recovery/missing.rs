@@ -141,7 +141,11 @@ fn missing_part(
 
 /// Returns whether a server that answers has a replica of `chunk` that it has not reported as damaged or absent, or whether
 /// such servers have enough shards of it.
-fn is_readable(rows: &dyn Rows, answers: &dyn Fn(ServerId) -> bool, chunk: ChunkId) -> Result<bool, RowsError> {
+pub(crate) fn is_readable(
+    rows: &dyn Rows,
+    answers: &dyn Fn(ServerId) -> bool,
+    chunk: ChunkId,
+) -> Result<bool, RowsError> {
     let row = key::require(rows, &ChunkKey(chunk))?;
     for replica in row.replicas_in(ReplicaState::Live) {
         if answers(replica.server) && !chunk_lookup::is_damaged(rows, replica.server, (chunk, replica.number))? {
@@ -152,7 +156,7 @@ fn is_readable(rows: &dyn Rows, answers: &dyn Fn(ServerId) -> bool, chunk: Chunk
 }
 
 /// Walks up from the name `from` as of the revision `at`. Returns the path below the directory `top`, if the walk reaches it.
-fn path_below(rows: &dyn Rows, top: Ino, from: &Parent, at: Revision) -> Result<Option<String>, RowsError> {
+pub(crate) fn path_below(rows: &dyn Rows, top: Ino, from: &Parent, at: Revision) -> Result<Option<String>, RowsError> {
     let (mut ino, mut path) = (from.ino, format!("/{}", from.name));
     for _ in 0..=DEPTH_MAX {
         if ino == top {

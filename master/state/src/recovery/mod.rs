@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 pub use adoption::is_adoptable;
 pub use missing::missing_files;
+pub(crate) use missing::{is_readable, path_below};
 
 use super::cluster::events;
 use super::commands::reply::{Outcome, Refusal};

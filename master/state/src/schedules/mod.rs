@@ -8,7 +8,9 @@
 //! | `rules` | sets the schedule of a directory |
 //! | `taking` | takes the snapshots that are due |
 //! | `expiry` | removes the snapshots that have expired |
+//! | `displaced` | finds the schedules that no longer cover their path |
 
+mod displaced;
 mod expiry;
 mod rules;
 mod taking;
@@ -16,6 +18,7 @@ mod taking;
 use gabion_protocol::ids::Ino;
 use serde::{Deserialize, Serialize};
 
+pub use displaced::displaced;
 pub use expiry::expired;
 pub(crate) use rules::set;
 pub use taking::{due, overdue};

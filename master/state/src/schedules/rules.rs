@@ -14,7 +14,7 @@ use crate::commands::reply::Outcome;
 use crate::history::pins;
 use crate::key::{self, Deadline, Key as _, Schedule, ScheduleKey, SnapshotKey};
 use crate::namespace::symlinks::{self, FinalSymlink};
-use crate::namespace::{names, snapshots};
+use crate::namespace::{displacement, names, snapshots};
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};
 
@@ -26,12 +26,21 @@ const CONFINED_MAX: usize = SCHEDULED_SNAPSHOTS_MAX / 10;
 pub(crate) fn set(tx: &mut Tx<'_>, path: &FsPath, rules: &[ScheduleRule], wall_ms: i64) -> Result<Outcome, ApplyError> {
     let path = symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, snapshots::MANAGE)?;
     let row = ScheduleKey(names::find_directory(tx.rows(), &path)?);
-    let old = tx.get(&row)?.unwrap_or_default().rules;
+    let Schedule {
+        rules: old,
+        paths: old_paths,
+    } = tx.get(&row)?.unwrap_or_default();
     let is_operator = tx.sender.is_some_and(|sender| sender.key.role == Role::Operator);
     if !is_operator && old.iter().any(|(rule, _)| rule.locked) {
         return Err(Refusal::Snapshot(SnapshotRefusal::OperatorsSchedule).into());
     }
+    // Setting a schedule accepts the directory's earlier moves.
+    let mut paths = Vec::new();
+    displacement::remember(tx, row.0, &mut paths)?;
     if old.iter().map(|(rule, _)| rule).eq(rules) {
+        if !old.is_empty() && paths != old_paths {
+            tx.put(&row, &Schedule { rules: old, paths });
+        }
         return Ok(Outcome::Done);
     }
     if rules.is_empty() {
@@ -55,7 +64,7 @@ pub(crate) fn set(tx: &mut Tx<'_>, path: &FsPath, rules: &[ScheduleRule], wall_m
     let now = Deadline::after(tx.clocks(wall_ms), 0);
     let with_next = |rule: &ScheduleRule| old.iter().copied().find(|(old, _)| old == rule).unwrap_or((*rule, now));
     let rules = rules.iter().map(with_next).collect();
-    tx.put(&row, &Schedule { rules });
+    tx.put(&row, &Schedule { rules, paths });
     record(tx, "set", row.0, wall_ms)
 }
 

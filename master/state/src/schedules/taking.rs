@@ -6,7 +6,7 @@ use gabion_protocol::messages::master::scheduled_name;
 use crate::cluster::retention_limit;
 use crate::key::{self, Deadline, Key as _, Now, ScheduleKey, SnapshotDeadlines, SnapshotKey};
 use crate::lookup;
-use crate::namespace::snapshots;
+use crate::namespace::{displacement, snapshots};
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};
 use crate::write_back::conflicts;
@@ -69,6 +69,7 @@ pub(super) fn take(tx: &mut Tx<'_>, root: Ino, wall_ms: i64) -> Result<(), Apply
     if keep_ms.is_none() || !is_active(tx.rows(), root)? {
         return Ok(());
     }
+    displacement::remember(tx, root, &mut schedule.paths)?;
     tx.put(&ScheduleKey(root), &schedule);
     let expiry = keep_ms.map(|ms| Deadline::after(now, ms));
     let lock_ms = lock_ms.map(|ms| retention_limit::cut(tx, ms)).transpose()?;

@@ -13,7 +13,7 @@ use gabion_protocol::path::FsPath;
 
 use super::slot::Slot;
 use super::trees::Budget;
-use super::{folders, index, is_ordinary, retention, rules};
+use super::{directories, folders, index, is_ordinary, retention, rules};
 use crate::access::audit;
 use crate::access::paths::Need;
 use crate::commands::reply::{Outcome, Refusal, VersionRefusal};
@@ -234,7 +234,7 @@ impl Move<'_> {
     fn replace_stand_in(self, tx: &mut Tx<'_>, moved: Vec<(DentryKey, Dentry)>) -> Result<(), ApplyError> {
         folders::refuse_locked_in(tx, self.source)?;
         let source = tx.require(&InodeKey(self.source))?;
-        super::directories::remember(tx, self.from, self.source, &source)?;
+        directories::remember(tx, self.from, self.source, &source)?;
         for (DentryKey { name, .. }, entry) in moved {
             let (inode, _) = entries::detach(tx, &join(self.to, &name)?, entry.ino)?;
             entries::attach(tx, self.source, &name, entry.ino, inode)?;

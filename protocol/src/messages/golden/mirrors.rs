@@ -16,3 +16,25 @@ pub(super) fn mirrors() -> Vec<String> {
     all.extend(lines("master response", &[MirrorAnswer::List(Vec::new()), MirrorAnswer::Changes(Box::new(page))].map(master::Response::Mirror)));
     all
 }
+
+#[rustfmt::skip]
+pub(super) fn recovery() -> Vec<String> {
+    use master::mirrors::{DamagePage, DamagedRange, Displacement, MirrorAnswer, MirrorCondition, MirrorEnd, MirrorQuery, MirrorSnapshot};
+    use master::{Query, Response, SnapshotAnswer, SnapshotQuery};
+    let (end, path) = (MirrorEnd { root: Ino(4), id: 7 }, || FsPath::parse("/a").unwrap());
+    let snapshot = MirrorSnapshot { name: "s".to_owned(), revision: 300, created_ms: 7, totals: [1, 2, 3] };
+    let (text, moved) = (|| Some("e".to_owned()), || Displacement { former: path(), current: FsPath::root() });
+    let condition = MirrorCondition::default().error(text()).are_both_writable(true).displacement(Some(moved())).peer_displacement(Some(moved())).allowed_key(text());
+    let range = DamagedRange { path: path(), file: Ino(5), offset: 6, length: 7, replicas: 3, chunk_bytes: 8, is_lost: true };
+    let queries = [
+        Query::Mirror(Box::new(MirrorQuery::Condition(end))),
+        Query::Mirror(Box::new(MirrorQuery::Damage { end, snapshot, after: Some((Ino(5), 6)) })),
+        Query::AboutSnapshots(SnapshotQuery::Displaced),
+    ];
+    let responses = [
+        Response::Mirror(MirrorAnswer::Condition(Box::new(condition))),
+        Response::Mirror(MirrorAnswer::Damage(DamagePage { ranges: vec![range], next: Some((Ino(5), 6)) })),
+        Response::AboutSnapshots(SnapshotAnswer::Displaced(vec![moved()])),
+    ];
+    [lines("query", &queries), lines("master response", &responses)].concat()
+}

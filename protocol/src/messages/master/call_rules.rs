@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use super::mirrors::MirrorQuery;
 use super::{
-    Admin, Call, CommandCall, EncryptionCall, Freshness, LeaseRequest, LockProbe, LockRequest, Query, StorageCall,
+    Admin, Call, CommandCall, EncryptionCall, Freshness, LeaseRequest, LockProbe, LockRequest, Query, SnapshotQuery,
+    StorageCall,
 };
 use crate::features::Feature;
 use crate::hello::LEVEL_FIRST;
@@ -97,10 +99,14 @@ impl Call {
             Self::Command(command) => files.repeatable().carrying(command),
             Self::Commands(commands) => commands.iter().fold(files.repeatable().since(Feature::Batches), CallRules::carrying),
             Self::Query { query, freshness, fields } => match query {
+                Query::AboutSnapshots(SnapshotQuery::Displaced) => files.since(Feature::MirrorRecovery),
                 Query::AboutSnapshots(_) => files.since(Feature::Schedules),
                 Query::Rights | Query::CheckRight { .. } => files.since(Feature::Access),
                 Query::Versions { .. } => files.since(Feature::Versions),
-                Query::Mirror(_) => files.since(Feature::Mirrors),
+                Query::Mirror(query) => files.since(match **query {
+                    MirrorQuery::List { .. } | MirrorQuery::Show(_) | MirrorQuery::Changes { .. } => Feature::Mirrors,
+                    MirrorQuery::Condition(_) | MirrorQuery::Damage { .. } => Feature::MirrorRecovery,
+                }),
                 Query::GrowthLeft { .. } => files.since(Feature::GrowthLeft),
                 Query::FormerDirectory { .. } | Query::Trashed { what: super::TrashRef::Within { .. } } => files.since(Feature::TreeRestores),
                 Query::ServerEstimate { .. } => files.since(Feature::LargeFleets),

@@ -11,7 +11,7 @@ pub enum MirrorRefusal {
     #[error("it belongs to a read-only mirror")]
     ReadOnly,
     /// The end does not exist.
-    #[error("this cluster has no such mirror")]
+    #[error("the mirror does not exist")]
     Unknown,
     /// The name is invalid.
     #[error(
@@ -19,7 +19,7 @@ pub enum MirrorRefusal {
     )]
     Name,
     /// Another end with this role has the name.
-    #[error("this cluster already has a mirror with that name")]
+    #[error("a mirror with that name already exists")]
     NameTaken,
     /// A target would overlap another end.
     #[error("the directory overlaps with the directory of another mirror, or with the other end")]
@@ -45,6 +45,9 @@ pub enum MirrorRefusal {
     /// The directory lies below a versioned one.
     #[error("the directory is inside a versioned directory")]
     InVersioned,
+    /// A repair names data that the cluster may still have.
+    #[error("the data is not lost")]
+    NotLost,
 }
 
 impl MirrorRefusal {
@@ -53,6 +56,7 @@ impl MirrorRefusal {
             Self::ReadOnly => ErrorCode::ReadOnly,
             Self::Unknown | Self::NoCommonSnapshot => ErrorCode::NotFound,
             Self::Name | Self::Overlap | Self::InVersioned => ErrorCode::InvalidArgument,
+            Self::NotLost => ErrorCode::PreconditionFailed,
             Self::NameTaken => ErrorCode::Exists,
             Self::Role(_) | Self::Incomplete | Self::SnapshotNeeded => ErrorCode::Conflict,
             Self::Superseded => ErrorCode::HolderEnded,
@@ -64,6 +68,7 @@ impl MirrorRefusal {
         match self {
             Self::ReadOnly => "write at the source, or make this copy writable with `gabion mirror promote`",
             Self::Name | Self::NameTaken => "choose another name",
+            Self::NotLost => "start the chunkservers that are down",
             Self::InVersioned => "mirror the whole versioned directory",
             Self::SnapshotNeeded => "the next round removes it, and so does `gabion mirror remove`",
             Self::NoCommonSnapshot | Self::Differs => {

@@ -1000,6 +1000,7 @@ fn bytes_are_frozen() {
         classes::all,
         settings::retention_limit,
         restores::all,
+        mirrors::recovery,
     ] {
         part(&mut golden);
     }

@@ -13,7 +13,7 @@ pub(super) fn all(golden: &mut Golden) {
     let rule = ScheduleRule { period: Period::HOUR, keep_ms: 7, locked: true };
     let deadlines = SnapshotDeadlines { expiry: None, lock: Some(deadline) };
     golden.row("snapshot.locked", &SnapshotKey { root, name: name() }, &Snapshot { moment, created_ms: 1, deadlines });
-    golden.row("schedule", &ScheduleKey(root), &Schedule { rules: vec![(rule, deadline)] });
+    golden.row("schedule", &ScheduleKey(root), &Schedule { rules: vec![(rule, deadline)], paths: Vec::new() });
     golden.row("event_count", &EventCountKey(crate::access::identity("ann")), &EventCount { until: StateTime(5), count: 3 });
     let summary = PinSummary { scheduled: 1, requested: 2, newest: moment, tracked_since: Revision(4) };
     golden.row("meta.pins.indexed", &SnapshotRefsKey, &SnapshotRefs::Indexed(summary));

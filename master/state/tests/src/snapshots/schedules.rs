@@ -362,3 +362,22 @@ fn no_command_and_no_clock_removes_a_locked_snapshot_or_its_data() {
             .for_each(|name| drop(world.run(forget("/d", name)).unwrap()));
     }
 }
+
+#[test]
+fn a_schedule_is_displaced_until_its_path_has_one_or_it_is_set_again() {
+    for settled in ["/d", "/discarded"] {
+        let mut world = World::new();
+        let displaced = |world: &World| {
+            let all = gabion_state::schedules::displaced(&world.machine.rows).unwrap();
+            Vec::from_iter(all.iter().map(|moved| format!("{} {}", moved.former, moved.current)))
+        };
+        world.schedule(&[HOURLY]).unwrap();
+        world.run(rename("/d", "/discarded", false)).unwrap();
+        world.work();
+        assert!(displaced(&world).is_empty());
+        world.run(mkdir("/d")).unwrap();
+        assert_eq!(displaced(&world), ["/d /discarded"]);
+        world.run(set(settled, &[HOURLY])).unwrap();
+        assert!(displaced(&world).is_empty());
+    }
+}

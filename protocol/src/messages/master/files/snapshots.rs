@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ids::Ino;
+use crate::messages::master::mirrors::Displacement;
 use crate::messages::master::{Entry, ScheduleInfo, ScheduleRule};
 use crate::path::FsPath;
 
@@ -112,6 +113,8 @@ pub enum SnapshotQuery {
         /// The name after which the page begins.
         after: Option<String>,
     },
+    /// Lists the schedules that no longer cover the path of their directory. Needs [`crate::Feature::MirrorRecovery`].
+    Displaced,
 }
 
 /// The answer to a [`SnapshotQuery`]. Append only.
@@ -133,6 +136,8 @@ pub enum SnapshotAnswer {
     },
     /// A page of a comparison.
     Diff(DiffPage),
+    /// The displaced schedules, as far as they fit a message.
+    Displaced(Vec<Displacement>),
 }
 
 /// The entries that may differ between two directories. All other entries are equal, and so is everything below them.

@@ -169,3 +169,25 @@ pub struct Step {
     /// The ranges to write, and what follows them.
     pub content: Option<(RangeChanges, ContentEnd)>,
 }
+
+/// A [`TreeChange`] of a rollback. It needs no data, because the target's base still has the content.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reversal {
+    /// The path.
+    pub path: FsPath,
+    /// The change of the entry; `None` if this continues a file.
+    pub entry: Option<EntryChange>,
+    /// Whether the file gets the content that the base has at this path.
+    pub has_content: bool,
+}
+
+impl From<TreeChange> for Reversal {
+    fn from(TreeChange { path, entry, content }: TreeChange) -> Self {
+        let has_content = content.is_some();
+        Self {
+            path,
+            entry,
+            has_content,
+        }
+    }
+}

@@ -1,13 +1,15 @@
 //! Mirrors: directories that follow a directory of another cluster **[format]**. They need [`crate::Feature::Mirrors`].
 
 mod changes;
+mod condition;
 mod requests;
 mod state;
 
 pub use changes::{
-    ChangePage, ContentChange, ContentEnd, Cursor, EntryChange, NewFile, Node, NodeKind, Placement, Span, Step,
-    TreeChange,
+    ChangePage, ContentChange, ContentEnd, Cursor, EntryChange, NewFile, Node, NodeKind, Placement, Reversal, Span,
+    Step, TreeChange,
 };
+pub use condition::{DamagePage, DamagedRange, Displacement, MirrorCondition, Observation, Replacement};
 pub use requests::{MirrorAction, MirrorAnswer, MirrorCommand, MirrorQuery, NewMirror, RoundAction};
 pub use state::{MirrorEnd, MirrorInfo, MirrorPeer, MirrorRole, MirrorSnapshot, MirrorState, Round, RoundKind};
 
@@ -17,3 +19,5 @@ pub const MIRRORS_MAX: usize = 256;
 pub const MIRROR_NAME_BYTES_MAX: usize = 64;
 /// The number of inodes that [`RoundAction::Reserve`] reserves.
 pub const MIRROR_INODES: u64 = 4096;
+/// The beginning of the names of the directories in which a target keeps the snapshots and retained versions that a round has removed.
+pub const KEPT_PREFIX: &str = ".kept-";

@@ -1,12 +1,14 @@
-//! The commands and queries of mirrors. All except a listing need `manage` on the directory.
+//! The commands and queries of mirrors. A listing and the condition need `read` on the directory, and all others need `manage`.
+//! The key that [`MirrorAction::Allow`] names needs only `read` for the queries, and for a source's part in a round.
 
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::changes::{ChangePage, Cursor, Step};
+use super::changes::{ChangePage, Cursor, Reversal, Step};
+use super::condition::{DamagePage, MirrorCondition, Observation, Replacement};
 use super::state::{MirrorEnd, MirrorInfo, MirrorPeer, MirrorRole, MirrorSnapshot};
-use crate::ids::SessionId;
+use crate::ids::{Ino, SessionId};
 
 /// A command for one end of a mirror. The answer is [`MirrorAnswer::End`], unless the action names another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +69,14 @@ pub enum MirrorAction {
         /// What to do.
         action: RoundAction,
     },
+    /// Records what the sender has seen. This and the later actions need [`crate::Feature::MirrorRecovery`].
+    Report(Observation),
+    /// Names the client key that needs only `read` to copy from this end.
+    Allow(Option<String>),
+    /// Forgets the former paths of the directory.
+    AcceptMove,
+    /// Replaces a lost extent, in the tree and in its snapshots.
+    Repair(Box<Replacement>),
 }
 
 /// What the writer of a target does. Append only.
@@ -82,6 +92,8 @@ pub enum RoundAction {
     Apply(Vec<Step>),
     /// Deletes some displaced entries. If none is left, it takes the new base and ends the round.
     Finish,
+    /// Does what [`Self::Apply`] does, for a rollback. It needs [`crate::Feature::MirrorRecovery`].
+    Revert(Vec<Reversal>),
 }
 
 /// A query about mirrors. Append only.
@@ -107,6 +119,18 @@ pub enum MirrorQuery {
         /// The session for which read tokens are signed.
         session: SessionId,
     },
+    /// Reads the condition of an end. Answer: [`MirrorAnswer::Condition`]. This and the later queries need
+    /// [`crate::Feature::MirrorRecovery`].
+    Condition(MirrorEnd),
+    /// Lists the ranges of a snapshot that cannot be read. Answer: [`MirrorAnswer::Damage`].
+    Damage {
+        /// The end that has the snapshot.
+        end: MirrorEnd,
+        /// The snapshot.
+        snapshot: MirrorSnapshot,
+        /// The file and the offset after which the page begins.
+        after: Option<(Ino, u64)>,
+    },
 }
 
 /// The answer to a command or query about mirrors. Append only.
@@ -122,4 +146,8 @@ pub enum MirrorAnswer {
     Inodes(Range<u64>),
     /// The number of steps that are complete. The others must be sent again.
     Applied(u32),
+    /// The condition of an end.
+    Condition(Box<MirrorCondition>),
+    /// A page of damaged ranges.
+    Damage(DamagePage),
 }

@@ -31,8 +31,10 @@ const RETRIES: u32 = 4;
 pub(super) struct Mirror(Option<Link>);
 
 struct Link {
-    /// The mirror's client of the first cluster.
+    /// The mirror's client of the first cluster, whose key can only read.
     source: Client,
+    /// The operator's client of the first cluster, for failbacks.
+    admin: Client,
     second: Site,
 }
 
@@ -50,9 +52,9 @@ impl Feature for Mirror {
             Box::pin(link.fail_over(tree)).await;
         } else if tree.is_calm && one_in(20) {
             tree.site.grant(MIRROR, None).await;
-            link.expect_finding(tree, &link.second, "the source refuses the mirror's key")
-                .await;
-            tree.site.grant(MIRROR, Some(Right::Manage)).await;
+            link.expect_finding(tree, &link.second, "MIRROR_FAILING").await;
+            tree.site.grant(MIRROR, Some(Right::Read)).await;
+            link.round(tree).await;
         }
     }
 }
@@ -64,22 +66,24 @@ impl Link {
         let source = connect(cluster::client_config(Role::Client, MIRROR)).await;
         let second = Site::create(second::client_config).await;
         must(async || mirror::create(MIRROR, (&source, &top()), (&second.admin, &top()), MAX_LAG).await).await;
-        Self { source, second }
+        must(async || End::find(&source, MIRROR).await?.allow_key(Some(MIRROR)).await).await;
+        tree.site.grant(MIRROR, None).await;
+        tree.site.grant(MIRROR, Some(Right::Read)).await;
+        let admin = tree.site.admin.clone();
+        Self { source, admin, second }
     }
 
     /// Returns the ends in the first and the second cluster.
     async fn ends(&self) -> Result<(End, End), Error> {
         Ok((
-            End::find(&self.source, MIRROR).await?,
+            End::find(&self.admin, MIRROR).await?,
             End::find(&self.second.admin, MIRROR).await?,
         ))
     }
 
     async fn update(&self) -> Result<(), Error> {
-        let (mut source, mut target) = self.ends().await?;
-        mirror::update(&mut source, &mut target, &Control::new())
-            .await
-            .map(drop)
+        let mut target = End::find(&self.second.admin, MIRROR).await?;
+        mirror::pull(&mut target, &self.source, &Control::new()).await.map(drop)
     }
 
     async fn fail_back(&self) -> Result<(), Error> {
@@ -101,21 +105,15 @@ impl Link {
         }
         let result = complete(async || self.update().await).await;
         self.second.set_quota(QuotaLimits::default()).await;
-        if let Err(error) = result {
-            assert_eq!(error.code(), ErrorCode::QuotaExceeded, "{}", error.report());
-            known::report(
-                Breach::Refusal,
-                &tree.facts(["mirror a tree that fits the quota", "EDQUOT"]),
-                error,
-            );
-            complete(async || self.update().await)
-                .await
-                .expect("a round succeeds without a quota");
-        }
+        result.expect("a round succeeds if the tree fits the quota");
         self.second
             .observe()
             .await
             .check(&tree.image, &tree.facts(["read the target"]));
+        if tree.is_calm {
+            let condition = must(async || self.ends().await?.1.condition().await).await;
+            assert_eq!(condition.error, None, "a successful round ends the failure");
+        }
         self.compare_versions(tree).await;
         let call = Call::random(&tree.image, "");
         if Door::Library.offers(&call, &tree.image) && !matches!(call.action, Action::Read | Action::List) {
@@ -157,7 +155,7 @@ impl Link {
         };
         tree.work(2).await;
         if tree.is_calm && one_in(10) {
-            self.expect_finding(tree, &tree.site, "both sites are writable").await;
+            self.expect_finding(tree, &tree.site, "MIRROR_SPLIT").await;
         }
         let diverged = tree.image.clone();
         let locked = locked_snapshots(&tree.site).await;
@@ -209,24 +207,20 @@ impl Link {
         tree.written += tree.image.bytes();
     }
 
-    /// Keeps trying rounds, as the service does, and checks that the health of `site` reports the `problem`.
+    /// Keeps trying rounds, as the service does, and checks that the health of `site` reports the finding `problem`.
     async fn expect_finding(&self, tree: &Tree, site: &Site, problem: &'static str) {
         for _ in 0..RETRIES {
             insist(async || self.update().await).await.expect_err(problem);
             tokio::time::sleep(RETRY).await;
             let overview = must(async || site.admin.operator().overview().await).await;
-            if overview
-                .findings
-                .iter()
-                .any(|finding| finding.code.starts_with("MIRROR"))
-            {
+            if overview.findings.iter().any(|finding| finding.code == problem) {
                 return;
             }
         }
         known::report(
             Breach::WrongReport,
             &tree.facts(["health", problem]),
-            "no finding mentions the mirror",
+            "the finding is missing",
         );
     }
 }

@@ -9,6 +9,7 @@ use gabion_state::mirrors::ends;
 use super::*;
 
 mod model;
+mod recovery;
 mod rules;
 
 const UNLIMITED: Budget = Budget {
@@ -19,10 +20,14 @@ const UNLIMITED: Budget = Budget {
 /// Describes everything that a mirror must copy, by path.
 type Dump = BTreeMap<String, String>;
 
-/// Returns a source and a target.
+/// Returns a source and a target at the first level that has mirrors.
 fn pair() -> (World, World) {
+    pair_at(Feature::Mirrors)
+}
+
+fn pair_at(feature: Feature) -> (World, World) {
     let site = |role| {
-        let mut world = World::at_level(Feature::Mirrors.level());
+        let mut world = World::at_level(feature.level());
         // The inode numbers of the two sites must differ.
         if role == MirrorRole::Target {
             world.run(mkdir("/other")).unwrap();
@@ -45,6 +50,11 @@ fn pair() -> (World, World) {
         world
     };
     (site(MirrorRole::Source), site(MirrorRole::Target))
+}
+
+fn put(world: &mut World, at: &str, bytes: &[u8]) {
+    world.edit_at(at, create_file()).unwrap();
+    world.write_at(at, 0, bytes).unwrap();
 }
 
 impl World {
@@ -157,6 +167,8 @@ impl World {
             RoundKind::Receive(to) => (source, (state.received.as_ref(), to)),
             RoundKind::Undo(from) | RoundKind::Rejoin(from) => (&own, (Some(from), &state.base)),
         };
+        let level = read::level(&self.machine.rows).unwrap();
+        let is_shared = state.rolls_back_from().is_some() && level >= Feature::MirrorRecovery.level();
         let mut after = round.cursor.clone();
         loop {
             let mut locate = |entry, _| {
@@ -181,10 +193,11 @@ impl World {
                     return false;
                 }
                 limit -= 1;
-                let step = self.step(source, snapshots.1, change);
-                while self.advance(RoundAction::Apply(vec![step.clone()])) != Outcome::Mirror(MirrorAnswer::Applied(1))
-                {
-                }
+                let action = match is_shared {
+                    true => RoundAction::Revert(vec![change.into()]),
+                    false => RoundAction::Apply(vec![self.step(source, snapshots.1, change)]),
+                };
+                while self.advance(action.clone()) != Outcome::Mirror(MirrorAnswer::Applied(1)) {}
             }
             if page.next.is_none() {
                 return true;

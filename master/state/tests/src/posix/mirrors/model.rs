@@ -105,7 +105,8 @@ fn receive_some(target: &mut World, source: &World, random: &mut Random) {
 fn a_target_equals_its_source_after_every_round_and_rollback() {
     for seed in 0..u64::from(scaled(320)) {
         println!("seed {seed}");
-        let ((mut source, mut target), random) = (pair(), &mut Random(seed));
+        let feature = [Feature::Mirrors, Feature::MirrorRecovery][seed as usize % 2];
+        let ((mut source, mut target), random) = (pair_at(feature), &mut Random(seed));
         changes(&mut source, random, 80);
         target.follow(&mut source);
         for _ in 0..8 {

@@ -8,11 +8,6 @@ use gabion_protocol::messages::master::{
 
 use super::*;
 
-fn put(world: &mut World, at: &str, bytes: &[u8]) {
-    world.edit_at(at, create_file()).unwrap();
-    world.write_at(at, 0, bytes).unwrap();
-}
-
 fn remove_snapshot(world: &mut World, name: &str) -> Result<Outcome, Refusal> {
     world.run(ClientCommand::RemoveSnapshot {
         path: path("/m"),
