@@ -15,7 +15,7 @@ use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{Attributes, AttributesKey, InodeKey};
 use crate::tx::{ApplyError, Tx};
 use crate::versions::object_metadata::{self, ObjectMetadata};
-use crate::versions::{folders, large_moves, settings};
+use crate::versions::{folders, settings, stand_ins};
 
 const SETGID: u32 = 0o2000;
 
@@ -64,7 +64,7 @@ pub(crate) fn change_of(
                 .insert(name.clone(), tx.moment().0.to_be_bytes().into());
         }
     }
-    large_moves::refuse_forgery(tx, ino, &attributes)?;
+    stand_ins::refuse_forgery(tx, ino, &attributes)?;
     if metadata.is_replaced_by(tx, &attributes) {
         object_metadata::before_replacement(tx, ino, changes)?;
     }

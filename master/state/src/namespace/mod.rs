@@ -30,6 +30,7 @@ pub(super) mod symlinks;
 pub(super) mod targets;
 pub(super) mod totals;
 pub(super) mod trash;
+pub(crate) mod trash_rows;
 pub(super) mod trashed_trees;
 pub mod tree_copies;
 pub mod unlinked;

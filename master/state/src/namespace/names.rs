@@ -22,8 +22,8 @@ use crate::lookup;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, if_allowed};
 use crate::versions::directories;
-use crate::versions::large_moves;
 use crate::versions::rules::{self, Departure};
+use crate::versions::stand_ins;
 
 /// As [`entries::attach`]. In a versioned directory, a file becomes the newest version at its path.
 pub(crate) fn link(tx: &mut Tx<'_>, parent: Ino, name: &str, ino: Ino, mut inode: Inode) -> Result<Inode, ApplyError> {
@@ -116,7 +116,7 @@ pub(crate) fn rename(tx: &mut Tx<'_>, from: &FsPath, to: &FsPath, replace: bool)
     }
     let parent = find_directory(tx.rows(), &above)?;
     if source.directory {
-        large_moves::refuse_unfinished(tx, source.ino, (parent, name))?;
+        stand_ins::refuse_unfinished(tx, source.ino, (parent, name))?;
     }
     if let Some(target) = tx.get(&DentryKey::new(parent, name))? {
         // POSIX demands that both names stay if they lead to the same file.

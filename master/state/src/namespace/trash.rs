@@ -6,7 +6,7 @@
 //! An inode in the trash has no name. So if a file with hard links loses one of its names, the trash gets a copy by reference,
 //! which is restored as a separate file. It also gets a copy of a file that a client keeps open, which can then still be changed.
 //!
-//! Invariants: a removal has three rows ([`TrashRecord`], its [`TrashPath`], and its [`KeyOnly`] with the deadline),
+//! Invariants: a removal has three rows ([`TrashRecord`], its [`key::TrashPath`], and its [`KeyOnly`] with the deadline),
 //! all or none; nothing is restored after its deadline, because reclaiming may have begun.
 
 use std::cmp::Reverse;
@@ -19,6 +19,8 @@ use gabion_protocol::path::FsPath;
 
 use super::symlinks::{self, FinalSymlink};
 use super::totals::Weight;
+use super::trash_rows::{count, insert};
+pub(crate) use super::trash_rows::{path_key, terms, total};
 use super::unlinked;
 use super::{entries, names, trashed_trees};
 use crate::access::audit;
@@ -26,8 +28,8 @@ use crate::access::paths::{self, Need};
 use crate::assertions::deduct;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{
-    self, ClockKey, DentryKey, Inode, InodeKey, Key as _, KeyOnly, ReclaimKey, TrashKey, TrashPath, TrashPathKey,
-    TrashRecord, TrashTerms, TrashTermsKey, TrashTotal, TrashTotalKey,
+    self, ClockKey, DentryKey, Inode, InodeKey, Key as _, KeyOnly, ReclaimKey, TrashKey, TrashPathKey, TrashRecord,
+    TrashTerms, TrashTermsKey,
 };
 use crate::lookup;
 use crate::posix::hard_links;
@@ -41,16 +43,6 @@ pub(crate) fn begin(tx: &mut Tx<'_>, keep_ms: u64) -> Result<Outcome, RowsError>
         tx.put(&TrashTermsKey, &TrashTerms { keep_ms });
     }
     Ok(Outcome::Done)
-}
-
-/// Returns how long removals can be undone.
-pub(crate) fn terms(rows: &dyn Rows) -> Result<TrashTerms, RowsError> {
-    Ok(key::get(rows, &TrashTermsKey)?.unwrap_or_default())
-}
-
-/// Returns what the trash holds in all.
-pub(crate) fn total(rows: &dyn Rows) -> Result<TrashTotal, RowsError> {
-    Ok(key::get(rows, &TrashTotalKey)?.unwrap_or_default())
 }
 
 /// Moves a file, directory or symlink to the trash, or removes it for good if the cluster keeps no trash.
@@ -98,27 +90,6 @@ pub(crate) fn put(tx: &mut Tx<'_>, path: &FsPath, recursive: bool, wall_ms: i64)
     })
 }
 
-/// Adds an inode to the trash, which has just lost its only name `path`.
-pub(crate) fn insert(
-    tx: &mut Tx<'_>,
-    path: &FsPath,
-    (ino, inode): (Ino, Inode),
-    weight: Weight,
-    wall_ms: i64,
-) -> Result<(), RowsError> {
-    let kept = TrashRecord {
-        path: path.clone(),
-        removed: tx.moment(),
-        removed_ms: wall_ms,
-        deadline: tx.now().plus(terms(tx.rows())?.keep_ms),
-    };
-    unlinked::put(tx, ino, inode, kept.deadline);
-    tx.put(&path_key(&kept), &TrashPath { ino });
-    tx.put(&TrashKey(ino), &kept);
-    count(tx, weight, u64::wrapping_add)?;
-    audit::record(tx, AuditAction::Trash, (path, None), weight)
-}
-
 /// Returns whether a client keeps the file `ino` open, and one command can copy it for the trash.
 fn stays_open(tx: &Tx<'_>, ino: Ino, inode: &Inode) -> Result<bool, RowsError> {
     let can_be_copied = inode
@@ -127,38 +98,6 @@ fn stays_open(tx: &Tx<'_>, ino: Ino, inode: &Inode) -> Result<bool, RowsError> {
     Ok(tx.world.level >= Feature::AtomicCalls.level()
         && can_be_copied
         && unlinked::is_kept_open(tx.rows(), ino, tx.now())?)
-}
-
-/// Returns the key of a removal in the index by path.
-pub(crate) fn path_key(kept: &TrashRecord) -> TrashPathKey {
-    TrashPathKey {
-        path: kept.path.clone(),
-        removed: Reverse(kept.removed),
-    }
-}
-
-/// Adds the weight of a removal to the totals of the trash, or subtracts it, as `change` does. The holes of files
-/// count, so that the sum may wrap around; later subtractions bring it back.
-fn count(tx: &mut Tx<'_>, weight: Weight, change: fn(u64, u64) -> u64) -> Result<(), RowsError> {
-    let mut total = total(tx.rows())?;
-    total.entries = change(total.entries, 1);
-    total.files = change(total.files, weight.files);
-    total.directories = change(total.directories, weight.directories);
-    total.bytes = change(total.bytes, weight.bytes);
-    if total == TrashTotal::default() {
-        tx.delete(&TrashTotalKey);
-    } else {
-        tx.put(&TrashTotalKey, &total);
-    }
-    Ok(())
-}
-
-/// Makes an inode that was taken out of a directory in the trash the removal `kept`. The totals include its contents already.
-pub(super) fn list_separately(tx: &mut Tx<'_>, ino: Ino, inode: Inode, kept: &TrashRecord) -> Result<(), RowsError> {
-    unlinked::put(tx, ino, inode, kept.deadline);
-    tx.put(&path_key(kept), &TrashPath { ino });
-    tx.put(&TrashKey(ino), kept);
-    count(tx, Weight::default(), u64::wrapping_add)
 }
 
 /// Returns the inode that was last removed from a path.

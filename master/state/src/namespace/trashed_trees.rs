@@ -5,7 +5,7 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::TrashRef;
 use gabion_protocol::path::FsPath;
 
-use super::{entries, trash};
+use super::{entries, trash_rows};
 use crate::access::past;
 use crate::access::paths::{self, Need};
 use crate::commands::reply::Refusal;
@@ -83,6 +83,6 @@ pub(super) fn split_off(tx: &mut Tx<'_>, path: &FsPath, at_ms: Option<i64>) -> R
     }
     let (inode, _) = entries::detach(tx, path, ino)?;
     let path = path.clone();
-    trash::list_separately(tx, ino, inode, &TrashRecord { path, ..removal })?;
+    trash_rows::list_separately(tx, ino, inode, &TrashRecord { path, ..removal })?;
     Ok(ino)
 }

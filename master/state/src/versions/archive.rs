@@ -11,7 +11,7 @@ use crate::access::audit;
 use crate::commands::reply::{Refusal, VersionRefusal};
 use crate::key::{DentryKey, Inode, Version};
 use crate::namespace::totals::Weight;
-use crate::namespace::{entries, trash};
+use crate::namespace::{entries, trash_rows};
 use crate::tx::{ApplyError, Tx, if_allowed};
 
 /// The permission bits of the archive. A mount's local users must not find files there that a directory has hidden from them.
@@ -121,14 +121,14 @@ pub(super) fn destroy(tx: &mut Tx<'_>, slot: &Slot, found: &Found) -> Result<(),
 /// Removes an old null version, which a new one replaces. No user has asked for that, so its content goes to the trash. It has its
 /// path in the archive there, which only those may read who could read it before.
 pub(super) fn displace(tx: &mut Tx<'_>, slot: &Slot, found: &Found) -> Result<(), ApplyError> {
-    if !is_ordinary(tx) || found.version.is_marker || trash::terms(tx.rows())?.keep_ms == 0 {
+    if !is_ordinary(tx) || found.version.is_marker || trash_rows::terms(tx.rows())?.keep_ms == 0 {
         return destroy(tx, slot, found);
     }
     let path = slot.archive_path(found.version.number)?;
     let (mut inode, weight) = take(tx, slot, &path, found)?;
     inode.versions = None;
     let wall_ms = tx.client_clocks().wall_ms;
-    Ok(trash::insert(tx, &path, (found.ino, inode), weight, wall_ms)?)
+    Ok(trash_rows::insert(tx, &path, (found.ino, inode), weight, wall_ms)?)
 }
 
 /// Moves an old version back to the path of `slot`.

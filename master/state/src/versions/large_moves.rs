@@ -12,8 +12,9 @@ use gabion_protocol::messages::master::{AuditAction, QuotaChange};
 use gabion_protocol::path::FsPath;
 
 use super::slot::Slot;
+use super::stand_ins::{MARK, last_moved, refuse_unfinished};
 use super::trees::Budget;
-use super::{directories, folders, index, is_ordinary, retention, rules};
+use super::{directories, folders, index, retention};
 use crate::access::audit;
 use crate::access::paths::Need;
 use crate::commands::reply::{Outcome, Refusal, VersionRefusal};
@@ -26,10 +27,6 @@ use crate::namespace::totals::{self, Weight};
 use crate::namespace::{entries, names, quotas};
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx, if_allowed};
-
-/// The attribute of a stand-in **[format]**. It has the source's inode number in eight big-endian bytes, and then the name that was
-/// moved last. Clients cannot set it.
-const MARK: &str = "\0hidden:move";
 
 /// The move of the directory `source`. Its paths have no symlinks.
 #[derive(Clone, Copy)]
@@ -57,43 +54,6 @@ pub(super) fn step(tx: &mut Tx<'_>, source: Ino, to: &FsPath, replace: bool) -> 
         Some(arrived) => names::answer(tx, to, arrived),
         None => Ok(Outcome::Done),
     }
-}
-
-/// Refuses a plain rename of the directory `source` to `name` in `parent` if that should finish an interrupted move instead. When
-/// `mv` is repeated, it finds the stand-in and would put the rest of the directory below it.
-pub(crate) fn refuse_unfinished(tx: &Tx<'_>, source: Ino, (parent, name): (Ino, &str)) -> Result<(), ApplyError> {
-    if !is_ordinary(tx) || !rules::apply(tx)? {
-        return Ok(());
-    }
-    if last_moved(tx, source, parent)?.is_some() {
-        return Err(VersionRefusal::UnfinishedMove.into());
-    }
-    match tx.get(&DentryKey::new(parent, name))? {
-        Some(target) if last_moved(tx, source, target.ino)?.is_some() => Err(VersionRefusal::WholeTree.into()),
-        Some(_) | None => Ok(()),
-    }
-}
-
-/// Refuses a client's change after which `ino` would have these `attributes`, if that sets the mark of a stand-in.
-pub(crate) fn refuse_forgery(tx: &Tx<'_>, ino: Ino, attributes: &Attributes) -> Result<(), ApplyError> {
-    if let Some(mark) = attributes.extended.get(MARK)
-        && is_ordinary(tx)
-        && !tx.is_verbatim
-        && tx.get(&AttributesKey(ino))?.unwrap_or_default().extended.get(MARK) != Some(mark)
-    {
-        return Err(Refusal::AttributeName.into());
-    }
-    Ok(())
-}
-
-/// Returns the name that was moved last, if `directory` is the stand-in for `source`.
-fn last_moved(tx: &Tx<'_>, source: Ino, directory: Ino) -> Result<Option<String>, RowsError> {
-    let attributes = tx.get(&AttributesKey(directory))?.unwrap_or_default();
-    let name = attributes
-        .extended
-        .get(MARK)
-        .and_then(|mark| mark.strip_prefix(&source.0.to_be_bytes()));
-    Ok(name.map(|name| String::from_utf8_lossy(name).into_owned()))
 }
 
 fn change_attributes(tx: &mut Tx<'_>, directory: Ino, change: impl FnOnce(&mut Attributes)) -> Result<(), RowsError> {

@@ -9,7 +9,7 @@
 //! | `archive` | adding files to the archive, and taking them out |
 //! | `rules` | what happens when a file gets a name, loses one, or is written to |
 //! | `succession` | the number and the retention of a new version; delete markers |
-//! | `trees`, `large_moves` | moving a directory in one command, and in several |
+//! | `trees`, `large_moves`, `stand_ins` | moving a directory in one command, and in several |
 //! | `forecast` | whether a write would be accepted |
 //! | `drafts` | when a file that is still being written needs no old version |
 //! | `object_metadata` | the attributes whose change counts as a write, and the one that a write removes |
@@ -29,12 +29,13 @@ mod drafts;
 pub(crate) mod folders;
 pub(crate) mod forecast;
 pub(crate) mod index;
-pub(crate) mod large_moves;
+mod large_moves;
 pub(crate) mod object_metadata;
 pub(crate) mod retention;
 pub(crate) mod rules;
 pub(crate) mod settings;
 pub(crate) mod slot;
+pub(crate) mod stand_ins;
 mod succession;
 pub(crate) mod transfer;
 mod trees;
