@@ -1,8 +1,7 @@
 //! Mirrors: a directory of one cluster that follows a directory of another.
 //!
-//! [`create`] registers both ends, and [`update`] copies the changes. [`repair()`] fetches lost data.
-//! [`plan_switch`] and [`promote`] change the roles. The clusters
-//! store all progress, so you can repeat each of these after an interruption.
+//! [`create`] registers both ends, and [`update`] copies the changes. [`repair()`] fetches lost data. [`plan_switch`] and
+//! [`promote`] change the roles. The clusters store all progress, so you can repeat each of these after an interruption.
 
 mod end;
 mod existing;
