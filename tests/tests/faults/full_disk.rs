@@ -3,7 +3,8 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use gabion_protocol::messages::master::ServerInfo;
 use gabion_tests::cluster::Cluster;
@@ -331,25 +332,37 @@ fn masters_go_on_after_the_end_of_their_quota() {
     drop(old_package);
     let load = Load::start(&cluster, 4);
     load.await_progress(20, DEADLINE);
-    let failing = cluster.masters().into_iter().map(|name| {
-        let node = cluster.node(&name);
-        // Its log's newest file: after a new start there is another.
-        let files = std::fs::read_dir(node.dir.join("raft")).unwrap();
+    let newest_log = |name: &str| {
+        let files = std::fs::read_dir(cluster.node(name).dir.join("raft")).unwrap();
         let logs = files.map(|file| file.unwrap().path());
-        let newest = logs
-            .filter(|path| path.extension().is_some_and(|kind| kind == "log"))
-            .max();
-        let (process, calls) = (node.process().id(), cluster.scratch(&format!("strace-{name}")));
-        let paths = [newest.unwrap()];
-        FailingCalls::begin_with("error=EDQUOT", process, "raft-log", "write", "1+", &paths, &calls)
-    });
-    let failing: Vec<_> = failing.collect();
-    let has_restarted = |name: &String| cluster.node(name).process().log().contains("restarting the master");
+        logs.filter(|path| path.extension().is_some_and(|kind| kind == "log"))
+            .max()
+    };
+    // A log can move on to its next file at any time, above all when a new cluster begins to recycle the files of a slow disk.
+    let mut failing = BTreeMap::<String, (PathBuf, FailingCalls)>::new();
     until("all masters have restarted", DEADLINE, || {
-        cluster.masters().iter().all(has_restarted).then_some(())
+        let has_restarted = |name: &String| cluster.node(name).process().log().contains("restarting the master");
+        let waiting = Vec::from_iter(cluster.masters().into_iter().filter(|name| !has_restarted(name)));
+        for name in &waiting {
+            let newest = newest_log(name)?;
+            if failing
+                .get(name)
+                .is_none_or(|(log, calls)| *log != newest && calls.failed_on().is_empty())
+            {
+                failing.remove(name);
+                let (process, calls) = (
+                    cluster.node(name).process().id(),
+                    cluster.scratch(&format!("strace-{name}")),
+                );
+                let paths = std::slice::from_ref(&newest);
+                let calls = FailingCalls::begin_with("error=EDQUOT", process, "raft-log", "write", "1+", paths, &calls);
+                failing.insert(name.clone(), (newest, calls));
+            }
+        }
+        waiting.is_empty().then_some(())
     });
     assert!(
-        failing.iter().all(|calls| !calls.failed_on().is_empty()),
+        failing.values().all(|(_, calls)| !calls.failed_on().is_empty()),
         "no write failed"
     );
     drop(failing);
