@@ -4,6 +4,7 @@
 //! alone, and a check never walks a subtree.
 
 pub mod hidden;
+pub mod s3;
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -150,6 +150,8 @@ features! {
         RewrittenObjects,
         /// The leader tells SSDs from hard disks, and directories can have storage policies.
         StorageClasses,
+        /// A mirror's target takes over the source's keys, quotas, schedules and S3 settings. Its hidden attributes can be changed.
+        Takeover,
         /// The masters remember removed directories for restores, restore entries from inside a directory in the trash, and let a key
         /// read the history of its own directory.
         TreeRestores,

@@ -189,6 +189,10 @@ pub fn choose_version(hello: &Hello) -> Result<u16, WireError> {
 /// reach another role or id.
 pub fn check_target(hello: &Hello, cluster: ClusterId, acceptor: &Identity) -> Result<(), WireError> {
     if hello.cluster != cluster {
+        let mut help = "check that the address and the key file belong to the same cluster".to_owned();
+        if hello.from.identity.role == Role::Client && acceptor.role == Role::Master {
+            help += &format!("; if this cluster has taken over from yours, set GABION_CLUSTER={cluster}");
+        }
         return Err(WireError::new(
             ErrorCode::WrongCluster,
             format!(
@@ -196,7 +200,7 @@ pub fn check_target(hello: &Hello, cluster: ClusterId, acceptor: &Identity) -> R
                 hello.cluster
             ),
         )
-        .help("check that the address and the key file belong to the same cluster"));
+        .help(help));
     }
     let target = &hello.target;
     let wanted = target.id.as_ref().is_none_or(|id| *id == acceptor.id);

@@ -13,7 +13,7 @@ use crate::print::print_record;
 struct Record<'a> {
     name: &'a str,
     role: Role,
-    /// The number of the root key that the key was issued from.
+    /// The number of the root key that the key was issued from. It is the highest possible one for a key from another site.
     root: u32,
     grants: &'a [DirectoryGrant],
     /// Whether the grants are the cluster's default, because the key has never been granted a directory.
@@ -39,7 +39,9 @@ pub(crate) async fn run(context: &Context, arguments: Whoami) -> Result<(), Fail
         }
         Ok(())
     })?;
-    if record.grants.is_empty() {
+    if record.grants.is_empty() && own.identity.is_guest() {
+        context.say("this key is from another site, and has no access here; it gets its grants when an operator promotes the mirror");
+    } else if record.grants.is_empty() {
         context.say("this key has no access; an operator can grant it a directory with `gabion admin key grant`");
     } else if record.default {
         context.say("this key has never been granted a directory, so the cluster's default applies");

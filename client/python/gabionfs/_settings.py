@@ -18,6 +18,7 @@ class Settings:
     tls: str | None
     memory: int | None
     bandwidth: int | None
+    cluster: str | None = None
 
     def load(self) -> _native.Settings:
         if sum(source is not None for source in (self.key_file, self.key, self.key_env)) > 1:
@@ -35,9 +36,10 @@ class Settings:
 
     def resolved(self) -> "Settings":
         """Fill in the defaults, so that a worker with another environment or directory uses the same cluster."""
-        masters, path, wait, tls, memory = self.load().resolved()
+        masters, path, wait, tls, memory, cluster = self.load().resolved()
         key_file = None if path is None else str(path.absolute())
-        return replace(self, masters=tuple(masters), key_file=key_file, wait=wait, tls=tls, memory=memory)
+        located = replace(self, masters=tuple(masters), key_file=key_file, cluster=cluster)
+        return replace(located, wait=wait, tls=tls, memory=memory)
 
 
 class Connector:

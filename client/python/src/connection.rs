@@ -23,6 +23,7 @@ struct Given {
     tls: Option<String>,
     memory: Option<u64>,
     bandwidth: Option<u64>,
+    cluster: Option<String>,
 }
 
 /// Complete settings.
@@ -56,18 +57,24 @@ impl Settings {
         if let Some(bytes) = given.memory {
             builder = builder.memory(bytes);
         }
+        if let Some(id) = given.cluster {
+            builder = builder.cluster(id.parse().map_err(|why| PyValueError::new_err(format!("{why}")))?);
+        }
         builder.config().map(Self).map_err(|error| exception(py, &error, None))
     }
 
-    /// Returns the masters, the key file, the wait, the TLS setting and the memory limit.
-    fn resolved(&self) -> (Vec<String>, Option<PathBuf>, f64, String, u64) {
+    /// Returns the masters, the key file, the wait, the TLS setting, the memory limit, and the cluster if the key is a guest there.
+    fn resolved(&self) -> (Vec<String>, Option<PathBuf>, f64, String, u64, Option<String>) {
         let config = &self.0;
+        let is_guest =
+            matches!(&config.key.holder, gabion_protocol::keys::KeyOwner::One(identity) if identity.is_guest());
         (
             config.masters.clone(),
             config.key_file().map(PathBuf::from),
             config.wait.as_secs_f64(),
             config.tls.to_string(),
             config.memory_bytes_max,
+            is_guest.then(|| config.key.cluster.to_string()),
         )
     }
 }

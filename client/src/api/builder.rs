@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use gabion_protocol::ids::ClusterId;
+
 use crate::{Client, ClientTls, Config, Error, KeyFile, Settings};
 
 /// Configures and connects a [`Client`]. What is not set here comes from the environment and the configuration files
@@ -15,6 +17,7 @@ pub struct ClientBuilder {
     bandwidth: Option<u64>,
     memory_bytes_max: Option<u64>,
     tls: Option<ClientTls>,
+    cluster: Option<ClusterId>,
     ignores_env: bool,
 }
 
@@ -61,6 +64,12 @@ impl ClientBuilder {
         self
     }
 
+    /// Names the cluster of the masters, as [`Config::for_cluster`] does.
+    pub fn cluster(mut self, cluster: ClusterId) -> Self {
+        self.cluster = Some(cluster);
+        self
+    }
+
     /// Ignores the environment and the configuration files: masters and key file have to be set here.
     pub fn without_env(mut self) -> Self {
         self.ignores_env = true;
@@ -76,6 +85,8 @@ impl ClientBuilder {
             true => Config::of_settings(self.settings, self.key)?,
             false => Config::from_env(self.settings, self.key)?,
         };
+        let cluster = self.cluster.unwrap_or(config.key.cluster);
+        let config = config.for_cluster(cluster)?;
         Ok(Config {
             bandwidth: self.bandwidth.unwrap_or(config.bandwidth),
             memory_bytes_max: self.memory_bytes_max.unwrap_or(config.memory_bytes_max),

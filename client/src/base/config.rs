@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use gabion_protocol::config::{self, Size, Span};
+use gabion_protocol::ids::ClusterId;
 use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, KeyOwner, Role};
 use gabion_protocol::net::TlsPolicy;
 use gabion_protocol::{ErrorCode, WireError};
@@ -132,6 +133,7 @@ pub struct Settings {
 struct File {
     masters: Option<Vec<String>>,
     key_file: Option<PathBuf>,
+    cluster: Option<String>,
     wait: Option<Span>,
     stall_timeout: Option<Span>,
     memory: Option<Size>,
@@ -167,6 +169,20 @@ impl Config {
         self
     }
 
+    /// Says that the masters belong to `cluster`. If the key is from another one, the client connects as a guest. That works once a
+    /// mirror has taken the key over.
+    ///
+    /// # Errors
+    /// [`ErrorCode::WrongCluster`] for an operator key of another cluster.
+    pub fn for_cluster(mut self, cluster: ClusterId) -> Result<Self, Error> {
+        self.key = self.key.for_cluster(cluster).ok_or_else(|| {
+            let message = format!("the key for {} belongs to cluster {}, and cannot work in cluster {cluster}", self.key.holder, self.key.cluster);
+            WireError::new(ErrorCode::WrongCluster, message)
+                .help("only client keys are taken over; use a key of that cluster, or remove GABION_CLUSTER and the setting `cluster`")
+        })?;
+        Ok(self)
+    }
+
     /// Sets whether the client insists on TLS. `None` keeps what the environment or the file says.
     #[must_use]
     pub fn with_tls(mut self, tls: Option<ClientTls>) -> Self {
@@ -183,8 +199,8 @@ impl Config {
         self
     }
 
-    /// Returns the configuration from the environment (`GABION_MASTERS`, `GABION_KEY_FILE`, `GABION_WAIT`,
-    /// `GABION_STALL_TIMEOUT` and `GABION_TLS`) and, for what is not set there, from the first of these files that exists:
+    /// Returns the configuration from the environment (`GABION_MASTERS`, `GABION_KEY_FILE`, `GABION_CLUSTER`,
+    /// `GABION_WAIT`, `GABION_STALL_TIMEOUT` and `GABION_TLS`) and, for what is not set there, from the first of these files that exists:
     /// `~/.config/gabion/config.toml`, `/etc/gabion/client.toml`. A variable that is set to nothing counts as unset.
     ///
     /// # Errors
@@ -300,14 +316,23 @@ impl Config {
         }
         let tls = variable("GABION_TLS").map(|text| text.parse()).transpose();
         let tls = tls.map_err(|why: String| missing(&format!("GABION_TLS: {why}"), "correct or unset GABION_TLS"))?;
-        Ok(Self {
+        let config = Self {
             wait,
             stall_timeout,
             tls: tls.or(file.tls).unwrap_or_default(),
             memory_bytes_max: file.memory.map_or(MEMORY_BYTES_MAX, |size| size.0),
             key_file,
             ..Self::new(masters, key)
-        })
+        };
+        match variable("GABION_CLUSTER").or(file.cluster) {
+            Some(id) => config.for_cluster(id.trim().to_ascii_lowercase().parse().map_err(|why| {
+                missing(
+                    &format!("{why}"),
+                    "correct GABION_CLUSTER, or `cluster` in the configuration file",
+                )
+            })?),
+            None => Ok(config),
+        }
     }
 
     /// Returns the stall timeout within its range. A program may have set any value.

@@ -93,7 +93,8 @@ impl Keys {
             expires: now.plus(TICKET_MS),
             nonce,
         };
-        let asker_key = self.ring.signing_key(&asker.holder(), asker.name_and_root().1);
+        let guest_key = asker.is_guest().then(|| self.ring.key_of(asker).ok()).flatten();
+        let asker_key = guest_key.unwrap_or_else(|| self.ring.signing_key(&asker.holder(), asker.name_and_root().1));
         let wrapped_key = wrap_connection_key(server_key, &asker_key, &ticket);
         ServerAccess {
             server: id,

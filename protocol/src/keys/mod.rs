@@ -11,6 +11,7 @@
 //! has its own label, so that a MAC made for one purpose never serves another **[format]**.
 
 mod file;
+mod guest;
 
 use std::fmt;
 
@@ -23,6 +24,7 @@ use crate::ids::{ClusterId, ServerId, StateTime, Timeline};
 use crate::messages::encode;
 
 pub use file::{KeyFile, KeyFileError, KeyOwner, RootKey};
+pub use guest::{GUEST_ROOT, Secret, guest_tag, split_guest};
 
 /// Bytes of a truncated MAC: 128 bits, as RFC 2104 §5 allows.
 pub const MAC_BYTES: usize = 16;
@@ -66,12 +68,14 @@ pub struct Identity {
 
 impl Identity {
     /// Returns the name of the key's holder, and the number of the root key that the key was issued from. A key from a later
-    /// root than the first has that number at the end of its id, as in `ann@2`.
+    /// root than the first has that number at the end of its id, as in `ann@2`. For a guest, the number is [`GUEST_ROOT`].
     #[must_use]
     pub fn name_and_root(&self) -> (&str, u32) {
         let split = self.id.rsplit_once('@');
         let numbered = split.and_then(|(name, root)| Some((name, root.parse().ok()?)));
-        numbered.unwrap_or((&self.id, FIRST_ROOT))
+        let (name, root) = numbered.unwrap_or((&self.id, FIRST_ROOT));
+        let is_guest = self.role == Role::Client && split_guest(name).is_some();
+        (name, if is_guest { GUEST_ROOT } else { root })
     }
 
     /// Returns the identity without the number of a root key. Grants, revocations and sessions belong to this identity, so
@@ -131,6 +135,8 @@ pub enum Purpose {
     Revocations,
     /// Deriving the key for one timeline's tokens and tickets from a chunkserver's key.
     Timeline,
+    /// Deriving the key that a client proves in another cluster.
+    Guest,
 }
 
 impl Purpose {
@@ -146,6 +152,7 @@ impl Purpose {
             Self::Fingerprint => b"gabion fingerprint v1",
             Self::Revocations => b"gabion revocations v1",
             Self::Timeline => b"gabion timeline v1",
+            Self::Guest => b"gabion guest v1",
         }
     }
 }

@@ -183,6 +183,7 @@ fn golden_messages() {
     all.extend(channel::channel());
     all.extend(write_back::snapshots());
     all.extend(mirrors::recovery());
+    all.extend(mirrors::takeover());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

@@ -66,7 +66,8 @@ impl Launcher {
     }
 
     fn keys(&self) -> Tool {
-        self.access.tool(&self.program).arg("keys")
+        let root = self.arguments.iter().skip_while(|word| *word != "--root").take(2);
+        self.access.tool(&self.program).arg("keys").args(root)
     }
 
     fn key(&self, arguments: &[&str]) -> Key {

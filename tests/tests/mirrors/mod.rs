@@ -4,6 +4,7 @@
 
 mod adoption;
 mod drill;
+mod failover;
 mod kills;
 mod problems;
 mod speed;

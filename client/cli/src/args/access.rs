@@ -4,7 +4,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use gabion_protocol::FsPath;
 use gabion_protocol::access::Right;
 use gabion_protocol::config::Span;
-use gabion_protocol::keys::{Role, is_key_name};
+use gabion_protocol::keys::{Role, is_key_name, split_guest};
 use gabion_protocol::limits::KEY_NAME_BYTES_MAX;
 use gabion_protocol::messages::master::DefaultAccess;
 
@@ -245,7 +245,7 @@ pub(crate) struct Whoami {
 
 fn key_name(text: &str) -> Result<String, String> {
     match text.trim() {
-        name if is_key_name(name) => Ok(name.to_owned()),
+        name if is_key_name(name) || split_guest(name).is_some() => Ok(name.to_owned()),
         name if name.contains('@') => {
             Err("omit `@` and the number of the root key, because a name covers the keys from every root".to_owned())
         }

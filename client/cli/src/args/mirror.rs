@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
 use gabion_client::ClientTls;
+use gabion_client::terminal::Failure;
 use gabion_protocol::FsPath;
 use gabion_protocol::config::{Size, Span};
 
@@ -22,6 +23,12 @@ pub(crate) enum Mirror {
     Set(Set),
     /// Replace the data that this cluster has lost with the other cluster's copy
     Repair(Repair),
+    /// Take over the other site's keys, quotas, schedules and S3 settings with each round
+    Takeover(Takeover),
+    /// Check whether people could work here after a promotion, and name what would be missing
+    Check(Check),
+    /// Let people try a writable copy of this target, while the mirror keeps running
+    Rehearse(Rehearse),
     /// Make this copy writable, without contacting the source
     #[command(after_help = "\
 Use this when the source is lost. The directory gets the state of the last complete round.
@@ -185,6 +192,90 @@ pub(crate) struct Repair {
     pub(crate) name: String,
     #[command(flatten)]
     pub(crate) link: Link,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Run this at the target, with operator keys of both clusters. The keys stay inactive until an operator
+promotes the mirror, and then work only in its directory.
+
+Examples:
+  # Prepare this site for the teams of the other one
+  gabion mirror takeover projects --peer-masters m1.example.net:7001 --peer-key-file peer-admin.key --apply
+  # Include the access keys and bucket policies of the gateway at /s3
+  gabion mirror takeover buckets --s3 --peer-masters m1.example.net:7001 --peer-key-file peer-admin.key --apply")]
+pub(crate) struct Takeover {
+    #[command(flatten)]
+    pub(crate) change: Change,
+    /// Include the S3 gateway that has this root at the other site
+    #[arg(long, value_name = "ROOT", value_parser = remote_path, num_args = 0..=1, require_equals = true, default_missing_value = "/s3")]
+    pub(crate) s3: Option<FsPath>,
+    /// Client keys that the mirror itself uses at either site, and that are not taken over
+    #[arg(long, value_name = "NAME", value_delimiter = ',', default_value = "mirror")]
+    pub(crate) except_keys: Vec<String>,
+    /// Stop taking anything over in this cluster, without contacting the other one
+    #[arg(long, conflicts_with = "s3")]
+    pub(crate) off: bool,
+    #[command(flatten)]
+    pub(crate) peer: OperatedPeer,
+}
+
+/// How to reach the other cluster as its operator. `--off` does not need that.
+#[derive(Debug, Args)]
+pub(crate) struct OperatedPeer {
+    /// Masters of the other cluster, separated by commas
+    #[arg(long, env = "GABION_PEER_MASTERS", value_name = "HOST:PORT", value_delimiter = ',')]
+    peer_masters: Vec<String>,
+    /// Operator key of the other cluster
+    #[arg(long, env = "GABION_PEER_KEY_FILE", value_name = "FILE")]
+    peer_key_file: Option<PathBuf>,
+}
+
+impl OperatedPeer {
+    pub(crate) fn required(self) -> Result<Peer, Failure> {
+        match self.peer_key_file.filter(|_| !self.peer_masters.is_empty()) {
+            Some(peer_key_file) => Ok(Peer {
+                peer_masters: self.peer_masters,
+                peer_key_file,
+                peer_tls: Some(ClientTls::Require),
+            }),
+            None => Err(Failure::usage(
+                "the other cluster is not given",
+                "add --peer-masters, and --peer-key-file with an operator key of that cluster",
+            )),
+        }
+    }
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Run this at the target. It does not contact the source. The exit code is 4 if it finds a problem.
+
+Examples:
+  # See whether the teams could work here
+  gabion mirror check projects")]
+pub(crate) struct Check {
+    /// Name of the mirror
+    pub(crate) name: String,
+    #[command(flatten)]
+    pub(crate) printing: Printing,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Run this at the target, with an operator key. It prints the path of the copy, which is below /rehearsal-NAME.
+
+Examples:
+  # Let the teams try the last complete round
+  gabion mirror rehearse projects
+  # Delete everything that they have done there
+  gabion mirror rehearse projects --end")]
+pub(crate) struct Rehearse {
+    /// Name of the mirror
+    pub(crate) name: String,
+    /// End the rehearsal, and delete its copy permanently
+    #[arg(long)]
+    pub(crate) end: bool,
 }
 
 #[derive(Debug, Args)]

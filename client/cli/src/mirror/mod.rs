@@ -4,6 +4,7 @@ mod peer;
 mod roles;
 mod service;
 mod status;
+mod takeover;
 
 use futures_util::future::LocalBoxFuture;
 use gabion_client::procedures::mirror::Goal;
@@ -19,6 +20,9 @@ pub(crate) fn run(context: &Context, command: Mirror) -> LocalBoxFuture<'_, Resu
         Mirror::Status(status) => Box::pin(status::show(context, status)),
         Mirror::Set(set) => Box::pin(roles::set(context, set)),
         Mirror::Repair(repair) => Box::pin(service::repair(context, repair)),
+        Mirror::Takeover(arguments) => Box::pin(takeover::takeover(context, arguments)),
+        Mirror::Check(check) => Box::pin(takeover::check(context, check)),
+        Mirror::Rehearse(rehearse) => Box::pin(takeover::rehearse(context, rehearse)),
         Mirror::Promote(change) => Box::pin(roles::promote(context, change)),
         Mirror::Switch(switch) => Box::pin(roles::switch(context, switch, Goal::Switch)),
         Mirror::Failback(back) => Box::pin(roles::switch(

@@ -6,11 +6,11 @@ use gabion_client::terminal::{Failure, Output, text};
 use gabion_protocol::process::wall_ms;
 use gabion_protocol::text::rough_span;
 
-use super::peer;
+use super::{peer, takeover};
 use crate::args::mirror::{Change, Create, Remove, Set, Switch};
 use crate::context::Context;
 
-fn show_plan(steps: impl IntoIterator<Item = String>) -> Result<(), Failure> {
+pub(super) fn show_plan(steps: impl IntoIterator<Item = String>) -> Result<(), Failure> {
     let mut output = Output::stdout();
     for (number, step) in (1..).zip(steps) {
         output.line(&format!("{number}. {}", text::printable(&step)))?;
@@ -141,6 +141,9 @@ pub(super) async fn promote(context: &Context, change: Change) -> Result<(), Fai
             format!("make {path} writable, without the source's changes since {time} ({lag} ago)")
         }
     }]))?;
+    if state.role == MirrorRole::Target {
+        takeover::warn_of_gaps(context, &end).await;
+    }
     if !change.apply {
         warn_of_damage(context, &end).await;
         return context.not_applied();
@@ -152,6 +155,7 @@ pub(super) async fn promote(context: &Context, change: Change) -> Result<(), Fai
         }
         MirrorRole::Source | MirrorRole::Demoted => "the directory is writable",
     });
+    takeover::show_guests(context, &end).await?;
     warn_of_damage(context, &end).await;
     show_kept(context, &end).await
 }
@@ -181,6 +185,9 @@ pub(super) async fn switch(context: &Context, Switch { change, link }: Switch, g
         Stage::Promote => format!("make {here} writable"),
         Stage::ReversePeer => "make the other cluster the target".to_owned(),
     }))?;
+    if goal == Goal::Switch {
+        takeover::warn_of_gaps(context, &local).await;
+    }
     if !change.apply {
         return context.not_applied();
     }
@@ -193,6 +200,9 @@ pub(super) async fn switch(context: &Context, Switch { change, link }: Switch, g
         .flatten()
     {
         context.say(&text::printable(&format!("warning: this cluster still has {files}")));
+    }
+    if goal != Goal::Follow {
+        takeover::show_guests(context, &local).await?;
     }
     context.say(match goal {
         Goal::Follow => "this cluster is the target now; make sure that `gabion mirror run` is running here",
@@ -213,9 +223,11 @@ pub(super) async fn remove(context: &Context, Remove { change, no_rollback }: Re
             (true, true) => format!("leave the round unfinished, and keep the snapshot {}", state.base.name),
             (false, _) => "keep the files that have arrived, of which the last may be incomplete".to_owned(),
         });
+    let guests = end.condition().await?.are_guests_active;
     show_plan(
         round
             .into_iter()
+            .chain(guests.then(|| "let the other site's keys keep working, until you revoke them".to_owned()))
             .chain([format!("end the mirror in this cluster, and leave {path} writable")]),
     )?;
     if !change.apply {

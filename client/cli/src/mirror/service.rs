@@ -33,7 +33,8 @@ impl Connection {
             return;
         };
         let mut config = self.config.clone();
-        let connected = match KeyFile::load(&path) {
+        let loaded = KeyFile::load(&path).map(|key| key.for_cluster(config.key.cluster).unwrap_or(key));
+        let connected = match loaded {
             Ok(key) if key.to_text() == config.key.to_text() => return,
             Ok(key) => {
                 config.key = key;

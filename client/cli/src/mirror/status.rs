@@ -35,6 +35,9 @@ struct Record {
     /// The path, at either site, at which another directory has replaced the mirror's.
     unprotected_path: Option<String>,
     allowed_key: Option<String>,
+    /// Whether the rounds carry keys and settings.
+    takeover: bool,
+    rehearsal: bool,
 }
 
 impl Record {
@@ -64,6 +67,8 @@ impl Record {
             both_writable: condition.are_both_writable,
             unprotected_path: displacement.map(|moved| moved.former.to_string()),
             allowed_key: condition.allowed_key.clone(),
+            takeover: condition.has_takeover,
+            rehearsal: condition.is_rehearsing,
         })
     }
 
@@ -85,6 +90,7 @@ impl Record {
             (self.error.is_some(), ", failing"),
             (self.both_writable, ", split"),
             (self.unprotected_path.is_some(), ", displaced"),
+            (self.rehearsal, ", rehearsing"),
         ];
         problems
             .iter()

@@ -46,7 +46,7 @@ class _Environment:
     """The variables that choose the cluster. fsspec must not return a cached instance after they have changed."""
 
     def __get__(self, instance: object, owner: type) -> list[str | None]:
-        return [os.environ.get(name) for name in ("GABION_MASTERS", "GABION_KEY_FILE", "GABION_TLS")]
+        return [os.environ.get(name) for name in ("GABION_MASTERS", "GABION_KEY_FILE", "GABION_TLS", "GABION_CLUSTER")]
 
 
 class _Instances(type(AsyncFileSystem)):  # type: ignore[misc]

@@ -7,14 +7,13 @@ use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
 use gabion_client::{Error, ErrorCode, Ino};
+use gabion_protocol::access::s3::FIRST_STAMP;
 
 use crate::access::keys::KeyStore;
 use crate::access::records;
-use crate::settings::{Settings, Stored};
+use crate::settings::{NewestKeys, Settings, Stored};
 use crate::store::{self, Store};
 
-/// The name under which the root directory holds [`records::Stamps::first`].
-const FIRST_STAMP: &str = "s3-root";
 /// How often a gateway checks whether the feature level has been raised.
 const INTERVAL: Duration = Duration::from_secs(5);
 
@@ -57,7 +56,7 @@ async fn adopt(store: &Store, keys: &KeyStore) -> Result<bool, Error> {
         };
         let settings = Settings::new(&stored);
         let named = settings.signers().into_iter().filter_map(|name| keys.get(name));
-        let Some(change) = stored.missing_records(named.map(|key| key.number).max().unwrap_or(0)) else {
+        let Some(change) = stored.missing_records(NewestKeys::among(named)) else {
             continue;
         };
         match store::unless_outdated(names.update(&store.root.join(stored.bucket())?, change).await) {

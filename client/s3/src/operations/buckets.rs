@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures_util::TryStreamExt as _;
 use gabion_client::{AttributeChange, AttributeFilter, DirOptions, KeyQuery};
+use gabion_protocol::access::s3::CREATED;
 use gabion_protocol::process::wall_ms;
 use hyper::header::LOCATION;
 use hyper::{HeaderMap, StatusCode};
@@ -21,7 +22,7 @@ use crate::http::response;
 use crate::objects::{attributes, payload};
 use crate::operations::{configuration, listing, versioning};
 use crate::pipeline::verified::Verified;
-use crate::settings::{CREATED, DEFAULT_OWNERSHIP, Kind, Stored};
+use crate::settings::{DEFAULT_OWNERSHIP, Kind, Stored};
 use crate::store::empty_directories::{self, WithQuota};
 use crate::store::{self, Bucket, uploads};
 

@@ -20,11 +20,12 @@ mod stored;
 
 use gabion_client::Ino;
 use gabion_client::versions::Versioning;
+use gabion_protocol::access::s3::{NEWEST_GUEST, NEWEST_KEY};
 use s3s::{S3Result, s3_error};
 
 pub(crate) use cache::SettingsCache;
 use stored::Source;
-pub(crate) use stored::{CREATED, DEFAULT_OWNERSHIP, Kind, Stored};
+pub(crate) use stored::{DEFAULT_OWNERSHIP, Kind, NewestKeys, Stored};
 
 use crate::access::acl::{Acl, Ownership, PublicAccessBlock};
 use crate::access::policy::Policy;
@@ -61,6 +62,8 @@ pub(crate) struct Settings {
     pub(crate) unreadable: Vec<Kind>,
     /// The highest number among the access keys that the policy named when it was put, if that was recorded.
     pub(crate) newest_key: Option<u64>,
+    /// The same for the keys of a mirror's other site, if the policy named any.
+    pub(crate) newest_guest: Option<u64>,
     /// Whether a setting differs from its record.
     pub(crate) is_contested: bool,
     /// Whether the bucket got its name by a restore, a copy or a rename, and its policy has not been put or deleted since. Nothing shows
@@ -103,7 +106,8 @@ impl Settings {
             versioning: stored.versioning(),
             can_record: stored.can_record(),
             is_suspended: stored.is_suspended,
-            newest_key: stored.newest_key(),
+            newest_key: stored.number(NEWEST_KEY),
+            newest_guest: stored.number(NEWEST_GUEST),
             ..Self::default()
         };
         for kind in Kind::ALL {

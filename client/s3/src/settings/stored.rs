@@ -4,20 +4,51 @@ use gabion_client::versions::Versioning;
 use gabion_client::{
     AttributeChange, AttributeFilter, ChangeOptions, Client, Error, FsPath, Ino, Metadata, Precondition,
 };
+use gabion_protocol::access::hidden::HIDDEN_PREFIX;
+use gabion_protocol::access::s3::{ACL, CREATED, NEWEST_GUEST, NEWEST_KEY, POLICY};
 use s3s::{S3Error, S3Result, s3_error};
 
+use crate::access::keys::AccessKey;
 use crate::access::records::{self, Stamps};
 use crate::errors::from_cluster;
 use crate::objects::attributes;
 use crate::store::{self, Bucket};
 
-/// The attribute with the time at which a gateway created the bucket, in milliseconds since 1970.
-pub(crate) const CREATED: &str = "s3.created";
 /// Marks a new bucket whose ownership controls were never put or deleted. S3 gives every new bucket some. Here they change nothing,
 /// so they are not stored as a setting, for which CreateBucket would have to wait.
 pub(crate) const DEFAULT_OWNERSHIP: &str = "s3-bucket.default-ownership";
-/// The hidden attribute for [`super::Settings::newest_key`], in decimal.
-const NEWEST_KEY: &str = "s3-bucket.newest-key";
+
+/// The highest numbers among the access keys that a policy names. A key with a higher one merely reuses such a name.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct NewestKeys {
+    own: u64,
+    guest: Option<u64>,
+}
+
+impl NewestKeys {
+    pub(crate) fn among<'a>(keys: impl IntoIterator<Item = &'a AccessKey>) -> Self {
+        keys.into_iter().fold(Self::default(), |newest, key| match key.guest {
+            Some(_) => Self {
+                guest: newest.guest.max(Some(key.number)),
+                ..newest
+            },
+            None => Self {
+                own: newest.own.max(key.number),
+                ..newest
+            },
+        })
+    }
+
+    fn record(self) -> Vec<AttributeChange> {
+        let set = |name, number: u64| attributes::set(records::hidden(name), number.to_string());
+        let mut changes = vec![set(NEWEST_KEY, self.own)];
+        match self.guest {
+            Some(number) => changes.push(set(NEWEST_GUEST, number)),
+            None => changes.extend(attributes::unset(&records::hidden(NEWEST_GUEST))),
+        }
+        changes
+    }
+}
 
 /// Where a setting is read from.
 #[derive(Debug, Clone, Copy)]
@@ -55,11 +86,11 @@ impl Kind {
     /// add up to less than the 64 KiB that all attributes of a directory can have.
     fn describe(self) -> (&'static str, Option<&'static str>, u64) {
         match self {
-            Self::Acl => ("s3-bucket.acl", None, 1),
+            Self::Acl => (ACL, None, 1),
             Self::Cors => ("s3-bucket.cors", Some("CORSConfiguration"), 10),
             Self::Lifecycle => ("s3-bucket.lifecycle", Some("LifecycleConfiguration"), 24),
             Self::Ownership => ("s3-bucket.ownership", Some("OwnershipControls"), 1),
-            Self::Policy => ("s3-bucket.policy", None, 20),
+            Self::Policy => (POLICY, None, 20),
             Self::PublicAccessBlock => ("s3-bucket.block", Some("PublicAccessBlockConfiguration"), 1),
             Self::Tags => ("s3-bucket.tags", Some("Tagging"), 6),
         }
@@ -129,12 +160,12 @@ pub(crate) struct Stored {
 impl Stored {
     /// Returns the filter with which a directory must be read for [`Self::of`].
     pub(crate) fn filter() -> AttributeFilter {
-        records::filter(
-            Kind::ALL
-                .map(Kind::attribute)
-                .into_iter()
-                .chain([NEWEST_KEY, CREATED, DEFAULT_OWNERSHIP]),
-        )
+        records::filter(Kind::ALL.map(Kind::attribute).into_iter().chain([
+            NEWEST_KEY,
+            NEWEST_GUEST,
+            CREATED,
+            DEFAULT_OWNERSHIP,
+        ]))
         .and_versions()
     }
 
@@ -169,20 +200,36 @@ impl Stored {
         found.ok_or_else(|| bucket.missing())
     }
 
-    /// Returns the change that replaces or removes one setting, unless the bucket has changed since it was read. `newest_key` is the
-    /// highest number among the access keys that the new setting names.
-    pub(crate) fn change(&self, kind: Kind, document: Option<&str>, newest_key: u64) -> ChangeOptions {
+    /// Returns the change that replaces or removes one setting, unless the bucket has changed since it was read. `newest` describes the
+    /// access keys that the new setting names.
+    pub(crate) fn change(&self, kind: Kind, document: Option<&str>, newest: NewestKeys) -> ChangeOptions {
+        self.if_unchanged(self.changes(kind, document, newest))
+    }
+
+    /// Returns a change that only records the setting, if the bucket has this value already. A mirror's target allows nothing more.
+    pub(crate) fn confirmation(&self, kind: Kind, document: Option<&str>, newest: NewestKeys) -> Option<ChangeOptions> {
+        let mut changes = self.changes(kind, document, newest);
+        changes.retain(|change| {
+            matches!(change, AttributeChange::Set { name, .. } | AttributeChange::Remove { name } if name.starts_with(HIDDEN_PREFIX))
+        });
+        let is_same = self.document_in(kind, Source::Attribute) == document;
+        (is_same && !changes.is_empty()).then(|| self.if_unchanged(changes))
+    }
+
+    fn changes(&self, kind: Kind, document: Option<&str>, newest: NewestKeys) -> Vec<AttributeChange> {
         let can_record = self.can_record();
         let mut changes = kind.changes(self.bucket(), document, can_record);
         if kind == Kind::Ownership {
             changes.extend(attributes::unset(DEFAULT_OWNERSHIP));
         }
-        changes.extend((can_record && kind == Kind::Policy).then(|| record_newest_key(newest_key)));
-        self.if_unchanged(changes)
+        if can_record && kind == Kind::Policy {
+            changes.extend(newest.record());
+        }
+        changes
     }
 
     /// Returns the change that records the settings that were never recorded, if there are any.
-    pub(crate) fn missing_records(&self, newest_key: u64) -> Option<ChangeOptions> {
+    pub(crate) fn missing_records(&self, newest: NewestKeys) -> Option<ChangeOptions> {
         let mut changes = Vec::new();
         for kind in Kind::ALL.into_iter().filter(|kind| kind.decides_access()) {
             if records::find(&self.directory, kind.attribute()).is_some() {
@@ -191,7 +238,9 @@ impl Stored {
             match self.value(kind, Source::Attribute) {
                 Some(value) => {
                     changes.extend(records::write(kind.attribute(), value));
-                    changes.extend((kind == Kind::Policy).then(|| record_newest_key(newest_key)));
+                    if kind == Kind::Policy {
+                        changes.extend(newest.record());
+                    }
                 }
                 // A snapshot may hold a grant that an earlier release has removed since.
                 None if !kind.only_restricts() => changes.push(attributes::set(records::hidden(kind.attribute()), "")),
@@ -252,10 +301,9 @@ impl Stored {
         Kind::ALL.into_iter().any(differs)
     }
 
-    pub(super) fn newest_key(&self) -> Option<u64> {
-        attributes::text(&self.directory, &records::hidden(NEWEST_KEY))?
-            .parse()
-            .ok()
+    /// Returns the number in the hidden attribute `name`.
+    pub(super) fn number(&self, name: &str) -> Option<u64> {
+        attributes::text(&self.directory, &records::hidden(name))?.parse().ok()
     }
 
     /// Returns the length of all settings together.
@@ -264,10 +312,6 @@ impl Stored {
         let longest = values.map(|both| both.into_iter().flatten().map(<[u8]>::len).max());
         longest.into_iter().flatten().sum()
     }
-}
-
-fn record_newest_key(number: u64) -> AttributeChange {
-    attributes::set(records::hidden(NEWEST_KEY), number.to_string())
 }
 
 #[cfg(test)]
@@ -285,8 +329,11 @@ mod tests {
         assert_eq!(recorded[1..3], records::write("s3-bucket.policy", "photos\ndocument"));
         assert_eq!(recorded[3..], [records::stamp("s3-bucket.policy")]);
         assert_eq!(
-            record_newest_key(7),
-            attributes::set("\0hidden:s3-bucket.newest-key", "7")
+            NewestKeys { own: 7, guest: Some(8) }.record(),
+            [
+                attributes::set("\0hidden:s3-bucket.newest-key", "7"),
+                attributes::set("\0hidden:s3-bucket.newest-guest", "8")
+            ]
         );
     }
 

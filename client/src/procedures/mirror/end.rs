@@ -24,12 +24,12 @@ pub struct End {
     is_peer: bool,
 }
 
-async fn ask(client: &Client, query: MirrorQuery) -> Result<MirrorAnswer, Error> {
+pub(super) async fn ask(client: &Client, query: MirrorQuery) -> Result<MirrorAnswer, Error> {
     let answer = client.state.masters.query(Query::Mirror(Box::new(query))).await;
     Ok(unpack!(answer, Response::Mirror(answer) => answer)?)
 }
 
-async fn send(client: &Client, end: MirrorEnd, action: MirrorAction) -> Result<MirrorAnswer, Error> {
+pub(super) async fn send(client: &Client, end: MirrorEnd, action: MirrorAction) -> Result<MirrorAnswer, Error> {
     let answer = Box::pin(
         client
             .state

@@ -4,7 +4,7 @@ use gabion_protocol::messages::master::mirrors::{MirrorAction, MirrorRole, Mirro
 
 use super::end::End;
 use super::pages::Changes;
-use super::{pipeline, rollback};
+use super::{pipeline, rollback, takeover};
 use crate::procedures::Control;
 use crate::{Error, ErrorCode};
 
@@ -43,6 +43,7 @@ pub(super) async fn catch_up(source: &mut End, target: &mut End, report: &mut Re
             is_current = source.info.state.offered.is_none();
             source.act(MirrorAction::Offer).await?;
             let offered = source.info.state.offered.clone().ok_or_else(super::end::unexpected)?;
+            takeover::transfer(source, target, &offered).await?;
             target.advance(RoundAction::Begin(offered)).await?;
         } else if receiving(target).is_some_and(|snapshot| source.info.state.offered != Some(snapshot)) {
             begin_undo(target).await?;

@@ -5,7 +5,7 @@ use gabion_protocol::text::{count, size};
 
 use super::end::{End, list};
 use super::rounds::{Report, catch_up, complete, make_writable};
-use super::{repair, service};
+use super::{repair, service, takeover};
 use crate::procedures::Control;
 use crate::{Error, ErrorCode};
 
@@ -128,6 +128,7 @@ impl SwitchPlan {
         }
         if self.stages.contains(&Stage::CatchUp) {
             check_quotas(&self.local, &self.peer).await?;
+            takeover::check_pairing(&self.peer, &self.local).await?;
         }
         if self.stages.contains(&Stage::DemotePeer) {
             // A running service may replace the common snapshot meanwhile.
@@ -171,7 +172,16 @@ impl SwitchPlan {
                 peer.act(MirrorAction::Demote).await
             }
             Stage::Promote => make_writable(local).await,
-            Stage::ReversePeer => reverse(peer, local, report).await,
+            Stage::ReversePeer => {
+                reverse(peer, local, report).await?;
+                // The new target can take over again only after a round. If this one fails, its service runs the next.
+                if peer.condition().await?.has_takeover
+                    && let Err(error) = Box::pin(catch_up(local, peer, &mut Report::default())).await
+                {
+                    tracing::warn!(%error, "the first round in the new direction has failed");
+                }
+                Ok(())
+            }
         }
     }
 }

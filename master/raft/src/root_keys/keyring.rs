@@ -1,13 +1,14 @@
 //! Derives keys from a master's root keys, and refuses those of a root key that is retired.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::ids::ClusterId;
-use gabion_protocol::keys::{FIRST_ROOT, Identity, Key, RootKey, root_retired};
+use gabion_protocol::keys::{FIRST_ROOT, Identity, Key, RootKey, Secret, root_retired};
 use gabion_protocol::messages::master::{HeldRoots, RootId};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use super::files::{RootFiles, RootsError, store_oldest, stored_oldest};
@@ -24,6 +25,8 @@ struct Inner {
     known: watch::Sender<Known>,
     /// The value of [`Known::oldest`] that is on disk. The lock is held while the file is written.
     stored: Mutex<u32>,
+    /// The keys of other clusters' clients that a mirror has taken over.
+    guests: RwLock<BTreeMap<Identity, Secret<[u8; 32]>>>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -48,6 +51,7 @@ impl Keyring {
             dir: dir.to_owned(),
             known: watch::Sender::new(Known { oldest, is_cautious }),
             stored: Mutex::new(oldest),
+            guests: RwLock::default(),
         })))
     }
 
@@ -137,11 +141,36 @@ impl Keyring {
         self.0.files.iter().filter(is_accepted)
     }
 
-    /// Refuses an identity whose root key is retired.
+    /// Replaces the keys of the guests.
+    pub fn learn_guests(&self, guests: BTreeMap<Identity, Secret<[u8; 32]>>) {
+        *self.0.guests.write() = guests;
+    }
+
+    /// Returns the identities and keys that the client `holder` has as a guest of the cluster `host`.
+    pub fn guest_secrets(&self, holder: &Identity, host: ClusterId) -> Vec<(Identity, Secret<[u8; 32]>)> {
+        let keys = self.accepted().map(|root| root.key_for(holder));
+        Vec::from_iter(keys.map(|(identity, key)| (identity.as_guest(self.cluster()), key.for_guest_of(host))))
+    }
+
+    fn guest_key(&self, guest: &Identity) -> Result<Key, WireError> {
+        let found = self.0.guests.read().get(guest).map(|secret| Key::from_bytes(secret.0));
+        found.ok_or_else(|| {
+            let message = format!("authentication failed: this cluster has not taken over the key for {guest}");
+            // Another master may have learnt the key already.
+            WireError::new(ErrorCode::WrongKey, message)
+                .action(Action::Retry { after_ms: 1000 })
+                .help("ask an operator whether the key had a grant in the mirrored directory; `gabion mirror check` shows what is taken over")
+        })
+    }
+
+    /// Refuses an identity whose root key is retired, or a guest that its own cluster no longer vouches for.
     ///
     /// # Errors
     /// [`ErrorCode::WrongKey`].
     pub fn check_not_retired(&self, identity: &Identity) -> Result<(), WireError> {
+        if identity.is_guest() {
+            return self.guest_key(identity).map(drop);
+        }
         match identity.name_and_root().1 < self.oldest() {
             true => Err(root_retired(identity)),
             false => Ok(()),
@@ -153,6 +182,9 @@ impl Keyring {
     /// # Errors
     /// [`ErrorCode::WrongKey`] if this master does not accept the identity's root key.
     pub fn key_of(&self, identity: &Identity) -> Result<Key, WireError> {
+        if identity.is_guest() {
+            return self.guest_key(identity);
+        }
         let number = identity.name_and_root().1;
         if let Some(root) = self.accepted().find(|root| root.number == number) {
             return Ok(root.key.identity_key(root.cluster, identity));

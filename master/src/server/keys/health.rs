@@ -41,7 +41,11 @@ impl Master {
 /// Returns the names of the keys that are not revoked, and have a grant on a path at which there is no directory.
 fn keys_with_orphaned_grants(rows: &dyn Rows) -> Result<Vec<String>, RowsError> {
     let mut holders = BTreeMap::<FsPath, Vec<String>>::new();
-    for key in keys::all(rows)?.into_iter().filter(|key| !key.is_revoked) {
+    // A guest's own cluster reports its grants.
+    for key in keys::all(rows)?
+        .into_iter()
+        .filter(|key| !key.is_revoked && !key.identity.is_guest())
+    {
         for grant in key.grants.into_iter().flatten() {
             holders.entry(grant.path).or_default().push(key.identity.id.clone());
         }

@@ -9,7 +9,7 @@ use gabion_protocol::text::{count, cut};
 
 use gabion_state::access::changes::KeyEffect;
 use gabion_state::access::keys;
-use gabion_state::key::{self, Key as _, TrashPathKey};
+use gabion_state::key::{self, Key as _, KeyRestriction, TrashPathKey};
 use gabion_state::read::{self, ReadError};
 use gabion_state::rows::{Rows, RowsError};
 use gabion_state::{Refusal, versions};
@@ -51,7 +51,19 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
     let mut plan = KeyPlan::default();
     for KeyEffect { holder, old, new } in &effects {
         let name = &holder.id;
-        plan.warnings.extend(unused(holder, &known));
+        let namesakes = keys::namesakes(rows, holder)?;
+        if namesakes.is_empty() && !(holder.is_guest() && *old != KeyRestriction::default()) {
+            plan.warnings.extend(unused(holder, &known));
+        }
+        for guest in namesakes
+            .iter()
+            .filter(|guest| effects.iter().all(|effect| effect.holder != **guest))
+        {
+            plan.warnings.push(format!(
+                "this change does not affect {}, the key of that name from another site",
+                guest.id
+            ));
+        }
         if old.is_revoked {
             plan.warnings.push(format!(
                 "the key for {holder} is already revoked, and cannot be used again"
@@ -146,7 +158,9 @@ fn describe_default(plan: &mut KeyPlan, wanted: DefaultAccess, known: &[KeyInfo]
     plan.changes.push(format!(
         "client keys that have never been granted a directory get {what}"
     ));
-    let is_affected = |key: &KeyInfo| key.identity.role == Role::Client && key.grants.is_none() && !key.is_revoked;
+    let is_affected = |key: &KeyInfo| {
+        key.identity.role == Role::Client && !key.identity.is_guest() && key.grants.is_none() && !key.is_revoked
+    };
     if let Some(names) = names_of(known, is_affected) {
         plan.warnings
             .push(format!("these keys have been used, and {effect}: {names}"));

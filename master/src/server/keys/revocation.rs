@@ -13,6 +13,7 @@ use crate::server::shared::{Master, read_many};
 use crate::server::workers::worker::{Pace, Round, Worker};
 use gabion_state::Refusal;
 use gabion_state::access::keys;
+use gabion_state::mirrors::takeover::guests;
 
 /// How often a master looks for new revocations.
 const REFRESH_PERIOD: Duration = Duration::from_millis(500);
@@ -39,7 +40,7 @@ impl Worker for RevocationWatch {
 }
 
 impl Master {
-    /// Reads the revoked keys from this master's rows, if the access policy has changed.
+    /// Reads the revoked keys and the guests from this master's rows, if the access policy has changed.
     ///
     /// # Errors
     /// If this master cannot read its rows.
@@ -50,7 +51,8 @@ impl Master {
         if version <= known.borrow().version {
             return Ok(());
         }
-        let all = read_many(self.raft.stale_view().await, |view| Ok(keys::all(view)?)).await?;
+        let view = self.raft.stale_view().await;
+        let (all, guests) = read_many(view, |view| Ok((keys::all(view)?, guests::secrets(view)?))).await?;
         let holders = all
             .into_iter()
             .filter(|key| key.is_revoked)
@@ -60,6 +62,7 @@ impl Master {
         known.send_if_modified(|known| {
             let is_newer = version > known.version;
             if is_newer {
+                self.keys.ring.learn_guests(guests);
                 *known = RevokedKeys { version, holders, list };
             }
             is_newer

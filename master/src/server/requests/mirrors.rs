@@ -17,6 +17,7 @@ use crate::server::shared::Master;
 use gabion_raft::store::state_db::View;
 use gabion_state::key::Revision;
 use gabion_state::mirrors::changes::{self, Budget};
+use gabion_state::mirrors::takeover::{export, readiness, s3_keys};
 use gabion_state::mirrors::{condition, damage, ends};
 use gabion_state::read::ReadError;
 
@@ -24,6 +25,11 @@ use gabion_state::read::ReadError;
 const BUDGET: Budget = Budget {
     rows: 30_000,
     bytes: PAGE_BYTES_MAX,
+};
+/// The limits of a page of keys and settings. One more item may follow, and the page must fit a command.
+const ITEM_BUDGET: Budget = Budget {
+    rows: 1000,
+    bytes: 64 << 10,
 };
 /// The extents that come with each changed file. The mirror asks for further ones as any reader does.
 const EXTENTS_MAX: u32 = 16;
@@ -48,6 +54,17 @@ impl Master {
                 MirrorQuery::List { after } => MirrorAnswer::List(ends::list(view, *after)?),
                 MirrorQuery::Show(end) => MirrorAnswer::End(Box::new(ends::show(view, *end)?)),
                 MirrorQuery::Condition(end) => MirrorAnswer::Condition(Box::new(condition::show(view, *end)?)),
+                MirrorQuery::Readiness(end) => MirrorAnswer::Readiness(Box::new(readiness::show(view, *end)?)),
+                MirrorQuery::S3Keys { root, after } => {
+                    MirrorAnswer::S3Keys(s3_keys::guests(view, &asker.holder(), root, after, PAGE_BYTES_MAX)?)
+                }
+                MirrorQuery::Items { end, snapshot, after } => {
+                    let secrets = |holder: &Identity, host| keys.ring.guest_secrets(holder, host);
+                    let (page, secret) = export::page(view, (*end, snapshot), after.as_ref(), ITEM_BUDGET, &secrets)?;
+                    let mut nonce = [0; 12];
+                    getrandom::fill(&mut nonce).expect("the operating system provides randomness");
+                    MirrorAnswer::Items(page.seal(&secret, nonce), page.until)
+                }
                 MirrorQuery::Damage { end, snapshot, after } => {
                     let answers = serving
                         .as_ref()

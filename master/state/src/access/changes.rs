@@ -5,17 +5,18 @@ use std::collections::BTreeSet;
 use gabion_protocol::Feature;
 use gabion_protocol::access::{DirectoryGrant, Right, history_of};
 use gabion_protocol::health::Event;
-use gabion_protocol::keys::{Identity, Role, is_key_name};
+use gabion_protocol::keys::{Identity, Role, is_key_name, split_guest};
 use gabion_protocol::limits::{GRANT_PATH_BYTES_MAX, GRANTS_MAX, KEYS_PER_CHANGE_MAX};
 use gabion_protocol::messages::master::KeyChange;
 
 use super::keys;
 use crate::cluster::events::{self, HealthChange};
-use crate::commands::reply::{Outcome, Refusal};
-use crate::key::{AccessPolicyKey, KeyRestriction, KeyRestrictionKey, SuspensionKey};
+use crate::commands::reply::{MirrorRefusal, Outcome, Refusal};
+use crate::key::{self, AccessPolicyKey, KeyRestriction, KeyRestrictionKey, KeyUsesKey, SuspensionKey};
 use crate::locks::holders;
 use crate::lookup;
-use crate::rows::Rows;
+use crate::mirrors::takeover::standing;
+use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
 
 /// What a change does to one key.
@@ -34,6 +35,9 @@ pub(crate) fn apply(tx: &mut Tx<'_>, by: &Identity, change: &KeyChange, event: &
     let old_policy = keys::policy(tx.rows())?.unwrap_or_default();
     let (mut policy, mut has_changed) = (old_policy, false);
     for KeyEffect { holder, old, new } in effects(tx.rows(), by, change)? {
+        if matches!(change, KeyChange::Revoke(_)) {
+            holders::end_all(tx, |mount| mount.key == holder)?;
+        }
         if new != old {
             policy.confined_keys += u64::from(old.grants.is_none() && new.grants.is_some());
             tx.put(&KeyRestrictionKey(holder), &new);
@@ -42,9 +46,6 @@ pub(crate) fn apply(tx: &mut Tx<'_>, by: &Identity, change: &KeyChange, event: &
     }
     if let KeyChange::Default(default) = change {
         policy.default = *default;
-    }
-    if let KeyChange::Revoke(key) = change {
-        holders::end_all(tx, |holder| holder.key == *key)?;
     }
     if !has_changed && policy == old_policy {
         return Ok(Outcome::Done);
@@ -72,7 +73,7 @@ pub fn effects(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Result<Vec
     if keys::restriction(rows, by)?.is_revoked {
         return Err(Refusal::KeyRevoked { key: by.clone() }.into());
     }
-    let holders: BTreeSet<Identity> = match change {
+    let mut holders: BTreeSet<Identity> = match change {
         KeyChange::Grant { names, .. } | KeyChange::Withdraw { names, .. } => {
             at_most(names.len(), KEYS_PER_CHANGE_MAX)?;
             let role = Role::Client;
@@ -82,16 +83,37 @@ pub fn effects(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Result<Vec
         KeyChange::Revoke(key) => [key.clone()].into(),
         KeyChange::Default(_) => BTreeSet::new(),
     };
+    // After a promotion, operators call a guest by its usual name. That is ambiguous only if a key of this cluster has used it.
+    for holder in holders.clone() {
+        for guest in keys::namesakes(rows, &holder)? {
+            if key::get(rows, &KeyUsesKey(holder.clone()))?.is_none() && fits(rows, &guest, change)? {
+                holders.insert(guest);
+            }
+        }
+    }
+    let has_guests = lookup::level(rows)? >= Feature::Takeover.level();
     let has_histories = lookup::level(rows)? >= Feature::TreeRestores.level();
     let effect = |holder: Identity| {
-        if !is_key_name(&holder.id) {
+        let is_guest = has_guests && holder.role == Role::Client && split_guest(&holder.id).is_some();
+        if !is_key_name(&holder.id) && !is_guest {
             return Err(Refusal::KeyName.into());
+        }
+        if !fits(rows, &holder, change)? {
+            return Err(MirrorRefusal::OutsideMirror.into());
         }
         let old = keys::restriction(rows, &holder)?;
         let new = changed(&holder, old.clone(), change, has_histories)?;
         Ok(KeyEffect { holder, old, new })
     };
     holders.into_iter().map(effect).collect()
+}
+
+/// Returns `false` if `holder` is a guest, and `change` would grant it a directory outside its mirrors.
+fn fits(rows: &dyn Rows, holder: &Identity, change: &KeyChange) -> Result<bool, RowsError> {
+    match (change, split_guest(&holder.id)) {
+        (KeyChange::Grant { path, .. }, Some((_, tag))) => Ok(standing::covering(rows, tag, path)?.is_some()),
+        _ => Ok(true),
+    }
 }
 
 /// Returns the restrictions of `holder` after `change`. `has_histories` says whether a history can be granted.

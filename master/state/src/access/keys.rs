@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use gabion_protocol::access::Rights;
-use gabion_protocol::keys::{Identity, Role};
+use gabion_protocol::keys::{Identity, Role, split_guest};
 use gabion_protocol::messages::master::{DefaultAccess, KeyInfo, OwnRights};
 
 use crate::key::{
     self, AccessPolicy, AccessPolicyKey, Key as _, KeyRestriction, KeyRestrictionKey, KeyUsesKey, SuspensionKey,
 };
+use crate::mirrors::takeover::standing;
 use crate::rows::{Rows, RowsError};
 
 /// What a key may do.
@@ -40,7 +41,7 @@ pub fn are_clients_suspended(rows: &dyn Rows) -> Result<bool, RowsError> {
 }
 
 /// Returns the restrictions on the key of `holder`.
-pub(super) fn restriction(rows: &dyn Rows, holder: &Identity) -> Result<KeyRestriction, RowsError> {
+pub(crate) fn restriction(rows: &dyn Rows, holder: &Identity) -> Result<KeyRestriction, RowsError> {
     Ok(key::get(rows, &KeyRestrictionKey(holder.clone()))?.unwrap_or_default())
 }
 
@@ -49,11 +50,16 @@ pub(super) fn restriction(rows: &dyn Rows, holder: &Identity) -> Result<KeyRestr
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn standing(rows: &dyn Rows, holder: &Identity) -> Result<Standing, RowsError> {
-    let Some(policy) = policy(rows)? else {
+    let guest = split_guest(&holder.id).filter(|_| holder.role == Role::Client);
+    let Some(policy) = policy(rows)?.or_else(|| guest.map(|_| AccessPolicy::default())) else {
         return Ok(Standing::Full);
     };
     let restriction = restriction(rows, holder)?;
-    let grants = match (restriction.grants, policy.default) {
+    let granted = match guest {
+        Some((_, tag)) => Some(standing::effective(rows, tag, restriction.grants.unwrap_or_default())?),
+        None => restriction.grants,
+    };
+    let grants = match (granted, policy.default) {
         _ if restriction.is_revoked => return Ok(Standing::Revoked),
         _ if holder.role != Role::Client => return Ok(Standing::Full),
         (None, DefaultAccess::Full) => return Ok(Standing::Full),
@@ -68,6 +74,21 @@ pub fn standing(rows: &dyn Rows, holder: &Identity) -> Result<Standing, RowsErro
     })
 }
 
+/// Returns the guests from other clusters that have the name of the client key `holder` at home.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn namesakes(rows: &dyn Rows, holder: &Identity) -> Result<Vec<Identity>, RowsError> {
+    let (role, id) = (holder.role, format!("{}+", holder.id));
+    let found =
+        key::scan_prefix::<KeyRestrictionKey>(rows, &KeyRestrictionKey::prefix(Identity { role, id }), usize::MAX)?;
+    Ok(found
+        .into_iter()
+        .map(|(row, _)| row.0)
+        .filter(Identity::is_guest)
+        .collect())
+}
+
 /// Returns what `gabion whoami` shows to the key `identity`, for which `rows` are being read.
 ///
 /// # Errors
@@ -76,7 +97,7 @@ pub fn own_rights(rows: &dyn Rows, identity: &Identity) -> Result<OwnRights, Row
     let holder = identity.holder();
     Ok(OwnRights {
         identity: identity.clone(),
-        is_default: holder.role == Role::Client && restriction(rows, &holder)?.grants.is_none(),
+        is_default: holder.role == Role::Client && !holder.is_guest() && restriction(rows, &holder)?.grants.is_none(),
         rights: rows.rights().cloned().unwrap_or_else(|| Rights::full(holder.id)),
     })
 }

@@ -239,6 +239,8 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
             MirrorAction::Offer => on("take a snapshot of the mirror's source", &"").needs_space(),
             MirrorAction::Round { action: RoundAction::Apply(_), .. } => on("apply the changes", &"").needs_space(),
             MirrorAction::Round { action: RoundAction::Revert(_), .. } => on("roll the mirror back", &"").needs_space().needs_level(Feature::MirrorRecovery.level()),
+            MirrorAction::Round { action: RoundAction::Import(_), .. } => on("store the other site's keys and settings", &"").needs_level(Feature::Takeover.level()),
+            MirrorAction::Takeover(_) => on("change what the mirror takes over", &"").needs_level(Feature::Takeover.level()),
             MirrorAction::Attach | MirrorAction::Round { .. } => on("update the mirror", &""),
             MirrorAction::Confirm(_) | MirrorAction::Withdraw(_) => on("release a snapshot of the mirror's source", &""),
             MirrorAction::Remove | MirrorAction::SetMaxLag(_) | MirrorAction::Demote | MirrorAction::Promote

@@ -40,6 +40,13 @@ impl Attributes {
         self
     }
 
+    /// Returns the hidden attributes.
+    #[must_use]
+    pub fn only_hidden(mut self) -> BTreeMap<String, Vec<u8>> {
+        self.extended.retain(|name, _| name.starts_with(HIDDEN_PREFIX));
+        self.extended
+    }
+
     /// Returns the attributes that are remembered for a removed directory. Those of the S3 gateway would bring back a key, or the
     /// settings of a bucket.
     #[must_use]

@@ -36,6 +36,7 @@ mod server;
 mod session;
 mod settings;
 mod table;
+mod takeover;
 mod total;
 mod trash;
 mod upload;
@@ -72,6 +73,7 @@ pub use server::{Condition, Named, Server};
 pub use session::{Answered, Session};
 pub use settings::{FileDefaults, OperatorSettings, RetentionLimit};
 pub use table::*;
+pub use takeover::{Rehearsal, Replaced, Taken, Takeover};
 pub use total::{ChangeCount, Total};
 pub use trash::{
     KeptOpen, NextDirectoryExpiry, Readers, ReclaimProgress, RemovedDirectory, TrashPath, TrashRecord, Unlinked,

@@ -547,6 +547,26 @@ table! {
         /// The inode to search or to copy.
         ino: Ino,
     } => RescueTask,
+
+    /// The directories that take over keys and settings from another cluster, or hand them over.
+    Takeover = 92: TakeoverKey {
+        /// The directory.
+        root: Ino,
+        /// The tag of the other cluster.
+        tag: u32,
+    } => Takeover,
+
+    /// The keys and settings that a directory has received from another cluster.
+    Taken = 93: TakenKey {
+        /// The directory.
+        root: Ino,
+        /// The tag of the other cluster.
+        tag: u32,
+        /// The number of the item's kind.
+        kind: u8,
+        /// The name of the item.
+        name: String,
+    } => Taken,
 }
 
 /// Returns why a row does not decode as one with the key type `K`.

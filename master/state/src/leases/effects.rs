@@ -9,7 +9,7 @@ use gabion_protocol::messages::master::VERSIONS_DIRECTORY;
 
 use crate::key::{
     self, AccessPolicyKey, AttributesKey, Body, Delegation, DelegationKey, DentryKey, Inode, InodeKey, Key,
-    KeyRestrictionKey, OldestRootKey, ReplyKey, Revision, SubscriberKey, SuspensionKey,
+    KeyRestrictionKey, OldestRootKey, ReplyKey, Revision, SubscriberKey, SuspensionKey, TakeoverKey,
 };
 use crate::rows::{Batch, Rows, RowsError, changes_of_kind};
 
@@ -147,6 +147,15 @@ fn rights_change(batch: &Batch<'_>) -> Result<Option<RightsChange>, RowsError> {
         || (changes.contains_key(&AccessPolicyKey.row_key()) && default(batch)? != default(batch.base())?)
     {
         return Ok(Some(RightsChange::All));
+    }
+    for row in changed::<TakeoverKey>(batch) {
+        let guests = |rows: &dyn Rows| {
+            let found = key::get(rows, &row)?.map(|takeover| (takeover.is_active, takeover.rehearsal.is_some()));
+            Ok::<_, RowsError>(found.unwrap_or_default())
+        };
+        if guests(batch)? != guests(batch.base())? {
+            return Ok(Some(RightsChange::All));
+        }
     }
     let keys: Vec<_> = changed::<KeyRestrictionKey>(batch).map(|key| key.0).collect();
     Ok((!keys.is_empty()).then_some(RightsChange::Keys(keys)))

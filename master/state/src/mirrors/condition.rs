@@ -9,6 +9,7 @@ use gabion_protocol::messages::master::mirrors::{
 use gabion_protocol::text::cut;
 
 use super::ends;
+use super::takeover::pairing;
 use crate::access::inodes;
 use crate::commands::reply::MirrorRefusal;
 use crate::key::{self, Key as _, Mirror, MirrorKey, MirrorNotes};
@@ -56,7 +57,11 @@ fn of(rows: &dyn Rows, root: Ino, notes: MirrorNotes) -> Result<MirrorCondition,
 pub fn show(rows: &dyn Rows, end: MirrorEnd) -> Result<MirrorCondition, ApplyError> {
     inodes::require(rows, end.root, Right::Read)?;
     let row = key::get(rows, &ends::row_key(end))?.ok_or(MirrorRefusal::Unknown)?;
-    Ok(of(rows, end.root, row.notes)?)
+    Ok(pairing::describe(
+        rows,
+        (end, &row.state),
+        of(rows, end.root, row.notes)?,
+    )?)
 }
 
 /// Returns the states and the conditions of all ends in this cluster.

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::mirrors::MIRRORS_MAX;
 
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::history::{self, inode_of};
 use crate::key::{
-    self, Body, Inode, InodeKey, Key as _, Kind, Mirror, MirrorKey, ReadOnlyTreesKey, Revision, SnapshotKey,
+    self, Attributes, AttributesKey, Body, Inode, InodeKey, Key as _, Kind, Mirror, MirrorKey, ReadOnlyTreesKey,
+    Revision, SnapshotKey, TakeoverKey,
 };
 use crate::rows::{Rows, RowsError, changes_of_kind};
 use crate::tx::{ApplyError, Tx};
@@ -70,6 +72,16 @@ pub(crate) fn require_writable(rows: &dyn Rows, ino: Ino) -> Result<(), ApplyErr
     }
 }
 
+/// Refuses to give `directory` a lock, versions or a mirror if it belongs to a rehearsal, because those would outlast its end.
+pub(crate) fn refuse_in_rehearsal(rows: &dyn Rows, directory: Ino) -> Result<(), ApplyError> {
+    let all = key::scan_prefix::<TakeoverKey>(rows, TakeoverKey::ALL, usize::MAX)?.into_iter();
+    let tops = BTreeSet::from_iter(all.filter_map(|(_, takeover)| Some(takeover.rehearsal?.top)));
+    match !tops.is_empty() && any_within(rows, vec![directory], &tops)? {
+        true => Err(MirrorRefusal::InRehearsal.into()),
+        false => Ok(()),
+    }
+}
+
 fn ends_at(rows: &dyn Rows, root: Ino) -> Result<impl Iterator<Item = Mirror>, RowsError> {
     let ends = key::scan_prefix::<MirrorKey>(rows, &MirrorKey::prefix(root), MIRRORS_MAX)?;
     Ok(ends.into_iter().map(|(_, row)| row))
@@ -95,12 +107,21 @@ pub(crate) fn check(tx: &Tx<'_>) -> Result<(), ApplyError> {
         return Ok(());
     }
     let owners = |kind: Kind| changes_of_kind(tx.changes(), kind as u8).filter_map(|(row, _)| inode_of(row));
-    let mut changed: Vec<Ino> = [Kind::Dentry, Kind::Extent, Kind::Attributes]
-        .into_iter()
-        .flat_map(owners)
-        .collect();
+    let mut changed: Vec<Ino> = [Kind::Dentry, Kind::Extent].into_iter().flat_map(owners).collect();
+    let mut only_hidden = BTreeSet::new();
+    for ino in owners(Kind::Attributes) {
+        match has_changed_only_hidden(tx, ino)? {
+            true => drop(only_hidden.insert(ino)),
+            false => changed.push(ino),
+        }
+    }
     for row in owners(Kind::Inode).map(InodeKey) {
-        if key::get(before, &row)?.map(without_health) != tx.get(&row)?.map(without_health) {
+        let mirrored = |inode| {
+            let mut inode = without_health(inode);
+            inode.changed_ms.take_if(|_| only_hidden.contains(&row.0));
+            inode
+        };
+        if key::get(before, &row)?.map(mirrored) != tx.get(&row)?.map(mirrored) {
             changed.push(row.0);
         }
     }
@@ -108,6 +129,17 @@ pub(crate) fn check(tx: &Tx<'_>) -> Result<(), ApplyError> {
         true => Err(MirrorRefusal::ReadOnly.into()),
         false => Ok(()),
     }
+}
+
+/// Returns whether the command has changed the hidden attributes of `ino`, and no others. No round copies them, so they belong to the
+/// target's own site, which needs them to serve the copy through S3.
+fn has_changed_only_hidden(tx: &Tx<'_>, ino: Ino) -> Result<bool, RowsError> {
+    let [old, new] =
+        [key::get(tx.base(), &AttributesKey(ino))?, tx.get(&AttributesKey(ino))?].map(|attributes| Attributes {
+            since: Revision::default(),
+            ..attributes.unwrap_or_default()
+        });
+    Ok(tx.world.level >= Feature::Takeover.level() && old != new && old.without_hidden() == new.without_hidden())
 }
 
 /// Clears the count of degraded chunks, which also changes through a copy that shares them.

@@ -16,6 +16,7 @@
 //! | `kept` | moves what a round must not delete out of the directory |
 //! | [`condition`] | records and reports problems |
 //! | [`damage`] | lists and replaces lost data |
+//! | [`takeover`] | hands keys and settings to the target |
 //!
 //! Invariants: between rounds, a target equals its base; the cursor changes in the same log entry as the tree, so each step is applied
 //! exactly once; a round deletes no inode before all its steps are applied.
@@ -37,3 +38,4 @@ pub(crate) mod roles;
 mod rounds;
 mod sharing;
 mod spans;
+pub mod takeover;

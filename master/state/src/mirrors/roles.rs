@@ -5,12 +5,13 @@ use gabion_protocol::ids::SessionId;
 use gabion_protocol::keys::is_key_name;
 use gabion_protocol::messages::master::mirrors::{
     MIRROR_NAME_BYTES_MAX, MIRRORS_MAX, MirrorAction, MirrorAnswer, MirrorCommand, MirrorEnd, MirrorRole,
-    MirrorSnapshot, MirrorState, NewMirror, RoundKind,
+    MirrorSnapshot, MirrorState, NewMirror, RoundAction, RoundKind, TakeoverAction,
 };
 use gabion_protocol::path::FsPath;
 
 use super::bases::Bases;
 use super::retained::Start;
+use super::takeover::{import, pairing, s3_keys};
 use super::{condition, damage, ends, guard, rescue, rounds};
 use crate::access::inodes;
 use crate::cluster::events;
@@ -36,9 +37,16 @@ pub(crate) fn run(
     };
     let mut row = match action {
         MirrorAction::Create(new) => create(tx, end, new, bases)?,
-        MirrorAction::Offer | MirrorAction::Confirm(_) | MirrorAction::Withdraw(_) | MirrorAction::Report(_) => {
-            ends::find_for_peer(tx.rows(), end)?
+        MirrorAction::Takeover(TakeoverAction::WithdrawS3Key(name)) => {
+            return Ok(Outcome::Mirror(MirrorAnswer::Applied(s3_keys::withdraw(
+                tx, end.root, name,
+            )?)));
         }
+        MirrorAction::Offer
+        | MirrorAction::Confirm(_)
+        | MirrorAction::Withdraw(_)
+        | MirrorAction::Report(_)
+        | MirrorAction::Takeover(TakeoverAction::Refresh(_)) => ends::find_for_peer(tx.rows(), end)?,
         _ => ends::find(tx.rows(), end)?,
     };
     // Old versions are stored at the top of their versioned directory, so a part of one cannot be mirrored.
@@ -57,6 +65,10 @@ pub(crate) fn run(
         (MirrorAction::Allow(key), _) => allow(tx, &mut row, key.as_deref(), wall_ms)?,
         (MirrorAction::AcceptMove, _) => row.notes.paths.clear(),
         (MirrorAction::Repair(replacement), _) => damage::repair(tx, session, (end.root, &old), replacement)?,
+        (MirrorAction::Takeover(TakeoverAction::Refresh(page)), Source | Demoted) => {
+            import::run(tx, (end, &old), page, wall_ms)?
+        }
+        (MirrorAction::Takeover(action), _) => pairing::run(tx, (end, &old), action, wall_ms)?,
         (MirrorAction::SetMaxLag(ms), _) => row.state.max_lag_ms = *ms,
         (MirrorAction::Offer, Source | Demoted) => {
             if old.offered.is_none() {
@@ -85,9 +97,15 @@ pub(crate) fn run(
             rounds::begin(tx, &mut row, RoundKind::Rejoin(diverged));
         }
         (MirrorAction::Attach, Target) => (row.state.writer, row.reserved) = (tx.moment().0, Vec::new()),
-        (MirrorAction::Round { writer, action }, Target) if *writer == old.writer => {
-            answer = rounds::run(tx, session, &mut row, action, bases)?;
-        }
+        (MirrorAction::Round { writer, action }, Target) if *writer == old.writer => match action {
+            RoundAction::Import(page) => import::run(tx, (end, &old), page, wall_ms)?,
+            _ => {
+                if let RoundAction::Begin(snapshot) = action {
+                    import::require(tx, (end, &old), snapshot)?;
+                }
+                answer = rounds::run(tx, session, &mut row, action, bases)?;
+            }
+        },
         (MirrorAction::Round { .. }, _) => return Err(MirrorRefusal::Superseded.into()),
         (_, role) => return Err(MirrorRefusal::Role(role).into()),
     }
@@ -96,6 +114,7 @@ pub(crate) fn run(
     }
     if !matches!(action, MirrorAction::Round { .. }) {
         displacement::remember(tx, end.root, &mut row.notes.paths)?;
+        pairing::follow_role(tx, (end, &row.state), (action, old.role), wall_ms)?;
     }
     match action {
         MirrorAction::Remove => tx.delete(&ends::row_key(end)),
@@ -129,6 +148,7 @@ fn create(tx: &mut Tx<'_>, end: MirrorEnd, new: &NewMirror, bases: Bases) -> Res
     }
     let path = names::absolute(tx.rows(), end.root, &FsPath::root())?;
     names::find_directory(tx.rows(), &path)?;
+    guard::refuse_in_rehearsal(tx.rows(), end.root)?;
     let others = ends::all(tx.rows())?;
     at_most(others.len() + 1, MIRRORS_MAX)?;
     if others

@@ -13,6 +13,7 @@ use super::entries::Tree;
 use super::kept::Kept;
 use super::retained::{Start, later};
 use super::sharing::{self, Original};
+use super::takeover::buckets;
 use super::{content, rescue};
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::history;
@@ -101,7 +102,11 @@ pub(super) fn run(
                 finish(tx, row, bases)?;
             }
         }
-        RoundAction::Begin(_) | RoundAction::Undo | RoundAction::Apply(_) | RoundAction::Revert(_) => {
+        RoundAction::Begin(_)
+        | RoundAction::Undo
+        | RoundAction::Apply(_)
+        | RoundAction::Revert(_)
+        | RoundAction::Import(_) => {
             return Err(Refusal::OutOfOrder.into());
         }
     }
@@ -165,6 +170,9 @@ fn apply(
         (&step.path, step.entry.as_ref()),
         step.new_file,
     )?;
+    if let Some(directory) = ino.filter(|_| step.content.is_none() && matches!(round.kind, RoundKind::Receive(_))) {
+        buckets::outdate_records(tx, directory)?;
+    }
     let mut is_complete = true;
     if let Some((changes, end)) = &step.content {
         let file = ino.ok_or(Refusal::OutOfOrder)?;

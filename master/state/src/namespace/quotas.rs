@@ -66,13 +66,22 @@ pub(crate) fn set(tx: &mut Tx<'_>, path: &FsPath, change: QuotaChange) -> Result
                 bytes: limits.bytes.or_else(|| old.and_then(|old| old.bytes)),
                 entries: limits.entries.or_else(|| old.and_then(|old| old.entries)),
             };
-            tx.put(&row, &quota);
-            if old.is_none() {
-                count(tx, |in_use| in_use.quotas += 1)?;
-            }
+            replace(tx, directory, Some(quota))?;
         }
     }
     Ok(Outcome::Done)
+}
+
+/// Gives `directory` this `quota`, or none.
+pub(crate) fn replace(tx: &mut Tx<'_>, directory: Ino, quota: Option<Quota>) -> Result<(), RowsError> {
+    let Some(quota) = quota else {
+        return forget(tx, directory);
+    };
+    if tx.get(&QuotaKey(directory))?.is_none() {
+        count(tx, |in_use| in_use.quotas += 1)?;
+    }
+    tx.put(&QuotaKey(directory), &quota);
+    Ok(())
 }
 
 /// Deletes the quota of a directory, because it was cleared or the directory is being deleted.

@@ -249,6 +249,7 @@ pub(crate) fn lock(
     wall_ms: i64,
 ) -> Result<Outcome, ApplyError> {
     let (row, mut snapshot, _) = find(tx, path, name)?;
+    guard::refuse_in_rehearsal(tx.rows(), row.root)?;
     let now = tx.clocks(wall_ms);
     let new = match end {
         LockEnd::AfterMs(ms) => Deadline::after(now, ms),

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 pub use displaced::displaced;
 pub use expiry::expired;
-pub(crate) use rules::set;
+pub(crate) use rules::{add, exists, free_shares, set, subtract};
 pub use taking::{due, overdue};
 
 use crate::commands::reply::Outcome;

@@ -13,6 +13,7 @@ use crate::commands::refusal::{Refusal, SnapshotRefusal};
 use crate::commands::reply::Outcome;
 use crate::history::pins;
 use crate::key::{self, Deadline, Key as _, Schedule, ScheduleKey, SnapshotKey};
+use crate::mirrors::guard;
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::{displacement, names, snapshots};
 use crate::rows::{Rows, RowsError};
@@ -49,6 +50,7 @@ pub(crate) fn set(tx: &mut Tx<'_>, path: &FsPath, rules: &[ScheduleRule], wall_m
     }
     check(rules).map_err(Refusal::Snapshot)?;
     for rule in rules.iter().filter(|rule| rule.locked) {
+        guard::refuse_in_rehearsal(tx.rows(), row.0)?;
         retention_limit::check(tx, rule.keep_ms)?;
     }
     snapshots::place(&path, &scheduled_name(wall_ms)).map_err(|_| Refusal::PathsTooLong)?;
@@ -66,6 +68,56 @@ pub(crate) fn set(tx: &mut Tx<'_>, path: &FsPath, rules: &[ScheduleRule], wall_m
     let rules = rules.iter().map(with_next).collect();
     tx.put(&row, &Schedule { rules, paths });
     record(tx, "set", row.0, wall_ms)
+}
+
+pub(crate) fn exists(tx: &Tx<'_>, directory: Ino) -> Result<bool, RowsError> {
+    Ok(tx.get(&ScheduleKey(directory))?.is_some())
+}
+
+/// Returns how many more snapshots the cluster's schedules may keep.
+pub(crate) fn free_shares(rows: &dyn Rows) -> Result<u64, RowsError> {
+    let all = key::scan_prefix::<ScheduleKey>(rows, ScheduleKey::ALL, usize::MAX)?;
+    let taken = all.iter().map(|(_, schedule)| shares(&schedule.rules)).sum();
+    Ok((SCHEDULED_SNAPSHOTS_MAX as u64).saturating_sub(taken))
+}
+
+/// Adds those `rules` to the schedule of `directory` that it lacks, and takes their shares from `free`. Returns the added rules, or `None`
+/// if they do not fit.
+pub(crate) fn add(
+    tx: &mut Tx<'_>,
+    directory: Ino,
+    rules: &[ScheduleRule],
+    free: &mut u64,
+    wall_ms: i64,
+) -> Result<Option<Vec<ScheduleRule>>, RowsError> {
+    let mut schedule = tx.get(&ScheduleKey(directory))?.unwrap_or_default();
+    let own = Vec::from_iter(schedule.rules.iter().map(|(rule, _)| *rule));
+    let added = Vec::from_iter(rules.iter().copied().filter(|rule| !own.contains(rule)));
+    if check(&[&own[..], &added].concat()).is_err() {
+        return Ok(None);
+    }
+    let Some(left) = free.checked_sub(added.iter().map(share).sum()) else {
+        return Ok(None);
+    };
+    if !added.is_empty() {
+        let now = Deadline::after(tx.clocks(wall_ms), 0);
+        schedule.rules.extend(added.iter().map(|rule| (*rule, now)));
+        tx.put(&ScheduleKey(directory), &schedule);
+    }
+    *free = left;
+    Ok(Some(added))
+}
+
+/// Removes `rules` from the schedule of `directory`.
+pub(crate) fn subtract(tx: &mut Tx<'_>, directory: Ino, rules: &[ScheduleRule]) -> Result<(), RowsError> {
+    if let Some(mut schedule) = tx.get(&ScheduleKey(directory))? {
+        schedule.rules.retain(|(rule, _)| !rules.contains(rule));
+        match schedule.rules.is_empty() {
+            true => tx.delete(&ScheduleKey(directory)),
+            false => tx.put(&ScheduleKey(directory), &schedule),
+        }
+    }
+    Ok(())
 }
 
 /// Records the change as an event, which must not contain a path.

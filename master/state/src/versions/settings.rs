@@ -11,6 +11,7 @@ use crate::access::inodes;
 use crate::cluster::retention_limit;
 use crate::commands::reply::{Refusal, VersionRefusal};
 use crate::key::{DentryKey, Inode, InodeKey, VersionRole};
+use crate::mirrors::guard;
 use crate::tx::{ApplyError, Tx};
 
 /// Applies `change` to the inode `ino`, which the command has named by `path`. `is_marked` says whether it has the marker of
@@ -61,6 +62,7 @@ pub(crate) fn change(
     }
     if old.is_none() {
         check_suitable(tx, path, ino, &inode)?;
+        guard::refuse_in_rehearsal(tx.rows(), ino)?;
         index::count(tx, ino, 1, u64::saturating_add)?;
     }
     inode.versions = Some(VersionRole::Directory(new));

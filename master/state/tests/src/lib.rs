@@ -90,13 +90,17 @@ pub struct Machine {
 
 impl Machine {
     pub fn new() -> Self {
+        Self::of(CLUSTER)
+    }
+
+    fn of(cluster: ClusterId) -> Self {
         let mut machine = Self {
             rows: MemoryRows::default(),
             index: 0,
             log: Vec::new(),
         };
         let bootstrap = Bootstrap {
-            cluster: CLUSTER,
+            cluster,
             timeline: Timeline(1),
             settings: SETTINGS,
             wall_ms: 1,

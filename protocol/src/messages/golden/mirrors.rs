@@ -38,3 +38,21 @@ pub(super) fn recovery() -> Vec<String> {
     ];
     [lines("query", &queries), lines("master response", &responses)].concat()
 }
+
+#[rustfmt::skip]
+pub(super) fn takeover() -> Vec<String> {
+    use master::mirrors::{Gap, GuestS3Key, ItemKind, MirrorAnswer, MirrorCondition, MirrorEnd, MirrorQuery, MirrorSnapshot, Readiness, SealedPage};
+    let (end, name) = (MirrorEnd { root: Ino(4), id: 7 }, || "a".to_owned());
+    let snapshot = MirrorSnapshot { name: "s".to_owned(), revision: 300, created_ms: 7, totals: [1, 2, 3] };
+    let queries = [
+        MirrorQuery::Items { end, snapshot, after: Some((ItemKind::Quota, name())) }, MirrorQuery::Readiness(end), MirrorQuery::S3Keys { root: FsPath::root(), after: name() },
+    ];
+    let readiness = Readiness { keys: 1, s3_keys: 2, quotas: 3, schedules: 4, buckets: 5, gaps: vec![Gap::problem("A", "b")], more_gaps: 6 };
+    let condition = MirrorCondition::default().has_takeover(true).are_guests_waiting(true).are_guests_active(true).is_rehearsing(true);
+    let answers = [
+        MirrorAnswer::Items(SealedPage { nonce: [3; 12], bytes: vec![1] }, Some((ItemKind::Bucket, name()))), MirrorAnswer::Readiness(Box::new(readiness)),
+        MirrorAnswer::S3Keys(vec![GuestS3Key { name: name(), number: 300, text: crate::keys::Secret(vec![1]), buckets: Some(vec![name()]) }]),
+        MirrorAnswer::Condition(Box::new(condition)),
+    ];
+    [lines("query", &queries.map(|query| master::Query::Mirror(Box::new(query)))), lines("master response", &answers.map(master::Response::Mirror))].concat()
+}

@@ -106,6 +106,7 @@ impl Call {
                 Query::Mirror(query) => files.since(match **query {
                     MirrorQuery::List { .. } | MirrorQuery::Show(_) | MirrorQuery::Changes { .. } => Feature::Mirrors,
                     MirrorQuery::Condition(_) | MirrorQuery::Damage { .. } => Feature::MirrorRecovery,
+                    MirrorQuery::Items { .. } | MirrorQuery::Readiness(_) | MirrorQuery::S3Keys { .. } => Feature::Takeover,
                 }),
                 Query::GrowthLeft { .. } => files.since(Feature::GrowthLeft),
                 Query::FormerDirectory { .. } | Query::Trashed { what: super::TrashRef::Within { .. } } => files.since(Feature::TreeRestores),

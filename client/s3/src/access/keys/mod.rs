@@ -4,6 +4,7 @@
 mod store;
 
 use gabion_client::Error;
+use gabion_protocol::messages::master::mirrors::GuestS3Key;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use store::KeyStore;
@@ -22,6 +23,9 @@ pub(crate) struct AccessKey {
     /// The inode number of the key's file. A key that is created later has a higher one, even if it reuses a name.
     #[serde(skip)]
     pub(crate) number: u64,
+    /// Set if the key belongs to the other site of a mirror. Its number is then one of that site.
+    #[serde(skip)]
+    pub(crate) guest: Option<Guest>,
     pub(crate) secret: String,
     /// The only bucket that the key reaches; all if `None`.
     pub(crate) bucket: Option<String>,
@@ -32,13 +36,51 @@ pub(crate) struct AccessKey {
     pub(crate) is_policy_only: bool,
 }
 
+/// What a key of another site may reach.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Guest {
+    /// The mirrored buckets; `None` if the mirror has all.
+    buckets: Option<Vec<String>>,
+}
+
+impl Guest {
+    pub(crate) fn reaches(&self, bucket: &str) -> bool {
+        self.buckets
+            .as_ref()
+            .is_none_or(|all| all.iter().any(|own| own == bucket))
+    }
+}
+
 impl AccessKey {
+    /// Returns a key that a mirror has taken over, unless a later release has written it.
+    fn of_guest(
+        GuestS3Key {
+            name,
+            number,
+            text,
+            buckets,
+        }: GuestS3Key,
+    ) -> Option<Self> {
+        let mut key = Self {
+            name,
+            number,
+            ..serde_json::from_slice(&text.0).ok()?
+        };
+        // A bucket may have another name here.
+        if let Some(buckets) = buckets.as_ref().filter(|_| !key.is_policy_only) {
+            key.bucket = Some(buckets.first()?.clone());
+        }
+        key.guest = Some(Guest { buckets });
+        Some(key)
+    }
+
     /// Returns the key `name` for everything. Without a `secret` it gets a new one, which fails if the system has no random
     /// numbers.
     pub(crate) fn new(name: &str, secret: Option<String>) -> Result<Self, Error> {
         Ok(Self {
             name: name.to_owned(),
             number: 0,
+            guest: None,
             secret: secret.map_or_else(crate::store::random_hex::<20>, Ok)?,
             bucket: None,
             is_read_only: false,

@@ -5,17 +5,21 @@
 //!
 //! The key and its name are also [recorded](crate::access::records), and only the record counts. A file that was restored,
 //! copied, linked or renamed is therefore *void*, and a restore cannot give an existing key an older secret.
+//!
+//! The masters add the keys that a promoted mirror has taken over from its other site. A key of this site takes precedence.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::TryStreamExt as _;
+use gabion_client::procedures::mirror;
 use gabion_client::{
     At, AttributeChange, AttributeFilter, ChangeOptions, Client, CreateOptions, DirOptions, Error, ErrorCode, FsPath,
     Ino, Metadata, Precondition, WireError, objects,
 };
 use gabion_protocol::access::S3_SECRET_ATTRIBUTE;
+use gabion_protocol::access::s3::KEYS_DIRECTORY;
 use gabion_protocol::messages::master::{Computed, EditAction};
 
 use super::AccessKey;
@@ -53,7 +57,7 @@ impl KeyStore {
         Ok(Self {
             client,
             root: root.clone(),
-            directory: root.join(".keys")?,
+            directory: root.join(KEYS_DIRECTORY)?,
             stamps: Arc::new(Stamps::new(root)),
             cache: Arc::default(),
         })
@@ -95,6 +99,16 @@ impl KeyStore {
     /// Stores `key`, unless the very same key exists. It replaces a void file. Fails with `Exists` if another key has its name.
     pub(crate) async fn add(&self, key: &AccessKey) -> Result<(), Error> {
         let (names, path) = (self.names(), self.directory.join(&key.name)?);
+        if let Some(found) = self
+            .all()
+            .await?
+            .remove(&key.name)
+            .filter(|found| found.guest.is_some())
+        {
+            let (number, guest) = (key.number, None);
+            let is_same = AccessKey { number, guest, ..found } == *key;
+            return is_same.then_some(()).ok_or_else(|| taken(&key.name));
+        }
         loop {
             let Some(directory) = self.read_directory().await? else {
                 let options = DirOptions::default().parents(true);
@@ -133,8 +147,11 @@ impl KeyStore {
         // A snapshot may hold the key without a record. It is void there only once all keys have been recorded.
         self.list().await?;
         let (names, path) = (self.names(), self.directory.join(name)?);
+        let was_guest = mirror::withdraw_guest_s3_key(&self.client, &self.root, name).await?;
         let deleted = store::optional(names.delete(&path, ChangeOptions::default()).await)?;
-        deleted.ok_or_else(|| self.missing(name))
+        deleted
+            .or_else(|| was_guest.then_some(()))
+            .ok_or_else(|| self.missing(name))
     }
 
     /// Returns the key `name`. Fails with `NotFound` if there is none.
@@ -156,6 +173,17 @@ impl KeyStore {
 
     /// Returns the keys and the void files, and writes the records that they lack. Other files are left out.
     pub(crate) async fn list(&self) -> Result<Listing, Error> {
+        let guests = Box::pin(mirror::guest_s3_keys(&self.client, &self.root));
+        let (mut listing, guests) = futures_util::future::try_join(Box::pin(self.list_own()), guests).await?;
+        for key in guests.into_iter().filter_map(AccessKey::of_guest) {
+            listing.keys.entry(key.name.clone()).or_insert(key);
+        }
+        // The mirror has copied the files of the other site's keys.
+        listing.void.retain(|name| !listing.keys.contains_key(name));
+        Ok(listing)
+    }
+
+    async fn list_own(&self) -> Result<Listing, Error> {
         let mut listing = Listing::default();
         let Some(directory) = self.read_directory().await? else {
             return Ok(listing);

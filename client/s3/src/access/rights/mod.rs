@@ -240,8 +240,11 @@ impl Rights {
     /// Whether the policy names the requester's key, but was put for an earlier key of that name.
     fn reuses_name(&self) -> bool {
         self.requester.key.as_ref().is_some_and(|key| {
-            self.settings.newest_key.is_some_and(|newest| key.number > newest)
-                && self.settings.signers().contains(&key.name.as_str())
+            let is_newer = match &key.guest {
+                Some(guest) => !guest.reaches(&self.bucket) || Some(key.number) > self.settings.newest_guest,
+                None => self.settings.newest_key.is_some_and(|newest| key.number > newest),
+            };
+            is_newer && self.settings.signers().contains(&key.name.as_str())
         })
     }
 
@@ -293,7 +296,7 @@ impl Rights {
                  by a later release. Replace or delete it with an access key that has no limits."
             ),
             Verdict::Suspended => format!(
-                "The bucket {bucket} was restored, copied or renamed, so its policy may be out of date. Put or delete its \
+                "The bucket {bucket} was restored, copied, renamed or mirrored, so its policy may be out of date. Put or delete its \
                  policy with an access key that has no limits."
             ),
             _ if self.reuses_name() => format!(

@@ -11,6 +11,7 @@ fn keys() -> Vec<Option<AccessKey>> {
             Some(AccessKey {
                 name: "ann".to_owned(),
                 number: 1,
+                guest: None,
                 secret: String::new(),
                 bucket: bucket.map(str::to_owned),
                 is_read_only,

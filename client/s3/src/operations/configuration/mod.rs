@@ -23,7 +23,7 @@ use crate::http::response;
 use crate::objects::payload::Payload;
 use crate::pipeline::verified::Verified;
 use crate::settings::lifecycle::Lifecycle;
-use crate::settings::{Kind, Settings, Stored};
+use crate::settings::{Kind, NewestKeys, Settings, Stored};
 use crate::store::cached::CACHE_TIME;
 use crate::store::{self, ATTEMPTS_MAX, Bucket, object_changes};
 
@@ -108,7 +108,7 @@ async fn write(
     new: &Settings,
 ) -> S3Result {
     let action = request.action.expect("the request is for a bucket");
-    let newest_key = newest_key(new, request).await?;
+    let newest = newest_keys(new, request).await?;
     for _ in 0..ATTEMPTS_MAX {
         let stored = Stored::read(bucket).await?;
         let rights = Rights {
@@ -119,8 +119,15 @@ async fn write(
         };
         rights.check(action, Target::Bucket)?;
         check_effect(kind, new, &rights)?;
-        let change = stored.change(kind, document, newest_key);
-        let written = bucket.names().update(&bucket.path, change).await;
+        let change = stored.change(kind, document, newest);
+        let mut written = bucket.names().update(&bucket.path, change).await;
+        if written
+            .as_ref()
+            .is_err_and(|error| error.code() == gabion_client::ErrorCode::ReadOnly)
+            && let Some(change) = stored.confirmation(kind, document, newest)
+        {
+            written = bucket.names().update(&bucket.path, change).await;
+        }
         if store::unless_outdated(written).map_err(errors::from_cluster)?.is_some() {
             // Tags decide nothing, and are always read from the cluster.
             if kind != Kind::Tags {
@@ -180,10 +187,10 @@ fn check_effect(kind: Kind, new: &Settings, rights: &Rights) -> S3Result {
     }
 }
 
-/// Returns the highest number among the access keys that the policy in `new` names. Fails if one of them does not exist, because a
+/// Returns the highest numbers among the access keys that the policy in `new` names. Fails if one of them does not exist, because a
 /// denial for a misspelt key would protect nothing.
-async fn newest_key(new: &Settings, request: &Verified) -> S3Result<u64> {
-    let mut newest = 0;
+async fn newest_keys(new: &Settings, request: &Verified) -> S3Result<NewestKeys> {
+    let mut named = Vec::new();
     for name in new.signers() {
         let found = request.gateway.keys.find_cached(name).await;
         let Some(key) = found.map_err(errors::from_cluster)? else {
@@ -192,9 +199,9 @@ async fn newest_key(new: &Settings, request: &Verified) -> S3Result<u64> {
                 "The policy is refused: a Principal names the access key {name:?}, which does not exist."
             ));
         };
-        newest = newest.max(key.number);
+        named.push(key);
     }
-    Ok(newest)
+    Ok(NewestKeys::among(&named))
 }
 
 fn check_transitions(request: &Verified) -> S3Result {

@@ -48,6 +48,21 @@ pub enum MirrorRefusal {
     /// A repair names data that the cluster may still have.
     #[error("the data is not lost")]
     NotLost,
+    /// A client key has tried to change a takeover.
+    #[error("only an operator may do that")]
+    NeedsOperator,
+    /// The ends do not share a secret.
+    #[error("the takeover is not set up in the same way at both sites")]
+    NotPaired,
+    /// A round was begun without its items.
+    #[error("the other site's keys and settings have not arrived")]
+    ItemsMissing,
+    /// A lock, versioning or a mirror would outlast a rehearsal.
+    #[error("a rehearsal must leave nothing behind, so it allows no locks, versioning or mirrors")]
+    InRehearsal,
+    /// A guest would get a grant outside its mirror.
+    #[error("a key of another site can be granted only directories of its mirror")]
+    OutsideMirror,
 }
 
 impl MirrorRefusal {
@@ -55,8 +70,11 @@ impl MirrorRefusal {
         match self {
             Self::ReadOnly => ErrorCode::ReadOnly,
             Self::Unknown | Self::NoCommonSnapshot => ErrorCode::NotFound,
-            Self::Name | Self::Overlap | Self::InVersioned => ErrorCode::InvalidArgument,
-            Self::NotLost => ErrorCode::PreconditionFailed,
+            Self::Name | Self::Overlap | Self::InVersioned | Self::InRehearsal | Self::OutsideMirror => {
+                ErrorCode::InvalidArgument
+            }
+            Self::NeedsOperator => ErrorCode::WrongRole,
+            Self::NotLost | Self::NotPaired | Self::ItemsMissing => ErrorCode::PreconditionFailed,
             Self::NameTaken => ErrorCode::Exists,
             Self::Role(_) | Self::Incomplete | Self::SnapshotNeeded => ErrorCode::Conflict,
             Self::Superseded => ErrorCode::HolderEnded,
@@ -69,6 +87,11 @@ impl MirrorRefusal {
             Self::ReadOnly => "write at the source, or make this copy writable with `gabion mirror promote`",
             Self::Name | Self::NameTaken => "choose another name",
             Self::NotLost => "start the chunkservers that are down",
+            Self::NeedsOperator => "use an operator key of this cluster",
+            Self::NotPaired => "run `gabion mirror takeover` at the target, with or without --off",
+            Self::ItemsMissing => "run the round again, with a release that has `gabion mirror takeover`",
+            Self::InRehearsal => "try this in another directory",
+            Self::OutsideMirror => "issue a key of this cluster instead",
             Self::InVersioned => "mirror the whole versioned directory",
             Self::SnapshotNeeded => "the next round removes it, and so does `gabion mirror remove`",
             Self::NoCommonSnapshot | Self::Differs => {

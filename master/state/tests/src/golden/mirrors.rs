@@ -82,3 +82,50 @@ pub(super) fn recovery(golden: &mut Golden) {
     }
     golden.reply("refused.Mirror.NotLost", Err(Refusal::Mirror(MirrorRefusal::NotLost)));
 }
+
+#[rustfmt::skip]
+pub(super) fn takeover(golden: &mut Golden) {
+    use gabion_protocol::access::{DirectoryGrant, Right};
+    use gabion_protocol::keys::Secret;
+    use m::{Item, ItemKind, MirrorAction, Omission, S3Place, TakeoverAction as Action};
+    let (end, secret, name) = (m::MirrorEnd { root: Ino(300), id: 7 }, || Secret([9; 32]), || "a".to_owned());
+    let limits = master::QuotaLimits { bytes: Some(300), entries: None };
+    let rules = || vec![master::ScheduleRule { period: master::Period::Minutes(60), keep_ms: 300, locked: true }];
+    let takeover = Takeover {
+        cluster: CLUSTER, pairing: Some((7, secret())), accepts_keys: true, s3: Some(S3Place::Inside(path("/s3"))), path: path("/a"), excluded: [name()].into(), items: 2,
+        progress: Some((300, (ItemKind::Quota, name()))), imported: Some(3), had_round: true, round_began: 4, newest: Some((Timeline(1), 5)), was_source: true, diverged: [Ino(5)].into(), is_active: false,
+        rehearsal: Some(Rehearsal { top: Ino(6), withdrawn: [name()].into() }),
+    };
+    golden.row("takeover", &TakeoverKey { root: end.root, tag: 0x0102_0304 }, &takeover);
+    let omissions = [Omission::NotAccepted, Omission::Guest, Omission::WideS3Key, Omission::OuterQuota, Omission::OuterSchedule, Omission::Excluded];
+    let items = [
+        Item::Key { secrets: vec![(Identity { role: Role::Client, id: name() }, secret())], grants: vec![DirectoryGrant { path: path("/a"), right: Right::Write }], is_outdated: true },
+        Item::KeyWithdrawal { is_revoked: true, reduced: vec![(path("/a"), Some(Right::Read))] },
+        Item::S3Key { number: 300, text: Secret(vec![1]) }, Item::S3Withdrawal(300), Item::Quota(path("/a"), limits), Item::Schedule(path("/a"), rules()),
+        Item::Bucket { path: path("/a"), records: vec![(name(), vec![1])], stamps: vec![(name(), true)] },
+    ];
+    let place = TakenKey { root: end.root, tag: 0x0102_0304, kind: ItemKind::Quota as u8, name: name() };
+    for (kind, replaced) in [("quota", Replaced::Quota(None, limits)), ("rules", Replaced::Rules(rules()))] {
+        let taken = Taken { item: Some(items[4].clone()), awaits: Some(300), former: None, is_withdrawn: true, replaced: Some((Ino(4), replaced)) };
+        golden.row(&format!("taken.{kind}"), &place, &taken);
+    }
+    let kinds = ItemKind::ALL.into_iter().cycle().map(|kind| (kind, name()));
+    let items = kinds.zip(items.into_iter().chain(omissions.map(Item::Omitted))).collect();
+    let page = m::ItemPage { to: m::MirrorPeer { cluster: CLUSTER, root: Ino(4) }, snapshot: 300, age: (Timeline(1), 5), has_only_keys: true, after: Some((ItemKind::Key, name())), until: None, items };
+    let sealed = page.seal(&secret(), [3; 12]);
+    assert_eq!(sealed.open(&secret()), Some(page));
+    for (name, action) in [
+        ("pair", MirrorAction::Takeover(Action::Pair { secret: secret(), accepts_keys: true, s3: Some(S3Place::Parent), excluded: vec![name()] })),
+        ("refresh", MirrorAction::Takeover(Action::Refresh(m::SealedPage { nonce: [3; 12], bytes: vec![1] }))),
+        ("unpair", MirrorAction::Takeover(Action::Unpair)),
+        ("rehearse", MirrorAction::Takeover(Action::Rehearse(Some(path("/a"))))),
+        ("withdraw_s3_key", MirrorAction::Takeover(Action::WithdrawS3Key(name()))),
+        ("import", MirrorAction::Round { writer: 9, action: m::RoundAction::Import(sealed) }),
+    ] {
+        golden.client(&format!("mirror.{name}"), ClientCommand::Mirror(Box::new(m::MirrorCommand { end, action })));
+    }
+    use MirrorRefusal as Is;
+    for refusal in [Is::NeedsOperator, Is::NotPaired, Is::ItemsMissing, Is::InRehearsal, Is::OutsideMirror] {
+        golden.reply(&format!("refused.Mirror.{refusal:?}"), Err(Refusal::Mirror(refusal)));
+    }
+}

@@ -1001,6 +1001,7 @@ fn bytes_are_frozen() {
         settings::retention_limit,
         restores::all,
         mirrors::recovery,
+        mirrors::takeover,
     ] {
         part(&mut golden);
     }

@@ -30,17 +30,23 @@ struct World {
     machine: Machine,
     client: Client,
     chunks: BTreeMap<ChunkId, Vec<u8>>,
+    /// The key that sends the commands. They need one once a key has been confined.
+    sender: Option<gabion_protocol::keys::Identity>,
 }
 
 impl World {
     fn at_level(level: u32) -> Self {
-        let mut machine = Machine::new();
+        Self::of(Machine::new(), level)
+    }
+
+    fn of(mut machine: Machine, level: u32) -> Self {
         machine.apply(&Command::SetLevel { level }).0.unwrap();
         let (client, chunks) = (Client::new(&machine, 1), BTreeMap::new());
         Self {
             machine,
             client,
             chunks,
+            sender: None,
         }
     }
 
@@ -53,11 +59,19 @@ impl World {
             machine: self.machine.fork(),
             client: Client { ..self.client },
             chunks: self.chunks.clone(),
+            sender: self.sender.clone(),
         }
     }
 
     fn run(&mut self, op: ClientCommand) -> Result<Outcome, Refusal> {
-        self.client.run(&mut self.machine, op)
+        let Some(key) = self.sender.clone() else {
+            return self.client.run(&mut self.machine, op);
+        };
+        let (sender, request) = (
+            Sender { key, user: None },
+            self.client.command(op).client_request().unwrap().clone(),
+        );
+        self.machine.apply(&Command::ClientAs { sender, request }).0
     }
 
     fn mutate(&mut self, mutations: Vec<Mutation>) -> Result<Mutated, Refusal> {

@@ -44,6 +44,14 @@ tagged_fields! {
         7 => peer_displacement: Option<Displacement>,
         /// The client key that needs only `read` to copy from this end.
         9 => allowed_key: Option<String>,
+        /// Whether each round hands over the keys and settings too.
+        11 => has_takeover: bool,
+        /// Whether the other site's keys have arrived, and wait for an operator's promotion.
+        13 => are_guests_waiting: bool,
+        /// Whether the other site's keys work here.
+        15 => are_guests_active: bool,
+        /// Whether a rehearsal is in progress.
+        17 => is_rehearsing: bool,
     }
 }
 

@@ -4,6 +4,7 @@ mod changes;
 mod condition;
 mod requests;
 mod state;
+mod takeover;
 
 pub use changes::{
     ChangePage, ContentChange, ContentEnd, Cursor, EntryChange, NewFile, Node, NodeKind, Placement, Reversal, Span,
@@ -12,6 +13,10 @@ pub use changes::{
 pub use condition::{DamagePage, DamagedRange, Displacement, MirrorCondition, Observation, Replacement};
 pub use requests::{MirrorAction, MirrorAnswer, MirrorCommand, MirrorQuery, NewMirror, RoundAction};
 pub use state::{MirrorEnd, MirrorInfo, MirrorPeer, MirrorRole, MirrorSnapshot, MirrorState, Round, RoundKind};
+pub use takeover::{
+    Gap, GuestS3Key, Item, ItemKey, ItemKind, ItemPage, Omission, Readiness, S3Place, SealedPage, TAKEOVER_ITEMS_MAX,
+    TakeoverAction,
+};
 
 /// The most ends of mirrors in one cluster. Every command reads the list of the read-only ones.
 pub const MIRRORS_MAX: usize = 256;

@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::changes::{ChangePage, Cursor, Reversal, Step};
 use super::condition::{DamagePage, MirrorCondition, Observation, Replacement};
 use super::state::{MirrorEnd, MirrorInfo, MirrorPeer, MirrorRole, MirrorSnapshot};
+use super::takeover::{GuestS3Key, ItemKey, Readiness, SealedPage, TakeoverAction};
 use crate::ids::{Ino, SessionId};
+use crate::path::FsPath;
 
 /// A command for one end of a mirror. The answer is [`MirrorAnswer::End`], unless the action names another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +79,8 @@ pub enum MirrorAction {
     AcceptMove,
     /// Replaces a lost extent, in the tree and in its snapshots.
     Repair(Box<Replacement>),
+    /// Changes what the end takes over. This needs [`crate::Feature::Takeover`].
+    Takeover(TakeoverAction),
 }
 
 /// What the writer of a target does. Append only.
@@ -94,6 +98,8 @@ pub enum RoundAction {
     Finish,
     /// Does what [`Self::Apply`] does, for a rollback. It needs [`crate::Feature::MirrorRecovery`].
     Revert(Vec<Reversal>),
+    /// Stores a page of the items that precede a round. It needs [`crate::Feature::Takeover`].
+    Import(SealedPage),
 }
 
 /// A query about mirrors. Append only.
@@ -131,6 +137,26 @@ pub enum MirrorQuery {
         /// The file and the offset after which the page begins.
         after: Option<(Ino, u64)>,
     },
+    /// Reads a page of the items that the target takes over. Answer: [`MirrorAnswer::Items`]. This and the later queries need
+    /// [`crate::Feature::Takeover`].
+    Items {
+        /// The end. A target lists only its client keys.
+        end: MirrorEnd,
+        /// The snapshot on offer, or the base of a target.
+        snapshot: MirrorSnapshot,
+        /// The position after which the page begins.
+        after: Option<ItemKey>,
+    },
+    /// Asks what a promotion of a target would take over. Answer: [`MirrorAnswer::Readiness`].
+    Readiness(MirrorEnd),
+    /// Lists some S3 keys of other sites that are valid here. Answer: [`MirrorAnswer::S3Keys`], which is empty after the last one, and
+    /// for a key that may not write the gateway's root.
+    S3Keys {
+        /// The gateway's root, without symlinks.
+        root: FsPath,
+        /// The name after which the page begins.
+        after: String,
+    },
 }
 
 /// The answer to a command or query about mirrors. Append only.
@@ -150,4 +176,10 @@ pub enum MirrorAnswer {
     Condition(Box<MirrorCondition>),
     /// A page of damaged ranges.
     Damage(DamagePage),
+    /// A page of items, and the position after which the next one begins.
+    Items(SealedPage, Option<ItemKey>),
+    /// The readiness of a target.
+    Readiness(Box<Readiness>),
+    /// A page of S3 keys.
+    S3Keys(Vec<GuestS3Key>),
 }

@@ -9,6 +9,7 @@ use gabion_client::procedures::Control;
 use gabion_client::procedures::mirror::{self, End, Goal};
 use gabion_client::{Client, Error, ErrorCode, QuotaLimits, Right, Role};
 
+use super::takeover::Takeover;
 use crate::cluster::{self, second};
 use crate::known::{self, Breach};
 use crate::tree::doors::{Door, library};
@@ -36,6 +37,7 @@ struct Link {
     /// The operator's client of the first cluster, for failbacks.
     admin: Client,
     second: Site,
+    takeover: Option<Takeover>,
 }
 
 impl Feature for Mirror {
@@ -70,7 +72,16 @@ impl Link {
         tree.site.grant(MIRROR, None).await;
         tree.site.grant(MIRROR, Some(Right::Read)).await;
         let admin = tree.site.admin.clone();
-        Self { source, admin, second }
+        let takeover = match one_in(3) {
+            true => None,
+            false => Some(Takeover::start(MIRROR, tree, &second).await),
+        };
+        Self {
+            source,
+            admin,
+            second,
+            takeover,
+        }
     }
 
     /// Returns the ends in the first and the second cluster.
@@ -95,6 +106,9 @@ impl Link {
     }
 
     async fn round(&mut self, tree: &Tree) {
+        if let Some(takeover) = &mut self.takeover {
+            takeover.before_round(tree).await;
+        }
         if one_in(3) {
             interrupt(self.update()).await;
         }
@@ -115,6 +129,9 @@ impl Link {
             assert_eq!(condition.error, None, "a successful round ends the failure");
         }
         self.compare_versions(tree).await;
+        if let Some(takeover) = &mut self.takeover {
+            takeover.after_round(tree, &self.second).await;
+        }
         let call = Call::random(&tree.image, "");
         if Door::Library.offers(&call, &tree.image) && !matches!(call.action, Action::Read | Action::List) {
             let result = library::call(&self.second.team, &call, &tree.image).await;
@@ -148,6 +165,13 @@ impl Link {
             mirror::promote(&mut target, &Control::new()).await
         };
         complete(promote).await.expect("the target can be promoted");
+        if let Some(takeover) = &mut self.takeover {
+            takeover.after_promotion(tree, &self.second).await;
+            // The model has no quota at the second site.
+            let (taken, own) = (self.second.quota().await.limits, tree.site.quota().await.limits);
+            assert_eq!(taken, own, "the promoted site has another quota");
+            self.second.set_quota(QuotaLimits::default()).await;
+        }
         let common = if target.info().state.received == received {
             older
         } else {
@@ -170,6 +194,9 @@ impl Link {
             .await
             .expect("a failback succeeds");
         tree.site.set_quota(limits).await;
+        if let Some(takeover) = &mut self.takeover {
+            takeover.after_failback().await;
+        }
         tree.verify("fail back").await;
         self.compare_versions(tree).await;
         let snapshots = must(async || self.ends().await?.0.diverged_snapshots().await).await;

@@ -14,6 +14,7 @@ mod quotas;
 mod snapshot_locks;
 mod snapshots;
 mod storage_classes;
+mod takeover;
 mod trash;
 mod versions;
 mod write_back;

@@ -11,6 +11,7 @@ use super::*;
 mod model;
 mod recovery;
 mod rules;
+mod takeover;
 
 const UNLIMITED: Budget = Budget {
     rows: usize::MAX,

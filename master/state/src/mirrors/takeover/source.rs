@@ -1,0 +1,31 @@
+//! What the listings of all kinds of items share.
+
+use gabion_protocol::ids::ClusterId;
+use gabion_protocol::keys::{Identity, Secret};
+use gabion_protocol::messages::master::mirrors::Item;
+use gabion_protocol::path::FsPath;
+
+use crate::key::{Revision, Takeover, TakeoverKey};
+use crate::rows::Rows;
+
+/// The rows that are read at a time.
+pub(super) const BATCH: usize = 64;
+
+/// Returns the identities and keys that a holder of this cluster has as a guest of the given one.
+pub type GuestSecrets<'a> = dyn Fn(&Identity, ClusterId) -> Vec<(Identity, Secret<[u8; 32]>)> + 'a;
+
+/// Some names in ascending order, each with its item if it concerns the mirror. There are none after the last name.
+pub(super) type Candidates = Vec<(String, Option<Item>)>;
+
+/// The end that hands its items over.
+pub(super) struct Source<'a> {
+    pub(super) rows: &'a dyn Rows,
+    pub(super) row: TakeoverKey,
+    pub(super) takeover: Takeover,
+    /// The present path of the directory.
+    pub(super) path: FsPath,
+    /// The revision of the snapshot.
+    pub(super) at: Revision,
+    pub(super) allowed_key: Option<String>,
+    pub(super) secrets: &'a GuestSecrets<'a>,
+}

@@ -1,0 +1,19 @@
+//! The names under which the S3 gateway stores what decides access **[format]**. The masters need them to hand a mirror's access keys
+//! and bucket settings to its target.
+
+/// The directory in the gateway's root that has a file for each access key.
+pub const KEYS_DIRECTORY: &str = ".keys";
+/// The stamp on the gateway's root, which counts for everything that was granted before stamps existed.
+pub const FIRST_STAMP: &str = "s3-root";
+/// The attribute with the time at which a gateway created the bucket, in milliseconds since 1970.
+pub const CREATED: &str = "s3.created";
+/// Begins the names of a bucket's settings.
+pub const BUCKET_PREFIX: &str = "s3-bucket.";
+/// The policy of a bucket.
+pub const POLICY: &str = "s3-bucket.policy";
+/// The ACL of a bucket.
+pub const ACL: &str = "s3-bucket.acl";
+/// The hidden attribute with the highest number among the access keys that the policy named when it was put, in decimal.
+pub const NEWEST_KEY: &str = "s3-bucket.newest-key";
+/// The same for the access keys of a mirror's other site, which numbers them separately.
+pub const NEWEST_GUEST: &str = "s3-bucket.newest-guest";
