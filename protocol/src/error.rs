@@ -222,6 +222,8 @@ pub struct WireError {
 impl WireError {
     /// No other [`ErrorCode::NoLeader`] has this action, in any release.
     const AFTER_OUTDATED_LEADER: Action = Action::Retry { after_ms: 100 };
+    /// No other [`ErrorCode::Busy`] of a master has this action, in any release.
+    const AFTER_OVERLOAD: Action = Action::Retry { after_ms: 250 };
 
     /// Returns an error with `code`, its default action and `message`.
     #[must_use]
@@ -256,6 +258,18 @@ impl WireError {
     #[must_use]
     pub fn is_outdated_leader(&self) -> bool {
         (self.code, self.action) == (ErrorCode::NoLeader, Self::AFTER_OUTDATED_LEADER)
+    }
+
+    /// Returns the refusal of a master that is working, but has no time for the request yet. The request has not run.
+    #[must_use]
+    pub fn overloaded(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::Busy, message).action(Self::AFTER_OVERLOAD)
+    }
+
+    /// Returns whether this is the refusal of [`Self::overloaded`].
+    #[must_use]
+    pub fn is_overloaded(&self) -> bool {
+        (self.code, self.action) == (ErrorCode::Busy, Self::AFTER_OVERLOAD)
     }
 
     /// Returns the error with another action.

@@ -113,6 +113,12 @@ impl Route {
         }
     }
 
+    /// Records that the master `who` is overloaded. It is asked again first, because no other master could help.
+    pub(crate) fn overloaded(&mut self, who: usize) {
+        self.masters[who].tried = false;
+        self.leader = Some(who);
+    }
+
     /// Records that the master `who` has closed or refused its connection.
     pub(crate) fn unreachable(&mut self, who: usize) {
         self.has_leader_stopped |= self.leader == Some(who);

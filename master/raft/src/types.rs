@@ -107,6 +107,14 @@ pub enum ProposeError {
     Fatal(String),
 }
 
+impl ProposeError {
+    /// Returns the error for a command that was not logged because those before it do not finish.
+    #[must_use]
+    pub fn earlier_commands_wait() -> Self {
+        Self::RetrySoon("earlier commands are still waiting for a majority of the masters".to_owned())
+    }
+}
+
 fn describe_leader(leader: &Option<KnownLeader>) -> String {
     match leader {
         Some((id, node)) => format!("the leader is master {id} at {}", node.client_address),

@@ -21,7 +21,8 @@ use super::paths::memory::PathMemory;
 use super::recovery::exports::Exports;
 use super::recovery::obeyed_terms::ObeyedTerms;
 use super::requests::counters::Counters;
-use super::requests::request_limits::RequestLimits;
+use super::shares::log::EntryCosts;
+use super::shares::ticket::Shares;
 use super::workers::compaction::memory::Compactions;
 use super::workers::encoder::memory::Encodings;
 use super::workers::failures::WorkerFailures;
@@ -44,7 +45,8 @@ pub(crate) struct Memory {
     pub(crate) exports: Exports,
     pub(crate) obeyed_terms: ObeyedTerms,
     pub(crate) counters: Counters,
-    pub(crate) requests: RequestLimits,
+    pub(crate) shares: Arc<Shares>,
+    pub(crate) entry_costs: Arc<EntryCosts>,
     pub(crate) leases: Arc<Leases>,
 
     // What workers share with requests. What only a worker needs is a field of that worker.

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `run` | starts and stops a master |
 //! | `requests` | connections, and the commands and queries of clients |
+//! | `shares` | admits requests, and shares the master's time between keys |
 //! | `chunkservers` | the registrations, heartbeats and reports of chunkservers |
 //! | `operators` | the requests of operators and of monitoring |
 //! | `workers` | the work that runs without a request, such as repair, rebalancing and compaction |
@@ -50,6 +51,7 @@ mod roots;
 mod run;
 mod scan_pacer;
 mod shared;
+mod shares;
 mod workers;
 mod write_back;
 

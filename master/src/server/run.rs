@@ -2,6 +2,7 @@
 
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::time::Instant;
 
 use futures_util::future::BoxFuture;
 use gabion_protocol::error::{ErrorCode, WireError};
@@ -27,6 +28,7 @@ use super::operators::{overview, tls};
 use super::paths::addresses::memory::Probes;
 use super::requests::listen;
 use super::shared::{Master, liveness_timeouts};
+use super::shares::log::EntryCosts;
 use super::workers;
 use super::workers::health::memory::HealthMemory;
 use super::workers::health::replica_counts::ReplicaCounter;
@@ -88,11 +90,16 @@ struct Applier {
     leases: Arc<Leases>,
     replica_counts: Arc<ReplicaCounter>,
     health: Arc<HealthMemory>,
+    entry_costs: Arc<EntryCosts>,
 }
 
 impl Machine for Applier {
     fn apply(&self, batch: &mut Batch<'_>, at: LogAt, command: &[u8]) -> Result<Reply, RowsError> {
-        self.leases.apply(batch, at, command)
+        let began = Instant::now();
+        let reply = self.leases.apply(batch, at, command);
+        self.entry_costs
+            .record(at.index, began.elapsed(), batch.changes().len());
+        reply
     }
 
     fn observe(&self, changes: &Changes, index: u64) {
@@ -173,6 +180,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
     // A master that joins a running cluster does not form one.
     let founders = config.members.iter().filter(|_| !config.join);
     let members = founders.map(|member| (member.id, member.node())).collect();
+    let entry_costs = Arc::new(EntryCosts::default());
     let raft = gabion_raft::start(RaftOptions {
         id: config.id,
         cluster: keys.cluster,
@@ -195,6 +203,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
             leases: Arc::clone(&leases),
             replica_counts: Arc::clone(&replica_counts),
             health: Arc::clone(&health),
+            entry_costs: Arc::clone(&entry_costs),
         }),
         fleet: Arc::clone(&fleet),
         tuning: tuning(config),
@@ -222,6 +231,7 @@ pub(super) async fn start_with(config: &Config, seats: ConnectionLimits) -> Resu
             leases,
             replica_counts,
             health,
+            entry_costs,
             ..Memory::default()
         },
         replica_digests,

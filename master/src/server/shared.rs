@@ -19,6 +19,8 @@ use tokio_util::task::TaskTracker;
 use super::access::{FleetAtTime, Keys};
 use super::chunkservers::memory::processes::Processes;
 use super::memory::Memory;
+use super::shares::log::{self, LogError};
+use super::shares::ticket::overloaded;
 use crate::config::Config;
 use crate::heartbeat_rows::{HeartbeatRows, HeartbeatRowsCache};
 use crate::replica_digests::ReplicaDigests;
@@ -104,10 +106,26 @@ impl Master {
     /// [`ErrorCode::WrongVersion`] if the cluster's feature level is too low for the command; or as [`Self::propose_error`].
     pub(super) async fn log(&self, command: &Command, term: Option<u64>) -> Result<Reply, WireError> {
         let bytes = self.checked(command).await?;
-        // In a box, because the compiler follows futures within futures only so deep.
-        let proposed = Box::pin(self.raft.propose(bytes, term, PROPOSE_MAX)).await;
-        let (_, reply) = proposed.map_err(|error| self.propose_error(&command.cannot(), error))?;
-        Ok(reply)
+        // In boxes, because the compiler follows futures within futures only so deep.
+        let reply = if term.is_some() {
+            let proposed = Box::pin(self.raft.propose(bytes, term, PROPOSE_MAX)).await;
+            proposed.map(|(_, reply)| reply).map_err(LogError::Raft)
+        } else {
+            let mut replies = Box::pin(self.log_all(std::slice::from_ref(command), vec![bytes])).await;
+            replies.pop().expect("each command has a result")
+        };
+        reply.map_err(|error| self.log_error(command, error))
+    }
+
+    async fn log_all(&self, commands: &[Command], encoded: Vec<Bytes>) -> Vec<Result<Reply, LogError>> {
+        log::propose_all((&self.raft, &self.memory.entry_costs), commands, encoded, PROPOSE_MAX).await
+    }
+
+    fn log_error(&self, command: &Command, error: LogError) -> WireError {
+        match error {
+            LogError::Overloaded => overloaded(),
+            LogError::Raft(error) => self.propose_error(&command.cannot(), error),
+        }
     }
 
     /// Logs `commands` together and returns the outcome of each, or why it was refused.
@@ -122,19 +140,19 @@ impl Master {
         for command in commands {
             all.push(self.checked(command).await?);
         }
-        let proposed = self.raft.propose_all(all, PROPOSE_MAX).await;
-        let is_refused = |answer: &Result<_, _>| matches!(answer, Err(ProposeError::NotLeader { .. }));
+        let proposed = Box::pin(self.log_all(commands, all)).await;
+        let is_refused = |answer: &Result<_, _>| matches!(answer, Err(LogError::Raft(ProposeError::NotLeader { .. })));
         if !proposed.is_empty() && proposed.iter().all(is_refused) {
             return Err(self.not_leader());
         }
-        for (_, reply) in proposed.iter().flatten() {
+        for reply in proposed.iter().flatten() {
             // The others do not wait for a recall. The sender repeats such a command by itself, and learns of any error then.
             if let Reply(Err(Refusal::Delegated { directory })) = reply {
                 let _ = Box::pin(self.recall(*directory, tokio::time::Instant::now())).await;
             }
         }
-        let outcome = |(command, proposed): (&Command, Result<(u64, Reply), ProposeError>)| {
-            let (_, reply) = proposed.map_err(|error| self.propose_error(&command.cannot(), error))?;
+        let outcome = |(command, proposed): (&Command, Result<Reply, LogError>)| {
+            let reply = proposed.map_err(|error| self.log_error(command, error))?;
             reply.into_wire(|| command.cannot())
         };
         Ok(commands.iter().zip(proposed).map(outcome).collect())

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use gabion_protocol::messages::master::{Admin, Call, CallRules, Response};
+use gabion_protocol::messages::master::{Admin, Call, CallRules, Purpose, Response};
 use gabion_protocol::net::is_broken_path;
 use gabion_protocol::{Action, ErrorCode, WireError};
 
@@ -370,6 +370,9 @@ impl<'a> PendingRequest<'a> {
             }
             (ErrorCode::Busy, Action::Retry { after_ms }) => {
                 self.route.failed(position);
+                if error.is_overloaded() {
+                    self.wait_for_overloaded(position);
+                }
                 let jitter = fastrand::u64(..u64::from(after_ms.max(10)));
                 self.not_before = Some(Instant::now() + Duration::from_millis(u64::from(after_ms) + jitter));
                 false
@@ -381,6 +384,16 @@ impl<'a> PendingRequest<'a> {
                 false
             }
             _ => true,
+        }
+    }
+
+    /// Records that the master at `position` works, but has no time for the request yet. The timeout starts again, except for
+    /// reports and polls, which are worthless when they are late.
+    fn wait_for_overloaded(&mut self, position: usize) {
+        self.route.overloaded(position);
+        if self.rules.purpose == Purpose::Files && self.rules.is_repeatable && self.rules.delay.is_zero() {
+            self.started = Instant::now();
+            self.masters.overload.note();
         }
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use gabion_protocol::batcher::{BatchItem, Batcher, SendBatch};
 use gabion_protocol::limits::{MESSAGE_BYTES_MAX, REPLY_SLOTS};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{Call, CommandCall, Response};
+use gabion_protocol::messages::master::{Call, CommandCall, Op, Response};
 use gabion_protocol::{Action, ErrorCode, Feature, WireError};
 use tokio::sync::oneshot;
 
@@ -60,8 +60,10 @@ impl Masters {
         let takes_batches = self
             .leader_level()
             .is_some_and(|level| level >= Feature::Batches.level());
-        if !takes_batches || command.command.op.placement_request().is_some() || bytes > WaitingCommand::BATCH_BYTES_MAX
-        {
+        // A renewal must not wait behind commands for which the leader has no time.
+        let goes_alone =
+            command.command.op.placement_request().is_some() || matches!(command.command.op, Op::Renew { .. });
+        if !takes_batches || goes_alone || bytes > WaitingCommand::BATCH_BYTES_MAX {
             return None;
         }
         let masters = self.me.upgrade()?;
@@ -76,8 +78,11 @@ impl Masters {
         };
         self.batches.submit(&(), waiting, &carry);
         // Longer than the timeout of the request, so that only one of the two ends it.
-        let answer = tokio::time::timeout(wait + SILENT, answer).await;
-        answer.inspect_err(|_| doubts.add()).ok()?.ok()?
+        let Some(answer) = self.overload.timeout(wait + SILENT, answer).await else {
+            doubts.add();
+            return None;
+        };
+        answer.ok()?
     }
 
     async fn send_batch(self: Arc<Self>, mut batch: Vec<WaitingCommand>) {
@@ -125,6 +130,9 @@ impl Masters {
         for ((doubts, reply), answer) in writers.into_iter().zip(answers) {
             if answer.as_ref().is_err_and(|error| says_nothing(error.code)) {
                 doubts.add();
+            }
+            if answer.as_ref().is_err_and(WireError::is_overloaded) {
+                self.overload.note();
             }
             // A caller that has given up does not receive its answer.
             let _ = reply.send(Some(answer).filter(is_final));

@@ -16,6 +16,7 @@ mod last_report;
 mod link;
 mod on_behalf;
 mod one_cluster;
+mod overload;
 mod paths;
 mod session;
 mod spares;
@@ -71,6 +72,7 @@ pub(crate) struct Masters {
     records: Sessions,
     level: ClusterLevel,
     last_report: last_report::LastReport,
+    overload: overload::Overload,
     /// Commands that wait to be sent together.
     batches: Arc<CommandBatches>,
     /// For the tasks that send them.
@@ -232,6 +234,7 @@ impl Masters {
             records: Sessions::default(),
             level: ClusterLevel::default(),
             last_report: last_report::LastReport::default(),
+            overload: overload::Overload::default(),
             batches: Arc::default(),
             me: Weak::clone(me),
         })
@@ -329,15 +332,15 @@ impl Masters {
         op: Op,
         wait: Duration,
     ) -> Result<Response, WireError> {
-        let until = Instant::now() + wait;
-        let turn = session.acquire_permit(wait).await?;
-        self.command_as(&turn, op, until.saturating_duration_since(Instant::now()))
-            .await
+        let started = Instant::now();
+        let turn = session.acquire_permit(&self.overload, wait).await?;
+        self.command_as(&turn, op, self.overload.left(started, wait)).await
     }
 
     /// Returns the permit for one command whose record a chunkserver carries to the masters first.
     pub(crate) async fn record_turn(&self) -> Result<CommandPermit, WireError> {
-        self.opened(&self.records).await?.acquire_permit(self.wait).await
+        let session = self.opened(&self.records).await?;
+        session.acquire_permit(&self.overload, self.wait).await
     }
 
     /// Runs a command once under the number that `turn` stands for. If a command with that number has run already, its
@@ -353,11 +356,11 @@ impl Masters {
             op,
         };
         let command = self.with_fields(command);
-        let (doubts, until) = (turn.doubts(), Instant::now() + wait);
+        let (doubts, started) = (turn.doubts(), Instant::now());
         let answer = match self.answer_in_batch(&command, doubts, wait).await {
             Some(answer) => answer,
             None => {
-                let left = until.saturating_duration_since(Instant::now());
+                let left = self.overload.left(started, wait);
                 self.ask_within(Call::Command(command), left, doubts.clone()).await
             }
         };

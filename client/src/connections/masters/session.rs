@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 
 use super::Masters;
 use super::in_doubt::InDoubt;
+use super::overload::Overload;
 use crate::base::clock::Timestamp;
 use crate::base::error::unexpected_from_master;
 use crate::base::random;
@@ -75,7 +76,11 @@ impl Session {
     }
 
     /// Returns the permit for one command. Waits while too many commands are in flight.
-    pub(super) async fn acquire_permit(self: &Arc<Self>, deadline: Duration) -> Result<CommandPermit, WireError> {
+    pub(super) async fn acquire_permit(
+        self: &Arc<Self>,
+        overload: &Overload,
+        wait: Duration,
+    ) -> Result<CommandPermit, WireError> {
         let taken = async {
             loop {
                 // Registered before the window is checked, so that a permit that is freed in between is not missed.
@@ -86,7 +91,7 @@ impl Session {
                 room.await;
             }
         };
-        let (sequence, answered_below) = tokio::time::timeout(deadline, taken).await.map_err(|_| {
+        let (sequence, answered_below) = overload.timeout(wait, taken).await.ok_or_else(|| {
             WireError::new(
                 ErrorCode::Timeout,
                 format!(

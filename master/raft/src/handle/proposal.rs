@@ -99,9 +99,7 @@ impl Receipt {
             return proposed;
         }
         Err(match self.command.lock().take() {
-            Some(_) => {
-                ProposeError::RetrySoon("earlier commands are still waiting for a majority of the masters".to_owned())
-            }
+            Some(_) => ProposeError::earlier_commands_wait(),
             None => unanswered(),
         })
     }

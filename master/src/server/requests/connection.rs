@@ -17,16 +17,15 @@ use gabion_protocol::messages::master::compat::{self, ReplyForm};
 use gabion_protocol::messages::master::{Call, ChunkserverCall, Envelope, Reply, Response};
 use gabion_protocol::messages::{Answer, decode};
 use gabion_protocol::net::{Connection, Incoming, Peer};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::{failures, roles};
 use crate::server::keys::uses::InUse;
 use crate::server::leases::barrier::Dependencies;
 use crate::server::shared::Master;
+use crate::server::shares::ticket::{Caller, Ticket};
 use gabion_raft::root_keys::is_probe;
 
-/// Most requests of one connection under way at one time: twice the window of a session, and its reads.
-const REQUESTS_PER_CONNECTION_MAX: usize = 256;
 /// The size up to which a chunkserver's request is begun without a task. Its periodic reports are smaller.
 const REPORT_BYTES_MAX: usize = 6 << 10;
 /// Longest time a request may take, including the wait for chunkservers: no client waits for an answer longer.
@@ -34,7 +33,7 @@ const REQUEST_MAX: Duration = Duration::from_secs(25);
 
 /// Serves the requests of `connection` until it ends or the master stops.
 pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incoming: Incoming) {
-    let own = Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION_MAX));
+    let caller = Arc::new(Caller::new(connection.peer()));
     let role = connection.peer().introduction.identity.role;
     let chunkserver = (role == Role::Chunkserver).then_some(connection.peer().introduction.incarnation);
     if let Some(run) = chunkserver {
@@ -68,16 +67,18 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
             connection.close();
             break;
         }
-        let all = master.memory.requests.of(role);
-        let permits = Arc::clone(&own)
-            .try_acquire_owned()
-            .and_then(|own| Ok((own, Arc::clone(all).try_acquire_owned()?)));
-        let Ok(permits) = permits else {
+        let Ok(permit) = Arc::clone(&caller.requests).try_acquire_owned() else {
             turn_away(&master, &connection, &frame).await;
             continue;
         };
         let may_take_long = role == Role::Chunkserver && frame.message.len() > REPORT_BYTES_MAX;
-        let request = carry_out(Arc::clone(&master), connection.clone(), frame, permits);
+        let request = carry_out(
+            Arc::clone(&master),
+            connection.clone(),
+            Arc::clone(&caller),
+            frame,
+            permit,
+        );
         let mut request = Box::pin(master.requests.track_future(request));
         // Most reads and heartbeats wait for nothing, and cost less than a task that wakes another thread. Large requests of
         // chunkservers must not delay their heartbeats.
@@ -90,14 +91,9 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
     }
 }
 
-fn busy(master: &Master) -> WireError {
-    let message = format!("master {} has too many requests in progress", master.id);
-    WireError::new(ErrorCode::Busy, message)
-}
-
 /// Refuses the request in `frame` with `Busy`. This waits while the peer does not read its answers.
 async fn turn_away(master: &Master, connection: &Connection, frame: &Frame) {
-    let busy = busy(master);
+    let busy = master.memory.shares.no_slot();
     master.memory.counters.failures.record(busy.code);
     send(connection, frame, &Err(busy)).await;
 }
@@ -110,22 +106,24 @@ async fn send(connection: &Connection, frame: &Frame, answer: &Answer<Response>)
     }
 }
 
-/// Handles the request in `frame`, and sends the answer. The permits are held until then.
+/// Handles the request in `frame`, and sends the answer. The permit and the ticket are held until then.
 async fn carry_out(
     master: Arc<Master>,
     connection: Connection,
+    caller: Arc<Caller>,
     frame: Frame,
-    mut permits: (OwnedSemaphorePermit, OwnedSemaphorePermit),
+    _permit: OwnedSemaphorePermit,
 ) {
     let peer = &connection.peer().introduction;
     let handled = async {
-        let (mut reply, form) = Box::pin(handle(&master, connection.peer(), &frame, &mut permits.1)).await;
+        let mut ticket = None;
+        let (mut reply, form) = Box::pin(handle(&master, connection.peer(), &caller, &frame, &mut ticket)).await;
         // This spares clients from polling. Chunkservers talk to all masters anyway, and their heartbeats must not wait.
         if reply.answer.as_ref().is_err_and(lacks_leader)
             && peer.identity.role != Role::Chunkserver
             && Box::pin(master.raft.await_successor()).await
         {
-            (reply, _) = Box::pin(handle(&master, connection.peer(), &frame, &mut permits.1)).await;
+            (reply, _) = Box::pin(handle(&master, connection.peer(), &caller, &frame, &mut ticket)).await;
         }
         if let Err(error) = &reply.answer {
             master.memory.counters.failures.record(error.code);
@@ -150,11 +148,13 @@ fn lacks_leader(error: &WireError) -> bool {
 }
 
 /// Decodes a request and carries it out if `peer` may send it. Returns the reply, and the form in which `peer` expects it.
+/// If the request is admitted, its ticket is left in `ticket`.
 async fn handle(
     master: &Arc<Master>,
     peer: &Peer,
+    caller: &Caller,
     frame: &Frame,
-    permit: &mut OwnedSemaphorePermit,
+    ticket: &mut Option<Arc<Ticket>>,
 ) -> (Reply, ReplyForm) {
     let (Envelope { call, fields }, form) = match decode(&frame.message) {
         Ok(request) => compat::upgrade_request(request),
@@ -163,6 +163,10 @@ async fn handle(
                 .help("the client may be newer than this master; upgrade the masters first");
             return (Err(error).into(), ReplyForm::Bare);
         }
+    };
+    let ticket = match master.memory.shares.admit(caller, &call) {
+        Ok(admitted) => &*ticket.insert(admitted),
+        Err(error) => return (Err(error).into(), form),
     };
     if let Err(error) = admit(master, &peer.introduction, &call).await {
         return (Err(error).into(), form);
@@ -173,10 +177,10 @@ async fn handle(
     }
     let reply = Reply::from(match fields.nonce {
         Some(nonce) if matches!(&call, Call::Admin(admin) if admin.needs_nonce()) => {
-            let request = answer_in_time(master, peer, call, &dependencies, permit).boxed();
+            let request = answer_in_time(master, peer, call, &dependencies, ticket).boxed();
             Box::pin(master.run_once(nonce, request)).await
         }
-        _ => answer_in_time(master, peer, call, &dependencies, permit).await,
+        _ => answer_in_time(master, peer, call, &dependencies, ticket).await,
     });
     let subscription = fields.lease_cursor.map(|cursor| cursor.subscription);
     let mut reply = master.settle(dependencies, (process, subscription), reply).await;
@@ -195,21 +199,14 @@ async fn admit(master: &Arc<Master>, peer: &PeerInfo, call: &Call) -> Result<(),
     master.check_not_suspended(peer, call).await
 }
 
-/// Answers `call` within [`REQUEST_MAX`]. `permit` counts the request among those of all connections.
+/// Answers `call` within [`REQUEST_MAX`].
 async fn answer_in_time(
     master: &Arc<Master>,
     peer: &Peer,
     call: Call,
     dependencies: &Dependencies,
-    permit: &mut OwnedSemaphorePermit,
+    ticket: &Arc<Ticket>,
 ) -> Answer<Response> {
-    if matches!(
-        call,
-        Call::Locks(_) | Call::Watch { .. } | Call::Leases(_) | Call::Poll(_)
-    ) {
-        let limit = Arc::clone(&master.memory.requests.locks);
-        *permit = limit.try_acquire_owned().map_err(|_| busy(master))?;
-    }
     let timeout = || {
         let (id, seconds) = (master.id, REQUEST_MAX.as_secs());
         let message = format!("master {id} did not finish the request within {seconds} s");
@@ -217,7 +214,8 @@ async fn answer_in_time(
     };
     let direction = failures::direction(&call);
     let (durations, began) = (master.memory.counters.count(&call), Instant::now());
-    let done = tokio::time::timeout(REQUEST_MAX, dispatch(master, peer, call, dependencies)).await;
+    let answering = ticket.scope(dispatch(master, peer, call, dependencies));
+    let done = tokio::time::timeout(REQUEST_MAX, answering).await;
     durations.record(began.elapsed());
     let answer = done.unwrap_or_else(|_| Err(timeout()));
     if let (Some(direction), Err(error)) = (direction, &answer) {

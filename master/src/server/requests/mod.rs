@@ -14,7 +14,7 @@
 //! | `query`, `metadata` | reads; entries with their versions and attributes |
 //! | `snapshots` | lists snapshots and schedules, and compares directories |
 //! | `open_files` | locates the bytes of files, including open files that were renamed |
-//! | `request_limits`, `counters` | limits the requests in progress; counts requests for the metrics |
+//! | `counters` | counts requests for the metrics |
 
 mod capacity;
 pub(super) mod command;
@@ -29,6 +29,5 @@ pub(super) mod placement;
 pub(super) mod query;
 pub(super) mod records;
 mod relay;
-pub(super) mod request_limits;
 pub(super) mod roles;
 mod snapshots;

@@ -1,7 +1,7 @@
 //! Reads: from the leader's current state, or, if the client accepts stale data, from the state that this master has.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::hello::PeerInfo;
@@ -18,6 +18,8 @@ use super::open_files::FilePart;
 use crate::server::leases::barrier::Dependencies;
 use crate::server::leases::requests::Grantor;
 use crate::server::shared::{Master, defaults, just_beginning, no_such_server, read_few_with, read_many, read_view};
+use crate::server::shares::lane::{Refused, micros};
+use crate::server::shares::ticket::{Ticket, overloaded};
 use crate::server::workers;
 use crate::server::workers::health::replica_counts::ReplicaCounts;
 use gabion_plan::search::REPLICATIONS_MAX;
@@ -213,11 +215,19 @@ impl Master {
 
     /// Reads a page of a listing for a client, on a thread that may wait for the disk. It first waits for its turn.
     pub(in crate::server) async fn read_listing(&self, view: View, read: Read) -> Result<Response, WireError> {
+        let Some(ticket) = Ticket::current() else {
+            return read_many(view, read).await;
+        };
+        let turn = ticket.listing_turn().await.map_err(|refused| match refused {
+            Refused::Overloaded => overloaded(),
+            Refused::Stalled => WireError::new(ErrorCode::Busy, "earlier listings are still waiting for the disk"),
+        })?;
         // The thread holds the turn, because it continues if the request is dropped.
-        let turn = Arc::clone(&self.memory.requests.listings).acquire_owned().await;
         read_many(view, move |view| {
-            let _turn = turn;
-            read(view)
+            let began = Instant::now();
+            let page = read(view);
+            turn.finish(vec![micros(began.elapsed())]);
+            page
         })
         .await
     }

@@ -12,6 +12,7 @@ use tokio::task::JoinHandle;
 
 use super::fake::*;
 use crate::server::Running;
+use crate::server::shares::lane::Account;
 use gabion_state::Command;
 
 const CRC: u32 = 0x1234_5678;
@@ -107,8 +108,13 @@ impl Stored {
 #[gabion_simulated_kernel::test]
 async fn only_listings_wait_while_the_most_listings_are_being_read() {
     let mut stored = Stored::new(Cluster::of(1)).await;
-    let turns = Arc::clone(&stored.masters[0].master.memory.requests.listings);
-    let all = turns.acquire_many(turns.available_permits() as u32).await.unwrap();
+    let lane = Arc::clone(&stored.masters[0].master.memory.shares.listings);
+    let (role, id) = (Role::Client, "bob".to_owned());
+    let (key, is_for_renewals) = (Arc::new(Identity { role, id }), false);
+    let (account, mut all) = (Account { key, is_for_renewals }, Vec::new());
+    while let Ok(turn) = lane.turn(&account, 100, &["list"]).await {
+        all.push(turn);
+    }
     let mut lister = stored.cluster.client().await;
     let listing = tokio::spawn(async move {
         let query = Query::List {

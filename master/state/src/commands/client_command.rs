@@ -130,6 +130,11 @@ impl<'a> Rules<'a> {
         self
     }
 
+    /// Returns the first words of the command's description. Commands with the same words tend to cost about the same.
+    pub fn verb(&self) -> &'static str {
+        self.action[0].0
+    }
+
     /// Returns the beginning of an error message that says what the command was to do: `cannot remove /a`.
     pub fn cannot(&self) -> String {
         let [(words, object), (more_words, other)] = self.action;

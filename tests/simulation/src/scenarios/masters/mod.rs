@@ -4,6 +4,7 @@ mod failover;
 mod leases;
 mod operators;
 pub(super) mod schedules;
+mod shares;
 mod slow_disks;
 pub(super) mod steps;
 
@@ -12,6 +13,7 @@ use failover::*;
 use leases::*;
 use operators::*;
 use schedules::*;
+use shares::*;
 use slow_disks::*;
 
 pub(crate) const ALL: &[Scenario] = scenarios![
@@ -25,6 +27,9 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     one_slow_follower_delays_a_failover_only_by_its_syncs,
     a_leader_with_a_slow_disk_stays_while_a_follower_restarts,
     new_masters_on_hard_disks_recycle_their_logs_without_a_restart,
+    small_changes_overtake_the_copies_of_a_greedy_key,
+    overload_outlasts_the_timeout_and_fails_nothing,
+    a_hung_log_is_not_taken_for_overload,
     a_follower_catches_up_by_snapshot,
     a_command_runs_once_across_a_failover,
     a_repeated_grant_does_not_undo_its_withdrawal,

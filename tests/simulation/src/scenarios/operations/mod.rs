@@ -2,7 +2,7 @@
 
 mod access;
 mod health;
-mod steps;
+pub(super) mod steps;
 mod unmounted;
 
 use crate::run::Scenario;

@@ -12,7 +12,7 @@ use crate::scenarios::reports::status;
 use crate::workload::path;
 
 /// Forms a cluster with one master, which warns without delay, and returns its chunkservers.
-pub(super) async fn form_small<const CHUNKSERVERS: usize>(settings: &[&str]) -> [Host; CHUNKSERVERS] {
+pub(crate) async fn form_small<const CHUNKSERVERS: usize>(settings: &[&str]) -> [Host; CHUNKSERVERS] {
     let mut shape = Shape {
         masters: 1,
         chunkservers: CHUNKSERVERS as u64,

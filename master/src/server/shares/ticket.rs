@@ -1,0 +1,188 @@
+//! Admits a request, and follows it until it is answered.
+
+use std::sync::Arc;
+
+use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::keys::Role;
+use gabion_protocol::limits::HOLDERS_MAX;
+use gabion_protocol::messages::master::{Call, ChunkserverCall, CommandCall, Op, Query};
+use gabion_protocol::net::Peer;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use super::lane::{Account, Key, Lane, Refused, Turn};
+use super::queue::{Capacity, FULL_SHARE, Kind};
+use super::slots::Slots;
+
+/// The requests of one connection that may be in progress: twice the window of a session, and its reads.
+const REQUESTS_PER_CONNECTION: usize = 256;
+/// The further requests of one connection that may be in progress, if they do not belong to [`Pool::Work`].
+const RESERVE_PER_CONNECTION: usize = 64;
+/// The listings that are read at once, for each core. Each has a thread, and some of them wait for the disk. Hundreds of such
+/// threads would leave so little CPU time to the others that heartbeats would be seconds late.
+const LISTINGS_PER_CORE: usize = 4;
+/// How long the work of one key and kind that waits for a lane may take, in microseconds.
+const BACKLOG: u64 = 500_000;
+/// Two jobs keep the log busy: one is synced while the other is applied.
+const LOG: Capacity = Capacity {
+    jobs: 2,
+    window: 20_000..=200_000,
+    backlog: BACKLOG,
+};
+
+tokio::task_local! {
+    /// The ticket of the request that is being answered.
+    static CURRENT: Arc<Ticket>;
+}
+
+/// Requests that have slots of their own, so that no number of other requests can keep them out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Pool {
+    /// Reads and changes of files.
+    Work,
+    /// Administration, sessions and the renewal of uploads.
+    Control,
+    /// Requests about locks, leases and notices. They spend most of their time waiting, and a mount always has up to three.
+    Polls,
+    /// The heartbeats and reports of chunkservers.
+    Servers,
+}
+
+impl Pool {
+    /// The number of slots in each pool. One key can take half of them.
+    const SLOTS: [usize; 4] = [8192, 8192, 10 * HOLDERS_MAX, 4096];
+
+    fn of(role: Role, call: &Call) -> Self {
+        match call {
+            Call::Chunkserver(ChunkserverCall::Append(_)) => Self::Work,
+            _ if role == Role::Chunkserver => Self::Servers,
+            Call::Locks(_) | Call::Watch { .. } | Call::Leases(_) | Call::Poll(_) => Self::Polls,
+            Call::Admin(_) | Call::OpenSession => Self::Control,
+            Call::Query {
+                query: Query::Status, ..
+            } if role == Role::Operator => Self::Control,
+            _ if call.commands().iter().any(renews) => Self::Control,
+            _ => Self::Work,
+        }
+    }
+}
+
+fn renews(call: &CommandCall) -> bool {
+    matches!(call.command.op, Op::Renew { .. })
+}
+
+/// What all requests to a master share.
+#[derive(Debug)]
+pub(crate) struct Shares {
+    pools: [Mutex<Slots<Key>>; 4],
+    pub(super) log: Arc<Lane>,
+    pub(crate) listings: Arc<Lane>,
+}
+
+impl Default for Shares {
+    fn default() -> Self {
+        let threads = LISTINGS_PER_CORE * std::thread::available_parallelism().map_or(1, usize::from);
+        Self {
+            pools: Pool::SLOTS.map(|count| Mutex::new(Slots::new(count))),
+            log: Lane::new(LOG),
+            listings: Lane::new(Capacity {
+                jobs: threads,
+                window: 0..=0,
+                backlog: BACKLOG * threads as u64,
+            }),
+        }
+    }
+}
+
+impl Shares {
+    /// Returns the error for a request for which there is no slot.
+    pub(crate) fn no_slot(&self) -> WireError {
+        match [self.log.refusal(), self.listings.refusal()].contains(&Refused::Overloaded) {
+            true => overloaded(),
+            false => WireError::new(ErrorCode::Busy, "the master has too many requests in progress"),
+        }
+    }
+
+    /// Admits `call`, or refuses it with [`ErrorCode::Busy`].
+    pub(crate) fn admit(self: &Arc<Self>, caller: &Caller, call: &Call) -> Result<Arc<Ticket>, WireError> {
+        let pool = Pool::of(caller.key.role, call);
+        let key = match call {
+            // The records of a batch go to one file, so they nearly always come from one key.
+            Call::Chunkserver(ChunkserverCall::Append(batch)) if caller.key.role == Role::Chunkserver => {
+                let first = batch.records.first();
+                first.map(|record| Arc::new(record.unverified().writer.holder()))
+            }
+            _ => None,
+        };
+        let key = key.unwrap_or_else(|| Arc::clone(&caller.key));
+        let takes_reserve = pool == Pool::Work && caller.requests.available_permits() < RESERVE_PER_CONNECTION;
+        if takes_reserve || !self.pools[pool as usize].lock().take(&key) {
+            return Err(self.no_slot());
+        }
+        let is_for_renewals = pool == Pool::Control && call.commands().iter().all(renews);
+        Ok(Arc::new(Ticket {
+            shares: Arc::clone(self),
+            account: Account { key, is_for_renewals },
+            pool,
+        }))
+    }
+}
+
+/// Returns the error for a request that was not carried out because its key has too much work waiting.
+pub(crate) fn overloaded() -> WireError {
+    WireError::overloaded("the cluster is busy, and this key has more requests waiting than its share allows")
+        .help("run fewer jobs at once, or allow more time with --wait")
+}
+
+/// The peer of one connection.
+#[derive(Debug)]
+pub(crate) struct Caller {
+    key: Key,
+    /// Each request holds a permit, from before it is decoded until its answer is sent.
+    pub(crate) requests: Arc<Semaphore>,
+}
+
+impl Caller {
+    pub(crate) fn new(peer: &Peer) -> Self {
+        Self {
+            key: Arc::new(peer.introduction.identity.holder()),
+            requests: Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION + RESERVE_PER_CONNECTION)),
+        }
+    }
+}
+
+/// A request that was admitted. It holds a slot until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Ticket {
+    pub(super) shares: Arc<Shares>,
+    pub(super) account: Account,
+    pool: Pool,
+}
+
+impl Ticket {
+    /// Returns the ticket of the request that this task is answering; `None` in the master's own work.
+    pub(crate) fn current() -> Option<Arc<Self>> {
+        CURRENT.try_with(Arc::clone).ok()
+    }
+
+    /// Runs `answering` with this as the [current](Self::current) ticket.
+    pub(crate) fn scope<F: Future>(self: &Arc<Self>, answering: F) -> impl Future<Output = F::Output> + use<F> {
+        CURRENT.scope(Arc::clone(self), answering)
+    }
+
+    /// Waits for a turn in `lane`.
+    pub(super) async fn turn(&self, lane: &Arc<Lane>, steps: &[Kind]) -> Result<Turn, Refused> {
+        lane.turn(&self.account, FULL_SHARE, steps).await
+    }
+
+    /// Waits for a turn to read a listing.
+    pub(crate) async fn listing_turn(&self) -> Result<Turn, Refused> {
+        self.turn(&self.shares.listings, &["list"]).await
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        self.shares.pools[self.pool as usize].lock().release(&self.account.key);
+    }
+}

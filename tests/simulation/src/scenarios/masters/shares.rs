@@ -1,0 +1,152 @@
+//! Keys compete for the leader's time. Computing takes no virtual time, so these scenarios count work, and slow the disks down.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use gabion_client::{Client, CopyOptions, CreateOptions, Role};
+use gabion_simulated_kernel::{self as kernel, disk};
+
+use super::steps::{metrics, mkdir};
+use crate::cluster;
+use crate::scenarios::data::steps::{await_leader, form};
+use crate::scenarios::operations::steps::form_small;
+use crate::workload::{next_number, path};
+
+/// The timeout of the clients.
+const WAIT: Duration = Duration::from_secs(4);
+
+async fn connect(key: &str) -> Client {
+    let mut config = cluster::client_config(Role::Client, key);
+    config.wait = WAIT;
+    cluster::connect(config).await
+}
+
+/// Creates the directory `/set`, whose copy takes one step of the largest size.
+async fn create_set() {
+    let admin = cluster::admin();
+    for directory in ["/ten", "/hundred", "/set"] {
+        mkdir(directory).await;
+    }
+    for number in 0..10 {
+        let file = path(&format!("/ten/{number}"));
+        admin
+            .create_empty(&file, CreateOptions::default())
+            .await
+            .expect("the name is free");
+    }
+    for (source, target, copies) in [("/ten", "/hundred", 9), ("/hundred", "/set", 9)] {
+        for number in 0..copies {
+            let (source, to) = (path(source), path(&format!("{target}/{number}")));
+            admin
+                .copy_tree(&source, &to, CopyOptions::default())
+                .await
+                .expect("the name is free");
+        }
+    }
+}
+
+pub(super) async fn small_changes_overtake_the_copies_of_a_greedy_key() {
+    const COPIES: usize = 32;
+    form_small::<1>(&[]).await;
+    create_set().await;
+    // Each process sends its copies in batches.
+    let processes = join_all((0..4).map(|_| connect("greedy"))).await;
+    let mut copiers = Vec::new();
+    for (number, process) in processes.iter().cycle().take(COPIES).enumerate() {
+        let (source, to) = (path("/set"), path(&format!("/copy{number}")));
+        let begun = process.begin_tree_copy(&source, &to, CopyOptions::default()).await;
+        copiers.push(begun.expect("the name is free"));
+    }
+    let (other, same) = (connect("other").await, connect("greedy").await);
+    disk::set_sync_time(Duration::from_millis(5));
+
+    let copy_all = join_all(
+        copiers
+            .into_iter()
+            .map(|mut copier| async move { while copier.step().await.expect("no copy fails").is_none() {} }),
+    );
+    let is_over = Cell::new(false);
+    let copies = async || {
+        let names = cluster::admin()
+            .list_all(&path("/"))
+            .await
+            .expect("the root can be listed");
+        names.iter().filter(|entry| entry.name.starts_with("copy")).count()
+    };
+    let most_copies_during_a_change = async |client: &Client| {
+        let mut most = 0;
+        while !is_over.get() {
+            let (before, directory) = (copies().await, path(&format!("/{}", next_number())));
+            client.create_dir(&directory).await.expect("the name is free");
+            most = most.max(copies().await - before);
+        }
+        most
+    };
+    let ((), of_other, of_same) = tokio::join!(
+        Box::pin(async {
+            copy_all.await;
+            is_over.set(true);
+        }),
+        Box::pin(most_copies_during_a_change(&other)),
+        Box::pin(most_copies_during_a_change(&same)),
+    );
+    tracing::info!(of_other, of_same, "the copies have ended");
+    assert_eq!(copies().await, COPIES);
+    // Two batches of two copies are in the log when a change arrives, and as many can share its sync.
+    assert!(
+        of_other <= 8 && of_same <= 8,
+        "changes waited for {of_other} and {of_same} copies"
+    );
+}
+
+/// Lets each client create a directory at the same moment. Returns how many have failed, and how long the last one has taken.
+async fn rush(clients: &[Client]) -> (usize, Duration) {
+    let began = kernel::now();
+    let create = async |client: &Client| client.create_dir(&path(&format!("/{}", next_number()))).await;
+    let results = join_all(clients.iter().map(create)).await;
+    let errors = results.into_iter().filter_map(Result::err);
+    let errors = errors.inspect(|error| tracing::info!(%error, "a change has failed"));
+    (errors.count(), kernel::now() - began)
+}
+
+pub(super) async fn overload_outlasts_the_timeout_and_fails_nothing() {
+    form::<3>(&[]).await;
+    let leader = await_leader().await;
+    let term = metrics(leader).term;
+    let clients = join_all((0..100).map(async |number| connect(&format!("team{number}")).await)).await;
+    disk::set_sync_time(Duration::from_millis(500));
+    let (failed, took) = rush(&clients).await;
+    assert!(failed == 0 && took > WAIT, "{failed} changes have failed in {took:?}");
+
+    disk::set_sync_time(Duration::ZERO);
+    let (failed, took) = rush(&clients).await;
+    assert!(
+        failed == 0 && took < WAIT / 2,
+        "{failed} changes have failed in {took:?}"
+    );
+    assert_eq!((cluster::leader(), metrics(leader).term), (Some(leader), term));
+    let overview = cluster::admin()
+        .operator()
+        .overview()
+        .await
+        .expect("the leader answers");
+    assert!(
+        overview
+            .findings
+            .iter()
+            .all(|finding| !finding.code.ends_with("_FAILING"))
+    );
+}
+
+pub(super) async fn a_hung_log_is_not_taken_for_overload() {
+    form_small::<1>(&[]).await;
+    let clients = join_all((0..30).map(async |number| connect(&format!("team{number}")).await)).await;
+    disk::set_sync_time(5 * WAIT);
+    let (failed, took) = rush(&clients).await;
+    assert!(
+        failed == clients.len() && took < 2 * WAIT,
+        "{failed} changes have failed in {took:?}"
+    );
+    disk::set_sync_time(Duration::ZERO);
+}
