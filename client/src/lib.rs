@@ -157,6 +157,7 @@ pub use gabion_protocol::messages::master::{LockEnd, Period, ScheduleInfo, Sched
 pub use gabion_protocol::messages::master::{
     PlainKey, SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource, TlsStatus,
 };
+pub use gabion_protocol::messages::master::{RequestLoad, Top, TopRow};
 pub use gabion_protocol::path::PathError;
 pub use gabion_protocol::tls::TlsMode;
 pub use gabion_protocol::token::Token;

@@ -148,6 +148,8 @@ features! {
         RetentionLimit,
         /// An S3 object loses its `Content-Encoding` when it is rewritten in place.
         RewrittenObjects,
+        /// The leader reports the load of each key.
+        Shares,
         /// The leader tells SSDs from hard disks, and directories can have storage policies.
         StorageClasses,
         /// A mirror's target takes over the source's keys, quotas, schedules and S3 settings. Its hidden attributes can be changed.

@@ -33,6 +33,7 @@ mod sibling;
 mod snapshot;
 pub(crate) mod storage;
 pub(crate) mod tls;
+pub(crate) mod top;
 mod transfer;
 mod trash;
 pub(crate) mod upgrade;
@@ -228,6 +229,8 @@ pub(crate) enum Verb {
     Serve(Serve),
     /// Show the name of your key and the directories that it may use
     Whoami(access::Whoami),
+    /// Show which keys, machines and directories load the cluster
+    Top(top::Top),
     /// Monitor and administer the cluster
     #[command(subcommand)]
     Admin(Admin),

@@ -23,7 +23,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Verify", &["check", "checksum", "chunks"]),
     (
         "Manage the cluster and its space",
-        &["du", "df", "quota", "ec", "storage", "whoami", "admin"],
+        &["du", "df", "quota", "ec", "storage", "whoami", "top", "admin"],
     ),
 ];
 /// The heading of the commands that no group names.

@@ -25,6 +25,7 @@ mod print;
 mod records;
 mod sibling;
 mod storage;
+mod top;
 mod transfer;
 mod whoami;
 
@@ -167,6 +168,7 @@ async fn run(arguments: Arguments, stop: Control) -> Result<(), Failure> {
         Verb::Cat(cat) => Box::pin(content::cat(&context, cat)),
         Verb::Checksum(checksum) => Box::pin(content::checksum(&context, checksum)),
         Verb::Chunks(chunks) => Box::pin(content::chunks(&context, chunks)),
+        Verb::Top(top) => Box::pin(top::run(&context, top)),
         Verb::Whoami(whoami) => Box::pin(whoami::run(&context, whoami)),
         Verb::Mount(_) | Verb::Umount(_) | Verb::Serve(_) => unreachable!("another program has taken over"),
         Verb::Admin(admin) => admin::run(&context, admin),

@@ -38,6 +38,7 @@ pub(super) mod samples;
 mod schedules;
 mod sessions;
 mod settings;
+mod shares;
 mod tls;
 mod upgrades;
 mod versions;

@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod addresses;
 pub(crate) mod configuration;
 pub(crate) mod health;
+pub(crate) mod load;
 pub(crate) mod local;
 pub(crate) mod mistakes;
 pub(crate) mod monitoring;

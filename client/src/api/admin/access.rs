@@ -88,6 +88,7 @@ impl Operator {
         let level = match &request {
             Admin::Keys(KeyRequest::Resume { .. }) => Feature::Suspension.level(),
             Admin::Keys(KeyRequest::Issue { .. }) => Feature::KeyIssue.level(),
+            Admin::Shares(_) => Feature::Shares.level(),
             Admin::Storage(_) => Feature::StorageClasses.level(),
             _ => Feature::Access.level(),
         };

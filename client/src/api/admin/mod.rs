@@ -15,6 +15,7 @@ mod roots;
 mod salvage;
 mod scrub;
 mod settings;
+mod shares;
 mod tls;
 mod upgrade;
 

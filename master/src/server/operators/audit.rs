@@ -158,6 +158,7 @@ fn describe(admin: &Admin, servers: &ServerRows) -> Option<String> {
         Admin::RepairChunk { .. }
         | Admin::Erasure(_)
         | Admin::Storage(_)
+        | Admin::Shares(_)
         | Admin::MarkHash
         | Admin::Nonce
         | Admin::Snapshot

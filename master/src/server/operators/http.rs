@@ -104,6 +104,7 @@ impl Source for MasterSource {
             scrape.histogram(name, help, &[("operation", operation)], durations);
         }
         counters.failures.measure(scrape);
+        self.master.measure_keys(scrape);
         measure_connections(scrape, &self.connections);
     }
 }

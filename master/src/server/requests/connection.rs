@@ -214,7 +214,7 @@ async fn answer_in_time(
     };
     let direction = failures::direction(&call);
     let (durations, began) = (master.memory.counters.count(&call), Instant::now());
-    let answering = ticket.scope(dispatch(master, peer, call, dependencies));
+    let answering = ticket.run(dispatch(master, peer, call, dependencies));
     let done = tokio::time::timeout(REQUEST_MAX, answering).await;
     durations.record(began.elapsed());
     let answer = done.unwrap_or_else(|_| Err(timeout()));

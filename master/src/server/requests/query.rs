@@ -226,7 +226,7 @@ impl Master {
         read_many(view, move |view| {
             let began = Instant::now();
             let page = read(view);
-            turn.finish(vec![micros(began.elapsed())]);
+            ticket.finish(turn, vec![micros(began.elapsed())]);
             page
         })
         .await

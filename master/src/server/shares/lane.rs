@@ -133,7 +133,7 @@ impl Lane {
 
 impl Turn {
     /// Ends the turn, whose steps have had these `costs`.
-    pub(crate) fn finish(mut self, costs: Vec<u64>) {
+    pub(super) fn finish(mut self, costs: Vec<u64>) {
         let elapsed = micros(self.started.elapsed());
         self.measured = Some(Measured { costs, elapsed });
     }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::lane::{Refused, micros};
 use super::queue::Kind;
+use super::subject::written_bytes;
 use super::ticket::Ticket;
 use gabion_raft::{ProposeError, RaftHandle};
 use gabion_state::client_command::rules;
@@ -101,14 +102,21 @@ pub(crate) async fn propose_all(
                 Err(ProposeError::OutcomeUnknown(_) | ProposeError::RetrySoon(_))
             )
         });
+        for (command, proposed) in commands[done..].iter().zip(&proposed) {
+            if let (Some(request), Ok((_, Reply(Ok(_))))) = (command.client_request(), proposed) {
+                let mut load = ticket.load.lock();
+                load.written_bytes = load.written_bytes.saturating_add(written_bytes(&request.op));
+            }
+        }
         replies.extend(proposed.into_iter().map(into_reply));
         if measured.len() == length {
-            turn.finish(measured);
+            ticket.finish(turn, measured);
         }
         if is_stalled {
             break Refused::Stalled;
         }
     };
+    ticket.load.lock().refused += (steps.len() - replies.len()) as u64;
     replies.resize_with(steps.len(), || Err(refused.into()));
     replies
 }

@@ -7,12 +7,18 @@
 //! | `lane` | lets tasks wait in a queue for their turn |
 //! | `ticket` | admits a request, and follows it until it is answered |
 //! | `log` | takes the commands of clients through their lane into the Raft log |
+//! | `subject` | finds the directory and the file data that a request is about |
+//! | `ledger` | adds up the load of requests |
+//! | `top` | reports that load to operators |
 //!
 //! Invariant: a request holds a turn only while its commands are in the log or its listing is being read. Neither waits for a
 //! client or for another request, so waiting for a turn cannot deadlock.
 
 pub(super) mod lane;
+mod ledger;
 pub(super) mod log;
 mod queue;
 mod slots;
+mod subject;
 pub(super) mod ticket;
+mod top;

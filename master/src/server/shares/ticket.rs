@@ -1,18 +1,26 @@
 //! Admits a request, and follows it until it is answered.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
+use std::time::Instant;
 
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::HOLDERS_MAX;
-use gabion_protocol::messages::master::{Call, ChunkserverCall, CommandCall, Op, Query};
+use gabion_protocol::messages::Answer;
+use gabion_protocol::messages::master::{Call, ChunkserverCall, CommandCall, Op, Query, RequestLoad, Response};
 use gabion_protocol::net::Peer;
+use gabion_protocol::process::monotonic;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use super::lane::{Account, Key, Lane, Refused, Turn};
+use super::lane::{Account, Key, Lane, Refused, Turn, micros};
+use super::ledger::{Ledger, Origin};
 use super::queue::{Capacity, FULL_SHARE, Kind};
 use super::slots::Slots;
+use super::subject::{self, Place};
 
 /// The requests of one connection that may be in progress: twice the window of a session, and its reads.
 const REQUESTS_PER_CONNECTION: usize = 256;
@@ -77,6 +85,7 @@ pub(crate) struct Shares {
     pools: [Mutex<Slots<Key>>; 4],
     pub(super) log: Arc<Lane>,
     pub(crate) listings: Arc<Lane>,
+    pub(super) ledger: Mutex<Ledger>,
 }
 
 impl Default for Shares {
@@ -84,6 +93,7 @@ impl Default for Shares {
         let threads = LISTINGS_PER_CORE * std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             pools: Pool::SLOTS.map(|count| Mutex::new(Slots::new(count))),
+            ledger: Mutex::default(),
             log: Lane::new(LOG),
             listings: Lane::new(Capacity {
                 jobs: threads,
@@ -115,8 +125,21 @@ impl Shares {
             _ => None,
         };
         let key = key.unwrap_or_else(|| Arc::clone(&caller.key));
+        let origin = Origin {
+            key: Arc::clone(&key),
+            machine: Arc::clone(&caller.machine),
+            place: caller.place_of(call),
+        };
+        let load = RequestLoad {
+            requests: subject::request_count(call),
+            ..RequestLoad::default()
+        };
         let takes_reserve = pool == Pool::Work && caller.requests.available_permits() < RESERVE_PER_CONNECTION;
         if takes_reserve || !self.pools[pool as usize].lock().take(&key) {
+            let refused = load.requests;
+            self.ledger
+                .lock()
+                .record(&origin, RequestLoad { refused, ..load }, monotonic());
             return Err(self.no_slot());
         }
         let is_for_renewals = pool == Pool::Control && call.commands().iter().all(renews);
@@ -124,6 +147,8 @@ impl Shares {
             shares: Arc::clone(self),
             account: Account { key, is_for_renewals },
             pool,
+            origin,
+            load: Mutex::new(load),
         }))
     }
 }
@@ -138,25 +163,52 @@ pub(crate) fn overloaded() -> WireError {
 #[derive(Debug)]
 pub(crate) struct Caller {
     key: Key,
+    machine: Arc<str>,
+    /// The directory that a request has named last.
+    place: Mutex<Option<Arc<Place>>>,
     /// Each request holds a permit, from before it is decoded until its answer is sent.
     pub(crate) requests: Arc<Semaphore>,
 }
 
 impl Caller {
     pub(crate) fn new(peer: &Peer) -> Self {
+        let machine = peer
+            .address
+            .rsplit_once(':')
+            .map_or(peer.address.as_str(), |(host, _)| host);
         Self {
             key: Arc::new(peer.introduction.identity.holder()),
+            machine: machine.into(),
+            place: Mutex::default(),
             requests: Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION + RESERVE_PER_CONNECTION)),
         }
     }
+
+    /// Returns the directory for which `call` counts.
+    fn place_of(&self, call: &Call) -> Option<Arc<Place>> {
+        let Some((base, below)) = subject::place_of(call) else {
+            return subject::continues(call).then(|| self.place.lock().clone())?;
+        };
+        let mut last = self.place.lock();
+        if last
+            .as_ref()
+            .is_none_or(|last| last.base != base || last.below != below)
+        {
+            let below = below.to_owned();
+            *last = Some(Arc::new(Place { base, below }));
+        }
+        last.clone()
+    }
 }
 
-/// A request that was admitted. It holds a slot until it is dropped.
+/// A request that was admitted. When it is dropped, it frees its slot and its load is recorded.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     pub(super) shares: Arc<Shares>,
     pub(super) account: Account,
     pool: Pool,
+    origin: Origin,
+    pub(super) load: Mutex<RequestLoad>,
 }
 
 impl Ticket {
@@ -165,24 +217,49 @@ impl Ticket {
         CURRENT.try_with(Arc::clone).ok()
     }
 
-    /// Runs `answering` with this as the [current](Self::current) ticket.
-    pub(crate) fn scope<F: Future>(self: &Arc<Self>, answering: F) -> impl Future<Output = F::Output> + use<F> {
-        CURRENT.scope(Arc::clone(self), answering)
+    /// Runs `answering` with this as the [current](Self::current) ticket, and counts the time that this keeps the runtime busy.
+    pub(crate) async fn run(self: &Arc<Self>, answering: impl Future<Output = Answer<Response>>) -> Answer<Response> {
+        let mut answering = pin!(CURRENT.scope(Arc::clone(self), answering));
+        poll_fn(|context| {
+            let began = Instant::now();
+            let polled = answering.as_mut().poll(context);
+            let mut load = self.load.lock();
+            load.work_us += micros(began.elapsed());
+            if let Poll::Ready(Ok(response)) = &polled {
+                load.opened_bytes = subject::opened_bytes(response);
+            }
+            polled
+        })
+        .await
     }
 
     /// Waits for a turn in `lane`.
     pub(super) async fn turn(&self, lane: &Arc<Lane>, steps: &[Kind]) -> Result<Turn, Refused> {
-        lane.turn(&self.account, FULL_SHARE, steps).await
+        let began = Instant::now();
+        let turn = lane.turn(&self.account, FULL_SHARE, steps).await;
+        self.load.lock().wait_us += micros(began.elapsed()) * steps.len() as u64;
+        turn
+    }
+
+    /// Ends `turn`, whose steps have had these `costs`.
+    pub(crate) fn finish(&self, turn: Turn, costs: Vec<u64>) {
+        self.load.lock().work_us += costs.iter().sum::<u64>();
+        turn.finish(costs);
     }
 
     /// Waits for a turn to read a listing.
     pub(crate) async fn listing_turn(&self) -> Result<Turn, Refused> {
-        self.turn(&self.shares.listings, &["list"]).await
+        let turn = self.turn(&self.shares.listings, &["list"]).await;
+        turn.inspect_err(|_| self.load.lock().refused += 1)
     }
 }
 
 impl Drop for Ticket {
     fn drop(&mut self) {
         self.shares.pools[self.pool as usize].lock().release(&self.account.key);
+        if self.pool != Pool::Servers {
+            let (load, now) = (*self.load.get_mut(), monotonic());
+            self.shares.ledger.lock().record(&self.origin, load, now);
+        }
     }
 }

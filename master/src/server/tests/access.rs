@@ -195,6 +195,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         OtherRole: Holders(HolderRequest::List { file: None, after: None }),
         OtherRole: Erasure(ErasureRequest::List { after: None }),
         OtherRole: Storage(StorageRequest::List { after: None }),
+        OtherRole: Shares(ShareRequest::Top { depth: 1 }),
     };
     all.extend(admins.into_iter().map(|(needs, admin)| (needs, Request::Admin(admin))));
     all

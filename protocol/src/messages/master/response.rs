@@ -434,6 +434,8 @@ pub enum Response {
     Polled(Box<super::PollAnswer>),
     /// The same as [`Self::Delegated`], but a subdirectory has snapshots. The masters refuse to remove that one.
     DelegatedAboveSnapshots(Box<Delegated>),
+    /// The answer to a request about the load of the leader.
+    Shares(super::ShareAnswer),
 }
 
 /// A master's answer with its optional fields **[format]**.

@@ -89,7 +89,12 @@ impl Family {
 
     /// As [`Self::is`], for a time.
     pub fn seconds(&mut self, time: Duration) {
-        self.push(&[], Value::Number(time.as_secs_f64()));
+        self.seconds_with(&[], time);
+    }
+
+    /// As [`Self::with`], for a time.
+    pub fn seconds_with(&mut self, labels: &[(&'static str, &str)], time: Duration) {
+        self.push(labels, Value::Number(time.as_secs_f64()));
     }
 
     /// Adds the series with these labels.

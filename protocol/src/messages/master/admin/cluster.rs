@@ -172,6 +172,8 @@ pub enum Admin {
     Nonce,
     /// A request about storage policies. It needs [`crate::Feature::StorageClasses`]. Answer: `Response::Storage`.
     Storage(crate::messages::master::StorageRequest),
+    /// A request about the load of the leader. Answer: `Response::Shares`.
+    Shares(crate::messages::master::ShareRequest),
 }
 
 impl Admin {
@@ -216,6 +218,7 @@ impl Admin {
                     | crate::messages::master::ErasureRequest::Survey { .. }
             ),
             Self::Audit(_)
+            | Self::Shares(_)
             | Self::ScrubStatus
             | Self::InventoryStatus
             | Self::DiskStatus

@@ -11,4 +11,5 @@ pub(super) mod overview;
 pub(super) mod recovery;
 pub(super) mod salvage;
 pub(super) mod settings;
+pub(super) mod shares;
 pub(super) mod upgrade;

@@ -30,6 +30,7 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     small_changes_overtake_the_copies_of_a_greedy_key,
     overload_outlasts_the_timeout_and_fails_nothing,
     a_hung_log_is_not_taken_for_overload,
+    top_shows_who_has_done_what_and_where,
     a_follower_catches_up_by_snapshot,
     a_command_runs_once_across_a_failover,
     a_repeated_grant_does_not_undo_its_withdrawal,

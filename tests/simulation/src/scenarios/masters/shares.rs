@@ -4,11 +4,13 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use gabion_client::{Client, CopyOptions, CreateOptions, Role};
+use gabion_client::{Client, CopyOptions, CreateOptions, Role, TopRow};
 use gabion_simulated_kernel::{self as kernel, disk};
+use tokio::time::sleep;
 
 use super::steps::{metrics, mkdir};
-use crate::cluster;
+use crate::cluster::{self, Machine};
+use crate::data::content::{self, MIB};
 use crate::scenarios::data::steps::{await_leader, form};
 use crate::scenarios::operations::steps::form_small;
 use crate::workload::{next_number, path};
@@ -149,4 +151,56 @@ pub(super) async fn a_hung_log_is_not_taken_for_overload() {
         "{failed} changes have failed in {took:?}"
     );
     disk::set_sync_time(Duration::ZERO);
+}
+
+pub(super) async fn top_shows_who_has_done_what_and_where() {
+    form_small::<3>(&[]).await;
+    let (ann, bob) = (Machine::start("ann").await, Machine::start("bob").await);
+    ann.run(async |client| {
+        let (file, bytes) = (path("/teams/a/data/raw/file"), content::random(3 * MIB));
+        content::upload(&client, &file, &bytes, MIB)
+            .await
+            .expect("no upload fails");
+    })
+    .await;
+    bob.run(async |client| {
+        client
+            .read(&path("/teams/a/data/raw/file"))
+            .await
+            .expect("the file exists");
+        for _ in 0..50 {
+            client.list_all(&path("/teams")).await.expect("the directory exists");
+        }
+    })
+    .await;
+    let top = async |depth| {
+        cluster::admin()
+            .operator()
+            .top(depth)
+            .await
+            .expect("the leader answers")
+    };
+    let load = |rows: &[TopRow], name: &str| {
+        let row = rows.iter().find(|row| row.name.as_deref() == Some(name));
+        row.map(|row| (row.load.written_bytes, row.load.opened_bytes, row.load.requests >= 50))
+    };
+    let (report, size) = (top(2).await, 3 * MIB as u64);
+    assert_eq!(load(&report.keys, "ann"), Some((size, 0, false)), "{report:?}");
+    assert_eq!(load(&report.keys, "bob"), Some((0, size, true)), "{report:?}");
+    assert_eq!(
+        load(&report.directories, "/teams/a"),
+        Some((size, size, false)),
+        "{report:?}"
+    );
+    assert_eq!(load(&report.directories, "/teams"), Some((0, 0, true)), "{report:?}");
+    assert_eq!(load(&top(1).await.directories, "/teams"), Some((size, size, true)));
+    let writers = report.machines.iter().filter(|row| row.load.written_bytes > 0);
+    assert_eq!(
+        Vec::from_iter(writers.map(|row| row.load.opened_bytes)),
+        [0],
+        "{report:?}"
+    );
+
+    sleep(Duration::from_secs(7)).await;
+    assert_eq!(load(&top(2).await.directories, "/teams"), None);
 }

@@ -1,0 +1,123 @@
+//! `gabion top`: the keys, machines and directories that load the leader.
+
+use std::io::IsTerminal as _;
+use std::time::Duration;
+
+use gabion_client::terminal::{Columns, Failure, Format, Output, text};
+use gabion_client::{RequestLoad, Top, TopRow};
+use gabion_protocol::output::note;
+use serde::Serialize;
+
+use crate::args::top::Top as Arguments;
+use crate::context::Context;
+
+/// The time between two reports.
+const REFRESH: Duration = Duration::from_secs(2);
+/// Moves the cursor to the top of the terminal, and clears everything below it.
+const CLEAR: &str = "\x1b[H\x1b[J";
+
+#[derive(Serialize)]
+struct Report {
+    time: String,
+    /// The time that the figures cover.
+    span_ms: u64,
+    keys: Vec<Row>,
+    machines: Vec<Row>,
+    directories: Vec<Row>,
+}
+
+#[derive(Serialize)]
+struct Row {
+    /// `null` for the sum of all requests that no other row counts.
+    name: Option<String>,
+    #[serde(flatten)]
+    load: RequestLoad,
+}
+
+impl Report {
+    fn new(top: Top, lines: usize) -> Self {
+        Self {
+            time: text::rfc3339(gabion_protocol::process::wall_ms()),
+            span_ms: top.span_ms,
+            keys: shorten(top.keys, lines),
+            machines: shorten(top.machines, lines),
+            directories: shorten(top.directories, lines),
+        }
+    }
+
+    fn text(&self) -> String {
+        let span_ms = self.span_ms.max(1);
+        let rate = |count: u64| format!("{:.1}", count as f64 * 1000.0 / span_ms as f64);
+        let bytes = |count: u64| text::size_or_bytes(count.saturating_mul(1000) / span_ms, false);
+        let table = |heading, rows: &[Row]| {
+            Columns::of(rows)
+                .names(heading, |row| row.name.as_deref().unwrap_or("(others)"))
+                .numbers("requests/s", |row| rate(row.load.requests))
+                .numbers("refused/s", |row| rate(row.load.refused))
+                .numbers("work", |row| format!("{}%", row.load.work_us / 10 / span_ms))
+                .numbers("wait", |row| {
+                    format!("{} ms", row.load.wait_us / 1000 / row.load.requests.max(1))
+                })
+                .numbers("written/s", |row| bytes(row.load.written_bytes))
+                .numbers("opened/s", |row| bytes(row.load.opened_bytes))
+                .text()
+        };
+        [
+            table("key", &self.keys),
+            table("machine", &self.machines),
+            table("directory", &self.directories),
+        ]
+        .join("\n")
+    }
+}
+
+/// Keeps the first `lines` named rows, and adds up the rest in a last one.
+fn shorten(rows: Vec<TopRow>, lines: usize) -> Vec<Row> {
+    let (mut kept, mut others) = (Vec::new(), RequestLoad::default());
+    for TopRow { name, load } in rows {
+        match name.is_some() && kept.len() < lines {
+            true => kept.push(Row { name, load }),
+            false => others += load,
+        }
+    }
+    let (name, load) = (None, others);
+    kept.extend((load.requests > 0).then_some(Row { name, load }));
+    kept
+}
+
+pub(crate) async fn run(context: &Context, arguments: Arguments) -> Result<(), Failure> {
+    if arguments.follow && arguments.printing.output == Format::Json {
+        return Err(Failure::usage(
+            "--follow cannot be used with -o json, because the output never ends",
+            "use -o jsonl, which prints one report per line",
+        ));
+    }
+    context.until_stopped(show(context, &arguments)).await
+}
+
+async fn show(context: &Context, arguments: &Arguments) -> Result<(), Failure> {
+    let (mut output, format) = (Output::stdout(), arguments.printing.output);
+    let redraws = format == Format::Table && !arguments.once && std::io::stdout().is_terminal();
+    let repeats = redraws || arguments.follow;
+    loop {
+        match context.operator.top(arguments.depth).await {
+            Ok(top) => {
+                let report = Report::new(top, arguments.lines.into());
+                match format {
+                    Format::Json | Format::Jsonl => output.object(format, &report)?,
+                    Format::Table if redraws => output.bytes(format!("{CLEAR}{}", report.text()).as_bytes())?,
+                    Format::Table if repeats => output.line(&format!("{}\n{}", report.time, report.text()))?,
+                    Format::Table => output.bytes(report.text().as_bytes())?,
+                }
+                output.flush()?;
+            }
+            // The load is watched when something is wrong, so masters that are away do not end it.
+            Err(error) if repeats && error.is_retryable() => note(error.report()),
+            Err(error) => return Err(error.into()),
+        }
+        if !repeats {
+            return Ok(());
+        }
+        tokio::time::sleep(REFRESH).await;
+    }
+}
