@@ -152,12 +152,12 @@ pub use gabion_protocol::messages::master::{
 pub use gabion_protocol::messages::master::{Capacity, HolderInfo};
 pub use gabion_protocol::messages::master::{ClassSpace, SpaceByClass, StorageDirectory, StorageUsage};
 pub use gabion_protocol::messages::master::{HeldRoots, MasterRoots, OldKey, RootId, RootStatus};
+pub use gabion_protocol::messages::master::{KeyLimit, RequestLoad, Top, TopRow};
 pub use gabion_protocol::messages::master::{KeyPage, KeyQuery, ListedKey};
 pub use gabion_protocol::messages::master::{LockEnd, Period, ScheduleInfo, ScheduleRule, SnapshotDetails};
 pub use gabion_protocol::messages::master::{
     PlainKey, SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource, TlsStatus,
 };
-pub use gabion_protocol::messages::master::{RequestLoad, Top, TopRow};
 pub use gabion_protocol::path::PathError;
 pub use gabion_protocol::tls::TlsMode;
 pub use gabion_protocol::token::Token;

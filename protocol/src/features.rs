@@ -148,7 +148,7 @@ features! {
         RetentionLimit,
         /// An S3 object loses its `Content-Encoding` when it is rewritten in place.
         RewrittenObjects,
-        /// The leader reports the load of each key.
+        /// The leader reports the load of each key, and operators can limit it.
         Shares,
         /// The leader tells SSDs from hard disks, and directories can have storage policies.
         StorageClasses,

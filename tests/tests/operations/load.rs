@@ -1,6 +1,7 @@
-//! An operator sees who loads the leader. The figures themselves are checked in virtual time.
+//! An operator sees who loads the leader, and limits a key. The figures themselves are checked in virtual time.
 
 use gabion_tests::{Cluster, DEADLINE, until};
+use serde_json::json;
 
 #[test]
 fn top_names_the_busy_directory_to_operators_only() {
@@ -26,4 +27,21 @@ fn top_names_the_busy_directory_to_operators_only() {
         "{table}"
     );
     let _ = cluster.gabion().args(["top"]).run().fails(6, &["WRONG_ROLE"]);
+}
+
+#[test]
+fn a_limit_is_planned_applied_listed_and_cleared() {
+    let cluster = Cluster::plan().masters(1).chunkservers(1).start();
+    let key = |args: &str| cluster.operator().args(["admin", "key"]).args(args.split(' ')).run();
+    let limits = || key("limits -o json").ok().json()["limits"].clone();
+    let _ = key("limit ci").fails(2, &["--share"]);
+    assert_eq!(key("limit ci --share 25 -o json").ok().json()["changed"], false);
+    assert_eq!(limits(), json!([]));
+    let _ = key("limit ci --share 25 --requests 200 --apply").ok();
+    assert_eq!(
+        limits(),
+        json!([{"key": "ci", "share": 25, "requests_per_second": 200}])
+    );
+    let _ = key("limit ci --clear --apply").ok();
+    assert_eq!(limits(), json!([]));
 }

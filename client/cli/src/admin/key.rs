@@ -128,6 +128,8 @@ impl From<KeyUse> for UseRecord {
 pub(super) async fn run(context: &Context, command: Key) -> Result<(), Failure> {
     let (change, applying) = match command {
         Key::List(printing) => return list(context, printing.output).await,
+        Key::Limit(limit) => return super::key_limits::change(context, limit).await,
+        Key::Limits(printing) => return super::key_limits::list(context, printing.output).await,
         Key::Grant(grant) => {
             let (names, path, right) = (grant.names.0, grant.path, grant.right.into());
             if grant.history {

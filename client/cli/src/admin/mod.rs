@@ -12,6 +12,7 @@ pub(crate) mod health;
 mod holder;
 mod inventory;
 pub(crate) mod key;
+mod key_limits;
 mod lookup;
 mod missing_files;
 mod monitoring;

@@ -1,6 +1,8 @@
 //! The arguments of `gabion admin key`, `gabion admin audit` and `gabion whoami`.
 
-use clap::{Args, Subcommand, ValueEnum};
+use std::num::NonZeroU32;
+
+use clap::{ArgGroup, Args, Subcommand, ValueEnum, value_parser};
 use gabion_protocol::FsPath;
 use gabion_protocol::access::Right;
 use gabion_protocol::config::Span;
@@ -30,6 +32,14 @@ Examples:
     Withdraw(KeyWithdraw),
     /// Set the access of client keys that have never had a grant (dry run without --apply)
     Default(KeyDefault),
+    /// Lower a client key's share of the leader, or cap its requests (dry run without --apply)
+    Limit(KeyLimitChange),
+    /// List the keys that have a limit
+    #[command(after_help = "\
+Examples:
+  # List all limits
+  gabion admin key limits")]
+    Limits(Printing),
     /// Revoke a key permanently (dry run without --apply)
     Revoke(KeyRevoke),
     /// Let client keys work again after a restore (dry run without --apply)
@@ -53,6 +63,36 @@ pub(crate) struct Applying {
     pub(crate) apply: bool,
     #[command(flatten)]
     pub(crate) printing: Printing,
+}
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("limit").required(true).multiple(true), after_help = "\
+A lower share matters only while keys compete for the leader. A cap always applies. Both take effect
+immediately, and make the key's jobs slower without failing them. The options replace the key's
+whole limit, so give both to keep both.
+
+Examples:
+  # Give a key a quarter of the time that other keys get
+  gabion admin key limit ci --share 25 --apply
+  # Allow it 200 requests per second instead
+  gabion admin key limit ci --requests 200 --apply
+  # Remove its limit
+  gabion admin key limit ci --clear --apply")]
+pub(crate) struct KeyLimitChange {
+    /// Name of the client key
+    #[arg(value_name = "NAME", value_parser = key_name)]
+    pub(crate) name: String,
+    /// Share of the leader's time, in percent of an ordinary key's share
+    #[arg(long, group = "limit", value_name = "PERCENT", value_parser = value_parser!(u8).range(1..=100))]
+    pub(crate) share: Option<u8>,
+    /// Maximum number of requests per second
+    #[arg(long, group = "limit", value_name = "N")]
+    pub(crate) requests: Option<NonZeroU32>,
+    /// Remove the key's limit
+    #[arg(long, group = "limit", conflicts_with_all = ["share", "requests"])]
+    clear: bool,
+    #[command(flatten)]
+    pub(crate) applying: Applying,
 }
 
 /// The names of several keys, as one argument.

@@ -1,6 +1,6 @@
 //! Calls for operators about the load that keys put on the leader.
 
-use gabion_protocol::messages::master::{Admin, Response, ShareAnswer, ShareRequest, Top};
+use gabion_protocol::messages::master::{Admin, KeyLimit, Response, ShareAnswer, ShareRequest, Top};
 
 use crate::base::error::{Context as _, unpack};
 use crate::{Error, Operator};
@@ -15,5 +15,28 @@ impl Operator {
     pub async fn top(&self, depth: u8) -> Result<Top, Error> {
         let answer = self.ask_about_access(Admin::Shares(ShareRequest::Top { depth })).await;
         unpack!(answer, Response::Shares(ShareAnswer::Top(top)) => top).context(|| "cannot read the leader's load")
+    }
+
+    /// Returns the client keys that have a limit, in the order of their names.
+    ///
+    /// # Errors
+    /// As [`Self::top`].
+    pub async fn key_limits(&self) -> Result<Vec<(String, KeyLimit)>, Error> {
+        let answer = self.ask_about_access(Admin::Shares(ShareRequest::Limits)).await;
+        unpack!(answer, Response::Shares(ShareAnswer::Limits(all)) => all).context(|| "cannot list the limits of keys")
+    }
+
+    /// Replaces the limit of the client key `name`, and returns its former one. [`KeyLimit::NONE`] clears it. Unless `apply` is
+    /// true, the change is only checked.
+    ///
+    /// # Errors
+    /// `ErrorCode::InvalidArgument` for an invalid name or share; `ErrorCode::LimitExceeded` if too many keys have a limit;
+    /// `ErrorCode::WrongVersion` below feature level 5; otherwise as [`Self::top`].
+    pub async fn limit_key(&self, name: &str, limit: KeyLimit, apply: bool) -> Result<KeyLimit, Error> {
+        let name = name.to_owned();
+        let answer = self
+            .ask_about_access(Admin::Shares(ShareRequest::Limit { name, limit, apply }))
+            .await;
+        unpack!(answer, Response::Shares(ShareAnswer::FormerLimit(old)) => old).context(|| "cannot limit the key")
     }
 }

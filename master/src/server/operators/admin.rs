@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use gabion_protocol::error::{Action, ErrorCode, WireError};
 use gabion_protocol::ids::MasterId;
-use gabion_protocol::messages::master::{Admin, Response, ShareAnswer, ShareRequest};
+use gabion_protocol::messages::master::{Admin, Response};
 use gabion_protocol::net::Peer;
 
 use crate::server::chunkservers::heartbeat::unexpected;
@@ -44,9 +44,9 @@ impl Master {
             Admin::Holders(request) => self.holder_request(operator, request).await,
             Admin::Erasure(request) => self.erasure_request(request).await.map(Response::Erasure),
             Admin::Storage(request) => Box::pin(self.storage_request(request)).await.map(Response::Storage),
-            Admin::Shares(ShareRequest::Top { depth }) => {
-                Ok(Response::Shares(ShareAnswer::Top(self.top(depth).await?)))
-            }
+            Admin::Shares(request) => Box::pin(self.share_request(operator, request))
+                .await
+                .map(Response::Shares),
             Admin::Nonce => Ok(Response::Nonce(self.memory.nonces.issue(self.term()))),
             Admin::MarkHash => self.mark_hash().await,
             Admin::AddMaster {

@@ -72,6 +72,7 @@ impl Master {
         if cluster.set.version > current.0 {
             let config = effective(&self.config, &cluster);
             self.fleet.set_timeouts(liveness_timeouts(&config));
+            self.memory.shares.limits.lock().load(&cluster.set.values);
             *current = (cluster.set.version, Arc::new(config));
             tracing::info!(settings = ?cluster.set.values, "applied the settings that were changed with `gabion admin \
                 config`");

@@ -168,6 +168,13 @@ async fn handle(
         Ok(admitted) => &*ticket.insert(admitted),
         Err(error) => return (Err(error).into(), form),
     };
+    // Without a leader, a refusal for overload would keep the client waiting through an outage.
+    if ticket.is_capped()
+        && master.raft.is_established_leader()
+        && let Err(error) = ticket.obey_cap().await
+    {
+        return (Err(error).into(), form);
+    }
     if let Err(error) = admit(master, &peer.introduction, &call).await {
         return (Err(error).into(), form);
     }

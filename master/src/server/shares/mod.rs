@@ -9,16 +9,18 @@
 //! | `log` | takes the commands of clients through their lane into the Raft log |
 //! | `subject` | finds the directory and the file data that a request is about |
 //! | `ledger` | adds up the load of requests |
-//! | `top` | reports that load to operators |
+//! | `limits` | holds the limits that operators have set for keys |
+//! | `operators` | reports the load to operators, and changes the limits |
 //!
 //! Invariant: a request holds a turn only while its commands are in the log or its listing is being read. Neither waits for a
 //! client or for another request, so waiting for a turn cannot deadlock.
 
 pub(super) mod lane;
 mod ledger;
+mod limits;
 pub(super) mod log;
+mod operators;
 mod queue;
 mod slots;
 mod subject;
 pub(super) mod ticket;
-mod top;

@@ -14,7 +14,7 @@ use std::ops::RangeInclusive;
 pub(crate) type Kind = &'static str;
 
 /// The share of an ordinary key, in percent.
-pub(crate) const FULL_SHARE: u8 = 100;
+const FULL_SHARE: u8 = 100;
 /// The estimate for a kind of which the key has not finished a step yet. It is high, so that few such steps start at once.
 const UNKNOWN_COST: u64 = 20_000;
 /// The least that a step costs, because its request also has to be read and answered.

@@ -10,7 +10,9 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::keys::Role;
 use gabion_protocol::limits::HOLDERS_MAX;
 use gabion_protocol::messages::Answer;
-use gabion_protocol::messages::master::{Call, ChunkserverCall, CommandCall, Op, Query, RequestLoad, Response};
+use gabion_protocol::messages::master::{
+    Call, ChunkserverCall, CommandCall, KeyLimit, Op, Query, RequestLoad, Response,
+};
 use gabion_protocol::net::Peer;
 use gabion_protocol::process::monotonic;
 use parking_lot::Mutex;
@@ -18,7 +20,8 @@ use tokio::sync::Semaphore;
 
 use super::lane::{Account, Key, Lane, Refused, Turn, micros};
 use super::ledger::{Ledger, Origin};
-use super::queue::{Capacity, FULL_SHARE, Kind};
+use super::limits::Limits;
+use super::queue::{Capacity, Kind};
 use super::slots::Slots;
 use super::subject::{self, Place};
 
@@ -86,6 +89,7 @@ pub(crate) struct Shares {
     pub(super) log: Arc<Lane>,
     pub(crate) listings: Arc<Lane>,
     pub(super) ledger: Mutex<Ledger>,
+    pub(crate) limits: Mutex<Limits>,
 }
 
 impl Default for Shares {
@@ -94,6 +98,7 @@ impl Default for Shares {
         Self {
             pools: Pool::SLOTS.map(|count| Mutex::new(Slots::new(count))),
             ledger: Mutex::default(),
+            limits: Mutex::default(),
             log: Lane::new(LOG),
             listings: Lane::new(Capacity {
                 jobs: threads,
@@ -143,7 +148,12 @@ impl Shares {
             return Err(self.no_slot());
         }
         let is_for_renewals = pool == Pool::Control && call.commands().iter().all(renews);
+        let limit = match key.role == Role::Client && !is_for_renewals {
+            true => self.limits.lock().of(&key.id),
+            false => KeyLimit::NONE,
+        };
         Ok(Arc::new(Ticket {
+            limit,
             shares: Arc::clone(self),
             account: Account { key, is_for_renewals },
             pool,
@@ -207,6 +217,7 @@ pub(crate) struct Ticket {
     pub(super) shares: Arc<Shares>,
     pub(super) account: Account,
     pool: Pool,
+    limit: KeyLimit,
     origin: Origin,
     pub(super) load: Mutex<RequestLoad>,
 }
@@ -233,10 +244,30 @@ impl Ticket {
         .await
     }
 
+    /// Returns whether the request counts against a cap that an operator has set.
+    pub(crate) fn is_capped(&self) -> bool {
+        self.pool == Pool::Work && self.limit.requests_per_second.is_some()
+    }
+
+    /// Delays the request until the cap of its key allows it, or refuses it.
+    pub(crate) async fn obey_cap(&self) -> Result<(), WireError> {
+        let (name, requests) = (&self.account.key.id, self.load.lock().requests);
+        let Some(delay) = self.shares.limits.lock().pace(name, requests, monotonic()) else {
+            self.load.lock().refused += requests;
+            let message = format!("an operator has limited key {name} to {}", self.limit);
+            return Err(WireError::overloaded(message).help("run fewer jobs at once, or allow more time with --wait"));
+        };
+        if !delay.is_zero() {
+            self.load.lock().wait_us += micros(delay) * requests;
+            tokio::time::sleep(delay).await;
+        }
+        Ok(())
+    }
+
     /// Waits for a turn in `lane`.
     pub(super) async fn turn(&self, lane: &Arc<Lane>, steps: &[Kind]) -> Result<Turn, Refused> {
         let began = Instant::now();
-        let turn = lane.turn(&self.account, FULL_SHARE, steps).await;
+        let turn = lane.turn(&self.account, self.limit.share, steps).await;
         self.load.lock().wait_us += micros(began.elapsed()) * steps.len() as u64;
         turn
     }

@@ -45,7 +45,7 @@ pub use admin::salvage::{
     UNFINISHED_DIRECTORY,
 };
 pub use admin::settings::{SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource};
-pub use admin::shares::{RequestLoad, ShareAnswer, ShareRequest, TOP_DEPTH_MAX, Top, TopRow};
+pub use admin::shares::{KeyLimit, RequestLoad, ShareAnswer, ShareRequest, TOP_DEPTH_MAX, Top, TopRow};
 pub use admin::upgrade::{MasterLevel, UpgradeStatus};
 pub use call_rules::{CallRules, Purpose};
 pub use command::{ClientCommand, Logged, Op, PlacementRequest, Requested, SessionCommand, Stage};

@@ -212,13 +212,16 @@ impl Admin {
                     | crate::messages::master::KeyRequest::Issue { .. }
             ),
             Self::Storage(request) => !matches!(request, crate::messages::master::StorageRequest::Set { .. }),
+            Self::Shares(request) => !matches!(
+                request,
+                crate::messages::master::ShareRequest::Limit { apply: true, .. }
+            ),
             Self::Erasure(request) => matches!(
                 request,
                 crate::messages::master::ErasureRequest::List { .. }
                     | crate::messages::master::ErasureRequest::Survey { .. }
             ),
             Self::Audit(_)
-            | Self::Shares(_)
             | Self::ScrubStatus
             | Self::InventoryStatus
             | Self::DiskStatus

@@ -1,5 +1,8 @@
 //! How keys use the leader **[format]**. Masters know these messages from [`crate::Feature::Shares`] on.
 
+use std::fmt;
+use std::num::NonZeroU32;
+
 use serde::{Deserialize, Serialize};
 
 /// The number of names below the root by which the leader tells directories apart.
@@ -13,6 +16,17 @@ pub enum ShareRequest {
         /// Directories are added up at this many names below the root, at most [`TOP_DEPTH_MAX`].
         depth: u8,
     },
+    /// Reads the limits of all keys. Answer: [`ShareAnswer::Limits`].
+    Limits,
+    /// Replaces the limit of a client key. Answer: [`ShareAnswer::FormerLimit`].
+    Limit {
+        /// The name of the key.
+        name: String,
+        /// Its new limit.
+        limit: KeyLimit,
+        /// Whether to make the change. Otherwise it is only checked.
+        apply: bool,
+    },
 }
 
 /// The answer to a [`ShareRequest`]. Append only.
@@ -20,6 +34,38 @@ pub enum ShareRequest {
 pub enum ShareAnswer {
     /// The load of the last few seconds.
     Top(Top),
+    /// The client keys that have a limit, in the order of their names.
+    Limits(Vec<(String, KeyLimit)>),
+    /// The limit that the key had before the request.
+    FormerLimit(KeyLimit),
+}
+
+/// How much of the leader a client key may use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyLimit {
+    /// The time that it gets while keys compete, in percent of what an ordinary key gets. It is between 1 and 100.
+    pub share: u8,
+    /// The most requests about files that it may send in a second, even to an idle leader.
+    pub requests_per_second: Option<NonZeroU32>,
+}
+
+impl KeyLimit {
+    /// The limit of an ordinary key.
+    pub const NONE: Self = Self {
+        share: 100,
+        requests_per_second: None,
+    };
+}
+
+impl fmt::Display for KeyLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.share, self.requests_per_second) {
+            (100, None) => write!(f, "no limit"),
+            (100, Some(rate)) => write!(f, "at most {rate} requests/s"),
+            (share, None) => write!(f, "a share of {share}%"),
+            (share, Some(rate)) => write!(f, "a share of {share}% and at most {rate} requests/s"),
+        }
+    }
 }
 
 /// The recent requests to the leader. Each list counts all of them, and begins with the row that has caused the most work.

@@ -1,14 +1,15 @@
 //! Keys compete for the leader's time. Computing takes no virtual time, so these scenarios count work, and slow the disks down.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use gabion_client::{Client, CopyOptions, CreateOptions, Role, TopRow};
+use gabion_client::{Client, CopyOptions, CreateOptions, KeyLimit, Role, TopRow};
 use gabion_simulated_kernel::{self as kernel, disk};
 use tokio::time::sleep;
 
-use super::steps::{metrics, mkdir};
+use super::steps::{await_successor, metrics, mkdir};
 use crate::cluster::{self, Machine};
 use crate::data::content::{self, MIB};
 use crate::scenarios::data::steps::{await_leader, form};
@@ -203,4 +204,71 @@ pub(super) async fn top_shows_who_has_done_what_and_where() {
 
     sleep(Duration::from_secs(7)).await;
     assert_eq!(load(&top(2).await.directories, "/teams"), None);
+}
+
+async fn limit(key: &str, share: u8, requests_per_second: u32) {
+    let limit = KeyLimit {
+        share,
+        requests_per_second: NonZeroU32::new(requests_per_second),
+    };
+    cluster::admin()
+        .operator()
+        .limit_key(key, limit, true)
+        .await
+        .expect("the limit is valid");
+}
+
+pub(super) async fn a_cap_slows_only_its_key_and_outlasts_the_leader() {
+    form::<3>(&["timing.upload_lease=20s"]).await;
+    let (capped, free) = (connect("capped").await, connect("free").await);
+    let seconds_for_stats = async |client: &Client, count| {
+        let (began, root) = (kernel::now(), path("/"));
+        for found in join_all((0..count).map(|_| client.stat(&root))).await {
+            found.expect("a capped request only waits");
+        }
+        (kernel::now() - began).as_secs()
+    };
+    let mut writer = capped
+        .create(&path("/open"), CreateOptions::default())
+        .await
+        .expect("the name is free");
+    writer.write(content::random(2 * MIB)).await.expect("no upload fails");
+    limit("capped", 100, 4).await;
+    let (of_capped, of_free) = tokio::join!(
+        Box::pin(seconds_for_stats(&capped, 120)),
+        Box::pin(seconds_for_stats(&free, 120))
+    );
+    assert!(
+        (28..=31).contains(&of_capped) && of_free == 0,
+        "{of_capped} s and {of_free} s"
+    );
+    writer.finish().await.expect("the upload was renewed");
+
+    let leader = await_leader().await;
+    cluster::crash(leader);
+    await_successor(leader).await;
+    assert!(seconds_for_stats(&capped, 20).await >= 3);
+    limit("capped", 100, 0).await;
+    assert_eq!(seconds_for_stats(&capped, 20).await, 0);
+}
+
+pub(super) async fn a_lower_share_yields_to_other_keys() {
+    form_small::<1>(&[]).await;
+    create_set().await;
+    limit("lowered", 25, 0).await;
+    let mut copiers = Vec::new();
+    for key in ["lowered", "ordinary"].repeat(16) {
+        let (client, source, to) = (connect(key).await, path("/set"), path(&format!("/{}", next_number())));
+        let begun = client.begin_tree_copy(&source, &to, CopyOptions::default()).await;
+        copiers.push((key, begun.expect("the name is free"), client));
+    }
+    disk::set_sync_time(Duration::from_millis(5));
+    let order = &RefCell::new(Vec::new());
+    let copy_all = join_all(copiers.iter_mut().map(|(key, copier, _)| async move {
+        while copier.step().await.expect("no copy fails").is_none() {}
+        order.borrow_mut().push(*key);
+    }));
+    copy_all.await;
+    let lowered = order.borrow()[..15].iter().filter(|key| **key == "lowered").count();
+    assert!((2..=4).contains(&lowered), "{order:?}");
 }

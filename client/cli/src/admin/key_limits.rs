@@ -1,0 +1,76 @@
+//! `gabion admin key limit` and `limits`: slow down client keys.
+
+use std::num::NonZeroU32;
+
+use gabion_client::KeyLimit;
+use gabion_client::terminal::{Columns, Failure, Format, or_dash};
+use serde::Serialize;
+
+use crate::args::access::KeyLimitChange;
+use crate::context::Context;
+use crate::print::{Named, print_json, print_list};
+
+#[derive(Serialize)]
+struct LimitRecord {
+    key: String,
+    /// In percent of an ordinary key's share.
+    share: u8,
+    requests_per_second: Option<NonZeroU32>,
+}
+
+#[derive(Serialize)]
+struct ChangeRecord {
+    old: LimitRecord,
+    new: LimitRecord,
+    /// Whether this run made the change.
+    changed: bool,
+}
+
+impl LimitRecord {
+    fn new(key: &str, limit: KeyLimit) -> Self {
+        Self {
+            key: key.to_owned(),
+            share: limit.share,
+            requests_per_second: limit.requests_per_second,
+        }
+    }
+}
+
+pub(super) async fn list(context: &Context, format: Format) -> Result<(), Failure> {
+    let limits = context.operator.key_limits().await?;
+    let limits = Vec::from_iter(limits.iter().map(|(key, limit)| LimitRecord::new(key, *limit)));
+    print_list(format, Named("limits", &limits), &|output| {
+        if limits.is_empty() {
+            return output.line("No key has a limit.");
+        }
+        let columns = Columns::of(&limits)
+            .names("key", |limit| &limit.key)
+            .numbers("share", |limit| format!("{}%", limit.share))
+            .numbers("requests/s", |limit| or_dash(limit.requests_per_second));
+        output.table(&columns.table())
+    })
+}
+
+pub(super) async fn change(context: &Context, args: KeyLimitChange) -> Result<(), Failure> {
+    let (name, apply) = (&args.name, args.applying.apply);
+    let new = KeyLimit {
+        share: args.share.unwrap_or(KeyLimit::NONE.share),
+        requests_per_second: args.requests,
+    };
+    let old = context.operator.limit_key(name, new, apply).await?;
+    let record = ChangeRecord {
+        old: LimitRecord::new(name, old),
+        new: LimitRecord::new(name, new),
+        changed: apply && old != new,
+    };
+    print_json(args.applying.printing.output, &record)?;
+    if old == new {
+        context.say(&format!("key {name} already has {new}"));
+        return Ok(());
+    }
+    context.say(&format!(
+        "{}key {name}: {old} -> {new}",
+        if apply { "" } else { "plan: " }
+    ));
+    if apply { Ok(()) } else { context.not_applied() }
+}
