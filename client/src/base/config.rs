@@ -13,7 +13,8 @@ use serde::Deserialize;
 
 use crate::Error;
 
-/// How long an operation goes on trying while the cluster cannot serve it.
+/// How long an operation goes on trying while the cluster cannot serve it. The time starts again whenever the leader reports that
+/// it is only overloaded.
 const WAIT: Duration = Duration::from_secs(30);
 
 /// How long a chunkserver may take to answer a probe. One that is only busy answers, because probes touch no disk.

@@ -36,6 +36,11 @@ impl Window {
         Some((sequence, self.below))
     }
 
+    /// Returns how many numbers can be taken before the window is full.
+    pub(crate) fn free(&self) -> u64 {
+        self.below + self.slots - self.next
+    }
+
     /// Records that the answer has come, or that its caller is gone: the command will never be sent again.
     pub(crate) fn answered(&mut self, sequence: u64) {
         debug_assert!(

@@ -10,7 +10,7 @@ use std::time::Duration;
 use gabion_protocol::batcher::{BatchItem, Batcher, SendBatch};
 use gabion_protocol::limits::{MESSAGE_BYTES_MAX, REPLY_SLOTS};
 use gabion_protocol::messages::encode;
-use gabion_protocol::messages::master::{Call, CommandCall, Op, Response};
+use gabion_protocol::messages::master::{Call, CommandCall, Response};
 use gabion_protocol::{Action, ErrorCode, Feature, WireError};
 use tokio::sync::oneshot;
 
@@ -61,8 +61,7 @@ impl Masters {
             .leader_level()
             .is_some_and(|level| level >= Feature::Batches.level());
         // A renewal must not wait behind commands for which the leader has no time.
-        let goes_alone =
-            command.command.op.placement_request().is_some() || matches!(command.command.op, Op::Renew { .. });
+        let goes_alone = command.command.op.placement_request().is_some() || command.command.op.is_renewal();
         if !takes_batches || goes_alone || bytes > WaitingCommand::BATCH_BYTES_MAX {
             return None;
         }

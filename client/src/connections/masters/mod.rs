@@ -333,14 +333,14 @@ impl Masters {
         wait: Duration,
     ) -> Result<Response, WireError> {
         let started = Instant::now();
-        let turn = session.acquire_permit(&self.overload, wait).await?;
+        let turn = session.acquire_permit(&self.overload, op.is_renewal(), wait).await?;
         self.command_as(&turn, op, self.overload.left(started, wait)).await
     }
 
     /// Returns the permit for one command whose record a chunkserver carries to the masters first.
     pub(crate) async fn record_turn(&self) -> Result<CommandPermit, WireError> {
         let session = self.opened(&self.records).await?;
-        session.acquire_permit(&self.overload, self.wait).await
+        session.acquire_permit(&self.overload, false, self.wait).await
     }
 
     /// Runs a command once under the number that `turn` stands for. If a command with that number has run already, its

@@ -5,6 +5,9 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+/// The leader counts as overloaded for this long after it has said so.
+const LASTS: Duration = Duration::from_secs(30);
+
 /// When the leader has last told this client that it is overloaded.
 #[derive(Debug, Default)]
 pub(super) struct Overload(Mutex<Option<Instant>>);
@@ -12,6 +15,10 @@ pub(super) struct Overload(Mutex<Option<Instant>>);
 impl Overload {
     pub(super) fn note(&self) {
         *self.0.lock() = Some(Instant::now());
+    }
+
+    pub(super) fn is_recent(&self) -> bool {
+        self.0.lock().is_some_and(|noted| noted.elapsed() < LASTS)
     }
 
     /// Returns how much is left of a `wait` that has `started`. It starts again whenever the leader reports overload.

@@ -18,6 +18,10 @@ use crate::base::error::unexpected_from_master;
 use crate::base::random;
 use crate::policy::window::Window;
 
+/// While the leader is overloaded, other commands leave this many sequence numbers to renewals. The window only moves when its oldest
+/// command is answered, which can then take longer than a lease lasts.
+const RENEWAL_RESERVE: u64 = 16;
+
 /// The current session, opened when first needed.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
@@ -75,17 +79,28 @@ impl Session {
         *self.renewed.lock() = None;
     }
 
+    fn take_number(&self, reserve: u64) -> Option<(u64, u64)> {
+        let mut window = self.window.lock();
+        (window.free() > reserve).then(|| window.take())?
+    }
+
     /// Returns the permit for one command. Waits while too many commands are in flight.
     pub(super) async fn acquire_permit(
         self: &Arc<Self>,
         overload: &Overload,
+        is_renewal: bool,
         wait: Duration,
     ) -> Result<CommandPermit, WireError> {
         let taken = async {
             loop {
                 // Registered before the window is checked, so that a permit that is freed in between is not missed.
                 let room = self.room.notified();
-                if let Some(taken) = self.window.lock().take() {
+                let reserve = if !is_renewal && overload.is_recent() {
+                    RENEWAL_RESERVE
+                } else {
+                    0
+                };
+                if let Some(taken) = self.take_number(reserve) {
                     return taken;
                 }
                 room.await;

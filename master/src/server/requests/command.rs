@@ -17,7 +17,7 @@ use gabion_plan::placement::Placement;
 use gabion_state::client_command::rules;
 use gabion_state::reply::{GrantedChunk, Outcome};
 use gabion_state::rows::Batch;
-use gabion_state::{Command, LogAt, Reply, read};
+use gabion_state::{Command, LogAt, Refusal, Reply, read};
 
 /// Matches an outcome: those that are listed first are answered with the response of the same name and fields, the others as
 /// the arms behind say.
@@ -40,7 +40,7 @@ impl Master {
         let asker = &peer.introduction.identity;
         let (request, op) = (call.command.request, &call.command.op);
         let _admin_states = self.lock_admin_states(changes_admin_state(op)).await;
-        self.admit(request, op).await?;
+        self.admit(asker, request, op).await?;
         let chains = match self.chunks_needed(peer, op).await? {
             None => Vec::new(),
             // Small files that are written at the same time share the requests and the syncs of one chain.
@@ -86,7 +86,7 @@ impl Master {
             let busy = "the admin state of another chunkserver is being changed";
             let admitted = match changes_admin_state(op) && std::mem::replace(&mut has_changed_state, true) {
                 true => Err(WireError::new(ErrorCode::Busy, busy)),
-                false => self.admit(request, op).await,
+                false => self.admit(asker, request, op).await,
             };
             let command = self.logged_command(asker, call, Vec::new()).await?;
             // A command that needs a higher feature level must not keep the others out of the log.
@@ -107,9 +107,15 @@ impl Master {
     }
 
     /// Makes the checks that can refuse a command without logging it.
-    async fn admit(&self, request: RequestId, op: &Op) -> Result<(), WireError> {
+    async fn admit(&self, asker: &Identity, request: RequestId, op: &Op) -> Result<(), WireError> {
         check(op)?;
         self.check_space(request, op).await?;
+        // The stored queue of a delegation must not be slowed down, because other keys may be waiting for it.
+        if matches!(op, Op::WriteBack(step) if step.wanted_directory().is_some())
+            && self.memory.shares.is_limited(asker)
+        {
+            return Err(Refusal::NotDelegable.to_wire("cannot delegate the directory"));
+        }
         self.check_not_awaited(op).await?;
         self.may_change(op).await
     }

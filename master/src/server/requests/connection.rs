@@ -91,16 +91,20 @@ pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incom
     }
 }
 
-/// Refuses the request in `frame` with `Busy`. This waits while the peer does not read its answers.
-async fn turn_away(master: &Master, connection: &Connection, frame: &Frame) {
-    let busy = master.memory.shares.no_slot();
-    master.memory.counters.failures.record(busy.code);
-    send(connection, frame, &Err(busy)).await;
+fn no_slot(master: &Master) -> WireError {
+    master.memory.shares.no_slot(master.raft.is_established_leader())
 }
 
-/// Sends the `answer` to the request in `frame`.
-async fn send(connection: &Connection, frame: &Frame, answer: &Answer<Response>) {
-    let sent = connection.answer(Kind::MasterResponse, frame.stream, answer, Bytes::new());
+/// Refuses the request in `frame` with `Busy`. This waits while the peer does not read its answers.
+async fn turn_away(master: &Master, connection: &Connection, frame: &Frame) {
+    let busy = no_slot(master);
+    master.memory.counters.failures.record(busy.code);
+    send(connection, frame.stream, &Err(busy)).await;
+}
+
+/// Sends the `answer` to the request on `stream`.
+async fn send(connection: &Connection, stream: u64, answer: &Answer<Response>) {
+    let sent = connection.answer(Kind::MasterResponse, stream, answer, Bytes::new());
     if let Err(error) = sent.await {
         tracing::debug!(peer = %connection.peer(), %error, "cannot send a response");
     }
@@ -129,7 +133,10 @@ async fn carry_out(
             master.memory.counters.failures.record(error.code);
             tracing::debug!(peer = %connection.peer(), %error, "request failed");
         }
-        send(&connection, &frame, &form.answer(peer.level, reply)).await;
+        // A refused request has no slot, so it must not keep its message while the peer does not read.
+        let stream = frame.stream;
+        drop(frame);
+        send(&connection, stream, &form.answer(peer.level, reply)).await;
     };
     // Once the connection has ended, nobody can receive the answer. A command that was logged still counts.
     tokio::select! {
@@ -164,10 +171,10 @@ async fn handle(
             return (Err(error).into(), ReplyForm::Bare);
         }
     };
-    let ticket = match master.memory.shares.admit(caller, &call) {
-        Ok(admitted) => &*ticket.insert(admitted),
-        Err(error) => return (Err(error).into(), form),
+    let Some(admitted) = master.memory.shares.admit(caller, &call) else {
+        return (Err(no_slot(master)).into(), form);
     };
+    let ticket = &*ticket.insert(admitted);
     // Without a leader, a refusal for overload would keep the client waiting through an outage.
     if ticket.is_capped()
         && master.raft.is_established_leader()

@@ -10,10 +10,10 @@ use tokio::time::{Instant, timeout};
 
 use super::queue::{Capacity, FairQueue, Kind, Measured, Running};
 
-/// The longest wait for a turn. A client takes a request for lost after two seconds, and cannot tell whether it has run.
+/// The longest wait of a request for its turns. A client takes a request for lost after two seconds, and cannot tell whether it has run.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(1);
 /// A lane that has finished no work for this long is stalled rather than busy.
-const STALL: Duration = Duration::from_secs(2);
+pub(super) const STALL: Duration = Duration::from_secs(2);
 /// A key is forgotten after it has been idle for one or two of these periods.
 const IDLE: Duration = Duration::from_secs(60);
 
@@ -24,8 +24,8 @@ pub(crate) type Key = Arc<Identity>;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Account {
     pub(crate) key: Key,
-    /// Renewals are charged separately, so that they never wait for the other work of their key.
-    pub(crate) is_for_renewals: bool,
+    /// Urgent work, such as a renewal, is charged separately, so that it never waits for the other work of its key.
+    pub(crate) is_urgent: bool,
 }
 
 /// Why a request does not get a turn.
@@ -84,8 +84,14 @@ impl Lane {
         self.0.lock().queue.job_length(account, steps)
     }
 
-    /// Waits until `account`, which has this `share`, may start `steps`.
-    pub(crate) async fn turn(self: &Arc<Self>, account: &Account, share: u8, steps: &[Kind]) -> Result<Turn, Refused> {
+    /// Waits until `account`, which has this `share`, may start `steps`, but at most for `wait`.
+    pub(crate) async fn turn(
+        self: &Arc<Self>,
+        account: &Account,
+        share: u8,
+        steps: &[Kind],
+        wait: Duration,
+    ) -> Result<Turn, Refused> {
         let (sender, receiver) = oneshot::channel();
         let id = {
             let mut state = self.0.lock();
@@ -101,7 +107,7 @@ impl Lane {
             id,
         };
         // The sender of a job that was not queued has been dropped.
-        let Ok(Ok(turn)) = timeout(WAIT_MAX, receiver).await else {
+        let Ok(Ok(turn)) = timeout(wait, receiver).await else {
             return Err(self.refusal());
         };
         waiting.id = None;
@@ -109,7 +115,7 @@ impl Lane {
     }
 
     /// Returns why this lane has no room.
-    pub(super) fn refusal(&self) -> Refused {
+    fn refusal(&self) -> Refused {
         match self.0.lock().last_finished {
             Some(finished) if finished.elapsed() < STALL => Refused::Overloaded,
             _ => Refused::Stalled,

@@ -1,11 +1,11 @@
 //! Takes the commands of clients through their lane into the Raft log, and measures what they cost.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::lane::{Refused, micros};
+use super::lane::{Refused, WAIT_MAX, micros};
 use super::queue::Kind;
 use super::subject::written_bytes;
 use super::ticket::Ticket;
@@ -83,13 +83,18 @@ pub(crate) async fn propose_all(
         return proposed.into_iter().map(into_reply).collect();
     };
     let (lane, mut replies) = (&ticket.shares.log, Vec::with_capacity(steps.len()));
+    let began = Instant::now();
     let refused = loop {
         let (done, left) = (replies.len(), &steps[replies.len()..]);
         if left.is_empty() {
             return replies;
         }
+        let wait = WAIT_MAX.saturating_sub(began.elapsed());
+        if wait.is_zero() && done > 0 {
+            break Refused::Overloaded;
+        }
         let length = lane.job_length(&ticket.account, left);
-        let turn = match ticket.turn(lane, &left[..length]).await {
+        let turn = match ticket.turn(lane, &left[..length], wait).await {
             Ok(turn) => turn,
             Err(refused) => break refused,
         };

@@ -82,6 +82,10 @@ impl Master {
                 let message = format!("{cannot} right now: a setting was changed at the same time");
                 return Err(WireError::new(ErrorCode::Busy, message));
             }
+            // A limited key gets no delegations, and the changes under those that it has would escape its limit.
+            if old == KeyLimit::NONE {
+                self.recall_all().await?;
+            }
         }
         Ok(old)
     }

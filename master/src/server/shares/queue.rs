@@ -41,6 +41,8 @@ pub(crate) struct FairQueue<K, T> {
     keys: BTreeMap<K, KeyQueue<T>>,
     /// The keys with waiting jobs, by what they have been charged and then by their number of running jobs.
     order: BTreeSet<(u64, usize, K)>,
+    /// The average cost of each kind, over all keys.
+    common_costs: BTreeMap<Kind, u64>,
     /// The highest charge at which a job has started.
     clock: u64,
     running_jobs: usize,
@@ -134,9 +136,15 @@ impl<T> KeyQueue<T> {
         &mut self.kinds[position]
     }
 
-    fn estimate(&self, kind: Kind) -> u64 {
-        let queue = self.kinds.iter().find(|queue| queue.kind == kind);
-        queue.and_then(|queue| queue.average_cost).unwrap_or(UNKNOWN_COST)
+    /// Returns the estimates for `steps`. A key that has nothing running may try one new step at the `common` cost of its kind.
+    fn estimates(&self, steps: &[Kind], common: &BTreeMap<Kind, u64>) -> impl Iterator<Item = u64> {
+        let mut may_try = self.running == 0;
+        steps.iter().map(move |kind| {
+            let queue = self.kinds.iter().find(|queue| queue.kind == *kind);
+            let own = queue.and_then(|queue| queue.average_cost);
+            let estimate = own.or_else(|| common.get(kind).copied().filter(|_| std::mem::take(&mut may_try)));
+            estimate.unwrap_or(UNKNOWN_COST)
+        })
     }
 
     /// Returns the kind whose job is next, if any job waits.
@@ -157,6 +165,7 @@ impl<K: Ord + Clone, T> FairQueue<K, T> {
             capacity,
             keys: BTreeMap::new(),
             order: BTreeSet::new(),
+            common_costs: BTreeMap::new(),
             clock: 0,
             running_jobs: 0,
             running_cost: 0,
@@ -185,9 +194,10 @@ impl<K: Ord + Clone, T> FairQueue<K, T> {
 
     /// Returns how many of the first `steps` should form one job. That is at least one, and no more than fit the window.
     pub(crate) fn job_length(&self, key: &K, steps: &[Kind]) -> usize {
-        let (queue, window, mut cost) = (self.keys.get(key), self.window(), 0);
-        let fitting = steps.iter().take_while(|kind| {
-            cost += queue.map_or(UNKNOWN_COST, |queue| queue.estimate(kind));
+        let (new, window, mut cost) = (KeyQueue::new(), self.window(), 0);
+        let estimates = self.keys.get(key).unwrap_or(&new).estimates(steps, &self.common_costs);
+        let fitting = estimates.take_while(|estimate| {
+            cost += estimate;
             cost <= window
         });
         fitting.count().max(1)
@@ -239,10 +249,12 @@ impl<K: Ord + Clone, T> FairQueue<K, T> {
         }
         let (charged, _, key) = self.order.first()?.clone();
         let started_alone = self.running_jobs == 0;
+        let queue = self.keys.get(&key)?;
+        let job = queue.next_kind()?.waiting.front()?;
+        let estimate = queue.estimates(&job.steps, &self.common_costs).sum();
         let (waiter, running) = self.update(&key, |queue| {
             let next = queue.next_kind()?.kind;
             let Job { steps, waiter, .. } = queue.kind(next).waiting.pop_front()?;
-            let estimate = steps.iter().map(|kind| queue.estimate(kind)).sum();
             queue.clock = queue.kind(next).charged.max(queue.clock);
             queue.charged += weigh(estimate, queue.share);
             queue.running += 1;
@@ -274,6 +286,10 @@ impl<K: Ord + Clone, T> FairQueue<K, T> {
             // It falls at once and rises slowly, so that one slow sync does not open the window.
             let latency = measured.elapsed.saturating_sub(total);
             self.latency = Some(smooth(self.latency, latency).min(latency));
+        }
+        for (kind, cost) in job.steps.iter().zip(costs.clone().into_iter().flatten()) {
+            let common = self.common_costs.entry(kind).or_insert(cost);
+            *common = smooth(Some(*common), cost);
         }
         self.update(&job.key, |queue| {
             queue.running -= 1;

@@ -4,26 +4,28 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use gabion_protocol::error::{ErrorCode, WireError};
-use gabion_protocol::keys::Role;
+use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::limits::HOLDERS_MAX;
 use gabion_protocol::messages::Answer;
 use gabion_protocol::messages::master::{
-    Call, ChunkserverCall, CommandCall, KeyLimit, Op, Query, RequestLoad, Response,
+    Call, Change, ChunkserverCall, CommandCall, FileChange, HolderCommand, KeyLimit, Op, Query, RequestLoad, Response,
+    WriteBack,
 };
 use gabion_protocol::net::Peer;
 use gabion_protocol::process::monotonic;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use super::lane::{Account, Key, Lane, Refused, Turn, micros};
+use super::lane::{Account, Key, Lane, Refused, STALL, Turn, WAIT_MAX, micros};
 use super::ledger::{Ledger, Origin};
 use super::limits::Limits;
 use super::queue::{Capacity, Kind};
 use super::slots::Slots;
 use super::subject::{self, Place};
+use gabion_state::client_command::rules;
 
 /// The requests of one connection that may be in progress: twice the window of a session, and its reads.
 const REQUESTS_PER_CONNECTION: usize = 256;
@@ -51,7 +53,7 @@ tokio::task_local! {
 enum Pool {
     /// Reads and changes of files.
     Work,
-    /// Administration, sessions and the renewal of uploads.
+    /// Administration, sessions and urgent commands.
     Control,
     /// Requests about locks, leases and notices. They spend most of their time waiting, and a mount always has up to three.
     Polls,
@@ -72,14 +74,25 @@ impl Pool {
             Call::Query {
                 query: Query::Status, ..
             } if role == Role::Operator => Self::Control,
-            _ if call.commands().iter().any(renews) => Self::Control,
+            Call::Command(_) | Call::Commands(_) if call.commands().iter().all(is_urgent) => Self::Control,
             _ => Self::Work,
         }
     }
 }
 
-fn renews(call: &CommandCall) -> bool {
-    matches!(call.command.op, Op::Renew { .. })
+/// Returns whether `call` is a renewal, administration, or a step that another key may be waiting for.
+fn is_urgent(call: &CommandCall) -> bool {
+    let op = &call.command.op;
+    let gives_way = matches!(
+        op,
+        Op::WriteBack(WriteBack::Store { .. } | WriteBack::Return { .. })
+            | Op::Holder(HolderCommand::Close(_))
+            | Op::ChangeFile(FileChange {
+                what: Change::EndLease,
+                ..
+            })
+    );
+    gives_way || op.is_renewal() || rules(op).operators_only.is_some()
 }
 
 /// What all requests to a master share.
@@ -90,6 +103,8 @@ pub(crate) struct Shares {
     pub(crate) listings: Arc<Lane>,
     pub(super) ledger: Mutex<Ledger>,
     pub(crate) limits: Mutex<Limits>,
+    /// When a request of [`Pool::Work`] has last succeeded.
+    last_success: Mutex<Option<Instant>>,
 }
 
 impl Default for Shares {
@@ -99,6 +114,7 @@ impl Default for Shares {
             pools: Pool::SLOTS.map(|count| Mutex::new(Slots::new(count))),
             ledger: Mutex::default(),
             limits: Mutex::default(),
+            last_success: Mutex::default(),
             log: Lane::new(LOG),
             listings: Lane::new(Capacity {
                 jobs: threads,
@@ -110,16 +126,22 @@ impl Default for Shares {
 }
 
 impl Shares {
-    /// Returns the error for a request for which there is no slot.
-    pub(crate) fn no_slot(&self) -> WireError {
-        match [self.log.refusal(), self.listings.refusal()].contains(&Refused::Overloaded) {
+    /// Returns the error for a request for which there is no slot. Only a leader whose requests succeed reports overload.
+    pub(crate) fn no_slot(&self, is_leading: bool) -> WireError {
+        let last_success = *self.last_success.lock();
+        match is_leading && last_success.is_some_and(|success| success.elapsed() < STALL) {
             true => overloaded(),
             false => WireError::new(ErrorCode::Busy, "the master has too many requests in progress"),
         }
     }
 
-    /// Admits `call`, or refuses it with [`ErrorCode::Busy`].
-    pub(crate) fn admit(self: &Arc<Self>, caller: &Caller, call: &Call) -> Result<Arc<Ticket>, WireError> {
+    /// Returns whether an operator has limited `key`.
+    pub(crate) fn is_limited(&self, key: &Identity) -> bool {
+        key.role == Role::Client && self.limits.lock().of(key.name_and_root().0) != KeyLimit::NONE
+    }
+
+    /// Admits `call`, unless there is no slot for it.
+    pub(crate) fn admit(self: &Arc<Self>, caller: &Caller, call: &Call) -> Option<Arc<Ticket>> {
         let pool = Pool::of(caller.key.role, call);
         let key = match call {
             // The records of a batch go to one file, so they nearly always come from one key.
@@ -145,17 +167,17 @@ impl Shares {
             self.ledger
                 .lock()
                 .record(&origin, RequestLoad { refused, ..load }, monotonic());
-            return Err(self.no_slot());
+            return None;
         }
-        let is_for_renewals = pool == Pool::Control && call.commands().iter().all(renews);
-        let limit = match key.role == Role::Client && !is_for_renewals {
+        let is_urgent = pool != Pool::Work;
+        let limit = match key.role == Role::Client && !is_urgent {
             true => self.limits.lock().of(&key.id),
             false => KeyLimit::NONE,
         };
-        Ok(Arc::new(Ticket {
+        Some(Arc::new(Ticket {
             limit,
             shares: Arc::clone(self),
-            account: Account { key, is_for_renewals },
+            account: Account { key, is_urgent },
             pool,
             origin,
             load: Mutex::new(load),
@@ -238,6 +260,9 @@ impl Ticket {
             load.work_us += micros(began.elapsed());
             if let Poll::Ready(Ok(response)) = &polled {
                 load.opened_bytes = subject::opened_bytes(response);
+                if self.pool == Pool::Work {
+                    *self.shares.last_success.lock() = Some(began);
+                }
             }
             polled
         })
@@ -246,7 +271,7 @@ impl Ticket {
 
     /// Returns whether the request counts against a cap that an operator has set.
     pub(crate) fn is_capped(&self) -> bool {
-        self.pool == Pool::Work && self.limit.requests_per_second.is_some()
+        self.limit.requests_per_second.is_some()
     }
 
     /// Delays the request until the cap of its key allows it, or refuses it.
@@ -264,10 +289,10 @@ impl Ticket {
         Ok(())
     }
 
-    /// Waits for a turn in `lane`.
-    pub(super) async fn turn(&self, lane: &Arc<Lane>, steps: &[Kind]) -> Result<Turn, Refused> {
+    /// Waits for a turn in `lane`, for at most `wait`.
+    pub(super) async fn turn(&self, lane: &Arc<Lane>, steps: &[Kind], wait: Duration) -> Result<Turn, Refused> {
         let began = Instant::now();
-        let turn = lane.turn(&self.account, self.limit.share, steps).await;
+        let turn = lane.turn(&self.account, self.limit.share, steps, wait).await;
         self.load.lock().wait_us += micros(began.elapsed()) * steps.len() as u64;
         turn
     }
@@ -280,7 +305,7 @@ impl Ticket {
 
     /// Waits for a turn to read a listing.
     pub(crate) async fn listing_turn(&self) -> Result<Turn, Refused> {
-        let turn = self.turn(&self.shares.listings, &["list"]).await;
+        let turn = self.turn(&self.shares.listings, &["list"], WAIT_MAX).await;
         turn.inspect_err(|_| self.load.lock().refused += 1)
     }
 }

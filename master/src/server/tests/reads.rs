@@ -110,9 +110,9 @@ async fn only_listings_wait_while_the_most_listings_are_being_read() {
     let mut stored = Stored::new(Cluster::of(1)).await;
     let lane = Arc::clone(&stored.masters[0].master.memory.shares.listings);
     let (role, id) = (Role::Client, "bob".to_owned());
-    let (key, is_for_renewals) = (Arc::new(Identity { role, id }), false);
-    let (account, mut all) = (Account { key, is_for_renewals }, Vec::new());
-    while let Ok(turn) = lane.turn(&account, 100, &["list"]).await {
+    let (key, is_urgent) = (Arc::new(Identity { role, id }), false);
+    let (account, mut all) = (Account { key, is_urgent }, Vec::new());
+    while let Ok(turn) = lane.turn(&account, 100, &["list"], SECOND).await {
         all.push(turn);
     }
     let mut lister = stored.cluster.client().await;

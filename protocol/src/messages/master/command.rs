@@ -417,6 +417,20 @@ impl Op {
         }
     }
 
+    /// Returns whether the command only renews a lease, so that its client loses something if it is late.
+    #[must_use]
+    pub fn is_renewal(&self) -> bool {
+        matches!(
+            self,
+            Self::Renew { .. }
+                | Self::ChangeFile(FileChange {
+                    lease: Some(_),
+                    what: super::Change::TakeLease { .. },
+                    ..
+                })
+        )
+    }
+
     /// Returns the command as it is logged for the client `owner`, with the chain of chunkservers for each of its
     /// chunks.
     #[must_use]

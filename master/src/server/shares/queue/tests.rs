@@ -215,3 +215,12 @@ fn only_idle_keys_are_forgotten() {
     queue.forget_idle();
     assert_eq!(Vec::from_iter(queue.keys.into_keys()), [2, 3]);
 }
+
+#[test]
+fn the_first_jobs_of_many_keys_share_a_sync() {
+    let mut queue = trained(capacity());
+    for key in 2..100 {
+        queue.push(&key, FULL_SHARE, vec!["mkdir"], ());
+    }
+    assert_eq!(std::iter::from_fn(|| queue.start_next()).count(), 98);
+}

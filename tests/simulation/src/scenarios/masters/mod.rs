@@ -33,6 +33,7 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     top_shows_who_has_done_what_and_where,
     a_cap_slows_only_its_key_and_outlasts_the_leader,
     a_lower_share_yields_to_other_keys,
+    leases_are_renewed_behind_a_backlog_of_capped_commands,
     a_follower_catches_up_by_snapshot,
     a_command_runs_once_across_a_failover,
     a_repeated_grant_does_not_undo_its_withdrawal,

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use gabion_client::{Client, CopyOptions, CreateOptions, KeyLimit, Role, TopRow};
+use gabion_client::{Client, CopyOptions, CreateOptions, KeyLimit, Role, TopRow, TreeCopier};
 use gabion_simulated_kernel::{self as kernel, disk};
 use tokio::time::sleep;
 
@@ -113,17 +113,50 @@ async fn rush(clients: &[Client]) -> (usize, Duration) {
     (errors.count(), kernel::now() - began)
 }
 
+/// A copy of `/set`, with its key and its process.
+type Copier = (&'static str, TreeCopier, Client);
+
+/// Begins a copy for each of `keys`, in a process of its own.
+async fn begin_copies(keys: &[&'static str]) -> Vec<Copier> {
+    let mut copiers = Vec::new();
+    for key in keys {
+        let (client, source, to) = (connect(key).await, path("/set"), path(&format!("/{}", next_number())));
+        let begun = client.begin_tree_copy(&source, &to, CopyOptions::default()).await;
+        copiers.push((*key, begun.expect("the name is free"), client));
+    }
+    copiers
+}
+
+/// Runs all copies at once, and returns their keys in the order in which they have finished.
+async fn finish_copies(copiers: &mut [Copier]) -> Vec<&'static str> {
+    let order = &RefCell::new(Vec::new());
+    let copy_all = join_all(copiers.iter_mut().map(|(key, copier, _)| async move {
+        while copier.step().await.expect("no copy fails").is_none() {}
+        order.borrow_mut().push(*key);
+    }));
+    copy_all.await;
+    order.take()
+}
+
 pub(super) async fn overload_outlasts_the_timeout_and_fails_nothing() {
     form::<3>(&[]).await;
+    create_set().await;
     let leader = await_leader().await;
     let term = metrics(leader).term;
-    let clients = join_all((0..100).map(async |number| connect(&format!("team{number}")).await)).await;
-    disk::set_sync_time(Duration::from_millis(500));
-    let (failed, took) = rush(&clients).await;
-    assert!(failed == 0 && took > WAIT, "{failed} changes have failed in {took:?}");
+    let mut copiers = begin_copies(&["greedy"; 32]).await;
+    let began = kernel::now();
+    // The disks slow down under the load, so that the leader starts only a few copies for each sync.
+    disk::set_sync_time(Duration::from_millis(5));
+    let slow_down = async {
+        sleep(Duration::from_millis(15)).await;
+        disk::set_sync_time(Duration::from_millis(500));
+    };
+    tokio::join!(Box::pin(finish_copies(&mut copiers)), slow_down);
+    let took = kernel::now() - began;
+    assert!(took > WAIT, "the copies took only {took:?}");
 
     disk::set_sync_time(Duration::ZERO);
-    let (failed, took) = rush(&clients).await;
+    let (failed, took) = rush(&Vec::from_iter(copiers.into_iter().map(|(_, _, client)| client))).await;
     assert!(
         failed == 0 && took < WAIT / 2,
         "{failed} changes have failed in {took:?}"
@@ -256,19 +289,33 @@ pub(super) async fn a_lower_share_yields_to_other_keys() {
     form_small::<1>(&[]).await;
     create_set().await;
     limit("lowered", 25, 0).await;
-    let mut copiers = Vec::new();
-    for key in ["lowered", "ordinary"].repeat(16) {
-        let (client, source, to) = (connect(key).await, path("/set"), path(&format!("/{}", next_number())));
-        let begun = client.begin_tree_copy(&source, &to, CopyOptions::default()).await;
-        copiers.push((key, begun.expect("the name is free"), client));
-    }
+    let mut copiers = begin_copies(&["lowered", "ordinary"].repeat(16)).await;
     disk::set_sync_time(Duration::from_millis(5));
-    let order = &RefCell::new(Vec::new());
-    let copy_all = join_all(copiers.iter_mut().map(|(key, copier, _)| async move {
-        while copier.step().await.expect("no copy fails").is_none() {}
-        order.borrow_mut().push(*key);
-    }));
-    copy_all.await;
-    let lowered = order.borrow()[..15].iter().filter(|key| **key == "lowered").count();
+    let order = finish_copies(&mut copiers).await;
+    let lowered = order[..15].iter().filter(|key| **key == "lowered").count();
     assert!((2..=4).contains(&lowered), "{order:?}");
+}
+
+pub(super) async fn leases_are_renewed_behind_a_backlog_of_capped_commands() {
+    form_small::<3>(&["timing.upload_lease=20s"]).await;
+    let (client, log) = (connect("capped").await, path("/log"));
+    client
+        .create_empty(&log, CreateOptions::default())
+        .await
+        .expect("the name is free");
+    let file = client.open_exclusive(&log).await.expect("the file exists");
+    let mut writer = client
+        .create(&path("/open"), CreateOptions::default())
+        .await
+        .expect("the name is free");
+    writer.write(content::random(2 * MIB)).await.expect("no upload fails");
+    limit("capped", 100, 6).await;
+    let (failed, took) = rush(&vec![client; 300]).await;
+    assert!(
+        failed == 0 && took > Duration::from_secs(40),
+        "{failed} changes have failed in {took:?}"
+    );
+    limit("capped", 100, 0).await;
+    file.append("x").await.expect("the write lease was renewed");
+    writer.finish().await.expect("the upload was renewed");
 }
