@@ -148,6 +148,8 @@ features! {
         RetentionLimit,
         /// An S3 object loses its `Content-Encoding` when it is rewritten in place.
         RewrittenObjects,
+        /// A confined key can fill only a part of a table that all keys share, and copies have room beyond the limit on snapshots.
+        SharedTables,
         /// The leader reports the load of each key, and operators can limit it.
         Shares,
         /// The leader tells SSDs from hard disks, and directories can have storage policies.

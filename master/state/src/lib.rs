@@ -73,7 +73,7 @@ pub use cluster::servers::DAMAGE_TEXT_BYTES_MAX;
 pub use cluster::{conditions, events, level, roots, sessions, settings};
 pub use commands::client_command;
 pub use commands::command::{Bootstrap, ClientCommand, ClientRequest, Command, CommandError, Sender};
-pub use commands::refusal::SnapshotRefusal;
+pub use commands::refusal::{SharedTable, SnapshotRefusal};
 pub use commands::reply::{GrantedChunk, Outcome, Refusal, Reply};
 pub use commands::{command, reply};
 pub use files::compaction;

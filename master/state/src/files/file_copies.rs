@@ -17,7 +17,7 @@ use gabion_protocol::path::FsPath;
 
 use super::holes;
 use super::uploads::{self, Owner};
-use crate::access::keys;
+use crate::access::{keys, room};
 use crate::commands::reply::{Outcome, Refusal};
 use crate::history::pins::{self, Origin};
 use crate::key::{self, Content, Extent, ExtentKey, FileCopy, FileCopyKey, Inode, Revision, SnapshotRef};
@@ -179,7 +179,8 @@ fn moment(tx: &mut Tx<'_>, upload: Ino) -> Result<Revision, ApplyError> {
     if let Some(copy) = tx.get(&row)? {
         return Ok(copy.moment);
     }
-    let SnapshotRef { moment, .. } = pins::add(tx, Ino::ROOT, None, Origin::Request)?;
+    room::require_for_copy(tx)?;
+    let SnapshotRef { moment, .. } = pins::add(tx, Ino::ROOT, None, Origin::Copy)?;
     tx.put(&row, &FileCopy { moment });
     Ok(moment)
 }
@@ -194,7 +195,7 @@ pub(crate) fn end(tx: &mut Tx<'_>, upload: Ino) -> Result<(), RowsError> {
     if let Some(FileCopy { moment }) = tx.get(&row)? {
         tx.delete(&row);
         let root = Ino::ROOT;
-        pins::remove(tx, SnapshotRef { moment, root }, Origin::Request)?;
+        pins::remove(tx, SnapshotRef { moment, root }, Origin::Copy)?;
     }
     Ok(())
 }

@@ -20,7 +20,9 @@ use crate::key::{
 use crate::rows::{Rows, RowsError, changes_of_kind};
 use crate::tx::{ApplyError, Tx};
 
-/// How many pins mirrors may have beyond the limit **[format]**. An end needs at most three at a time.
+/// The limit on manual snapshots and copies that applies to a new copy **[format]**. It is higher, so that snapshots cannot stop copies.
+pub(crate) const WITH_COPIES_MAX: usize = SNAPSHOTS_MAX + 2000;
+/// How many pins mirrors may have beyond that limit **[format]**. An end needs at most three at a time.
 const MIRRORS_RESERVE: usize = 4 * MIRRORS_MAX;
 
 /// What has created a pin. A schedule is limited when it is set, so that nobody can crowd out its snapshots later.
@@ -28,6 +30,8 @@ const MIRRORS_RESERVE: usize = 4 * MIRRORS_MAX;
 pub(crate) enum Origin {
     Request,
     Schedule,
+    /// Counts as a request, but has a higher limit.
+    Copy,
     /// Counts as a request, but may exceed the limit, so that other snapshots cannot prevent a round or a promotion.
     Mirror,
 }
@@ -35,7 +39,7 @@ pub(crate) enum Origin {
 impl Origin {
     fn count(self, summary: &mut PinSummary) -> &mut u32 {
         match self {
-            Self::Request | Self::Mirror => &mut summary.requested,
+            Self::Request | Self::Copy | Self::Mirror => &mut summary.requested,
             Self::Schedule => &mut summary.scheduled,
         }
     }
@@ -130,9 +134,11 @@ pub(crate) fn add(tx: &mut Tx<'_>, root: Ino, at: Option<Revision>, origin: Orig
         SnapshotRefs::Indexed(summary) => {
             *origin.count(summary) += 1;
             let limit = match origin {
-                Origin::Request => SNAPSHOTS_MAX,
-                _ if tx.world.level >= Feature::MirrorRecovery.level() => SNAPSHOTS_MAX + MIRRORS_RESERVE,
-                Origin::Schedule | Origin::Mirror => SNAPSHOTS_MAX,
+                Origin::Copy if tx.world.level >= Feature::SharedTables.level() => WITH_COPIES_MAX,
+                Origin::Schedule | Origin::Mirror if tx.world.level >= Feature::MirrorRecovery.level() => {
+                    WITH_COPIES_MAX + MIRRORS_RESERVE
+                }
+                _ => SNAPSHOTS_MAX,
             };
             if summary.requested as usize > limit {
                 return Err(Refusal::Snapshot(SnapshotRefusal::TooMany).into());

@@ -9,7 +9,9 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{HOLDER_DESCRIPTION_BYTES_MAX, HOLDERS_MAX};
 use gabion_protocol::messages::master::{HOLDER_SEQUENCE_FIRST, HolderCommand};
 
+use crate::access::room;
 use crate::commands::client_command::{ClientCommand, ClientRequest};
+use crate::commands::refusal::SharedTable;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{
     self, BacklogKey, HolderGrantKey, Key as _, LockGrantKey, LockHolder, LockHolderKey, SessionHolder,
@@ -61,7 +63,10 @@ pub(crate) fn run(
 
 fn open(tx: &mut Tx<'_>, key: &Identity, description: &str, opened_ms: i64) -> Result<HolderId, ApplyError> {
     at_most(description.len(), HOLDER_DESCRIPTION_BYTES_MAX)?;
-    at_most(page(tx.rows(), None, HOLDERS_MAX)?.len() + 1, HOLDERS_MAX)?;
+    let all = page(tx.rows(), None, HOLDERS_MAX)?;
+    let own = |key: &Identity| Ok(all.iter().filter(|(_, holder)| holder.key == *key).count());
+    room::require(tx, SharedTable::Holders, (all.len(), HOLDERS_MAX), own)?;
+    at_most(all.len() + 1, HOLDERS_MAX)?;
     let id = HolderId(tx.moment().0);
     let holder = LockHolder {
         key: key.clone(),

@@ -13,8 +13,9 @@ use super::bases::Bases;
 use super::retained::Start;
 use super::takeover::{import, pairing, s3_keys};
 use super::{condition, damage, ends, guard, rescue, rounds};
-use crate::access::inodes;
+use crate::access::{inodes, room};
 use crate::cluster::events;
+use crate::commands::refusal::SharedTable;
 use crate::commands::reply::{MirrorRefusal, Outcome, Refusal};
 use crate::key::{Mirror, MirrorNotes, ReadOnlyTrees, ReadOnlyTreesKey};
 use crate::namespace::{displacement, names};
@@ -151,6 +152,8 @@ fn create(tx: &mut Tx<'_>, end: MirrorEnd, new: &NewMirror, bases: Bases) -> Res
     guard::refuse_in_rehearsal(tx.rows(), end.root)?;
     let others = ends::all(tx.rows())?;
     at_most(others.len() + 1, MIRRORS_MAX)?;
+    let own = |_: &_| room::count_own(tx.rows(), others.iter().map(|(other, _)| other.root));
+    room::require(tx, SharedTable::Mirrors, (others.len(), MIRRORS_MAX), own)?;
     if others
         .iter()
         .any(|(other, state)| state.name == new.name && (other.id != end.id || state.role == new.role))

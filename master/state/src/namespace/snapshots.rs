@@ -21,8 +21,8 @@ use gabion_protocol::path::FsPath;
 use super::names;
 use super::symlinks::{self, FinalSymlink, PathEnd, ResolvedPath};
 use super::totals::Weight;
-use crate::access::audit;
 use crate::access::paths::{self, Need};
+use crate::access::{audit, room};
 use crate::cluster::{events, retention_limit};
 use crate::commands::client_command::rules;
 use crate::commands::command::ClientCommand;
@@ -160,6 +160,7 @@ pub(crate) fn create(tx: &mut Tx<'_>, path: &FsPath, name: &str, wall_ms: i64) -
     if tx.get(&row)?.is_some() {
         return Err(Refusal::Exists { path: shown }.into());
     }
+    room::require_for_snapshot(tx)?;
     let snapshot = insert(tx, &row, wall_ms, SnapshotDeadlines::default())?;
     Ok(Outcome::Snapshot(info(tx.rows(), &row, snapshot)?))
 }

@@ -20,8 +20,8 @@ use super::snapshots::{self, Place, ResolvedEntry};
 use super::symlinks::{self, FinalSymlink};
 use super::totals::{self, Weight};
 use super::{quotas, targets, unlinked};
-use crate::access::inodes;
 use crate::access::paths::Need;
+use crate::access::{inodes, room};
 use crate::commands::reply::{Outcome, Refusal, VersionRefusal};
 use crate::files::uploads::{self, Owner};
 use crate::history::pins::{self, Origin};
@@ -90,7 +90,8 @@ fn begin(
         return Err(Refusal::IntoItself.into());
     }
     check_free(tx, to, options.parents)?;
-    let pin = pins::add(tx, original.ino, original.at, Origin::Request)?;
+    room::require_for_copy(tx)?;
+    let pin = pins::add(tx, original.ino, original.at, Origin::Copy)?;
     let total = history::require(tx.rows(), &TotalKey(original.ino), Some(pin.moment))?;
     if !Weight::of_directory(&total).fits(to) {
         return Err(Refusal::PathsTooLong.into());
@@ -377,7 +378,7 @@ fn go_on_with_file(
 
 fn forget(tx: &mut Tx<'_>, copy: Ino, pin: SnapshotRef) -> Result<(), RowsError> {
     tx.delete(&TreeCopyKey(copy));
-    pins::remove(tx, pin, Origin::Request)
+    pins::remove(tx, pin, Origin::Copy)
 }
 
 /// Gives up a copy that never got its name: what was built of it is reclaimed.

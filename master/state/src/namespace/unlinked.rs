@@ -24,7 +24,7 @@
 use gabion_protocol::Feature;
 use gabion_protocol::access::Right;
 use gabion_protocol::ids::{Ino, StateTime};
-use gabion_protocol::limits::{DEPTH_MAX, KEEP_OPEN_MS, READ_GRACE_MS, SNAPSHOTS_MAX};
+use gabion_protocol::limits::{DEPTH_MAX, KEEP_OPEN_MS, READ_GRACE_MS};
 use gabion_protocol::path::FsPath;
 
 use super::totals::Weight;
@@ -242,7 +242,7 @@ fn lost_top(rows: &dyn Rows, ino: Ino) -> Result<Option<Ino>, RowsError> {
 
 /// Returns whether `ino` has no name yet because a directory is being copied to it.
 fn is_being_built(rows: &dyn Rows, ino: Ino) -> Result<bool, RowsError> {
-    let copies = key::scan_prefix::<TreeCopyKey>(rows, TreeCopyKey::ALL, SNAPSHOTS_MAX)?;
+    let copies = key::scan_prefix::<TreeCopyKey>(rows, TreeCopyKey::ALL, usize::MAX)?;
     Ok(copies.iter().any(|(_, copy)| copy.root == ino))
 }
 

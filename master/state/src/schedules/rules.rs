@@ -7,7 +7,7 @@ use gabion_protocol::limits::{SCHEDULE_MINUTES_MIN, SCHEDULE_RULES_MAX, SCHEDULE
 use gabion_protocol::messages::master::{Period, ScheduleRule, scheduled_name};
 use gabion_protocol::path::FsPath;
 
-use crate::access::inodes;
+use crate::access::{inodes, room};
 use crate::cluster::{events, retention_limit};
 use crate::commands::refusal::{Refusal, SnapshotRefusal};
 use crate::commands::reply::Outcome;
@@ -180,13 +180,7 @@ fn is_own(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
 fn own_snapshots(rows: &dyn Rows) -> Result<usize, RowsError> {
     let mut all = key::scan_prefix::<SnapshotKey>(rows, SnapshotKey::ALL, usize::MAX)?;
     all.retain(|(_, snapshot)| snapshot.deadlines.expiry.is_some());
-    let mut count = 0;
-    for of_directory in all.chunk_by(|(one, _), (next, _)| one.root == next.root) {
-        if is_own(rows, of_directory[0].0.root)? {
-            count += of_directory.len();
-        }
-    }
-    Ok(count)
+    room::count_own(rows, all.iter().map(|(row, _)| row.root))
 }
 
 fn shares(rules: &[(ScheduleRule, Deadline)]) -> u64 {

@@ -7,6 +7,7 @@ use gabion_protocol::limits::{DELEGATIONS_MAX, DEPTH_MAX};
 use gabion_protocol::messages::master::{Defaults, Delegated};
 use gabion_protocol::path::FsPath;
 
+use crate::access::room;
 use crate::commands::reply::Refusal;
 use crate::history::pins;
 use crate::key::{self, Delegation, DelegationKey, InodeKey, Key as _, LockHolderKey, SessionHolder, SessionHolderKey};
@@ -114,7 +115,7 @@ pub(super) fn grant(
         && Slot::of(tx.rows(), &path)?.is_none()
         && !guard::has_read_only_part(tx.rows(), directory)?
         && (allows_snapshots || !pins::exist_below(tx.rows(), directory)?);
-    if !is_suitable || tx.get(&DelegationKey(directory))?.is_some() {
+    if !is_suitable || tx.get(&DelegationKey(directory))?.is_some() || !has_room(tx)? {
         return Err(Refusal::NotDelegable.into());
     }
     for ancestor in above(tx.rows(), directory)? {
@@ -128,6 +129,19 @@ pub(super) fn grant(
     }
     tx.put(&DelegationKey(directory), &Delegation::Here { holder, process });
     Ok(())
+}
+
+/// Returns whether the sender's key may have another delegation. Without one, its mount only works more slowly.
+fn has_room(tx: &Tx<'_>) -> Result<bool, RowsError> {
+    let Some(Delegation::Below(used)) = tx.get(&DelegationKey(Ino::ROOT))? else {
+        return Ok(true);
+    };
+    let used_up = room::used_up(tx, (used as usize, DELEGATIONS_MAX), |sender| {
+        let holders = key::scan_prefix::<LockHolderKey>(tx.rows(), LockHolderKey::ALL, usize::MAX)?;
+        let own = holders.iter().filter(|(_, holder)| holder.key == *sender);
+        Ok(own.map(|(_, holder)| holder.write_back.delegations as usize).sum())
+    });
+    Ok(used_up?.is_none())
 }
 
 /// Returns what the holder of `directory` needs to know.

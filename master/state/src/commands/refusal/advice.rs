@@ -61,6 +61,7 @@ impl Refusal {
                  for it to finish"
             }
             Self::Snapshot(refusal) => return refusal.help(),
+            Self::KeyHasTooMany { table, .. } => table.help(),
             Self::TooManySnapshots => {
                 "list the snapshots with `gabion snapshot list`, and remove some with `gabion snapshot rm`"
             }

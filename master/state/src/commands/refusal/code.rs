@@ -26,6 +26,7 @@ impl Refusal {
             | Self::TooManySnapshots
             | Self::TooManyGrants { .. }
             | Self::TooManyBytes
+            | Self::KeyHasTooMany { .. }
             | Self::TooManyNames
             | Self::TooManyLinks { .. } => ErrorCode::LimitExceeded,
             Self::NotFound { .. }

@@ -5,6 +5,7 @@
 mod advice;
 mod code;
 pub(super) mod mirror;
+mod shared_tables;
 mod snapshots;
 pub(super) mod versions;
 
@@ -22,6 +23,7 @@ use gabion_protocol::messages::master::{FileVersion, TrashRef};
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
+pub use shared_tables::SharedTable;
 pub use snapshots::SnapshotRefusal;
 
 /// Why a command was refused. A refused command changed nothing. The order of the variants is the format: append only.
@@ -531,6 +533,9 @@ pub enum Refusal {
     /// The path has no entry of its own in the trash.
     #[error("it was removed together with the directory {directory}, which is in the trash")]
     InTrashedDirectory { directory: FsPath },
+    /// A confined key has filled its part of a table.
+    #[error("this key has {held} {table}, and must leave the remaining room to other keys")]
+    KeyHasTooMany { table: SharedTable, held: u64 },
 }
 
 impl Refusal {

@@ -24,6 +24,8 @@ mod hard_links;
 #[cfg(test)]
 mod key_changes;
 #[cfg(test)]
+mod room;
+#[cfg(test)]
 mod sample_commands;
 #[cfg(test)]
 mod teams;

@@ -1032,6 +1032,12 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
     all.push(Refusal::Snapshot(SnapshotRefusal::TooMany));
     all.push(Refusal::Mirror(reply::MirrorRefusal::ReadOnly));
     all.push(Refusal::InTrashedDirectory { directory: path("/a") });
+    let (table, held) = (SharedTable::Mirrors, 7);
+    assert_eq!(
+        gabion_protocol::messages::encode(&Refusal::KeyHasTooMany { table, held })[1..],
+        [3, 7]
+    );
+    all.push(Refusal::KeyHasTooMany { table, held });
     assert_eq!(all.len(), super::access::variants::<Refusal>());
     for (number, refusal) in all.into_iter().enumerate() {
         assert_eq!(

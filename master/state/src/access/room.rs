@@ -1,0 +1,104 @@
+//! Keeps a confined key from filling a table that all keys share.
+//!
+//! Such a key may add an entry only while it has fewer than remain free. It can thus fill half of an empty table, and the next key
+//! half of the rest. A key with full access has no such limit, because it can destroy the others' files anyway.
+
+use gabion_protocol::Feature;
+use gabion_protocol::access::Right;
+use gabion_protocol::ids::Ino;
+use gabion_protocol::keys::Identity;
+use gabion_protocol::limits::SNAPSHOTS_MAX;
+
+use super::inodes;
+use crate::commands::refusal::{Refusal, SharedTable};
+use crate::history::pins;
+use crate::key::{self, FileCopyKey, Key as _, SessionOwnerKey, SnapshotKey, TreeCopyKey};
+use crate::lookup;
+use crate::rows::{Rows, RowsError};
+use crate::tx::{ApplyError, Tx};
+
+/// Returns the number of the sender's entries if it may not add another one to a table that has `used` of `limit`. `count` counts
+/// the entries of a key, and is only called once the table is half full. A full table is left to the caller.
+pub(crate) fn used_up(
+    tx: &Tx<'_>,
+    (used, limit): (usize, usize),
+    count: impl FnOnce(&Identity) -> Result<usize, RowsError>,
+) -> Result<Option<usize>, RowsError> {
+    let free = limit.saturating_sub(used);
+    let applies = tx.world.level >= Feature::SharedTables.level() && tx.rows().rights().is_some();
+    match tx.sender.filter(|_| applies && (1..=used).contains(&free)) {
+        Some(sender) => Ok(Some(count(&sender.key)?).filter(|held| *held >= free)),
+        None => Ok(None),
+    }
+}
+
+/// Refuses another entry in `table` if the sender has [used up](used_up) its part.
+pub(crate) fn require(
+    tx: &Tx<'_>,
+    table: SharedTable,
+    fill: (usize, usize),
+    count: impl FnOnce(&Identity) -> Result<usize, RowsError>,
+) -> Result<(), ApplyError> {
+    match used_up(tx, fill, count)?.map(|held| held as u64) {
+        Some(held) => Err(Refusal::KeyHasTooMany { table, held }.into()),
+        None => Ok(()),
+    }
+}
+
+/// Returns how many of `directories` count against the reader of `rows`. Equal ones should be adjacent. `write` is enough, because
+/// the key could otherwise make room by moving its directories to where it has only that right.
+pub(crate) fn count_own(rows: &dyn Rows, directories: impl Iterator<Item = Ino>) -> Result<usize, RowsError> {
+    let mut count = 0;
+    for same in Vec::from_iter(directories).chunk_by(Ino::eq) {
+        if inodes::allows(rows, same[0], Right::Write)? {
+            count += same.len();
+        }
+    }
+    Ok(count)
+}
+
+/// Returns the number of manual snapshots and copies in progress.
+fn requested_pins(rows: &dyn Rows) -> Result<usize, RowsError> {
+    Ok(pins::summary(rows)?.map_or(0, |summary| summary.requested as usize))
+}
+
+/// Refuses another manual snapshot if the sender has used up its part.
+pub(crate) fn require_for_snapshot(tx: &Tx<'_>) -> Result<(), ApplyError> {
+    let rows = tx.rows();
+    require(
+        tx,
+        SharedTable::Snapshots,
+        (requested_pins(rows)?, SNAPSHOTS_MAX),
+        |_| {
+            let all = key::scan_prefix::<SnapshotKey>(rows, SnapshotKey::ALL, usize::MAX)?;
+            let manual = all.iter().filter(|(_, snapshot)| snapshot.deadlines.expiry.is_none());
+            count_own(rows, manual.map(|(row, _)| row.root))
+        },
+    )
+}
+
+/// Refuses another copy in steps if the sender has used up its part.
+pub(crate) fn require_for_copy(tx: &Tx<'_>) -> Result<(), ApplyError> {
+    let rows = tx.rows();
+    require(
+        tx,
+        SharedTable::Copies,
+        (requested_pins(rows)?, pins::WITH_COPIES_MAX),
+        |sender| {
+            let trees = key::scan_prefix::<TreeCopyKey>(rows, TreeCopyKey::ALL, usize::MAX)?;
+            let files = key::scan_prefix::<FileCopyKey>(rows, FileCopyKey::ALL, usize::MAX)?;
+            let mut count = 0;
+            for ino in trees
+                .iter()
+                .map(|(row, _)| row.0)
+                .chain(files.iter().map(|(row, _)| row.0))
+            {
+                if let Some(upload) = lookup::upload(rows, ino)? {
+                    let owner = key::get(rows, &SessionOwnerKey(upload.session))?;
+                    count += usize::from(owner.is_some_and(|owner| owner.0 == *sender));
+                }
+            }
+            Ok(count)
+        },
+    )
+}
