@@ -1,6 +1,10 @@
 //! An operator sees who loads the leader, and limits a key. The figures themselves are checked in virtual time.
 
-use gabion_tests::{Cluster, DEADLINE, until};
+use std::time::Instant;
+
+use gabion_tests::cluster::fs_path;
+use gabion_tests::load::connect;
+use gabion_tests::{Cluster, DEADLINE, scaled, until};
 use serde_json::json;
 
 #[test]
@@ -44,4 +48,41 @@ fn a_limit_is_planned_applied_listed_and_cleared() {
     );
     let _ = key("limit ci --clear --apply").ok();
     assert_eq!(limits(), json!([]));
+}
+
+/// This is also a measurement: at full size, it prints how long another key waits beside 32 copies of 16,000 files.
+#[test]
+fn another_key_keeps_working_beside_many_copies() {
+    let cluster = Cluster::plan().masters(1).chunkservers(1).start();
+    let run = |args: &[&str]| drop(cluster.gabion().args(args).run().ok());
+    run(&["mkdir", "/set"]);
+    run(&["touch", "/set/a", "/set/b"]);
+    for round in 0..scaled(4, 13) {
+        run(&["cp", "-r", "/set", "/half"]);
+        run(&["mv", "/half", &format!("/set/{round}")]);
+    }
+    let mut access = cluster.access();
+    access.key_file = cluster.issue("client", "other", "other.key");
+    let (other, term) = (cluster.runtime().block_on(connect(&access)), cluster.status().term);
+
+    let copy = |number| {
+        cluster
+            .gabion()
+            .args(["cp", "-r", "/set", &format!("/copy{number}")])
+            .start()
+    };
+    let (mut copies, mut waits) = (Vec::from_iter((0..scaled(4, 32)).map(copy)), Vec::new());
+    while waits.is_empty() || copies.iter_mut().any(|copy| copy.is_running()) {
+        let (began, directory) = (Instant::now(), fs_path(&format!("/small{}", waits.len())));
+        cluster.runtime().block_on(other.create_dir(&directory)).unwrap();
+        waits.push(began.elapsed());
+    }
+    copies.into_iter().for_each(|copy| drop(copy.wait().ok()));
+    assert_eq!(cluster.status().term, term);
+    waits.sort();
+    println!(
+        "a mkdir took {:?} in the median, and at most {:?}",
+        waits[waits.len() / 2],
+        waits[waits.len() - 1]
+    );
 }
