@@ -21,12 +21,8 @@ impl Loaded {
             let Some(version) = inode.version() else { continue };
             for name in inode.names().filter(|name| self.is_settled(name.ino, &in_round)) {
                 let Some((root, path)) = self.versioned_path(name) else {
-                    // A current version may have no versioned name here, if a mirror has copied only another hard link to it.
-                    // Its number then has no effect, because every rule begins with a versioned path.
-                    if version.is_old {
-                        report.find(format!(
-                            "inode {ino} is an old version, but is not in a versioned directory"
-                        ));
+                    if inode.versions.is_some() && inode.names().all(|name| self.versioned_path(name).is_none()) {
+                        report.find(format!("inode {ino} is a version, but is not in a versioned directory"));
                     }
                     continue;
                 };

@@ -93,7 +93,7 @@ fn from_journal(
 }
 
 /// Returns the next names of both directories, whether they differ or not.
-fn from_entries(
+pub(crate) fn from_entries(
     rows: &dyn Rows,
     older: Directory,
     newer: Directory,

@@ -64,6 +64,7 @@ pub fn page<'a>(
         locate,
         left,
         directories: BTreeMap::new(),
+        visits_all: false,
         changes: Vec::new(),
         last: None,
     };
@@ -100,6 +101,8 @@ struct Walk<'a> {
     left: Budget,
     /// The paths of directories at a revision; `None` for those outside the mirror.
     directories: BTreeMap<(Revision, Ino), Option<Rc<FsPath>>>,
+    /// Whether versioning covers the current directory in only one snapshot. An unchanged hard link may then gain or lose its version.
+    visits_all: bool,
     changes: Vec<TreeChange>,
     last: Option<Cursor>,
 }
@@ -144,7 +147,7 @@ impl Walk<'_> {
             };
             return Ok(resume.is_some() || self.push(path, Some(removal), None));
         };
-        if was == is && self.is_unchanged(ino)? {
+        if was == is && !self.visits_all && self.is_unchanged(ino)? {
             return Ok(resume.is_some() || self.push(path, None, None));
         }
         let inode = history::require(self.rows, &InodeKey(ino), Some(self.to))?;
@@ -157,10 +160,21 @@ impl Walk<'_> {
         if resume.is_none() && !self.push(path, change, None) {
             return Ok(false);
         }
-        if !inode.is_directory() || old.is_some() && self.has_same_total(ino)? {
+        if !inode.is_directory() {
             return Ok(true);
         }
-        self.directory(path, ino, old, resume)
+        let is_versioned = |at| nodes::is_versioned(self.rows, self.root, ino, at);
+        let visits_all = match old {
+            Some(old) => is_versioned(old)? != is_versioned(self.to)?,
+            None => false,
+        };
+        if old.is_some() && !visits_all && self.has_same_total(ino)? {
+            return Ok(true);
+        }
+        let above = std::mem::replace(&mut self.visits_all, visits_all);
+        let is_complete = self.directory(path, ino, old, resume);
+        self.visits_all = above;
+        is_complete
     }
 
     /// Returns the revisions of the older and the newer snapshot.
@@ -192,7 +206,7 @@ impl Walk<'_> {
     ) -> Result<(Option<EntryChange>, Option<Revision>, bool), ApplyError> {
         let node = nodes::read(self.rows, self.root, (ino, inode), self.to)?;
         let (mut placement, mut old, mut has_node) = (Placement::New(kind(inode)), None, true);
-        let mut has_content = placement == Placement::New(NodeKind::File);
+        let (mut has_content, mut changes_role) = (placement == Placement::New(NodeKind::File), false);
         if let Some(from) = self.from
             && let Some(before) = history::get(self.rows, &InodeKey(ino), Some(from))?
             && let Some(known) = if is_kept {
@@ -202,7 +216,8 @@ impl Walk<'_> {
             }
         {
             (placement, old) = (known, Some(from));
-            has_node = nodes::read(self.rows, self.root, (ino, &before), from)? != node;
+            let old_node = nodes::read(self.rows, self.root, (ino, &before), from)?;
+            (has_node, changes_role) = (old_node != node, old_node.versions.is_some() != node.versions.is_some());
             has_content &= before.generation != inode.generation;
         }
         if ino == self.root {
@@ -212,7 +227,8 @@ impl Walk<'_> {
             && inode.has_several_names()
             && let Some(first) = self.first_path(inode, self.to)?.filter(|first| first != path)
         {
-            (has_node, has_content) = (false, false);
+            // The walk may have skipped the first path, because a file gets a version without changing if its directory does.
+            (has_node, has_content) = (changes_role, false);
             if old.is_none() {
                 placement = Placement::LinkToNew(first);
             }
@@ -386,6 +402,9 @@ impl Walk<'_> {
     ) -> Result<DifferingNames, RowsError> {
         if old.is_some() {
             self.spend(NAMES_MAX);
+            if self.visits_all {
+                return diff::from_entries(self.rows, (directory, old), (directory, Some(self.to)), after);
+            }
             return diff::page(
                 self.rows,
                 (directory, old),

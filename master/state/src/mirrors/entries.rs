@@ -11,7 +11,7 @@ use gabion_protocol::path::FsPath;
 
 use super::kept::Kept;
 use super::retained::Start;
-use super::{guard, nodes};
+use super::{guard, nodes, outside_links};
 use crate::commands::reply::Refusal;
 use crate::files::uploads;
 use crate::history;
@@ -83,6 +83,11 @@ impl Tree {
             Placement::Kept => Some(self.find(tx, path)?),
             placement => self.replace(tx, path, placement, new_file)?,
         };
+        if let Some(ino) = ino
+            && outside_links::separate(tx, self.root, ino)?
+        {
+            self.drop_stray_version(tx, ino)?;
+        }
         if let Some((ino, node)) = ino.zip(change.node.as_deref()) {
             let inode = tx.require(&InodeKey(ino))?;
             self.start.check_state(tx, (ino, &inode), node.versions)?;
@@ -93,6 +98,17 @@ impl Tree {
             }
         }
         Ok(ino)
+    }
+
+    /// Removes the version number of a file that has lost its last versioned name. The source does not report that.
+    fn drop_stray_version(&self, tx: &mut Tx<'_>, ino: Ino) -> Result<(), ApplyError> {
+        let mut inode = tx.require(&InodeKey(ino))?;
+        if outside_links::has_stray_version(tx, &inode)? {
+            self.start.keep(tx, ino)?;
+            inode.versions = None;
+            tx.put_changed(ino, &mut inode);
+        }
+        Ok(())
     }
 
     fn replace(
@@ -242,6 +258,7 @@ impl Tree {
                     .take_snapshots(tx, ino, &name)?;
             } else {
                 names::discard(tx, ino, &path, AuditAction::Remove)?;
+                self.drop_stray_version(tx, ino)?;
             }
         }
         Ok(Some((at.parent, at.name)))

@@ -10,6 +10,7 @@
 //! | `nodes` | reads and sets the attributes that are copied |
 //! | `rounds` | begins, advances and ends a round |
 //! | `entries`, `content` | apply one step |
+//! | `outside_links` | separates the hard links that lead out of the directory |
 //! | `sharing` | gives a file the content that it has in a snapshot |
 //! | `quota` | checks a round against the quotas |
 //! | `retained`, `rescue` | find the locked versions that a round harms, and copy them |
@@ -31,6 +32,7 @@ mod entries;
 pub(crate) mod guard;
 mod kept;
 mod nodes;
+mod outside_links;
 pub(crate) mod quota;
 mod rescue;
 mod retained;

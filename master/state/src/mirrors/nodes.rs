@@ -2,6 +2,7 @@
 
 use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use gabion_protocol::ids::{Ino, StateTime};
+use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::messages::master::mirrors::Node;
 use gabion_protocol::messages::master::{AttributeChange, Attributes};
 use gabion_protocol::path::FsPath;
@@ -24,12 +25,17 @@ pub(super) fn read(rows: &dyn Rows, root: Ino, (ino, inode): (Ino, &Inode), at: 
     let total = inode
         .is_directory()
         .then(|| history::require(rows, &TotalKey(ino), Some(at)));
+    // A hard link may owe its version to a name that the mirror does not copy.
+    let mut has_role = !inode.posix.was_linked;
+    for name in inode.names().filter(|_| inode.versions.is_some()) {
+        has_role = has_role || is_versioned(rows, root, name.ino, at)?;
+    }
     Ok(Node {
         mode: inode.mode & 0o7777,
         modified: inode.modified(),
         accessed: inode.posix.accessed,
         // A draft arrives as a permanent version.
-        versions: versions::export(inode, StateTime(u64::MAX)),
+        versions: versions::export(inode, StateTime(u64::MAX)).filter(|_| has_role),
         entries_modified: total.transpose()?.and_then(|total| total.modified()),
         attributes: Attributes {
             owner: stored.owner,
@@ -37,6 +43,25 @@ pub(super) fn read(rows: &dyn Rows, root: Ino, (ino, inode): (Ino, &Inode), at: 
             extended: stored.extended.into_iter().collect(),
         },
     })
+}
+
+/// Returns whether `directory` was versioned, or below a versioned one, inside the mirror's directory `root` at the revision `at`.
+pub(super) fn is_versioned(rows: &dyn Rows, root: Ino, mut directory: Ino, at: Revision) -> Result<bool, RowsError> {
+    let mut is_versioned = false;
+    for _ in 0..=DEPTH_MAX {
+        let Some(inode) = history::get(rows, &InodeKey(directory), Some(at))? else {
+            break;
+        };
+        is_versioned |= inode.versioning().is_some();
+        if directory == root {
+            return Ok(is_versioned);
+        }
+        if directory == Ino::ROOT || !inode.has_name() {
+            break;
+        }
+        directory = inode.parent.ino;
+    }
+    Ok(false)
 }
 
 /// Gives the inode `ino` at `path` the attributes `node`.

@@ -2,7 +2,6 @@
 //! versions. Commands use `names`, which adds those rules.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::VERSION_EXTENTS_MAX;
 use gabion_protocol::path::FsPath;
 
 use super::totals::{self, Weight};
@@ -195,7 +194,7 @@ pub(crate) fn duplicate(tx: &mut Tx<'_>, ino: Ino, inode: &Inode, path: &FsPath)
     if tx.is_trial {
         return Ok((number, copy));
     }
-    for (row, extent) in key::scan_prefix::<ExtentKey>(tx.rows(), &ExtentKey::prefix(ino), VERSION_EXTENTS_MAX)? {
+    for (row, extent) in key::scan_prefix::<ExtentKey>(tx.rows(), &ExtentKey::prefix(ino), usize::MAX)? {
         chunks::add_reference(tx, extent.chunk)?;
         tx.put(&ExtentKey::at(number, row.offset), &Extent { since, ..extent });
     }

@@ -8,6 +8,7 @@ use gabion_state::mirrors::ends;
 
 use super::*;
 
+mod links;
 mod model;
 mod recovery;
 mod rules;
@@ -115,7 +116,14 @@ impl World {
     }
 
     fn dump(&self) -> Dump {
-        let (rows, mut first_names) = (&self.machine.rows, BTreeMap::new());
+        self.dump_of("/m")
+    }
+
+    /// Describes the tree `top`. A file's version counts only if the file has a versioned name in that tree.
+    fn dump_of(&self, top: &str) -> Dump {
+        let (rows, mut first_names, all) = (&self.machine.rows, BTreeMap::new(), self.walk(top));
+        let is_versioned = |at: &str| gabion_state::versions::Slot::of(rows, &path(at)).unwrap().is_some();
+        let versioned = Vec::from_iter(all.iter().filter(|(at, _)| is_versioned(at)).map(|(_, ino)| *ino));
         let describe = |(at, ino): (String, Ino)| {
             let inode = key::require(rows, &InodeKey(ino)).unwrap();
             // Holes stay zero, and no test writes zeros.
@@ -138,12 +146,13 @@ impl World {
                 ),
                 (inode.modified(), inode.posix.accessed, entries_modified),
                 (attributes.owner, attributes.group, attributes.extended),
-                gabion_state::versions::export(&inode, StateTime(u64::MAX)),
+                gabion_state::versions::export(&inode, StateTime(u64::MAX))
+                    .filter(|_| inode.is_directory() || versioned.contains(&ino)),
                 bytes,
             );
             (at, format!("{facts:?}"))
         };
-        self.walk("/m").into_iter().map(describe).collect()
+        all.into_iter().map(describe).collect()
     }
 
     #[track_caller]

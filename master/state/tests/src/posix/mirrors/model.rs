@@ -114,7 +114,7 @@ fn a_target_equals_its_source_after_every_round_and_rollback() {
             changes(&mut target, random, 10);
             target.assert_shows(&base);
             changes(&mut source, random, 40);
-            let offered = source.dump();
+            let (offered, outside) = (source.dump(), target.dump_of("/out"));
             target.begin(&mut source);
             changes(&mut source, random, 10);
             receive_some(&mut target, &source, random);
@@ -127,6 +127,7 @@ fn a_target_equals_its_source_after_every_round_and_rollback() {
             target.complete(&source);
             let common = if is_undone { base } else { offered };
             target.assert_shows(&common);
+            assert!(feature == Feature::Mirrors || target.dump_of("/out") == outside);
             if !is_undone && !random.one_in(5) {
                 source
                     .act(MirrorAction::Confirm(target.mirror().received.unwrap()))
@@ -135,10 +136,11 @@ fn a_target_equals_its_source_after_every_round_and_rollback() {
             }
             target.act(MirrorAction::Promote).unwrap();
             std::mem::swap(&mut source, &mut target);
-            let (own, kept) = (target.dump(), target.reverse(&source));
+            let (own, outside, kept) = (target.dump(), target.dump_of("/out"), target.reverse(&source));
             receive_some(&mut target, &source, random);
             target.complete(&source);
             target.assert_shows(&common);
+            assert!(feature == Feature::Mirrors || target.dump_of("/out") == outside);
             assert!(own == common || target.stat(Ino::ROOT, &format!("/m/.snapshot/{kept}")).is_some());
         }
     }

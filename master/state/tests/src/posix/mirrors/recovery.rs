@@ -12,12 +12,12 @@ fn pair() -> (World, World) {
 }
 
 impl World {
-    fn change_versions(&mut self, at: &str, change: VersionChange) {
+    pub(super) fn change_versions(&mut self, at: &str, change: VersionChange) {
         let (path, change) = (path(at), change.into());
         self.run(ClientCommand::ChangeAttributes { path, change }).unwrap();
     }
 
-    fn retain(&mut self, at: &str, until_ms: i64) {
+    pub(super) fn retain(&mut self, at: &str, until_ms: i64) {
         let retention = Some(Retention {
             mode: RetentionMode::Compliance,
             until_ms,
@@ -61,7 +61,7 @@ impl World {
         format!("/{}", kept[0].0.name)
     }
 
-    fn fail_back(&mut self, promoted: &mut Self) {
+    pub(super) fn fail_back(&mut self, promoted: &mut Self) {
         promoted.act(MirrorAction::Promote).unwrap();
         self.reverse(promoted);
         self.complete(promoted);
