@@ -109,6 +109,38 @@ impl At {
         self.change("remove", path, EditAction::Version(VersionAction::AddMarker), options)
             .await
     }
+
+    /// As [`Self::add_delete_marker`], but a null version that the marker replaces is deleted permanently.
+    pub async fn add_delete_marker_without_trash(
+        &self,
+        path: &FsPath,
+        options: ChangeOptions,
+    ) -> Result<Metadata, Error> {
+        let action = EditAction::Version(VersionAction::AddMarkerWithoutTrash);
+        match self.change("remove", path, action, options.clone()).await {
+            // Below feature level 5, no delete marker uses the trash.
+            Err(error) if is_too_new(error.code()) => self.add_delete_marker(path, options).await,
+            added => added,
+        }
+    }
+
+    /// Checks that the cluster's limit allows retaining a new version at `path` until `until_ms` milliseconds since 1970.
+    ///
+    /// # Errors
+    /// [`ErrorCode::InvalidArgument`] if it does not.
+    pub async fn check_retention(&self, path: &FsPath, until_ms: i64) -> Result<(), Error> {
+        let action = EditAction::Version(VersionAction::CheckRetention { until_ms });
+        match self.send(self.base, path, action, ChangeOptions::default()).await {
+            // Below feature level 5, there is no limit.
+            Err(error) if is_too_new(error.code) => Ok(()),
+            answer => answer.map(drop).context(|| format!("cannot lock {path}")),
+        }
+    }
+}
+
+/// Returns whether the masters or their feature level are too old for a command.
+fn is_too_new(code: ErrorCode) -> bool {
+    matches!(code, ErrorCode::Protocol | ErrorCode::WrongVersion)
 }
 
 impl Client {

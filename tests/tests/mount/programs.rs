@@ -47,7 +47,7 @@ fn tar_and_rsync_keep_everything_and_find_deletes_it() {
         for copy in tree synced copied; do rsync -aic --delete $L/tree/ $copy | diff - /dev/null; done
         find . -mindepth 1 -delete; gabion ls -1 / | diff - /dev/null
         fails --parents gabion trash restore /copied/large; gabion trash restore -p /copied/large
-        gabion trash restore -r /tree; diff -r -x empty tree $L/tree
+        gabion trash restore -r /tree; diff -r tree $L/tree
         fails /none gabion trash restore -r /none",
     );
 }

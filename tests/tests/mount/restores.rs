@@ -7,7 +7,7 @@ use gabion_tests::mount::Mount;
 const FUNCTIONS: &str = r#"
     umask 022
     fill() {
-        gabion mkdir -p $1/docs/old
+        gabion mkdir -p $1/docs/old $1/docs/empty/too
         for file in top docs/a docs/b docs/old/c; do echo $file | gabion upload - $1/$file; done
         chmod 700 $M$1; chmod 750 $M$1/docs; chmod 600 $M$1/docs/a; chown -R 54321:54322 $M$1
     }
@@ -35,7 +35,21 @@ fn a_tree_comes_back_as_it_was() {
         quiet trash restore -r /t --at $at; [ "$(state /t)" = "$was" ]
         gabion trash empty -f /t/top; gabion rm -r /t; fails 'directory /t,' gabion trash empty -f /t/docs/a
         quiet trash restore -p /t/docs/a; quiet trash restore -r /t/docs/old --at $at; quiet trash restore /t/top --to /t
-        [ "$(state /t)" = "$was" ]"#,
+        quiet trash restore /t/docs/empty; [ "$(state /t)" = "$was" ]"#,
+        // The trash, into a directory that exists again
+        r#"fill /m; was=$(state /m); gabion rm -r /m; gabion mkdir -p /m/docs; echo new | gabion upload - /m/docs/a
+        fails 'use -r' gabion trash restore /m; fails 'still in the trash' gabion trash restore -r /m
+        [ $(cat m/docs/a) = new ]; gabion rm --now /m/docs/a
+        [[ $(gabion trash restore -r /m 2>&1) == *'may reopen access'* ]]; [ "$(state /m)" = "$was" ]"#,
+        r#"fill /n; gabion rm /n/top; echo newer | gabion upload - /n/top; gabion rm -r /n; gabion mkdir /n
+        fails /n/top gabion trash restore -r /n; [ $(cat n/top) = newer ]"#,
+        // Suspended versioning
+        r#"gabion mkdir /u; gabion versions enable /u; fill /u/h; gabion versions suspend /u
+        for file in top null; do echo suspended | gabion upload -f - /u/h/$file; done
+        gabion ln -s top /u/h/link; was=$(state /u/h); at=$(now)
+        echo bad > u/h/docs/a; echo new > u/h/new; gabion rm /u/h/top /u/h/null /u/h/link /u/h/docs/b
+        for run in 1 2; do gabion versions restore /u/h --at $at --delete; [ "$(state /u/h)" = "$was" ]; done
+        gabion versions rm --all /u"#,
         // Versions
         r#"gabion mkdir /v; gabion versions enable /v; fill /v/h; was=$(state /v/h); at=$(now)
         echo bad > v/h/top; rm -r v/h/docs; echo bad > v/h/docs; echo new > v/h/new
@@ -52,4 +66,20 @@ fn a_tree_comes_back_as_it_was() {
     ] {
         mount.run(&format!("{FUNCTIONS}{script}"));
     }
+}
+
+#[test]
+fn a_large_tree_comes_back_into_a_versioned_directory() {
+    needs!();
+    let cluster = Cluster::plan().masters(1).start();
+    let mount = Mount::start(&cluster, &[]);
+    let run = |script: &str| mount.run(&format!("{FUNCTIONS}{script}"));
+    let describe = "gabion ls -1 /d/h/docs; stat -c '%a %u' d/h d/h/docs d/h/docs/a";
+    run("fill /d/h; cd d/h/docs; touch {0..1000}");
+    let was = run(describe);
+    run("gabion snapshot create /d@s; gabion rm -r /d/h; gabion versions enable /d; quiet trash restore /d/h");
+    assert_eq!(run(describe), was);
+    run("gabion rm -r /d/h");
+    run("quiet snapshot restore /d@s");
+    assert_eq!(run(describe), was);
 }

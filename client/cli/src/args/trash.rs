@@ -40,7 +40,7 @@ path was removed several times, the most recent entry is restored.
 
 A directory that was removed with `gabion rm -r` is restored in one step. On a mounted file system,
 programs remove a directory one file at a time, so use -r to restore a directory that was removed
-that way.
+that way. With -r, a directory is also merged into an existing one.
 
 Missing parent directories come back with their owners and permissions. You can also name a path
 inside a removed directory.

@@ -13,7 +13,7 @@ use gabion_protocol::config::Span;
 use gabion_protocol::messages::master::{EntryKind, TrashEntry, TrashId, TrashPage, TrashRef};
 use gabion_protocol::output::note;
 use gabion_protocol::process::wall_ms;
-use gabion_protocol::{ErrorCode, FsPath};
+use gabion_protocol::{ErrorCode, Feature, FsPath};
 use rustix::termios::isatty;
 use serde::Serialize;
 
@@ -124,8 +124,12 @@ pub(crate) async fn restore(context: &Context, restore: TrashRestore) -> Result<
         ));
     }
     let mut tally = Tally::default();
-    let all = match restore.recursive {
-        true => with_all_below(&restore.what, &removals(context, &restore).await?, restore.at),
+    let mut trash = Vec::new();
+    let mut all = match restore.recursive {
+        true => {
+            trash = removals(context, &restore).await?;
+            with_all_below(&restore.what, &trash, restore.at)
+        }
         false => restore.what.clone(),
     };
     // An entry was removed from a path without symlinks. One that is there now would lead it into another directory.
@@ -137,17 +141,105 @@ pub(crate) async fn restore(context: &Context, restore: TrashRestore) -> Result<
         },
     };
     let mut recreated = Vec::new();
-    each(&all, &mut tally, async |what| {
-        context.check_stopped()?;
-        context.say(&restore_one(context, what, &restore, &mut recreated).await?);
-        Ok(())
-    })
-    .await;
+    let mut newest = BTreeMap::<&FsPath, u64>::new();
+    for TrashEntry { path, id, .. } in &trash {
+        let removed = newest.entry(path).or_default();
+        *removed = id.removed.max(*removed);
+    }
+    // A merge waits for the entries below it that were removed later, and the earlier ones wait for it. The newest thus gets each path.
+    while !all.is_empty() {
+        let (mut merges, mut waiting) = (Vec::<TrashEntry>::new(), Vec::new());
+        each(&all, &mut tally, async |what| {
+            context.check_stopped()?;
+            if let TrashRef::Path(path) = what
+                && let Some(removed) = newest.get(path)
+                && merges
+                    .iter()
+                    .any(|tree| tree.path.holds(path) && tree.id.removed > *removed)
+            {
+                waiting.push(what.clone());
+                return Ok(());
+            }
+            match restore_one(context, what, &restore, &mut recreated).await? {
+                Restored::Done(line) => context.say(&line),
+                Restored::MustMerge(directory) => merges.push(*directory),
+            }
+            Ok(())
+        })
+        .await;
+        tally.done -= (merges.len() + waiting.len()) as u64;
+        for directory in merges.iter().rev() {
+            match merge(context, directory).await {
+                Ok(()) => tally.succeeded(),
+                Err(failure) => tally.failed(directory.path.as_str(), failure),
+            }
+        }
+        all = waiting;
+    }
+    for what in &restore.what {
+        if let TrashRef::Path(top) = what
+            && !tally.is_hopeless()
+            && let Err(error) = recreate_empty_directories(context, top, &trash, restore.at).await
+        {
+            tally.failed(top.as_str(), error);
+        }
+    }
     // These come last, so that they do not get lost among the restored files.
     for directory in recreated {
         note(format_args!("warning: {}", unknown_directory_warning(&directory)));
     }
     finish(tally, "path", "restored")
+}
+
+/// Restores a `directory` whose path has another directory now.
+async fn merge(context: &Context, directory: &TrashEntry) -> Result<(), Failure> {
+    context.check_stopped()?;
+    let (path, printable) = (&directory.path, text::printable(directory.path.as_str()));
+    note(format_args!(
+        "warning: restoring {printable} may reopen access to it: its existing directories get their former owners and permissions"
+    ));
+    context
+        .until_stopped(async { Ok(context.client.restore_into(directory, path).await?) })
+        .await?;
+    match find_within(context, path, Some(directory.removed_ms)).await? {
+        Some(left) if left.id == directory.id => Err(Failure::code(
+            ErrorCode::Exists,
+            format!("cannot restore all of {path}: the entries whose paths are taken are still in the trash"),
+            "restore those with --to PATH",
+        )),
+        Some(_) | None => {
+            context.say(&format!("restored {printable} into the existing directory"));
+            Ok(())
+        }
+    }
+}
+
+/// Brings back the directories below `top` that had no files. Without a time, these are the ones that were removed together with the
+/// entries of `trash`, or later.
+async fn recreate_empty_directories(
+    context: &Context,
+    top: &FsPath,
+    trash: &[TrashEntry],
+    at_ms: Option<i64>,
+) -> Result<(), Failure> {
+    /// How long before its first file `rm -r` may have removed an empty directory.
+    const LEAD_MS: i64 = 60_000;
+    let below = trash.iter().filter(|entry| top.holds(&entry.path));
+    let Some(first_ms) = below.map(|entry| entry.removed_ms).min() else {
+        return Ok(());
+    };
+    let since_ms = at_ms.unwrap_or_else(|| first_ms.saturating_sub(LEAD_MS));
+    let until_ms = at_ms.unwrap_or(i64::MAX);
+    let recreating = Box::pin(
+        context
+            .client
+            .recreate_empty_directories((top, top), since_ms, until_ms),
+    );
+    let count = context.until_stopped(async { Ok(recreating.await?) }).await?;
+    if count > 0 {
+        context.say(&format!("restored {} without files", text::count(count, "directory")));
+    }
+    Ok(())
 }
 
 /// Returns the removals that a recursive restore may undo. These include the named paths that are missing because a directory above
@@ -217,14 +309,21 @@ fn with_all_below(named: &[TrashRef], trash: &[TrashEntry], at_ms: Option<i64>) 
     all
 }
 
-/// Restores one entry, and returns a line that describes it. Adds the directories that it has created without knowing their
+enum Restored {
+    /// The entry is back, as this line says.
+    Done(String),
+    /// A recursive restore has found another directory at the path of this one.
+    MustMerge(Box<TrashEntry>),
+}
+
+/// Restores one entry. Adds the directories that it has created without knowing their
 /// permissions to `recreated`.
 async fn restore_one(
     context: &Context,
     what: &TrashRef,
     restore: &TrashRestore,
     recreated: &mut Vec<FsPath>,
-) -> Result<String, Failure> {
+) -> Result<Restored, Failure> {
     let (found, is_within) = match (context.client.trash_entry(what).await, what) {
         (Err(error), TrashRef::Path(path)) if error.is_not_found() => {
             (find_within(context, path, None).await?.ok_or(error)?, true)
@@ -239,10 +338,14 @@ async fn restore_one(
         },
         false => TrashRef::Ino(found.id.ino),
     };
+    let mut parent = None;
     let to = match &restore.to {
         None => found.path.clone(),
         Some(to) => match (context.find(to).await?, found.path.name()) {
-            (Some(there), Some(name)) if there.is_directory() => to.join(name).map_err(gabion_client::Error::from)?,
+            (Some(there), Some(name)) if there.is_directory() => {
+                parent = Some((there.ino, to));
+                to.join(name).map_err(gabion_client::Error::from)?
+            }
             _ => to.clone(),
         },
     };
@@ -256,6 +359,13 @@ async fn restore_one(
             );
             context.client.restore(&id, Some(&to)).await?
         }
+        (Err(error), _) if error.code() == ErrorCode::Exists && can_merge(context, &found, restore).await? => {
+            if restore.recursive {
+                return Ok(Restored::MustMerge(Box::new(found)));
+            }
+            let help = "use -r to merge it into the existing directory, or --to PATH to restore it elsewhere";
+            return Err(Failure::from(error).advise(ErrorCode::Exists, help));
+        }
         (restored, _) => restored.map_err(|error| {
             let help = "use --parents to recreate its parent directories, or --to PATH to restore it elsewhere";
             Failure::from(error)
@@ -263,15 +373,30 @@ async fn restore_one(
                 .advise(ErrorCode::NotDirectory, "use --to PATH to restore it elsewhere")
         })?,
     };
+    // An interrupted restore continues in the directory that it has created.
+    let to = parent
+        .filter(|(ino, _)| *ino == entry.ino)
+        .map_or(&to, |(_, path)| path);
     let holds = match entry.kind {
         EntryKind::File | EntryKind::Link { .. } => String::new(),
         EntryKind::Directory => format!(" with {}", text::count(entry.children, "entry")),
     };
-    Ok(format!(
+    Ok(Restored::Done(format!(
         "restored {}{holds}, {}",
         text::printable(to.as_str()),
         text::size(entry.length)
-    ))
+    )))
+}
+
+/// Returns whether `found` is a directory that can be merged into the one that has its path now.
+async fn can_merge(context: &Context, found: &TrashEntry, restore: &TrashRestore) -> Result<bool, Failure> {
+    Ok(found.entry.is_directory()
+        && restore.to.is_none()
+        && context.client.is_known_at_level(Feature::TreeRestores.level())
+        && context
+            .find(&found.path)
+            .await?
+            .is_some_and(|there| there.is_directory()))
 }
 
 pub(crate) async fn empty(context: &Context, empty: TrashEmpty) -> Result<(), Failure> {

@@ -27,7 +27,7 @@ use crate::{Client, CreateOptions, DirOptions, Error, FileReader};
 #[derive(Debug, Clone)]
 pub struct At {
     state: Arc<ClientState>,
-    base: Ino,
+    pub(crate) base: Ino,
     no_symlinks: bool,
 }
 
@@ -356,7 +356,7 @@ impl At {
         answer.map(drop).context(|| format!("cannot remove {path}"))
     }
 
-    async fn send(
+    pub(crate) async fn send(
         &self,
         base: Ino,
         path: &FsPath,

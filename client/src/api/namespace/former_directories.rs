@@ -30,6 +30,52 @@ impl Client {
         Ok(unknown)
     }
 
+    /// Creates the directories again that were removed from below `from` at `removed_since_ms` or later, and that the trash remembers.
+    /// They get the same paths below `to`, unless those are taken or lack a parent. Directories that were created after
+    /// `created_until_ms` are left out. Returns the number of new directories.
+    ///
+    /// # Errors
+    /// As [`Self::create_dir`].
+    pub async fn recreate_empty_directories(
+        &self,
+        (from, to): (&FsPath, &FsPath),
+        removed_since_ms: i64,
+        created_until_ms: i64,
+    ) -> Result<u64, Error> {
+        let (mut after, mut created) = (None, 0);
+        loop {
+            let query = Query::RemovedDirectories {
+                path: from.clone(),
+                at_ms: removed_since_ms,
+                after: after.take(),
+            };
+            let page = match self.state.masters.query(query).await {
+                // Masters of earlier releases do not know the query.
+                Err(error) if error.code == ErrorCode::Protocol => return Ok(created),
+                answer => {
+                    unpack!(answer, Response::MetadataPage(page) => page).context(|| format!("cannot list {from}"))?
+                }
+            };
+            for removed in page.entries {
+                let old = after.insert(FsPath::parse(&removed.entry.name)?);
+                if removed.changed_ms < removed_since_ms || removed.entry.modified_ms > created_until_ms {
+                    continue;
+                }
+                let mut below = old.names().skip(from.names().count());
+                let path = below.try_fold(to.clone(), |path, name| path.join(name))?;
+                if let Some(former) = self.former_directory(old, KeptIn::Trash, removed.changed_ms).await? {
+                    match self.create_dir_like(&path, Some(&former)).await {
+                        Err(error) if matches!(error.code(), ErrorCode::NotFound | ErrorCode::NotDirectory) => {}
+                        is_new => created += u64::from(is_new?),
+                    }
+                }
+            }
+            if !page.more {
+                return Ok(created);
+            }
+        }
+    }
+
     /// Returns those of `directory` and its parents that do not exist, from the top down.
     pub(crate) async fn missing_directories(&self, directory: &FsPath) -> Result<Vec<FsPath>, Error> {
         let (mut missing, mut next) = (Vec::new(), Some(directory.clone()));

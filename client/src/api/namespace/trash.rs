@@ -5,13 +5,14 @@ use std::time::Duration;
 use gabion_protocol::ErrorCode;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, LIST_PAGE_MAX};
 use gabion_protocol::messages::master::{
-    Entry, Op, Query, Response, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef,
+    EditAction, Entry, Op, Query, Response, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, VersionAction,
 };
-use gabion_protocol::{FsPath, Ino};
+use gabion_protocol::{Feature, FsPath, Ino};
 
 use crate::api::client::Disposal;
 use crate::base::error::{Context as _, unpack};
-use crate::{Client, Error, Removed};
+use crate::data::edit::metadata;
+use crate::{ChangeOptions, Client, Error, Removed};
 
 /// What a removal moved to the trash, and how it can be restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,6 +87,8 @@ impl Client {
     /// Restores a file, directory or symlink from the trash in one step, with all it held, and returns its entry. Its
     /// new path is `to`, or the one it was removed from if that is `None`.
     ///
+    /// A large tree returns to a [versioned](crate::versions) directory in several steps, as with [`Client::restore_into`].
+    ///
     /// # Errors
     /// `ErrorCode::NotFound` if it is not in the trash or the directory above its new path is missing,
     /// `ErrorCode::Exists` if the path is taken, `ErrorCode::ReadOnly` in a snapshot, `ErrorCode::QuotaExceeded`, and
@@ -96,7 +99,35 @@ impl Client {
             to: to.cloned(),
         };
         let answer = self.state.masters.command(op).await;
-        unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot restore {from}"))
+        match unpack!(answer, Response::Entry(entry) => entry).context(|| format!("cannot restore {from}")) {
+            Err(error)
+                if error.code() == ErrorCode::Versioned && self.is_known_at_level(Feature::TreeRestores.level()) =>
+            {
+                let found = self.trash_entry(from).await?;
+                Box::pin(self.restore_into(&found, to.unwrap_or(&found.path))).await
+            }
+            restored => restored,
+        }
+    }
+
+    /// Restores a `directory` from the trash in several steps, and merges it with the directory `to` if that exists. Existing directories
+    /// get the owners and permissions of their namesakes. Entries whose paths are taken stay in the trash, inside `directory`. If the call
+    /// is interrupted, repeat it to restore the rest. It needs feature level 5.
+    ///
+    /// # Errors
+    /// As [`Client::restore`].
+    pub async fn restore_into(&self, directory: &TrashEntry, to: &FsPath) -> Result<Entry, Error> {
+        let (names, source) = (self.at(Ino::ROOT), directory.id.ino);
+        loop {
+            let action = EditAction::Version(VersionAction::RestorePart { source });
+            match names.send(Ino::ROOT, to, action, ChangeOptions::default()).await {
+                Ok(Response::Done) => {}
+                answer => {
+                    let restored = answer.and_then(metadata).map(|restored| restored.entry);
+                    return restored.context(|| format!("cannot restore all of {}", directory.path));
+                }
+            }
+        }
     }
 
     /// Returns a page of the trash, beginning with what will be deleted first: at most `limit` entries that follow

@@ -2,6 +2,7 @@
 
 mod restore;
 mod selection;
+mod unversioned;
 
 pub use super::snapshot::{RestoreOptions, RestoreReport};
 pub use restore::{Restore, plan_restore};

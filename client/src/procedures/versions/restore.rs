@@ -4,10 +4,14 @@ use std::collections::BTreeSet;
 
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
+use gabion_protocol::Feature;
+use gabion_protocol::messages::master::TrashEntry;
+use gabion_protocol::text::printable;
 
 use super::selection::{Choice, Selection};
-use super::{RestoreOptions, RestoreReport};
+use super::{RestoreOptions, RestoreReport, unversioned};
 use crate::api::namespace::file_by_file::setting;
+use crate::base::error::Context as _;
 use crate::procedures::permissions::{self, Run, unknown_directory_warning};
 use crate::procedures::snapshot::{holds_same, resolve};
 use crate::procedures::transfer::Act;
@@ -15,7 +19,9 @@ use crate::procedures::tree::lookup::{find_or_nothing, is_absent};
 use crate::procedures::tree::place::remote_below;
 use crate::procedures::{Control, Event};
 use crate::versions::{VersionId, Versioning};
-use crate::{AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FsPath, Ino, KeptIn, KeyQuery, Metadata};
+use crate::{
+    AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FsPath, Ino, KeptIn, KeyQuery, Metadata, TrashRef,
+};
 
 /// Files that are processed at the same time: each takes a few round trips to the masters.
 const AT_ONCE: usize = 64;
@@ -28,16 +34,23 @@ pub struct Restore {
     target: FsPath,
     at_ms: i64,
     deletes: bool,
+    is_suspended: bool,
 }
 
 /// The change of one file in the target.
 struct Step {
     key: String,
     path: FsPath,
-    /// The version to bring back, and the path at which it is stored; `None` if the file is to be removed.
-    wanted: Option<(FsPath, Metadata)>,
+    /// What to bring back; `None` if the file is to be removed.
+    wanted: Option<Wanted>,
     /// What is at the path now.
     found: Option<Metadata>,
+}
+
+enum Wanted {
+    /// A version, and the path at which it is stored.
+    Version(FsPath, Box<Metadata>),
+    Trashed(TrashRef),
 }
 
 /// How far a restore has come.
@@ -55,7 +68,7 @@ struct Progress {
 ///
 /// # Errors
 /// [`ErrorCode::InvalidArgument`] if [`RestoreOptions::to`] lies inside `directory` or above it, or is combined with
-/// [`RestoreOptions::delete`]; also if `directory` is not versioned, or the target's versioning is suspended; otherwise as [`Client::list_versions`].
+/// [`RestoreOptions::delete`]; also if `directory` is not versioned, or if nothing would keep the files that the restore replaces; otherwise as [`Client::list_versions`].
 pub async fn plan_restore(
     client: &Client,
     directory: &FsPath,
@@ -71,22 +84,33 @@ pub async fn plan_restore(
             "choose a directory that is neither inside the tree nor above it, and omit --delete",
         ));
     }
-    let refuse = |why: &str| {
-        let message = format!("cannot restore {source}: {why}");
-        Err(Error::refused(
+    let Some(settings) = versioning(client, &source).await? else {
+        return Err(Error::refused(
             ErrorCode::InvalidArgument,
-            message,
+            format!("cannot restore {source}: it is not in a versioned directory that this key can read"),
             "enable versioning with `gabion versions enable`",
-        ))
+        ));
     };
-    if versioning(client, &source).await?.is_none() {
-        return refuse("it is not in a versioned directory that this key can read");
-    }
     if versioning(client, &target)
         .await?
         .is_some_and(|settings| settings.is_suspended)
     {
-        return refuse("versioning is suspended, so the files that the restore replaces would not become old versions");
+        let keep_ms = client.trash_page(None, 1).await?.keep_ms;
+        client
+            .state
+            .masters
+            .session()
+            .await
+            .context(|| format!("cannot restore {source}"))?;
+        if keep_ms == 0 || !client.is_known_at_level(Feature::OrdinaryVersions.level()) {
+            return Err(Error::refused(
+                ErrorCode::InvalidArgument,
+                format!(
+                    "cannot restore {source}: neither versions nor the trash would keep the files that this replaces"
+                ),
+                "enable versioning with `gabion versions enable`",
+            ));
+        }
     }
     client
         .list_versions(
@@ -103,6 +127,7 @@ pub async fn plan_restore(
         target,
         at_ms,
         deletes: options.delete,
+        is_suspended: settings.is_suspended,
     })
 }
 
@@ -134,13 +159,18 @@ impl Restore {
         control: &Control,
         mut each: impl FnMut(Act, &str) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut progress = self.start(Run::Preview);
+        let mut progress = self.start(Run::Preview, control);
         while let Some(steps) = control.until_cancelled(self.plan_page(&mut progress, control)).await? {
             for step in &steps {
                 if step.wanted.is_some() {
                     self.restore_directories(&step.key, &mut progress, control).await?;
                 }
                 each(if step.wanted.is_some() { Act::Copy } else { Act::Remove }, &step.key)?;
+            }
+        }
+        for (key, found) in control.until_cancelled(self.missing_unversioned()).await? {
+            if !found.entry.is_directory() {
+                each(Act::Copy, &key)?;
             }
         }
         Ok(progress.report.outcome.into_result()?)
@@ -155,7 +185,7 @@ impl Restore {
     /// # Errors
     /// [`ErrorCode::Interrupted`], or the error of listing the versions. Errors of single files are in the report.
     pub async fn apply(self, control: &Control) -> Result<RestoreReport, Error> {
-        let mut progress = self.start(Run::Apply);
+        let mut progress = self.start(Run::Apply, control);
         while let Some(steps) = control.until_cancelled(self.plan_page(&mut progress, control)).await? {
             // Removals come first, because a newer file may have the name of a directory.
             let (removals, copies): (Vec<_>, Vec<_>) = steps.into_iter().partition(|step| step.wanted.is_none());
@@ -173,13 +203,55 @@ impl Restore {
             }
             self.carry_out(ready, &mut progress.report, control).await?;
         }
+        if !progress.report.outcome.is_hopeless() {
+            control
+                .until_cancelled(self.restore_unversioned(&mut progress.report))
+                .await?;
+        }
         Ok(progress.report)
     }
 
-    fn start(&self, run: Run) -> Progress {
+    /// Brings back the empty directories and the symlinks, which have no versions. Only a restore in place takes entries out of the trash.
+    async fn restore_unversioned(&self, report: &mut RestoreReport) -> Result<(), Error> {
+        let (client, paths) = (&self.client, (&self.source, &self.target));
+        match client.recreate_empty_directories(paths, self.at_ms, self.at_ms).await {
+            Ok(count) => report.directories += count,
+            Err(error) => report.outcome.failures.push((String::new(), error)),
+        }
+        for (key, found) in self.missing_unversioned().await? {
+            match client.restore(&TrashRef::Ino(found.id.ino), None).await {
+                Ok(entry) if entry.is_directory() => report.directories += 1,
+                Ok(_) => report.files += 1,
+                Err(error) if is_absent(&error) || error.code() == ErrorCode::Exists => {}
+                Err(error) => report.outcome.failures.push((key, error)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the entries of the trash that [`Self::restore_unversioned`] needs, each with its relative path.
+    async fn missing_unversioned(&self) -> Result<Vec<(String, TrashEntry)>, Error> {
+        let mut missing = Vec::new();
+        if self.source == self.target {
+            for found in unversioned::entries(&self.client, &self.source, self.at_ms).await? {
+                if find_or_nothing(&self.client, &found.path).await?.is_none() {
+                    let key = Vec::from_iter(found.path.names().skip(self.source.names().count())).join("/");
+                    missing.push((key, found));
+                }
+            }
+        }
+        Ok(missing)
+    }
+
+    fn start(&self, run: Run, control: &Control) -> Progress {
+        if self.is_suspended {
+            let warning =
+                "versioning is suspended, so a file that has been overwritten may have no version of that time";
+            control.emit(Event::Warning(warning));
+        }
         Progress {
             run,
-            selection: Selection::new(self.at_ms),
+            selection: Selection::new(self.at_ms, self.is_suspended),
             query: Some(KeyQuery::default()),
             directories: BTreeSet::new(),
             report: RestoreReport::default(),
@@ -213,14 +285,27 @@ impl Restore {
     }
 
     /// Returns the step for one key, unless the target is right already.
-    async fn plan_file(&self, Choice { key, then, now }: &Choice, control: &Control) -> Result<Option<Step>, Error> {
-        if then == now && self.source == self.target || then.is_none() && !self.deletes {
+    async fn plan_file(&self, choice: &Choice, control: &Control) -> Result<Option<Step>, Error> {
+        let Choice { key, then, now, .. } = choice;
+        let (source, path) = (remote_below(&self.source, key)?, remote_below(&self.target, key)?);
+        let mut trashed = match choice.was_suspended {
+            true => unversioned::file(&self.client, &source, self.at_ms, choice.modified_ms).await?,
+            false => None,
+        };
+        if trashed.take_if(|_| source != path).is_some() {
+            let warning =
+                format!("only the trash has {source} as it was at that time; use `gabion trash restore --to`");
+            control.emit(Event::Warning(&printable(&warning)));
+        }
+        if trashed.is_none() && choice.is_guess {
+            let warning =
+                format!("{source} was stored after that time, but counts as older because of its modification time");
+            control.emit(Event::Warning(&printable(&warning)));
+        }
+        if trashed.is_none() && (then == now && source == path || then.is_none() && !self.deletes) {
             return Ok(None);
         }
-        let (names, path) = (
-            self.client.at(Ino::ROOT).no_symlinks(),
-            remote_below(&self.target, key)?,
-        );
+        let names = self.client.at(Ino::ROOT).no_symlinks();
         let found = match names.stat(&path, AttributeFilter::All.and_versions()).await {
             Err(error) if is_absent(&error) => None,
             found => Some(found?),
@@ -237,11 +322,8 @@ impl Restore {
                 "rename that directory, or use --delete",
             ));
         }
-        let wanted = match then {
-            Some(id) => {
-                let source = remote_below(&self.source, key)?;
-                Some(names.find_version(&source, Some(*id), AttributeFilter::All).await?)
-            }
+        let wanted = match then.filter(|_| trashed.is_none()) {
+            Some(id) => Some(names.find_version(&source, Some(id), AttributeFilter::All).await?),
             None => None,
         };
         if let (Some((stored, wanted)), Some(found)) = (&wanted, found.as_ref().filter(|found| found.entry.is_file())) {
@@ -260,10 +342,11 @@ impl Restore {
             let [present, former] = [found, wanted].map(|file| (file.entry.mode, &file.attributes));
             permissions::warn_of_access(&path, present, former, control);
         }
+        let version = wanted.map(|(stored, version)| Wanted::Version(stored, Box::new(version)));
         Ok(Some(Step {
             key: key.clone(),
             path,
-            wanted,
+            wanted: trashed.map(Wanted::Trashed).or(version),
             found,
         }))
     }
@@ -348,10 +431,15 @@ impl Restore {
     ) -> Result<(), Error> {
         // Only a version with an id of its own is sure to survive its replacement.
         let survives = |found: &Metadata| found.version_info().is_some_and(|info| info.id() != VersionId::Null);
-        if found.as_ref().is_some_and(|found| wanted.is_none() || !survives(found)) {
+        let is_replaced = matches!(wanted, Some(Wanted::Version(..)));
+        if found.as_ref().is_some_and(|found| !is_replaced || !survives(found)) {
             self.client.move_all_to_trash(path).await?;
         }
-        let Some((stored, version)) = wanted else { return Ok(()) };
+        let (stored, version) = match wanted {
+            Some(Wanted::Version(stored, version)) => (stored, version),
+            Some(Wanted::Trashed(file)) => return self.client.restore(file, None).await.map(drop),
+            None => return Ok(()),
+        };
         let mut options = ChangeOptions::default();
         options.attributes.changes = setting(version.attributes.clone());
         options.attributes.modified_ms = Some(version.entry.modified_ms);

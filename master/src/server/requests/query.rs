@@ -133,6 +133,9 @@ impl Master {
                 read::former_directories::find(view, path, kept_in, at_ms)
                     .map(|found| Response::Metadata(Box::new(found)))
             }),
+            Query::RemovedDirectories { path, at_ms, after } => at_path("list", path, move |view, path| {
+                read::former_directories::list(view, path, at_ms, after.as_ref()).map(Response::MetadataPage)
+            }),
             Query::Chunk { chunk } => Box::new(move |view| match read::chunk(view, chunk)? {
                 Some(row) => Ok(Response::Chunk(read::chunk_info(chunk, &row))),
                 None => Err(WireError::new(
@@ -360,6 +363,7 @@ fn path_of(query: &mut Query) -> Option<&mut FsPath> {
         | Query::Quota { path }
         | Query::GrowthLeft { path, .. }
         | Query::FormerDirectory { path, .. }
+        | Query::RemovedDirectories { path, .. }
         | Query::Resolve { path }
         | Query::Place { path } => Some(path),
         _ => None,

@@ -64,6 +64,7 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Request)> {
         Read: Quota { path: directory() },
         Read: GrowthLeft { path: file(), overwrites: false },
         Read: FormerDirectory { path: directory(), kept_in: KeptIn::Trash, at_ms: i64::MAX },
+        Read: RemovedDirectories { path: directory(), at_ms: 0, after: None },
         Read: Snapshots { path: Some(directory()), after: None, limit: 9 },
         Read: Snapshots { path: None, after: None, limit: 9 },
         Read: Mirror(Box::new(MirrorQuery::List { after: None })),

@@ -347,6 +347,9 @@ fn edit_rules(edit: &Edit) -> Rules<'_> {
             VersionAction::Update(_) => on("change ", &edit.path).needs_space(),
             VersionAction::Delete { .. } => on("delete a version of ", &edit.path),
             VersionAction::AddMarker => on("remove ", &edit.path).needs_space(),
+            VersionAction::AddMarkerWithoutTrash => on("remove ", &edit.path).needs_space().needs_level(Feature::OrdinaryVersions.level()),
+            VersionAction::CheckRetention { .. } => on("lock ", &edit.path).needs_level(Feature::RetentionLimit.level()),
+            VersionAction::RestorePart { .. } => on("restore a directory to ", &edit.path).needs_space().needs_level(Feature::TreeRestores.level()),
             VersionAction::MovePart { .. } => on("move a directory to ", &edit.path).needs_space().needs_level(Feature::OrdinaryVersions.level()),
         }
         .needs_level(Feature::Versions.level()),

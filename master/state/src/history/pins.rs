@@ -64,6 +64,14 @@ fn read(rows: &dyn Rows) -> Result<SnapshotRefs, RowsError> {
     Ok(key::get(rows, &SnapshotRefsKey)?.unwrap_or_else(|| SnapshotRefs::Listed(Vec::new())))
 }
 
+/// Returns whether `directory` itself has a pin.
+pub(crate) fn exist_at(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
+    Ok(match read(rows)? {
+        SnapshotRefs::Listed(pins) => pins.iter().any(|pin| pin.root == directory),
+        SnapshotRefs::Indexed(_) => key::get(rows, &DirectoryPinsKey(directory))?.is_some(),
+    })
+}
+
 /// Returns whether `directory` or a directory below it has a pin.
 pub(crate) fn exist_below(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
     exist_in_tree(rows, directory, true)

@@ -507,7 +507,7 @@ table! {
     /// The mounts that may hold leases on directories, by the incarnation of their process.
     Subscriber = 70: SubscriberKey([u8; 16]) => Subscriber,
 
-    /// The directories that were removed while files from them were in the trash, the newest removal of each path first.
+    /// The directories that a restore from the trash may need, the newest removal of each path first.
     RemovedDirectory = 75: RemovedDirectoryKey {
         /// The path that was removed.
         path: FsPath,

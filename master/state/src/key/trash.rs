@@ -26,7 +26,7 @@ pub struct TrashPath {
     pub ino: Ino,
 }
 
-/// A directory that was removed permanently while files from it were in the trash.
+/// A directory that was removed permanently, by a mount or while files from it were in the trash.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovedDirectory {
     /// Its permission bits.
@@ -35,6 +35,8 @@ pub struct RemovedDirectory {
     pub attributes: Attributes,
     /// The time of the removal, in milliseconds since 1970.
     pub removed_ms: i64,
+    /// The time of its creation, or the modification time that a program has set since. Its entries do not change this.
+    pub created_ms: i64,
 }
 
 /// The state time at which the first [`RemovedDirectory`] expires. The row exists as long as one of those does.

@@ -114,18 +114,28 @@ pub(crate) fn attach(tx: &mut Tx<'_>, parent: Ino, name: &str, ino: Ino, mut ino
 /// Returns the inode without that name. The caller must store it, and give it a new name or keep it as an unlinked inode if it
 /// has no other.
 pub(crate) fn detach(tx: &mut Tx<'_>, path: &FsPath, ino: Ino) -> Result<(Inode, Weight), ApplyError> {
-    let mut inode = tx.require(&InodeKey(ino))?;
+    let inode = tx.require(&InodeKey(ino))?;
     let entry = match path.parent_and_name().filter(|_| inode.has_several_names()) {
         Some((above, name)) => DentryKey::new(find_directory(tx.rows(), &above)?, name),
         None => DentryKey::new(inode.parent.ino, &inode.parent.name),
     };
+    Ok(detach_entry(tx, &entry, ino, inode)?)
+}
+
+/// Does what [`detach`] does for `entry`, which may be in a directory in the trash.
+pub(crate) fn detach_entry(
+    tx: &mut Tx<'_>,
+    entry: &DentryKey,
+    ino: Ino,
+    mut inode: Inode,
+) -> Result<(Inode, Weight), RowsError> {
     let weight = Weight::of(tx.rows(), ino, &inode)?;
-    tx.delete(&entry);
+    tx.delete(entry);
     totals::subtract(tx, entry.parent, weight)?;
     if inode.is_directory() {
         index::count_tree(tx, entry.parent, ino, deduct)?;
     }
-    inode.remove_name(&entry, tx.moment());
+    inode.remove_name(entry, tx.moment());
     Ok((inode, weight))
 }
 
@@ -146,7 +156,7 @@ pub(crate) fn removable(rows: &dyn Rows, path: &FsPath, recursive: bool) -> Resu
 }
 
 /// Returns whether a directory has no entries.
-pub(super) fn is_empty(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
+pub(crate) fn is_empty(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
     let prefix = DentryKey::prefix(directory);
     Ok(rows.scan(&prefix, &key::prefix_end(&prefix), 1)?.is_empty())
 }

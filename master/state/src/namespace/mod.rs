@@ -13,6 +13,7 @@
 //! | `displacement` | directories whose mirror or schedule no longer covers their former path |
 //! | `trash` | removals that can be undone |
 //! | `trashed_trees`, `removed_directories` | the entries inside a directory in the trash; the permissions of removed directories |
+//! | `restore_cursors` | how far a directory has left the trash |
 //! | [`unlinked`], `reclaim` | removed files that clients may still read; deleting them in bounded steps |
 
 pub(super) mod attributes;
@@ -24,6 +25,7 @@ pub(super) mod names;
 pub(super) mod quotas;
 pub(super) mod reclaim;
 pub(super) mod removed_directories;
+pub(super) mod restore_cursors;
 pub(super) mod revisions;
 pub(super) mod snapshots;
 pub(super) mod symlinks;

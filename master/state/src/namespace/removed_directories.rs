@@ -1,4 +1,4 @@
-//! Remembers the permissions of a removed directory for as long as the trash may have files from it.
+//! Remembers the permissions of a removed directory for as long as the trash may have files from it or from beside it.
 //!
 //! A program in a mount removes a tree file by file. Its directories are empty when their turn comes, and do not go to the trash.
 //!
@@ -18,7 +18,11 @@ use crate::key::{
 use crate::rows::{Rows, RowsError};
 use crate::tx::Tx;
 
-/// Remembers `inode`, which has permanently lost the name `path`, if it is a directory from which the trash has files.
+/// The age in milliseconds below which an empty directory is remembered only if it is the first at its path.
+const YOUNG_MS: i64 = 60_000;
+
+/// Remembers `inode`, which has permanently lost the name `path`, if it is a directory from which the trash has files, or
+/// one that a mount removes.
 pub(super) fn remember(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, inode: &Inode) -> Result<(), RowsError> {
     if !inode.is_directory() || tx.world.level < Feature::TreeRestores.level() {
         return Ok(());
@@ -29,16 +33,28 @@ pub(super) fn remember(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, inode: &Inode) 
         path: path.clone(),
         removed,
     };
-    if tx.rows().scan(&below, &key::prefix_end(&below), 1)?.is_empty() || tx.get(&row)?.is_some() {
+    let keep_ms = tx.get(&TrashTermsKey)?.unwrap_or_default().keep_ms;
+    // A program that uses a directory as a lock must not leave a row for each use.
+    let is_young = tx.client_clocks().wall_ms.saturating_sub(inode.modified_ms) < YOUNG_MS;
+    let earlier = RemovedDirectoryKey::prefix(path.clone());
+    let has_rows = |prefix: &[u8]| {
+        tx.rows()
+            .scan(prefix, &key::prefix_end(prefix), 1)
+            .map(|rows| !rows.is_empty())
+    };
+    let is_wanted =
+        tx.mutation_time.is_some() && keep_ms > 0 && !(is_young && has_rows(&earlier)?) || has_rows(&below)?;
+    if !is_wanted || tx.get(&row)?.is_some() {
         return Ok(());
     }
     let directory = RemovedDirectory {
         mode: inode.mode,
         attributes: tx.get(&AttributesKey(ino))?.unwrap_or_default().without_s3(),
         removed_ms: tx.client_clocks().wall_ms,
+        created_ms: inode.modified_ms,
     };
     tx.put(&row, &directory);
-    let deadline = tx.now().plus(tx.get(&TrashTermsKey)?.unwrap_or_default().keep_ms);
+    let deadline = tx.now().plus(keep_ms);
     tx.put(
         &DirectoryExpiryKey {
             deadline,

@@ -17,16 +17,18 @@ use gabion_protocol::limits;
 use gabion_protocol::messages::master::{AuditAction, TrashId, TrashRef};
 use gabion_protocol::path::FsPath;
 
+use super::restore_cursors::Cursor;
 use super::symlinks::{self, FinalSymlink};
 use super::totals::Weight;
 use super::trash_rows::{count, insert};
 pub(crate) use super::trash_rows::{path_key, terms, total};
+use super::trashed_trees::Found;
 use super::unlinked;
 use super::{entries, names, trashed_trees};
 use crate::access::audit;
 use crate::access::paths::{self, Need};
 use crate::assertions::deduct;
-use crate::commands::reply::{Outcome, Refusal};
+use crate::commands::reply::{Outcome, Refusal, VersionRefusal};
 use crate::key::{
     self, ClockKey, DentryKey, Inode, InodeKey, Key as _, KeyOnly, ReclaimKey, TrashKey, TrashPathKey, TrashRecord,
     TrashTerms, TrashTermsKey,
@@ -114,7 +116,7 @@ pub(crate) fn find(rows: &dyn Rows, what: &TrashRef) -> Result<(Ino, TrashRecord
     let ino = match what {
         TrashRef::Ino(ino) => Some(*ino),
         TrashRef::Within { path, at_ms } => {
-            let trashed_trees::Found { ino, removal } = trashed_trees::require(rows, path, *at_ms)?;
+            let Found { ino, removal, .. } = trashed_trees::require(rows, path, *at_ms)?;
             let path = path.clone();
             return Ok((ino, TrashRecord { path, ..removal }));
         }
@@ -149,36 +151,76 @@ pub(crate) fn find(rows: &dyn Rows, what: &TrashRef) -> Result<(Ino, TrashRecord
 
 /// Restores a removed inode to the path `to`, or to its former path if that is `None`.
 pub(crate) fn restore(tx: &mut Tx<'_>, what: &TrashRef, to: Option<&FsPath>) -> Result<Outcome, ApplyError> {
-    let what = match what {
-        TrashRef::Within { path, at_ms } => &TrashRef::Ino(trashed_trees::split_off(tx, path, *at_ms)?),
-        TrashRef::Ino(_) | TrashRef::Path(_) => what,
+    let (found, from) = match what {
+        TrashRef::Within { path, at_ms } => (trashed_trees::require(tx.rows(), path, *at_ms)?, path.clone()),
+        TrashRef::Ino(_) | TrashRef::Path(_) => {
+            let (ino, removal) = find(tx.rows(), what)?;
+            let from = removal.path.clone();
+            (
+                Found {
+                    ino,
+                    entry: None,
+                    removal,
+                },
+                from,
+            )
+        }
     };
-    let (ino, kept) = find(tx.rows(), what)?;
-    if let Some(rights) = tx.rows().rights()
-        && !rights.allows_name(&kept.path)
-    {
-        return Err(Need::Name.denial(rights, &kept.path).into());
-    }
-    let to = &symlinks::resolve_writable(tx.rows(), to.unwrap_or(&kept.path), FinalSymlink::Keep, Need::Name)?;
+    require_right(tx.rows(), &from)?;
+    let to = &symlinks::resolve_writable(tx.rows(), to.unwrap_or(&from), FinalSymlink::Keep, Need::Name)?;
     let (above, name) = to.parent_and_name().ok_or(Refusal::Root)?;
     let parent = names::find_directory(tx.rows(), &above).map_err(|error| match error {
         ApplyError::Refused(Refusal::NotFound { path }) => Refusal::NoPlaceToRestore { directory: path }.into(),
         error => error,
     })?;
-    if tx.get(&DentryKey::new(parent, name))?.is_some() {
+    let taken = tx.get(&DentryKey::new(parent, name))?.map(|taken| taken.ino);
+    // An interrupted restore must continue where it has begun. A repeated command may now name a path inside that directory.
+    if tx.world.level >= Feature::TreeRestores.level()
+        && Cursor::of(tx, &found)?.is_some_and(|cursor| cursor.target == parent || Some(cursor.target) == taken)
+    {
+        return Err(VersionRefusal::WholeTree.into());
+    }
+    if taken.is_some() {
         return Err(Refusal::PlaceTaken { path: to.clone() }.into());
     }
-    let inode: Inode = tx.require(&InodeKey(ino))?;
-    let weight = Weight::of(tx.rows(), ino, &inode)?;
+    put_back(tx, &found, (&from, to), parent)?;
+    names::answer(tx, to, found.ino)
+}
+
+/// Refuses to restore what was removed from `path` unless the sender could have removed it.
+pub(crate) fn require_right(rows: &dyn Rows, path: &FsPath) -> Result<(), Refusal> {
+    match rows.rights().filter(|rights| !rights.allows_name(path)) {
+        Some(rights) => Err(Need::Name.denial(rights, path)),
+        None => Ok(()),
+    }
+}
+
+/// Gives what was removed `from` a path the free path `to` in the directory `parent`.
+pub(crate) fn put_back(
+    tx: &mut Tx<'_>,
+    found: &Found,
+    (from, to): (&FsPath, &FsPath),
+    parent: Ino,
+) -> Result<(), ApplyError> {
+    let (inode, weight) = take(tx, found)?;
     if !weight.fits(to) {
         return Err(Refusal::PathsTooLong.into());
     }
+    names::link(tx, parent, to.name().ok_or(Refusal::Root)?, found.ino, inode)?;
+    Ok(audit::record(tx, AuditAction::Restore, (from, Some(to)), weight)?)
+}
+
+/// Takes an inode out of the trash. The caller must store it.
+pub(crate) fn take(tx: &mut Tx<'_>, found: &Found) -> Result<(Inode, Weight), RowsError> {
+    let (ino, deadline) = (found.ino, found.removal.deadline);
+    if let Some(entry) = &found.entry {
+        return trashed_trees::take(tx, entry, ino);
+    }
+    let inode = tx.require(&InodeKey(ino))?;
+    let weight = Weight::of(tx.rows(), ino, &inode)?;
     forget(tx, ino)?;
-    let deadline = kept.deadline;
     tx.delete(&ReclaimKey { deadline, ino });
-    names::link(tx, parent, name, ino, inode)?;
-    audit::record(tx, AuditAction::Restore, (&kept.path, Some(to)), weight)?;
-    names::answer(tx, to, ino)
+    Ok((inode, weight))
 }
 
 /// Deletes removals for good: they are reclaimed as soon as no client reads them. Those that are not in the trash any

@@ -70,10 +70,8 @@ pub(super) fn count(tx: &mut Tx<'_>, weight: Weight, change: fn(u64, u64) -> u64
     Ok(())
 }
 
-/// Makes an inode that was taken out of a directory in the trash the removal `kept`. The totals include its contents already.
-pub(super) fn list_separately(tx: &mut Tx<'_>, ino: Ino, inode: Inode, kept: &TrashRecord) -> Result<(), RowsError> {
-    unlinked::put(tx, ino, inode, kept.deadline);
-    tx.put(&path_key(kept), &TrashPath { ino });
-    tx.put(&TrashKey(ino), kept);
-    count(tx, Weight::default(), u64::wrapping_add)
+/// Subtracts what was taken out of a directory in the trash from its totals. That directory remains an entry.
+pub(super) fn count_taken(tx: &mut Tx<'_>, weight: Weight) -> Result<(), RowsError> {
+    count(tx, Weight::default(), u64::wrapping_add)?;
+    count(tx, weight, u64::wrapping_sub)
 }

@@ -5,11 +5,12 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::TrashRef;
 use gabion_protocol::path::FsPath;
 
+use super::totals::Weight;
 use super::{entries, trash_rows};
 use crate::access::past;
 use crate::access::paths::{self, Need};
 use crate::commands::reply::Refusal;
-use crate::key::{self, DentryKey, InodeKey, Key as _, TrashKey, TrashPathKey, TrashRecord};
+use crate::key::{self, DentryKey, Inode, InodeKey, Key as _, TrashKey, TrashPathKey, TrashRecord};
 use crate::lookup;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};
@@ -20,6 +21,8 @@ const REMOVALS_MAX: usize = 100;
 /// An inode in the trash.
 pub(crate) struct Found {
     pub(crate) ino: Ino,
+    /// Its entry, if it is inside a directory in the trash.
+    pub(crate) entry: Option<DentryKey>,
     /// The removal of the inode itself, or of a directory above it.
     pub(crate) removal: TrashRecord,
 }
@@ -38,9 +41,9 @@ pub(crate) fn search(rows: &dyn Rows, path: &FsPath, at_ms: Option<i64>) -> Resu
             let removal = key::require(rows, &TrashKey(top.ino))?;
             if removal.deadline > now
                 && at_ms.is_none_or(|at_ms| removal.removed_ms >= at_ms)
-                && let Some(ino) = descend(rows, top.ino, &names[depth..])?
+                && let Some((ino, entry)) = descend(rows, top.ino, &names[depth..])?
             {
-                all.push(Found { ino, removal });
+                all.push(Found { ino, entry, removal });
             }
         }
     }
@@ -58,31 +61,50 @@ pub(crate) fn require(rows: &dyn Rows, path: &FsPath, at_ms: Option<i64>) -> Res
     Ok(search(rows, path, at_ms)?.ok_or(Refusal::NotInTrash { what })?)
 }
 
-fn descend(rows: &dyn Rows, mut ino: Ino, names: &[&str]) -> Result<Option<Ino>, RowsError> {
+fn descend(rows: &dyn Rows, mut ino: Ino, names: &[&str]) -> Result<Option<(Ino, Option<DentryKey>)>, RowsError> {
+    let mut entry = None;
     for name in names {
-        match key::get(rows, &DentryKey::new(ino, name))? {
+        match key::get(rows, entry.insert(DentryKey::new(ino, name)))? {
             Some(dentry) => ino = dentry.ino,
             None => return Ok(None),
         }
     }
-    Ok(Some(ino))
+    Ok(Some((ino, entry)))
 }
 
-/// Makes what [`TrashRef::Within`] names an entry of the trash in its own right, and returns its inode.
-pub(super) fn split_off(tx: &mut Tx<'_>, path: &FsPath, at_ms: Option<i64>) -> Result<Ino, ApplyError> {
-    let Found { ino, removal } = require(tx.rows(), path, at_ms)?;
-    if removal.path == *path {
-        return Ok(ino);
+/// Returns the `directory` in the trash and the path that it had. Refuses the request unless [`search`] would let its sender see it.
+pub(crate) fn locate(rows: &dyn Rows, directory: Ino) -> Result<(Found, FsPath), ApplyError> {
+    let missing = || Refusal::NotInTrash {
+        what: TrashRef::Ino(directory),
+    };
+    let inode = lookup::inode_by_number(rows, directory)?;
+    let inode = inode.filter(Inode::is_directory).ok_or_else(missing)?;
+    let entry = inode.names().next().map(|name| DentryKey::new(name.ino, &name.name));
+    let (top, below) = match entry {
+        Some(_) => lookup::climb(rows, inode.parent)?,
+        None => (directory, String::new()),
+    };
+    let removal = key::get(rows, &TrashKey(top))?.ok_or_else(missing)?;
+    let path = FsPath::parse(&format!("{}{below}", removal.path)).map_err(|_| missing())?;
+    let is_visible =
+        paths::allows(rows, Need::READ, &removal.path) || past::reach_of_present(rows, &path) == Reach::Inside;
+    if !is_visible || removal.deadline <= lookup::now(rows)? {
+        return Err(missing().into());
     }
-    // An entry of the trash has no name, but a hard link may have others.
-    if tx.require(&InodeKey(ino))?.posix.was_linked {
-        return Err(Refusal::InTrashedDirectory {
-            directory: removal.path,
-        }
-        .into());
-    }
-    let (inode, _) = entries::detach(tx, path, ino)?;
-    let path = path.clone();
-    trash_rows::list_separately(tx, ino, inode, &TrashRecord { path, ..removal })?;
-    Ok(ino)
+    Ok((
+        Found {
+            ino: directory,
+            entry,
+            removal,
+        },
+        path,
+    ))
+}
+
+/// Takes the inode `ino` out of its `entry` inside a directory in the trash. The caller must store it.
+pub(crate) fn take(tx: &mut Tx<'_>, entry: &DentryKey, ino: Ino) -> Result<(Inode, Weight), RowsError> {
+    let inode = tx.require(&InodeKey(ino))?;
+    let (inode, weight) = entries::detach_entry(tx, entry, ino, inode)?;
+    trash_rows::count_taken(tx, weight)?;
+    Ok((inode, weight))
 }

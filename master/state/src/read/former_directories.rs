@@ -1,18 +1,22 @@
 //! Finds the permissions that a directory had before it was removed, so that a restore can create it again.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::{Attributes, Entry, EntryKind, KeptIn, Metadata};
+use gabion_protocol::messages::master::{Attributes, Entry, EntryKind, KeptIn, Metadata, MetadataPage};
 use gabion_protocol::path::FsPath;
 
 use super::ReadError;
 use crate::access::past;
 use crate::commands::reply::Refusal;
-use crate::key::{self, AttributesKey, InodeKey};
+use crate::key::{self, AttributesKey, InodeKey, Key as _, RemovedDirectoryKey};
 use crate::namespace::symlinks::{self, FinalSymlink, PathEnd};
 use crate::namespace::{removed_directories, trashed_trees};
 use crate::rows::Rows;
 use crate::versions::Slot;
 use crate::versions::directories::Remembered;
+
+/// The most paths in one page of [`list`], and about the most bytes that they have.
+const PAGE_ENTRIES: usize = 100;
+const PAGE_BYTES: usize = 32 << 10;
 
 /// Returns the directory that was at `path` at the time `at_ms`. That is the first one that was removed since, or else the present one.
 ///
@@ -56,15 +60,57 @@ pub fn find(rows: &dyn Rows, path: &FsPath, kept_in: KeptIn, at_ms: i64) -> Resu
         KeptIn::Versions => {
             if let Some(slot) = Slot::of(rows, path)? {
                 past::require_old_versions(rows, &slot)?;
-                match Remembered::at(rows, &slot)?.filter(|former| former.until_ms >= at_ms || present.is_none()) {
-                    Some(former) if former.from_ms > at_ms => return unknown(),
-                    Some(former) => return Ok(described(path, former.mode, former.attributes)),
-                    None => {}
+                let remembered = Remembered::at(rows, &slot)?;
+                if let Some(former) = remembered.filter(|former| former.until_ms >= at_ms || present.is_none()) {
+                    let (mode, attributes) = former.permissions_at(at_ms);
+                    return Ok(described(path, mode, attributes));
                 }
             }
         }
     }
     present.map_or_else(unknown, describe)
+}
+
+/// Returns a page of the paths below `directory` from which directories were removed, as `Query::RemovedDirectories` describes it.
+///
+/// # Errors
+/// As [`super::stat`], but `directory` need not exist.
+pub fn list(
+    rows: &dyn Rows,
+    directory: &FsPath,
+    at_ms: i64,
+    after: Option<&FsPath>,
+) -> Result<MetadataPage, ReadError> {
+    let (mut entries, mut bytes) = (Vec::new(), 0);
+    // If the path has a symlink, the rights were checked for another one.
+    if symlinks::walk(rows, directory, FinalSymlink::Keep)?.path != *directory {
+        return Ok(MetadataPage { entries, more: false });
+    }
+    let below = [
+        RemovedDirectoryKey::ALL,
+        directory.as_str().trim_end_matches('/').as_bytes(),
+        b"/",
+    ]
+    .concat();
+    let behind = |path: &FsPath| key::prefix_end(&RemovedDirectoryKey::prefix(path.clone()));
+    let (mut from, to) = (
+        after.map(behind).unwrap_or_default().max(below.clone()),
+        key::prefix_end(&below),
+    );
+    while entries.len() < PAGE_ENTRIES
+        && bytes < PAGE_BYTES
+        && from < to
+        && let Some((row, newest)) = key::scan::<RemovedDirectoryKey>(rows, &from, &to, 1)?.pop()
+    {
+        let removed = removed_directories::first_since(rows, &row.path, at_ms)?.map_or(newest, |(_, first)| first);
+        let mut found = described(&row.path, removed.mode, key::Attributes::default());
+        (found.entry.name, found.entry.modified_ms) = (row.path.to_string(), removed.created_ms);
+        found.changed_ms = removed.removed_ms;
+        (from, bytes) = (behind(&row.path), bytes + found.entry.name.len());
+        entries.push(found);
+    }
+    let more = entries.len() == PAGE_ENTRIES || bytes >= PAGE_BYTES;
+    Ok(MetadataPage { entries, more })
 }
 
 /// Describes a directory of which only the mode and the attributes are known.

@@ -6,9 +6,11 @@ use gabion_protocol::messages::master::{AttributeFilter, AuditAction, VersionAct
 use gabion_protocol::path::FsPath;
 
 use super::slot::{self, Found, Slot};
-use super::{archive, large_moves, retention, rules, succession};
+use super::{archive, large_moves, large_restores, retention, rules, succession};
 use crate::access::inodes;
+use crate::cluster::retention_limit;
 use crate::commands::reply::{Outcome, VersionRefusal};
+use crate::key::Deadline;
 use crate::namespace::{names, trash};
 use crate::read::metadata;
 use crate::rows::RowsError;
@@ -18,13 +20,17 @@ use crate::tx::{ApplyError, Tx, if_allowed};
 pub(crate) fn subject(tx: &Tx<'_>, path: &FsPath, action: VersionAction) -> Result<Option<Ino>, RowsError> {
     let found = match action {
         VersionAction::Update(id) | VersionAction::Delete { id, .. } => slot::find(tx.rows(), path, Some(id))?,
-        VersionAction::AddMarker => slot::current(tx.rows(), path)?,
-        VersionAction::MovePart { .. } => return Ok(if_allowed(names::find(tx.rows(), path))?.map(|entry| entry.ino)),
+        VersionAction::AddMarker | VersionAction::AddMarkerWithoutTrash | VersionAction::CheckRetention { .. } => {
+            slot::current(tx.rows(), path)?
+        }
+        VersionAction::MovePart { .. } | VersionAction::RestorePart { .. } => {
+            return Ok(if_allowed(names::find(tx.rows(), path))?.map(|entry| entry.ino));
+        }
     };
     Ok(found.map(|found| found.ino))
 }
 
-/// Carries out `action` at a path without symlinks. Only an update and a finished move return an entry, which then gets the edit's attributes.
+/// Carries out `action` at a path without symlinks. Only an update, a finished move and a finished restore return an entry, which then gets the edit's attributes.
 pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, action: VersionAction) -> Result<Outcome, ApplyError> {
     let slot = Slot::of(tx.rows(), path)?;
     match action {
@@ -44,26 +50,40 @@ pub(crate) fn run(tx: &mut Tx<'_>, path: &FsPath, action: VersionAction) -> Resu
             }
             Ok(deleted)
         }
-        VersionAction::AddMarker => {
+        VersionAction::AddMarker | VersionAction::AddMarkerWithoutTrash => {
             let slot = slot.ok_or(VersionRefusal::NotVersioned)?;
-            match slot::current(tx.rows(), path)? {
-                Some(current) => {
-                    tx.is_removal = true;
-                    if rules::govern_removal(tx, path, current.ino)? {
-                        names::discard(tx, current.ino, path, AuditAction::Remove)?;
-                    } else {
-                        let wall_ms = tx.client_clocks().wall_ms;
-                        trash::put(tx, path, false, wall_ms)?;
-                        // A draft may have left no marker. If there is one, it is the null version, and this replaces it.
-                        succession::add_marker(tx, &slot)?;
-                    }
-                }
-                None => succession::add_marker(tx, &slot)?,
-            }
+            add_marker(tx, &slot, action == VersionAction::AddMarker)?;
             describe(tx, &require(tx, path, None)?)
         }
+        VersionAction::CheckRetention { until_ms } => {
+            let now = tx.client_clocks();
+            retention_limit::check(tx, Deadline::at(now, until_ms).remaining_ms(now)).map(|()| Outcome::Done)
+        }
         VersionAction::MovePart { source, replace } => large_moves::step(tx, source, path, replace),
+        VersionAction::RestorePart { source } => large_restores::step(tx, source, path),
     }
+}
+
+fn add_marker(tx: &mut Tx<'_>, slot: &Slot, uses_trash: bool) -> Result<(), ApplyError> {
+    let path = &slot.path;
+    if !uses_trash
+        && slot.settings.is_suspended
+        && let Some(null) = slot::find(tx.rows(), path, Some(VersionId::Null))?
+        && null.version.is_old
+    {
+        archive::destroy(tx, slot, &null)?;
+    }
+    let Some(current) = slot::current(tx.rows(), path)? else {
+        return succession::add_marker(tx, slot);
+    };
+    tx.is_removal = true;
+    if !uses_trash || rules::govern_removal(tx, path, current.ino)? {
+        return names::discard(tx, current.ino, path, AuditAction::Remove).map(drop);
+    }
+    let wall_ms = tx.client_clocks().wall_ms;
+    trash::put(tx, path, false, wall_ms)?;
+    // A draft may have left no marker. If there is one, it is the null version, and this replaces it.
+    succession::add_marker(tx, slot)
 }
 
 fn delete(tx: &mut Tx<'_>, slot: &Slot, found: &Found, bypass_governance: bool) -> Result<(), ApplyError> {

@@ -133,7 +133,7 @@ pub(super) fn displace(tx: &mut Tx<'_>, slot: &Slot, found: &Found) -> Result<()
 
 /// Moves an old version back to the path of `slot`.
 pub(super) fn make_current(tx: &mut Tx<'_>, slot: &Slot, found: &Found) -> Result<(), ApplyError> {
-    super::directories::recreate_above(tx, slot)?;
+    super::directories::recreate_above(tx, slot, found.version.created_ms)?;
     let (mut inode, _) = take(tx, slot, &slot.archive_path(found.version.number)?, found)?;
     inode.set_version(Version {
         is_old: false,

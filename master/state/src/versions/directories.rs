@@ -14,20 +14,47 @@ use crate::namespace::entries;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};
 
-/// The attribute of a twin that says from when and until when its permissions were those of the path **[format]**. It holds two
-/// decimal times in milliseconds since 1970, with a space between them.
-const PERIOD: &str = "gabion.period";
+/// The attribute of a twin that says until when each directory had its path **[format]**. Its fields end with a zero byte. The first
+/// is the time at which the last directory left. Each earlier one follows with its time, its mode, its owner and its group. Times are
+/// in milliseconds since 1970, and all numbers are decimal.
+const PERIODS: &str = "gabion.periods";
+/// The most earlier directories that a twin tells apart.
+const EARLIER_MAX: usize = 16;
+/// The bit of a directory's mode that protects its entries from other users.
+const STICKY: u32 = 0o1000;
 /// The most entries of a departing tree that are searched for directories.
 const ENTRIES_MAX: usize = 10 * BATCH_ROWS_MAX;
 
-/// What a twin knows about the last directory at its path.
+/// The permissions that a path had before those of its last directory.
+struct Earlier {
+    until_ms: i64,
+    mode: u32,
+    owner: String,
+    group: String,
+}
+
+impl Earlier {
+    /// Extends these permissions back over an `older` period, and withdraws all access that this did not give.
+    fn absorb(&mut self, older: &Self) {
+        self.mode = ((self.mode ^ STICKY) & (older.mode ^ STICKY)) ^ STICKY;
+        if (&self.owner, &self.group) != (&older.owner, &older.group) {
+            self.mode &= 0o700;
+            self.group.clear();
+        }
+        if self.owner != older.owner {
+            self.owner.clear();
+        }
+    }
+}
+
+/// What a twin knows about the directories at its path.
 pub(crate) struct Remembered {
-    pub(crate) mode: u32,
-    pub(crate) attributes: Attributes,
-    /// Before this time, the path had a directory with other permissions.
-    pub(crate) from_ms: i64,
-    /// When the directory left the path.
+    mode: u32,
+    attributes: Attributes,
+    /// When the last directory left the path.
     pub(crate) until_ms: i64,
+    /// The oldest comes first.
+    earlier: Vec<Earlier>,
 }
 
 impl Remembered {
@@ -39,20 +66,48 @@ impl Remembered {
 
     fn of(rows: &dyn Rows, twin: Ino) -> Result<Option<Self>, RowsError> {
         let mut attributes = key::get(rows, &AttributesKey(twin))?.unwrap_or_default();
-        let period = attributes.extended.remove(PERIOD).and_then(|period| {
-            let (from, until) = str::from_utf8(&period).ok()?.split_once(' ')?;
-            Some((from.parse().ok()?, until.parse().ok()?))
+        let periods = attributes.extended.remove(PERIODS).and_then(|periods| {
+            let fields = Vec::from_iter(str::from_utf8(&periods).ok()?.split_terminator('\0'));
+            let (until, rest) = fields.split_first()?;
+            let earlier = rest
+                .as_chunks()
+                .0
+                .iter()
+                .map(|[until, mode, owner, group]: &[&str; 4]| {
+                    Some(Earlier {
+                        until_ms: until.parse().ok()?,
+                        mode: mode.parse::<u32>().ok()? & 0o7777,
+                        owner: (*owner).to_owned(),
+                        group: (*group).to_owned(),
+                    })
+                });
+            Some((until.parse().ok()?, earlier.take(EARLIER_MAX).collect::<Option<_>>()?))
         });
-        let Some((from_ms, until_ms)) = period else {
+        let Some((until_ms, earlier)) = periods else {
             return Ok(None);
         };
         let mode = key::require(rows, &InodeKey(twin))?.mode;
         Ok(Some(Self {
             mode,
             attributes,
-            from_ms,
             until_ms,
+            earlier,
         }))
+    }
+
+    /// Returns the mode and the attributes of the first directory that left the path at `at_ms` or later, or else of the last one.
+    pub(crate) fn permissions_at(self, at_ms: i64) -> (u32, Attributes) {
+        match self.earlier.into_iter().find(|earlier| earlier.until_ms >= at_ms) {
+            Some(Earlier { mode, owner, group, .. }) => (
+                mode,
+                Attributes {
+                    owner,
+                    group,
+                    ..Attributes::default()
+                },
+            ),
+            None => (self.mode, self.attributes),
+        }
     }
 }
 
@@ -82,16 +137,31 @@ pub(crate) fn remember(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, inode: &Inode) 
 fn stamp(tx: &mut Tx<'_>, directory: Ino, twin: Ino) -> Result<(), RowsError> {
     let mode = tx.require(&InodeKey(directory))?.mode;
     let mut attributes = tx.get(&AttributesKey(directory))?.unwrap_or_default().without_s3();
-    let is_same = |old: &Remembered| {
-        (old.mode, &old.attributes.owner, &old.attributes.group) == (mode, &attributes.owner, &attributes.group)
-    };
-    let from_ms =
-        Remembered::of(tx.rows(), twin)?.map_or(i64::MIN, |old| if is_same(&old) { old.from_ms } else { old.until_ms });
-    let period = format!("{from_ms} {}", tx.client_clocks().wall_ms);
-    if attributes.bytes() + PERIOD.len() + period.len() > ATTRIBUTES_BYTES_MAX {
+    let mut earlier = Vec::new();
+    if let Some(old) = Remembered::of(tx.rows(), twin)? {
+        let Attributes { owner, group, .. } = old.attributes;
+        earlier = old.earlier;
+        if (old.mode, &owner, &group) != (mode, &attributes.owner, &attributes.group) {
+            earlier.push(Earlier {
+                until_ms: old.until_ms,
+                mode: old.mode,
+                owner,
+                group,
+            });
+        }
+    }
+    if earlier.len() > EARLIER_MAX {
+        let oldest = earlier.remove(0);
+        earlier[0].absorb(&oldest);
+    }
+    let fields = earlier
+        .iter()
+        .map(|one| format!("{}\0{}\0{}\0{}\0", one.until_ms, one.mode, one.owner, one.group));
+    let periods = format!("{}\0{}", tx.client_clocks().wall_ms, String::from_iter(fields));
+    if attributes.bytes() + PERIODS.len() + periods.len() > ATTRIBUTES_BYTES_MAX {
         attributes.extended.clear();
     }
-    attributes.extended.insert(PERIOD.to_owned(), period.into_bytes());
+    attributes.extended.insert(PERIODS.to_owned(), periods.into_bytes());
     set(tx, twin, mode, attributes)
 }
 
@@ -106,8 +176,8 @@ fn set(tx: &mut Tx<'_>, directory: Ino, mode: u32, attributes: Attributes) -> Re
     Ok(())
 }
 
-/// Creates the missing directories above `slot` as they were when they were removed. Stops at an entry that is in the way.
-pub(super) fn recreate_above(tx: &mut Tx<'_>, slot: &Slot) -> Result<(), ApplyError> {
+/// Creates the missing directories above `slot` as they were at the time `at_ms`. Stops at an entry that is in the way.
+pub(super) fn recreate_above(tx: &mut Tx<'_>, slot: &Slot, at_ms: i64) -> Result<(), ApplyError> {
     let Some((above, _)) = slot
         .path
         .parent_and_name()
@@ -126,7 +196,8 @@ pub(super) fn recreate_above(tx: &mut Tx<'_>, slot: &Slot) -> Result<(), ApplyEr
                 if let Some(slot) = Slot::of(tx.rows(), &path)?
                     && let Some(former) = Remembered::at(tx.rows(), &slot)?
                 {
-                    set(tx, directory, former.mode, former.attributes)?;
+                    let (mode, attributes) = former.permissions_at(at_ms);
+                    set(tx, directory, mode, attributes)?;
                 }
                 directory
             }

@@ -15,7 +15,7 @@ use crate::key::{self, Attributes, DentryKey, InodeKey, Key as _};
 use crate::tx::{ApplyError, Tx};
 
 /// The attribute that makes a directory a folder.
-const MARKER: &str = "s3.directory";
+pub(super) const MARKER: &str = "s3.directory";
 
 pub(crate) fn can_be_locked(tx: &Tx<'_>) -> bool {
     tx.world.level >= Feature::FolderLocks.level()

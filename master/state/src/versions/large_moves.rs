@@ -3,30 +3,38 @@
 //! The first command creates a *stand-in* for the directory at the destination. Each command then renames some entries into it. The
 //! last one puts the emptied directory in the stand-in's place, so that it keeps its inode.
 //!
+//! Nothing that happens between the commands stops the move. A directory that exists at the destination takes the entries of its
+//! namesake, unless that would expose them. Any other entry that is in the way makes the arriving one take a numbered name. A directory
+//! that cannot be removed stays behind without its files.
+//!
 //! Invariants: each file always has its old or its new path; a hidden attribute of the stand-in is the only record of the move, so
 //! any client can finish it.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::VERSIONED_MOVE_ENTRIES_MAX as ENTRIES_MAX;
-use gabion_protocol::messages::master::{AuditAction, QuotaChange};
+use gabion_protocol::limits::{NAME_BYTES_MAX, VERSIONED_MOVE_ENTRIES_MAX as ENTRIES_MAX};
+use gabion_protocol::messages::master::AuditAction;
+use gabion_protocol::messages::master::mirrors::MIRRORS_MAX;
 use gabion_protocol::path::FsPath;
 
-use super::slot::Slot;
-use super::stand_ins::{MARK, last_moved, refuse_unfinished};
+use super::slot::{self, Slot};
+use super::stand_ins::{MARK, Progress, refuse_unfinished};
+use super::successors::{self, change_attributes};
 use super::trees::Budget;
 use super::{directories, folders, index, retention};
 use crate::access::audit;
 use crate::access::paths::Need;
 use crate::commands::reply::{Outcome, Refusal, VersionRefusal};
-use crate::key::{
-    self, Attributes, AttributesKey, Dentry, DentryKey, ErasurePolicyKey, InodeKey, Key, QuotaKey, ScheduleKey,
-    StoragePolicyKey, TotalKey,
-};
+use crate::history::pins;
+use crate::key::{self, AttributesKey, Dentry, DentryKey, InodeKey, Key as _, MirrorKey, TotalKey};
+use crate::lookup;
 use crate::namespace::symlinks::{self, FinalSymlink};
 use crate::namespace::totals::{self, Weight};
 use crate::namespace::{entries, names, quotas};
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx, if_allowed};
+
+/// The most numbered names that are tried for an entry whose own name is taken.
+const NUMBERS_MAX: usize = 100;
 
 /// The move of the directory `source`. Its paths have no symlinks.
 #[derive(Clone, Copy)]
@@ -50,22 +58,40 @@ pub(super) fn step(tx: &mut Tx<'_>, source: Ino, to: &FsPath, replace: bool) -> 
     if index::contains_versioned(tx.rows(), source)? {
         return Err(VersionRefusal::Nested.into());
     }
-    match (Move { source, from, to }).advance(tx, replace)? {
+    let whole = Move { source, from, to };
+    let stand_in = if_allowed(names::find_directory(tx.rows(), to))?;
+    let begun = match stand_in
+        .map(|stand_in| whole.progress(tx, stand_in))
+        .transpose()?
+        .flatten()
+    {
+        Some(begun) => begun,
+        None => {
+            whole.prepare(tx, replace)?;
+            whole.begin(tx)?
+        }
+    };
+    match whole.advance(tx, begun)? {
         Some(arrived) => names::answer(tx, to, arrived),
         None => Ok(Outcome::Done),
     }
 }
 
-fn change_attributes(tx: &mut Tx<'_>, directory: Ino, change: impl FnOnce(&mut Attributes)) -> Result<(), RowsError> {
-    let row = AttributesKey(directory);
-    let mut attributes = tx.get(&row)?.unwrap_or_default();
-    change(&mut attributes);
-    attributes.since = tx.moment();
-    match attributes.is_empty() {
-        true => tx.delete(&row),
-        false => tx.put(&row, &attributes),
-    }
-    Ok(())
+/// Returns whether the lock of a folder or a snapshot forbids removing `directory`, even if it is empty.
+fn must_stay(tx: &Tx<'_>, directory: Ino) -> Result<bool, RowsError> {
+    let lock = tx.require(&InodeKey(directory))?.stored_version();
+    let is_locked = if_allowed(lock.map_or(Ok(()), |version| retention::refuse_any_lock(tx, &version)))?.is_none();
+    Ok(is_locked || pins::exist_at(tx.rows(), directory)?)
+}
+
+/// Returns whether `directory` lets nobody reach the entries of `other` who cannot reach them there.
+fn is_as_private(tx: &Tx<'_>, directory: Ino, other: Ino) -> Result<bool, RowsError> {
+    let permissions = |ino| {
+        let attributes = tx.get(&AttributesKey(ino))?.unwrap_or_default();
+        Ok::<_, RowsError>((tx.require(&InodeKey(ino))?.mode, (attributes.owner, attributes.group)))
+    };
+    let ((mode, owners), (other_mode, other_owners)) = (permissions(directory)?, permissions(other)?);
+    Ok(mode & !other_mode & 0o777 == 0 && (owners == other_owners || other_mode & 0o555 == 0o555))
 }
 
 /// Returns the entries of `directory`, unless they are too many for one command.
@@ -79,64 +105,118 @@ fn join(directory: &FsPath, name: &str) -> Result<FsPath, Refusal> {
 }
 
 impl Move<'_> {
-    /// Returns the stand-in and the name that was moved last, if this move has begun.
-    fn progress(self, tx: &Tx<'_>) -> Result<Option<(Ino, String)>, RowsError> {
-        let Some(stand_in) = if_allowed(names::find_directory(tx.rows(), self.to))? else {
-            return Ok(None);
-        };
-        Ok(last_moved(tx, self.source, stand_in)?.map(|last| (stand_in, last)))
+    /// Returns `stand_in` with the progress of this move, if that has begun there.
+    fn progress(self, tx: &Tx<'_>, stand_in: Ino) -> Result<Option<(Ino, Progress)>, RowsError> {
+        let own = Progress::of(tx, stand_in)?.filter(|progress| progress.source == self.source.0);
+        Ok(own.map(|progress| (stand_in, progress)))
     }
 
     /// Does one command's share of the move. Returns the directory at the destination if that was the last one.
-    fn advance(self, tx: &mut Tx<'_>, replace: bool) -> Result<Option<Ino>, ApplyError> {
-        let (stand_in, mut last) = match self.progress(tx)? {
-            Some(progress) => progress,
-            None => (self.begin(tx, replace)?, String::new()),
-        };
+    fn advance(self, tx: &mut Tx<'_>, (stand_in, mut progress): (Ino, Progress)) -> Result<Option<Ino>, ApplyError> {
         // A scan from the beginning has to skip all deleted rows, so it only looks for entries that were added meanwhile.
-        let (all, after) = (DentryKey::prefix(self.source), DentryKey::new(self.source, &last));
+        let (all, after) = (
+            DentryKey::prefix(self.source),
+            DentryKey::new(self.source, &progress.last),
+        );
         let mut next = key::scan_after(tx.rows(), &all, Some(&after), ENTRIES_MAX)?;
-        if next.is_empty() {
+        if next.is_empty() && (!progress.has_leftovers || tx.require(&TotalKey(self.source))?.files > 0) {
             next = key::scan_prefix::<DentryKey>(tx.rows(), &all, ENTRIES_MAX)?;
+            (progress.has_leftovers, progress.last) = (false, String::new());
         }
         if next.is_empty() {
-            return self.finish(tx, stand_in).map(Some);
+            return self.finish(tx, stand_in, &progress).map(Some);
         }
+        let has_locks = Slot::of(tx.rows(), self.from)?.is_some_and(|slot| slot.settings.has_object_lock);
         let mut budget = Budget::FULL;
         for (DentryKey { name, .. }, entry) in next {
-            let (from, to) = (&join(self.from, &name)?, &join(self.to, &name)?);
-            let below = Move {
-                source: entry.ino,
-                from,
-                to,
-            };
-            let left = match entry.directory && below.progress(tx)?.is_some() {
-                true => None,
-                false => budget.after_moving(tx, entry.ino)?,
-            };
-            let Some((left, _)) = left else {
-                // An entry that does not fit gets a command of its own.
-                match (budget == Budget::FULL, entry.directory) {
-                    (true, true) => _ = below.advance(tx, false)?,
-                    (true, false) => _ = names::rename(tx, from, to, false)?,
-                    (false, _) => {}
+            let (from, (to, taken)) = (&join(self.from, &name)?, self.place(tx, stand_in, &name, entry)?);
+            let to = &to;
+            let mut left = budget.after_moving(tx, entry.ino)?;
+            if entry.directory
+                && left.is_some()
+                && (taken.is_some() || has_locks && if_allowed(folders::refuse_locked_in(tx, entry.ino))?.is_none())
+            {
+                left = None;
+            }
+            if let Some((left, _)) = left {
+                names::rename(tx, from, to, taken.is_some())?;
+                (budget, progress.last) = (left, name);
+                continue;
+            }
+            // An entry that does not fit gets a command of its own.
+            if budget == Budget::FULL && !entry.directory {
+                names::rename(tx, from, to, taken.is_some())?;
+            } else if budget == Budget::FULL {
+                let below = Move {
+                    source: entry.ino,
+                    from,
+                    to,
+                };
+                let begun = below.resume(tx, taken)?;
+                if below.advance(tx, begun)?.is_some() {
+                    progress.has_leftovers |= tx.get(&DentryKey::new(self.source, &name))?.is_some();
+                    progress.last = name;
                 }
-                break;
-            };
-            // A program may have created a file again that has moved already. A version then keeps the earlier one.
-            let replaces = !entry.directory && Slot::of(tx.rows(), to)?.is_some_and(|slot| !slot.settings.is_suspended);
-            names::rename(tx, from, to, replaces)?;
-            (budget, last) = (left, name);
+            }
+            break;
         }
-        let mark = [&self.source.0.to_be_bytes()[..], last.as_bytes()].concat();
         change_attributes(tx, stand_in, |attributes| {
-            _ = attributes.extended.insert(MARK.to_owned(), mark)
+            _ = attributes.extended.insert(MARK.to_owned(), progress.encode())
         })?;
         Ok(None)
     }
 
-    /// Creates the stand-in, with the permissions and attributes of the source. Refuses a move that would foreseeably stop halfway.
-    fn begin(self, tx: &mut Tx<'_>, replace: bool) -> Result<Ino, ApplyError> {
+    /// Returns the path for the `entry` of this `name`, and the directory that it joins or the file that it replaces there.
+    fn place(self, tx: &Tx<'_>, stand_in: Ino, name: &str, entry: Dentry) -> Result<(FsPath, Option<Ino>), ApplyError> {
+        let mut stem = name.to_owned();
+        while stem.len() + ".~100~".len() > NAME_BYTES_MAX {
+            stem.pop();
+        }
+        let numbered = (1..=NUMBERS_MAX).map(|number| format!("{stem}.~{number}~"));
+        for (number, name) in std::iter::once(name.to_owned()).chain(numbered).enumerate() {
+            let to = join(self.to, &name)?;
+            if if_allowed(slot::refuse_archive(tx.rows(), &to))?.is_none() {
+                continue;
+            }
+            let Some(taken) = tx.get(&DentryKey::new(stand_in, &name))? else {
+                return Ok((to, None));
+            };
+            let is_usable = match (entry.directory, taken.directory) {
+                (true, true) => match Progress::of(tx, taken.ino)? {
+                    Some(own) if own.source == entry.ino.0 => true,
+                    Some(other) if lookup::path_of(tx.rows(), Ino(other.source))?.is_some() => false,
+                    Some(_) | None => number == 0 && is_as_private(tx, taken.ino, entry.ino)?,
+                },
+                // A program may have created a file again that has moved already. A version then keeps the earlier one.
+                (false, false) => {
+                    number == 0
+                        && taken.ino != entry.ino
+                        && tx.require(&InodeKey(taken.ino))?.version().is_some()
+                        && Slot::of(tx.rows(), &to)?.is_some_and(|slot| !slot.settings.is_suspended)
+                }
+                (true, false) | (false, true) => false,
+            };
+            if is_usable {
+                return Ok((to, Some(taken.ino)));
+            }
+        }
+        let path = join(self.to, name)?;
+        Err(Refusal::Exists { path }.into())
+    }
+
+    /// Returns the stand-in of a subdirectory and its progress. `found` is the directory that is at the destination.
+    fn resume(self, tx: &mut Tx<'_>, found: Option<Ino>) -> Result<(Ino, Progress), ApplyError> {
+        let Some(found) = found else { return self.begin(tx) };
+        let merge = Progress {
+            source: self.source.0,
+            is_merge: true,
+            ..Progress::default()
+        };
+        Ok(self.progress(tx, found)?.unwrap_or((found, merge)))
+    }
+
+    /// Frees the destination. Refuses a move that a rename would refuse too, or that would foreseeably stop halfway.
+    fn prepare(self, tx: &mut Tx<'_>, replace: bool) -> Result<(), ApplyError> {
         let (above, name) = self.to.parent_and_name().ok_or(Refusal::Root)?;
         let parent = names::find_directory(tx.rows(), &above)?;
         refuse_unfinished(tx, self.source, (parent, name))?;
@@ -151,8 +231,16 @@ impl Move<'_> {
         if let Some(version) = inode.stored_version() {
             retention::refuse_any_lock(tx, &version)?;
         }
-        // A mirror or a schedule would see the directory half empty, and snapshots cannot pass to a stand-in.
-        entries::check_removal(tx.rows(), self.from, self.source)?;
+        // A mirror would see its directory half empty, and delete the files of its copy.
+        for (end, _) in key::scan_prefix::<MirrorKey>(tx.rows(), MirrorKey::ALL, MIRRORS_MAX)? {
+            let path = lookup::path_of(tx.rows(), end.root)?.and_then(|path| FsPath::parse(&path).ok());
+            if path.is_some_and(|path| self.from.holds(&path)) {
+                return Err(Refusal::HasSnapshots {
+                    path: self.from.clone(),
+                }
+                .into());
+            }
+        }
         let mut trial = Tx::new(tx.world, tx.rows());
         totals::subtract(&mut trial, inode.parent.ino, weight)?;
         totals::add(&mut trial, parent, name, weight)?;
@@ -162,37 +250,48 @@ impl Move<'_> {
             archived.files = weight.files.saturating_mul(2);
             totals::add(&mut trial, slot.root, name, archived)?;
         }
-        quotas::check(&trial)?;
+        quotas::check(&trial)
+    }
 
-        // The stand-in's inode holds the source's time, while its entries change the time in its total.
-        let modified = tx
-            .require(&TotalKey(self.source))?
-            .modified()
-            .unwrap_or_else(|| inode.modified());
-        let stand_in = entries::make(tx, parent, name, inode.mode, modified.ms())?;
-        names::set_mode_and_time(tx, stand_in, None, Some(modified))?;
-        if let Some(original) = tx.get(&AttributesKey(self.source))? {
-            change_attributes(tx, stand_in, |attributes| *attributes = original)?;
+    /// Creates the stand-in at the free destination.
+    fn begin(self, tx: &mut Tx<'_>) -> Result<(Ino, Progress), ApplyError> {
+        let (above, name) = self.to.parent_and_name().ok_or(Refusal::Root)?;
+        let parent = names::find_directory(tx.rows(), &above)?;
+        let progress = Progress {
+            source: self.source.0,
+            ..Progress::default()
+        };
+        Ok((successors::create(tx, self.source, (parent, name))?, progress))
+    }
+
+    /// Ends a move whose source has nothing left that can move, and returns the directory at the destination.
+    fn finish(self, tx: &mut Tx<'_>, stand_in: Ino, progress: &Progress) -> Result<Ino, ApplyError> {
+        // Nothing grows, although the source's own quota sees its entries return.
+        tx.is_removal = true;
+        let inode = tx.require(&InodeKey(stand_in))?;
+        let can_return = !progress.is_merge
+            && !progress.has_leftovers
+            && inode.versioning().is_none()
+            && !must_stay(tx, stand_in)?
+            && if_allowed(folders::refuse_locked_in(tx, self.source))?.is_some();
+        if can_return && let Some(moved) = few_entries(tx, stand_in)? {
+            self.replace_stand_in(tx, moved)?;
+            names::set_mode_and_time(tx, self.source, None, Some(inode.modified()))?;
+            return Ok(self.source);
+        }
+        change_attributes(tx, stand_in, |attributes| _ = attributes.extended.remove(MARK))?;
+        successors::take_settings(tx, self.source, (stand_in, self.to))?;
+        if !progress.is_merge {
+            successors::reset_time(tx, stand_in)?;
+        }
+        if !progress.has_leftovers && !must_stay(tx, self.source)? {
+            names::remove(tx, self.from, false)?;
         }
         Ok(stand_in)
     }
 
-    /// Ends a move whose source is empty, and returns the directory at the destination.
-    fn finish(self, tx: &mut Tx<'_>, stand_in: Ino) -> Result<Ino, ApplyError> {
-        // Nothing grows, although the source's own quota sees its entries return.
-        tx.is_removal = true;
-        let inode = tx.require(&InodeKey(stand_in))?;
-        let arrived = match few_entries(tx, stand_in)?.filter(|_| inode.versioning().is_none()) {
-            Some(moved) => self.replace_stand_in(tx, moved).map(|()| self.source)?,
-            None => self.keep_stand_in(tx, stand_in).map(|()| stand_in)?,
-        };
-        names::set_mode_and_time(tx, arrived, None, Some(inode.modified()))?;
-        Ok(arrived)
-    }
-
     /// Puts the source in the place of the stand-in, whose entries are `moved`. No file changes its path, so none needs a version.
     fn replace_stand_in(self, tx: &mut Tx<'_>, moved: Vec<(DentryKey, Dentry)>) -> Result<(), ApplyError> {
-        folders::refuse_locked_in(tx, self.source)?;
         let source = tx.require(&InodeKey(self.source))?;
         directories::remember(tx, self.from, self.source, &source)?;
         for (DentryKey { name, .. }, entry) in moved {
@@ -210,25 +309,5 @@ impl Move<'_> {
             (self.from, Some(self.to)),
             weight,
         )?)
-    }
-
-    /// Removes the source, and hands its settings to the stand-in, unless that has got its own.
-    fn keep_stand_in(self, tx: &mut Tx<'_>, stand_in: Ino) -> Result<(), ApplyError> {
-        if let (Some(quota), None) = (tx.get(&QuotaKey(self.source))?, tx.get(&QuotaKey(stand_in))?) {
-            quotas::set(tx, self.to, QuotaChange::Set(quota))?;
-        }
-        self.hand_over(tx, stand_in, ErasurePolicyKey)?;
-        self.hand_over(tx, stand_in, StoragePolicyKey)?;
-        self.hand_over(tx, stand_in, ScheduleKey)?;
-        change_attributes(tx, stand_in, |attributes| _ = attributes.extended.remove(MARK))?;
-        names::remove(tx, self.from, false).map(drop)
-    }
-
-    fn hand_over<K: Key>(self, tx: &mut Tx<'_>, stand_in: Ino, row: fn(Ino) -> K) -> Result<(), RowsError> {
-        if let (Some(value), None) = (tx.get(&row(self.source))?, tx.get(&row(stand_in))?) {
-            tx.delete(&row(self.source));
-            tx.put(&row(stand_in), &value);
-        }
-        Ok(())
     }
 }

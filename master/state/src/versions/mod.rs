@@ -10,6 +10,8 @@
 //! | `rules` | what happens when a file gets a name, loses one, or is written to |
 //! | `succession` | the number and the retention of a new version; delete markers |
 //! | `trees`, `large_moves`, `stand_ins` | moving a directory in one command, and in several |
+//! | `large_restores` | taking a directory out of the trash in several commands |
+//! | `successors` | handing the attributes and the settings of a directory to the one that takes its entries |
 //! | `forecast` | whether a write would be accepted |
 //! | `drafts` | when a file that is still being written needs no old version |
 //! | `object_metadata` | the attributes whose change counts as a write, and the one that a write removes |
@@ -30,6 +32,7 @@ pub(crate) mod folders;
 pub(crate) mod forecast;
 pub(crate) mod index;
 mod large_moves;
+mod large_restores;
 pub(crate) mod object_metadata;
 pub(crate) mod retention;
 pub(crate) mod rules;
@@ -37,6 +40,7 @@ pub(crate) mod settings;
 pub(crate) mod slot;
 pub(crate) mod stand_ins;
 mod succession;
+mod successors;
 pub(crate) mod transfer;
 mod trees;
 

@@ -8,9 +8,43 @@ use crate::key::{Attributes, AttributesKey, DentryKey};
 use crate::rows::RowsError;
 use crate::tx::{ApplyError, Tx};
 
-/// The attribute of a stand-in **[format]**. It has the source's inode number in eight big-endian bytes, and then the name that was
-/// moved last. Clients cannot set it.
+/// The attribute of a stand-in, which holds its [`Progress`]. Clients cannot set it.
 pub(super) const MARK: &str = "\0hidden:move";
+
+/// How far the move into a stand-in has come **[format]**. It is stored as the source's inode number in eight big-endian bytes, a
+/// byte for each flag, and the name.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    pub(super) source: u64,
+    /// Whether the stand-in existed before. It then keeps its inode and its attributes.
+    pub(super) is_merge: bool,
+    /// Whether a directory up to `last` has had to stay in the source.
+    pub(super) has_leftovers: bool,
+    /// The name that was moved last.
+    pub(super) last: String,
+}
+
+impl Progress {
+    /// Returns the progress of the move for which `directory` is the stand-in.
+    pub(super) fn of(tx: &Tx<'_>, directory: Ino) -> Result<Option<Self>, RowsError> {
+        let attributes = tx.get(&AttributesKey(directory))?.unwrap_or_default();
+        Ok(attributes.extended.get(MARK).and_then(|mark| {
+            let (source, rest) = mark.split_first_chunk()?;
+            let ([is_merge, has_leftovers], last) = rest.split_first_chunk()?;
+            Some(Self {
+                source: u64::from_be_bytes(*source),
+                is_merge: *is_merge != 0,
+                has_leftovers: *has_leftovers != 0,
+                last: String::from_utf8_lossy(last).into_owned(),
+            })
+        }))
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let flags = [self.is_merge, self.has_leftovers].map(u8::from);
+        [&self.source.to_be_bytes()[..], &flags, self.last.as_bytes()].concat()
+    }
+}
 
 /// Refuses a plain rename of the directory `source` to `name` in `parent` if that should finish an interrupted move instead. When
 /// `mv` is repeated, it finds the stand-in and would put the rest of the directory below it.
@@ -18,11 +52,11 @@ pub(crate) fn refuse_unfinished(tx: &Tx<'_>, source: Ino, (parent, name): (Ino, 
     if !is_ordinary(tx) || !rules::apply(tx)? {
         return Ok(());
     }
-    if last_moved(tx, source, parent)?.is_some() {
+    if stands_in_for(tx, parent, source)? {
         return Err(VersionRefusal::UnfinishedMove.into());
     }
     match tx.get(&DentryKey::new(parent, name))? {
-        Some(target) if last_moved(tx, source, target.ino)?.is_some() => Err(VersionRefusal::WholeTree.into()),
+        Some(target) if stands_in_for(tx, target.ino, source)? => Err(VersionRefusal::WholeTree.into()),
         Some(_) | None => Ok(()),
     }
 }
@@ -39,12 +73,6 @@ pub(crate) fn refuse_forgery(tx: &Tx<'_>, ino: Ino, attributes: &Attributes) -> 
     Ok(())
 }
 
-/// Returns the name that was moved last, if `directory` is the stand-in for `source`.
-pub(super) fn last_moved(tx: &Tx<'_>, source: Ino, directory: Ino) -> Result<Option<String>, RowsError> {
-    let attributes = tx.get(&AttributesKey(directory))?.unwrap_or_default();
-    let name = attributes
-        .extended
-        .get(MARK)
-        .and_then(|mark| mark.strip_prefix(&source.0.to_be_bytes()));
-    Ok(name.map(|name| String::from_utf8_lossy(name).into_owned()))
+fn stands_in_for(tx: &Tx<'_>, directory: Ino, source: Ino) -> Result<bool, RowsError> {
+    Ok(Progress::of(tx, directory)?.is_some_and(|progress| progress.source == source.0))
 }

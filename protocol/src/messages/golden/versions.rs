@@ -47,3 +47,17 @@ fn the_query_for_a_former_directory_keeps_its_bytes() {
         assert_eq!(encode(&query), [31, 2, b'/', b'p', number, 6]);
     }
 }
+
+#[test]
+fn the_requests_for_restores_keep_their_bytes() {
+    use master::{Query, VersionAction};
+    let query = Query::RemovedDirectories {
+        path: path(),
+        at_ms: 3,
+        after: None,
+    };
+    assert_eq!(encode(&query), [32, 2, b'/', b'p', 6, 0]);
+    assert_eq!(encode(&VersionAction::RestorePart { source: Ino(9) }), [4, 9]);
+    assert_eq!(encode(&VersionAction::AddMarkerWithoutTrash), [5]);
+    assert_eq!(encode(&VersionAction::CheckRetention { until_ms: 3 }), [6, 6]);
+}

@@ -109,7 +109,8 @@ impl Call {
                     MirrorQuery::Items { .. } | MirrorQuery::Readiness(_) | MirrorQuery::S3Keys { .. } => Feature::Takeover,
                 }),
                 Query::GrowthLeft { .. } => files.since(Feature::GrowthLeft),
-                Query::FormerDirectory { .. } | Query::Trashed { what: super::TrashRef::Within { .. } } => files.since(Feature::TreeRestores),
+                Query::FormerDirectory { .. } | Query::RemovedDirectories { .. }
+                | Query::Trashed { what: super::TrashRef::Within { .. } } => files.since(Feature::TreeRestores),
                 Query::ServerEstimate { .. } => files.since(Feature::LargeFleets),
                 _ if fields.base.is_some() => files.since(Feature::Handles),
                 _ => files,

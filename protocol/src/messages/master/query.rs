@@ -179,4 +179,15 @@ pub enum Query {
         /// The time, in milliseconds since 1970.
         at_ms: i64,
     },
+    /// Lists the paths below a directory from which directories were removed that the trash remembers. Masters know it from
+    /// [`crate::Feature::TreeRestores`] on. Answer: `Response::MetadataPage`. Each entry has the whole path as its name, the time of
+    /// its creation as its modification time, and that of its removal as its change time.
+    RemovedDirectories {
+        /// The directory, without symlinks.
+        path: FsPath,
+        /// The answer describes the first removal of each path since this time, or else the last one.
+        at_ms: i64,
+        /// The last path of the previous page.
+        after: Option<FsPath>,
+    },
 }

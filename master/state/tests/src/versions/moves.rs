@@ -7,7 +7,7 @@ use super::*;
 
 impl World {
     /// Creates `count` files in `directory`, and returns their paths.
-    fn fill(&mut self, directory: &str, count: usize) -> Vec<String> {
+    pub(super) fn fill(&mut self, directory: &str, count: usize) -> Vec<String> {
         self.put("/template", b"x").unwrap();
         let files = Vec::from_iter((0..count).map(|number| format!("{directory}/{number}")));
         for file in &files {
@@ -29,7 +29,19 @@ impl World {
         Ok(self.act(to, step)? != Outcome::Done)
     }
 
-    fn attributes(&self, at: &str) -> gabion_protocol::messages::master::Attributes {
+    fn finish_move(&mut self, source: Ino, to: &str) {
+        assert!(
+            (0..40).any(|_| self.move_part(source, to).unwrap()),
+            "the move does not end"
+        );
+        self.machine.check();
+    }
+
+    pub(super) fn exists(&self, at: &str) -> bool {
+        read::stat(&self.machine.rows, &path(at)).is_ok()
+    }
+
+    pub(super) fn attributes(&self, at: &str) -> gabion_protocol::messages::master::Attributes {
         let found = read::metadata::stat(&self.machine.rows, Ino::ROOT, &path(at), &AttributeFilter::All);
         found.unwrap().attributes
     }
@@ -154,4 +166,101 @@ fn a_move_in_steps_that_cannot_succeed_does_not_begin() {
     world.set_quota("/v", 7);
     assert_eq!(world.move_part(source, "/v/e"), Err(ErrorCode::QuotaExceeded));
     assert_eq!(world.ids(), before);
+}
+
+#[test]
+fn a_move_ends_although_programs_create_moved_entries_again() {
+    for to in ["/v/e", "/plain"] {
+        let mut world = World::ordinary();
+        for file in ["/v/d/a/deep/f", "/v/d/b", "/v/d/c/f"] {
+            world.put(file, b"first").unwrap();
+        }
+        let source = world.ino("/v/d");
+        let moved = world.ino("/v/d/a");
+        assert_eq!(world.move_part(source, to), Ok(false));
+        for file in ["/v/d/a/deep/f", "/v/d/a/new", "/v/d/b/f", "/v/d/c"] {
+            world.put(file, b"again").unwrap();
+        }
+        world.finish_move(source, to);
+        assert!(!world.exists("/v/d"));
+        assert_eq!(world.ino(&format!("{to}/a")), moved);
+        assert_eq!(world.attributes(&format!("{to}/a")).extended, []);
+        let read = |below| world.read(&path(&format!("{to}/{below}")));
+        assert_eq!(["b", "c/f"].map(read), [b"first"; 2]);
+        assert_eq!(["a/new", "b.~1~/f", "c.~1~"].map(read), [b"again"; 3]);
+        match to {
+            "/v/e" => assert_eq!(world.history("/v/e/a/deep/f"), ["again", "first"]),
+            _ => assert_eq!(["a/deep/f", "a/deep/f.~1~"].map(read), [b"first", b"again"]),
+        }
+    }
+}
+
+#[test]
+fn a_move_leaves_only_a_locked_folder_behind() {
+    let mut world = World::ordinary();
+    world.change("/v", VersionChange::ObjectLock(None)).unwrap();
+    for file in ["/v/d/a", "/v/d/m/folder/f", "/v/d/z"] {
+        world.put(file, b"x").unwrap();
+    }
+    let (name, value) = ("s3.directory".to_owned(), Vec::new());
+    world
+        .update("/v/d/m/folder", vec![AttributeChange::Set { name, value }])
+        .unwrap();
+    world.change("/v/d/m/folder", VersionChange::LegalHold(true)).unwrap();
+    let source = world.ino("/v/d");
+    while !world.exists("/v/e/z") {
+        assert_eq!(world.move_part(source, "/v/e"), Ok(false));
+    }
+    world.put("/v/d/m/folder/late", b"x").unwrap();
+    world.finish_move(source, "/v/e");
+    for file in ["a", "m/folder/f", "m/folder/late", "z"] {
+        assert!(
+            world.exists(&format!("/v/e/{file}")) && !world.exists(&format!("/v/d/{file}")),
+            "{file}"
+        );
+    }
+    assert_eq!(world.run(remove("/v/d/m/folder", false)), Err(ErrorCode::Retained));
+}
+
+#[test]
+fn a_large_tree_with_snapshots_moves_and_loses_none() {
+    let mut world = World::ordinary();
+    world.fill("/v/d/flat", ENTRIES_MAX + 1);
+    world.fill("/v/d/small", 1);
+    for at in ["/v/d", "/v/d/flat", "/v/d/small"] {
+        world.snapshot(at);
+    }
+    world.finish_move(world.ino("/v/d"), "/v/e");
+    for file in [
+        "/v/e/flat/0",
+        "/v/e/small/.snapshot/s/0",
+        "/v/d/.snapshot/s/small/0",
+        "/v/d/flat/.snapshot/s/0",
+    ] {
+        assert_eq!(world.read(&path(file)), b"x", "{file}");
+    }
+    assert!(!world.exists("/v/d/flat/0"));
+
+    world.snapshot("/v/e");
+    world.finish_move(world.ino("/v/e"), "/v/f");
+    assert_eq!(world.read(&path("/v/f/.snapshot/s/flat/0")), b"x");
+    assert!(!world.exists("/v/e"));
+}
+
+#[test]
+fn a_move_does_not_merge_a_private_directory_into_an_open_one() {
+    let mut world = World::ordinary();
+    world.put("/v/d/a", b"x").unwrap();
+    let source = world.ino("/v/d");
+    assert_eq!(world.move_part(source, "/v/e"), Ok(false));
+    let private = EditAction::Mkdir {
+        parents: false,
+        mode: 0o700,
+    };
+    world.act("/v/d/z", private).unwrap();
+    for file in ["/v/d/z/secret", "/v/e/z/f", "/v/e/z.~1~/f"] {
+        world.put(file, b"x").unwrap();
+    }
+    world.finish_move(source, "/v/e");
+    assert!(world.exists("/v/e/z.~2~/secret"));
 }

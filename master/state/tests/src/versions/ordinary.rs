@@ -269,6 +269,26 @@ fn the_trash_keeps_what_suspended_versioning_does_not() {
 }
 
 #[test]
+fn a_delete_marker_can_bypass_the_trash_but_keeps_numbered_versions() {
+    let mut world = World::ordinary();
+    world.change("/v", VersionChange::Suspend).unwrap();
+    for file in ["/v/current", "/v/old"] {
+        world.put(file, b"null").unwrap();
+    }
+    world.change("/v", VersionChange::Enable).unwrap();
+    world.put("/v/old", b"numbered").unwrap();
+    world.change("/v", VersionChange::Suspend).unwrap();
+    for file in ["/v/current", "/v/old"] {
+        world
+            .act(file, EditAction::Version(VersionAction::AddMarkerWithoutTrash))
+            .unwrap();
+    }
+    assert_eq!(world.history("/v/current"), ["-"]);
+    assert_eq!(world.history("/v/old"), ["-", "numbered"]);
+    assert_eq!(key::get(&world.machine.rows, &key::TrashTotalKey).unwrap(), None);
+}
+
+#[test]
 fn a_copy_neither_has_nor_needs_room_for_old_versions() {
     let mut world = World::ordinary();
     for (at, bytes) in [

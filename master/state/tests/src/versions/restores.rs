@@ -2,6 +2,7 @@
 //! and the right to read the history of one's own directory.
 
 use gabion_protocol::access::history_path;
+use gabion_protocol::limits::VERSIONED_MOVE_ENTRIES_MAX;
 use gabion_protocol::messages::master::{AttributeChange, KeptIn, KeyChange};
 
 use super::*;
@@ -54,7 +55,25 @@ impl World {
         })
     }
 
-    fn snapshot(&mut self, at: &str) {
+    /// Restores the directory `source` in steps.
+    fn restore_in_parts(&mut self, source: Ino, to: &str) -> Result<(), ErrorCode> {
+        for _ in 0..40 {
+            let outcome = self.act(to, EditAction::Version(VersionAction::RestorePart { source }))?;
+            self.machine.check();
+            if outcome != Outcome::Done {
+                return Ok(());
+            }
+        }
+        panic!("the restore does not end")
+    }
+
+    fn permissions(&self, at: &str) -> Option<(u32, String)> {
+        let found = read::metadata::stat(&self.machine.rows, Ino::ROOT, &path(at), &AttributeFilter::All).ok()?;
+        assert_eq!(found.attributes.extended, []);
+        Some((found.entry.mode, found.attributes.owner))
+    }
+
+    pub(super) fn snapshot(&mut self, at: &str) {
         let (path, name) = (path(at), "s".to_owned());
         self.run(ClientCommand::CreateSnapshot { path, name }).unwrap();
     }
@@ -114,9 +133,7 @@ fn old_versions_come_back_into_a_directory_as_private_as_before() {
         .delete("/v/h/below/f", VersionId::Number(marker.number()), false)
         .unwrap();
     for (at, mode, owner) in [("/v/h", 0o700, "ann"), ("/v/h/below", 0o750, "bob")] {
-        let found = read::metadata::stat(&world.machine.rows, Ino::ROOT, &path(at), &AttributeFilter::All).unwrap();
-        assert_eq!(Some((found.entry.mode, found.attributes.owner)), owned(mode, owner));
-        assert_eq!(found.attributes.extended, []);
+        assert_eq!(world.permissions(at), owned(mode, owner));
     }
 
     // A later directory of the same name must not lend its permissions to the older files.
@@ -128,8 +145,123 @@ fn old_versions_come_back_into_a_directory_as_private_as_before() {
         owned(0o777, "eve")
     );
     world.remove_home("/v/h/below");
-    assert_eq!(world.former("/v/h/below", KeptIn::Versions, first), None);
+    assert_eq!(world.former("/v/h/below", KeptIn::Versions, first), owned(0o750, "bob"));
+
+    // Periods that are no longer told apart get only the access that all of them gave.
+    let modes = (0..17).map(|number| 0o740 + number % 2);
+    let periods = Vec::from_iter(modes.map(|mode| {
+        let at_ms = world.home("/v/h/below", mode, "eve");
+        world.remove_home("/v/h/below");
+        (at_ms, mode)
+    }));
+    for (at_ms, mode) in &periods[1..] {
+        assert_eq!(
+            world.former("/v/h/below", KeptIn::Versions, *at_ms),
+            owned(*mode, "eve")
+        );
+    }
+    assert_eq!(world.former("/v/h/below", KeptIn::Versions, first), owned(0o700, ""));
     world.machine.check();
+}
+
+#[test]
+fn a_large_tree_returns_from_the_trash_into_a_versioned_directory() {
+    let mut world = World::for_restores();
+    world.change("/v", VersionChange::Enable).unwrap();
+    world.home("/t", 0o700, "ann");
+    world.home("/t/flat", 0o750, "bob");
+    let files = world.fill("/t/flat", VERSIONED_MOVE_ENTRIES_MAX);
+    let (source, file) = (world.ino("/t"), world.ino("/t/f"));
+    world.act("/t/flat/link", EditAction::HardLink { file }).unwrap();
+    world.run(discard("/t")).unwrap();
+    assert_eq!(world.run(restore("/t", Some("/v/t"))), Err(ErrorCode::Versioned));
+    world.run(mkdir("/v/d")).unwrap();
+    world.use_key("guest");
+    assert_eq!(world.restore_in_parts(source, "/v/d/t"), Err(ErrorCode::NotFound));
+    world.use_key("writer");
+    world
+        .act("/v/t", EditAction::Version(VersionAction::RestorePart { source }))
+        .unwrap();
+    for again in ["/v/t", "/v/t/t"] {
+        assert_eq!(world.run(restore("/t", Some(again))), Err(ErrorCode::Versioned));
+    }
+    world.restore_in_parts(source, "/v/t/t").unwrap();
+    assert!(files.iter().all(|file| world.exists(&format!("/v{file}"))));
+    assert!(world.ids().iter().all(|(_, id)| *id != VersionId::Null));
+    assert_eq!(["/v/t/f", "/v/t/flat/link"].map(|at| world.ino(at)), [file; 2]);
+    assert_eq!(
+        ["/v/t", "/v/t/flat"].map(|at| world.permissions(at)),
+        [owned(0o700, "ann"), owned(0o750, "bob")]
+    );
+    assert_eq!(world.run(restore("/t", None)), Err(ErrorCode::NotFound));
+    assert_eq!(
+        world.restore_in_parts(world.ino("/v/t"), "/live"),
+        Err(ErrorCode::NotFound)
+    );
+}
+
+#[test]
+fn a_merge_from_the_trash_replaces_nothing_and_makes_directories_private_again() {
+    let mut world = World::for_restores();
+    for home in ["/t", "/t/.versions", "/t/both", "/t/old"] {
+        world.home(home, 0o700, "ann");
+    }
+    world.put("/t/both/old", b"old").unwrap();
+    let source = world.ino("/t");
+    world.run(discard("/t")).unwrap();
+    world.put("/t/both/f", b"new").unwrap();
+    world.change("/t", VersionChange::Enable).unwrap();
+    let (name, value) = ("s3.policy".to_owned(), Vec::new());
+    world
+        .update(
+            "/t",
+            vec![AttributeChange::Set {
+                name: name.clone(),
+                value,
+            }],
+        )
+        .unwrap();
+    assert_eq!(world.restore_in_parts(source, "/t"), Err(ErrorCode::Exists));
+    world.update("/t", vec![AttributeChange::Remove { name }]).unwrap();
+    world.restore_in_parts(source, "/t").unwrap();
+    for (at, bytes) in [
+        ("/t/f", "/t"),
+        ("/t/both/f", "new"),
+        ("/t/both/old", "old"),
+        ("/t/old/f", "/t/old"),
+    ] {
+        assert_eq!(world.read(&path(at)), bytes.as_bytes());
+    }
+    assert_eq!(world.permissions("/t/both"), owned(0o700, "ann"));
+    assert_eq!(entry(Ok(world.restore_within("/t", "/rest").unwrap())).children, 4);
+    assert_eq!(world.read(&path("/rest/both/f")), b"/t/both");
+    assert_eq!(world.read(&path("/rest/.versions/f")), b"/t/.versions");
+    assert_eq!(world.permissions("/rest/both"), owned(0o700, "ann"));
+}
+
+#[test]
+fn the_trash_lists_each_empty_directory_that_a_mount_has_removed() {
+    let mut world = World::for_restores();
+    let all = Vec::from_iter((100..250).map(|number| format!("/v/{number}")));
+    for at in all.iter().chain(&all).map(String::as_str).chain(["/va"]) {
+        world.run(mkdir(at)).unwrap();
+        let removal = posix::mutation(Ino::ROOT, at, EditAction::Remove);
+        world.run(ClientCommand::Mutate(vec![removal])).unwrap();
+    }
+    let (mut listed, mut more) = (Vec::<String>::new(), true);
+    while more {
+        let after = listed.last().map(|last| path(last));
+        let page = read::former_directories::list(&world.machine.rows, &path("/v"), 0, after.as_ref()).unwrap();
+        listed.extend(page.entries.into_iter().map(|found| found.entry.name));
+        more = page.more;
+    }
+    assert_eq!(listed, all);
+    world.machine.read_as("guest", |rows| {
+        assert!(read::former_directories::list(rows, &path("/v"), 0, None).is_err());
+        let before_its_own = path("/a");
+        let own = read::former_directories::list(rows, &path("/v/d"), 0, Some(&before_its_own));
+        assert_eq!(own.unwrap().entries, []);
+    });
 }
 
 #[test]
@@ -144,7 +276,7 @@ fn an_entry_can_leave_a_directory_in_the_trash() {
     world.run(discard("/t")).unwrap();
     let refusal = read::trashed(&world.machine.rows, &TrashRef::Path(path("/t/a/f"))).unwrap_err();
     assert!(refusal.to_string().contains("the directory /t,"), "{refusal}");
-    for (from, to) in [("/t/a/link", "/link"), ("/t/a/none", "/none"), ("/t/a/f", "/t/a/f")] {
+    for (from, to) in [("/t/a/none", "/none"), ("/t/a/f", "/t/a/f")] {
         assert_eq!(world.restore_within(from, to), Err(ErrorCode::NotFound), "{from}");
     }
     for (from, to, read) in [("/t/a/f", "/f", "/f"), ("/t/a/b", "/b", "/b/f"), ("/t/c", "/c", "/c/f")] {
@@ -152,11 +284,12 @@ fn an_entry_can_leave_a_directory_in_the_trash() {
         assert_eq!(world.read(&path(read)), from.trim_end_matches("/f").as_bytes());
         world.machine.check();
     }
-    assert_eq!(entry(Ok(world.restore_within("/t", "/t").unwrap())).children, 2);
+    assert_eq!(entry(Ok(world.restore_within("/t/a/link", "/link").unwrap())).ino, file);
+    assert_eq!(entry(Ok(world.restore_within("/t", "/t").unwrap())).children, 1);
     assert_eq!(world.read(&path("/.snapshot/s/t/a/b/f")), b"/t/a/b");
     let (older, newer) = (path("/.snapshot/s/t/a"), path("/t/a"));
     let changes = read::about_snapshots::diff(&world.machine.rows, &older, &newer, None, usize::MAX).unwrap();
-    assert_eq!(changes.entries.iter().filter(|(_, now)| now.is_none()).count(), 2);
+    assert_eq!(changes.entries.iter().filter(|(_, now)| now.is_none()).count(), 3);
     world.machine.check();
 }
 

@@ -240,4 +240,19 @@ pub enum VersionAction {
         /// Whether it may replace an empty directory.
         replace: bool,
     },
+    /// Moves some entries of a directory in the trash into the directory at the path, which is created if it is missing. The answer is
+    /// `Response::Done` until only entries are left whose paths are taken. This needs [`crate::Feature::TreeRestores`].
+    RestorePart {
+        /// The directory, which may be inside another one in the trash.
+        source: Ino,
+    },
+    /// As [`Self::AddMarker`], but a null version that the marker replaces does not go to the trash. This needs
+    /// [`crate::Feature::OrdinaryVersions`].
+    AddMarkerWithoutTrash,
+    /// Changes nothing, but is refused if the cluster's limit forbids a retention until this time. The answer is `Response::Done`. This
+    /// needs [`crate::Feature::RetentionLimit`].
+    CheckRetention {
+        /// The end of the retention, in milliseconds since 1970.
+        until_ms: i64,
+    },
 }
