@@ -195,6 +195,12 @@ fn a_policy_and_the_cluster_limit_retentions() {
     retain(&s3, version, "GOVERNANCE", 40).ok();
     retain(&s3, version, "GOVERNANCE", 41).fails(400, "InvalidArgument");
     configure(&s3, "<Days>41</Days>").fails(400, "InvalidArgument");
+    let begin = |days| {
+        let request = s3.request("POST", "/data/parts?uploads");
+        request.header(MODE, "GOVERNANCE").header(UNTIL, in_days(days))
+    };
+    begin(40).ok();
+    begin(41).fails(400, "InvalidArgument");
     let reset = "admin config reset cluster.max_retention --apply";
     cluster.operator().args(reset.split(' ')).run().ok();
     retain(&s3, version, "GOVERNANCE", 41).ok();

@@ -278,3 +278,16 @@ fn only_an_object_that_stays_keeps_an_old_version_from_its_key() {
     assert_eq!(request.ok().all("Message"), [""; 0]);
     assert_eq!(get(&s3, "/data").all("Key"), ["a"]);
 }
+
+#[test]
+fn a_gateway_that_bypasses_the_trash_does_so_in_a_suspended_bucket_too() {
+    let (cluster, s3) = start_alone(&[]);
+    set_versioning(&s3, "Suspended").ok();
+    put(&s3, "/data/k", "only");
+    let restore = || cluster.gabion().args(["trash", "restore", "/s3/data/k"]).run();
+    s3.request("DELETE", "/data/k").ok();
+    restore().ok();
+    let deleted = Gateway::start(&cluster, &["--now"]).request("DELETE", "/data/k").ok();
+    assert_eq!(deleted.header("x-amz-delete-marker"), "true");
+    assert_ne!(restore().code(), 0);
+}

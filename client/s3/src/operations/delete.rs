@@ -17,6 +17,7 @@ use crate::objects::conditions::Expected;
 use crate::objects::{attributes, payload, versions};
 use crate::pipeline::verified::Verified;
 use crate::store::empty_directories::{self, WithQuota};
+use crate::store::removal::Removal;
 use crate::store::{self, ATTEMPTS_MAX, Bucket, Object};
 
 /// The most keys in one request, as in S3.
@@ -122,7 +123,10 @@ async fn apply(request: &Verified, object: &Object, change: ChangeOptions) -> Re
             names.delete_version(path, id, Governance::Bypass, change).await?
         }
         Some(id) => names.delete_version(path, id, Governance::Respect, change).await?,
-        None if object.has_versions() => names.add_delete_marker(path, change).await?,
+        None if object.has_versions() => match request.gateway.removal {
+            Removal::ToTrash => names.add_delete_marker(path, change).await?,
+            Removal::ForGood => names.add_delete_marker_without_trash(path, change).await?,
+        },
         None if object.is_directory() => names.update(path, change).await?,
         None => return request.gateway.removal.apply(object, change).await.map(|()| None),
     };

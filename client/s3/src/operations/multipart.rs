@@ -16,7 +16,7 @@ use s3s::{HttpResponse, S3Error, S3ErrorCode, S3Result, s3_error};
 use crate::access::acl::Acl;
 use crate::documents::xml_input;
 use crate::documents::xml_output::Xml;
-use crate::errors::precondition_failed;
+use crate::errors::{from_cluster, precondition_failed};
 use crate::http::headers::{header, value};
 use crate::http::response;
 use crate::objects::attributes::{self, ORIGIN};
@@ -54,7 +54,15 @@ pub(crate) async fn create(request: &Verified) -> S3Result<HttpResponse> {
     let mut changes = attributes::for_metadata(headers)?;
     changes.extend(attributes::for_tagging_header(headers)?);
     changes.extend(Acl::of_headers(headers)?.attribute());
-    changes.extend(destination::requested_lock(&object, headers)?.upload_attributes());
+    let lock = destination::requested_lock(&object, headers)?;
+    if let Some(retention) = lock.retention {
+        // The completion would fail, but only after the client has sent all parts.
+        let names = object.bucket.names();
+        Box::pin(names.check_retention(&object.path, retention.until_ms))
+            .await
+            .map_err(from_cluster)?;
+    }
+    changes.extend(lock.upload_attributes());
     Box::pin(destination::precondition(&object, headers)).await?;
     changes.extend(conditions::upload_attributes(headers));
     let id = Upload::create(&object, scheme, changes).await?;
