@@ -22,6 +22,7 @@ pub(crate) mod inventory;
 mod links;
 pub(crate) mod mirror;
 pub(crate) mod monitoring;
+pub(crate) mod notify;
 mod patterns;
 mod quota;
 pub(crate) mod recovery;

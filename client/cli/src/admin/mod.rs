@@ -17,6 +17,7 @@ mod lookup;
 mod missing_files;
 mod monitoring;
 mod next_step;
+mod notify;
 mod raft;
 mod report;
 mod restore;
@@ -45,6 +46,7 @@ pub(crate) fn run(context: &Context, admin: Admin) -> LocalBoxFuture<'_, Result<
         Admin::Status(status) => Box::pin(status::run(context, status)),
         Admin::Health(health) => Box::pin(health::run(context, health)),
         Admin::Events(events) => Box::pin(events::run(context, events)),
+        Admin::Notify(args) => Box::pin(notify::run(context, args)),
         Admin::Raft(raft) => match raft {
             Raft::Status(status) => Box::pin(raft::status(context, status)),
             Raft::Add(add) => Box::pin(raft::add(context, add)),

@@ -15,6 +15,8 @@ pub(crate) enum Admin {
     Health(health::Health),
     /// Show the cluster's event log
     Events(health::Events),
+    /// Call a webhook or a command when a finding begins or ends
+    Notify(super::notify::Notify),
     /// Inspect and manage the masters' Raft group
     #[command(subcommand)]
     Raft(Raft),
@@ -86,7 +88,11 @@ impl Admin {
     pub(crate) fn works_without_leader(&self) -> bool {
         matches!(
             self,
-            Self::Health(_) | Self::Events(_) | Self::Report | Self::Status(Status { watch: Some(_), .. })
+            Self::Health(_)
+                | Self::Events(_)
+                | Self::Notify(_)
+                | Self::Report
+                | Self::Status(Status { watch: Some(_), .. })
         )
     }
 }

@@ -7,6 +7,7 @@ mod certificates;
 mod generated;
 pub(crate) mod http;
 mod https;
+mod notify;
 
 use std::collections::BTreeSet;
 use std::net::{TcpListener, TcpStream};
