@@ -134,6 +134,7 @@ pub use gabion_protocol::error::Tried;
 pub use gabion_protocol::health;
 pub use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, Role};
 pub use gabion_protocol::messages::data::ReplicaCheck;
+pub use gabion_protocol::messages::master::DirectoryQuota;
 pub use gabion_protocol::messages::master::{
     Admin, AdminState, AdminStateChange, AttributeChange, Attributes, BalancePlan, ChunkInfo, ChunkProblem,
     ChunkReport, ChunkState, Defaults, DiskEncryption, DiskInfo, DiskState, Entry, EntryKind, Extent, Health, KeptIn,

@@ -152,6 +152,8 @@ features! {
         SharedTables,
         /// The leader reports the load of each key, and operators can limit it.
         Shares,
+        /// The masters list quotas, account for the space in use, and keep its history.
+        SpaceAccounting,
         /// The leader tells SSDs from hard disks, and directories can have storage policies.
         StorageClasses,
         /// A mirror's target takes over the source's keys, quotas, schedules and S3 settings. Its hidden attributes can be changed.

@@ -147,6 +147,7 @@ async fn run(arguments: Arguments, stop: Control) -> Result<(), Failure> {
         Verb::Snapshot(Snapshot::Rm(remove)) => Box::pin(snapshot::remove(&context, remove)),
         Verb::Quota(Quota::Set(set)) => Box::pin(quota::set(&context, set)),
         Verb::Quota(Quota::Get(get)) => Box::pin(quota::get(&context, get)),
+        Verb::Quota(Quota::List(list)) => Box::pin(quota::list(&context, list)),
         Verb::Quota(Quota::Clear(clear)) => Box::pin(quota::clear(&context, clear)),
         Verb::Mirror(command) => mirror::run(&context, command),
         Verb::Versions(command) => Box::pin(versions::run(&context, command)),

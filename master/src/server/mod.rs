@@ -16,6 +16,7 @@
 //! | `recovery` | backups, the work after a restore, salvage, and masters with outdated metadata |
 //! | `erasure` | answers requests about stripes and policies |
 //! | `classes` | keeps replicas on SSDs or on hard disks |
+//! | `accounting` | answers questions about the use of space |
 //! | `policies` | what `erasure` and `classes` have in common |
 //! | `paths` | collects reports of bad network paths, and steers around them |
 //! | `keys` | enforces and changes what keys may do |
@@ -33,6 +34,7 @@
 //! barrier; every queue and every number of requests under way is bounded, and requests beyond a limit are refused with `Busy`.
 
 mod access;
+mod accounting;
 mod channel;
 mod chunkservers;
 mod classes;

@@ -63,6 +63,7 @@ pub mod recovery;
 mod replication;
 pub mod rows;
 pub mod schedules;
+pub mod space;
 mod tx;
 pub mod versions;
 pub mod write_back;

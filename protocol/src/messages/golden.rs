@@ -39,6 +39,7 @@ mod schedules;
 mod sessions;
 mod settings;
 mod shares;
+mod space;
 mod tls;
 mod upgrades;
 mod versions;

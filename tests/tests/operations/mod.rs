@@ -12,3 +12,4 @@ pub(crate) mod outcomes;
 pub(crate) mod report;
 pub(crate) mod settings;
 pub(crate) mod setup;
+pub(crate) mod space;

@@ -12,6 +12,15 @@ pub(crate) enum Quota {
     Set(QuotaSet),
     /// Show the quotas that apply to a directory, and how much of each is left
     Get(QuotaGet),
+    /// List all quotas, and how much of each is used
+    #[command(visible_alias = "ls")]
+    #[command(after_help = "\
+You need an operator key. The USE column includes the amount that is reserved for writes in progress.
+
+Examples:
+  # List all quotas
+  gabion quota list")]
+    List(PrintingSizes),
     /// Remove the quotas from directories
     Clear(QuotaClear),
 }

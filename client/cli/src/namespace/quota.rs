@@ -1,12 +1,13 @@
 //! `gabion quota`: shows and sets how much directories may hold.
 
 use gabion_client::terminal::{Columns, Failure, Table, Tally, or_dash, print, text};
-use gabion_client::{QuotaChange, QuotaLimits, QuotaReport, QuotaUse};
+use gabion_client::{DirectoryQuota, QuotaChange, QuotaLimits, QuotaReport, QuotaUse};
 use serde::Serialize;
 
-use crate::args::{QuotaClear, QuotaGet, QuotaSet};
+use crate::args::{PrintingSizes, QuotaClear, QuotaGet, QuotaSet};
 use crate::context::Context;
 use crate::each::{each, finish};
+use crate::print::Named;
 
 /// A limit and its use, as JSON. Fields are renamed only with a new schema number.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -21,6 +22,20 @@ struct Record {
     left: Option<u64>,
     /// Whether writes into the directory of the query reach this limit first.
     binds: bool,
+}
+
+/// A limit in the list of all quotas, as JSON.
+#[derive(Debug, Serialize)]
+struct Listed<'a> {
+    directory: &'a str,
+    /// `bytes` or `entries`.
+    of: &'static str,
+    limit: u64,
+    used: u64,
+    reserved: u64,
+    left: u64,
+    /// The share of the limit that is used or reserved, rounded down.
+    percent: u64,
 }
 
 #[derive(Serialize)]
@@ -42,9 +57,9 @@ pub(crate) async fn set(context: &Context, set: QuotaSet) -> Result<(), Failure>
             context.say(&format!(
                 "{} has reached its quota ({} of {} used, {} reserved) and cannot grow until you remove something",
                 text::printable(&record.directory),
-                shown(&record, record.used, false),
-                shown(&record, record.limit.unwrap_or_default(), false),
-                shown(&record, record.reserved, false),
+                shown(record.of, record.used, false),
+                shown(record.of, record.limit.unwrap_or_default(), false),
+                shown(record.of, record.reserved, false),
             ));
         }
     }
@@ -69,6 +84,38 @@ pub(crate) async fn get(context: &Context, get: QuotaGet) -> Result<(), Failure>
     };
     print(get.printing.output, &listing, &records, || {
         table(&records, get.printing.bytes)
+    })
+}
+
+pub(crate) async fn list(context: &Context, printing: PrintingSizes) -> Result<(), Failure> {
+    let (quotas, mut records) = (context.operator.quotas().await?, Vec::new());
+    for DirectoryQuota { path, usage, .. } in &quotas {
+        for (of, limit, used, reserved) in [
+            ("bytes", usage.limits.bytes, usage.bytes, usage.reserved_bytes),
+            ("entries", usage.limits.entries, usage.entries, usage.reserved_entries),
+        ] {
+            let taken = used.saturating_add(reserved);
+            records.extend(limit.map(|limit| Listed {
+                directory: path,
+                of,
+                limit,
+                used,
+                reserved,
+                left: limit.saturating_sub(taken),
+                percent: QuotaUse::percent_of(taken, limit),
+            }));
+        }
+    }
+    print(printing.output, &Named("quotas", &records), &records, || {
+        Columns::of(&records)
+            .words("of", |record| record.of)
+            .numbers("limit", |record| shown(record.of, record.limit, printing.bytes))
+            .numbers("used", |record| shown(record.of, record.used, printing.bytes))
+            .numbers("reserved", |record| shown(record.of, record.reserved, printing.bytes))
+            .numbers("left", |record| shown(record.of, record.left, printing.bytes))
+            .numbers("use", |record| format!("{} %", record.percent))
+            .names("directory", |record| record.directory)
+            .table()
     })
 }
 
@@ -110,20 +157,20 @@ fn above(path: &str, depth: u16) -> String {
     format!("/{}", names.join("/"))
 }
 
-fn shown(record: &Record, number: u64, exact: bool) -> String {
-    match record.of {
+fn shown(of: &str, number: u64, exact: bool) -> String {
+    match of {
         "bytes" => text::size_or_bytes(number, exact),
         _ => number.to_string(),
     }
 }
 
 fn table(records: &[Record], exact: bool) -> Table {
-    let cell = |record, number: Option<u64>| or_dash(number.map(|number| shown(record, number, exact)));
+    let cell = |record: &Record, number: Option<u64>| or_dash(number.map(|number| shown(record.of, number, exact)));
     Columns::of(records)
         .words("of", |record| record.of)
         .numbers("limit", |record| cell(record, record.limit))
-        .numbers("used", |record| shown(record, record.used, exact))
-        .numbers("reserved", |record| shown(record, record.reserved, exact))
+        .numbers("used", |record| shown(record.of, record.used, exact))
+        .numbers("reserved", |record| shown(record.of, record.reserved, exact))
         .numbers("left", |record| cell(record, record.left))
         .words("binds", |record| if record.binds { "yes" } else { "-" })
         .names("directory", |record| &record.directory)

@@ -90,6 +90,7 @@ impl Operator {
             Admin::Keys(KeyRequest::Issue { .. }) => Feature::KeyIssue.level(),
             Admin::Shares(_) => Feature::Shares.level(),
             Admin::Storage(_) => Feature::StorageClasses.level(),
+            Admin::Space(_) => Feature::SpaceAccounting.level(),
             _ => Feature::Access.level(),
         };
         match self.state.masters.admin(request).await {

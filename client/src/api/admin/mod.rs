@@ -16,6 +16,7 @@ mod salvage;
 mod scrub;
 mod settings;
 mod shares;
+mod space;
 mod tls;
 mod upgrade;
 

@@ -47,6 +47,7 @@ impl Master {
             Admin::Shares(request) => Box::pin(self.share_request(operator, request))
                 .await
                 .map(Response::Shares),
+            Admin::Space(request) => Box::pin(self.space_request(request)).await,
             Admin::Nonce => Ok(Response::Nonce(self.memory.nonces.issue(self.term()))),
             Admin::MarkHash => self.mark_hash().await,
             Admin::AddMaster {

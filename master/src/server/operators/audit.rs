@@ -159,6 +159,7 @@ fn describe(admin: &Admin, servers: &ServerRows) -> Option<String> {
         | Admin::Erasure(_)
         | Admin::Storage(_)
         | Admin::Shares(_)
+        | Admin::Space(_)
         | Admin::MarkHash
         | Admin::Nonce
         | Admin::Snapshot

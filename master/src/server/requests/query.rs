@@ -377,7 +377,7 @@ fn fitting(mut page: Page) -> Page {
 }
 
 /// Removes the entries at the end that would not fit one message, and returns whether there were any.
-pub(super) fn cut<T: serde::Serialize>(entries: &mut Vec<T>) -> bool {
+pub(in crate::server) fn cut<T: serde::Serialize>(entries: &mut Vec<T>) -> bool {
     let mut encoded = Vec::new();
     let fit = entries.iter().take_while(|entry| {
         encoded = encode_onto(std::mem::take(&mut encoded), *entry);

@@ -197,6 +197,7 @@ fn requests(session: SessionId) -> Vec<(Needs, Request)> {
         OtherRole: Erasure(ErasureRequest::List { after: None }),
         OtherRole: Storage(StorageRequest::List { after: None }),
         OtherRole: Shares(ShareRequest::Top { depth: 1 }),
+        OtherRole: Space(SpaceRequest::Quotas { after: None }),
     };
     all.extend(admins.into_iter().map(|(needs, admin)| (needs, Request::Admin(admin))));
     all

@@ -439,14 +439,7 @@ pub(crate) fn report(rows: &dyn Rows, path: &FsPath) -> Result<QuotaReport, Appl
             (None, Reach::Ancestor) => Total::default(),
             _ => key::require(rows, &TotalKey(*directory))?,
         };
-        let usage = QuotaUse {
-            depth: u16::try_from(way.len() - 1 - up).unwrap_or(u16::MAX),
-            limits: quota.unwrap_or_default(),
-            bytes: total.bytes,
-            entries: entries(&total),
-            reserved_bytes: total.reserved,
-            reserved_entries: total.reserved_entries,
-        };
+        let usage = usage(way.len() - 1 - up, quota.unwrap_or_default(), &total);
         match up {
             0 => own = Some(usage),
             _ => above.push(usage),
@@ -458,4 +451,16 @@ pub(crate) fn report(rows: &dyn Rows, path: &FsPath) -> Result<QuotaReport, Appl
         own: own.ok_or_else(not_there)?,
         above,
     })
+}
+
+/// Returns what counts against the `limits` of a directory that has this `total`, and `depth` names in its path.
+pub(crate) fn usage(depth: usize, limits: Quota, total: &Total) -> QuotaUse {
+    QuotaUse {
+        depth: u16::try_from(depth).unwrap_or(u16::MAX),
+        limits,
+        bytes: total.bytes,
+        entries: entries(total),
+        reserved_bytes: total.reserved,
+        reserved_entries: total.reserved_entries,
+    }
 }

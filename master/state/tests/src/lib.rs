@@ -55,6 +55,8 @@ pub mod replication;
 #[cfg(test)]
 mod snapshots;
 #[cfg(test)]
+mod space;
+#[cfg(test)]
 mod versions;
 #[cfg(test)]
 mod write_back;

@@ -164,6 +164,7 @@ fn admin_rules(admin: &Admin) -> CallRules {
         Is::TlsStatus | Is::SetTls { .. } => repeatable.since(Feature::Tls),
         Is::Storage(_) => repeatable.since(Feature::StorageClasses),
         Is::Shares(_) => repeatable.since(Feature::Shares),
+        Is::Space(_) => repeatable.since(Feature::SpaceAccounting),
         Is::Roots(_) => repeatable.since(Feature::Roots),
         Is::Restore(_) => repeatable.since(Feature::Recovery),
         // The others may take long, and a second request would fail because of the first.

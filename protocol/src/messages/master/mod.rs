@@ -46,6 +46,7 @@ pub use admin::salvage::{
 };
 pub use admin::settings::{SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource};
 pub use admin::shares::{KeyLimit, RequestLoad, ShareAnswer, ShareRequest, TOP_DEPTH_MAX, Top, TopRow};
+pub use admin::space::{DirectoryQuota, SpaceAnswer, SpaceRequest};
 pub use admin::upgrade::{MasterLevel, UpgradeStatus};
 pub use call_rules::{CallRules, Purpose};
 pub use command::{ClientCommand, Logged, Op, PlacementRequest, Requested, SessionCommand, Stage};

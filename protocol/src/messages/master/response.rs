@@ -436,6 +436,8 @@ pub enum Response {
     DelegatedAboveSnapshots(Box<Delegated>),
     /// The answer to a request about the load of the leader.
     Shares(super::ShareAnswer),
+    /// The answer to a question about the use of space.
+    Space(super::SpaceAnswer),
 }
 
 /// A master's answer with its optional fields **[format]**.

@@ -174,6 +174,8 @@ pub enum Admin {
     Storage(crate::messages::master::StorageRequest),
     /// A request about the load of the leader. Answer: `Response::Shares`.
     Shares(crate::messages::master::ShareRequest),
+    /// A question about the use of space. It needs [`crate::Feature::SpaceAccounting`]. Answer: `Response::Space`.
+    Space(crate::messages::master::SpaceRequest),
 }
 
 impl Admin {
@@ -234,6 +236,7 @@ impl Admin {
             | Self::Programs
             | Self::Events { .. }
             | Self::Settings { .. }
+            | Self::Space(_)
             | Self::TlsStatus
             | Self::UpgradeStatus => true,
             Self::ChangeSetting { apply, .. } | Self::SetTls { apply, .. } => !apply,

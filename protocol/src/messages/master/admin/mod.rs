@@ -12,4 +12,5 @@ pub(super) mod recovery;
 pub(super) mod salvage;
 pub(super) mod settings;
 pub(super) mod shares;
+pub(super) mod space;
 pub(super) mod upgrade;

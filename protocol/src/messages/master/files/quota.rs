@@ -56,6 +56,13 @@ pub struct QuotaUse {
 }
 
 impl QuotaUse {
+    /// Returns how many percent of `limit` are `taken`, rounded down. A limit of 0 counts as used up.
+    #[must_use]
+    pub fn percent_of(taken: u64, limit: u64) -> u64 {
+        let percent = (u128::from(taken) * 100).checked_div(limit.into());
+        percent.map_or(100, |percent| u64::try_from(percent).unwrap_or(u64::MAX))
+    }
+
     /// Returns how many more bytes fit; `None` if bytes are not limited.
     #[must_use]
     pub fn bytes_left(&self) -> Option<u64> {

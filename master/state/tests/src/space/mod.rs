@@ -1,0 +1,3 @@
+//! The answers about space.
+
+mod quotas;
