@@ -134,7 +134,6 @@ pub use gabion_protocol::error::Tried;
 pub use gabion_protocol::health;
 pub use gabion_protocol::keys::{Identity, KeyFile, KeyFileError, Role};
 pub use gabion_protocol::messages::data::ReplicaCheck;
-pub use gabion_protocol::messages::master::DirectoryQuota;
 pub use gabion_protocol::messages::master::{
     Admin, AdminState, AdminStateChange, AttributeChange, Attributes, BalancePlan, ChunkInfo, ChunkProblem,
     ChunkReport, ChunkState, Defaults, DiskEncryption, DiskInfo, DiskState, Entry, EntryKind, Extent, Health, KeptIn,
@@ -152,6 +151,7 @@ pub use gabion_protocol::messages::master::{
 };
 pub use gabion_protocol::messages::master::{Capacity, HolderInfo};
 pub use gabion_protocol::messages::master::{ClassSpace, SpaceByClass, StorageDirectory, StorageUsage};
+pub use gabion_protocol::messages::master::{DirectoryQuota, QuotaCounts, SpaceBreakdown, SpaceParts};
 pub use gabion_protocol::messages::master::{HeldRoots, MasterRoots, OldKey, RootId, RootStatus};
 pub use gabion_protocol::messages::master::{KeyLimit, RequestLoad, Top, TopRow};
 pub use gabion_protocol::messages::master::{KeyPage, KeyQuery, ListedKey};

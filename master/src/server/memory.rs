@@ -8,6 +8,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::accounting::held_views::HeldViews;
+use super::accounting::memory::Breakdowns;
 use super::chunkservers::memory::ServerMemory;
 use super::classes::memory::Classes;
 use super::keys::memory::KeyMemory;
@@ -41,6 +43,8 @@ pub(crate) struct Memory {
     pub(crate) levels: Levels,
     pub(crate) holders: Mutex<Holders>,
     pub(crate) server_scans: ServerScans,
+    pub(crate) breakdowns: Arc<Breakdowns>,
+    pub(crate) held_views: Arc<HeldViews>,
     pub(crate) nonces: Nonces,
     pub(crate) exports: Exports,
     pub(crate) obeyed_terms: ObeyedTerms,

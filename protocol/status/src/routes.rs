@@ -138,6 +138,7 @@ impl Site {
                     .gauge("gabion_writable_bytes", help)
                     .is(details.capacity.bytes_free);
                 metrics::cluster::measure_mirrors(&mut scrape, &details.mirrors);
+                metrics::cluster::measure_space(&mut scrape, details.breakdown.as_ref());
             }
         }
         scrape

@@ -8,7 +8,7 @@ use gabion_protocol::WireError;
 use gabion_protocol::erasure::Scheme;
 use gabion_protocol::health::{Event, Overview};
 use gabion_protocol::messages::master::mirrors::MirrorState;
-use gabion_protocol::messages::master::{Capacity, DiskInfo, ErasureSavings, Programs};
+use gabion_protocol::messages::master::{Capacity, DiskInfo, ErasureSavings, Programs, SpaceBreakdown};
 use gabion_protocol::tls::TlsMode;
 
 use crate::metrics::Scrape;
@@ -58,6 +58,8 @@ pub struct ClusterDetails {
     pub savings: ErasureSavings,
     /// The ends of mirrors.
     pub mirrors: Vec<MirrorState>,
+    /// What fills the disks; `None` until the first count has ended.
+    pub breakdown: Option<SpaceBreakdown>,
 }
 
 /// What a master knows of the cluster.

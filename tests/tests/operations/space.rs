@@ -1,8 +1,10 @@
 //! The commands that explain the use of space. The state machine's tests compare their figures with a model.
 
 use gabion_tests::command::Outcome;
-use gabion_tests::{Cluster, MIB, content};
+use gabion_tests::{Cluster, DEADLINE, MIB, content, until};
 use serde_json::json;
+
+use super::monitoring::http::shows;
 
 #[track_caller]
 fn run(cluster: &Cluster, words: &str) -> Outcome {
@@ -32,4 +34,36 @@ fn only_operators_list_quotas() {
         refused.code() != 0 && refused.stderr.contains("operator key"),
         "{refused}"
     );
+}
+
+#[test]
+fn the_command_the_metrics_and_the_page_show_what_fills_the_disks() {
+    let cluster = Cluster::plan().masters(1).start();
+    run(&cluster, "mkdir /salaries");
+    run(&cluster, "quota set /salaries --bytes 1GiB");
+    upload(&cluster, "/salaries/replaced", 3);
+    for name in ["one", "two"] {
+        run(&cluster, &format!("snapshot create /salaries@{name}"));
+    }
+    run(&cluster, "rm --now /salaries/replaced");
+    upload(&cluster, "/salaries/live", 1);
+    upload(&cluster, "/salaries/trashed", 2);
+    run(&cluster, "rm /salaries/trashed");
+
+    let freed = |names: &str| run(&cluster, &format!("snapshot rm -n -o json {names}")).json()["bytes_freed"].clone();
+    assert_eq!(freed("/salaries@one"), 0);
+    assert_eq!(freed("/salaries@one /salaries@two"), 3 * MIB);
+    let missing = cluster.operator().args(["snapshot", "rm", "-n", "/salaries@three"]);
+    missing.run().fails(3, &["three"]);
+
+    let report = until("the first count has ended", DEADLINE, || {
+        let outcome = cluster.operator().args(["admin", "space", "-o", "json"]).run();
+        (outcome.code() == 0).then(|| outcome.json())
+    });
+    let parts = ["files", "trash", "snapshots"].map(|part| report["parts"][part].clone());
+    assert_eq!(parts, [MIB, 2 * MIB, 3 * MIB]);
+    let series = ["{part=\"snapshots\"} 3145728", "gabion_quotas{state=\"ok\"} 1"];
+    shows(&cluster, "m1", "/metrics", 200, &series);
+    let page = shows(&cluster, "m1", "/", 200, &["<span>3.0 MiB</span>", "1 quota"]);
+    assert!(!page.body.contains("salaries"));
 }

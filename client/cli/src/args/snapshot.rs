@@ -74,13 +74,24 @@ pub(crate) struct SnapshotList {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
+Snapshots share data, so deleting several can free more than the sum of what each would free alone.
+A dry run needs an operator key.
+
 Examples:
+  # Show how much space deleting two snapshots would free
+  gabion snapshot rm --dry-run /photos@monday /photos@tuesday
   # Delete a snapshot
   gabion snapshot rm /photos@monday")]
 pub(crate) struct SnapshotRemove {
     /// Snapshots to delete
     #[arg(value_name = "PATH@NAME", required = true, value_parser = snapshot_name)]
     pub(crate) snapshots: Vec<SnapshotName>,
+    /// Delete nothing, and show how much disk space would be freed
+    #[arg(short = 'n', long)]
+    pub(crate) dry_run: bool,
+    /// Output format of a dry run: table, json, or jsonl
+    #[arg(short, long, value_name = "FORMAT", requires = "dry_run")]
+    pub(crate) output: Option<gabion_client::terminal::Format>,
 }
 
 #[derive(Debug, Args)]

@@ -1,5 +1,6 @@
 //! `gabion snapshot`: creates, lists, locks, compares, restores and removes snapshots.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use gabion_client::procedures::parts::kind_name;
@@ -16,7 +17,7 @@ use crate::args::{
 };
 use crate::context::Context;
 use crate::each::{each, finish};
-use crate::print::Named;
+use crate::print::{Named, print_text};
 
 /// A snapshot, as JSON. Fields are renamed only with a new schema number.
 #[derive(Debug, Serialize)]
@@ -67,12 +68,28 @@ pub(crate) async fn create(context: &Context, create: SnapshotCreate) -> Result<
 }
 
 pub(crate) async fn remove(context: &Context, remove: SnapshotRemove) -> Result<(), Failure> {
+    if remove.dry_run {
+        return context.until_stopped(preview_removal(context, remove)).await;
+    }
     let mut tally = Tally::default();
     each(&remove.snapshots, &mut tally, async |of| {
         Ok(context.client.remove_snapshot(&of.directory, &of.name).await?)
     })
     .await;
     finish(tally, "snapshot", "removed")
+}
+
+async fn preview_removal(context: &Context, remove: SnapshotRemove) -> Result<(), Failure> {
+    let named = remove.snapshots.into_iter().map(|of| (of.directory, of.name));
+    let snapshots = Vec::from_iter(BTreeSet::from_iter(named));
+    let bytes = context.operator.space_freed_by_removing(&snapshots).await?;
+    let shown = format!(
+        "removing {} would free {} of disk space, including replicas\n",
+        text::count(snapshots.len() as u64, "snapshot"),
+        text::size(bytes)
+    );
+    let record = serde_json::json!({ "snapshots": snapshots.len(), "bytes_freed": bytes });
+    print_text(remove.output.unwrap_or_default(), &record, &shown)
 }
 
 pub(crate) async fn lock(context: &Context, lock: SnapshotLock) -> Result<(), Failure> {

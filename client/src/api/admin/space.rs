@@ -1,6 +1,10 @@
 //! Calls for operators about the use of space.
 
-use gabion_protocol::messages::master::{Admin, DirectoryQuota, Response, SpaceAnswer, SpaceRequest};
+use gabion_protocol::messages::master::{
+    Admin, DirectoryQuota, FreedSpace, Response, SpaceAnswer, SpaceBreakdown, SpaceRequest,
+};
+use gabion_protocol::process::monotonic;
+use gabion_protocol::{ErrorCode, FsPath, WireError};
 
 use crate::base::error::{Context as _, unpack};
 use crate::{Error, Operator};
@@ -25,6 +29,55 @@ impl Operator {
                 return Ok(all);
             }
             after = next;
+        }
+    }
+
+    /// Returns what fills the disks. If the leader's last count is old, this waits for a new one for up to
+    /// [`Config::wait`](crate::Config::wait), and then returns the old one.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Busy`] if the leader has not finished any count by then; otherwise as [`Self::quotas`].
+    pub async fn space_breakdown(&self) -> Result<SpaceBreakdown, Error> {
+        let (what, began) = (|| "cannot determine what fills the disks", monotonic());
+        // The leader delays its answer while it counts.
+        loop {
+            let answer = self.ask_about_access(Admin::Space(SpaceRequest::Breakdown)).await;
+            let found =
+                unpack!(answer, Response::Space(SpaceAnswer::Breakdown { last, is_counting }) => (last, is_counting));
+            let (last, is_counting) = found.context(what)?;
+            if !is_counting || monotonic().saturating_sub(began) >= self.config().wait {
+                let unfinished = || {
+                    WireError::new(ErrorCode::Busy, "the leader has not finished its first count").help(
+                        "the leader continues in the background; try again later, or allow more time with `--wait 10m`",
+                    )
+                };
+                return last.ok_or_else(unfinished).context(what);
+            }
+        }
+    }
+
+    /// Returns how many bytes on the chunkservers' disks would be freed by removing all these snapshots, each of which is given by
+    /// its directory and its name. This changes nothing.
+    ///
+    /// # Errors
+    /// As [`Client::remove_snapshot`](crate::Client::remove_snapshot) and [`Self::quotas`].
+    pub async fn space_freed_by_removing(&self, snapshots: &[(FsPath, String)]) -> Result<u64, Error> {
+        let (mut freed, mut revision, mut cursor) = (FreedSpace::default(), None, Vec::new());
+        loop {
+            let snapshots = snapshots.to_vec();
+            let answer = self
+                .ask_about_access(Admin::Space(SpaceRequest::Removal {
+                    snapshots,
+                    revision,
+                    cursor,
+                }))
+                .await;
+            let step = unpack!(answer, Response::Space(SpaceAnswer::Removal { revision, step }) => (revision, step));
+            let (held, step) = step.context(|| "cannot determine what the removal would free")?;
+            (revision, cursor) = (Some(held), freed.add(step));
+            if cursor.is_empty() {
+                return Ok(freed.bytes());
+            }
         }
     }
 }

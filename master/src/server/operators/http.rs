@@ -124,13 +124,15 @@ impl ClusterSource for MasterSource {
             let policies = master.read_stale(|view| policies::page::<ErasurePolicy>(view, None, ERASURE_POLICIES_MAX));
             let schemes = policies.await?.into_iter().map(|(_, policy)| policy.scheme).collect();
             let layout = defaults(&master.settings().cluster_settings());
+            let (counts, (breakdown, _)) = tokio::join!(master.count_chunks(COUNT_MAX), master.space_breakdown(true));
             Ok(ClusterDetails {
                 capacity: master.capacity(layout).await?,
                 mirrors: master.mirror_states().await?,
                 backup_age: master.backup_age().await?,
                 tls: master.tls.setting().mode,
                 schemes,
-                savings: master.count_chunks(COUNT_MAX).await.savings,
+                savings: counts.savings,
+                breakdown,
             })
         })
     }

@@ -3,7 +3,8 @@
 //! Earlier releases list all pins in one row, which every command decodes. The first change of a pin at [`Feature::Schedules`] moves
 //! them into a row for each directory, and leaves a small summary.
 
-use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::Feature;
 use gabion_protocol::ids::Ino;
@@ -15,9 +16,9 @@ use super::scope::{SnapshotScope, inode_of};
 use crate::commands::refusal::{Refusal, SnapshotRefusal};
 use crate::key::{
     self, DirectoryPinsKey, InodeKey, Key as _, Kind, PinSummary, Revision, SnapshotRef, SnapshotRefs, SnapshotRefsKey,
-    TotalKey,
+    TotalKey, Value as _,
 };
-use crate::rows::{Rows, RowsError, changes_of_kind};
+use crate::rows::{Batch, Rows, RowsError, changes_of_kind};
 use crate::tx::{ApplyError, Tx};
 
 /// The limit on manual snapshots and copies that applies to a new copy **[format]**. It is higher, so that snapshots cannot stop copies.
@@ -188,6 +189,30 @@ pub(crate) fn remove(tx: &mut Tx<'_>, pin: SnapshotRef, origin: Origin) -> Resul
         false => tx.put(&SnapshotRefsKey, &refs),
     }
     prune::request(tx)
+}
+
+/// Returns `rows` as a [`SnapshotScope`] would see them if the pins `removed` were gone.
+pub(crate) fn without<'a>(rows: &'a dyn Rows, removed: &[SnapshotRef]) -> Result<Batch<'a>, RowsError> {
+    let mut batch = Batch::new(rows);
+    if let SnapshotRefs::Listed(mut pins) = read(rows)? {
+        for pin in removed {
+            remove_one(&mut pins, pin);
+        }
+        batch.put(SnapshotRefsKey.encode(), SnapshotRefs::Listed(pins).encode());
+        return Ok(batch);
+    }
+    let mut changed = BTreeMap::new();
+    for pin in removed {
+        let pins = match changed.entry(pin.root) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(key::require(rows, &DirectoryPinsKey(pin.root))?),
+        };
+        remove_one(&mut pins.0, &pin.moment);
+    }
+    for (root, pins) in changed {
+        batch.put(DirectoryPinsKey(root).encode(), pins.encode());
+    }
+    Ok(batch)
 }
 
 /// Removes the first `item` from `items`, and returns whether there was one.

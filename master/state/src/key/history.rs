@@ -5,7 +5,9 @@ use gabion_protocol::messages::master::ScheduleRule;
 use gabion_protocol::path::FsPath;
 use serde::{Deserialize, Serialize};
 
-use super::{Deadline, Extent, Kind, Revision, Value, corrupt, decode_postcard, unknown_version, versioned};
+use super::{
+    Deadline, Extent, HistoryKey, Kind, Revision, Value, corrupt, decode_postcard, unknown_version, versioned,
+};
 use crate::rows::RowsError;
 
 /// A snapshot.
@@ -86,6 +88,13 @@ pub struct OldValue {
     pub since: Revision,
     /// The value's bytes as they were stored in the live row.
     pub value: Vec<u8>,
+}
+
+impl HistoryKey {
+    /// Returns the beginning of the keys of all old extents.
+    pub(crate) fn extents() -> Vec<u8> {
+        vec![Kind::History as u8, Kind::Extent as u8]
+    }
 }
 
 impl OldValue {

@@ -199,14 +199,14 @@ fn origin(deadlines: SnapshotDeadlines) -> Origin {
 }
 
 /// Returns a snapshot that the sender may manage, with the path at which it is read.
-fn find(tx: &Tx<'_>, path: &FsPath, name: &str) -> Result<(SnapshotKey, Snapshot, FsPath), ApplyError> {
-    let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, MANAGE)?;
+pub(crate) fn find(rows: &dyn Rows, path: &FsPath, name: &str) -> Result<(SnapshotKey, Snapshot, FsPath), ApplyError> {
+    let path = &symlinks::resolve_writable(rows, path, FinalSymlink::Follow, MANAGE)?;
     let shown = place(path, name)?;
     let row = SnapshotKey {
-        root: names::find(tx.rows(), path)?.ino,
+        root: names::find(rows, path)?.ino,
         name: name.to_owned(),
     };
-    match tx.get(&row)? {
+    match key::get(rows, &row)? {
         Some(snapshot) => Ok((row, snapshot, shown)),
         None => Err(Refusal::NotFound { path: shown }.into()),
     }
@@ -214,7 +214,7 @@ fn find(tx: &Tx<'_>, path: &FsPath, name: &str) -> Result<(SnapshotKey, Snapshot
 
 /// Removes a snapshot for a client.
 pub(crate) fn remove(tx: &mut Tx<'_>, path: &FsPath, name: &str, wall_ms: i64) -> Result<Outcome, ApplyError> {
-    let (row, snapshot, shown) = find(tx, path, name)?;
+    let (row, snapshot, shown) = find(tx.rows(), path, name)?;
     let total = history::require(tx.rows(), &TotalKey(row.root), Some(snapshot.moment))?;
     audit::record(
         tx,
@@ -229,16 +229,21 @@ pub(crate) fn remove(tx: &mut Tx<'_>, path: &FsPath, name: &str, wall_ms: i64) -
 /// Deletes a snapshot unless it is locked. No other function may delete one. Its history is pruned later.
 pub(crate) fn delete(tx: &mut Tx<'_>, row: &SnapshotKey, snapshot: Snapshot, wall_ms: i64) -> Result<(), ApplyError> {
     let Snapshot { moment, deadlines, .. } = snapshot;
-    let left_ms = deadlines.lock.map_or(0, |lock| lock.remaining_ms(tx.clocks(wall_ms)));
-    if left_ms > 0 {
-        return Err(Refusal::Snapshot(SnapshotRefusal::Locked { left_ms }).into());
-    }
+    check_unlocked(&snapshot, tx.clocks(wall_ms))?;
     tx.delete(row);
     Ok(pins::remove(
         tx,
         SnapshotRef { moment, root: row.root },
         origin(deadlines),
     )?)
+}
+
+/// Refuses the removal of a snapshot that is locked.
+pub(crate) fn check_unlocked(snapshot: &Snapshot, now: key::Now) -> Result<(), Refusal> {
+    match snapshot.deadlines.lock.map_or(0, |lock| lock.remaining_ms(now)) {
+        0 => Ok(()),
+        left_ms => Err(Refusal::Snapshot(SnapshotRefusal::Locked { left_ms })),
+    }
 }
 
 /// Locks a snapshot, or extends its lock.
@@ -249,7 +254,7 @@ pub(crate) fn lock(
     end: LockEnd,
     wall_ms: i64,
 ) -> Result<Outcome, ApplyError> {
-    let (row, mut snapshot, _) = find(tx, path, name)?;
+    let (row, mut snapshot, _) = find(tx.rows(), path, name)?;
     guard::refuse_in_rehearsal(tx.rows(), row.root)?;
     let now = tx.clocks(wall_ms);
     let new = match end {

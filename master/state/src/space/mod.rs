@@ -3,5 +3,11 @@
 //! | module | subject |
 //! |---|---|
 //! | [`quotas`] | lists quotas with their use |
+//! | [`breakdown`] | divides the space in use among files, versions, the trash, snapshots and garbage |
+//! | [`removal`] | finds what removing some snapshots would free |
+//! | `holders` | finds out why the extents of an inode still exist |
 
+pub mod breakdown;
+mod holders;
 pub mod quotas;
+pub mod removal;

@@ -1,7 +1,8 @@
 //! Lists quotas with their use.
 
 use gabion_protocol::ids::Ino;
-use gabion_protocol::messages::master::DirectoryQuota;
+use gabion_protocol::limits::LIST_PAGE_MAX;
+use gabion_protocol::messages::master::{DirectoryQuota, QuotaCounts, QuotaUse};
 
 use crate::key::{self, Key as _, QuotaKey, TotalKey};
 use crate::lookup;
@@ -29,4 +30,28 @@ pub fn page(
         }
     }
     Ok((quotas, found.last().filter(|_| more).map(|(row, _)| row.0)))
+}
+
+/// Counts all quotas by how full they are.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn count(rows: &dyn Rows) -> Result<QuotaCounts, RowsError> {
+    let (mut counts, mut after) = (QuotaCounts::default(), None);
+    loop {
+        let (quotas, next) = page(rows, after, LIST_PAGE_MAX)?;
+        for DirectoryQuota { usage, .. } in quotas {
+            let percent = |limit: Option<u64>, left: Option<u64>| Some(QuotaUse::percent_of(limit? - left?, limit?));
+            let of_bytes = percent(usage.limits.bytes, usage.bytes_left());
+            *match of_bytes.max(percent(usage.limits.entries, usage.entries_left())) {
+                Some(99..) => &mut counts.full,
+                Some(90..) => &mut counts.nearly_full,
+                _ => &mut counts.ok,
+            } += 1;
+        }
+        if next.is_none() {
+            return Ok(counts);
+        }
+        after = next;
+    }
 }

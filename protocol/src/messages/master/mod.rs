@@ -46,7 +46,10 @@ pub use admin::salvage::{
 };
 pub use admin::settings::{SettingChange, SettingInfo, SettingList, SettingMutability, SettingSource};
 pub use admin::shares::{KeyLimit, RequestLoad, ShareAnswer, ShareRequest, TOP_DEPTH_MAX, Top, TopRow};
-pub use admin::space::{DirectoryQuota, SpaceAnswer, SpaceRequest};
+pub use admin::space::{
+    DirectoryQuota, FreedSpace, QuotaCounts, ReleasedChunk, RemovalCursor, RemovalStep, SpaceAnswer, SpaceBreakdown,
+    SpaceParts, SpaceRequest,
+};
 pub use admin::upgrade::{MasterLevel, UpgradeStatus};
 pub use call_rules::{CallRules, Purpose};
 pub use command::{ClientCommand, Logged, Op, PlacementRequest, Requested, SessionCommand, Stage};

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use gabion_protocol::health::{CHECKS, Finding, Overview};
 use gabion_protocol::limits::REPLICAS_MAX;
+use gabion_protocol::messages::master::SpaceBreakdown;
 use gabion_protocol::messages::master::mirrors::MirrorState;
 
 use super::scrape::Scrape;
@@ -99,4 +100,26 @@ pub(crate) fn measure_mirrors(scrape: &mut Scrape, mirrors: &[MirrorState]) {
         let seconds = u64::try_from(mirror.synced_ms() / 1000).unwrap_or(0);
         synced.with(&[("mirror", &mirror.name), ("role", mirror.role.name())], seconds);
     }
+}
+
+/// Adds what fills the disks, and how full the quotas are.
+pub(crate) fn measure_space(scrape: &mut Scrape, breakdown: Option<&SpaceBreakdown>) {
+    let help = "Unix time at which the space and the quotas were last counted, or 0 if they have not been counted yet";
+    let counted_at = Duration::from_millis(u64::try_from(breakdown.map_or(0, |of| of.counted_at_ms)).unwrap_or(0));
+    scrape
+        .gauge("gabion_space_counted_timestamp_seconds", help)
+        .seconds(counted_at);
+    // Zeros would look like a real drop.
+    let Some(breakdown) = breakdown else { return };
+    let help = "Disk space in use, including replicas, by the parts that `gabion admin space` shows";
+    let used = scrape.gauge("gabion_space_used_bytes", help);
+    for (part, bytes) in breakdown.parts.named() {
+        used.with(&[("part", part)], bytes);
+    }
+    let help =
+        "Number of directories with a quota: `full` from 99 % of a limit, `nearly_full` from 90 %, otherwise `ok`";
+    let quotas = scrape.gauge("gabion_quotas", help);
+    quotas.with(&[("state", "ok")], breakdown.quotas.ok);
+    quotas.with(&[("state", "nearly_full")], breakdown.quotas.nearly_full);
+    quotas.with(&[("state", "full")], breakdown.quotas.full);
 }

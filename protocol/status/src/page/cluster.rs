@@ -29,6 +29,7 @@ pub(crate) fn cluster(
         (banner(tone, &title, &servers_up(overview)))
         (findings::list(overview))
         div.tiles { (space(overview, details.capacity)) (replicas(overview)) (files(overview)) }
+        div.tiles.graphs { (super::space::usage(overview, details.breakdown.as_ref())) }
         (protection::tiles(overview, details))
         (super::mirrors::list(&details.mirrors))
         h2 { "Masters" }

@@ -15,6 +15,7 @@ mod mirrors;
 mod parts;
 mod protection;
 mod servers;
+mod space;
 
 pub(crate) use cluster::cluster;
 pub(crate) use events::events;

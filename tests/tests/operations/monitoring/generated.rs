@@ -30,7 +30,7 @@ fn rows(scrape: &str) -> BTreeMap<String, String> {
 fn the_reference_describes_every_metric() {
     let cluster = Cluster::plan().start();
     let scrape = |server: &str, words: &[&str]| rows(&shows(&cluster, server, "/metrics", 200, words).body);
-    let leader = scrape(&cluster.wait_leader(), &["\ngabion_files "]);
+    let leader = scrape(&cluster.wait_leader(), &["\ngabion_files ", "\ngabion_quotas{"]);
     let (follower, chunkserver) = (scrape(&cluster.follower(), &[]), scrape("c1", &[]));
 
     // Each metric is listed in the first of these sections that it belongs to.

@@ -11,7 +11,7 @@ use gabion_tests::{Cluster, DEADLINE, until};
 pub(crate) struct Answer {
     pub(super) status: u16,
     pub(super) head: String,
-    pub(super) body: String,
+    pub(crate) body: String,
 }
 
 /// Returns where the server `name` answers HTTP by default.

@@ -141,7 +141,13 @@ fn metrics_count_what_happened_and_are_those_of_manual_rules_and_dashboard() {
         .master_tables("[cluster]\nreplicas = 1")
         .start();
     let both = || ["m1", "c1"].map(|name| metrics(&cluster, name));
-    shows(&cluster, "m1", "/metrics", 200, &["\ngabion_files 0"]);
+    shows(
+        &cluster,
+        "m1",
+        "/metrics",
+        200,
+        &["\ngabion_files 0", "\ngabion_quotas{"],
+    );
     let before = both();
     let _ = upload(&cluster, "/a").ok();
     let _ = cluster.gabion().args(["cat", "/a"]).run().ok();
@@ -151,7 +157,7 @@ fn metrics_count_what_happened_and_are_those_of_manual_rules_and_dashboard() {
     let after = both();
     for (before, after) in before.iter().zip(&after) {
         assert!(before.keys().eq(after.keys()), "work adds no series");
-        assert!(after.len() < 200, "{} series", after.len());
+        assert!(after.len() < 250, "{} series", after.len());
     }
     let growth = |name: &str| {
         let sum = |all: &[std::collections::BTreeMap<String, f64>]| -> f64 {

@@ -1,3 +1,4 @@
 //! The answers about space.
 
+mod model;
 mod quotas;

@@ -1,6 +1,6 @@
 //! The listing of quotas agrees with the report for each directory.
 
-use gabion_protocol::messages::master::{QuotaChange, QuotaLimits};
+use gabion_protocol::messages::master::{QuotaChange, QuotaCounts, QuotaLimits};
 use gabion_state::space::quotas;
 
 use crate::*;
@@ -29,6 +29,11 @@ fn pages_of_any_size_list_the_quotas_of_all_directories_that_have_a_path() {
     client.run(&mut machine, discard("/gone")).unwrap();
     client.run(&mut machine, rename("/c", "/moved", false)).unwrap();
     let report = |at: &str| (at.to_owned(), read::quota(&machine.rows, &path(at)).unwrap().own);
+    let (ok, nearly_full, full) = (2, 1, 1);
+    assert_eq!(
+        quotas::count(&machine.rows).unwrap(),
+        QuotaCounts { ok, nearly_full, full }
+    );
     for limit in 1..8 {
         let (mut listed, mut after) = (Vec::new(), None);
         loop {

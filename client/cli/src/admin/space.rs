@@ -1,0 +1,57 @@
+//! `gabion admin space`: shows what fills the disks.
+
+use std::time::Duration;
+
+use gabion_client::terminal::{Columns, Failure, text};
+use gabion_client::{SpaceBreakdown, SpaceParts};
+use gabion_protocol::process::wall_ms;
+use gabion_protocol::text::rough_span;
+use serde::Serialize;
+
+use crate::args::PrintingSizes;
+use crate::context::Context;
+use crate::print::print_text;
+
+/// A breakdown that is older than this is shown with its age.
+const FRESH: Duration = Duration::from_secs(5);
+
+/// The report as JSON. Fields are renamed only with a new schema number.
+#[derive(Serialize)]
+struct Record {
+    counted: String,
+    exact: bool,
+    bytes_used: u64,
+    parts: SpaceParts,
+}
+
+pub(super) async fn run(context: &Context, printing: PrintingSizes) -> Result<(), Failure> {
+    let asked = async { Ok(context.operator.space_breakdown().await?) };
+    let breakdown = context.until_stopped(asked).await?;
+    let record = Record {
+        counted: text::rfc3339(breakdown.counted_at_ms),
+        exact: breakdown.is_exact,
+        bytes_used: breakdown.parts.sum(),
+        parts: breakdown.parts,
+    };
+    print_text(printing.output, &record, &shown(&breakdown, printing.bytes, wall_ms()))
+}
+
+fn shown(breakdown: &SpaceBreakdown, exact: bool, now_ms: i64) -> String {
+    let used = breakdown.parts.sum();
+    let rows = [&breakdown.parts.named()[..], &[("total", used)]].concat();
+    let mut shown = Columns::of(&rows)
+        .words("part", |row| row.0)
+        .sizes("used", exact, |row| row.1)
+        .numbers("share", |row| {
+            format!("{:.1} %", row.1 as f64 * 100.0 / used.max(1) as f64)
+        })
+        .text();
+    if !breakdown.is_exact {
+        shown += "the parts are estimated from a sample of the chunks\n";
+    }
+    let age = Duration::from_millis(now_ms.abs_diff(breakdown.counted_at_ms));
+    if age > FRESH {
+        shown += &format!("counted {} ago\n", rough_span(age));
+    }
+    shown
+}
