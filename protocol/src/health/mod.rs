@@ -12,9 +12,11 @@
 //! | `network` | broken, lossy and slow paths |
 //! | `locks` | whether an upgraded cluster has chosen where file locks apply |
 //! | `observations` | what only the leader knows, such as the results of its probes |
+//! | `causes` | which findings follow from which |
 //! | `report` | findings as text and as JSON, the same in a terminal and over HTTP |
 
 mod access;
+mod causes;
 pub mod checks;
 mod erasure;
 mod failures;

@@ -74,13 +74,17 @@ impl<'a> HealthRecord<'a> {
     /// Returns the document for `overview`.
     #[must_use]
     pub fn new(overview: &'a Overview) -> Self {
+        let record = |finding: &'a Finding| FindingRecord {
+            caused_by: overview.cause_of(finding).map(|cause| cause.code.as_str()),
+            ..FindingRecord::new(finding)
+        };
         Self {
             health: overview.health(),
             cluster: overview.cluster.to_string(),
             leader: overview.leader.map(|leader| leader.0),
             made_by: overview.made_by.0,
             made_at_ms: overview.made_at_ms,
-            findings: overview.findings.iter().map(FindingRecord::new).collect(),
+            findings: overview.findings.iter().map(record).collect(),
         }
     }
 }
@@ -99,6 +103,9 @@ pub struct FindingRecord<'a> {
     command: &'a str,
     age_ms: u64,
     muted_for_ms: Option<u64>,
+    /// The code of the finding that has probably caused this one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    caused_by: Option<&'a str>,
 }
 
 impl<'a> FindingRecord<'a> {
@@ -117,6 +124,7 @@ impl<'a> FindingRecord<'a> {
             command: &finding.command,
             age_ms: finding.age_ms,
             muted_for_ms: finding.muted_for_ms,
+            caused_by: None,
         }
     }
 }

@@ -10,15 +10,59 @@ use super::parts::{Tone, aside, span, state};
 /// Most lines of details that a finding has on the first page.
 const DETAILS_FEW: usize = 3;
 
-/// Returns all findings: those of the worst severity in full, the others in a line each. The advice for a warning may be
-/// wrong during an error: a lost server must not be removed while chunks are missing.
+/// A finding together with those that it has probably caused.
+struct Group<'a> {
+    cause: &'a Finding,
+    consequences: Vec<&'a Finding>,
+    /// The worst of them all. Only its advice is shown, because that for a warning may be wrong during an error. For example, a lost
+    /// server must not be removed while chunks are missing.
+    worst: &'a Finding,
+}
+
+impl<'a> Group<'a> {
+    fn of(cause: &'a Finding, worst: &'a Finding) -> Self {
+        Self {
+            cause,
+            consequences: Vec::new(),
+            worst,
+        }
+    }
+}
+
+/// Returns a card for each cause. Those of the worst severity are shown in full, and the others with a line for each finding.
 pub(super) fn list(overview: &Overview) -> Markup {
+    let mut groups: Vec<Group<'_>> = Vec::new();
+    // The findings are sorted, so the first one of each group is its worst.
+    for finding in &overview.findings {
+        let cause = overview.cause_of(finding);
+        let code = &cause.unwrap_or(finding).code;
+        let known = groups.iter().position(|group| group.cause.code == *code);
+        let at = known.unwrap_or_else(|| {
+            groups.push(Group::of(cause.unwrap_or(finding), finding));
+            groups.len() - 1
+        });
+        groups[at].consequences.extend(cause.map(|_| finding));
+    }
     let worst = overview.worst().map(|finding| finding.severity);
-    let is_urgent = |finding: &&Finding| Some(finding.severity) == worst && !finding.is_muted();
-    let (urgent, others): (Vec<_>, Vec<_>) = overview.findings.iter().partition(is_urgent);
     html! {
-        @for finding in urgent { (in_full(finding, DETAILS_FEW)) }
-        @for finding in others { article.note { (headline(finding)) } }
+        @for group in &groups {
+            @if Some(group.worst.severity) == worst && !group.worst.is_muted() {
+                (in_full(group, DETAILS_FEW))
+            } @else {
+                article.note { (headline(group.cause)) (consequences(group)) }
+            }
+        }
+    }
+}
+
+fn consequences(group: &Group<'_>) -> Markup {
+    html! {
+        @if !group.consequences.is_empty() {
+            div.consequences {
+                small { "Likely consequences" }
+                @for finding in &group.consequences { (headline(finding)) }
+            }
+        }
     }
 }
 
@@ -28,7 +72,7 @@ pub(crate) fn help(check: &Check, overview: &Overview) -> Page {
         h1 { (check.code) }
         p { (prose(check.when)) " Severity: " (check.severity_text()) "." }
         @if let Some(finding) = overview.findings.iter().find(|finding| finding.code == check.code) {
-            (in_full(finding, usize::MAX))
+            (in_full(&Group::of(finding, finding), usize::MAX))
         } @else {
             article.note { h2 { "This finding is not active" } dl { (explanation(check)) } }
         }
@@ -37,18 +81,20 @@ pub(crate) fn help(check: &Check, overview: &Overview) -> Page {
     Page { title, body }
 }
 
-fn in_full(finding: &Finding, details_max: usize) -> Markup {
+fn in_full(group: &Group<'_>, details_max: usize) -> Markup {
+    let (finding, worst) = (group.cause, group.worst);
     html! {
-        article.(tone(finding).class()) {
+        article.(tone(worst).class()) {
             (headline(finding))
             @for line in finding.details.iter().take(details_max) { (aside(line)) }
             @if finding.details.len() > details_max {
                 small { a href={ "/help/" (printable(&finding.code)) } { "Show all details" } }
             }
+            (consequences(group))
             dl {
-                @if let Some(check) = finding.check() { (explanation(check)) }
+                @if let Some(check) = worst.check() { (explanation(check)) }
                 dt { "Details" }
-                dd { code { (printable(&finding.command)) } }
+                dd { code { (printable(&worst.command)) } }
             }
         }
     }

@@ -1,4 +1,4 @@
-use gabion_protocol::health::{Event, Finding, Overview, Severity, checks};
+use gabion_protocol::health::{Event, Finding, HealthRecord, Overview, Severity, checks};
 use gabion_protocol::messages::master::{
     DiskInfo, DiskState, Health, Load, MasterInfo, Program, Programs, ServerInfo, ServerProgram, Status,
 };
@@ -173,4 +173,38 @@ fn the_headline_is_no_better_than_the_cluster() {
         page.contains("SERVER_LOST") && !page.contains("server remove"),
         "no advice against the error's"
     );
+}
+
+#[test]
+fn a_cause_is_shown_once_with_its_consequences_beneath_it() {
+    let mut overview = overview(3, "c");
+    let codes = ["SERVER_LOST", "REPAIR_STUCK", "CHUNKS_UNDER", "BACKUP_OLD"];
+    overview.findings = codes.map(|code| finding(code, Severity::Warning, "")).into();
+    let cards = |overview: &Overview| -> Vec<String> {
+        let page = html(cluster(overview, 1));
+        let codes = |card: &str| {
+            Vec::from_iter(card.split("</a></small></div>").filter_map(|part| {
+                Some(part.rsplit_once("\">")?.1).filter(|code| checks::Check::named(code).is_some())
+            }))
+            .join(" ")
+        };
+        page.split("<article").skip(1).map(codes).collect()
+    };
+    assert_eq!(
+        cards(&overview),
+        ["SERVER_LOST REPAIR_STUCK CHUNKS_UNDER", "BACKUP_OLD"]
+    );
+    let json = serde_json::json!(HealthRecord::new(&overview));
+    assert_eq!(json["findings"][2]["caused_by"], "SERVER_LOST");
+
+    overview
+        .findings
+        .insert(0, finding("CHUNKS_MISSING", Severity::Error, ""));
+    assert_eq!(
+        cards(&overview)[0],
+        "SERVER_LOST CHUNKS_MISSING REPAIR_STUCK CHUNKS_UNDER"
+    );
+    assert!(html(cluster(&overview, 1)).contains("Do not remove or wipe"));
+    overview.findings[1].muted_for_ms = Some(1);
+    assert_eq!(cards(&overview).len(), 5, "a muted cause hides nothing");
 }
