@@ -13,6 +13,7 @@
 //! | `locks` | whether an upgraded cluster has chosen where file locks apply |
 //! | `observations` | what only the leader knows, such as the results of its probes |
 //! | `causes` | which findings follow from which |
+//! | [`growth`] | when the cluster will be full |
 //! | `report` | findings as text and as JSON, the same in a terminal and over HTTP |
 
 mod access;
@@ -20,6 +21,7 @@ mod causes;
 pub mod checks;
 mod erasure;
 mod failures;
+pub mod growth;
 mod locks;
 mod master_facts;
 mod network;

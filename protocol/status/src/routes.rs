@@ -3,6 +3,7 @@
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
+use gabion_protocol::health::growth::Growth;
 use gabion_protocol::health::{self, Check, HealthRecord, Overview, Severity};
 use gabion_protocol::https::Acceptor;
 use gabion_protocol::{ErrorCode, WireError};
@@ -139,6 +140,10 @@ impl Site {
                     .is(details.capacity.bytes_free);
                 metrics::cluster::measure_mirrors(&mut scrape, &details.mirrors);
                 metrics::cluster::measure_space(&mut scrape, details.breakdown.as_ref());
+                metrics::cluster::measure_growth(
+                    &mut scrape,
+                    &Growth::new(&overview, &details.usage_history, details.capacity),
+                );
             }
         }
         scrape

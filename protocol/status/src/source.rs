@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use gabion_protocol::WireError;
 use gabion_protocol::erasure::Scheme;
 use gabion_protocol::health::{Event, Overview};
 use gabion_protocol::messages::master::mirrors::MirrorState;
 use gabion_protocol::messages::master::{Capacity, DiskInfo, ErasureSavings, Programs, SpaceBreakdown};
 use gabion_protocol::tls::TlsMode;
+use gabion_protocol::{StateTime, WireError};
 
 use crate::metrics::Scrape;
 
@@ -60,6 +60,8 @@ pub struct ClusterDetails {
     pub mirrors: Vec<MirrorState>,
     /// What fills the disks; `None` until the first count has ended.
     pub breakdown: Option<SpaceBreakdown>,
+    /// The bytes in use, once a day, the oldest first.
+    pub usage_history: Vec<(StateTime, u64)>,
 }
 
 /// What a master knows of the cluster.

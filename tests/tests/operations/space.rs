@@ -62,6 +62,7 @@ fn the_command_the_metrics_and_the_page_show_what_fills_the_disks() {
     });
     let parts = ["files", "trash", "snapshots"].map(|part| report["parts"][part].clone());
     assert_eq!(parts, [MIB, 2 * MIB, 3 * MIB]);
+    assert!(run(&cluster, "admin space").text().contains("A forecast needs 7 days"));
     let series = ["{part=\"snapshots\"} 3145728", "gabion_quotas{state=\"ok\"} 1"];
     shows(&cluster, "m1", "/metrics", 200, &series);
     let page = shows(&cluster, "m1", "/", 200, &["<span>3.0 MiB</span>", "1 quota"]);

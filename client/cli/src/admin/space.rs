@@ -1,4 +1,4 @@
-//! `gabion admin space`: shows what fills the disks.
+//! `gabion admin space`: shows what fills the disks, and when they will be full.
 
 use std::time::Duration;
 
@@ -22,18 +22,42 @@ struct Record {
     exact: bool,
     bytes_used: u64,
     parts: SpaceParts,
+    growth_bytes_per_day: Option<i64>,
+    days_left: Option<u64>,
+    full: Option<String>,
+    history: Vec<Sample>,
+}
+
+#[derive(Serialize)]
+struct Sample {
+    time: String,
+    bytes_used: u64,
 }
 
 pub(super) async fn run(context: &Context, printing: PrintingSizes) -> Result<(), Failure> {
-    let asked = async { Ok(context.operator.space_breakdown().await?) };
-    let breakdown = context.until_stopped(asked).await?;
+    let asked = async {
+        Ok((
+            context.operator.space_breakdown().await?,
+            context.operator.space_growth().await?,
+        ))
+    };
+    let (breakdown, growth) = context.until_stopped(Box::pin(asked)).await?;
+    let sample = |&(ms, bytes_used)| Sample {
+        time: text::rfc3339(ms),
+        bytes_used,
+    };
     let record = Record {
         counted: text::rfc3339(breakdown.counted_at_ms),
         exact: breakdown.is_exact,
         bytes_used: breakdown.parts.sum(),
         parts: breakdown.parts,
+        growth_bytes_per_day: growth.bytes_per_day,
+        days_left: growth.days_left,
+        full: growth.full_at_ms.map(text::rfc3339),
+        history: growth.samples.iter().map(sample).collect(),
     };
-    print_text(printing.output, &record, &shown(&breakdown, printing.bytes, wall_ms()))
+    let table = shown(&breakdown, printing.bytes, wall_ms());
+    print_text(printing.output, &record, &format!("{table}\n{}\n", growth.forecast()))
 }
 
 fn shown(breakdown: &SpaceBreakdown, exact: bool, now_ms: i64) -> String {

@@ -17,7 +17,7 @@ pub(crate) enum Admin {
     Events(health::Events),
     /// Call a webhook or a command when a finding begins or ends
     Notify(super::notify::Notify),
-    /// Show what fills the disks
+    /// Show what fills the disks, and when they will be full
     #[command(after_help = "\
 The figures are raw disk space, so every replica counts. They add up to the space that `gabion df`
 shows as used. The leader counts in the background, and the command waits for that up to --wait.

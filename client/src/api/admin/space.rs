@@ -1,7 +1,8 @@
 //! Calls for operators about the use of space.
 
+use gabion_protocol::health::growth::Growth;
 use gabion_protocol::messages::master::{
-    Admin, DirectoryQuota, FreedSpace, Response, SpaceAnswer, SpaceBreakdown, SpaceRequest,
+    Admin, Call, Capacity, DirectoryQuota, FreedSpace, Response, SpaceAnswer, SpaceBreakdown, SpaceRequest,
 };
 use gabion_protocol::process::monotonic;
 use gabion_protocol::{ErrorCode, FsPath, WireError};
@@ -54,6 +55,22 @@ impl Operator {
                 return last.ok_or_else(unfinished).context(what);
             }
         }
+    }
+
+    /// Returns how the space in use has grown, and when the cluster will be full.
+    ///
+    /// # Errors
+    /// As [`Self::quotas`].
+    pub async fn space_growth(&self) -> Result<Growth, Error> {
+        let answer = self.ask_about_access(Admin::Space(SpaceRequest::History)).await;
+        let history = unpack!(answer, Response::Space(SpaceAnswer::History(history)) => history);
+        let history = history.context(|| "cannot read the history of the space in use")?;
+        let (overview, mut capacity) = (self.overview().await?, Capacity::default());
+        if let Some(defaults) = overview.defaults {
+            let answer = self.state.masters.ask(Call::Capacity(defaults)).await;
+            capacity = unpack!(answer, Response::Capacity(found) => found).context(|| "cannot read the free space")?;
+        }
+        Ok(Growth::new(&overview, &history, capacity))
     }
 
     /// Returns how many bytes on the chunkservers' disks would be freed by removing all these snapshots, each of which is given by

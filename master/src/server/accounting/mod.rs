@@ -12,6 +12,7 @@ use gabion_protocol::process::wall_ms;
 use super::requests::query::{cut, refused};
 use super::shared::{Master, conflict, read_many, read_with};
 use gabion_raft::store::state_db::View;
+use gabion_state::events::usage_history;
 use gabion_state::space::{quotas, removal};
 
 impl Master {
@@ -58,6 +59,7 @@ impl Master {
                     step: step.await?,
                 }
             }
+            SpaceRequest::History => SpaceAnswer::History(read_many(view, |view| Ok(usage_history(view)?)).await?),
         };
         Ok(Response::Space(answer))
     }

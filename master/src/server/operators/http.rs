@@ -15,7 +15,7 @@ use gabion_status::{ClusterDetails, ClusterSource, Source, Subject};
 
 use crate::server::shared::{Master, defaults};
 use gabion_state::key::ErasurePolicy;
-use gabion_state::policies;
+use gabion_state::{events, policies};
 
 /// Longest wait for a new count of the chunks while the status page is made.
 const COUNT_MAX: Duration = Duration::from_secs(1);
@@ -133,6 +133,7 @@ impl ClusterSource for MasterSource {
                 schemes,
                 savings: counts.savings,
                 breakdown,
+                usage_history: master.read_stale(|view| events::usage_history(view)).await?,
             })
         })
     }

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::commands::reply::Outcome;
 use crate::key::{
     self, EventCount, EventCountKey, EventKey, HealthLog, HealthLogKey, Key as _, Mute, OpenFinding, StoredEvent,
+    UsageHistory, UsageHistoryKey,
 };
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most, if_allowed};
@@ -29,6 +30,8 @@ pub const LEVEL: u32 = Feature::Events.level();
 const CODES_MAX: usize = 64;
 /// Daily samples of the bytes in use that are kept.
 const USAGE_DAYS: usize = 7;
+/// The same in the long history **[format]**.
+const HISTORY_DAYS: usize = 730;
 /// Most old events that one command deletes.
 const EXPIRED_MAX: u64 = 1000;
 /// Most events that a client key causes in a day **[format]**. At this rate, its events expire before they fill the log.
@@ -88,6 +91,14 @@ pub(crate) fn record(tx: &mut Tx<'_>, event: &Event, change: &HealthChange) -> R
         return Ok(Outcome::Done);
     }
     at_most(log.open.len().max(log.mutes.len()), CODES_MAX)?;
+    if let HealthChange::Usage { bytes } = change
+        && tx.world.level >= Feature::SpaceAccounting.level()
+    {
+        let mut history = usage_history(tx.rows())?;
+        history.push((tx.now(), *bytes));
+        history.drain(..history.len().saturating_sub(HISTORY_DAYS));
+        tx.put(&UsageHistoryKey, &UsageHistory(history));
+    }
     log.last += 1;
     let event = Event {
         number: log.last,
@@ -180,6 +191,17 @@ fn consecutive(log: &HealthLog) -> u64 {
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn health_log(rows: &dyn Rows) -> Result<HealthLog, RowsError> {
     Ok(key::get(rows, &HealthLogKey)?.unwrap_or_default())
+}
+
+/// Returns the daily samples of the bytes in use, the oldest first. Below [`Feature::SpaceAccounting`], they cover only a week.
+///
+/// # Errors
+/// [`RowsError`] if the store fails or a row is damaged.
+pub fn usage_history(rows: &dyn Rows) -> Result<Vec<(StateTime, u64)>, RowsError> {
+    match key::get(rows, &UsageHistoryKey)? {
+        Some(UsageHistory(history)) => Ok(history),
+        None => Ok(health_log(rows)?.usage),
+    }
 }
 
 /// Returns the page of events that begins at `from`. `wall_ms` is the clock that ages are counted from.

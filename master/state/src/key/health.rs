@@ -30,6 +30,11 @@ pub struct HealthLog {
     pub usage: Vec<(StateTime, u64)>,
 }
 
+/// The bytes in use on all chunkservers, once a day for up to two years, oldest first. This is not in the [`HealthLog`], because
+/// every event rewrites that.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UsageHistory(pub Vec<(StateTime, u64)>);
+
 /// How many events a client key has caused in its current day.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventCount {

@@ -54,7 +54,7 @@ pub use erasure::{ChunkRole, ErasurePolicy, Stripe, StripeState};
 pub use extent::Extent;
 pub use field::Field;
 pub use gabion_protocol::StoragePolicy;
-pub use health::{EventCount, HealthLog, Mute, OpenFinding, StoredEvent};
+pub use health::{EventCount, HealthLog, Mute, OpenFinding, StoredEvent, UsageHistory};
 pub use history::{
     ChangedName, DirectoryPins, OldValue, PinSummary, PruneRequest, Schedule, Snapshot, SnapshotDeadlines, SnapshotRef,
     SnapshotRefs,

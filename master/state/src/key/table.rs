@@ -169,6 +169,7 @@ table! {
         OperatorSettingsKey = 60 => OperatorSettings,
         RetentionLimitKey = 61 => RetentionLimit,
         NextDirectoryExpiryKey = 62 => NextDirectoryExpiry,
+        UsageHistoryKey = 75 => UsageHistory,
         ReadOnlyTreesKey = 90 => ReadOnlyTrees,
     }
 

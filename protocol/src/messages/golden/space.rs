@@ -30,3 +30,9 @@ fn golden_accounting() {
     let step = SpaceAnswer::Removal { revision: 9, step: RemovalStep { chunks, cursor: cursor.clone() } };
     pin(SpaceRequest::Removal { snapshots, revision: Some(9), cursor }, step, ["0201022f70017301090101010102", "0209010001ac02050403010101010102"]);
 }
+
+#[test]
+fn golden_history() {
+    let answer = SpaceAnswer::History(vec![(StateTime(4), 5)]);
+    pin(SpaceRequest::History, answer, ["03", "03010405"]);
+}

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use gabion_protocol::health::growth::Growth;
 use gabion_protocol::health::{CHECKS, Finding, Overview};
 use gabion_protocol::limits::REPLICAS_MAX;
 use gabion_protocol::messages::master::SpaceBreakdown;
@@ -122,4 +123,14 @@ pub(crate) fn measure_space(scrape: &mut Scrape, breakdown: Option<&SpaceBreakdo
     quotas.with(&[("state", "ok")], breakdown.quotas.ok);
     quotas.with(&[("state", "nearly_full")], breakdown.quotas.nearly_full);
     quotas.with(&[("state", "full")], breakdown.quotas.full);
+}
+
+/// Adds the forecast.
+pub(crate) fn measure_growth(scrape: &mut Scrape, growth: &Growth) {
+    let help =
+        "Unix time at which the cluster will be full at the growth rate of the last 90 days, or 0 if none is forecast";
+    let full_at = Duration::from_millis(u64::try_from(growth.full_at_ms.unwrap_or(0)).unwrap_or(0));
+    scrape
+        .gauge("gabion_space_full_timestamp_seconds", help)
+        .seconds(full_at);
 }

@@ -1,5 +1,6 @@
 //! The first page of a master: the whole cluster.
 
+use gabion_protocol::health::growth::Growth;
 use gabion_protocol::health::{ChunkGroup, Event, MasterOverview, Overview, Severity, checks};
 use gabion_protocol::messages::master::{Capacity, Health, Programs};
 use gabion_protocol::text::{count, printable, size};
@@ -29,7 +30,10 @@ pub(crate) fn cluster(
         (banner(tone, &title, &servers_up(overview)))
         (findings::list(overview))
         div.tiles { (space(overview, details.capacity)) (replicas(overview)) (files(overview)) }
-        div.tiles.graphs { (super::space::usage(overview, details.breakdown.as_ref())) }
+        div.tiles.graphs {
+            (super::space::usage(overview, details.breakdown.as_ref()))
+            (super::growth::tile(overview, &Growth::new(overview, &details.usage_history, details.capacity)))
+        }
         (protection::tiles(overview, details))
         (super::mirrors::list(&details.mirrors))
         h2 { "Masters" }

@@ -11,6 +11,7 @@ mod cluster;
 mod events;
 mod findings;
 mod frame;
+mod growth;
 mod mirrors;
 mod parts;
 mod protection;

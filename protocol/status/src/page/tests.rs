@@ -1,3 +1,4 @@
+use gabion_protocol::health::growth::DAY_MS;
 use gabion_protocol::health::{Event, Finding, HealthRecord, Overview, Severity, checks};
 use gabion_protocol::messages::master::{
     DiskInfo, DiskState, Health, Load, MasterInfo, Program, Programs, ServerInfo, ServerProgram, Status,
@@ -207,4 +208,46 @@ fn a_cause_is_shown_once_with_its_consequences_beneath_it() {
     assert!(html(cluster(&overview, 1)).contains("Do not remove or wipe"));
     overview.findings[1].muted_for_ms = Some(1);
     assert_eq!(cards(&overview).len(), 5, "a muted cause hides nothing");
+}
+
+#[test]
+fn the_forecast_follows_the_last_three_months_and_not_the_weekly_rhythm() {
+    const GIB: u64 = 1 << 30;
+    let mut overview = overview(1, "c");
+    overview.now = StateTime(300 * DAY_MS);
+    (overview.fleet.bytes_total, overview.fleet.bytes_free) = (1000 * GIB, 200 * GIB);
+    let writable = std::cell::Cell::new(200 * GIB);
+    let page = |days: std::ops::RangeInclusive<u64>, used: fn(u64) -> u64| {
+        let mut details = ClusterDetails {
+            usage_history: days.map(|day| (StateTime(day * DAY_MS), used(day) * GIB)).collect(),
+            ..ClusterDetails::default()
+        };
+        details.capacity.bytes_free = writable.get();
+        html(super::cluster(&overview, &details, &programs(&overview, ""), &[], 1))
+    };
+    // Use was constant for 200 days, and has grown by 2 GiB a day since then. Each Sunday has 20 GiB more.
+    let growing = page(0..=300, |day| {
+        600 + 2 * day.saturating_sub(200) + 20 * u64::from(day % 7 == 3)
+    });
+    for words in ["grows by 2.0 GiB a day", "full in 10", "Around 1970-04-1", "1969-03-07"] {
+        assert!(growing.contains(words), "{words}: {growing}");
+    }
+    assert!(
+        growing.contains("M0 1000L0 400L") && growing.contains("d=\"M750 200L1000 0\""),
+        "{growing}"
+    );
+    for (page, words) in [
+        (page(0..=300, |_| 800), "Use is not growing"),
+        (page(0..=300, |day| 1100 - day), "Not within ten years"),
+        (page(295..=300, |day| day), "No forecast yet"),
+    ] {
+        assert!(
+            page.contains(words) && !page.contains("class=\"forecast"),
+            "{words}: {page}"
+        );
+    }
+    writable.set(50 * GIB);
+    assert!(page(0..=300, |day| 4 * day).contains("full in 13 days"));
+    writable.set(0);
+    assert!(page(0..=300, |_| 800).contains("No space is left"));
 }

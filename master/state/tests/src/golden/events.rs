@@ -51,3 +51,8 @@ pub(super) fn all(golden: &mut Golden) {
         },
     );
 }
+
+pub(super) fn usage_history(golden: &mut Golden) {
+    let history = UsageHistory(vec![(StateTime(4), 5)]);
+    golden.row("usage_history", &UsageHistoryKey, &history);
+}

@@ -1,4 +1,5 @@
 //! The answers about space.
 
+mod history;
 mod model;
 mod quotas;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{ChunkId, Ino};
+use crate::ids::{ChunkId, Ino, StateTime};
 use crate::messages::master::QuotaUse;
 use crate::path::FsPath;
 
@@ -27,6 +27,8 @@ pub enum SpaceRequest {
         /// The cursor of the previous step. It is empty in the first request.
         cursor: RemovalCursor,
     },
+    /// Asks how much space was in use on earlier days.
+    History,
 }
 
 /// The answer to a [`SpaceRequest`]. Append only.
@@ -53,6 +55,8 @@ pub enum SpaceAnswer {
         /// What the step has found.
         step: RemovalStep,
     },
+    /// The bytes in use on all chunkservers, once a day, the oldest first.
+    History(Vec<(StateTime, u64)>),
 }
 
 /// A directory that has a quota.
