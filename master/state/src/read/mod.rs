@@ -8,6 +8,7 @@ pub mod key_listing;
 pub mod locks;
 pub mod metadata;
 pub mod rights;
+mod trash_listing;
 pub mod versions;
 
 use gabion_protocol::access::Reach;
@@ -24,7 +25,7 @@ use super::commands::reply::Refusal;
 use super::history;
 use super::key::{
     self, AttributesKey, Chunk, ChunkKey, CountersKey, DentryKey, Extent, ExtentKey, INO_FIRST, InodeKey, Key,
-    ReclaimKey, ReplyKey, Revision, SnapshotKey, Total, TotalKey, TrashKey, TrashRecord, TrashTerms, TrashTermsKey,
+    ReclaimKey, ReplyKey, Revision, SnapshotKey, Total, TotalKey, TrashRecord, TrashTerms, TrashTermsKey,
 };
 use super::lookup::extent_before;
 use super::namespace::snapshots::{self, ResolvedEntry};
@@ -303,22 +304,11 @@ pub fn trash(rows: &dyn Rows, after: Option<TrashAfter>, limit: u32) -> Result<T
     if let Some(TrashAfter { goes, ino }) = after {
         from = from.max(key::after(&ReclaimKey { deadline: goes, ino }));
     }
-    let (mut entries, end) = (Vec::new(), key::prefix_end(ReclaimKey::ALL));
-    // Clients take an empty page for the end, so the scan continues past the entries of other keys.
-    let more = loop {
-        let mut found = key::scan::<ReclaimKey>(rows, &from, &end, limit + 1)?;
-        let more = key::cut(&mut found, limit);
-        for (row, _) in found {
-            let removal = key::require(rows, &TrashKey(row.ino))?;
-            if paths::allows(rows, Need::READ, &removal.path) {
-                entries.push(trash_entry(rows, row.ino, removal)?);
-            }
-            from = key::after(&row);
-        }
-        if !more || !entries.is_empty() {
-            break more;
-        }
-    };
+    let (removals, more) = trash_listing::page(rows, from, limit)?;
+    let entries = removals
+        .into_iter()
+        .map(|(ino, removal)| trash_entry(rows, ino, removal));
+    let entries = entries.collect::<Result<_, _>>()?;
     let total = trash::total(rows)?;
     Ok(TrashPage {
         entries,

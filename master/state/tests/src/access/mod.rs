@@ -29,6 +29,8 @@ mod room;
 mod sample_commands;
 #[cfg(test)]
 mod teams;
+#[cfg(test)]
+mod trash_costs;
 
 /// What a client key needs for a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
