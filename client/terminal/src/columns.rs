@@ -10,15 +10,14 @@ use super::text;
 #[derive(Debug)]
 pub struct Columns<'a, T> {
     items: &'a [T],
-    headings: Vec<Column>,
-    rows: Vec<Vec<String>>,
+    table: Table,
 }
 
 impl<'a, T> Columns<'a, T> {
     /// Returns a table of `items` that has no columns yet.
     pub fn of(items: &'a [T]) -> Self {
-        let (headings, rows) = (Vec::new(), vec![Vec::new(); items.len()]);
-        Self { items, headings, rows }
+        let table = Table::new(&[]);
+        Self { items, table }
     }
 
     /// Adds a column that is aligned to the left.
@@ -47,18 +46,13 @@ impl<'a, T> Columns<'a, T> {
     }
 
     fn add(mut self, heading: Column, cell: &dyn Fn(&'a T) -> String) -> Self {
-        self.headings.push(heading);
-        for (row, item) in self.rows.iter_mut().zip(self.items) {
-            row.push(cell(item));
-        }
+        self.table.add_column(heading, self.items.iter().map(cell));
         self
     }
 
     /// Returns the finished table.
     pub fn table(self) -> Table {
-        let mut table = Table::new(&self.headings);
-        self.rows.into_iter().for_each(|row| table.row(row));
-        table
+        self.table
     }
 
     /// Returns the finished table as it is printed.
