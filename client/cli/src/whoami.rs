@@ -13,7 +13,7 @@ use crate::print::print_record;
 struct Record<'a> {
     name: &'a str,
     role: Role,
-    /// The number of the root key that the key was issued from. It is the highest possible one for a key from another site.
+    /// The number of the root key that the key was issued from. It is 0 for a key from another site.
     root: u32,
     grants: &'a [DirectoryGrant],
     /// Whether the grants are the cluster's default, because the key has never been granted a directory.
@@ -26,7 +26,7 @@ pub(crate) async fn run(context: &Context, arguments: Whoami) -> Result<(), Fail
     let record = Record {
         name,
         role: own.identity.role,
-        root,
+        root: if own.identity.is_guest() { 0 } else { root },
         grants: &own.rights.grants,
         default: own.is_default,
     };

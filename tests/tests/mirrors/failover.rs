@@ -267,10 +267,11 @@ fn two_teams_and_an_application_work_at_the_second_site_and_return() {
 
     first.cluster.start_all();
     first.cluster.wait_ready();
+    s3.restart();
     for name in MIRRORS {
         first.follow(&second, ("mirror", "Fail back"), name, "failback");
     }
-    s3.restart();
+    answers(&s3, &app, "in/new/home", 200);
     first.works(&ann, "/projects/a/home");
     first.works(&ann, "/private/home");
     assert_eq!(
@@ -282,11 +283,7 @@ fn two_teams_and_an_application_work_at_the_second_site_and_return() {
     }
     assert_eq!(s3.request("GET", "/data/in/new/second").key(&app).ok().text(), "data");
     for (key, object) in [(&app, "in/home"), (&leaked, "out/home")] {
-        assert_eq!(
-            s3.request("PUT", &format!("/data/{object}")).key(key).send().status,
-            403,
-            "{object}"
-        );
+        answers(&s3, key, object, 403);
     }
     second.refuses(&ann, "/projects/a");
     answers(&away, &app, "in/new/late", 403);

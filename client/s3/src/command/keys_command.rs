@@ -90,7 +90,7 @@ async fn list(keys: &KeyStore) -> Result<BTreeMap<String, AccessKey>, Failure> {
     let listing = keys.list().await?;
     for name in &listing.void {
         note(format_args!(
-            "the access key {} is not valid, because its file was restored, copied or renamed; add it again or remove it",
+            "the access key {} is not valid, because its file was restored, copied, renamed or mirrored; add it again or remove it, unless it awaits a promotion",
             printable(name)
         ));
     }

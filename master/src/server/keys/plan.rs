@@ -93,6 +93,9 @@ pub(super) fn describe(rows: &dyn Rows, by: &Identity, change: &KeyChange) -> Re
             }
             _ => {}
         }
+        if holder.is_guest() && old != new && !matches!(change, KeyChange::Grant { .. }) {
+            plan.warnings.push(format!("a failback repeats this at the site of {name}, and also withdraws a wider grant that this one comes from"));
+        }
         if let KeyChange::Withdraw { path, .. } = change
             && history_of(path).is_none()
         {

@@ -29,7 +29,12 @@ impl<'a> InUse<'a> {
         let identity = &peer.introduction.identity;
         let kind = ConnectionKind {
             level: peer.introduction.level,
-            root: identity.name_and_root().1,
+            // A guest uses no root key of this cluster.
+            root: if identity.is_guest() {
+                0
+            } else {
+                identity.name_and_root().1
+            },
             is_encrypted: peer.is_encrypted,
         };
         // Any peer could claim to be relayed, so the address that the connection came from is always recorded.

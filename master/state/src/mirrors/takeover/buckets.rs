@@ -140,12 +140,13 @@ pub(super) fn changed_since(
 ) -> Result<BTreeSet<Ino>, RowsError> {
     let mut found = BTreeSet::new();
     for (_, _, Dentry { ino, .. }) in entries(rows, (root, takeover), at, ("", usize::MAX))? {
+        // A gateway that starts adds empty records for the settings that a bucket lacks.
         let hidden = |at| {
-            Ok::<_, RowsError>(
-                history::get(rows, &AttributesKey(ino), at)?
-                    .unwrap_or_default()
-                    .only_hidden(),
-            )
+            let mut hidden = history::get(rows, &AttributesKey(ino), at)?
+                .unwrap_or_default()
+                .only_hidden();
+            hidden.retain(|_, value| !value.is_empty());
+            Ok::<_, RowsError>(hidden)
         };
         if hidden(Some(at))? != hidden(None)? {
             found.insert(ino);

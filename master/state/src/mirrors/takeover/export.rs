@@ -14,7 +14,7 @@ use super::{buckets, guests, s3_keys, table};
 use crate::access::keys;
 use crate::commands::reply::{MirrorRefusal, Refusal};
 use crate::history;
-use crate::key::{self, ClusterKey, InodeKey, Key, QuotaKey, Revision, ScheduleKey};
+use crate::key::{self, ClusterKey, InodeKey, Key, QuotaKey, Replaced, Revision, ScheduleKey};
 use crate::mirrors::changes::Budget;
 use crate::mirrors::{ends, guard};
 use crate::rows::{Rows, RowsError};
@@ -35,9 +35,17 @@ pub fn page<'a>(
     ends::require_snapshot(&mirror.state, snapshot)?;
     let takeover = table::paired(rows, end, &mirror.state)?.ok_or(MirrorRefusal::NotPaired)?;
     let (_, secret) = takeover.pairing.clone().ok_or(MirrorRefusal::NotPaired)?;
+    let row = table::row_key(end, &mirror.state);
+    let received_quotas = table::items(rows, &row, ItemKind::Quota)?
+        .into_iter()
+        .filter_map(|(_, taken)| match taken.replaced {
+            Some((ino, Replaced::Quota(_, limits))) => Some((ino, limits)),
+            _ => None,
+        });
     let source = Source {
         rows,
-        row: table::row_key(end, &mirror.state),
+        row,
+        received_quotas: received_quotas.collect(),
         takeover,
         path: table::path_of(rows, end.root)?.ok_or(Refusal::FileGone { file: end.root })?,
         at: Revision(snapshot.revision),
@@ -95,12 +103,21 @@ impl Source<'_> {
             ItemKind::KeyWithdrawal => guests::withdrawals(self, after),
             ItemKind::S3Key => s3_keys::own(self, after),
             ItemKind::S3Withdrawal => s3_keys::withdrawals(self, after),
-            ItemKind::Quota => self.settings(ino.map(QuotaKey), |row| row.0, Omission::OuterQuota, Item::Quota),
+            ItemKind::Quota => self.settings(
+                ino.map(QuotaKey),
+                |row| row.0,
+                Omission::OuterQuota,
+                |ino, path, limits| match self.received_quotas.get(&ino) == Some(&limits) {
+                    true => Item::UnchangedQuota(path, limits),
+                    false => Item::Quota(path, limits),
+                },
+            ),
+            ItemKind::QuotaRemoval => self.quota_removals(after),
             ItemKind::Schedule => self.settings(
                 ino.map(ScheduleKey),
                 |row| row.0,
                 Omission::OuterSchedule,
-                |path, schedule| Item::Schedule(path, schedule.rules.into_iter().map(|(rule, _)| rule).collect()),
+                |_, path, schedule| Item::Schedule(path, schedule.rules.into_iter().map(|(rule, _)| rule).collect()),
             ),
             ItemKind::Bucket => buckets::list(self, after),
         }
@@ -125,26 +142,41 @@ impl Source<'_> {
         })))
     }
 
-    /// Lists the rows `after` one that belong to directories. A directory is named by its path in the snapshot, because the target
-    /// gets that tree.
+    /// Returns the path of `directory` in the snapshot, because the target gets that tree.
+    fn path_in_snapshot(&self, directory: Ino) -> Result<Option<FsPath>, RowsError> {
+        match history::get(self.rows, &InodeKey(directory), Some(self.at))? {
+            _ if directory == self.row.root => Ok(Some(FsPath::root())),
+            Some(inode) => ends::path_within(self.rows, self.row.root, &inode, self.at),
+            None => Ok(None),
+        }
+    }
+
+    fn quota_removals(&self, after: &str) -> Result<Candidates, RowsError> {
+        let mut found = Vec::new();
+        for (place, taken) in table::items_after(self.rows, &self.row, ItemKind::Quota, after, BATCH)? {
+            let path = match taken.replaced {
+                Some((ino, _)) if key::get(self.rows, &QuotaKey(ino))?.is_none() => self.path_in_snapshot(ino)?,
+                _ => None,
+            };
+            found.push((place.name, path.map(Item::QuotaRemoval)));
+        }
+        Ok(found)
+    }
+
+    /// Lists the rows `after` one that belong to directories.
     fn settings<K: Key>(
         &self,
         after: Option<K>,
         directory: fn(&K) -> Ino,
         outer: Omission,
-        item: impl Fn(FsPath, K::Value) -> Item,
+        item: impl Fn(Ino, FsPath, K::Value) -> Item,
     ) -> Result<Candidates, RowsError> {
         let mut found = Vec::new();
         for (row, value) in key::scan_after(self.rows, K::ALL, after.as_ref(), BATCH)? {
             let (ino, root) = (directory(&row), self.row.root);
-            let item = if ino == root {
-                Some(item(FsPath::root(), value))
-            } else if guard::any_within(self.rows, vec![root], &[ino].into())? {
-                Some(Item::Omitted(outer))
-            } else if let Some(inode) = history::get(self.rows, &InodeKey(ino), Some(self.at))? {
-                ends::path_within(self.rows, root, &inode, self.at)?.map(|path| item(path, value))
-            } else {
-                None
+            let item = match ino != root && guard::any_within(self.rows, vec![root], &[ino].into())? {
+                true => Some(Item::Omitted(outer)),
+                false => self.path_in_snapshot(ino)?.map(|path| item(ino, path, value)),
             };
             found.push((format!("{:016x}", ino.0), item));
         }

@@ -39,10 +39,20 @@ pub(super) fn run(
         return Ok(done);
     };
     let mut free = schedules::free_shares(tx.rows())?;
-    for kind in [ItemKind::Quota, ItemKind::Schedule, ItemKind::Bucket] {
+    for kind in [
+        ItemKind::QuotaRemoval,
+        ItemKind::Quota,
+        ItemKind::Schedule,
+        ItemKind::Bucket,
+    ] {
         for (place, mut taken) in table::items(tx.rows(), row, kind)? {
-            let Some(item @ (Item::Quota(path, _) | Item::Schedule(path, _) | Item::Bucket { path, .. })) =
-                taken.as_of(received)
+            let Some(
+                item @ (Item::Quota(path, _)
+                | Item::UnchangedQuota(path, _)
+                | Item::QuotaRemoval(path)
+                | Item::Schedule(path, _)
+                | Item::Bucket { path, .. }),
+            ) = taken.as_of(received)
             else {
                 continue;
             };
@@ -51,10 +61,15 @@ pub(super) fn run(
             };
             let (is_root, mut replaced) = (ino == row.root, None);
             match item {
+                Item::QuotaRemoval(_) => quotas::replace(tx, ino, None)?,
+                Item::UnchangedQuota(_, limits) => {
+                    let own = tx.get(&QuotaKey(ino))?;
+                    quotas::replace(tx, ino, own.or(Some(*limits)))?;
+                    done.quotas += 1;
+                }
                 Item::Quota(_, limits) => match tx.get(&QuotaKey(ino))? {
-                    Some(own) if own == *limits => done.quotas += 1,
                     // This one limits the rounds too, so it is this site's own decision.
-                    Some(_) if is_root => {
+                    Some(own) if is_root && own != *limits => {
                         let text = format!("{path} keeps its own quota, which differs from the other site's");
                         done.gaps.push(Gap::note("QUOTA_KEPT", text));
                     }

@@ -1,11 +1,13 @@
 //! What the listings of all kinds of items share.
 
-use gabion_protocol::ids::ClusterId;
+use std::collections::BTreeMap;
+
+use gabion_protocol::ids::{ClusterId, Ino};
 use gabion_protocol::keys::{Identity, Secret};
 use gabion_protocol::messages::master::mirrors::Item;
 use gabion_protocol::path::FsPath;
 
-use crate::key::{Revision, Takeover, TakeoverKey};
+use crate::key::{Quota, Revision, Takeover, TakeoverKey};
 use crate::rows::Rows;
 
 /// The rows that are read at a time.
@@ -26,6 +28,8 @@ pub(super) struct Source<'a> {
     pub(super) path: FsPath,
     /// The revision of the snapshot.
     pub(super) at: Revision,
+    /// The quotas that the promotion of this end has taken over.
+    pub(super) received_quotas: BTreeMap<Ino, Quota>,
     pub(super) allowed_key: Option<String>,
     pub(super) secrets: &'a GuestSecrets<'a>,
 }

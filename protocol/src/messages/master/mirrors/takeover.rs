@@ -67,11 +67,13 @@ pub enum ItemKind {
     Schedule,
     /// The settings of a bucket, by its name.
     Bucket,
+    /// A quota of the receiver that the sender has cleared, named as it was received.
+    QuotaRemoval,
 }
 
 impl ItemKind {
     /// All kinds, in their order.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Key,
         Self::KeyWithdrawal,
         Self::S3Key,
@@ -79,6 +81,7 @@ impl ItemKind {
         Self::Quota,
         Self::Schedule,
         Self::Bucket,
+        Self::QuotaRemoval,
     ];
 }
 
@@ -128,6 +131,10 @@ pub enum Item {
     },
     /// Something that is not taken over.
     Omitted(Omission),
+    /// A quota that came from the receiver, and that the sender has not changed. The receiver's own may be newer.
+    UnchangedQuota(FsPath, QuotaLimits),
+    /// The sender has cleared the quota of this directory, which came from the receiver.
+    QuotaRemoval(FsPath),
 }
 
 /// Why something is not taken over. Append only.

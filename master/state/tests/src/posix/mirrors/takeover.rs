@@ -421,6 +421,27 @@ fn settings_fit_the_last_complete_round_and_leave_with_the_role() {
 }
 
 #[test]
+fn a_failback_keeps_the_changes_that_either_site_has_made_to_quotas() {
+    let (mut home, mut away) = sites();
+    home.run(mkdir("/m/c")).unwrap();
+    let directories = ["/m/a", "/m/b", "/m/c"];
+    for at in directories {
+        home.set_quota(at, 100);
+    }
+    away.follow_with_items(&mut home, 1);
+    home.set_quota("/m/a", 50);
+    away.act(MirrorAction::Promote).unwrap();
+    away.set_quota("/m/b", 200);
+    let (path, change) = (path("/m/c"), QuotaChange::Clear);
+    away.run(ClientCommand::SetQuota { path, change }).unwrap();
+    home.return_from(&mut away);
+    assert_eq!(directories.map(|at| home.quota(at)), [Some(50), Some(200), None]);
+    away.follow_with_items(&mut home, 1);
+    away.act(MirrorAction::Promote).unwrap();
+    assert_eq!(directories.map(|at| away.quota(at)), [Some(50), Some(200), None]);
+}
+
+#[test]
 fn a_rehearsal_opens_only_its_copy_and_refuses_what_would_outlast_it() {
     let (mut home, mut away) = sites();
     home.machine.change_keys(grant("ann", "/m/a", Right::Manage));
