@@ -22,6 +22,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::account::{Account, charge};
 use crate::counters::Operation;
 use crate::erasure::{Proxy, Purpose};
 use crate::pipeline::{AppendRequest, Inbox, MemoryShare, Pipeline, Queueing, Sender, Writer, probe_peer, stopping};
@@ -41,7 +42,9 @@ pub(crate) async fn serve(
     let masters = pipeline.masters.clone();
     let mut retired = std::pin::pin!(masters.wait_until_retired(&connection.peer().introduction.identity));
     let mut restored = std::pin::pin!(restored);
+    let peer = &connection.peer().introduction.identity;
     let mut session = ConnectionHandler {
+        account: (peer.role != Role::Chunkserver).then(|| Account::of(peer)),
         share: pipeline.memory.share(),
         proxy: Arc::new(Proxy::new(pipeline.stripes.clone())),
         pipeline: Arc::new(pipeline),
@@ -87,6 +90,8 @@ enum SlowDisk {
 struct ConnectionHandler {
     pipeline: Arc<Pipeline>,
     share: MemoryShare,
+    /// `None` for a chunkserver, which works in the background or for many keys.
+    account: Option<Account>,
     proxy: Arc<Proxy>,
     connection: Connection,
     streams: HashMap<u64, Inbox>,
@@ -159,6 +164,10 @@ impl ConnectionHandler {
             Request::QueueWrite { wait_ms, is_short, .. } => Some(Queueing::new(wait_ms, is_short)),
             _ => None,
         };
+        let account = match request {
+            Request::QueueWrite { account, .. } => self.account.or(account.map(Account)),
+            _ => self.account,
+        };
         match request {
             Request::OpenWrite(spec) | Request::QueueWrite { spec, .. } => {
                 let share = sender_share();
@@ -173,10 +182,10 @@ impl ConnectionHandler {
                     share,
                     queueing,
                 };
-                self.tasks.spawn(async move {
+                self.tasks.spawn(charge(account, async move {
                     let _room = room;
                     Arc::unwrap_or_clone(pipeline).write(spec, writer, reader).await;
-                });
+                }));
             }
             Request::PutSmall { spec, crcs } => {
                 let share = sender_share();
@@ -300,7 +309,7 @@ impl ConnectionHandler {
     ) {
         let (pipeline, proxy, connection) = (self.pipeline.clone(), self.proxy.clone(), self.connection.clone());
         let working = (purpose == Purpose::Client).then(|| pipeline.clients.begin());
-        self.tasks.spawn(async move {
+        self.tasks.spawn(charge(self.account, async move {
             let _held = (room, working);
             if slow_disk == SlowDisk::Defer && is_on_slow_disk(&pipeline, &wanted.0).await {
                 let answer = Err(deferral("the replica is on a slow disk"));
@@ -322,7 +331,7 @@ impl ConnectionHandler {
                 Err(error) => reply(&connection, stream, &Err(error)).await,
             };
             ignore_lost(sent);
-        });
+        }));
     }
 
     /// Checks that the connection's ticket has not expired. A request without a token needs this, or a revoked key could repeat
@@ -346,12 +355,12 @@ impl ConnectionHandler {
         let connection = self.connection.clone();
         let (counters, began) = (Arc::clone(&self.pipeline.counters), Instant::now());
         let working = matches!(operation, Operation::SmallWrite).then(|| self.pipeline.clients.begin());
-        self.tasks.spawn(async move {
+        self.tasks.spawn(charge(self.account, async move {
             let _held = (room, working);
             let answer = work.await;
             counters.record(operation, began, &answer);
             ignore_lost(reply(&connection, stream, &answer).await);
-        });
+        }));
     }
 }
 

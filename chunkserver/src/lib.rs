@@ -5,6 +5,7 @@
 //! | [`storage`] | chunks on disks: nothing is acknowledged that a power cut could take back |
 //! | `pipeline` | writes along a chain of servers: check, forward and store at the same time |
 //! | `connection` | one connection: requests and streams, none of which waits for another |
+//! | `account` | tells for which key a task works, so that keys take turns |
 //! | `scrub` | re-reads every replica once in a period |
 //! | `balance` | moves replicas from fuller disks of this server to emptier ones |
 //! | [`masters`] | registration, heartbeats, orders, state time |
@@ -21,6 +22,7 @@
 //! Invariants: bytes are checked against their CRCs before they are stored or passed on; no replica leaves this server without a
 //! master's order; damage is never taken for absence; every queue and buffer is bounded.
 
+mod account;
 mod balance;
 pub mod config;
 mod connection;

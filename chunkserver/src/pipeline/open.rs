@@ -22,6 +22,7 @@ use super::memory::Window;
 use super::progress::Progress;
 use super::stream::{WriteStream, Writer};
 use super::{Pipeline, from_below, new_chunk, next_hop, rest_of};
+use crate::account::Account;
 use crate::counters::Operation;
 use crate::peers::unexpected;
 
@@ -221,6 +222,7 @@ impl Pipeline {
                     spec: rest,
                     wait_ms: queueing.time_left().as_millis() as u32,
                     is_short: queueing.is_short,
+                    account: Account::current().map(|account| account.0),
                 }
             }
             _ => Request::OpenWrite(rest),

@@ -160,6 +160,9 @@ pub enum Request {
         wait_ms: u32,
         /// Whether the writer expects to send only one packet.
         is_short: bool,
+        /// A number for the writer's key, with which the later servers of the chain share their memory and disks between keys. The
+        /// first server sets it, and ignores what the writer has sent.
+        account: Option<u32>,
     },
     /// As [`Self::Read`], from a reader that has another replica to ask. If the disk is known to be slow, the answer is a
     /// [`deferral`]. Servers know it from [`crate::Feature::BusyDisks`] on.

@@ -1,13 +1,16 @@
 //! Decides which write gets memory next. This module uses no socket, disk or clock.
 //!
-//! Streams are served in the order of their chunk ids. The masters issue those in ascending order, so all servers agree on who is
-//! first, and a writer that asks again keeps its place. Long streams leave an eighth of the memory for streams of one packet, and
-//! another eighth for small chunks, so that neither waits behind bulk data.
+//! The next stream belongs to the key that holds the least memory. The streams of one key are served in the order of their chunk
+//! ids. The masters issue those in ascending order, so all servers agree on who is first, and a writer that asks again keeps its
+//! place. Long streams leave an eighth of the memory for streams of one packet, and another eighth for small chunks, so that
+//! neither waits behind bulk data. Small chunks cannot wait, so those of one key leave as much memory free as they hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use gabion_protocol::ChunkId;
 use gabion_protocol::limits::PACKET_BYTES;
+
+use crate::account::Account;
 
 /// A stream's place in the queue. The number tells several requests for one chunk apart.
 pub(super) type Ticket = (ChunkId, u64);
@@ -24,6 +27,7 @@ enum Kind {
 pub(super) struct Claim {
     kind: Kind,
     connection: u64,
+    pub(super) account: Option<Account>,
     pub(super) bytes: u64,
 }
 
@@ -32,6 +36,7 @@ impl Claim {
         Self {
             kind: Kind::Small,
             connection,
+            account: None,
             bytes,
         }
     }
@@ -45,14 +50,30 @@ impl Claim {
         Self {
             kind,
             connection,
+            account: None,
             bytes,
         }
     }
 
-    /// A connection has one account for its small chunks, and one for its streams.
-    fn account(self) -> (u64, bool) {
-        (self.connection, self.kind == Kind::Small)
+    pub(super) fn on_account(self, account: Option<Account>) -> Self {
+        Self { account, ..self }
     }
+
+    /// A connection or a key has one total for its small chunks, and one for its streams.
+    fn totals(self) -> [Total; 2] {
+        let is_small = self.kind == Kind::Small;
+        [
+            Total::Connection(self.connection, is_small),
+            Total::Key(self.account, is_small),
+        ]
+    }
+}
+
+/// Names a sum of claims.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Total {
+    Connection(u64, bool),
+    Key(Option<Account>, bool),
 }
 
 /// The result of [`Ledger::admit`].
@@ -77,7 +98,7 @@ impl Admission {
 pub(super) struct Ledger {
     capacity: u64,
     by_kind: [u64; 3],
-    by_account: BTreeMap<(u64, bool), u64>,
+    totals: BTreeMap<Total, u64>,
     pub(super) waiting: BTreeMap<Ticket, Claim>,
 }
 
@@ -95,40 +116,64 @@ impl Ledger {
 
     /// Takes the memory of `claim` if it fits, regardless of the queue.
     pub(super) fn try_take(&mut self, claim: Claim) -> bool {
-        let fits = self.fits_connection(claim) && self.fits_server(claim);
+        let fits = self.fits_connection(claim) && self.fits_key(claim) && self.fits_server(claim);
         if fits {
             self.by_kind[claim.kind as usize] += claim.bytes;
-            *self.by_account.entry(claim.account()).or_default() += claim.bytes;
+            for total in claim.totals() {
+                *self.totals.entry(total).or_default() += claim.bytes;
+            }
         }
         fits
     }
 
     pub(super) fn release(&mut self, claim: Claim) {
         self.by_kind[claim.kind as usize] -= claim.bytes;
-        let left = self.by_account.remove(&claim.account()).unwrap_or(0) - claim.bytes;
-        if left > 0 {
-            self.by_account.insert(claim.account(), left);
+        for total in claim.totals() {
+            let left = self.totals.remove(&total).unwrap_or(0) - claim.bytes;
+            if left > 0 {
+                self.totals.insert(total, left);
+            }
         }
     }
 
     /// Gives memory to the waiting streams whose turn has come.
     pub(super) fn admit(&mut self) -> Admission {
-        let (mut result, mut waiting) = (Admission::default(), std::mem::take(&mut self.waiting));
-        waiting.retain(|ticket, claim| {
-            let may_overtake = claim.kind == Kind::Short && self.with(*claim) <= self.eighths(1);
+        let mut result = Admission::default();
+        for (ticket, claim) in self.queue() {
+            let may_overtake = claim.kind == Kind::Short && self.with(claim) <= self.eighths(1);
             let is_behind_own = result.full_connections.contains(&claim.connection) && !may_overtake;
-            if is_behind_own || !self.fits_connection(*claim) {
+            if is_behind_own || !self.fits_connection(claim) {
                 result.full_connections.insert(claim.connection);
-            } else if (may_overtake || !result.is_full) && self.try_take(*claim) {
-                result.admitted.push(*ticket);
-                return false;
+            } else if (may_overtake || !result.is_full) && self.try_take(claim) {
+                result.admitted.push(ticket);
+                self.waiting.remove(&ticket);
             } else {
                 result.is_full = true;
             }
-            true
-        });
-        self.waiting = waiting;
+        }
         result
+    }
+
+    /// Returns the waiting streams, ordered by what their key would hold once its older streams were admitted.
+    fn queue(&self) -> Vec<(Ticket, Claim)> {
+        let mut ahead = BTreeMap::new();
+        let mut ranked = Vec::from_iter(self.waiting.iter().map(|(ticket, claim)| {
+            let ahead = ahead.entry(claim.account).or_insert_with(|| self.held_by_key(*claim));
+            *ahead += claim.bytes;
+            (*ahead - claim.bytes, *ticket, *claim)
+        }));
+        ranked.sort_by_key(|(rank, ..)| *rank);
+        Vec::from_iter(ranked.into_iter().map(|(_, ticket, claim)| (ticket, claim)))
+    }
+
+    fn held_by_key(&self, claim: Claim) -> u64 {
+        let [_, key] = claim.totals();
+        self.totals.get(&key).copied().unwrap_or(0)
+    }
+
+    /// A forwarded small chunk has no account. The first server of its chain has applied this rule.
+    fn fits_key(&self, claim: Claim) -> bool {
+        claim.kind != Kind::Small || claim.account.is_none() || self.held_by_key(claim) + claim.bytes <= self.free()
     }
 
     /// One connection cannot take all memory, so a client that stalls leaves some for others.
@@ -138,7 +183,8 @@ impl Ledger {
             Kind::Long => self.eighths(4),
             Kind::Short => self.eighths(5),
         };
-        self.by_account.get(&claim.account()).unwrap_or(&0) + claim.bytes <= limit
+        let [connection, _] = claim.totals();
+        self.totals.get(&connection).unwrap_or(&0) + claim.bytes <= limit
     }
 
     fn fits_server(&self, claim: Claim) -> bool {
@@ -210,6 +256,37 @@ mod tests {
         assert_eq!(Vec::from_iter(admitted), [30]);
     }
 
+    #[test]
+    fn keys_end_up_with_equal_memory_however_many_connections_they_have() {
+        let mut ledger = Ledger::new(32 * MIB);
+        let claim = |number: u64| Claim::stream(number, 4 * MIB).on_account(Some(Account((number / 100) as u32)));
+        let mut running = std::collections::VecDeque::new();
+        for numbers in [100..190, 200..210] {
+            ledger
+                .waiting
+                .extend(numbers.map(|number| ((chunk(number), number), claim(number))));
+            running.extend(ledger.admit().admitted.iter().map(|ticket| ticket.1));
+        }
+        assert_eq!(running, [100, 101, 102, 103, 104, 105]);
+        for _ in 0..6 {
+            ledger.release(claim(running.pop_front().unwrap()));
+            running.extend(ledger.admit().admitted.iter().map(|ticket| ticket.1));
+        }
+        assert_eq!(running, [200, 201, 202, 106, 107, 108]);
+    }
+
+    #[test]
+    fn the_small_chunks_of_one_key_leave_room_for_others() {
+        let mut ledger = Ledger::new(32 * MIB);
+        let fill = |key| {
+            let claim = |connection| Claim::small_chunk(connection, MIB).on_account(Some(Account(key)));
+            (0..)
+                .take_while(|connection| ledger.try_take(claim(*connection)))
+                .count()
+        };
+        assert_eq!([1, 2, 3].map(fill), [16, 8, 4]);
+    }
+
     proptest! {
         /// Each writer takes its servers in ascending order, and holds their memory until it has all of them.
         #[test]
@@ -223,7 +300,8 @@ mod tests {
                 seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
                 let writer = runnable.swap_remove((seed >> 33) as usize % runnable.len());
                 let (chain, connection, mib) = &writers[writer];
-                let (ticket, claim) = ((chunk(writer as u64), writer as u64), Claim::stream(*connection, mib * MIB));
+                let ticket = (chunk(writer as u64), writer as u64);
+                let claim = Claim::stream(*connection, mib * MIB).on_account(Some(Account(*connection as u32 / 2)));
                 match chain.iter().nth(held[writer]) {
                     Some(next) => servers[*next].waiting.extend([(ticket, claim)]),
                     None => chain.iter().for_each(|server| servers[*server].release(claim)),
@@ -234,7 +312,7 @@ mod tests {
                     prop_assert!(server.free() >= 2 * MIB);
                 }
             }
-            prop_assert!(servers.iter().all(|server| server.waiting.is_empty() && server.by_account.is_empty()));
+            prop_assert!(servers.iter().all(|server| server.waiting.is_empty() && server.totals.is_empty()));
         }
     }
 }

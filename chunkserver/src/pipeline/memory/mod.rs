@@ -16,8 +16,9 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use self::ledger::{Claim, Ledger, Ticket};
+use crate::account::Account;
 
-/// The most streams that wait here. Further ones wait in their clients.
+/// The most streams of one key that wait here. Further ones wait in their clients.
 const WAITING_MAX: usize = 1024;
 /// Waiting for the memory of a stream is pointless once that stream has been inactive for this long.
 const STUCK: Duration = Duration::from_secs(20);
@@ -96,9 +97,18 @@ impl WriteMemory {
         self.state.lock().waiting.len() as u64
     }
 
+    fn waiting_of(&self, account: Option<Account>) -> usize {
+        let state = self.state.lock();
+        state
+            .waiting
+            .values()
+            .filter(|stream| stream.claim.account == account)
+            .count()
+    }
+
     /// Reserves memory for a small chunk, or returns a [`deferral`].
     pub(super) fn reserve(self: &Arc<Self>, share: &MemoryShare, bytes: u64) -> Result<Reserved, WireError> {
-        let claim = Claim::small_chunk(share.0, bytes);
+        let claim = Claim::small_chunk(share.0, bytes).on_account(Account::current());
         if !self.state.lock().ledger.try_take(claim) {
             return Err(in_use());
         }
@@ -118,9 +128,9 @@ impl WriteMemory {
         wait: Duration,
     ) -> Result<Window, WireError> {
         // This is at least one packet, because the configuration requires memory for four.
-        let claim = Claim::stream(share.0, bytes.min(self.capacity / 4));
+        let claim = Claim::stream(share.0, bytes.min(self.capacity / 4)).on_account(Account::current());
         let (window, admitted) = self.enqueue(chunk, claim);
-        if !wait.is_zero() && self.queue_length() <= WAITING_MAX as u64 {
+        if !wait.is_zero() && self.waiting_of(claim.account) <= WAITING_MAX {
             let _ = timeout(wait, admitted.cancelled()).await;
         }
         match admitted.is_cancelled() {

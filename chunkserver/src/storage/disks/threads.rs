@@ -3,21 +3,23 @@
 //! Nothing can end a system call that a disk does not answer. So callers stop waiting after a timeout, and each thread records
 //! since when it has been busy: from that [`super::disk::Disk::detect_hang`] concludes whether the disk hangs.
 //!
-//! Invariant: at most [`JOBS_MAX`] jobs are queued or running; more make their callers wait.
+//! Invariants: the accounts with waiting jobs take turns; at most [`JOBS_MAX`] jobs of one account are queued or running, and
+//! more make their callers wait.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use gabion_protocol::process::monotonic;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::{Semaphore, oneshot};
 
+use crate::account::Account;
 use crate::foreground::Foreground;
 use crate::storage::error::DiskError;
 
-/// Most jobs of one pool that are queued or running.
+/// Most jobs of one account and pool that are queued or running.
 const JOBS_MAX: usize = 512;
 
 /// Timeout for one job on a disk, after which the disk counts as hanging. Jobs are short (a few MiB, or the sync of one chunk),
@@ -53,7 +55,8 @@ type Job = Box<dyn FnOnce() + Send>;
 #[derive(Debug)]
 pub(crate) struct ThreadPool {
     queue: Arc<Queue>,
-    room: Arc<Semaphore>,
+    /// The permits of each account that has jobs.
+    rooms: Mutex<BTreeMap<Option<Account>, Weak<Semaphore>>>,
     /// Since when each thread has been busy.
     working: Vec<Arc<BusySince>>,
     /// The timeout of callers.
@@ -71,8 +74,27 @@ struct Queue {
 
 #[derive(Default)]
 struct Jobs {
-    waiting: VecDeque<Job>,
+    /// The accounts that have waiting jobs, in the order of their next turns.
+    waiting: VecDeque<(Option<Account>, VecDeque<Job>)>,
     closed: bool,
+}
+
+impl Jobs {
+    fn push(&mut self, account: Option<Account>, job: Job) {
+        match self.waiting.iter_mut().find(|(other, _)| *other == account) {
+            Some((_, jobs)) => jobs.push_back(job),
+            None => self.waiting.push_back((account, VecDeque::from([job]))),
+        }
+    }
+
+    fn pop(&mut self) -> Option<Job> {
+        let (account, mut jobs) = self.waiting.pop_front()?;
+        let job = jobs.pop_front();
+        if !jobs.is_empty() {
+            self.waiting.push_back((account, jobs));
+        }
+        job
+    }
 }
 
 impl std::fmt::Debug for Queue {
@@ -83,7 +105,7 @@ impl std::fmt::Debug for Queue {
 
 impl Queue {
     fn push(&self, job: Job) {
-        self.state.lock().waiting.push_back(job);
+        self.state.lock().push(Account::current(), job);
         // It makes no system call while no thread waits.
         self.more.notify_one();
     }
@@ -92,7 +114,7 @@ impl Queue {
     fn pop(&self) -> Option<Job> {
         let mut jobs = self.state.lock();
         loop {
-            if let Some(job) = jobs.waiting.pop_front() {
+            if let Some(job) = jobs.pop() {
                 return Some(job);
             }
             if jobs.closed {
@@ -115,7 +137,7 @@ impl ThreadPool {
     pub(crate) fn start(name: &str, count: usize, patience: Duration) -> std::io::Result<Self> {
         let threads = Self {
             queue: Arc::default(),
-            room: Arc::new(Semaphore::new(JOBS_MAX)),
+            rooms: Mutex::default(),
             working: (0..count).map(|_| Arc::default()).collect(),
             patience,
             foreground: None,
@@ -168,6 +190,17 @@ impl ThreadPool {
         self.run_boxed(Box::new(job)).await
     }
 
+    /// Returns the permits of the running task's account.
+    fn room(&self) -> Arc<Semaphore> {
+        let (mut rooms, account) = (self.rooms.lock(), Account::current());
+        rooms.get(&account).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let room = Arc::new(Semaphore::new(JOBS_MAX));
+            rooms.retain(|_, other| other.strong_count() > 0);
+            rooms.insert(account, Arc::downgrade(&room));
+            room
+        })
+    }
+
     /// Does the work of [`Self::run`]. It is compiled once for each type of result instead of once for each caller.
     async fn run_boxed<T: Send + 'static>(
         &self,
@@ -175,7 +208,7 @@ impl ThreadPool {
     ) -> Result<T, DiskError> {
         let run_to_end = async {
             let working = self.foreground.as_ref().map(Foreground::begin);
-            let permit = Arc::clone(&self.room).acquire_owned().await;
+            let permit = self.room().acquire_owned().await;
             let permit = permit.map_err(|_| DiskError::Stopping)?;
             let (done, answer) = oneshot::channel();
             self.begin(move || {
@@ -193,7 +226,10 @@ impl ThreadPool {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::*;
+    use crate::account::charge;
     use crate::storage::testing::until;
 
     #[tokio::test]
@@ -226,6 +262,31 @@ mod tests {
         });
         begin.send(()).unwrap();
         assert!(matches!(held.await.unwrap(), Ok(7)));
+    }
+
+    #[tokio::test]
+    async fn a_job_waits_for_only_one_of_a_greedy_key() {
+        let threads = ThreadPool::start("test", 1, DISK_TIMEOUT).unwrap();
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        threads.begin(move || assert!(released.recv().is_err()));
+        let order = Arc::new(Mutex::new(Vec::new()));
+        let job = |key| {
+            let order = Arc::clone(&order);
+            let record = move || {
+                order.lock().push(key);
+                Ok(())
+            };
+            Box::pin(tokio::task::unconstrained(charge(
+                Some(Account(key)),
+                threads.run(record),
+            )))
+        };
+        let mut jobs = Vec::from_iter(std::iter::repeat_n(1, 2 * JOBS_MAX).chain([2, 2]).map(job));
+        assert!(jobs.iter_mut().all(|job| job.now_or_never().is_none()));
+        drop(release);
+        futures_util::future::try_join_all(jobs).await.unwrap();
+        assert_eq!(order.lock()[..6], [1, 2, 1, 2, 1, 1]);
+        assert!(threads.rooms.lock().values().all(|room| room.strong_count() == 0));
     }
 
     #[gabion_simulated_kernel::test]

@@ -26,6 +26,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::error::DiskError;
+use crate::account::Account;
 pub(super) use turns::Stream;
 pub(crate) use turns::TURN_BYTES;
 use turns::{Ticket, Turns};
@@ -136,7 +137,7 @@ impl Scheduler {
         let woken = Arc::new(Notify::new());
         let ticket = {
             let mut queue = queue.lock();
-            let ticket = queue.turns.add_bulk(stream, bytes, monotonic());
+            let ticket = queue.turns.add_bulk(stream, Account::current(), bytes, monotonic());
             queue.waiters.insert(ticket, Arc::clone(&woken));
             queue.wake_next();
             ticket

@@ -37,6 +37,7 @@ use super::start::layout;
 use super::start::parallel;
 use super::start::recover::Recovered;
 use super::start::{Start, leave_out};
+use crate::account::{Account, charge};
 
 /// Most damage reports that are kept until a master has taken them. What finds no space here is found again by the next read or
 /// start.
@@ -441,7 +442,7 @@ impl Store {
         &self,
         work: impl Future<Output = Result<T, DiskError>> + Send + 'static,
     ) -> impl Future<Output = Result<T, DiskError>> + Send {
-        let task = self.0.tasks.spawn(work.boxed());
+        let task = self.0.tasks.spawn(charge(Account::current(), work.boxed()));
         async {
             let done = timeout(self.0.patience, task).await;
             done.map_or(Err(DiskError::Timeout), |done| done.map_err(|_| DiskError::Stopping)?)

@@ -116,6 +116,7 @@ impl<'a> Admission<'a> {
                     spec,
                     wait_ms,
                     is_short,
+                    account: None,
                 },
                 false => Request::OpenWrite(spec),
             };

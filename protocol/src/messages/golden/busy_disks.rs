@@ -14,8 +14,12 @@ fn queued_writes() {
         spec: write_spec(),
         wait_ms: 7,
         is_short: true,
+        account: Some(9),
     };
-    assert_eq!(encode(&request), [vec![13], encode(&write_spec()), vec![7, 1]].concat());
+    assert_eq!(
+        encode(&request),
+        [vec![13], encode(&write_spec()), vec![7, 1, 1, 9]].concat()
+    );
     let notices = [Notice::DiskBusy, Notice::DiskSlow, Notice::MemoryWanted];
     assert_eq!(encode(&notices.map(FromServer::Notice)), [3, 0, 3, 1, 3, 2]);
     assert!(is_deferral(&decode(&encode(&deferral("a"))).unwrap()));

@@ -3,15 +3,20 @@
 //! Invariants:
 //!
 //! * All running bulk requests belong to one stream, and a stream's requests start in the order of their arrival.
-//! * A turn is limited in bytes and time. The next turn goes to the stream that has waited longest.
+//! * A turn is limited in bytes and time. The next turn goes to the key that has had the least time, and there to the stream
+//!   that has waited longest. A request without a key, such as a repair, gets its turn when it is the oldest.
 //! * A small request never waits here. Bulk requests wait for it as soon as they have had [`OVERTAKING_BYTES`] in its round.
+
+mod charges;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use gabion_protocol::ChunkId;
 
+use self::charges::Charges;
 use super::usage::{SEEK, transfer_time};
+use crate::account::Account;
 
 /// The size of a turn. A hard disk then spends about an eighth of its time on seeks.
 pub(crate) const TURN_BYTES: u64 = 8 << 20;
@@ -46,6 +51,7 @@ impl From<ChunkId> for Stream {
 struct Bulk {
     ticket: Ticket,
     stream: Stream,
+    account: Option<Account>,
     bytes: u64,
     arrived: Duration,
 }
@@ -81,6 +87,7 @@ pub(super) struct Turns {
     running: BTreeMap<Ticket, u64>,
     small: BTreeMap<Ticket, Small>,
     turn: Option<Turn>,
+    charges: Charges,
     /// The total size of all bulk requests that have started.
     started_bytes: u64,
     /// The round that the next small request joins.
@@ -99,11 +106,18 @@ impl Turns {
     }
 
     /// Queues a bulk request for `bytes` of `stream`.
-    pub(super) fn add_bulk(&mut self, stream: impl Into<Stream>, bytes: u64, arrived: Duration) -> Ticket {
+    pub(super) fn add_bulk(
+        &mut self,
+        stream: impl Into<Stream>,
+        account: Option<Account>,
+        bytes: u64,
+        arrived: Duration,
+    ) -> Ticket {
         let ticket = self.new_ticket();
         self.waiting.push_back(Bulk {
             ticket,
             stream: stream.into(),
+            account,
             bytes,
             arrived,
         });
@@ -112,15 +126,33 @@ impl Turns {
 
     /// Returns the request that starts next unless something changes, and the earliest time for that.
     pub(super) fn next(&self) -> Option<(Ticket, Duration)> {
-        let (oldest, held_until) = (self.waiting.front()?, self.held_until());
-        let Some(turn) = &self.turn else {
-            return Some((oldest.ticket, held_until));
+        let held_until = self.held_until();
+        let earliest = match &self.turn {
+            None => held_until,
+            Some(turn) => match self.first_of(turn.stream) {
+                Some(own) if turn.accepts(own) => return Some((own.ticket, held_until)),
+                _ if !self.running.is_empty() => return None,
+                None if turn.bytes_left > 0 => held_until.max(turn.reserved_until),
+                _ => held_until,
+            },
         };
-        match self.waiting.iter().find(|request| request.stream == turn.stream) {
-            Some(own) if turn.accepts(own) => Some((own.ticket, held_until)),
-            _ if !self.running.is_empty() => None,
-            None if turn.bytes_left > 0 => Some((oldest.ticket, held_until.max(turn.reserved_until))),
-            _ => Some((oldest.ticket, held_until)),
+        Some((self.first_of(self.next_stream()?)?.ticket, earliest))
+    }
+
+    fn first_of(&self, stream: Stream) -> Option<&Bulk> {
+        self.waiting.iter().find(|request| request.stream == stream)
+    }
+
+    /// Returns the stream that gets the next turn.
+    fn next_stream(&self) -> Option<Stream> {
+        let oldest = self.waiting.front()?;
+        let charged = self
+            .waiting
+            .iter()
+            .filter_map(|request| Some((self.charges.of(request.account?), request.stream)));
+        match oldest.account {
+            Some(_) => charged.min_by_key(|(charge, _)| *charge).map(|(_, stream)| stream),
+            None => Some(oldest.stream),
         }
     }
 
@@ -128,6 +160,19 @@ impl Turns {
     pub(super) fn start(&mut self, ticket: Ticket, now: Duration) {
         let request = self.dequeue(ticket).expect("the next request is queued");
         self.turn.take_if(|turn| !turn.accepts(&request));
+        let mut cost = transfer_time(request.bytes);
+        if self.turn.is_none() {
+            self.charges.catch_up(
+                self.waiting
+                    .iter()
+                    .chain([&request])
+                    .filter_map(|request| request.account),
+            );
+            cost += SEEK;
+        }
+        if let Some(account) = request.account {
+            self.charges.add(account, cost);
+        }
         let turn = self.turn.get_or_insert(Turn {
             stream: request.stream,
             bytes_left: TURN_BYTES,

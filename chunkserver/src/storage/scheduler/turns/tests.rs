@@ -14,7 +14,7 @@ fn ms(ms: u64) -> Duration {
 
 /// Runs streams on a modelled disk for a minute, and returns each one's share of the disk's rate. A stream is a request size, and
 /// the pause between the end of a request and the arrival of the next.
-fn shares(streams: &[(u64, Duration)]) -> Vec<f64> {
+fn shares(streams: &[(u64, Duration)], key: impl Fn(usize) -> Option<Account>) -> Vec<f64> {
     let (mut turns, mut now, mut head) = (Turns::default(), START, None);
     let mut arrivals = Vec::from_iter((0..streams.len()).map(|stream| (START, stream)));
     let (mut owners, mut moved) = (BTreeMap::new(), vec![0; streams.len()]);
@@ -23,7 +23,10 @@ fn shares(streams: &[(u64, Duration)]) -> Vec<f64> {
         let next = turns.next().map(|(ticket, earliest)| (ticket, earliest.max(now)));
         let Some((ticket, start)) = next.filter(|(_, start)| arrivals.iter().all(|(time, _)| time > start)) else {
             let (time, stream) = arrivals.remove(0);
-            owners.insert(turns.add_bulk(chunk(stream as u64), streams[stream].0, time), stream);
+            owners.insert(
+                turns.add_bulk(chunk(stream as u64), key(stream), streams[stream].0, time),
+                stream,
+            );
             now = now.max(time);
             continue;
         };
@@ -40,16 +43,48 @@ fn shares(streams: &[(u64, Duration)]) -> Vec<f64> {
 
 #[test]
 fn a_trickle_does_not_keep_the_disk_waiting() {
-    let shares = shares(&[(MIB, START), (64 << 10, ms(5))]);
+    let shares = shares(&[(MIB, START), (64 << 10, ms(5))], |_| None);
     assert!(shares[0] > 0.7 && shares[1] > 0.0, "{shares:?}");
+}
+
+#[test]
+fn keys_get_equal_time_however_many_streams_they_have() {
+    let shares = shares(&[(MIB, START); 26], |stream| Some(Account(stream.min(2) as u32)));
+    let greedy: f64 = shares[2..].iter().sum();
+    for share in [shares[0], shares[1], greedy] {
+        assert!((0.27..0.33).contains(&share), "{shares:?}");
+    }
+    assert!(
+        shares[2..].iter().all(|share| *share > 0.9 * greedy / 24.0),
+        "{shares:?}"
+    );
+}
+
+#[test]
+fn background_work_counts_as_one_more_stream_rather_than_as_a_key() {
+    let shares = shares(&[(MIB, START); 8], |stream| (stream > 0).then_some(Account(1)));
+    assert!(shares.iter().all(|share| (0.1..0.125).contains(share)), "{shares:?}");
+}
+
+#[test]
+fn a_seal_waits_for_only_one_turn_of_a_greedy_key() {
+    let (mut turns, greedy) = (Turns::default(), Some(Account(1)));
+    let writes = Vec::from_iter((0..50).map(|stream| turns.add_bulk(chunk(stream), greedy, TURN_BYTES, START)));
+    turns.start(writes[0], START);
+    let seals = [greedy, Some(Account(2))].map(|account| turns.add_bulk(Stream::Seals, account, 0, START));
+    turns.remove(writes[0], START);
+    for seal in seals {
+        assert_eq!(turns.next(), Some((seal, START)));
+        turns.start(seal, START);
+    }
 }
 
 #[test]
 fn a_turn_ends_on_time() {
     let mut turns = Turns::default();
-    let [slow, other] = [1, 2].map(|stream| turns.add_bulk(chunk(stream), MIB, START));
+    let [slow, other] = [1, 2].map(|stream| turns.add_bulk(chunk(stream), None, MIB, START));
     turns.start(slow, START);
-    turns.add_bulk(chunk(1), MIB, TURN_TIME);
+    turns.add_bulk(chunk(1), None, MIB, TURN_TIME);
     turns.remove(slow, TURN_TIME);
     assert_eq!(turns.next(), Some((other, START)));
 }
@@ -57,9 +92,9 @@ fn a_turn_ends_on_time() {
 #[test]
 fn waiting_seals_share_a_turn_without_bulk_data() {
     let mut turns = Turns::default();
-    let first = turns.add_bulk(Stream::Seals, 0, START);
-    let write = turns.add_bulk(chunk(1), MIB, START);
-    let seals = [first, turns.add_bulk(Stream::Seals, 0, START)];
+    let first = turns.add_bulk(Stream::Seals, None, 0, START);
+    let write = turns.add_bulk(chunk(1), None, MIB, START);
+    let seals = [first, turns.add_bulk(Stream::Seals, None, 0, START)];
     for seal in seals {
         assert_eq!(turns.next(), Some((seal, START)));
         turns.start(seal, START);
@@ -74,7 +109,7 @@ fn waiting_seals_share_a_turn_without_bulk_data() {
 #[test]
 fn newer_small_requests_do_not_extend_a_hold() {
     let mut turns = Turns::default();
-    let [first, second] = [(); 2].map(|()| turns.add_bulk(chunk(1), OVERTAKING_BYTES, START));
+    let [first, second] = [(); 2].map(|()| turns.add_bulk(chunk(1), None, OVERTAKING_BYTES, START));
     turns.start(first, START);
     let small = turns.add_small(START);
     turns.add_small(ms(5));
@@ -105,7 +140,7 @@ proptest! {
     #[test]
     fn streams_share_most_of_the_rate_equally(streams in vec((20..=23u32, 0..300u64), 1..12)) {
         let streams = Vec::from_iter(streams.iter().map(|(bits, pause)| (1 << bits, Duration::from_micros(*pause))));
-        for share in shares(&streams) {
+        for share in shares(&streams, |_| Some(Account(1))) {
             prop_assert!(share * streams.len() as f64 > 0.8, "{share}");
         }
     }
@@ -114,7 +149,7 @@ proptest! {
     fn the_invariants_hold_in_any_order_of_events(events in events()) {
         let (mut turns, mut now, mut live) = (Turns::default(), START, Vec::new());
         let (mut waiting, mut running, mut small) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        // The bytes that have started since the oldest request last went first, including that request.
+        // The bytes that have started since a stream last went first because it was due, including that request.
         let mut turn_bytes = 0;
         for (event, pause) in events {
             now += ms(pause);
@@ -124,7 +159,8 @@ proptest! {
                     small.insert(turns.last_ticket, (now, 0));
                 }
                 Event::Bulk(stream, bytes) => {
-                    live.push(turns.add_bulk(chunk(stream), bytes, now));
+                    let account = (stream > 0).then_some(Account(bytes as u32 % 3));
+                    live.push(turns.add_bulk(chunk(stream), account, bytes, now));
                     waiting.insert(turns.last_ticket, (stream, bytes));
                 }
                 Event::End(_) if live.is_empty() => {}
@@ -137,11 +173,12 @@ proptest! {
                 }
             }
             while let Some((ticket, _)) = turns.next().filter(|(_, earliest)| *earliest <= now) {
-                turns.start(ticket, now);
                 let (stream, bytes) = waiting.remove(&ticket).unwrap();
+                let is_due = turns.next_stream() == Some(chunk(stream).into());
+                turns.start(ticket, now);
                 prop_assert!(running.values().all(|other| *other == stream));
                 prop_assert!(waiting.range(..ticket).all(|(_, (other, _))| *other != stream));
-                turn_bytes = bytes + waiting.range(..ticket).next().map_or(0, |_| turn_bytes);
+                turn_bytes = bytes + if is_due { 0 } else { turn_bytes };
                 prop_assert!(turn_bytes <= TURN_BYTES);
                 for (arrived, overtaken) in small.values_mut() {
                     prop_assert!(*overtaken < OVERTAKING_BYTES || now >= *arrived + HOLD_MAX);
