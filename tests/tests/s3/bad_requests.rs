@@ -132,11 +132,14 @@ fn clients_that_stall_are_disconnected() {
 }
 
 #[test]
-fn a_gateway_at_its_limit_asks_to_slow_down_and_recovers() {
-    let (cluster, _patient) = start(&[]);
+fn a_key_at_its_limit_is_asked_to_slow_down_and_leaves_room_for_others() {
+    let (cluster, patient) = start(&[]);
+    let other = patient.add_key(&["other"]);
     let s3 = Gateway::start(&cluster, &["--memory", "64MiB", "--wait", SHORT_WAIT]);
-    let running = Vec::from_iter((0..16).map(|_| admitted(s3.request("PUT", "/data/k").announce(1))));
+    // The least memory has 16 places for requests.
+    let running = Vec::from_iter((0..14).map(|_| admitted(s3.request("PUT", "/data/k").announce(1))));
     s3.request("GET", "/data").fails(503, "SlowDown");
+    s3.request("GET", "/data").key(&other).ok();
     drop(running);
     let listed = until("the gateway has noticed that its clients are gone", DEADLINE, || {
         Some(s3.request("GET", "/data").send()).filter(|response| response.status != 503)

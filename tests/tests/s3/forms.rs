@@ -153,7 +153,7 @@ fn the_bucket_policy_applies_to_forms() {
     assert_eq!(get(&s3, "/data").all("Key"), ["inbox/k"]);
 }
 
-/// The least memory has 16 places for requests, of which unknown senders get 8.
+/// The least memory has 16 places for requests, of which unknown senders get 8. They also leave the last two to others.
 #[test]
 fn a_form_counts_against_the_memory_before_its_fields_are_read() {
     let (cluster, _patient) = start(&[]);
@@ -162,15 +162,15 @@ fn a_form_counts_against_the_memory_before_its_fields_are_read() {
     let file = content::bytes(1, 64 * KIB);
     let body = form.body(&file);
     let (start, end) = body.split_at(body.len() / 2);
-    let begin_eight = || Vec::from_iter((0..8).map(|_| admitted(form.with(&file))));
+    let begin = |count| Vec::from_iter((0..count).map(|_| admitted(form.with(&file))));
 
-    let mut running = begin_eight();
+    let mut running = begin(8);
     form.with("").fails(503, "SlowDown");
     put(&s3, "/data/signed", "");
     // Once its signature has arrived, a form keeps its place, but makes room for another unknown sender.
     running.iter_mut().for_each(|exchange| exchange.write(start));
-    let _unknown = begin_eight();
-    s3.request("GET", "/data").fails(503, "SlowDown");
+    let _unknown = begin(6);
+    form.with("").fails(503, "SlowDown");
     for mut exchange in running {
         exchange.write(end);
         exchange.response().ok();

@@ -11,9 +11,9 @@ use http_body_util::BodyExt as _;
 use hyper::HeaderMap;
 use hyper::body::Incoming;
 use s3s::{S3Result, s3_error};
-use tokio::sync::OwnedSemaphorePermit;
 
 use crate::http::proxies::Peer;
+use crate::pipeline::places::Place;
 use crate::settings::Settings;
 
 /// What a client must send within each timeout. A byte now and then does not keep a request alive.
@@ -21,14 +21,6 @@ const PROGRESS_BYTES_MIN: usize = 4096;
 
 /// The bytes of a body. They end with the error that the client gets if they cannot be read.
 pub(crate) type RequestBody = BoxStream<'static, S3Result<Bytes>>;
-
-/// A request's share of the gateway's memory.
-#[derive(Debug)]
-pub(crate) struct Place {
-    pub(crate) _running: OwnedSemaphorePermit,
-    /// A request whose sender is unknown also needs a share of the part that such requests may use.
-    pub(crate) anonymous: Option<OwnedSemaphorePermit>,
-}
 
 /// What is known of a running request.
 #[derive(Debug, Default)]

@@ -21,10 +21,11 @@ use crate::forms;
 use crate::http::address::Domain;
 use crate::http::headers::{ENCRYPTION, header};
 use crate::http::network::Network;
-use crate::http::request::{Place, RequestBody, RequestState};
+use crate::http::request::{RequestBody, RequestState};
 use crate::http::{chunked, normalize};
 use crate::operations::encryption;
 use crate::pipeline::gatekeeper::Gatekeeper;
+use crate::pipeline::places::Place;
 use crate::pipeline::screen::{Screen, Signing};
 use crate::pipeline::verified::{Gateway, Verified};
 use crate::pipeline::{routes, unsupported};
@@ -130,7 +131,7 @@ impl Dispatcher {
                 }
                 let key = self.key(&claim.access_key).await?;
                 claim.verify(&key.secret)?;
-                place.anonymous = None;
+                place.assign(&key);
                 (Some(key), forms::check_policy(&form, &bucket, wall_ms())?)
             }
             None => self.screen.check_anonymous().map(|()| (None, forms::ANY_LENGTH))?,

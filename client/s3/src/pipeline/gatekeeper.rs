@@ -6,23 +6,19 @@ use std::time::{Duration, Instant};
 use hyper::HeaderMap;
 use hyper::header::TRANSFER_ENCODING;
 use s3s::{S3Result, s3_error};
-use tokio::sync::Semaphore;
 
 use crate::access::keys::AccessKey;
 use crate::documents::xml_input;
 use crate::http::headers::body_length;
-use crate::http::request::Place;
 use crate::memory::REQUEST_BYTES;
+use crate::pipeline::places::{Place, Places};
 use crate::pipeline::verified::Verified;
 
 /// A request that has waited longer than this for its turn is authorised again.
 const RECHECK_TIME: Duration = Duration::from_millis(10);
 
 pub(crate) struct Gatekeeper {
-    running: Arc<Semaphore>,
-    /// Anonymous requests may use half of the memory, so that they cannot keep signed ones out.
-    anonymous: Arc<Semaphore>,
-    anonymous_max: u32,
+    places: Arc<Places>,
     /// How long a request waits for its turn.
     wait: Duration,
 }
@@ -30,9 +26,7 @@ pub(crate) struct Gatekeeper {
 impl Gatekeeper {
     pub(crate) fn new(requests: usize, wait: Duration) -> Self {
         Self {
-            running: Arc::new(Semaphore::new(requests)),
-            anonymous: Arc::new(Semaphore::new(requests / 2)),
-            anonymous_max: (requests / 2) as u32,
+            places: Places::new(requests as u32),
             wait,
         }
     }
@@ -65,17 +59,8 @@ impl Gatekeeper {
 
     /// Waits until a request of `signer` may use the memory of `weight` requests. Fails with `SlowDown` if that takes too long.
     async fn turn(&self, signer: Option<&AccessKey>, weight: u32) -> S3Result<Place> {
-        let turn = async {
-            let mut anonymous = None;
-            if signer.is_none() {
-                let share = Arc::clone(&self.anonymous).acquire_many_owned(weight.min(self.anonymous_max));
-                anonymous = Some(share.await.ok()?);
-            }
-            let _running = Arc::clone(&self.running).acquire_many_owned(weight).await.ok()?;
-            Some(Place { _running, anonymous })
-        };
-        tokio::time::timeout(self.wait, turn).await.ok().flatten().ok_or_else(|| {
-            s3_error!(
+        tokio::time::timeout(self.wait, self.places.take(signer, weight)).await.map_err(|_| {
+s3_error!(
                 SlowDown,
                 "The gateway has reached its memory limit (--memory) and cannot accept more requests. Try again later."
             )

@@ -2,6 +2,7 @@
 
 pub(crate) mod dispatch;
 pub(crate) mod gatekeeper;
+pub(crate) mod places;
 pub(crate) mod routes;
 pub(crate) mod screen;
 mod unsupported;

@@ -1,0 +1,164 @@
+//! Decides which request runs next. This module uses no socket or clock.
+//!
+//! A free place goes to the sender that holds the fewest. A download can keep its place for hours, so a sender also leaves an eighth
+//! of the places that it could take. A newcomer then finds one at once.
+
+use std::collections::BTreeMap;
+
+/// The name of an access key, or `None` for all requests whose sender is unknown.
+pub(super) type Sender = Option<String>;
+/// Identifies a request. Later requests have higher numbers.
+pub(super) type Ticket = u64;
+
+/// A sender gets another place only while it holds fewer than this many times the free ones.
+const HELD_PER_FREE: u32 = 7;
+
+#[derive(Debug, Default)]
+struct Requests {
+    held: u32,
+    /// The number of places that each request holds, or waits for.
+    running: BTreeMap<Ticket, u32>,
+    waiting: BTreeMap<Ticket, u32>,
+}
+
+#[derive(Debug)]
+pub(super) struct Table {
+    places: u32,
+    free: u32,
+    senders: BTreeMap<Sender, Requests>,
+}
+
+impl Table {
+    pub(super) fn new(places: u32) -> Self {
+        Self {
+            places,
+            free: places,
+            senders: BTreeMap::new(),
+        }
+    }
+
+    /// Queues a request that needs `weight` places.
+    pub(super) fn push(&mut self, sender: Sender, ticket: Ticket, weight: u32) {
+        self.senders.entry(sender).or_default().waiting.insert(ticket, weight);
+    }
+
+    /// Removes a request, and returns the places that it has held.
+    pub(super) fn remove(&mut self, sender: &Sender, ticket: Ticket) -> u32 {
+        let Some(requests) = self.senders.get_mut(sender) else {
+            return 0;
+        };
+        requests.waiting.remove(&ticket);
+        let weight = requests.running.remove(&ticket).unwrap_or(0);
+        requests.held -= weight;
+        self.free += weight;
+        if requests.running.is_empty() && requests.waiting.is_empty() {
+            self.senders.remove(sender);
+        }
+        weight
+    }
+
+    /// Counts a running request for another sender.
+    pub(super) fn transfer(&mut self, from: &Sender, to: Sender, ticket: Ticket) {
+        let weight = self.remove(from, ticket);
+        self.run(to, ticket, weight);
+    }
+
+    /// Starts the next request if there is room. Call this after every change, until it returns `None`.
+    pub(super) fn start_next(&mut self) -> Option<Ticket> {
+        let candidates = self.senders.iter().filter_map(|(sender, requests)| {
+            let (ticket, weight) = requests.waiting.first_key_value()?;
+            self.may_grow(sender, requests.held, *weight)
+                .then_some((requests.held, *ticket, *weight, sender))
+        });
+        // A sender that holds more does not overtake a large request, which might otherwise never get its places.
+        let (_, ticket, weight, sender) = candidates.min().filter(|(_, _, weight, _)| *weight <= self.free)?;
+        self.run(sender.clone(), ticket, weight);
+        Some(ticket)
+    }
+
+    fn may_grow(&self, sender: &Sender, held: u32, weight: u32) -> bool {
+        match sender {
+            Some(_) => held < HELD_PER_FREE * self.free,
+            // Anybody can send these, and a form passes its place on to a key that may have enough already.
+            None => (held == 0 || held + weight <= self.places / 2) && self.free > self.places / (HELD_PER_FREE + 1),
+        }
+    }
+
+    fn run(&mut self, sender: Sender, ticket: Ticket, weight: u32) {
+        let requests = self.senders.entry(sender).or_default();
+        requests.waiting.remove(&ticket);
+        requests.running.insert(ticket, weight);
+        requests.held += weight;
+        self.free -= weight;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+    use std::ops::Range;
+
+    use super::*;
+
+    /// The thousands of a ticket tell its sender.
+    fn sender(ticket: Ticket) -> Sender {
+        (ticket >= 1000).then(|| (ticket / 1000).to_string())
+    }
+
+    /// Queues these requests, and returns those that start.
+    fn ask(table: &mut Table, tickets: Range<Ticket>, weight: u32) -> Vec<Ticket> {
+        tickets.for_each(|ticket| table.push(sender(ticket), ticket, weight));
+        Vec::from_iter(std::iter::from_fn(|| table.start_next()))
+    }
+
+    fn end(table: &mut Table, ticket: Ticket) -> Vec<Ticket> {
+        table.remove(&sender(ticket), ticket);
+        ask(table, 0..0, 1)
+    }
+
+    #[test]
+    fn greedy_keys_leave_room_and_end_up_with_equal_parts() {
+        let mut table = Table::new(256);
+        let mut running = VecDeque::from(ask(&mut table, 1000..2000, 1));
+        assert_eq!(running.len(), 224);
+        running.extend(ask(&mut table, 2000..3000, 1));
+        for _ in 0..500 {
+            assert_eq!(ask(&mut table, 3000..3001, 1), [3000]);
+            running.extend(end(&mut table, 3000));
+            let ended = running.pop_front().unwrap();
+            running.extend(end(&mut table, ended));
+        }
+        let held = Vec::from_iter(table.senders.values().map(|requests| requests.held));
+        assert!(
+            held.len() == 2 && held.iter().all(|held| held.abs_diff(119) <= 1),
+            "{held:?}"
+        );
+        for ticket in 1000..3000 {
+            table.remove(&sender(ticket), ticket);
+        }
+        assert_eq!((table.free, table.senders.len()), (256, 0));
+    }
+
+    #[test]
+    fn a_large_request_is_not_starved() {
+        let mut table = Table::new(16);
+        assert_eq!(ask(&mut table, 1000..1100, 1).len(), 14);
+        assert!(ask(&mut table, 2000..2001, 5).is_empty());
+        assert_eq!(
+            [1000, 1001, 1002].map(|ticket| end(&mut table, ticket)),
+            [vec![], vec![], vec![2000]]
+        );
+    }
+
+    #[test]
+    fn forms_cannot_take_the_last_places() {
+        let mut table = Table::new(16);
+        let forms = ask(&mut table, 0..100, 1);
+        assert_eq!(forms.len(), 8);
+        forms
+            .iter()
+            .for_each(|ticket| table.transfer(&None, sender(1000), *ticket));
+        assert_eq!(ask(&mut table, 0..0, 1).len(), 6);
+        assert_eq!(ask(&mut table, 2000..2002, 1), [2000, 2001]);
+    }
+}
