@@ -3,6 +3,7 @@
 //! Each role has a limit of its own, so that no number of clients keeps a chunkserver or an operator out. A connection
 //! counts for a role once the peer has proved it, so no peer uses up another role's limit. Until then it counts as one
 //! of the handshakes, and the oldest of these is cancelled when there are too many: silent sockets delay no other peer.
+//! Within a role, [`Seats`] keeps one key from shutting out the others.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -10,9 +11,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
+use super::connection::Connection;
+use super::seats::Seats;
 use crate::error::{ErrorCode, WireError};
 use crate::keys::{Identity, Role};
 use crate::limits::{
@@ -61,7 +63,7 @@ impl Handshakes {
 
     /// Begins a handshake, and cancels the oldest one if there is no place for it.
     pub(super) fn begin(&mut self, limiter: &ConnectionLimiter) -> Handshake {
-        let free = limiter.permits.clients.available_permits();
+        let free = limiter.seats.clients.lock().free();
         let places = HANDSHAKES_MAX + if self.uses_free_places { free } else { 0 };
         let mut running = self.running.lock();
         if running.len() >= places
@@ -172,7 +174,7 @@ impl ConnectionLimits {
 #[derive(Debug, Clone)]
 pub struct ConnectionLimiter {
     counts: ConnectionLimits,
-    permits: ByRole<Arc<Semaphore>>,
+    seats: ByRole<Arc<Mutex<Seats<Connection>>>>,
     refused: Arc<[AtomicU64; REFUSALS.len()]>,
 }
 
@@ -183,17 +185,31 @@ const REFUSALS: [&str; 2] = ["limit", "handshake"];
 #[derive(Debug)]
 #[must_use = "dropping the permit releases the connection slot"]
 pub struct ConnectionPermit {
-    _permit: OwnedSemaphorePermit,
+    seats: Arc<Mutex<Seats<Connection>>>,
+    key: String,
+    number: u64,
+}
+
+impl ConnectionPermit {
+    /// Names the connection that is closed if another key needs this seat.
+    pub(super) fn use_for(&self, connection: &Connection) {
+        self.seats.lock().occupy(&self.key, self.number, connection.clone());
+    }
+}
+
+impl Drop for ConnectionPermit {
+    fn drop(&mut self) {
+        self.seats.lock().release(&self.key, self.number);
+    }
 }
 
 impl ConnectionLimiter {
     /// Returns a limiter that permits as many connections as `counts` says.
     #[must_use]
     pub fn new(counts: ConnectionLimits) -> Self {
-        let permits = counts.map(|count| Arc::new(Semaphore::new(count)));
         Self {
             counts,
-            permits,
+            seats: counts.map(|count| Arc::new(Mutex::new(Seats::new(count)))),
             refused: Arc::default(),
         }
     }
@@ -201,7 +217,7 @@ impl ConnectionLimiter {
     /// Returns the number of permits that connections of `role` hold.
     #[must_use]
     pub fn in_use(&self, role: Role) -> usize {
-        self.counts.of(role) - self.permits.of(role).available_permits()
+        self.counts.of(role) - self.seats.of(role).lock().free()
     }
 
     /// Counts a peer that was refused with `code`.
@@ -221,10 +237,21 @@ impl ConnectionLimiter {
     /// # Errors
     /// [`ErrorCode::Busy`] if the role of `identity` has no connection left.
     pub fn acquire(&self, identity: &Identity) -> Result<ConnectionPermit, WireError> {
-        let role = identity.role;
-        match Arc::clone(self.permits.of(role)).try_acquire_owned() {
-            Ok(permit) => Ok(ConnectionPermit { _permit: permit }),
-            Err(_) => Err(WireError::new(
+        let (role, key) = (identity.role, identity.holder().id);
+        let seats = Arc::clone(self.seats.of(role));
+        let taken = seats.lock().take(&key);
+        match taken {
+            Some((number, displaced)) => {
+                if let Some(connection) = displaced {
+                    tracing::warn!(
+                        peer = %connection.peer(),
+                        "closing a connection of the key that has the most, because the server has no room for another key"
+                    );
+                    connection.close();
+                }
+                Ok(ConnectionPermit { seats, key, number })
+            }
+            None => Err(WireError::new(
                 ErrorCode::Busy,
                 format!(
                     "too many connections: the server has reached its limit of {} {role} connections and refused \

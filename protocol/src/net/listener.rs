@@ -79,7 +79,13 @@ impl Handshakes {
             let ended = handshake.cancelled.run_until_cancelled(accepting).await;
             drop(handshake);
             match ended {
-                Some(accepted) => accepted.inspect_err(|error| limiter.count_refusal(error.code)),
+                Some(accepted) => {
+                    let (accepted, permit) = accepted.inspect_err(|error| limiter.count_refusal(error.code))?;
+                    if let Accepted::Connection(connection, _) = &accepted {
+                        permit.use_for(connection);
+                    }
+                    Ok((accepted, permit))
+                }
                 None => Err(WireError::new(
                     ErrorCode::Busy,
                     "the handshake was aborted because too many handshakes are in progress",

@@ -24,6 +24,7 @@ mod listener;
 mod liveness;
 mod reader;
 mod relay;
+mod seats;
 mod timeout;
 mod tls;
 mod writer;

@@ -98,6 +98,32 @@ async fn clients_keep_only_clients_out() {
 }
 
 #[gabion_simulated_kernel::test]
+async fn a_key_that_has_all_connections_gives_one_up_for_another_key() {
+    let mut cluster = Cluster::of(1);
+    cluster.configs[0].client_connections = std::num::NonZeroU32::new(3);
+    let masters = cluster.start().await;
+    let (address, greedy) = (
+        &cluster.configs[0].client_listen,
+        cluster.peer(Role::Client, "greedy").dialer,
+    );
+    let mut taken = Vec::new();
+    for _ in 0..3 {
+        taken.push(dial(address, &greedy, HANG_TIMEOUT).await.unwrap());
+    }
+    let mut ann = cluster.peer(Role::Client, "ann");
+    ann.ask(&Request::OpenSession).await.unwrap();
+    tokio::time::timeout(HANG_TIMEOUT, taken.pop().unwrap().closed())
+        .await
+        .unwrap();
+    assert_eq!(
+        dial(address, &greedy, HANG_TIMEOUT).await.unwrap_err().code,
+        ErrorCode::Busy
+    );
+    assert!(taken.iter().all(|connection| !connection.is_closed()));
+    stop(masters).await;
+}
+
+#[gabion_simulated_kernel::test]
 async fn clients_that_arrive_together_do_not_cancel_each_others_handshakes() {
     let cluster = Cluster::of(1);
     let masters = cluster.start().await;
