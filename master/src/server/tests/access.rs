@@ -209,6 +209,7 @@ fn code(answer: Result<Response, WireError>) -> Option<ErrorCode> {
         Ok(Response::Answers(mut answers)) => code(answers.remove(0)),
         Ok(Response::Records(mut records)) => records.remove(0).err().map(|error| error.code),
         Ok(Response::Trash(page)) if page.entries.is_empty() => Some(ErrorCode::NotFound),
+        Ok(Response::MetadataPage(page)) if page.entries.is_empty() => Some(ErrorCode::NotFound),
         Ok(Response::Snapshots(page)) if page.snapshots.is_empty() => Some(ErrorCode::NotFound),
         Ok(Response::AboutSnapshots(SnapshotAnswer::Details { snapshots, .. })) if snapshots.is_empty() => {
             Some(ErrorCode::NotFound)
@@ -249,6 +250,8 @@ async fn targets(operator: &mut Client) -> Vec<Target> {
         store(operator, at, b"some bytes").await;
         inos.push(stat(operator, at).await.ino);
     }
+    operator.run(mkdir("/t/a/d/old")).await.unwrap();
+    store(operator, "/t/a/d/old/f", b"some bytes").await;
     let options = ChangeOptions { keep_open: true, ..ChangeOptions::default() };
     let target = "../t/a/d".to_owned();
     let end = MirrorEnd { root: stat(operator, "/t/a/d").await.ino, id: 1 };
@@ -256,6 +259,8 @@ async fn targets(operator: &mut Client) -> Vec<Target> {
     let mirror = NewMirror { name: "m".to_owned(), role: MirrorRole::Source, peer, max_lag_ms: 3_600_000, adopts: false };
     for op in [
         Op::MoveToTrash { path: path("/t/a/d/gone"), recursive: false },
+        Op::MoveToTrash { path: path("/t/a/d/old/f"), recursive: false },
+        Op::Remove { path: path("/t/a/d/old"), recursive: false },
         Op::Edit(Box::new(Edit { base: Ino::ROOT, path: path("/t/a/d/open"), action: EditAction::Remove, options })),
         Op::CreateSnapshot { path: path("/t/a/d"), name: "s".to_owned() },
         Op::Mirror(Box::new(MirrorCommand { end, action: MirrorAction::Create(mirror) })),
