@@ -156,7 +156,12 @@ fn metrics_count_what_happened_and_are_those_of_manual_rules_and_dashboard() {
         + &shows(&cluster, "c1", "/metrics", 200, &[]).body;
     let after = both();
     for (before, after) in before.iter().zip(&after) {
-        assert!(before.keys().eq(after.keys()), "work adds no series");
+        // A key gets series of its own with its first request. The master's tests check that they are limited.
+        let is_fixed = |series: &&String| !series.starts_with("gabion_key_");
+        assert!(
+            before.keys().filter(is_fixed).eq(after.keys().filter(is_fixed)),
+            "work adds no series"
+        );
         assert!(after.len() < 250, "{} series", after.len());
     }
     let growth = |name: &str| {
@@ -177,6 +182,8 @@ fn metrics_count_what_happened_and_are_those_of_manual_rules_and_dashboard() {
         "gabion_master_request_duration_seconds_count{operation=\"command\"}",
         "gabion_master_request_duration_seconds_count{operation=\"query\"}",
         "gabion_chunkserver_request_duration_seconds_count{operation=\"read\"}",
+        "gabion_key_requests_total",
+        "gabion_key_opened_bytes_total",
         "gabion_raft_sync_duration_seconds_count",
         "gabion_disk_sync_duration_seconds_count",
     ] {
