@@ -6,7 +6,7 @@ use std::time::Duration;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::hello::PeerInfo;
 use gabion_protocol::ids::{Incarnation, Ino};
-use gabion_protocol::limits::{BATCH_ROWS_MAX, HOLDERS_MAX, LEASE_POLL_MS, MESSAGE_BYTES_MAX};
+use gabion_protocol::limits::{BATCH_ROWS_MAX, LEASE_POLL_MS, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::master::{
     LeaseCursor, LeaseRenewal, LeaseRequest, Leased, MetadataPage, MetadataQuery, MetadataRead, Response,
     SubscriptionId, compat,
@@ -19,6 +19,7 @@ use crate::server::shared::{Master, batches};
 use crate::server::workers::worker::{Pace, Round, Worker};
 use gabion_raft::store::state_db::View;
 use gabion_state::read::ReadError;
+use gabion_state::rows::Rows as _;
 use gabion_state::{Command, Refusal, leases};
 
 const POLL: Duration = Duration::from_millis(LEASE_POLL_MS);
@@ -94,7 +95,10 @@ impl Master {
         if term.table.lock().subscription(peer.incarnation).is_some() {
             return Ok(());
         }
-        if term.table.lock().subscribers() >= HOLDERS_MAX {
+        let view = self.confine(&peer.identity, self.raft.stale_view().await).await?;
+        let confined = view.rights().map(|_| peer.identity.holder());
+        drop(view);
+        if !term.table.lock().has_room(confined.as_ref()) {
             return Err(WireError::new(
                 ErrorCode::LimitExceeded,
                 "too many mounts ask for leases",

@@ -5,6 +5,8 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
 use gabion_protocol::ids::{Incarnation, Ino};
+use gabion_protocol::keys::Identity;
+use gabion_protocol::limits::HOLDERS_MAX;
 use gabion_protocol::messages::master::{LeaseChange, LeaseCursor, SubscriptionId};
 
 use super::contention::Contention;
@@ -73,6 +75,18 @@ impl Table {
             .map(|(id, subscription)| (*id, subscription.wait()));
         table.unsettled.set(vec![Subject::EarlierTerms], Waits(waits.collect()));
         table
+    }
+
+    /// Returns whether another mount may subscribe. A `confined` key must have fewer subscriptions than remain free.
+    pub(super) fn has_room(&self, confined: Option<&Identity>) -> bool {
+        let free = HOLDERS_MAX.saturating_sub(self.subscriptions.len());
+        let held = |key| {
+            self.subscriptions
+                .values()
+                .filter(|other| other.key.as_ref() == Some(key))
+                .count()
+        };
+        free > self.subscriptions.len() || confined.map_or(0, held) < free
     }
 
     pub(super) fn subscribers(&self) -> usize {

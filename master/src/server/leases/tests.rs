@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use gabion_protocol::ids::{Incarnation, Ino};
 use gabion_protocol::keys::{Identity, Role};
+use gabion_protocol::limits::HOLDERS_MAX;
 use gabion_protocol::messages::master::{LeaseCursor, SubscriptionId};
 
 use super::contention::RECALLS_MAX;
@@ -165,4 +166,19 @@ fn the_tree_follows_moves_and_keeps_nothing_after_its_last_lease() {
     tree.remove(Ino(4), id);
     tree.remove(Ino(5), id);
     assert_eq!(tree.size(), 0);
+}
+
+#[test]
+fn a_confined_key_gets_half_of_the_subscriptions() {
+    let key = |id: &str| Identity {
+        role: Role::Client,
+        id: id.to_owned(),
+    };
+    let has_room = |mounts: usize| {
+        let table = Leader::with(mounts as u128).table;
+        [Some(key("mount")), Some(key("other")), None].map(|confined| table.has_room(confined.as_ref()))
+    };
+    assert_eq!(has_room(HOLDERS_MAX / 2 - 1), [true; 3]);
+    assert_eq!(has_room(HOLDERS_MAX / 2), [false, true, true]);
+    assert_eq!(has_room(HOLDERS_MAX), [false; 3]);
 }
