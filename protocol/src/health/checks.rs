@@ -247,6 +247,11 @@ checks! {
         "The last backup is older than `health.backup_age`. This check applies only after the cluster's first backup.",
         "If you lose the masters, all changes since that backup will be lost or will have to be salvaged.",
         "Run `gabion admin backup create`, and find out why your scheduled backup did not succeed.";
+    LIMIT_NEAR: Warning, exit EXIT_WARNING, grace 0,
+        "The cluster has nine tenths of the manual snapshots or mirrors that it can have.",
+        "At the limit, no key can add another one. Scheduled snapshots are not affected.",
+        "Find their directories with `gabion snapshot list` or `gabion mirror status`, and remove those that are no \
+         longer needed. A job that keeps taking snapshots should use a schedule, which also removes them.";
     SNAPSHOT_OVERDUE: Warning, exit EXIT_WARNING, grace 0,
         "A scheduled snapshot is more than five minutes late.",
         "No snapshot protects the recent changes in that directory.",

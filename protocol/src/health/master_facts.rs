@@ -43,6 +43,8 @@ pub struct MasterFacts {
     pub misplaced_bytes: u64,
     /// The disks that are much slower than others of their kind.
     pub slow_disks: Subjects,
+    /// The tables of the whole cluster that are nearly full.
+    pub full_tables: Subjects,
 }
 
 impl MasterFacts {
@@ -103,6 +105,12 @@ impl MasterFacts {
         let words = ("server", "without confirmed disk encryption");
         found.extend(about(&DISK_NOT_ENCRYPTED, words, self.unencrypted, detail));
         found.extend(about(&DISK_SLOW, ("disk", "slow"), self.slow_disks, detail));
+        found.extend(about(
+            &LIMIT_NEAR,
+            ("limit", "nearly reached"),
+            self.full_tables,
+            detail,
+        ));
         let words = ("background worker", &*format!("failing on m{}", overview.made_by));
         found.extend(about(&WORKER_FAILING, words, self.failing_workers, detail));
         for (check, state, mirrors) in [

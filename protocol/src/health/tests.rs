@@ -218,6 +218,7 @@ fn each_fault_has_its_finding_and_no_other() {
         failing_workers: vec![("repair".to_owned(), "x".repeat(9999))],
         unencrypted: vec![("c1".to_owned(), "a".to_owned())],
         slow_disks: vec![("c1:/d1".to_owned(), "a".to_owned())],
+        full_tables: vec![("mirrors".to_owned(), "a".to_owned())],
         chunks_in_one_rack: 1,
         uncounted_losses: vec!["a".to_owned()],
         configured_masters: 3,

@@ -24,7 +24,7 @@ use gabion_plan::search::REPLICATIONS_MAX;
 use gabion_raft::PeerLevel;
 use gabion_raft::space::Level;
 use gabion_raft::space::judge::{Voter, WritePolicy};
-use gabion_state::access::keys;
+use gabion_state::access::{keys, room};
 use gabion_state::key::{Condition, HealthLog};
 use gabion_state::rows::{Rows, RowsError};
 use gabion_state::{LEVEL_KNOWN, balance, compaction, events, read, repair};
@@ -281,6 +281,7 @@ impl Master {
             facts.unencrypted = self.unencrypted_servers(log).await?;
             facts.slow_disks = self.slow_disks().await?;
             self.add_mirror_facts(&mut facts).await?;
+            facts.full_tables = self.read_stale(|view| room::nearly_full(view)).await?;
             facts.misplaced_bytes = self.memory.classes.lock().stuck_bytes();
             facts.chunks_in_one_rack = counts.in_one_rack;
             let overdue = self.read_stale(|view| gabion_state::schedules::overdue(view, wall_ms()));

@@ -17,7 +17,7 @@
 //! | [`requests`] | the table with the rule for every command and query |
 //! | [`paths`], `inodes` | the checks of paths and of inode numbers |
 //! | `past` | the right to read the history of a directory |
-//! | `room` | how much of a shared table a key may fill |
+//! | [`room`] | how much of a shared table a key may fill |
 //! | [`audit`] | who removed, replaced or renamed what |
 //!
 //! Invariants: a confined key changes nothing outside its `write` grants, except the totals of the directories above them; and
@@ -30,5 +30,5 @@ pub mod keys;
 pub(super) mod past;
 pub mod paths;
 pub mod requests;
-pub(super) mod room;
+pub mod room;
 pub(super) mod uses;

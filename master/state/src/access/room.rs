@@ -5,15 +5,18 @@
 
 use gabion_protocol::Feature;
 use gabion_protocol::access::Right;
+use gabion_protocol::health::Subjects;
 use gabion_protocol::ids::Ino;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::SNAPSHOTS_MAX;
+use gabion_protocol::messages::master::mirrors::MIRRORS_MAX;
 
 use super::inodes;
 use crate::commands::refusal::{Refusal, SharedTable};
 use crate::history::pins;
 use crate::key::{self, FileCopyKey, Key as _, SessionOwnerKey, SnapshotKey, TreeCopyKey};
 use crate::lookup;
+use crate::mirrors::ends;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};
 
@@ -60,6 +63,21 @@ pub(crate) fn count_own(rows: &dyn Rows, directories: impl Iterator<Item = Ino>)
 /// Returns the number of manual snapshots and copies in progress.
 fn requested_pins(rows: &dyn Rows) -> Result<usize, RowsError> {
     Ok(pins::summary(rows)?.map_or(0, |summary| summary.requested as usize))
+}
+
+/// Returns the tables that are nine tenths full, each with a description of its use.
+///
+/// # Errors
+/// If the rows cannot be read.
+pub fn nearly_full(rows: &dyn Rows) -> Result<Subjects, RowsError> {
+    let tables = [
+        ("manual snapshots", requested_pins(rows)?, SNAPSHOTS_MAX),
+        ("mirrors", ends::all(rows)?.len(), MIRRORS_MAX),
+    ];
+    let full = tables.into_iter().filter(|(_, used, limit)| 10 * used >= 9 * limit);
+    Ok(Vec::from_iter(full.map(|(name, used, limit)| {
+        (name.to_owned(), format!("{used} of {limit} are in use"))
+    })))
 }
 
 /// Refuses another manual snapshot if the sender has used up its part.

@@ -8,6 +8,7 @@ use gabion_protocol::messages::master::mirrors::{
 use gabion_protocol::messages::master::{HOLDER_SEQUENCE_FIRST, HolderCommand, TreeCopy, WriteBack};
 
 use super::*;
+use gabion_state::access::room::nearly_full;
 use gabion_state::key::{Delegation, DelegationKey, LockHolder, LockHolderKey, Value as _, WriteBackState};
 
 /// The subdirectories of each team. Spreading snapshots over them keeps their rows small.
@@ -77,8 +78,11 @@ fn a_key_gets_half_of_the_snapshots_and_no_number_of_them_stops_copies() {
     let (path, name) = (directory("bob", 0), "b0".to_owned());
     run(machine, "bob", ClientCommand::RemoveSnapshot { path, name }).unwrap();
 
+    assert_eq!(nearly_full(&machine.rows).unwrap(), []);
     let filled = fill(machine, "root", |number| snapshot("ann", "r", number));
     assert_eq!(filled, (SNAPSHOTS_MAX / 2, Refusal::Snapshot(SnapshotRefusal::TooMany)));
+    let full = ("manual snapshots".to_owned(), "10000 of 10000 are in use".to_owned());
+    assert_eq!(nearly_full(&machine.rows).unwrap(), [full]);
     for number in 100..2090 {
         run(machine, "root", copy("ann", number)).unwrap();
     }
