@@ -245,12 +245,12 @@ async fn recreate_empty_directories(
 /// Returns the removals that a recursive restore may undo. These include the named paths that are missing because a directory above
 /// them is in the trash.
 async fn removals(context: &Context, restore: &TrashRestore) -> Result<Vec<TrashEntry>, Failure> {
-    let mut entries = context.client.trash_all().await?.entries;
-    entries.retain(|entry| restore.at.is_none_or(|at_ms| entry.removed_ms >= at_ms));
+    let mut entries = Vec::new();
     for what in &restore.what {
-        if let TrashRef::Path(path) = what
-            && matches!(context.find(path).await, Ok(None))
-        {
+        let TrashRef::Path(path) = what else { continue };
+        let below = context.client.trash_below(path).await?.into_iter();
+        entries.extend(below.filter(|entry| restore.at.is_none_or(|at_ms| entry.removed_ms >= at_ms)));
+        if matches!(context.find(path).await, Ok(None)) {
             entries.extend(find_within(context, path, restore.at).await?);
         }
     }

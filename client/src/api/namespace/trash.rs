@@ -163,6 +163,45 @@ impl Client {
         }
     }
 
+    /// Returns the entries of the trash that were removed from `path` or from below it, in no particular order. Symlinks in `path` are
+    /// not followed.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]).
+    pub async fn trash_below(&self, path: &FsPath) -> Result<Vec<TrashEntry>, Error> {
+        let mut entries: Vec<TrashEntry> = Vec::new();
+        loop {
+            let after = entries.last().map(|last| (last.path.clone(), last.id.removed));
+            let answer = self
+                .state
+                .masters
+                .query(Query::TrashBelow {
+                    path: path.clone(),
+                    after,
+                })
+                .await;
+            match unpack!(answer, Response::Trash(page) => page) {
+                // The masters are of an earlier release, or the key may read only parts of the tree.
+                Err(error)
+                    if matches!(
+                        error.code,
+                        ErrorCode::Protocol | ErrorCode::WrongRole | ErrorCode::NotFound
+                    ) =>
+                {
+                    let all = self.trash_all().await?.entries.into_iter();
+                    return Ok(all.filter(|entry| path.holds(&entry.path)).collect());
+                }
+                page => {
+                    let page = page.context(|| format!("cannot list the trash of {path}"))?;
+                    entries.extend(page.entries);
+                    if !page.more {
+                        return Ok(entries);
+                    }
+                }
+            }
+        }
+    }
+
     /// Returns one entry of the trash.
     ///
     /// # Errors

@@ -27,22 +27,15 @@ pub(super) async fn file(
 /// Returns the symlinks and the directories without data that were below `directory` at the time `at_ms`, and are in the trash now. They
 /// are sorted by path, and each path appears once.
 pub(super) async fn entries(client: &Client, directory: &FsPath, at_ms: i64) -> Result<Vec<TrashEntry>, Error> {
-    let mut all = client.trash_all().await?.entries;
-    all.retain(
-        |TrashEntry {
-             path,
-             entry,
-             removed_ms,
-             ..
-         }| {
-            let has_no_version = match entry.kind {
-                EntryKind::File => false,
-                EntryKind::Directory => entry.length == 0,
-                EntryKind::Link { .. } => true,
-            };
-            has_no_version && directory.holds(path) && *removed_ms >= at_ms && entry.modified_ms <= at_ms
-        },
-    );
+    let mut all = client.trash_below(directory).await?;
+    all.retain(|TrashEntry { entry, removed_ms, .. }| {
+        let has_no_version = match entry.kind {
+            EntryKind::File => false,
+            EntryKind::Directory => entry.length == 0,
+            EntryKind::Link { .. } => true,
+        };
+        has_no_version && *removed_ms >= at_ms && entry.modified_ms <= at_ms
+    });
     all.sort_by(|one, other| (one.path.as_str(), one.id.removed).cmp(&(other.path.as_str(), other.id.removed)));
     all.dedup_by(|later, first| later.path == first.path);
     Ok(all)

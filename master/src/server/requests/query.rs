@@ -7,7 +7,7 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::hello::PeerInfo;
 use gabion_protocol::ids::{Ino, MasterId, ServerId};
 use gabion_protocol::keys::{Identity, Role, unhex};
-use gabion_protocol::limits::MESSAGE_BYTES_MAX;
+use gabion_protocol::limits::{LIST_PAGE_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::encode_onto;
 use gabion_protocol::messages::master::{
     Freshness, MasterInfo, Page, Query, QueryFields, Response, SnapshotQuery, Status,
@@ -107,7 +107,11 @@ impl Master {
         };
         let reads_many = matches!(
             query,
-            Query::List { .. } | Query::Trash { .. } | Query::Snapshots { .. } | Query::Repairs
+            Query::List { .. }
+                | Query::Trash { .. }
+                | Query::TrashBelow { .. }
+                | Query::Snapshots { .. }
+                | Query::Repairs
         );
         let read: Read = match query {
             Query::Stat { path } => at_path("find", path, |view, path| read::stat(view, path).map(Response::Entry)),
@@ -145,6 +149,11 @@ impl Master {
             }),
             Query::Trash { after, limit } => Box::new(move |view| {
                 let mut page = read::trash(view, after, limit)?;
+                page.more |= cut(&mut page.entries);
+                Ok(Response::Trash(page))
+            }),
+            Query::TrashBelow { path, after } => at_path("list the trash of", path, move |view, path| {
+                let mut page = read::trash_below(view, path, after.clone(), LIST_PAGE_MAX)?;
                 page.more |= cut(&mut page.entries);
                 Ok(Response::Trash(page))
             }),
@@ -428,7 +437,7 @@ pub(in crate::server) fn refused(cannot: &str, error: ReadError) -> WireError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use gabion_protocol::limits::{LIST_PAGE_MAX, NAME_BYTES_MAX};
+    use gabion_protocol::limits::NAME_BYTES_MAX;
     use gabion_protocol::messages::encode;
     use gabion_protocol::messages::master::{Entry, EntryKind};
 

@@ -73,6 +73,7 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Request)> {
         Read: AboutSnapshots(SnapshotQuery::Schedules { path: Some(directory()), after: None }),
         Read: AboutSnapshots(SnapshotQuery::Diff { older: directory(), newer: directory(), after: None }),
         Read: Trash { after: None, limit: 9 },
+        Read: TrashBelow { path: path("/t/a/d"), after: None },
         Read: Trashed { what: target.trash.clone() },
         Read: CheckRight { path: file(), right: Right::Read },
         Write: CheckRight { path: file(), right: Right::Write },
@@ -87,7 +88,7 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Request)> {
     }));
     let (freshness, options) = (Freshness::Linearizable, QueryOptions { base });
     all.into_iter().map(|(needs, query)| match query {
-        Query::Metadata(_) | Query::Trashed { .. } => (needs, Request::Query { query, freshness }),
+        Query::Metadata(_) | Query::Trashed { .. } | Query::TrashBelow { .. } => (needs, Request::Query { query, freshness }),
         _ => (needs, Request::QueryWithOptions { query, freshness, options: options.clone() }),
     }).collect()
 }

@@ -26,7 +26,8 @@ fn query_rule(query: &Query) -> Rule {
         | Is::Merges | Is::StateHash { .. } | Is::Stripe { .. } | Is::ServerEstimate { .. } => Rule::Everywhere(Right::Read),
         Is::Stat { .. } | Is::List { .. } | Is::Resolve { .. } | Is::Place { .. } | Is::Attributes { .. } | Is::Locate { .. }
         | Is::Keys { .. } | Is::Versions { .. } | Is::Quota { .. } | Is::Snapshots { .. } | Is::Trash { .. } | Is::Trashed { .. }
-        | Is::CheckRight { .. } | Is::GrowthLeft { .. } | Is::FormerDirectory { .. } | Is::RemovedDirectories { .. } => Rule::Paths,
+        | Is::CheckRight { .. } | Is::GrowthLeft { .. } | Is::FormerDirectory { .. } | Is::RemovedDirectories { .. }
+        | Is::TrashBelow { .. } => Rule::Paths,
         Is::Metadata(query) => match query.read {
             MetadataRead::Stat | MetadataRead::Walk | MetadataRead::List { .. } | MetadataRead::ListStored { .. }
             | MetadataRead::Open { .. } | MetadataRead::Version { .. } => Rule::Paths,

@@ -12,7 +12,7 @@ mod trash_listing;
 pub mod versions;
 
 use gabion_protocol::access::Reach;
-use gabion_protocol::ids::{Ino, RequestId, ServerId};
+use gabion_protocol::ids::{Ino, RequestId, ServerId, StateTime};
 use gabion_protocol::limits::{GRANT_CHUNKS_MAX, LIST_PAGE_MAX, SNAPSHOT_DIRECTORY};
 use gabion_protocol::messages::master::{
     Attributes, Entry, Page, QuotaReport, TrashAfter, TrashEntry, TrashId, TrashPage, TrashRef, TrashTotals,
@@ -304,7 +304,35 @@ pub fn trash(rows: &dyn Rows, after: Option<TrashAfter>, limit: u32) -> Result<T
     if let Some(TrashAfter { goes, ino }) = after {
         from = from.max(key::after(&ReclaimKey { deadline: goes, ino }));
     }
-    let (removals, more) = trash_listing::page(rows, from, limit)?;
+    trash_page(rows, now, trash_listing::page(rows, from, limit)?)
+}
+
+/// Returns at most `limit` entries of the trash that were removed from `path` or from below it, as `Query::TrashBelow` describes them.
+///
+/// # Errors
+/// A refusal if the key may not read `path`, or [`ReadError::Rows`].
+pub fn trash_below(
+    rows: &dyn Rows,
+    path: &FsPath,
+    after: Option<(FsPath, u64)>,
+    limit: usize,
+) -> Result<TrashPage, ReadError> {
+    if let Some(rights) = rows.rights().filter(|rights| !Need::READ.is_met(rights, path)) {
+        return Err(Need::READ.denial(rights, path).into());
+    }
+    let now = now(rows)?;
+    Ok(trash_page(
+        rows,
+        now,
+        trash_listing::below(rows, path, after, now, limit)?,
+    )?)
+}
+
+fn trash_page(
+    rows: &dyn Rows,
+    now: StateTime,
+    (removals, more): (trash_listing::Removals, bool),
+) -> Result<TrashPage, RowsError> {
     let entries = removals
         .into_iter()
         .map(|(ino, removal)| trash_entry(rows, ino, removal));

@@ -190,4 +190,12 @@ pub enum Query {
         /// The last path of the previous page.
         after: Option<FsPath>,
     },
+    /// Lists the entries of the trash that were removed from a path or from below it, in the order of their paths. Masters know it
+    /// from [`crate::Feature::TreeRestores`] on. Answer: `Response::Trash`.
+    TrashBelow {
+        /// The path, without symlinks. The key must have the right to read it.
+        path: FsPath,
+        /// The path and the [`TrashId::removed`](super::TrashId::removed) of the last entry of the previous page.
+        after: Option<(FsPath, u64)>,
+    },
 }

@@ -71,3 +71,46 @@ fn the_cost_of_a_listing_does_not_grow_with_the_trash_of_others() {
     }
     assert_eq!(costs[0], costs[1]);
 }
+
+#[test]
+fn a_tree_is_listed_without_reading_the_rest_of_the_trash() {
+    let (mut machine, mut random) = (Machine::with_access_control(), Random(2));
+    let mut client = Client::new(&machine, 1);
+    for at in ["/a", "/a"]
+        .map(String::from)
+        .into_iter()
+        .chain((0..200).map(|number| format!("{}/{}", ["/a", "/a/d", "/ab", "/a-", "/b"][random.below(5)], number % 7)))
+    {
+        client.put(&mut machine, &at, 0);
+        client.run(&mut machine, discard(&at)).unwrap();
+    }
+    for (top, limit) in [
+        ("/a", 1),
+        ("/a", 7),
+        ("/a/d", 1000),
+        ("/a/3", 2),
+        ("/", 9),
+        ("/none", 1),
+    ] {
+        let (top, rows) = (path(top), Counted(&machine.rows, Cell::default()));
+        let (mut found, mut pages) = (Vec::<gabion_protocol::messages::master::TrashEntry>::new(), 0);
+        loop {
+            let after = found.last().map(|last| (last.path.clone(), last.id.removed));
+            let page = read::trash_below(&rows, &top, after, limit).unwrap();
+            found.extend(page.entries);
+            pages += 1;
+            if !page.more {
+                break;
+            }
+        }
+        let mut expected = read::trash(&machine.rows, None, 1000).unwrap().entries;
+        expected.retain(|entry| top.holds(&entry.path));
+        expected.sort_by_key(|entry| (entry.path.to_string(), std::cmp::Reverse(entry.id.removed)));
+        assert_eq!(found, expected, "{top}");
+        assert!(
+            rows.1.get() <= 5 * (found.len() + pages),
+            "{top}: {} reads",
+            rows.1.get()
+        );
+    }
+}
