@@ -324,7 +324,9 @@ impl ConnectionHandler {
                 None
             };
             let began = Instant::now();
+            let busy = connection.stopwatches().busy.begin();
             let answer = Box::pin(read(&pipeline, &proxy, wanted, purpose, stream)).await;
+            drop(busy);
             pipeline.counters.record(Operation::Read, began, &answer);
             let sent = match answer {
                 Ok(outgoing) => connection.send(outgoing).await,
@@ -357,7 +359,9 @@ impl ConnectionHandler {
         let working = matches!(operation, Operation::SmallWrite).then(|| self.pipeline.clients.begin());
         self.tasks.spawn(charge(self.account, async move {
             let _held = (room, working);
+            let busy = connection.stopwatches().busy.begin();
             let answer = work.await;
+            drop(busy);
             counters.record(operation, began, &answer);
             ignore_lost(reply(&connection, stream, &answer).await);
         }));

@@ -167,6 +167,8 @@ pub use gabion_protocol::{
     ServerId, StateTime, Timeline, UploadGeneration, VolumeId, WireError,
 };
 pub use local::blocking::local_crc;
+#[doc(hidden)]
+pub use policy::time_split::TimeSplit;
 
 /// Compiles the examples of the manual as documentation tests of this crate.
 #[cfg(doctest)]

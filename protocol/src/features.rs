@@ -150,7 +150,7 @@ features! {
         RewrittenObjects,
         /// A confined key can fill only a part of a table that all keys share, and copies have room beyond the limit on snapshots.
         SharedTables,
-        /// The leader reports the load of each key, and operators can limit it.
+        /// The leader reports the load of each key, and operators can limit it. Servers tell how long they have worked for a connection.
         Shares,
         /// The masters list quotas, account for the space in use, and keep its history.
         SpaceAccounting,

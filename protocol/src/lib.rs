@@ -21,6 +21,7 @@
 //! | [`paths`] | finds network paths that are broken, lossy or slow |
 //! | [`buffer`] | reused, page-aligned buffers for payloads |
 //! | [`batcher`] | sends small items for one destination in batches |
+//! | `busy_time` | measures how long overlapping activities take together |
 //! | [`inventory`] | digests of a chunkserver's replicas |
 //! | [`hint`] | what is stored beside a chunk for salvage |
 //! | [`backup`], `timeline` | backups of the masters' state in a directory; the numbers with which a restore begins |
@@ -35,6 +36,9 @@ pub mod access;
 pub mod backup;
 pub mod batcher;
 pub mod buffer;
+// For Gabion's own programs: no part of the stable API.
+#[doc(hidden)]
+pub mod busy_time;
 pub mod checksum;
 pub mod classes;
 pub mod erasure;

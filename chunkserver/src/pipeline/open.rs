@@ -110,7 +110,9 @@ impl Pipeline {
     /// Opens a write stream, replies to the writer, and runs the stream to its end.
     pub(crate) async fn write(self, spec: WriteSpec, writer: Writer, inbox: InboxReader) {
         let began = Instant::now();
+        let busy = writer.connection.stopwatches().busy.begin();
         let opened = Box::pin(self.open(&spec, writer.clone(), inbox)).await;
+        drop(busy);
         if !opened.as_ref().is_err_and(is_deferral) {
             self.counters.record(Operation::OpenWrite, began.into_std(), &opened);
         }

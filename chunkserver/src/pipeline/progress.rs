@@ -1,6 +1,6 @@
 //! The position of each hop of a write stream, and when the upstream side gets an ack. This module uses no socket, disk or clock.
 
-use gabion_protocol::limits::BLOCK_BYTES;
+use gabion_protocol::limits::{BLOCK_BYTES, PACKET_BYTES};
 
 /// An ack is due when some hop has moved this many bytes since the last one: about one per packet and hop, whatever the size of
 /// the packets.
@@ -82,6 +82,11 @@ impl Progress {
     /// Returns the number of bytes received.
     pub(crate) fn received(&self) -> u64 {
         self.received
+    }
+
+    /// Returns whether the writer can send no further packet until some server of the chain has stored more.
+    pub(crate) fn is_window_full(&self) -> bool {
+        self.received - self.stored.iter().min().copied().unwrap_or(0) + PACKET_BYTES as u64 > self.window
     }
 
     /// Returns the ack to send, if one is due: a hop has moved far enough, or has stored all that was received.

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::stream::FuturesOrdered;
+use gabion_protocol::busy_time::Busy;
 use gabion_protocol::frame::{Frame, Kind};
 use gabion_protocol::limits::PACKET_BYTES;
 use gabion_protocol::messages::data::{FromServer, Notice, ToServer};
@@ -148,6 +149,8 @@ pub(super) struct WriteStream {
     clients: Arc<Foreground>,
     /// Held while this server works for the stream.
     working: Option<ForegroundGuard>,
+    /// Held while the writer waits for a disk of the chain rather than for its own link.
+    busy: Option<Busy>,
     memory: Window,
     disk: DiskObserver,
     disk_wait: Option<DiskWait>,
@@ -189,6 +192,7 @@ impl WriteStream {
             own_seal: None,
             clients,
             working: None,
+            busy: None,
             memory,
             disk_wait: None,
             to_notify: BTreeSet::new(),
@@ -408,6 +412,13 @@ impl WriteStream {
         if works != self.working.is_some() {
             self.working = works.then(|| self.clients.begin());
         }
+        let is_sealing = self.sealing.asked.is_some() && !self.sealing.answered;
+        let is_busy = self.disk_wait.is_some() || is_sealing || self.progress.is_window_full();
+        self.upstream
+            .connection
+            .stopwatches()
+            .busy
+            .hold(&mut self.busy, is_busy);
     }
 
     fn start_what_can(&mut self) {

@@ -230,7 +230,7 @@ pub(crate) enum Verb {
     Serve(Serve),
     /// Show the name of your key and the directories that it may use
     Whoami(access::Whoami),
-    /// Show which keys, machines and directories load the cluster
+    /// Show who loads the cluster, or where the time of a mount goes
     Top(top::Top),
     /// Monitor and administer the cluster
     #[command(subcommand)]

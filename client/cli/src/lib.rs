@@ -118,6 +118,11 @@ async fn run(arguments: Arguments, stop: Control) -> Result<(), Failure> {
     {
         return admin::health::explain(check);
     }
+    if let Verb::Top(top) = &arguments.verb
+        && let Some(directory) = &top.mount_point
+    {
+        return top::mount::run(directory, top, &stop).await;
+    }
     let context = Context::connect(&arguments.connection, &arguments.verb, stop).await?;
     // Each command has a box of its own: as a single future, all of them would be one function, which takes long to
     // compile.
@@ -169,7 +174,7 @@ async fn run(arguments: Arguments, stop: Control) -> Result<(), Failure> {
         Verb::Cat(cat) => Box::pin(content::cat(&context, cat)),
         Verb::Checksum(checksum) => Box::pin(content::checksum(&context, checksum)),
         Verb::Chunks(chunks) => Box::pin(content::chunks(&context, chunks)),
-        Verb::Top(top) => Box::pin(top::run(&context, top)),
+        Verb::Top(top) => Box::pin(top::cluster::run(&context, top)),
         Verb::Whoami(whoami) => Box::pin(whoami::run(&context, whoami)),
         Verb::Mount(_) | Verb::Umount(_) | Verb::Serve(_) => unreachable!("another program has taken over"),
         Verb::Admin(admin) => admin::run(&context, admin),

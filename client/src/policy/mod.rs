@@ -8,6 +8,7 @@ pub(crate) mod long_link;
 pub(crate) mod placement;
 pub(crate) mod replicas;
 pub(crate) mod route;
+pub(crate) mod time_split;
 pub(crate) mod token_bucket;
 pub(crate) mod troubles;
 pub(crate) mod window;

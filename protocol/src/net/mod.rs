@@ -30,7 +30,7 @@ mod tls;
 mod writer;
 
 pub use crate::round_trip::timeout_for;
-pub use connection::{Connection, Incoming, Peer, Stream};
+pub use connection::{Connection, Incoming, Peer, Stopwatches, Stream, Times};
 pub use connection_limits::{ByRole, ConnectionLimiter, ConnectionLimits, ConnectionPermit, Handshakes};
 pub use first::{Observer, Progress};
 pub use handshake::{

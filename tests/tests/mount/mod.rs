@@ -34,5 +34,6 @@ mod restarts;
 mod restic;
 mod restores;
 mod sharing;
+mod top;
 mod versions;
 mod write_back;

@@ -18,6 +18,7 @@ use fuser::{
     ReplyOpen, ReplyPoll, ReplyStatfs, ReplyStatx, ReplyWrite, ReplyXattr, Request, RequestId, StatxMask, TimeOrNow,
     WriteFlags,
 };
+use gabion_client::TimeSplit;
 use nix::fcntl::OFlag;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -171,6 +172,35 @@ impl Filesystem for Dispatcher {
         }
     }
 
+    /// A measurement takes seconds, so a restart does not wait for it.
+    fn ioctl(
+        &self,
+        request: &Request,
+        node: INodeNo,
+        handle: FileHandle,
+        flags: IoctlFlags,
+        command: u32,
+        data: &[u8],
+        size: u32,
+        reply: ReplyIoctl,
+    ) {
+        let is_measurement = command == TimeSplit::IOCTL;
+        let Some(lane) = (if is_measurement {
+            &self.gate.locks
+        } else {
+            &self.gate.calls
+        })
+        .enter() else {
+            return leave_unanswered(reply);
+        };
+        let run =
+            |adapter: &AsyncAdapter<Requests>| adapter.ioctl(request, node, handle, flags, command, data, size, reply);
+        match is_measurement {
+            true => self.as_task(&lane, run),
+            false => self.anywhere(&lane, run),
+        }
+    }
+
     forward! { calls, anywhere, REPEATABLE;
         lookup(parent: INodeNo, name: &OsStr) -> ReplyEntry;
         getattr(node: INodeNo, handle: Option<FileHandle>) -> ReplyAttr;
@@ -178,7 +208,6 @@ impl Filesystem for Dispatcher {
         readlink(node: INodeNo) -> ReplyData;
         lseek(node: INodeNo, handle: FileHandle, offset: i64, whence: i32) -> ReplyLseek;
         poll(node: INodeNo, handle: FileHandle, notifier: PollNotifier, events: PollEvents, flags: PollFlags) -> ReplyPoll;
-        ioctl(node: INodeNo, handle: FileHandle, flags: IoctlFlags, command: u32, data: &[u8], size: u32) -> ReplyIoctl;
         bmap(node: INodeNo, block_size: u32, index: u64) -> ReplyBmap;
         opendir(node: INodeNo, flags: OpenFlags) -> ReplyOpen;
         readdir(node: INodeNo, handle: FileHandle, offset: u64) -> ReplyDirectory;

@@ -13,6 +13,7 @@ use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
 
 use super::requests::{LockCalls, Requests};
+use super::timing::Timing;
 use crate::device::RESENT;
 use crate::filesystem::Filesystem;
 use crate::journal::Journal;
@@ -55,13 +56,14 @@ impl Lane {
 
 impl Gate {
     pub(super) fn new(filesystem: &Arc<Filesystem>, is_sync: bool, runtime: &Handle) -> Self {
-        let lock_calls = LockCalls::default();
+        let (lock_calls, timing) = (LockCalls::default(), Timing::new());
         let lane = || {
             let alive = TaskTracker::new();
             let requests = Requests {
                 fs: Arc::clone(filesystem),
                 is_sync,
                 lock_calls: lock_calls.clone(),
+                timing: timing.clone(),
                 _alive: alive.token(),
             };
             let adapters = RwLock::new(Some(Arc::new(Adapters {

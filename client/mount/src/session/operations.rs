@@ -13,6 +13,7 @@ use fuser::{
     LockType, Mode, OpenFlags, Owner, RenameFlags, TimeOrNow, Whence, WriteFlags, XattrFlags,
 };
 use futures_util::FutureExt as _;
+use gabion_client::TimeSplit;
 use gabion_protocol::limits::{NAME_BYTES_MAX, PACKET_BYTES};
 use gabion_protocol::locks::{LOCK_END, LockClass};
 use gabion_protocol::messages::master::{DeviceNumber, EditAction, SpecialFile};
@@ -286,6 +287,7 @@ impl AsyncFilesystem for Requests {
         flags: OpenFlags,
         _: Option<LockOwner>,
     ) -> Result<u32> {
+        let _waiting = self.timing.begin();
         let (handle, flags) = (self.handle(handle)?, open_flags(flags));
         let is_append = flags.contains(OFlag::O_APPEND) && !how.contains(WriteFlags::FUSE_WRITE_CACHE);
         let options = EditOptions {
@@ -318,6 +320,7 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn flush(&self, request: &Request, _: INodeNo, handle: FileHandle, owner: LockOwner) -> Result<()> {
+        let _waiting = self.timing.begin();
         self.fs.close(handle.0, owner.0, caller(request)).await.map_err(errno)
     }
 
@@ -381,6 +384,7 @@ impl AsyncFilesystem for Requests {
     }
 
     async fn fsync(&self, request: &Request, _: INodeNo, handle: FileHandle, _: bool) -> Result<()> {
+        let _waiting = self.timing.begin();
         killable(request, self.handle(handle)?.sync().boxed()).await?;
         killable(request, self.fs.store_queue().boxed()).await?;
         self.fs.context.locks.check_handle(handle.0).map_err(errno)
@@ -424,6 +428,7 @@ impl AsyncFilesystem for Requests {
             user: user(request),
         };
         // This is not killable, or the copy could land after the program's locks have been released.
+        let _waiting = self.timing.begin();
         self.fs.copy_range(&source, &target, copy).boxed().await.map_err(errno)
     }
 
@@ -439,12 +444,15 @@ impl AsyncFilesystem for Requests {
         _: INodeNo,
         _: FileHandle,
         _: IoctlFlags,
-        _: u32,
+        command: u32,
         _: &[u8],
         _: u32,
     ) -> Result<IoctlResponse> {
-        // The default would log each `isatty`.
-        Err(Errno::ENOTTY)
+        match command {
+            TimeSplit::IOCTL => self.lock_calls.run(self.timing.measure().boxed()).await,
+            // The default would log each `isatty`.
+            _ => Err(Errno::ENOTTY),
+        }
     }
 
     async fn opendir(&self, _: &Request, _: INodeNo, _: OpenFlags) -> Result<OpenResponse> {
@@ -477,6 +485,7 @@ impl AsyncFilesystem for Requests {
 
     async fn fsyncdir(&self, request: &Request, _: INodeNo, _: FileHandle, _: bool) -> Result<()> {
         // Changes of names that are not queued are durable when they are answered.
+        let _waiting = self.timing.begin();
         killable(request, self.fs.store_queue().boxed()).await
     }
 

@@ -17,6 +17,7 @@ use nix::sys::stat::makedev;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::{TaskTracker, TaskTrackerToken};
 
+use super::timing::Timing;
 use crate::attributes::{Stat, UNKNOWN_USER};
 use crate::callers::Caller;
 use crate::file::Handle;
@@ -37,11 +38,12 @@ pub(super) struct Requests {
     /// Whether every write is to be durable when it returns.
     pub(super) is_sync: bool,
     pub(super) lock_calls: LockCalls,
+    pub(super) timing: Timing,
     /// `fuser` keeps this value until it has sent the answers to all requests that use it.
     pub(super) _alive: TaskTrackerToken,
 }
 
-/// The calls about locks. They may wait for ever, but repeating one does no harm, so a restart leaves them to the successor.
+/// The calls about locks, and measurements. They may wait for long, but repeating one does no harm, so a restart leaves them to the successor.
 #[derive(Clone, Default)]
 pub(super) struct LockCalls {
     pub(super) running: TaskTracker,
@@ -124,7 +126,11 @@ impl Requests {
         request: &'a Request,
         work: impl Future<Output = errors::Result<T>> + Send + 'a,
     ) -> BoxFuture<'a, Result<T>> {
-        killable(request, waiting::limited(self.fs.context.wait, work.boxed()).boxed()).boxed()
+        let (waiting, work) = (
+            self.timing.begin(),
+            waiting::limited(self.fs.context.wait, work.boxed()).boxed(),
+        );
+        killable(request, work).inspect(|_| drop(waiting)).boxed()
     }
 
     /// Does what [`Self::serve`] does, and names the program's user in the audit trail.

@@ -4,4 +4,5 @@ pub(crate) mod channel;
 pub(crate) mod holder;
 pub(crate) mod leases;
 mod mutations;
+mod timing;
 pub(crate) mod write_back;

@@ -139,6 +139,7 @@ impl Endpoint {
             return Err(WireError::new(ErrorCode::Protocol, message));
         };
         let reply = async {
+            let _waiting = (!call.is_poll()).then(|| connection.stopwatches().busy.begin());
             let answer = connection
                 .call(Kind::MasterRequest, &request, Bytes::new(), deadline)
                 .await;

@@ -506,7 +506,10 @@ async fn ask(
         let mut may_redial = true;
         let (response, payload) = loop {
             let connection = servers.connect(masters, server, lane.as_deref()).await?;
-            match connection.call(Kind::DataRequest, &request, Bytes::new(), ANSWER).await {
+            match connection
+                .timed_call(Kind::DataRequest, &request, Bytes::new(), ANSWER)
+                .await
+            {
                 // A firewall may have forgotten the connection, which says nothing about the server.
                 Err(_) if may_redial && connection.is_broken() => may_redial = false,
                 answer => break answer?,

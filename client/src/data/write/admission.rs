@@ -195,6 +195,7 @@ impl OpenStream {
             _lane: lane,
         };
         let stream = &mut open.stream;
+        let _waiting = stream.connection().stopwatches().busy.begin();
         stream
             .send(Kind::DataRequest, &request.with_hints(), Bytes::new())
             .await?;

@@ -171,8 +171,15 @@ impl<'a> Push<'a> {
     }
 
     async fn run(mut self) -> Result<Seal, Failure> {
+        let mut waiting = None;
         loop {
             let owed = self.sealing || self.sent > self.acked();
+            self.open
+                .stream
+                .connection()
+                .stopwatches()
+                .busy
+                .hold(&mut waiting, owed);
             let in_flight = self.sent - self.acked();
             let room = in_flight == 0 || in_flight + PACKET_BYTES as u64 <= self.open.window;
             let idle = self.idle_left.filter(|_| !owed).map(|left| Instant::now() + left);
@@ -420,7 +427,7 @@ pub(super) async fn push_record(
         let connection = chain.connect(None).await?;
         let wait = request_timeout(chain.client.config.wait);
         let message = request.with_hints();
-        let call = connection.call(Kind::DataRequest, &message, packet.bytes.clone(), wait);
+        let call = connection.timed_call(Kind::DataRequest, &message, packet.bytes.clone(), wait);
         match call.await?.0 {
             Response::Appended { chunk, place } => Ok((chunk, place)),
             _ => Err(misunderstood()),

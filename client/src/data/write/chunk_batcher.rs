@@ -63,7 +63,7 @@ async fn write_one(
     let SmallChunk { spec, crcs, .. } = chunk;
     let request = Request::PutSmall { spec, crcs };
     let message = request.with_hints();
-    let call = connection.call(Kind::DataRequest, &message, bytes, wait);
+    let call = connection.timed_call(Kind::DataRequest, &message, bytes, wait);
     match call.await?.0 {
         Response::Sealed { length, crc } => Ok((length, crc)),
         _ => Err(unexpected_from_chunkserver()),
@@ -95,7 +95,7 @@ async fn write_batch(connection: Connection, mut batch: Vec<WaitingChunk>, wait:
     }
     let request = Request::PutEach(chunks);
     let message = request.with_hints();
-    let call = connection.call(Kind::DataRequest, &message, payload.freeze(), wait);
+    let call = connection.timed_call(Kind::DataRequest, &message, payload.freeze(), wait);
     let Some(answer) = while_awaited(&mut replies, call).await else {
         return;
     };

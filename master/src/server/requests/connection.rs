@@ -33,7 +33,7 @@ const REQUEST_MAX: Duration = Duration::from_secs(25);
 
 /// Serves the requests of `connection` until it ends or the master stops.
 pub(super) async fn serve(master: Arc<Master>, connection: Connection, mut incoming: Incoming) {
-    let caller = Arc::new(Caller::new(connection.peer()));
+    let caller = Arc::new(Caller::new(&connection));
     let role = connection.peer().introduction.identity.role;
     let chunkserver = (role == Role::Chunkserver).then_some(connection.peer().introduction.incarnation);
     if let Some(run) = chunkserver {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
+use gabion_protocol::busy_time::{Busy, BusyTime};
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::limits::HOLDERS_MAX;
@@ -14,7 +15,7 @@ use gabion_protocol::messages::master::{
     Call, Change, ChunkserverCall, CommandCall, FileChange, HolderCommand, KeyLimit, Op, Query, RequestLoad, Response,
     WriteBack,
 };
-use gabion_protocol::net::Peer;
+use gabion_protocol::net::{Connection, Stopwatches};
 use gabion_protocol::process::monotonic;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -69,7 +70,7 @@ impl Pool {
         match call {
             Call::Chunkserver(ChunkserverCall::Append(_)) => Self::Work,
             _ if role == Role::Chunkserver => Self::Servers,
-            Call::Locks(_) | Call::Watch { .. } | Call::Leases(_) | Call::Poll(_) => Self::Polls,
+            _ if call.is_poll() => Self::Polls,
             Call::Admin(_) | Call::OpenSession => Self::Control,
             Call::Query {
                 query: Query::Status, ..
@@ -181,6 +182,8 @@ impl Shares {
             pool,
             origin,
             load: Mutex::new(load),
+            _busy: (pool != Pool::Polls).then(|| caller.stopwatches.busy.begin()),
+            queued: caller.stopwatches.queued.clone(),
         }))
     }
 }
@@ -196,6 +199,7 @@ pub(crate) fn overloaded() -> WireError {
 pub(crate) struct Caller {
     key: Key,
     machine: Arc<str>,
+    stopwatches: Stopwatches,
     /// The directory that a request has named last.
     place: Mutex<Option<Arc<Place>>>,
     /// Each request holds a permit, from before it is decoded until its answer is sent.
@@ -203,7 +207,8 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    pub(crate) fn new(peer: &Peer) -> Self {
+    pub(crate) fn new(connection: &Connection) -> Self {
+        let peer = connection.peer();
         let machine = peer
             .address
             .rsplit_once(':')
@@ -211,6 +216,7 @@ impl Caller {
         Self {
             key: Arc::new(peer.introduction.identity.holder()),
             machine: machine.into(),
+            stopwatches: connection.stopwatches().clone(),
             place: Mutex::default(),
             requests: Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION + RESERVE_PER_CONNECTION)),
         }
@@ -242,6 +248,9 @@ pub(crate) struct Ticket {
     limit: KeyLimit,
     origin: Origin,
     pub(super) load: Mutex<RequestLoad>,
+    /// These tell the client where its time goes.
+    _busy: Option<Busy>,
+    queued: BusyTime,
 }
 
 impl Ticket {
@@ -284,6 +293,7 @@ impl Ticket {
         };
         if !delay.is_zero() {
             self.load.lock().wait_us += micros(delay) * requests;
+            let _queued = self.queued.begin();
             tokio::time::sleep(delay).await;
         }
         Ok(())
@@ -291,7 +301,7 @@ impl Ticket {
 
     /// Waits for a turn in `lane`, for at most `wait`.
     pub(super) async fn turn(&self, lane: &Arc<Lane>, steps: &[Kind], wait: Duration) -> Result<Turn, Refused> {
-        let began = Instant::now();
+        let (began, _queued) = (Instant::now(), self.queued.begin());
         let turn = lane.turn(&self.account, self.limit.share, steps, wait).await;
         self.load.lock().wait_us += micros(began.elapsed()) * steps.len() as u64;
         turn

@@ -88,6 +88,15 @@ impl CallRules {
 }
 
 impl Call {
+    /// Returns whether the request is about locks, leases or notices. Such requests spend most of their time waiting for news.
+    #[must_use]
+    pub fn is_poll(&self) -> bool {
+        matches!(
+            self,
+            Self::Locks(_) | Self::Watch { .. } | Self::Leases(_) | Self::Poll(_)
+        )
+    }
+
     /// Returns the rules of this request.
     #[must_use]
     #[rustfmt::skip]
@@ -109,7 +118,7 @@ impl Call {
                     MirrorQuery::Items { .. } | MirrorQuery::Readiness(_) | MirrorQuery::S3Keys { .. } => Feature::Takeover,
                 }),
                 Query::GrowthLeft { .. } => files.since(Feature::GrowthLeft),
-                Query::FormerDirectory { .. } | Query::RemovedDirectories { .. }
+                Query::FormerDirectory { .. } | Query::RemovedDirectories { .. } | Query::TrashBelow { .. }
                 | Query::Trashed { what: super::TrashRef::Within { .. } } => files.since(Feature::TreeRestores),
                 Query::ServerEstimate { .. } => files.since(Feature::LargeFleets),
                 _ if fields.base.is_some() => files.since(Feature::Handles),

@@ -4,6 +4,7 @@ mod ends;
 mod routes;
 mod shared;
 mod tasks;
+mod times;
 mod tls_mode;
 
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use crate::messages::{Answer, decode, encode_for};
 pub use ends::Peer;
 pub(super) use ends::{Setup, Side};
 use shared::{Shared, Slot};
+pub use times::{Stopwatches, Times};
 
 /// Frames of the streams that the peer opened, in the order in which they arrived. The receiver must never wait for one
 /// stream.
@@ -172,6 +174,25 @@ impl Connection {
             )
         })?;
         Ok((answer?, frame.payload))
+    }
+
+    /// As [`Self::call`], for a request that a program is waiting for. Its time counts in the [stopwatches](Self::stopwatches).
+    ///
+    /// # Errors
+    /// As [`Self::call`].
+    pub async fn timed_call<Q, A>(
+        &self,
+        kind: Kind,
+        request: &Q,
+        payload: Bytes,
+        deadline: Duration,
+    ) -> Result<(A, Bytes), WireError>
+    where
+        Q: Serialize + ?Sized,
+        A: DeserializeOwned,
+    {
+        let _waiting = self.stopwatches().busy.begin();
+        self.call(kind, request, payload, deadline).await
     }
 
     /// Sends a request that is encoded already, and returns the frame of the answer as it arrived.

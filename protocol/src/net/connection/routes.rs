@@ -4,13 +4,15 @@ use std::future::poll_fn;
 use std::sync::Weak;
 use std::task::Poll;
 
+use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::shared::{Shared, Slot};
 use crate::frame::{Frame, FrameError, FrameLimits, Kind};
-use crate::messages::decode;
+use crate::messages::{decode, encode};
 use crate::net::reader::{FrameReader, LARGE_BYTES};
 use crate::net::tls::{ReadHalf, TlsPolicy};
+use crate::net::writer::Outgoing;
 
 /// Distributes the frames that the reader receives.
 pub(super) struct Routes {
@@ -26,7 +28,10 @@ impl Routes {
     pub(super) async fn read_all(&self, mut reader: FrameReader<ReadHalf>) -> Result<(), FrameError> {
         while let Some(frame) = reader.next(FrameLimits::FULL).await? {
             let is_large = frame.payload.len() >= LARGE_BYTES;
-            if matches!(frame.kind, Kind::KeepAlive | Kind::Retire | Kind::TlsSetting) {
+            if matches!(
+                frame.kind,
+                Kind::KeepAlive | Kind::Retire | Kind::TlsSetting | Kind::TimesRequest
+            ) {
                 self.take_notice(&frame);
             } else if frame.stream % 2 == self.ours {
                 self.to_stream(frame);
@@ -56,6 +61,18 @@ impl Routes {
             && let (Some(policy), Ok(setting)) = (&self.learner, decode(&frame.message))
         {
             policy.learn(setting);
+        }
+        if frame.kind == Kind::TimesRequest
+            && let Some(shared) = self.shared.upgrade()
+        {
+            let answer = Outgoing::Frame {
+                kind: Kind::TimesResponse,
+                stream: frame.stream,
+                message: encode(&shared.stopwatches.read()),
+                payload: Bytes::new(),
+            };
+            // The reader must not wait. If the queue is full, the peer gets no figures.
+            let _ = shared.queue.try_send(answer);
         }
     }
 

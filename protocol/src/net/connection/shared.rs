@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::ends::Peer;
+use super::times::Stopwatches;
 use crate::error::{ErrorCode, WireError};
 use crate::frame::{Frame, Kind};
 use crate::net::liveness::{Gauge, Prober, broken_path};
@@ -30,6 +31,7 @@ pub(super) struct Shared {
     /// Cancelled when the connection should get no new requests, at the latest when it is closed.
     pub(super) retired: CancellationToken,
     pub(super) gauge: Gauge,
+    pub(super) stopwatches: Stopwatches,
     /// Whether the acceptor has accepted the connection. `decided` is cancelled once this is set.
     pub(super) welcome: OnceLock<Result<(), Box<WireError>>>,
     pub(super) decided: CancellationToken,

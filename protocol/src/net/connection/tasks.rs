@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::ends::{Peer, Setup, Side};
 use super::routes::Routes;
 use super::shared::Shared;
+use super::times::{Stopwatches, add_dialed};
 use super::tls_mode::follow_policy;
 use crate::error::WireError;
 use crate::frame::{Frame, FrameError, FrameLimits, Kind};
@@ -38,9 +39,13 @@ pub(super) fn start(peer: Peer, setup: Setup, link: Link, incoming: Option<mpsc:
         closed: closed.clone(),
         retired: closed.child_token(),
         gauge: Gauge::new(write_half.socket.as_ref(), closed.clone()),
+        stopwatches: Stopwatches::new(),
         welcome: OnceLock::new(),
         decided: CancellationToken::new(),
     });
+    if side == Side::Dialer {
+        add_dialed(&shared);
+    }
     let welcome_from = setup.awaits_welcome.then(|| shared.peer.address.clone());
     if welcome_from.is_none() {
         shared.decide(Ok(()));

@@ -1,20 +1,18 @@
 //! `gabion top`: the keys, machines and directories that load the leader.
 
-use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use gabion_client::terminal::{Columns, Failure, Format, Output, text};
+use gabion_client::terminal::{Columns, Failure, text};
 use gabion_client::{RequestLoad, Top, TopRow};
 use gabion_protocol::output::note;
 use serde::Serialize;
 
+use super::Screen;
 use crate::args::top::Top as Arguments;
 use crate::context::Context;
 
 /// The time between two reports.
 const REFRESH: Duration = Duration::from_secs(2);
-/// Moves the cursor to the top of the terminal, and clears everything below it.
-const CLEAR: &str = "\x1b[H\x1b[J";
 
 #[derive(Serialize)]
 struct Report {
@@ -86,36 +84,22 @@ fn shorten(rows: Vec<TopRow>, lines: usize) -> Vec<Row> {
 }
 
 pub(crate) async fn run(context: &Context, arguments: Arguments) -> Result<(), Failure> {
-    if arguments.follow && arguments.printing.output == Format::Json {
-        return Err(Failure::usage(
-            "--follow cannot be used with -o json, because the output never ends",
-            "use -o jsonl, which prints one report per line",
-        ));
-    }
     context.until_stopped(show(context, &arguments)).await
 }
 
 async fn show(context: &Context, arguments: &Arguments) -> Result<(), Failure> {
-    let (mut output, format) = (Output::stdout(), arguments.printing.output);
-    let redraws = format == Format::Table && !arguments.once && std::io::stdout().is_terminal();
-    let repeats = redraws || arguments.follow;
+    let screen = Screen::new(arguments)?;
     loop {
         match context.operator.top(arguments.depth).await {
             Ok(top) => {
                 let report = Report::new(top, arguments.lines.into());
-                match format {
-                    Format::Json | Format::Jsonl => output.object(format, &report)?,
-                    Format::Table if redraws => output.bytes(format!("{CLEAR}{}", report.text()).as_bytes())?,
-                    Format::Table if repeats => output.line(&format!("{}\n{}", report.time, report.text()))?,
-                    Format::Table => output.bytes(report.text().as_bytes())?,
-                }
-                output.flush()?;
+                screen.show(&report, &report.time, &report.text())?;
             }
             // The load is watched when something is wrong, so masters that are away do not end it.
-            Err(error) if repeats && error.is_retryable() => note(error.report()),
+            Err(error) if screen.repeats && error.is_retryable() => note(error.report()),
             Err(error) => return Err(error.into()),
         }
-        if !repeats {
+        if !screen.repeats {
             return Ok(());
         }
         tokio::time::sleep(REFRESH).await;

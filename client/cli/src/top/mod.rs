@@ -1,0 +1,51 @@
+//! `gabion top`: live reports about the load of the [`cluster`], or about the time of a [`mount`].
+
+pub(crate) mod cluster;
+pub(crate) mod mount;
+
+use std::io::IsTerminal as _;
+
+use gabion_client::terminal::{Failure, Format, Output};
+use serde::Serialize;
+
+use crate::args::top::Top as Arguments;
+
+/// Moves the cursor to the top of the terminal, and clears everything below it.
+const CLEAR: &str = "\x1b[H\x1b[J";
+
+/// Prints one report after another.
+struct Screen {
+    format: Format,
+    redraws: bool,
+    /// Whether the user wants more than one report.
+    repeats: bool,
+}
+
+impl Screen {
+    fn new(arguments: &Arguments) -> Result<Self, Failure> {
+        let format = arguments.printing.output;
+        if arguments.follow && format == Format::Json {
+            return Err(Failure::usage(
+                "--follow cannot be used with -o json, because the output never ends",
+                "use -o jsonl, which prints one report per line",
+            ));
+        }
+        let redraws = format == Format::Table && !arguments.once && std::io::stdout().is_terminal();
+        Ok(Self {
+            format,
+            redraws,
+            repeats: redraws || arguments.follow,
+        })
+    }
+
+    fn show(&self, report: &impl Serialize, time: &str, table: &str) -> Result<(), Failure> {
+        let mut output = Output::stdout();
+        match self.format {
+            Format::Json | Format::Jsonl => output.object(self.format, report)?,
+            Format::Table if self.redraws => output.bytes(format!("{CLEAR}{table}").as_bytes())?,
+            Format::Table if self.repeats => output.line(&format!("{time}\n{table}"))?,
+            Format::Table => output.bytes(table.as_bytes())?,
+        }
+        output.flush()
+    }
+}

@@ -1,0 +1,65 @@
+//! `gabion top MOUNT_POINT`: where the time of a mount's programs goes.
+
+use std::path::Path;
+
+use gabion_client::TimeSplit;
+use gabion_client::procedures::Control;
+use gabion_client::terminal::{Columns, Failure, text};
+use gabion_protocol::text::printable;
+use serde::Serialize;
+
+use super::Screen;
+use crate::args::top::Top as Arguments;
+
+#[derive(Serialize)]
+struct Report {
+    time: String,
+    #[serde(flatten)]
+    split: TimeSplit,
+}
+
+fn table(split: &TimeSplit) -> String {
+    let mut parts = vec![
+        ("programs (not waiting)", split.programs_us),
+        ("mount", split.mount_us),
+        ("network", split.network_us),
+        ("masters' queue", split.masters_queue_us),
+        ("masters' work", split.masters_work_us),
+        ("disks", split.disks_us),
+    ];
+    parts.extend((split.unknown_us > 0).then_some(("servers without figures", split.unknown_us)));
+    let total = parts.iter().map(|(_, time)| *time as f64).sum::<f64>().max(1.0);
+    let table = Columns::of(&parts)
+        .names("where", |(name, _)| *name)
+        .numbers("time", |(_, time)| format!("{:.0}%", *time as f64 * 100.0 / total))
+        .text();
+    match &split.slowest_server {
+        Some(server) => format!("{table}\nlongest wait: {}\n", printable(server)),
+        None => table,
+    }
+}
+
+pub(crate) async fn run(directory: &Path, arguments: &Arguments, stop: &Control) -> Result<(), Failure> {
+    let screen = Screen::new(arguments)?;
+    loop {
+        let path = directory.to_owned();
+        let measured = tokio::select! {
+            measured = tokio::task::spawn_blocking(move || TimeSplit::of_mount(&path)) => measured,
+            () = stop.cancelled() => return Err(Failure::interrupted()),
+        };
+        let name = printable(&directory.to_string_lossy()).to_string();
+        let measured = measured.unwrap_or_else(|error| Err(error.into()));
+        let Some(split) = measured.map_err(|error| Failure::local("measure", &name, &error))? else {
+            return Err(Failure::usage(
+                format!("{name} is not in a mount of Gabion 0.4 or later"),
+                "give a local mount point, or run `gabion top` without a path to see the load of the cluster",
+            ));
+        };
+        let time = text::rfc3339(gabion_protocol::process::wall_ms());
+        let report = Report { time, split };
+        screen.show(&report, &report.time, &table(&report.split))?;
+        if !screen.repeats {
+            return Ok(());
+        }
+    }
+}
