@@ -17,7 +17,10 @@ const SLOW: Duration = Duration::from_secs(2);
 /// When the last scan ended, and whether one is running.
 #[derive(Debug, Default)]
 pub(crate) struct ScanPacer {
-    running: bool,
+    /// The monotonic time at which the running scan began.
+    running: Option<Duration>,
+    /// Whether the next scan will take much less time than the last one.
+    is_next_quick: bool,
     /// Whether something has changed the result since the last scan began.
     is_outdated: bool,
     is_untroubled: bool,
@@ -39,10 +42,12 @@ pub(crate) enum ScanState {
 impl ScanPacer {
     /// Returns what the caller has to do. After [`ScanState::Due`], a scan counts as running until [`Self::end`].
     pub(crate) fn begin(&mut self, now: Duration) -> ScanState {
-        if self.running {
+        if self.running.is_some() {
             return ScanState::Running;
         }
-        let reuse = if self.is_outdated {
+        let reuse = if self.is_next_quick {
+            0
+        } else if self.is_outdated {
             REUSE_OUTDATED
         } else if self.is_untroubled && self.last_duration() >= SLOW {
             REUSE_UNTROUBLED
@@ -53,7 +58,7 @@ impl ScanPacer {
         if self.ended.is_some_and(fresh) {
             return ScanState::Fresh;
         }
-        (self.running, self.is_outdated) = (true, false);
+        (self.running, self.is_outdated, self.is_next_quick) = (Some(now), false, false);
         ScanState::Due
     }
 
@@ -67,8 +72,15 @@ impl ScanPacer {
         self.is_untroubled = is_untroubled;
     }
 
-    pub(crate) fn is_outdated(&self) -> bool {
-        self.is_outdated
+    /// Notes that the next scan will only bring the last one up to date, so that it need not wait long.
+    pub(crate) fn expect_quick_scan(&mut self) {
+        self.is_next_quick = true;
+    }
+
+    /// Returns how long the last scan took, or how long the running one has taken so far if that is longer.
+    pub(crate) fn expected_duration(&self, now: Duration) -> Duration {
+        self.last_duration()
+            .max(now.saturating_sub(self.running.unwrap_or(now)))
     }
 
     /// Returns how long the last scan took, or zero if none has ended.
@@ -78,7 +90,7 @@ impl ScanPacer {
 
     /// Notes that the scan is over that ran from `began` to `ended`.
     pub(crate) fn end(&mut self, began: Duration, ended: Duration) {
-        self.running = false;
+        self.running = None;
         self.ended = Some((ended, ended.saturating_sub(began)));
     }
 }
@@ -110,6 +122,19 @@ mod tests {
         pacer.end(at(1009), at(1010));
         pacer.set_untroubled(true);
         assert_eq!(pacer.begin(at(1030)), ScanState::Due, "a quick scan costs little");
+    }
+
+    #[test]
+    fn a_quick_scan_need_not_wait_for_a_slow_one() {
+        let (mut pacer, at) = (ScanPacer::default(), Duration::from_secs);
+        pacer.end(at(0), at(100));
+        pacer.expect_quick_scan();
+        assert_eq!(pacer.begin(at(101)), ScanState::Due);
+        pacer.end(at(101), at(102));
+        assert_eq!(pacer.begin(at(121)), ScanState::Fresh);
+        assert_eq!(pacer.begin(at(122)), ScanState::Due);
+        assert_eq!(pacer.expected_duration(at(122)), at(1));
+        assert_eq!(pacer.expected_duration(at(130)), at(8));
     }
 
     #[test]

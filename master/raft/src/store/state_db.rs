@@ -271,6 +271,12 @@ impl std::fmt::Debug for View {
 }
 
 impl View {
+    /// Returns whether `other` shows the same database, possibly at another time.
+    #[must_use]
+    pub fn is_of_same_store(&self, other: &Self) -> bool {
+        Arc::ptr_eq(self.rows.borrow_owner(), other.rows.borrow_owner())
+    }
+
     /// Confines every read of this view to `rights`.
     pub fn confine(&mut self, rights: Arc<Rights>) {
         self.rights = Some(rights);

@@ -305,7 +305,7 @@ impl Master {
 
     /// Returns the numbers of chunks by their replicas, which may be slightly out of date.
     async fn replica_counts(&self, asker: &Identity) -> Arc<ReplicaCounts> {
-        let waits = asker.role == Role::Operator || self.memory.replica_counts.last_duration() <= QUICK_COUNT;
+        let waits = asker.role == Role::Operator || self.memory.replica_counts.expected_duration() <= QUICK_COUNT;
         self.count_chunks(if waits { COUNT_WAIT } else { Duration::ZERO }).await
     }
 

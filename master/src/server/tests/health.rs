@@ -8,6 +8,7 @@ use gabion_state::{Command, events};
 use super::cluster::wait_for_leader;
 use super::fake::*;
 use super::repair::{row, store};
+use crate::server::workers::health::replica_counts::ReplicaCounts;
 
 #[gabion_simulated_kernel::test]
 async fn the_first_overview_after_the_loss_of_the_majority_has_no_leader() {
@@ -127,5 +128,40 @@ async fn a_new_leader_reports_missing_replicas_before_it_has_heard_from_their_se
     };
     let finding = overview.findings.iter().find(|of| of.code == COUNTS_OUTDATED.code);
     assert_eq!(finding.map(|finding| finding.details.len()), Some(2), "{overview:?}");
+    stop(running).await;
+}
+
+#[gabion_simulated_kernel::test]
+async fn a_lost_server_is_counted_without_reading_the_chunks_of_others() {
+    let cluster = Cluster::with_failure_detection();
+    let running = cluster.start().await;
+    let mut servers = register_all(&cluster, &["one", "two", "three", "four"]).await;
+    let (master, mut client) = (&running[0].master, cluster.client().await);
+    let mut holders = Vec::new();
+    for number in 0..20 {
+        holders.extend(store(&mut client, &format!("/{number}"), b"bytes").await.1);
+        beat_all(&mut servers).await;
+    }
+    let count_until = async |servers: &mut [FakeServer], is_done: &dyn Fn(&ReplicaCounts) -> bool| {
+        let polling = Polling::until("the chunks are counted");
+        loop {
+            beat_all(servers).await;
+            let counts = master.memory.replica_counts.last();
+            if is_done(&counts) {
+                return counts;
+            }
+            polling.pause().await;
+        }
+    };
+    count_until(&mut servers, &|counts| {
+        counts.replicas == [0, 0, 20] && counts.recounted == Some(0)
+    })
+    .await;
+
+    let held = holders.iter().filter(|server| **server == holders[0]).count();
+    servers.retain(|server| server.beat.server != holders[0]);
+    let counts = count_until(&mut servers, &|counts| counts.under_replicated > 0).await;
+    assert_eq!(counts.replicas, [0, held as u64, 20 - held as u64]);
+    assert!(held < 20 && counts.recounted == Some(held), "{held}: {counts:?}");
     stop(running).await;
 }

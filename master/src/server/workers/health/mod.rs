@@ -1,7 +1,7 @@
 //! Checks the cluster's health regularly, so that findings get an age and events even if no operator asks. Also mutes findings.
 
 mod activity;
-mod chunk_scan;
+
 pub(in crate::server) mod memory;
 pub(in crate::server) mod replica_counts;
 
@@ -13,18 +13,19 @@ use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::health::Severity;
 use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::MUTE_MS_MAX;
-use gabion_protocol::messages::master::{Health, Response, TrafficReport};
+use gabion_protocol::messages::master::{Response, TrafficReport};
 use gabion_protocol::process::monotonic;
 use gabion_protocol::text::printable;
 
 use self::activity::Reading;
+use self::replica_counts::Following;
 use super::worker::{Pace, Round, Worker};
 use crate::server::operators::events::note_event;
-use crate::server::shared::{Master, read_many};
+use crate::server::shared::Master;
 use gabion_plan::events::EventPlanner;
+use gabion_state::Command;
 use gabion_state::events::{self, HealthChange};
 use gabion_state::key::Mute;
-use gabion_state::{Command, read};
 
 /// Interval at which the health is checked.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -78,6 +79,8 @@ pub(super) struct HealthWatch {
     planner: Option<(u64, EventPlanner)>,
     /// The earliest monotonic time for the leader's next check.
     next_check: Duration,
+    /// Exists from when this master leads until another one does.
+    following: Option<Following>,
 }
 
 impl Worker for HealthWatch {
@@ -93,19 +96,18 @@ impl Worker for HealthWatch {
             commands: counters.command_count.load(Ordering::Relaxed),
             durations: counters.commands.counts(),
         });
-        let epoch = master.epoch();
-        if epoch.is_none() {
-            master.memory.replica_counts.set_untroubled(false);
-        }
-        match (epoch, master.working_leader()) {
+        match (master.epoch(), master.working_leader()) {
             (Some(_), _) if monotonic() < self.next_check => Ok(()),
             (Some(epoch), _) => {
+                self.following
+                    .get_or_insert_with(|| master.memory.replica_counts.follow());
                 let servers = master.server_rows().await.map_or(0, |rows| rows.list.len());
                 self.next_check = monotonic() + PERIOD_PER_SERVER * servers as u32;
                 self.log_findings(master, epoch.term).await
             }
             (None, None) => master.make_overview(false).await.map(drop),
             (None, Some(_)) => {
+                self.following = None;
                 master.memory.health.forget();
                 Ok(())
             }
@@ -116,10 +118,8 @@ impl Worker for HealthWatch {
 impl HealthWatch {
     /// Makes an overview, and logs the events that it calls for.
     async fn log_findings(&mut self, master: &Master, term: u64) -> Result<(), WireError> {
-        let recount = may_have_unhealthy_chunks(master).await?;
-        master.memory.replica_counts.set_untroubled(!recount);
-        let (overview, log) = master.make_overview(recount).await?;
-        let is_counting = recount && overview.chunks.counted_at_ms.is_none();
+        let (overview, log) = master.make_overview(true).await?;
+        let is_counting = overview.chunks.counted_at_ms.is_none();
         if overview.level < events::LEVEL || !overview.is_from_leader() || is_counting {
             return Ok(());
         }
@@ -139,26 +139,6 @@ impl HealthWatch {
         }
         Ok(())
     }
-}
-
-/// Returns whether a count of the chunks could find or clear anything. It reads every chunk's row, which a healthy cluster
-/// is spared unless an overview is asked for.
-async fn may_have_unhealthy_chunks(master: &Master) -> Result<bool, WireError> {
-    let (last, at) = (master.memory.replica_counts.last(), master.fleet_now());
-    let has_findings = last.under_replicated > 0 || last.damaged > 0 || !last.misplaced.is_empty();
-    if has_findings || master.memory.replica_counts.is_outdated() {
-        return Ok(true);
-    }
-    read_many(master.raft.stale_view().await, move |view| {
-        for (id, row) in read::servers(view)? {
-            let is_gone = row.retired || at.fleet.health(id, row.incarnation, at.now) == Health::Lost;
-            if is_gone && !read::held(view, id, None, 1)?.is_empty() {
-                return Ok(true);
-            }
-        }
-        Ok(!read::degraded(view, 1)?.is_empty() || !read::damage_reports(view, 1)?.is_empty())
-    })
-    .await
 }
 
 impl Master {
