@@ -165,7 +165,7 @@ impl ConnectionHandler {
             _ => None,
         };
         let account = match request {
-            Request::QueueWrite { account, .. } => self.account.or(account.map(Account)),
+            Request::QueueWrite { account, .. } => self.account.or_else(|| account.map(Account)),
             _ => self.account,
         };
         match request {

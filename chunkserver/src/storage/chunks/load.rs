@@ -33,7 +33,7 @@ use super::lookup::Found;
 use super::page_cache::{cached, is_warm, load_in_order, load_into_page_cache};
 use crate::storage::error::{DiskError, is_lack};
 use crate::storage::scheduler::read_ahead::LONG_BYTES;
-use crate::storage::scheduler::{Slot, TURN_BYTES, Work};
+use crate::storage::scheduler::{Slot, Work};
 use crate::storage::store::Store;
 
 /// How far a read may have overtaken others of its stream. A random read may load this much that nobody wants.
@@ -96,7 +96,11 @@ impl Store {
             let (store, found, file) = (store, found, file);
             found.disk.index()?;
             // Even a short window takes a whole turn, because the drive would interleave two of them.
-            let slot = found.disk.scheduler.turn(chunk, TURN_BYTES).await?;
+            let slot = found
+                .disk
+                .scheduler
+                .whole_turn(chunk, window.end - window.start)
+                .await?;
             store
                 .read_from_disk(chunk, &found, &file, slot, window.start, window)
                 .await

@@ -131,6 +131,15 @@ impl Scheduler {
     /// # Errors
     /// [`DiskError::Timeout`] if the turn does not come, as when the disk hangs.
     pub(super) async fn turn(&self, stream: impl Into<Stream>, bytes: u64) -> Result<Slot, DiskError> {
+        self.wait(stream.into(), bytes, false).await
+    }
+
+    /// As [`Self::turn`], but no other request shares the turn.
+    pub(super) async fn whole_turn(&self, stream: impl Into<Stream>, bytes: u64) -> Result<Slot, DiskError> {
+        self.wait(stream.into(), bytes, true).await
+    }
+
+    async fn wait(&self, stream: Stream, bytes: u64, is_whole: bool) -> Result<Slot, DiskError> {
         let Some(queue) = &self.queue else {
             return Ok(Slot(None));
         };
@@ -138,6 +147,9 @@ impl Scheduler {
         let ticket = {
             let mut queue = queue.lock();
             let ticket = queue.turns.add_bulk(stream, Account::current(), bytes, monotonic());
+            if is_whole {
+                queue.turns.widen_last();
+            }
             queue.waiters.insert(ticket, Arc::clone(&woken));
             queue.wake_next();
             ticket

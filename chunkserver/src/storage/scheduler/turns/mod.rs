@@ -5,6 +5,7 @@
 //! * All running bulk requests belong to one stream, and a stream's requests start in the order of their arrival.
 //! * A turn is limited in bytes and time. The next turn goes to the key that has had the least time, and there to the stream
 //!   that has waited longest. A request without a key, such as a repair, gets its turn when it is the oldest.
+//! * While the oldest request has waited for longer than [`PATIENCE`], it gets every second turn.
 //! * A small request never waits here. Bulk requests wait for it as soon as they have had [`OVERTAKING_BYTES`] in its round.
 
 mod charges;
@@ -27,6 +28,9 @@ const TURN_TIME: Duration = Duration::from_millis(100);
 const OVERTAKING_BYTES: u64 = 4 << 20;
 /// The longest time for which a small request holds bulk requests back. It may be waiting for something other than the disk.
 const HOLD_MAX: Duration = Duration::from_millis(500);
+
+/// A key with many streams gets few turns for each of them. They must still be served before their readers and writers give up.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Identifies a request. Later requests have higher numbers.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,7 +56,10 @@ struct Bulk {
     ticket: Ticket,
     stream: Stream,
     account: Option<Account>,
+    /// How much of a turn it takes.
     bytes: u64,
+    /// The time for which its key is charged.
+    cost: Duration,
     arrived: Duration,
 }
 
@@ -67,14 +74,20 @@ struct Small {
 struct Turn {
     stream: Stream,
     bytes_left: u64,
-    deadline: Duration,
+    began: Duration,
+    /// Whether its first request had run out of [`PATIENCE`].
+    is_late: bool,
     /// The disk waits for the stream's next request until this time.
     reserved_until: Duration,
 }
 
 impl Turn {
+    fn deadline(&self) -> Duration {
+        self.began + TURN_TIME
+    }
+
     fn accepts(&self, request: &Bulk) -> bool {
-        request.stream == self.stream && request.bytes <= self.bytes_left && request.arrived < self.deadline
+        request.stream == self.stream && request.bytes <= self.bytes_left && request.arrived < self.deadline()
     }
 }
 
@@ -119,9 +132,17 @@ impl Turns {
             stream: stream.into(),
             account,
             bytes,
+            cost: transfer_time(bytes),
             arrived,
         });
         ticket
+    }
+
+    /// Gives the request that was queued last a turn to itself. Its key pays only for the real size.
+    pub(super) fn widen_last(&mut self) {
+        if let Some(request) = self.waiting.back_mut() {
+            request.bytes = TURN_BYTES;
+        }
     }
 
     /// Returns the request that starts next unless something changes, and the earliest time for that.
@@ -150,9 +171,10 @@ impl Turns {
             .waiting
             .iter()
             .filter_map(|request| Some((self.charges.of(request.account?), request.stream)));
-        match oldest.account {
-            Some(_) => charged.min_by_key(|(charge, _)| *charge).map(|(_, stream)| stream),
-            None => Some(oldest.stream),
+        let is_overdue = |turn: &Turn| !turn.is_late && oldest.arrived + PATIENCE < turn.began;
+        match oldest.account.is_none() || self.turn.as_ref().is_some_and(is_overdue) {
+            true => Some(oldest.stream),
+            false => charged.min_by_key(|(charge, _)| *charge).map(|(_, stream)| stream),
         }
     }
 
@@ -160,7 +182,7 @@ impl Turns {
     pub(super) fn start(&mut self, ticket: Ticket, now: Duration) {
         let request = self.dequeue(ticket).expect("the next request is queued");
         self.turn.take_if(|turn| !turn.accepts(&request));
-        let mut cost = transfer_time(request.bytes);
+        let mut cost = request.cost;
         if self.turn.is_none() {
             self.charges.catch_up(
                 self.waiting
@@ -176,7 +198,8 @@ impl Turns {
         let turn = self.turn.get_or_insert(Turn {
             stream: request.stream,
             bytes_left: TURN_BYTES,
-            deadline: now + TURN_TIME,
+            began: now,
+            is_late: request.arrived + PATIENCE < now,
             reserved_until: now,
         });
         turn.bytes_left = turn.bytes_left.saturating_sub(request.bytes);
@@ -190,7 +213,7 @@ impl Turns {
         self.dequeue(ticket);
         if let (Some(bytes), Some(turn)) = (self.running.remove(&ticket), &mut self.turn) {
             // Waiting pays only if it is shorter than a seek, and if the stream keeps up with the disk.
-            turn.reserved_until = turn.deadline.min(now + SEEK.min(transfer_time(bytes)));
+            turn.reserved_until = turn.deadline().min(now + SEEK.min(transfer_time(bytes)));
         }
     }
 

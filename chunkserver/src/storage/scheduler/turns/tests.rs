@@ -80,6 +80,46 @@ fn a_seal_waits_for_only_one_turn_of_a_greedy_key() {
 }
 
 #[test]
+fn the_many_streams_of_one_key_are_served_in_time_beside_other_keys() {
+    let (mut turns, mut now, mut waiting) = (Turns::default(), START, BTreeMap::new());
+    let key = |stream: u64| Some(Account(stream.min(10) as u32));
+    for stream in 0..60 {
+        waiting.insert(
+            turns.add_bulk(chunk(stream), key(stream), TURN_BYTES, now),
+            (stream, now),
+        );
+    }
+    while now < ms(120_000) {
+        let (ticket, _) = turns.next().unwrap();
+        let (stream, arrived) = waiting.remove(&ticket).unwrap();
+        let limit = if stream < 10 { ms(2_000) } else { ms(9_000) };
+        assert!(
+            now - arrived < limit,
+            "stream {stream} has waited for {:?}",
+            now - arrived
+        );
+        turns.start(ticket, now);
+        now += SEEK + transfer_time(TURN_BYTES);
+        turns.remove(ticket, now);
+        waiting.insert(
+            turns.add_bulk(chunk(stream), key(stream), TURN_BYTES, now),
+            (stream, now),
+        );
+    }
+}
+
+#[test]
+fn a_short_request_with_a_turn_to_itself_is_charged_for_its_size() {
+    let mut turns = Turns::default();
+    let short = turns.add_bulk(chunk(1), Some(Account(1)), MIB, START);
+    turns.widen_last();
+    turns.add_bulk(chunk(1), Some(Account(1)), MIB, START);
+    turns.start(short, START);
+    assert_eq!(turns.next(), None);
+    assert_eq!(turns.charges.of(Account(1)), SEEK + transfer_time(MIB));
+}
+
+#[test]
 fn a_turn_ends_on_time() {
     let mut turns = Turns::default();
     let [slow, other] = [1, 2].map(|stream| turns.add_bulk(chunk(stream), None, MIB, START));
