@@ -70,11 +70,12 @@ impl Places {
 }
 
 impl Place {
-    /// Counts the place for `key`, whose signature has arrived late.
+    /// Counts the place for `key`, whose signature has arrived late, if that key may have another one.
     pub(crate) fn assign(&mut self, key: &AccessKey) {
-        let former = self.sender.replace(key.name.clone());
-        self.places
-            .change(|state| state.table.transfer(&former, self.sender.clone(), self.ticket));
+        let (former, signer) = (self.sender.take(), Some(key.name.clone()));
+        self.sender = self
+            .places
+            .change(|state| state.table.transfer(former, signer, self.ticket));
     }
 }
 

@@ -57,10 +57,14 @@ impl Table {
         weight
     }
 
-    /// Counts a running request for another sender.
-    pub(super) fn transfer(&mut self, from: &Sender, to: Sender, ticket: Ticket) {
-        let weight = self.remove(from, ticket);
-        self.run(to, ticket, weight);
+    /// Counts a running request for another sender, unless that one has enough places already.
+    /// Returns the sender for which it counts now.
+    pub(super) fn transfer(&mut self, from: Sender, to: Sender, ticket: Ticket) -> Sender {
+        let weight = self.remove(&from, ticket);
+        let held = self.senders.get(&to).map_or(0, |requests| requests.held);
+        let sender = if self.may_grow(&to, held, weight) { to } else { from };
+        self.run(sender.clone(), ticket, weight);
+        sender
     }
 
     /// Starts the next request if there is room. Call this after every change, until it returns `None`.
@@ -70,18 +74,19 @@ impl Table {
             self.may_grow(sender, requests.held, *weight)
                 .then_some((requests.held, *ticket, *weight, sender))
         });
-        // A sender that holds more does not overtake a large request, which might otherwise never get its places.
-        let (_, ticket, weight, sender) = candidates.min().filter(|(_, _, weight, _)| *weight <= self.free)?;
+        // Only a newcomer overtakes a large request, which might otherwise never get its places.
+        let first = candidates.clone().min()?;
+        let newcomers = candidates.filter(|(held, _, weight, _)| *held == 0 && *weight == 1);
+        let next = if first.2 <= self.free { first } else { newcomers.min()? };
+        let (_, ticket, weight, sender) = Some(next).filter(|_| self.free > 0)?;
         self.run(sender.clone(), ticket, weight);
         Some(ticket)
     }
 
     fn may_grow(&self, sender: &Sender, held: u32, weight: u32) -> bool {
-        match sender {
-            Some(_) => held < HELD_PER_FREE * self.free,
-            // Anybody can send these, and a form passes its place on to a key that may have enough already.
-            None => (held == 0 || held + weight <= self.places / 2) && self.free > self.places / (HELD_PER_FREE + 1),
-        }
+        let leaves_room = held + weight <= HELD_PER_FREE * (self.free + 1).saturating_sub(weight);
+        // Anybody can send requests without a key, so together they get at most half.
+        held == 0 || (leaves_room && (sender.is_some() || held + weight <= self.places / 2))
     }
 
     fn run(&mut self, sender: Sender, ticket: Ticket, weight: u32) {
@@ -151,14 +156,37 @@ mod tests {
     }
 
     #[test]
+    fn a_newcomer_does_not_wait_for_a_large_request() {
+        let mut table = Table::new(16);
+        ask(&mut table, 1000..1100, 1);
+        assert!(ask(&mut table, 2000..2001, 5).is_empty());
+        assert_eq!(ask(&mut table, 3000..3002, 1), [3000]);
+    }
+
+    #[test]
+    fn a_large_request_leaves_room_too() {
+        let mut table = Table::new(16);
+        ask(&mut table, 1000..1003, 1);
+        assert!(ask(&mut table, 1003..1004, 13).is_empty());
+    }
+
+    #[test]
+    fn busy_keys_do_not_shut_out_requests_without_a_key() {
+        let mut table = Table::new(256);
+        ask(&mut table, 1000..3000, 1);
+        assert_eq!(ask(&mut table, 0..10, 1).len(), 10);
+    }
+
+    #[test]
     fn forms_cannot_take_the_last_places() {
         let mut table = Table::new(16);
-        let forms = ask(&mut table, 0..100, 1);
+        let mut forms = ask(&mut table, 0..100, 1);
         assert_eq!(forms.len(), 8);
-        forms
-            .iter()
-            .for_each(|ticket| table.transfer(&None, sender(1000), *ticket));
-        assert_eq!(ask(&mut table, 0..0, 1).len(), 6);
-        assert_eq!(ask(&mut table, 2000..2002, 1), [2000, 2001]);
+        while let Some(ticket) = forms.pop() {
+            table.transfer(None, sender(1000), ticket);
+            forms.extend(ask(&mut table, 0..0, 1));
+        }
+        assert!(table.free > 0);
+        assert_eq!(ask(&mut table, 2000..2001, 1), [2000]);
     }
 }
