@@ -79,9 +79,13 @@ impl Master {
     async fn watch(&self, peer: &PeerInfo, part: NoticePoll) -> Answer<(Arc<Term>, Wakeup)> {
         let term = self.lease_term().await?;
         let cache_time = Duration::from_millis(part.cache_ms.min(NOTICE_CACHE_MS_MAX));
+        let confined = match term.watchers.expect(peer.incarnation, None) {
+            true => None,
+            false => self.key_with_half_share(&peer.identity).await?,
+        };
         match term
             .watchers
-            .begin_poll(peer.incarnation, cache_time, part.receipt, monotonic())
+            .begin_poll(peer.incarnation, confined, cache_time, part.receipt, monotonic())
         {
             Some(wakeup) => Ok((term, wakeup)),
             None => Err(WireError::new(

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use gabion_protocol::ids::{Incarnation, Ino, SessionId};
+use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, HOLDERS_MAX, NOTICE_POLL_MS};
 use gabion_protocol::messages::master::{Delivery, Notices, Receipt};
 use gabion_state::leases::Effects;
@@ -37,12 +38,25 @@ struct State {
     watchers: HashMap<Incarnation, Watcher>,
     /// Until when each watcher may have cached something in a directory.
     interests: BTreeMap<(Ino, Incarnation), Duration>,
+    /// What the watchers of each confined key hold.
+    held: BTreeMap<Identity, Held>,
     recent: VecDeque<Change>,
     next_sweep: Duration,
 }
 
+/// A confined key gets more of either only while it has fewer than remain free.
+#[derive(Debug, Default)]
+struct Held {
+    watchers: usize,
+    interests: usize,
+}
+
 #[derive(Debug, Default)]
 struct Watcher {
+    /// Its key, if that is confined.
+    confined: Option<Identity>,
+    /// The number of its entries in [`State::interests`].
+    interests: usize,
     cache_time: Duration,
     polled: Duration,
     /// The sessions of its own commands, about which it needs no notices.
@@ -95,21 +109,31 @@ impl Watchers {
         self.is_active.load(Ordering::Relaxed)
     }
 
-    /// Records that `process` waits for notices. Returns `None` if there are too many watchers.
+    /// Records that `process` waits for notices. Returns `None` if there are too many watchers. `confined` is the key of a
+    /// new watcher, if that key may not take all places.
     pub(super) fn begin_poll(
         &self,
         process: Incarnation,
+        confined: Option<Identity>,
         cache_time: Duration,
         receipt: Receipt,
         now: Duration,
     ) -> Option<Wakeup> {
         let state = &mut *self.state.lock();
         self.sweep(state, now);
-        if state.watchers.len() >= HOLDERS_MAX && !state.watchers.contains_key(&process) {
-            return None;
+        if !state.watchers.contains_key(&process) {
+            let mut unconfined = Held::default();
+            let held = confined
+                .clone()
+                .map_or(&mut unconfined, |key| state.held.entry(key).or_default());
+            if state.watchers.len() + held.watchers >= HOLDERS_MAX {
+                return None;
+            }
+            held.watchers += 1;
         }
         // A new watcher may have cached answers of which this leader has no record.
         let watcher = state.watchers.entry(process).or_insert_with(|| Watcher {
+            confined,
             is_incomplete: true,
             ..Watcher::default()
         });
@@ -150,10 +174,20 @@ impl Watchers {
         let Some(watcher) = state.watchers.get_mut(&process) else {
             return;
         };
+        let mut held = watcher.confined.as_ref().and_then(|key| state.held.get_mut(key));
         for directory in directories {
-            let key = (*directory, process);
-            if state.interests.len() < INTERESTS_MAX || state.interests.contains_key(&key) {
-                state.interests.insert(key, now.saturating_add(watcher.cache_time));
+            let (key, own) = ((*directory, process), held.as_ref().map_or(0, |held| held.interests));
+            let has_room = state.interests.len() + own < INTERESTS_MAX || state.interests.contains_key(&key);
+            if has_room
+                && state
+                    .interests
+                    .insert(key, now.saturating_add(watcher.cache_time))
+                    .is_none()
+            {
+                watcher.interests += 1;
+                if let Some(held) = &mut held {
+                    held.interests += 1;
+                }
             }
         }
         let missed = state.recent.iter().take_while(|change| change.index > index);
@@ -195,9 +229,20 @@ impl Watchers {
         }
         state.next_sweep = now + SWEEP_PERIOD;
         state.watchers.retain(|_, watcher| now < watcher.polled + SILENCE_MAX);
-        state
-            .interests
-            .retain(|(_, process), until| now < *until && state.watchers.contains_key(process));
+        state.interests.retain(|(_, process), until| {
+            state.watchers.get_mut(process).is_some_and(|watcher| {
+                watcher.interests -= usize::from(now >= *until);
+                now < *until
+            })
+        });
+        state.held.clear();
+        for watcher in state.watchers.values() {
+            if let Some(key) = &watcher.confined {
+                let held = state.held.entry(key.clone()).or_default();
+                held.watchers += 1;
+                held.interests += watcher.interests;
+            }
+        }
         self.is_active.store(!state.watchers.is_empty(), Ordering::Relaxed);
     }
 }
@@ -205,6 +250,7 @@ impl Watchers {
 #[cfg(test)]
 mod tests {
     use gabion_protocol::ids::StateTime;
+    use gabion_protocol::keys::Role;
 
     use super::*;
 
@@ -228,7 +274,7 @@ mod tests {
     }
 
     fn poll(watchers: &Watchers) -> Notices {
-        watchers.begin_poll(MOUNT, CACHE_TIME, Receipt::Any, Duration::ZERO);
+        watchers.begin_poll(MOUNT, None, CACHE_TIME, Receipt::Any, Duration::ZERO);
         watchers.deliver(MOUNT, 1).content
     }
 
@@ -254,6 +300,24 @@ mod tests {
         assert_eq!(told(removal(2, [5]), CACHE_TIME), [], "an answer that has expired");
         watchers.observe(removal(2, [5]), 11, SILENCE_MAX);
         assert!(!watchers.is_active());
+    }
+
+    #[test]
+    fn a_confined_key_leaves_half_of_the_watchers_and_interests_to_others() {
+        let (role, id) = (Role::Client, "greedy".to_owned());
+        let (watchers, greedy) = (Watchers::default(), Some(Identity { role, id }));
+        let process = |number: u128| Incarnation(number.to_be_bytes());
+        let admit = |number, now| watchers.begin_poll(process(number), greedy.clone(), CACHE_TIME, Receipt::Any, now);
+        let many = BTreeSet::from_iter((100..).map(Ino).take(INTERESTS_MAX));
+        for now in [Duration::ZERO, SWEEP_PERIOD] {
+            assert_eq!((0..).map_while(|number| admit(number, now)).count(), HOLDERS_MAX / 2);
+            watchers.answered(process(0), &many, 10, now);
+            assert_eq!(watchers.state.lock().interests.len(), INTERESTS_MAX / 2);
+        }
+        assert!(poll(&watchers).is_incomplete);
+        watchers.answered(MOUNT, &[Ino(5)].into(), 10, SWEEP_PERIOD);
+        watchers.observe(removal(2, [5]), 11, SWEEP_PERIOD);
+        assert_eq!(poll(&watchers).inodes, [Ino(5)]);
     }
 
     #[test]

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use gabion_protocol::Feature;
 use gabion_protocol::error::{ErrorCode, WireError};
 use gabion_protocol::hello::PeerInfo;
 use gabion_protocol::ids::{Incarnation, Ino};
+use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, LEASE_POLL_MS, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::master::{
     LeaseCursor, LeaseRenewal, LeaseRequest, Leased, MetadataPage, MetadataQuery, MetadataRead, Response,
@@ -95,9 +97,7 @@ impl Master {
         if term.table.lock().subscription(peer.incarnation).is_some() {
             return Ok(());
         }
-        let view = self.confine(&peer.identity, self.raft.stale_view().await).await?;
-        let confined = view.rights().map(|_| peer.identity.holder());
-        drop(view);
+        let confined = self.key_with_half_share(&peer.identity).await?;
         if !term.table.lock().has_room(confined.as_ref()) {
             return Err(WireError::new(
                 ErrorCode::LimitExceeded,
@@ -108,6 +108,20 @@ impl Master {
         self.propose_in_term(term.number, &Command::Subscribe(peer.incarnation))
             .await
             .map(drop)
+    }
+
+    /// Returns the holder of the key `identity` if it may fill only half of a table that all keys share.
+    pub(in crate::server) async fn key_with_half_share(
+        &self,
+        identity: &Identity,
+    ) -> Result<Option<Identity>, WireError> {
+        let is_confined = self
+            .confine(identity, self.raft.stale_view().await)
+            .await?
+            .rights()
+            .is_some();
+        let applies = is_confined && self.cluster_level().await? >= Feature::SharedTables.level();
+        Ok(applies.then(|| identity.holder()))
     }
 
     /// Returns what grants leases to the subscription `id`, if that belongs to `process`.
