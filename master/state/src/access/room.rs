@@ -82,41 +82,45 @@ pub fn nearly_full(rows: &dyn Rows) -> Result<Subjects, RowsError> {
 
 /// Refuses another manual snapshot if the sender has used up its part.
 pub(crate) fn require_for_snapshot(tx: &Tx<'_>) -> Result<(), ApplyError> {
-    let rows = tx.rows();
-    require(
-        tx,
-        SharedTable::Snapshots,
-        (requested_pins(rows)?, SNAPSHOTS_MAX),
-        |_| {
-            let all = key::scan_prefix::<SnapshotKey>(rows, SnapshotKey::ALL, usize::MAX)?;
-            let manual = all.iter().filter(|(_, snapshot)| snapshot.deadlines.expiry.is_none());
-            count_own(rows, manual.map(|(row, _)| row.root))
-        },
-    )
+    require_for_pin(tx, SharedTable::Snapshots, SNAPSHOTS_MAX)
+}
+
+/// The same for a snapshot that a mirror leaves behind. Snapshots of other keys must not prevent it, so it may use the room for copies.
+pub(crate) fn require_for_kept_snapshot(tx: &Tx<'_>) -> Result<(), ApplyError> {
+    require_for_pin(tx, SharedTable::Snapshots, pins::WITH_COPIES_MAX)
 }
 
 /// Refuses another copy in steps if the sender has used up its part.
 pub(crate) fn require_for_copy(tx: &Tx<'_>) -> Result<(), ApplyError> {
+    require_for_pin(tx, SharedTable::Copies, pins::WITH_COPIES_MAX)
+}
+
+/// Snapshots and copies fill the same table, so a key's entries of both kinds count together.
+fn require_for_pin(tx: &Tx<'_>, table: SharedTable, limit: usize) -> Result<(), ApplyError> {
     let rows = tx.rows();
-    require(
-        tx,
-        SharedTable::Copies,
-        (requested_pins(rows)?, pins::WITH_COPIES_MAX),
-        |sender| {
-            let trees = key::scan_prefix::<TreeCopyKey>(rows, TreeCopyKey::ALL, usize::MAX)?;
-            let files = key::scan_prefix::<FileCopyKey>(rows, FileCopyKey::ALL, usize::MAX)?;
-            let mut count = 0;
-            for ino in trees
-                .iter()
-                .map(|(row, _)| row.0)
-                .chain(files.iter().map(|(row, _)| row.0))
-            {
-                if let Some(upload) = lookup::upload(rows, ino)? {
-                    let owner = key::get(rows, &SessionOwnerKey(upload.session))?;
-                    count += usize::from(owner.is_some_and(|owner| owner.0 == *sender));
-                }
-            }
-            Ok(count)
-        },
-    )
+    let own = |sender: &Identity| Ok(own_snapshots(rows)? + own_copies(rows, sender)?);
+    require(tx, table, (requested_pins(rows)?, limit), own)
+}
+
+fn own_snapshots(rows: &dyn Rows) -> Result<usize, RowsError> {
+    let all = key::scan_prefix::<SnapshotKey>(rows, SnapshotKey::ALL, usize::MAX)?;
+    let manual = all.iter().filter(|(_, snapshot)| snapshot.deadlines.expiry.is_none());
+    count_own(rows, manual.map(|(row, _)| row.root))
+}
+
+fn own_copies(rows: &dyn Rows, sender: &Identity) -> Result<usize, RowsError> {
+    let trees = key::scan_prefix::<TreeCopyKey>(rows, TreeCopyKey::ALL, usize::MAX)?;
+    let files = key::scan_prefix::<FileCopyKey>(rows, FileCopyKey::ALL, usize::MAX)?;
+    let mut count = 0;
+    for ino in trees
+        .iter()
+        .map(|(row, _)| row.0)
+        .chain(files.iter().map(|(row, _)| row.0))
+    {
+        if let Some(upload) = lookup::upload(rows, ino)? {
+            let owner = key::get(rows, &SessionOwnerKey(upload.session))?;
+            count += usize::from(owner.is_some_and(|owner| owner.0 == *sender));
+        }
+    }
+    Ok(count)
 }

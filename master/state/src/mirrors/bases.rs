@@ -29,6 +29,17 @@ impl Bases {
         self.take_at(tx, "mirror", mirror, at)
     }
 
+    /// As [`Self::take`], for a snapshot that stays until somebody removes it.
+    pub(super) fn take_to_keep(
+        self,
+        tx: &mut Tx<'_>,
+        purpose: &str,
+        mirror: &str,
+    ) -> Result<MirrorSnapshot, ApplyError> {
+        crate::access::room::require_for_kept_snapshot(tx)?;
+        self.take(tx, purpose, mirror)
+    }
+
     fn take_at(
         self,
         tx: &mut Tx<'_>,

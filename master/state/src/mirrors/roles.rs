@@ -93,7 +93,7 @@ pub(crate) fn run(
             if let Some(unused) = row.state.offered.take() {
                 bases.release(tx, &unused)?;
             }
-            let diverged = bases.take(tx, "diverged", &old.name)?;
+            let diverged = bases.take_to_keep(tx, "diverged", &old.name)?;
             (row.state.role, row.state.received, row.state.writer) = (Target, Some(copy.clone()), tx.moment().0);
             rounds::begin(tx, &mut row, RoundKind::Rejoin(diverged));
         }
@@ -169,7 +169,7 @@ fn create(tx: &mut Tx<'_>, end: MirrorEnd, new: &NewMirror, bases: Bases) -> Res
         if !new.adopts {
             return Err(Refusal::NotEmpty { path }.into());
         }
-        bases.take(tx, "diverged", &new.name)?;
+        bases.take_to_keep(tx, "diverged", &new.name)?;
     }
     let state = MirrorState {
         name: new.name.clone(),

@@ -70,7 +70,7 @@ pub(super) fn run(
             // The steps of a rollback could delete the copies, so the rescue must end first. The client repeats the command.
             Some(kept) => rescue::advance(tx, row, &kept, bases)?,
             None => {
-                let unfinished = bases.take(tx, "unfinished", &row.state.name)?;
+                let unfinished = bases.take_to_keep(tx, "unfinished", &row.state.name)?;
                 begin(tx, row, RoundKind::Undo(unfinished));
             }
         },

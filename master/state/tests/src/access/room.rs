@@ -86,11 +86,8 @@ fn a_key_gets_half_of_the_snapshots_and_no_number_of_them_stops_copies() {
     for number in 100..2090 {
         run(machine, "root", copy("ann", number)).unwrap();
     }
-    assert_eq!(
-        fill(machine, "ann", |number| copy("ann", number)),
-        too_many(SharedTable::Copies, 5)
-    );
-    run(machine, "bob", copy("bob", 0)).unwrap();
+    let filled = fill(machine, "bob", |number| copy("bob", number));
+    assert_eq!(filled, too_many(SharedTable::Copies, 5));
 }
 
 fn mirror(machine: &Machine, key: &str) -> impl Fn(usize) -> ClientCommand + use<> {
@@ -120,6 +117,31 @@ fn each_key_gets_half_of_the_mirrors_that_are_left_once_the_level_allows_it() {
     let older = &mut teams(Feature::SharedTables.level() - 1);
     let create = mirror(older, "ann");
     assert_eq!(fill(older, "ann", create).0, MIRRORS_MAX);
+}
+
+#[test]
+fn the_snapshots_that_mirrors_leave_behind_count_for_their_key() {
+    let machine = &mut teams(LEVEL_KNOWN);
+    fill(machine, "ann", |number| snapshot("ann", "a", number));
+    let (cluster, root) = (CLUSTER, read::stat(&machine.rows, &path("/ann")).unwrap().ino);
+    let create = MirrorAction::Create(NewMirror {
+        name: "m".to_owned(),
+        role: MirrorRole::Target,
+        peer: MirrorPeer { cluster, root: Ino(0) },
+        max_lag_ms: 1,
+        adopts: true,
+    });
+    let (commands, refusal) = fill(machine, "ann", |number| {
+        let action = [&create, &MirrorAction::Remove][number % 2].clone();
+        let end = MirrorEnd {
+            root,
+            id: (number / 2) as _,
+        };
+        ClientCommand::Mirror(Box::new(MirrorCommand { end, action }))
+    });
+    assert!(matches!(refusal, Refusal::KeyHasTooMany { .. }), "{refusal:?}");
+    assert!((1990..=2000).contains(&commands), "{commands}");
+    run(machine, "bob", snapshot("bob", "b", 0)).unwrap();
 }
 
 /// Stores `count` holders of `ann` with this many `delegations` each. Opening them one by one would take quadratic time.
