@@ -236,7 +236,7 @@ fn lost_top(rows: &dyn Rows, ino: Ino) -> Result<Option<Ino>, RowsError> {
     let Top::Unnamed { ino, is_upload: false } = top_of(rows, ino)? else {
         return Ok(None);
     };
-    let is_lost = !is_being_built(rows, ino)? && key::get(rows, &TrashKey(ino))?.is_none();
+    let is_lost = key::get(rows, &TrashKey(ino))?.is_none() && !is_being_built(rows, ino)?;
     Ok(is_lost.then_some(ino))
 }
 

@@ -273,10 +273,15 @@ pub fn list_stored(
     mut after: Option<String>,
     bytes_max: usize,
 ) -> Result<MetadataPage, ReadError> {
-    let (path, queued) = (absolute(rows, query.base, &query.path)?, backlogs::inodes(rows)?);
+    let path = absolute(rows, query.base, &query.path)?;
+    let directory = match snapshots::resolve_visible(rows, &path, FinalSymlink::Follow)? {
+        ResolvedEntry::Entry(place) => place.ino,
+        ResolvedEntry::List { root } => root,
+    };
     loop {
         let mut page = list(rows, &path, after.as_deref(), (u32::MAX, bytes_max), &query.filter)?;
         after = page.entries.last().map(|last| last.entry.name.clone());
+        let queued = backlogs::inodes(rows, directory, page.entries.iter().map(|found| found.entry.ino))?;
         page.entries.retain(|found| !queued.contains(&found.entry.ino));
         // An empty page would give the client no name to continue with.
         if !page.entries.is_empty() || !page.more {

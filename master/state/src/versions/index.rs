@@ -70,6 +70,9 @@ pub(super) fn note_retention(tx: &mut Tx<'_>, directory: Ino, version: &Version)
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn compliance_until(rows: &dyn Rows, directory: Ino) -> Result<Option<Deadline>, RowsError> {
     let mut latest: Option<Deadline> = None;
+    if !contains_versioned(rows, directory)? {
+        return Ok(None);
+    }
     for (VersionedTreeKey(versioned), tree) in
         key::scan_prefix::<VersionedTreeKey>(rows, VersionedTreeKey::ALL, usize::MAX)?
     {

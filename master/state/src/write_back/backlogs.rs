@@ -11,7 +11,7 @@ use gabion_protocol::limits::BACKLOG_INODES_MAX;
 
 use super::delegations;
 use super::footprint::Footprint;
-use crate::key::{self, Backlog, BacklogKey, InodeKey, Key as _, LockHolderKey};
+use crate::key::{self, Backlog, BacklogKey, Delegation, DelegationKey, InodeKey, Key as _, LockHolderKey};
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
 
@@ -41,10 +41,24 @@ pub fn exist_below(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
     Ok(false)
 }
 
-/// Returns the inodes that stalled queues will change, rename or remove.
-pub(crate) fn inodes(rows: &dyn Rows) -> Result<BTreeSet<Ino>, RowsError> {
-    let all = key::scan_prefix::<BacklogKey>(rows, BacklogKey::ALL, usize::MAX)?;
-    Ok(all.into_iter().flat_map(|(_, backlog)| backlog.inodes).collect())
+/// Returns the inodes that stalled queues will change, rename or remove, as far as a listing of `directory` with these `entries` is
+/// concerned. What the holders of other directories report has no effect on it.
+pub(crate) fn inodes(
+    rows: &dyn Rows,
+    directory: Ino,
+    entries: impl Iterator<Item = Ino>,
+) -> Result<BTreeSet<Ino>, RowsError> {
+    let (mut holders, mut inodes) = (BTreeSet::new(), BTreeSet::new());
+    for root in entries.chain([directory]).chain(delegations::above(rows, directory)?) {
+        if let Some(Delegation::Here { holder, .. }) = key::get(rows, &DelegationKey(root))?
+            && !holders.contains(&holder)
+            && let Some(backlog) = of(rows, holder, root)?
+        {
+            holders.insert(holder);
+            inodes.extend(backlog.inodes);
+        }
+    }
+    Ok(inodes)
 }
 
 /// Stores the backlog that `holder` has reported, for all its delegations.

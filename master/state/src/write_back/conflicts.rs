@@ -139,8 +139,10 @@ pub fn of_query(
         Query::Locate { ino, .. } => footprint.inodes.extend(*ino),
         // This listing does not claim to be complete, and leaves out the inodes of the backlog.
         Query::Metadata(query) if matches!(query.read, MetadataRead::ListStored { .. }) => {
-            footprint.listed.clear();
-            footprint.inodes = &footprint.inodes - &backlogs::inodes(rows)?;
+            for directory in std::mem::take(&mut footprint.listed) {
+                let queued = backlogs::inodes(rows, directory, footprint.inodes.iter().copied())?;
+                footprint.inodes = &footprint.inodes - &queued;
+            }
         }
         // A listing of keys leaves out the directories whose totals show no files, and a diff those that show no change.
         Query::AboutSnapshots(SnapshotQuery::Diff { .. }) | Query::Keys { .. } | Query::Versions { .. } => {
