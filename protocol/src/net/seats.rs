@@ -44,7 +44,11 @@ impl<C> Seats<C> {
 
     fn displace_for(&mut self, key: &str) -> Option<C> {
         let own = self.held.get(key).map_or(0, BTreeMap::len);
-        let (greedy, seats) = self.held.iter().max_by_key(|(_, seats)| seats.len())?;
+        let may_lose = self
+            .held
+            .iter()
+            .filter(|(_, seats)| seats.values().any(Option::is_some));
+        let (greedy, seats) = may_lose.max_by_key(|(_, seats)| seats.len())?;
         if seats.len() <= 2 * own + 1 {
             return None;
         }
@@ -94,6 +98,14 @@ mod tests {
         assert_eq!(fill(&mut seats, "greedy"), (0, vec![]));
         assert_eq!((seats.release("greedy", 12), seats.free()), (None, 0));
         assert_eq!((seats.release("greedy", 1), seats.free()), (Some(1), 1));
+    }
+
+    #[test]
+    fn seats_that_cannot_be_taken_away_protect_no_other_key() {
+        let mut seats = Seats::new(12);
+        assert!((0..7).all(|_| seats.take("relayed").is_some()));
+        assert_eq!(fill(&mut seats, "greedy"), (5, vec![]));
+        assert_eq!(fill(&mut seats, "ann"), (2, vec![12, 11]));
     }
 
     #[test]
