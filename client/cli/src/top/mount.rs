@@ -1,6 +1,8 @@
 //! `gabion top MOUNT_POINT`: where the time of a mount's programs goes.
 
+use std::fs::File;
 use std::path::Path;
+use std::sync::Arc;
 
 use gabion_client::TimeSplit;
 use gabion_client::procedures::Control;
@@ -39,17 +41,28 @@ fn table(split: &TimeSplit) -> String {
     }
 }
 
+/// Runs `call`, which may wait for the mount at `name`.
+async fn ask<T: Send + 'static>(
+    name: &str,
+    stop: &Control,
+    call: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+) -> Result<T, Failure> {
+    let result = tokio::select! {
+        result = tokio::task::spawn_blocking(call) => result.unwrap_or_else(|error| Err(error.into())),
+        () = stop.cancelled() => return Err(Failure::interrupted()),
+    };
+    result.map_err(|error| Failure::local("measure", name, &error))
+}
+
 pub(crate) async fn run(directory: &Path, arguments: &Arguments, stop: &Control) -> Result<(), Failure> {
     let screen = Screen::new(arguments)?;
+    let name = printable(&directory.to_string_lossy()).to_string();
+    // The dot refuses anything but a directory. It stays open, because opening it may need the masters.
+    let path = directory.join(".");
+    let directory = Arc::new(ask(&name, stop, move || File::open(path)).await?);
     loop {
-        let path = directory.to_owned();
-        let measured = tokio::select! {
-            measured = tokio::task::spawn_blocking(move || TimeSplit::of_mount(&path)) => measured,
-            () = stop.cancelled() => return Err(Failure::interrupted()),
-        };
-        let name = printable(&directory.to_string_lossy()).to_string();
-        let measured = measured.unwrap_or_else(|error| Err(error.into()));
-        let Some(split) = measured.map_err(|error| Failure::local("measure", &name, &error))? else {
+        let directory = Arc::clone(&directory);
+        let Some(split) = ask(&name, stop, move || TimeSplit::of_mount(&directory)).await? else {
             return Err(Failure::usage(
                 format!("{name} is not in a mount of Gabion 0.4 or later"),
                 "give a local mount point, or run `gabion top` without a path to see the load of the cluster",

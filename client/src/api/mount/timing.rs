@@ -125,19 +125,16 @@ impl TimeSplit {
         [serde_json::to_vec(self).unwrap_or_default(), vec![0]].concat()
     }
 
-    /// Has the mount of `directory` measure, and waits for the result. Returns `None` if that is no mount of Gabion, or one of an
+    /// Has the mount of the open `directory` measure, and waits for the result. Returns `None` if that is no mount of Gabion, or one of an
     /// older release.
     ///
     /// # Errors
     /// Those of the operating system.
-    pub fn of_mount(directory: &std::path::Path) -> std::io::Result<Option<Self>> {
-        use rustix::fs::{Mode, OFlags};
-
-        let directory = rustix::fs::open(directory, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+    pub fn of_mount(directory: &std::fs::File) -> std::io::Result<Option<Self>> {
         let mut answer = [0_u8; ANSWER_BYTES];
         #[expect(unsafe_code, reason = "there is no safe call for an ioctl")]
         // SAFETY: No file system of Linux knows this number. FUSE writes at most the bytes that it states, and any are valid in `answer`.
-        let asked = unsafe { rustix::ioctl::ioctl(&directory, rustix::ioctl::Updater::<OPCODE, _>::new(&mut answer)) };
+        let asked = unsafe { rustix::ioctl::ioctl(directory, rustix::ioctl::Updater::<OPCODE, _>::new(&mut answer)) };
         match asked {
             Ok(()) => Ok(answer
                 .split(|byte| *byte == 0)
