@@ -56,7 +56,7 @@ pub(crate) async fn append(context: &Context, append: Append) -> Result<(), Fail
             continue;
         }
         let mut appender = file.appender();
-        let appended = append_one(context, &mut appender, source, &progress).await;
+        let appended = Box::pin(append_one(context, &mut appender, source, &progress)).await;
         // The user must know this to continue by hand.
         let _ = tokio::time::timeout(CLOSE, appender.wait_pending()).await;
         bytes += appender.appended();
@@ -132,7 +132,7 @@ async fn append_one(
         }
         Ok(appender.sync().await?)
     };
-    context.until_stopped(appended).await
+    context.until_stopped(Box::pin(appended)).await
 }
 
 /// Appends everything that `from` returns. Bytes of a slow source are put into the file after [`FLUSH_INTERVAL`], not

@@ -245,11 +245,13 @@ async fn recreate_empty_directories(
 /// Returns the removals that a recursive restore may undo. These include the named paths that are missing because a directory above
 /// them is in the trash.
 async fn removals(context: &Context, restore: &TrashRestore) -> Result<Vec<TrashEntry>, Failure> {
-    let mut entries = Vec::new();
-    for what in &restore.what {
-        let TrashRef::Path(path) = what else { continue };
-        let below = context.client.trash_below(path).await?.into_iter();
-        entries.extend(below.filter(|entry| restore.at.is_none_or(|at_ms| entry.removed_ms >= at_ms)));
+    let paths = Vec::from_iter(restore.what.iter().filter_map(|what| match what {
+        TrashRef::Path(path) => Some(path),
+        _ => None,
+    }));
+    let mut entries = context.client.trash_below(&paths).await?;
+    entries.retain(|entry| restore.at.is_none_or(|at_ms| entry.removed_ms >= at_ms));
+    for path in paths {
         if matches!(context.find(path).await, Ok(None)) {
             entries.extend(find_within(context, path, restore.at).await?);
         }

@@ -175,7 +175,7 @@ fn counted(status: &Status) -> impl Iterator<Item = &ServerInfo> {
 
 pub(crate) async fn space(context: &Context, space: Space) -> Result<(), Failure> {
     let status = context.operator.status().await?;
-    let trash = context.client.trash_page(None, 1).await?.totals;
+    let trash = context.client.trash_summary().await?.totals;
     let reclaimable = context.operator.reclaimable().await?;
     let savings = context.operator.erasure_savings().await?;
     let defaults = context.client.defaults().await?;

@@ -100,7 +100,7 @@ async fn make_room(context: &Context, path: &FsPath, id: VersionId) -> Result<Op
     }
     let directory = versioned_directory(context, path).await?;
     if version.id() == VersionId::Null && directory.is_some_and(|(_, settings)| settings.is_suspended) {
-        let fate = match context.client.trash_page(None, 1).await?.keep_ms {
+        let fate = match context.client.trash_summary().await?.keep_ms {
             0 => "is replaced permanently",
             _ => context
                 .client

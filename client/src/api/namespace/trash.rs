@@ -141,6 +141,15 @@ impl Client {
         unpack!(answer, Response::Trash(page) => page).context(|| "cannot list the trash")
     }
 
+    /// Returns the settings and totals of the trash, in a page without entries.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]).
+    pub async fn trash_summary(&self) -> Result<TrashPage, Error> {
+        let (goes, ino) = (gabion_protocol::ids::StateTime(u64::MAX), Ino(u64::MAX));
+        self.trash_page(Some(TrashAfter { goes, ino }), 1).await
+    }
+
     /// Returns the whole trash. Settings and totals are those of the last page. Each page is consistent in itself;
     /// changes between two pages may or may not be included.
     ///
@@ -163,41 +172,48 @@ impl Client {
         }
     }
 
-    /// Returns the entries of the trash that were removed from `path` or from below it, in no particular order. Symlinks in `path` are
-    /// not followed.
+    /// Returns the entries of the trash that were removed from one of `paths` or from below it, in no particular order. Symlinks in the
+    /// paths are not followed.
     ///
     /// # Errors
     /// Any error of reaching the masters ([`Error`]).
-    pub async fn trash_below(&self, path: &FsPath) -> Result<Vec<TrashEntry>, Error> {
+    pub async fn trash_below(&self, paths: &[&FsPath]) -> Result<Vec<TrashEntry>, Error> {
+        let mut entries = Vec::new();
+        for path in paths {
+            let Some(below) = self.trash_below_one(path).await? else {
+                entries = self.trash_all().await?.entries;
+                entries.retain(|entry| paths.iter().any(|path| path.holds(&entry.path)));
+                break;
+            };
+            entries.extend(below);
+        }
+        Ok(entries)
+    }
+
+    /// Returns `None` if the masters are of an earlier release, or if the key may read only parts of the tree.
+    async fn trash_below_one(&self, path: &FsPath) -> Result<Option<Vec<TrashEntry>>, Error> {
         let mut entries: Vec<TrashEntry> = Vec::new();
         loop {
             let after = entries.last().map(|last| (last.path.clone(), last.id.removed));
-            let answer = self
-                .state
-                .masters
-                .query(Query::TrashBelow {
-                    path: path.clone(),
-                    after,
-                })
-                .await;
-            match unpack!(answer, Response::Trash(page) => page) {
-                // The masters are of an earlier release, or the key may read only parts of the tree.
+            let query = Query::TrashBelow {
+                path: path.clone(),
+                after,
+            };
+            let answer = self.state.masters.query(query).await;
+            let page = match unpack!(answer, Response::Trash(page) => page) {
                 Err(error)
                     if matches!(
                         error.code,
                         ErrorCode::Protocol | ErrorCode::WrongRole | ErrorCode::NotFound
                     ) =>
                 {
-                    let all = self.trash_all().await?.entries.into_iter();
-                    return Ok(all.filter(|entry| path.holds(&entry.path)).collect());
+                    return Ok(None);
                 }
-                page => {
-                    let page = page.context(|| format!("cannot list the trash of {path}"))?;
-                    entries.extend(page.entries);
-                    if !page.more {
-                        return Ok(entries);
-                    }
-                }
+                page => page.context(|| format!("cannot list the trash of {path}"))?,
+            };
+            entries.extend(page.entries);
+            if !page.more {
+                return Ok(Some(entries));
             }
         }
     }

@@ -136,7 +136,7 @@ pub async fn end_rehearsal(client: &Client, name: &str) -> Result<bool, Error> {
             client.remove_snapshot(&snapshot.directory, &snapshot.name).await?;
         }
     }
-    let trash = client.trash_below(&top).await?;
+    let trash = client.trash_below(&[&top]).await?;
     let removed = Vec::from_iter(trash.iter().map(|entry| entry.id));
     client.empty_trash(&removed).await?;
     client.delete_all(&top).await?;

@@ -95,7 +95,7 @@ pub async fn plan_restore(
         .await?
         .is_some_and(|settings| settings.is_suspended)
     {
-        let keep_ms = client.trash_page(None, 1).await?.keep_ms;
+        let keep_ms = client.trash_summary().await?.keep_ms;
         client
             .state
             .masters

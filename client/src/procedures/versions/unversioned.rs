@@ -27,7 +27,7 @@ pub(super) async fn file(
 /// Returns the symlinks and the directories without data that were below `directory` at the time `at_ms`, and are in the trash now. They
 /// are sorted by path, and each path appears once.
 pub(super) async fn entries(client: &Client, directory: &FsPath, at_ms: i64) -> Result<Vec<TrashEntry>, Error> {
-    let mut all = client.trash_below(directory).await?;
+    let mut all = client.trash_below(&[directory]).await?;
     all.retain(|TrashEntry { entry, removed_ms, .. }| {
         let has_no_version = match entry.kind {
             EntryKind::File => false,
