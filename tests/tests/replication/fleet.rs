@@ -48,6 +48,21 @@ fn simulated_chunkservers_send_as_many_requests_as_real_ones() {
 }
 
 #[test]
+fn a_cluster_with_many_files_gets_over_a_loss_a_new_master_and_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let shape = "--servers 12 --racks 4 --chunks 1000 --encode-one-in 0 --chunk-size 1MiB --files 3000";
+    let figures = figures(fleet(dir.path(), &format!("{shape} --operations 100 --only files")));
+    for (name, least) in [
+        ("files: files", 3000.0),
+        ("files: chunks that lost a replica", 100.0),
+        ("files: files that one client created meanwhile", 1.0),
+        ("files: chunks found equal to the masters' rows", 1300.0),
+    ] {
+        assert!(figures[name] >= least, "{name}: {figures:#?}");
+    }
+}
+
+#[test]
 fn a_hundred_chunkservers_survive_every_scenario() {
     let dir = tempfile::tempdir().unwrap();
     let (servers, chunks) = size();

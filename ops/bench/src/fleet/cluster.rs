@@ -35,6 +35,8 @@ pub(super) enum Origin<'a> {
 pub(super) struct Cluster {
     pub(super) options: Fleet,
     pub(super) simulator: Arc<Simulator>,
+    /// The library, for work that moves no bytes.
+    pub(super) client: Client,
     pub(super) operator: Operator,
     /// The tasks of the simulated chunkservers.
     tasks: JoinSet<()>,
@@ -72,10 +74,12 @@ impl Cluster {
         let config = Config::new(masters.addresses(), masters.root.issue(&Identity { role, id }));
         let client = Client::connect(config).await;
         masters.check_running()?;
+        let client = client?;
         let mut cluster = Self {
             options: options.clone(),
             simulator,
-            operator: client?.operator(),
+            operator: client.operator(),
+            client,
             tasks: JoinSet::new(),
             masters,
         };
@@ -103,7 +107,7 @@ impl Cluster {
     pub(super) async fn stop(mut self) -> Result<()> {
         self.stop_servers().await;
         self.masters.check_running()?;
-        (0..MASTERS).for_each(|master| self.masters.kill(master));
+        self.masters.kill_all();
         Ok(std::fs::remove_dir_all(&self.masters.dir)?)
     }
 

@@ -1,7 +1,9 @@
 //! The processes of three masters, on a loopback address of their own.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::net::{Ipv4Addr, TcpListener};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -112,7 +114,8 @@ impl Drop for Process {
 /// The masters of one cluster, each known by its position.
 #[derive(Debug)]
 pub(super) struct Masters {
-    processes: [Option<Process>; MASTERS],
+    /// The last place is for a master that joins during a scenario.
+    processes: [Option<Process>; MASTERS + 1],
     pub(super) host: Host,
     pub(super) root: RootKey,
     pub(super) dir: PathBuf,
@@ -201,20 +204,36 @@ impl Masters {
     /// Starts the masters that the cluster has not begun with, and adds them to it. The leader should have a recent snapshot.
     pub(super) async fn add_others(&mut self, operator: &Operator) -> Result<()> {
         for master in self.founders()..MASTERS {
-            self.start_one(master)?;
-            let (id, began) = (MasterId(master as u64 + 1), Instant::now());
-            let (raft, client) = (self.host.address(100, master), self.host.address(0, master));
-            while let Err(error) = operator.add_master(id, &raft, &client, None).await {
-                self.check_running()?;
-                match error.code() {
-                    // An earlier attempt has succeeded after all.
-                    ErrorCode::Exists => break,
-                    ErrorCode::Timeout if began.elapsed() < DEADLINE => {}
-                    _ => return Err(error.into()),
-                }
+            self.add(master, operator).await?;
+        }
+        Ok(())
+    }
+
+    /// Starts a new master, and returns when it votes.
+    pub(super) async fn add(&mut self, master: usize, operator: &Operator) -> Result<()> {
+        self.start_one(master)?;
+        let (id, began) = (MasterId(master as u64 + 1), Instant::now());
+        let (raft, client) = (self.host.address(100, master), self.host.address(0, master));
+        while let Err(error) = operator.add_master(id, &raft, &client, None).await {
+            self.check_running()?;
+            match error.code() {
+                // An earlier attempt has succeeded after all.
+                ErrorCode::Exists => break,
+                ErrorCode::Timeout if began.elapsed() < DEADLINE => {}
+                _ => return Err(error.into()),
             }
         }
         Ok(())
+    }
+
+    /// Returns the size of a master's files. Its reserve is left out, and hard links count once.
+    pub(super) fn disk_bytes(&self, master: usize) -> u64 {
+        let entries = walkdir::WalkDir::new(self.dir_of(master)).into_iter().flatten();
+        let files = entries
+            .filter(|entry| entry.file_name() != "reserve")
+            .flat_map(|entry| entry.metadata());
+        let sizes = BTreeMap::from_iter(files.map(|file| (file.ino(), file.len())));
+        sizes.values().sum()
     }
 
     fn dir_of(&self, master: usize) -> PathBuf {
@@ -230,6 +249,10 @@ impl Masters {
 
     pub(super) fn kill(&mut self, master: usize) {
         self.processes[master] = None;
+    }
+
+    pub(super) fn kill_all(&mut self) {
+        self.processes = Default::default();
     }
 
     /// Stops all masters gracefully, so that their directories can be copied.

@@ -58,6 +58,8 @@ pub(crate) async fn run(options: &Fleet) -> Result<Vec<Figure>> {
             if scenario == Scenario::Allocate {
                 // Loading it later would disturb the running cluster.
                 saved.on_other_servers(&options.with_few_servers(), work).await?;
+            } else if scenario == Scenario::Files {
+                saved.with_other_files(&options.with_few_files(), work).await?;
             }
             note(format_args!("running the scenario {scenario}"));
             let mut cluster = Cluster::start(options, &work.join("cluster"), saved.origin()).await?;

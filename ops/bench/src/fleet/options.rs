@@ -18,6 +18,9 @@ pub(super) const POLL: Poll = Poll::new(Duration::from_millis(200), DEADLINE);
 /// The smallest number of servers.
 const FEW_SERVERS: usize = 10;
 
+/// The scenario `files` compares with a cluster that is so many times smaller.
+const SMALLER: u64 = 30;
+
 /// What is measured, and on how large a cluster.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Fleet {
@@ -61,6 +64,10 @@ pub(super) struct Shape {
     /// Number of chunks, each with three replicas. One large server holds a replica of three in ten of them
     #[arg(long, default_value_t = 10_000_000)]
     pub(super) chunks: u64,
+    /// Number of additional small files, for the scenario `files`. A tenth of them have a chunk of their own, and the others are copies
+    #[arg(long, default_value_t = 0)]
+    #[serde(default)]
+    pub(super) files: u64,
     /// One in this many chunks is erasure-coded with the scheme 4+2; 0 means none
     #[arg(long, value_name = "N", default_value_t = 200)]
     pub(super) encode_one_in: u64,
@@ -89,6 +96,8 @@ pub(super) enum Scenario {
     Failover,
     /// An operator lists all disks, drains the large chunkserver, and adds empty ones
     Operator,
+    /// Clients work among many files, a chunkserver dies, a master joins, and all masters restart (needs --files)
+    Files,
 }
 
 impl std::fmt::Display for Scenario {
@@ -120,6 +129,10 @@ impl Fleet {
             "--racks must be between 3 and the number of servers"
         );
         ensure!(self.shape.chunks >= 1000, "--chunks must be at least 1000");
+        ensure!(
+            self.shape.files >= 3000 || (self.shape.files == 0 && !self.only.contains(&Scenario::Files)),
+            "--files must be at least 3000"
+        );
         let sizes = CHUNK_BYTES_MIN..=CHUNK_BYTES_MAX;
         ensure!(
             sizes.contains(&self.shape.chunk_size.0),
@@ -149,9 +162,18 @@ impl Fleet {
         few
     }
 
+    /// Returns the options of the cluster that `files` compares with.
+    pub(super) fn with_few_files(&self) -> Self {
+        let mut few = self.clone();
+        few.shape.files /= SMALLER;
+        few.shape.chunks = (few.shape.chunks / SMALLER).max(1000);
+        few
+    }
+
     pub(super) fn scenarios(&self) -> impl Iterator<Item = Scenario> {
         let all = Scenario::value_variants().iter().copied();
         all.filter(|scenario| self.only.is_empty() || self.only.contains(scenario))
+            .filter(|scenario| *scenario != Scenario::Files || self.shape.files > 0)
     }
 
     pub(super) fn idle_time(&self) -> Duration {

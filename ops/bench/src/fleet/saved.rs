@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use gabion_client::CopyOptions;
 use gabion_protocol::limits::GRANT_CHUNKS_MAX;
 use gabion_protocol::output::note;
 use gabion_protocol::{FsPath, ServerId};
@@ -27,6 +28,9 @@ const MANIFEST: &str = "fleet.json";
 const WRITERS: usize = 48;
 /// Of ten files, this many have a replica of each chunk on the large server.
 const LARGE_TENTHS: u64 = 3;
+
+/// The small files form this many equal trees. The first is written, and the others are copies of it.
+pub(super) const TREES: u64 = 10;
 
 /// A saved cluster.
 #[derive(Debug, Serialize, Deserialize)]
@@ -57,6 +61,7 @@ impl Saved {
             servers,
             racks,
             chunks,
+            files,
             encode_one_in,
             chunk_size,
             tls,
@@ -64,7 +69,7 @@ impl Saved {
         ensure!(
             saved.shape == options.shape,
             "the cluster in {shown} was saved with --servers {servers} --racks {racks} --chunks {chunks} --chunk-size \
-             {chunk_size} --encode-one-in {encode_one_in}{}; use the same options, or another directory",
+             {chunk_size} --files {files} --encode-one-in {encode_one_in}{}; use the same options, or another directory",
             if tls { " --tls" } else { "" }
         );
         let dir = dir.to_owned();
@@ -74,6 +79,12 @@ impl Saved {
     /// Returns a cluster with the same chunks on the servers of `options`. It is saved inside this one, and loaded if necessary.
     pub(super) async fn on_other_servers(&self, options: &Fleet, work: &Path) -> Result<Self> {
         let dir = self.dir.join(format!("servers-{}", options.shape.servers));
+        Self::open_or_load(options, &dir, work).await
+    }
+
+    /// The same for a cluster with the files of `options`.
+    pub(super) async fn with_other_files(&self, options: &Fleet, work: &Path) -> Result<Self> {
+        let dir = self.dir.join(format!("files-{}", options.shape.files));
         Self::open_or_load(options, &dir, work).await
     }
 
@@ -103,6 +114,9 @@ async fn load(options: &Fleet, dir: &Path, work: &Path) -> Result<()> {
     cluster.simulator.is_quiet.store(true, Ordering::Relaxed);
     cluster.start_servers(0).await?;
     write_chunks(&cluster, "loaded", shape.chunks - encoded).await?;
+    if shape.files > 0 {
+        write_small_files(&cluster, shape.files / TREES).await?;
+    }
     super::audit::wait_until_settled(&cluster).await?;
     cluster.stop_servers().await;
     // The other masters copy its files, and every scenario would repeat the compactions.
@@ -144,6 +158,34 @@ async fn write_chunks(cluster: &Cluster, top: &'static str, chunks: u64) -> Resu
         }
     };
     share(writers, chunks.div_ceil(per_file), write).await.map(drop)
+}
+
+/// Returns the name of a tree of small files, for [`path`].
+pub(super) fn tree(number: u64) -> String {
+    format!("small-{number}")
+}
+
+/// Creates all trees of small files, each with `count` files.
+async fn write_small_files(cluster: &Cluster, count: u64) -> Result<()> {
+    let (writers, began) = ((0..4 * WRITERS).map(|_| cluster.writer()).collect(), Instant::now());
+    let write = |mut writer: Writer, file| async move {
+        writer.write_small(path(&tree(0), file)?).await?;
+        Ok(writer)
+    };
+    share(writers, count, write).await?;
+    note(format_args!("wrote {count} small files in {:.0?}", began.elapsed()));
+    let top = |number| FsPath::root().join(&tree(number));
+    let copy = async |number| {
+        anyhow::Ok(
+            cluster
+                .client
+                .copy_tree(&top(0)?, &top(number)?, CopyOptions::default())
+                .await?,
+        )
+    };
+    futures_util::future::try_join_all((1..TREES).map(copy)).await?;
+    note(format_args!("copied them after {:.0?}", began.elapsed()));
+    Ok(())
 }
 
 /// Has the masters encode the only files of the cluster, which have so many `chunks`, and waits until their replicas are gone.

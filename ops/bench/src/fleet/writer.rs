@@ -32,8 +32,19 @@ pub(super) struct Writer {
 impl Writer {
     /// Writes a file of `chunks` full chunks, on other servers than those in `avoid`, and returns its inode.
     pub(super) async fn write(&mut self, path: FsPath, chunks: u8, avoid: Vec<ServerId>) -> Result<Ino> {
-        let placements = PlacementRequest { chunks, avoid };
-        let (upload, generation, seals) = self.upload(path, placements, self.chunk_bytes).await?;
+        self.create(path, PlacementRequest { chunks, avoid }, self.chunk_bytes)
+            .await
+    }
+
+    /// Writes a file of 4 KiB.
+    pub(super) async fn write_small(&mut self, path: FsPath) -> Result<Ino> {
+        let (chunks, avoid) = (1, Vec::new());
+        self.create(path, PlacementRequest { chunks, avoid }, 4096).await
+    }
+
+    /// Writes a file whose chunks have `length` bytes each.
+    async fn create(&mut self, path: FsPath, placements: PlacementRequest, length: u64) -> Result<Ino> {
+        let (upload, generation, seals) = self.upload(path, placements, length).await?;
         let whole = seals
             .iter()
             .fold(RunningCrc::default(), |whole, seal| whole.with(seal.crc, seal.length));

@@ -1,7 +1,8 @@
-//! The measurements. Their goals are those for 1,000 servers and ten million chunks.
+//! The measurements. Their goals are those for 1,000 servers and ten million chunks, or for thirty million files.
 
 mod allocate;
 mod failover;
+mod files;
 mod idle;
 mod operator;
 mod repair;
@@ -17,6 +18,7 @@ use super::saved::Saved;
 pub(super) async fn run(scenario: Scenario, cluster: &mut Cluster, saved: &Saved, figures: &mut Figures) -> Result<()> {
     match scenario {
         Scenario::Calibration => anyhow::bail!("the calibration needs clusters of its own"),
+        Scenario::Files => Box::pin(files::run(cluster, saved, figures)).await,
         Scenario::Idle => Box::pin(idle::run(cluster, figures)).await,
         Scenario::Allocate => Box::pin(allocate::run(cluster, saved, figures)).await,
         Scenario::Server => Box::pin(repair::lose_server(cluster, figures)).await,
