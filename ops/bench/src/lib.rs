@@ -15,6 +15,7 @@
 //! | [`s3`] | the S3 gateway beside the client library |
 //! | [`tls`] | the same work with and without TLS |
 //! | [`grants`] | the same work with a full key and with a confined one |
+//! | [`teams`] | what one team's heavy work does to another team |
 //! | [`snapshots`] | what many snapshots cost other commands, and the time of a diff and a restore |
 //! | [`fill`] | many files: memory, disk, restart of the masters |
 //! | [`fleet`] | real masters with up to a thousand simulated chunkservers |
@@ -58,6 +59,7 @@ mod roofline;
 mod s3;
 mod small;
 mod snapshots;
+mod teams;
 mod tls;
 mod wait;
 
@@ -193,6 +195,13 @@ Examples:
   # Measure the cost of grants on a temporary cluster
   gabion-bench --local 3x3 grants")]
     Grants(grants::Grants),
+    /// Measure how long one team waits while another one loads or overloads the cluster. This issues two keys, so it needs a
+    /// local cluster
+    #[command(after_help = "\
+Examples:
+  # Measure fairness on a temporary cluster
+  gabion-bench --local 3x3 teams")]
+    Teams(teams::Teams),
     /// Measure metadata operations with and without 6,600 snapshots, and then a diff and a restore of a large tree
     #[command(after_help = "\
 Examples:
@@ -307,6 +316,7 @@ async fn measure(arguments: &Arguments) -> Result<()> {
         Benchmark::Reclaim(tree) => output.show(reclaim::table, &reclaim::run(&client.await?, tree).await?),
         Benchmark::Tls(work) => output.show(throughput, &tls::run(&client.await?, work).await?),
         Benchmark::Grants(work) => output.show(grants::table, &grants::run(&client.await?, work).await?),
+        Benchmark::Teams(work) => output.show(teams::table, &teams::run(&client.await?, work).await?),
         Benchmark::Snapshots(work) => output.show(snapshots::table, &snapshots::run(&client.await?, work).await?),
         Benchmark::Fleet(options) => output.show(fleet::table, &Box::pin(fleet::run(options)).await?),
         Benchmark::Usage(usage) => output.show(usage_table, &watch(usage).await?),
