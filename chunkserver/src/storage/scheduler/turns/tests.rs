@@ -80,7 +80,7 @@ fn a_seal_waits_for_only_one_turn_of_a_greedy_key() {
 }
 
 #[test]
-fn the_many_streams_of_one_key_are_served_in_time_beside_other_keys() {
+fn overdue_streams_get_every_second_turn() {
     let (mut turns, mut now, mut waiting) = (Turns::default(), START, BTreeMap::new());
     let key = |stream: u64| Some(Account(stream.min(10) as u32));
     for stream in 0..60 {
@@ -92,14 +92,20 @@ fn the_many_streams_of_one_key_are_served_in_time_beside_other_keys() {
     while now < ms(120_000) {
         let (ticket, _) = turns.next().unwrap();
         let (stream, arrived) = waiting.remove(&ticket).unwrap();
-        let limit = if stream < 10 { ms(2_000) } else { ms(9_000) };
+        let turn = SEEK + transfer_time(TURN_BYTES);
+        // With equal time for all keys, each of the last 50 streams would wait for 550 turns.
+        let limit = if stream < 10 {
+            2 * 11 * turn
+        } else {
+            PATIENCE + 2 * 50 * turn
+        };
         assert!(
             now - arrived < limit,
             "stream {stream} has waited for {:?}",
             now - arrived
         );
         turns.start(ticket, now);
-        now += SEEK + transfer_time(TURN_BYTES);
+        now += turn;
         turns.remove(ticket, now);
         waiting.insert(
             turns.add_bulk(chunk(stream), key(stream), TURN_BYTES, now),

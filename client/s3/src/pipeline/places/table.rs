@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn forms_cannot_take_the_last_places() {
+    fn forms_cannot_give_a_key_more_than_its_part() {
         let mut table = Table::new(16);
         let mut forms = ask(&mut table, 0..100, 1);
         assert_eq!(forms.len(), 8);
@@ -186,7 +186,9 @@ mod tests {
             table.transfer(None, sender(1000), ticket);
             forms.extend(ask(&mut table, 0..0, 1));
         }
-        assert!(table.free > 0);
-        assert_eq!(ask(&mut table, 2000..2001, 1), [2000]);
+        assert!(table.senders[&sender(1000)].held <= 14);
+        table.push(sender(2000), 2000, 1);
+        table.remove(&sender(1000), 7);
+        assert_eq!(ask(&mut table, 0..0, 1), [2000]);
     }
 }
