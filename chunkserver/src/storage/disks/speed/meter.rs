@@ -8,6 +8,9 @@ use crate::storage::Usage;
 
 /// The shortest period that a sample covers.
 const PERIOD: Duration = Duration::from_secs(5);
+/// A period that has too little work after this time is dropped. Otherwise the last slow requests before a disk was avoided would
+/// spoil the sample that should show its recovery.
+const PERIOD_MAX: Duration = Duration::from_secs(60);
 /// A sample that is worse than a hard disk needs this much busy time, so that a few unlucky requests prove nothing.
 const BUSY_MIN: Duration = Duration::from_secs(1);
 /// Any other sample needs this much work.
@@ -64,6 +67,9 @@ impl Meter {
             busy >= BUSY_MIN && !work.is_zero()
         };
         if now < period.began + PERIOD || !is_enough {
+            if now >= period.began + PERIOD_MAX {
+                *period = Period::new(usage, now);
+            }
             return;
         }
         let service_time = busy.div_duration_f64(work);
@@ -114,6 +120,20 @@ mod tests {
         for (busy, work) in [(0, 0), (30, 3), (1000, 0)] {
             assert!(samples(busy, work, 0).is_empty());
         }
+    }
+
+    #[test]
+    fn slow_work_from_minutes_ago_is_not_part_of_a_sample() {
+        let (mut meter, ms) = (Meter::default(), Duration::from_millis);
+        for second in 0..=125_u64 {
+            let (slow, fast) = (second.min(1), second.saturating_sub(120));
+            let usage = Usage {
+                busy: ms(900 * slow + 20 * fast),
+                expected: ms(10 * slow + 200 * fast),
+            };
+            meter.read(usage, Duration::ZERO, ms(1000 * second));
+        }
+        assert_eq!(meter.samples().0, [10]);
     }
 
     #[test]
