@@ -153,7 +153,7 @@ fn the_bucket_policy_applies_to_forms() {
     assert_eq!(get(&s3, "/data").all("Key"), ["inbox/k"]);
 }
 
-/// The least memory has 16 places for requests, of which unknown senders get 8. They also leave the last two to others.
+/// The least memory has 16 places for requests, of which unknown senders get 8. They also leave the last one to others.
 #[test]
 fn a_form_counts_against_the_memory_before_its_fields_are_read() {
     let (cluster, _patient) = start(&[]);
@@ -169,7 +169,7 @@ fn a_form_counts_against_the_memory_before_its_fields_are_read() {
     put(&s3, "/data/signed", "");
     // Once its signature has arrived, a form keeps its place, but makes room for another unknown sender.
     running.iter_mut().for_each(|exchange| exchange.write(start));
-    let _unknown = begin(6);
+    let _unknown = begin(7);
     form.with("").fails(503, "SlowDown");
     for mut exchange in running {
         exchange.write(end);
