@@ -14,9 +14,9 @@ use gabion_protocol::messages::master::mirrors::MIRRORS_MAX;
 use super::inodes;
 use crate::commands::refusal::{Refusal, SharedTable};
 use crate::history::pins;
-use crate::key::{self, FileCopyKey, Key as _, SessionOwnerKey, SnapshotKey, TreeCopyKey};
+use crate::key::{self, FileCopyKey, Key as _, MirrorKey, SessionOwnerKey, SnapshotKey, TreeCopyKey};
 use crate::lookup;
-use crate::mirrors::ends;
+
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx};
 
@@ -72,7 +72,11 @@ fn requested_pins(rows: &dyn Rows) -> Result<usize, RowsError> {
 pub fn nearly_full(rows: &dyn Rows) -> Result<Subjects, RowsError> {
     let tables = [
         ("manual snapshots", requested_pins(rows)?, SNAPSHOTS_MAX),
-        ("mirrors", ends::all(rows)?.len(), MIRRORS_MAX),
+        (
+            "mirrors",
+            key::scan_prefix::<MirrorKey>(rows, MirrorKey::ALL, MIRRORS_MAX)?.len(),
+            MIRRORS_MAX,
+        ),
     ];
     let full = tables.into_iter().filter(|(_, used, limit)| 10 * used >= 9 * limit);
     Ok(Vec::from_iter(full.map(|(name, used, limit)| {

@@ -1,5 +1,6 @@
 //! A connection after its handshake: calls with one answer, and streams of many frames.
 
+mod dialed;
 mod ends;
 mod routes;
 mod shared;
@@ -364,5 +365,32 @@ impl Stream {
     /// Cancel-safe.
     pub async fn receive(&mut self) -> Option<Frame> {
         self.frames.recv().await
+    }
+}
+
+/// Where the time of requests goes.
+impl Connection {
+    /// Returns the open connections that this process has dialed.
+    #[must_use]
+    pub fn all_dialed() -> Vec<Self> {
+        let alive = dialed::all_dialed().into_iter().map(Self);
+        alive.filter(|connection| !connection.is_closed()).collect()
+    }
+
+    /// Returns the stopwatches of this end.
+    #[must_use]
+    pub fn stopwatches(&self) -> &Stopwatches {
+        &self.0.stopwatches
+    }
+
+    /// Reads the stopwatches of the other end. Returns `None` if the peer runs an older release, or does not answer within `deadline`.
+    pub async fn peer_times(&self, deadline: Duration) -> Option<Times> {
+        if self.peer().introduction.level < crate::Feature::Shares.level() {
+            return None;
+        }
+        let answer = self
+            .call_raw(Kind::TimesRequest, Vec::new(), Bytes::new(), deadline)
+            .await;
+        decode(&answer.ok()?.message).ok()
     }
 }

@@ -8,10 +8,11 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use super::dialed::add_dialed;
 use super::ends::{Peer, Setup, Side};
 use super::routes::Routes;
 use super::shared::Shared;
-use super::times::{Stopwatches, add_dialed};
+use super::times::Stopwatches;
 use super::tls_mode::follow_policy;
 use crate::error::WireError;
 use crate::frame::{Frame, FrameError, FrameLimits, Kind};
