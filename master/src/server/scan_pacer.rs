@@ -13,14 +13,16 @@ const REUSE_OUTDATED: u32 = 1;
 /// The same for a scan that took at least [`SLOW`], while there is no sign of trouble.
 const REUSE_UNTROUBLED: u32 = 100;
 const SLOW: Duration = Duration::from_secs(2);
+/// The longest rest before an update. Its cost grows with the rest, so the rest must not grow with its cost.
+const UPDATE_REST_MAX: Duration = Duration::from_secs(5);
 
 /// When the last scan ended, and whether one is running.
 #[derive(Debug, Default)]
 pub(crate) struct ScanPacer {
     /// The monotonic time at which the running scan began.
     running: Option<Duration>,
-    /// Whether the next scan will take much less time than the last one.
-    is_next_quick: bool,
+    /// Whether the next scan only brings the last one up to date.
+    is_next_update: bool,
     /// Whether something has changed the result since the last scan began.
     is_outdated: bool,
     is_untroubled: bool,
@@ -45,20 +47,24 @@ impl ScanPacer {
         if self.running.is_some() {
             return ScanState::Running;
         }
-        let reuse = if self.is_next_quick {
-            0
-        } else if self.is_outdated {
+        let reuse = if self.is_outdated {
             REUSE_OUTDATED
         } else if self.is_untroubled && self.last_duration() >= SLOW {
             REUSE_UNTROUBLED
         } else {
             REUSE
         };
-        let fresh = |(ended, took): (Duration, Duration)| now.saturating_sub(ended) < FRESH.max(took * reuse);
+        let rest_max = if self.is_next_update {
+            UPDATE_REST_MAX
+        } else {
+            Duration::MAX
+        };
+        let fresh =
+            |(ended, took): (Duration, Duration)| now.saturating_sub(ended) < (took * reuse).clamp(FRESH, rest_max);
         if self.ended.is_some_and(fresh) {
             return ScanState::Fresh;
         }
-        (self.running, self.is_outdated, self.is_next_quick) = (Some(now), false, false);
+        (self.running, self.is_outdated, self.is_next_update) = (Some(now), false, false);
         ScanState::Due
     }
 
@@ -73,8 +79,8 @@ impl ScanPacer {
     }
 
     /// Notes that the next scan will only bring the last one up to date, so that it need not wait long.
-    pub(crate) fn expect_quick_scan(&mut self) {
-        self.is_next_quick = true;
+    pub(crate) fn expect_update(&mut self) {
+        self.is_next_update = true;
     }
 
     /// Returns how long the last scan took, or how long the running one has taken so far if that is longer.
@@ -125,10 +131,11 @@ mod tests {
     }
 
     #[test]
-    fn a_quick_scan_need_not_wait_for_a_slow_one() {
+    fn an_update_follows_soon_even_after_a_slow_scan() {
         let (mut pacer, at) = (ScanPacer::default(), Duration::from_secs);
-        pacer.end(at(0), at(100));
-        pacer.expect_quick_scan();
+        pacer.end(at(0), at(96));
+        pacer.expect_update();
+        assert_eq!(pacer.begin(at(100)), ScanState::Fresh);
         assert_eq!(pacer.begin(at(101)), ScanState::Due);
         pacer.end(at(101), at(102));
         assert_eq!(pacer.begin(at(121)), ScanState::Fresh);

@@ -38,8 +38,10 @@ const DAMAGE_MAX: usize = 1_000_000;
 const JOURNAL_MAX: usize = 1 << 21;
 /// The same for another master. Its count is usable if it begins to lead at that moment.
 const IDLE_JOURNAL_MAX: usize = 1 << 14;
-/// Repair looks at every chunk of a new list of misplaced ones, so a list is kept for this long for each of its entries.
-const REST_PER_MISPLACED: Duration = Duration::from_micros(100);
+/// Repair looks at every chunk of a new list of misplaced ones, even if it can move none, and other work waits meanwhile. A list is
+/// therefore kept for about twenty times as long as that takes, up to [`MISPLACED_REST_MAX`].
+const REST_PER_MISPLACED: Duration = Duration::from_millis(3);
+const MISPLACED_REST_MAX: Duration = Duration::from_secs(300);
 
 /// The result of a count.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -186,8 +188,8 @@ impl ReplicaCounter {
         pacer.end(began, monotonic());
         match counted {
             Ok((counts, census)) => {
-                if self.basis.lock().keep(census) && counts.recounted.is_none() {
-                    pacer.expect_quick_scan();
+                if self.basis.lock().keep(census) {
+                    pacer.expect_update();
                 }
                 self.count.send_replace(Arc::new(counts));
             }
@@ -228,7 +230,8 @@ impl ReplicaCounter {
             None => Census::take(rows, standing)?,
         };
         let (tally, last) = (&census.tally, self.last());
-        let (misplaced, listed_at) = match now < last.listed_at + REST_PER_MISPLACED * last.misplaced.len() as u32 {
+        let rest = MISPLACED_REST_MAX.min(REST_PER_MISPLACED * last.misplaced.len() as u32);
+        let (misplaced, listed_at) = match now < last.listed_at + rest {
             true => (Arc::clone(&last.misplaced), last.listed_at),
             false => (Arc::new(tally.misplaced.iter().copied().collect()), now),
         };
