@@ -84,31 +84,32 @@ pub fn nearly_full(rows: &dyn Rows) -> Result<Subjects, RowsError> {
     })))
 }
 
-/// Refuses another manual snapshot if the sender has used up its part.
+/// Refuses another manual snapshot if the sender has used up its part. Its copies in progress fill the same table.
 pub(crate) fn require_for_snapshot(tx: &Tx<'_>) -> Result<(), ApplyError> {
-    require_for_pin(tx, SharedTable::Snapshots, SNAPSHOTS_MAX)
+    let rows = tx.rows();
+    let own = |sender: &Identity| Ok(own_snapshots(rows, |_| true)? + own_copies(rows, sender)?);
+    require(tx, SharedTable::Snapshots, (requested_pins(rows)?, SNAPSHOTS_MAX), own)
 }
 
-/// The same for a snapshot that a mirror leaves behind. Snapshots of other keys must not prevent it, so it may use the room for copies.
-pub(crate) fn require_for_kept_snapshot(tx: &Tx<'_>) -> Result<(), ApplyError> {
-    require_for_pin(tx, SharedTable::Snapshots, pins::WITH_COPIES_MAX)
+/// Refuses another snapshot that a mirror leaves behind, if the sender has used up its part. `is_kept` knows these by their names.
+/// Other snapshots must not prevent a recovery, so they do not count, and the room for copies is available.
+pub(crate) fn require_for_kept_snapshot(tx: &Tx<'_>, is_kept: impl Fn(&str) -> bool) -> Result<(), ApplyError> {
+    let fill = (requested_pins(tx.rows())?, pins::WITH_COPIES_MAX);
+    require(tx, SharedTable::Snapshots, fill, |_| own_snapshots(tx.rows(), is_kept))
 }
 
 /// Refuses another copy in steps if the sender has used up its part.
 pub(crate) fn require_for_copy(tx: &Tx<'_>) -> Result<(), ApplyError> {
-    require_for_pin(tx, SharedTable::Copies, pins::WITH_COPIES_MAX)
+    let fill = (requested_pins(tx.rows())?, pins::WITH_COPIES_MAX);
+    require(tx, SharedTable::Copies, fill, |sender| own_copies(tx.rows(), sender))
 }
 
-/// Snapshots and copies fill the same table, so a key's entries of both kinds count together.
-fn require_for_pin(tx: &Tx<'_>, table: SharedTable, limit: usize) -> Result<(), ApplyError> {
-    let rows = tx.rows();
-    let own = |sender: &Identity| Ok(own_snapshots(rows)? + own_copies(rows, sender)?);
-    require(tx, table, (requested_pins(rows)?, limit), own)
-}
-
-fn own_snapshots(rows: &dyn Rows) -> Result<usize, RowsError> {
+/// Counts the reader's manual snapshots with a name that `counts`.
+fn own_snapshots(rows: &dyn Rows, counts: impl Fn(&str) -> bool) -> Result<usize, RowsError> {
     let all = key::scan_prefix::<SnapshotKey>(rows, SnapshotKey::ALL, usize::MAX)?;
-    let manual = all.iter().filter(|(_, snapshot)| snapshot.deadlines.expiry.is_none());
+    let manual = all
+        .iter()
+        .filter(|(row, snapshot)| snapshot.deadlines.expiry.is_none() && counts(&row.name));
     count_own(rows, manual.map(|(row, _)| row.root))
 }
 

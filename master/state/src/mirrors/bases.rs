@@ -4,11 +4,15 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::mirrors::MirrorSnapshot;
 
 use super::guard;
+use crate::access::room;
 use crate::history;
 use crate::history::pins::Origin;
 use crate::key::{Revision, SnapshotDeadlines, SnapshotKey, TotalKey};
 use crate::namespace::snapshots;
 use crate::tx::{ApplyError, Tx, if_allowed};
+
+/// The purposes of the snapshots that stay until somebody removes them.
+const KEPT_PURPOSES: [&str; 2] = ["diverged", "unfinished"];
 
 /// The directory of an end, and the leader's time.
 #[derive(Clone, Copy)]
@@ -29,14 +33,15 @@ impl Bases {
         self.take_at(tx, "mirror", mirror, at)
     }
 
-    /// As [`Self::take`], for a snapshot that stays until somebody removes it.
+    /// As [`Self::take`], for one of the [`KEPT_PURPOSES`].
     pub(super) fn take_to_keep(
         self,
         tx: &mut Tx<'_>,
         purpose: &str,
         mirror: &str,
     ) -> Result<MirrorSnapshot, ApplyError> {
-        crate::access::room::require_for_kept_snapshot(tx)?;
+        debug_assert!(KEPT_PURPOSES.contains(&purpose));
+        room::require_for_kept_snapshot(tx, |name| KEPT_PURPOSES.iter().any(|kept| name.starts_with(kept)))?;
         self.take(tx, purpose, mirror)
     }
 

@@ -42,14 +42,29 @@ pub fn exist_below(rows: &dyn Rows, directory: Ino) -> Result<bool, RowsError> {
 }
 
 /// Returns the inodes that stalled queues will change, rename or remove, as far as a listing of `directory` with these `entries` is
-/// concerned. What the holders of other directories report has no effect on it.
+/// concerned. The holders of other directories matter only for files with hard links.
 pub(crate) fn inodes(
     rows: &dyn Rows,
     directory: Ino,
     entries: impl Iterator<Item = Ino>,
 ) -> Result<BTreeSet<Ino>, RowsError> {
     let (mut holders, mut inodes) = (BTreeSet::new(), BTreeSet::new());
-    for root in entries.chain([directory]).chain(delegations::above(rows, directory)?) {
+    let (entries, mut linked) = (Vec::from_iter(entries), BTreeSet::new());
+    for ino in &entries {
+        if key::get(rows, &InodeKey(*ino))?.is_some_and(|inode| inode.names().count() > 1) {
+            linked.insert(*ino);
+        }
+    }
+    if !linked.is_empty() {
+        for (_, backlog) in key::scan_prefix::<BacklogKey>(rows, BacklogKey::ALL, usize::MAX)? {
+            inodes.extend(linked.intersection(&backlog.inodes));
+        }
+    }
+    for root in entries
+        .into_iter()
+        .chain([directory])
+        .chain(delegations::above(rows, directory)?)
+    {
         if let Some(Delegation::Here { holder, .. }) = key::get(rows, &DelegationKey(root))?
             && !holders.contains(&holder)
             && let Some(backlog) = of(rows, holder, root)?

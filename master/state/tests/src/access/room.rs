@@ -86,8 +86,9 @@ fn a_key_gets_half_of_the_snapshots_and_no_number_of_them_stops_copies() {
     for number in 100..2090 {
         run(machine, "root", copy("ann", number)).unwrap();
     }
-    let filled = fill(machine, "bob", |number| copy("bob", number));
+    let filled = fill(machine, "ann", |number| copy("ann", number));
     assert_eq!(filled, too_many(SharedTable::Copies, 5));
+    run(machine, "bob", copy("bob", 0)).unwrap();
 }
 
 fn mirror(machine: &Machine, key: &str) -> impl Fn(usize) -> ClientCommand + use<> {
@@ -122,7 +123,10 @@ fn each_key_gets_half_of_the_mirrors_that_are_left_once_the_level_allows_it() {
 #[test]
 fn the_snapshots_that_mirrors_leave_behind_count_for_their_key() {
     let machine = &mut teams(LEVEL_KNOWN);
-    fill(machine, "ann", |number| snapshot("ann", "a", number));
+    fill(machine, "root", |number| snapshot("ann", "a", number));
+    for number in 0..1980 {
+        run(machine, "root", copy("bob", number)).unwrap();
+    }
     let (cluster, root) = (CLUSTER, read::stat(&machine.rows, &path("/ann")).unwrap().ino);
     let create = MirrorAction::Create(NewMirror {
         name: "m".to_owned(),
@@ -140,8 +144,12 @@ fn the_snapshots_that_mirrors_leave_behind_count_for_their_key() {
         ClientCommand::Mirror(Box::new(MirrorCommand { end, action }))
     });
     assert!(matches!(refusal, Refusal::KeyHasTooMany { .. }), "{refusal:?}");
-    assert!((1990..=2000).contains(&commands), "{commands}");
-    run(machine, "bob", snapshot("bob", "b", 0)).unwrap();
+    assert_eq!(
+        commands,
+        2 * 10,
+        "it leaves ten behind, and the other snapshots do not count"
+    );
+    run(machine, "bob", copy("bob", 1980)).unwrap();
 }
 
 /// Stores `count` holders of `ann` with this many `delegations` each. Opening them one by one would take quadratic time.
