@@ -62,7 +62,11 @@ impl Table {
     pub(super) fn transfer(&mut self, from: Sender, to: Sender, ticket: Ticket) -> Sender {
         let weight = self.remove(&from, ticket);
         let held = self.senders.get(&to).map_or(0, |requests| requests.held);
-        let sender = if self.may_grow(&to, held, weight) { to } else { from };
+        let sender = if self.may_grow(&to, held, weight, self.free) {
+            to
+        } else {
+            from
+        };
         self.run(sender.clone(), ticket, weight);
         sender
     }
@@ -70,21 +74,29 @@ impl Table {
     /// Starts the next request if there is room. Call this after every change, until it returns `None`.
     pub(super) fn start_next(&mut self) -> Option<Ticket> {
         let candidates = self.senders.iter().filter_map(|(sender, requests)| {
-            let (ticket, weight) = requests.waiting.first_key_value()?;
-            self.may_grow(sender, requests.held, *weight)
-                .then_some((requests.held, *ticket, *weight, sender))
+            let (held, (ticket, weight)) = (requests.held, requests.waiting.first_key_value()?);
+            // It is of no use to hold others back for a request that only its sender's own requests are in the way of.
+            let is_next =
+                self.may_grow(sender, held, 1, self.free) && self.may_grow(sender, held, *weight, self.places - held);
+            is_next.then_some((held, *ticket, *weight, sender))
         });
+        let can_start = |(held, _, weight, sender): &(u32, Ticket, u32, &Sender)| {
+            *weight <= self.free && self.may_grow(sender, *held, *weight, self.free)
+        };
         // Only a newcomer overtakes a large request, which might otherwise never get its places.
-        let first = candidates.clone().min()?;
-        let newcomers = candidates.filter(|(held, _, weight, _)| *held == 0 && *weight == 1);
-        let next = if first.2 <= self.free { first } else { newcomers.min()? };
-        let (_, ticket, weight, sender) = Some(next).filter(|_| self.free > 0)?;
+        let newcomers = candidates
+            .clone()
+            .filter(|(held, _, weight, _)| *held == 0 && *weight == 1);
+        let (_, ticket, weight, sender) = [candidates.min(), newcomers.min()]
+            .into_iter()
+            .flatten()
+            .find(can_start)?;
         self.run(sender.clone(), ticket, weight);
         Some(ticket)
     }
 
-    fn may_grow(&self, sender: &Sender, held: u32, weight: u32) -> bool {
-        let leaves_room = held + weight <= HELD_PER_FREE * (self.free + 1).saturating_sub(weight);
+    fn may_grow(&self, sender: &Sender, held: u32, weight: u32, free: u32) -> bool {
+        let leaves_room = held + weight <= HELD_PER_FREE * (free + 1).saturating_sub(weight);
         // Anybody can send requests without a key, so together they get at most half.
         held == 0 || (leaves_room && (sender.is_some() || held + weight <= self.places / 2))
     }
@@ -153,6 +165,16 @@ mod tests {
             [1000, 1001, 1002].map(|ticket| end(&mut table, ticket)),
             [vec![], vec![], vec![2000]]
         );
+    }
+
+    #[test]
+    fn a_large_request_is_not_starved_while_its_key_runs_another_one() {
+        let mut table = Table::new(16);
+        ask(&mut table, 2000..2001, 1);
+        assert_eq!(ask(&mut table, 1000..1100, 1).len(), 14);
+        assert!(ask(&mut table, 2001..2002, 5).is_empty());
+        let started = Vec::from_iter((1000..1004).flat_map(|ticket| end(&mut table, ticket)));
+        assert_eq!(started, [2001]);
     }
 
     #[test]
