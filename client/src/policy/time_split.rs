@@ -8,24 +8,26 @@ use std::collections::BTreeMap;
 use gabion_protocol::net::Times;
 use serde::{Deserialize, Serialize};
 
-/// Where the time has gone, in microseconds. The parts add up to the time that was measured .
+/// Where the time has gone, in microseconds. The parts add up to the time that was measured.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeSplit {
     /// No program was waiting for the mount.
     pub programs_us: u64,
-    /// The mount was working, or waiting between two attempts.
+    /// The mount was working, or waiting between two attempts to reach a chunkserver.
     pub mount_us: u64,
     /// Requests or answers were on their way.
     pub network_us: u64,
     /// Requests were waiting for their turn on a master.
     pub masters_queue_us: u64,
+    /// The mount was waiting to repeat a request that the masters had refused, or to reach them again.
+    pub masters_retry_us: u64,
     /// The masters were carrying out requests.
     pub masters_work_us: u64,
     /// Chunkservers were reading or writing, or waiting to do so.
     pub disks_us: u64,
     /// The mount was waiting for servers that gave no figures.
     pub unknown_us: u64,
-    /// The server that programs have waited for longest.
+    /// The server that programs have waited for longest. For a write, it stands for its whole chain.
     pub slowest_server: Option<String>,
 }
 
@@ -123,6 +125,7 @@ mod tests {
             mount_us: 100,
             network_us: 60 + 180,
             masters_queue_us: 60,
+            masters_retry_us: 0,
             masters_work_us: 180,
             disks_us: 20 + 150,
             unknown_us: 50,

@@ -46,17 +46,19 @@ fn slow_disks_are_told_from_slow_masters() {
         expect_blame(&cluster, &mount, part);
     }
     let name = cluster.gabion().args(["whoami", "-o", "json"]).run().ok().json()["name"].clone();
-    let limit = [
-        "admin",
-        "key",
-        "limit",
-        name.as_str().unwrap(),
-        "--requests",
-        "4",
-        "--apply",
-    ];
-    cluster.operator().args(limit).run().ok();
-    expect_blame(&cluster, &mount, "masters_queue_us");
+    for (requests, part) in [("4", "masters_queue_us"), ("1", "masters_retry_us")] {
+        let limit = [
+            "admin",
+            "key",
+            "limit",
+            name.as_str().unwrap(),
+            "--requests",
+            requests,
+            "--apply",
+        ];
+        cluster.operator().args(limit).run().ok();
+        expect_blame(&cluster, &mount, part);
+    }
 }
 
 #[test]

@@ -2,8 +2,10 @@
 
 use std::num::NonZeroU32;
 
-use gabion_client::KeyLimit;
 use gabion_client::terminal::{Columns, Failure, Format, or_dash};
+use gabion_client::{KeyLimit, Role};
+use gabion_protocol::output::note;
+use gabion_protocol::text::printable;
 use serde::Serialize;
 
 use crate::args::access::KeyLimitChange;
@@ -58,6 +60,18 @@ pub(super) async fn change(context: &Context, args: KeyLimitChange) -> Result<()
         requests_per_second: args.requests,
     };
     let old = context.operator.limit_key(name, new, apply).await?;
+    if new != KeyLimit::NONE {
+        let known = context.operator.keys().await?.keys;
+        if !known
+            .iter()
+            .any(|key| key.identity.role == Role::Client && key.identity.id == *name)
+        {
+            note(format!(
+                "warning: no client key named {} has been used yet; check the spelling",
+                printable(name)
+            ));
+        }
+    }
     let record = ChangeRecord {
         old: LimitRecord::new(name, old),
         new: LimitRecord::new(name, new),

@@ -14,6 +14,13 @@ use crate::context::Context;
 /// The time between two reports.
 const REFRESH: Duration = Duration::from_secs(2);
 
+/// The columns of a terminal that a table needs besides its names.
+const FIGURES_WIDTH: usize = 64;
+/// Names are not made shorter than this.
+const NAME_WIDTH_MIN: usize = 12;
+/// The rows of a terminal that each table needs besides its named ones: the heading, the others, and the space around it.
+const FRAME_ROWS: usize = 4;
+
 #[derive(Serialize)]
 struct Report {
     time: String,
@@ -43,13 +50,16 @@ impl Report {
         }
     }
 
-    fn text(&self) -> String {
+    /// Returns the tables, with names of at most `name_width` characters.
+    fn text(&self, name_width: usize) -> String {
         let span_ms = self.span_ms.max(1);
         let rate = |count: u64| format!("{:.1}", count as f64 * 1000.0 / span_ms as f64);
         let bytes = |count: u64| text::size_or_bytes(count.saturating_mul(1000) / span_ms, false);
         let table = |heading, rows: &[Row]| {
             Columns::of(rows)
-                .names(heading, |row| row.name.as_deref().unwrap_or("(others)"))
+                .words(heading, |row| {
+                    last_part(&text::printable(row.name.as_deref().unwrap_or("(others)")), name_width)
+                })
                 .numbers("requests/s", |row| rate(row.load.requests))
                 .numbers("refused/s", |row| rate(row.load.refused))
                 .numbers("work", |row| format!("{}%", row.load.work_us / 10 / span_ms))
@@ -66,6 +76,14 @@ impl Report {
             table("directory", &self.directories),
         ]
         .join("\n")
+    }
+}
+
+/// Leaves out the beginning of a `name` that has more than `width` characters.
+fn last_part(name: &str, width: usize) -> String {
+    match name.chars().count().saturating_sub(width) {
+        0 => name.to_owned(),
+        excess => String::from_iter(std::iter::once('…').chain(name.chars().skip(excess + 1))),
     }
 }
 
@@ -90,10 +108,25 @@ pub(crate) async fn run(context: &Context, arguments: Arguments) -> Result<(), F
 async fn show(context: &Context, arguments: &Arguments) -> Result<(), Failure> {
     let screen = Screen::new(arguments)?;
     loop {
-        match context.operator.top(arguments.depth).await {
+        let mut asking = std::pin::pin!(context.operator.top(arguments.depth));
+        let answer = match tokio::time::timeout(REFRESH, &mut asking).await {
+            Ok(answer) => answer,
+            Err(_) => {
+                if screen.redraws {
+                    note("waiting for the leader; the figures above are not current");
+                }
+                asking.await
+            }
+        };
+        match answer {
             Ok(top) => {
-                let report = Report::new(top, arguments.lines.into());
-                screen.show(&report, &report.time, &report.text())?;
+                let (rows, columns) = screen.size().unwrap_or((usize::MAX, usize::MAX));
+                let lines = (rows / 3)
+                    .saturating_sub(FRAME_ROWS)
+                    .clamp(1, usize::from(arguments.lines).max(1));
+                let report = Report::new(top, lines);
+                let name_width = columns.saturating_sub(FIGURES_WIDTH).max(NAME_WIDTH_MIN);
+                screen.show(&report, &report.time, &report.text(name_width))?;
             }
             // The load is watched when something is wrong, so masters that are away do not end it.
             Err(error) if screen.repeats && error.is_retryable() => note(error.report()),
@@ -103,5 +136,18 @@ async fn show(context: &Context, arguments: &Arguments) -> Result<(), Failure> {
             return Ok(());
         }
         tokio::time::sleep(REFRESH).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_name_keeps_its_end() {
+        assert_eq!(
+            [7, 6, 3].map(|width| last_part("/größer", width)),
+            ["/größer", "…rößer", "…er"]
+        );
     }
 }

@@ -26,6 +26,7 @@ fn table(split: &TimeSplit) -> String {
         ("mount", split.mount_us),
         ("network", split.network_us),
         ("masters' queue", split.masters_queue_us),
+        ("masters busy or away", split.masters_retry_us),
         ("masters' work", split.masters_work_us),
         ("disks", split.disks_us),
     ];
@@ -36,6 +37,12 @@ fn table(split: &TimeSplit) -> String {
         .numbers("time", |(_, time)| format!("{:.0}%", *time as f64 * 100.0 / total))
         .text();
     match &split.slowest_server {
+        Some(server) if server.starts_with("chunkserver") => {
+            format!(
+                "{table}\nlongest wait: {}, or a server that it passes writes to\n",
+                printable(server)
+            )
+        }
         Some(server) => format!("{table}\nlongest wait: {}\n", printable(server)),
         None => table,
     }

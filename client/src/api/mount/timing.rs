@@ -7,6 +7,7 @@ use gabion_protocol::busy_time::BusyTime;
 use gabion_protocol::keys::Role;
 use gabion_protocol::net::{Connection, Times};
 
+use crate::connections::masters::PAUSES;
 use crate::policy::time_split::{ServerTimes, TimeSplit};
 
 /// The size of the answer to [`TimeSplit::IOCTL`].
@@ -64,11 +65,11 @@ impl Observed {
     }
 }
 
-/// Takes samples for [`SPAN`], and returns the time of the programs and that of the mount. This blocks, because a timer of the
+/// Takes samples for [`SPAN`], and returns the time of the programs, of the mount and of pauses for the masters. This blocks, because a timer of the
 /// runtime would fire mostly when the mount has nothing to do.
-fn sample(requests: &BusyTime, observed: &mut Vec<Observed>) -> (Duration, Duration) {
+fn sample(requests: &BusyTime, observed: &mut Vec<Observed>) -> [Duration; 3] {
     let (began, mut sampled) = (Instant::now(), Duration::ZERO);
-    let (mut programs, mut mount) = (Duration::ZERO, Duration::ZERO);
+    let [mut programs, mut mount, mut pauses] = [Duration::ZERO; 3];
     for number in 0_u64.. {
         if sampled >= SPAN {
             break;
@@ -88,11 +89,12 @@ fn sample(requests: &BusyTime, observed: &mut Vec<Observed>) -> (Duration, Durat
         );
         match (requests.is_busy(), waiting.len() as u32) {
             (false, _) => programs += time,
+            (true, 0) if PAUSES.is_busy() => pauses += time,
             (true, 0) => mount += time,
             (true, count) => waiting.into_iter().for_each(|one| one.waited += time / count),
         }
     }
-    (programs, mount)
+    [programs, mount, pauses]
 }
 
 impl TimeSplit {
@@ -104,7 +106,7 @@ impl TimeSplit {
     pub async fn measure(requests: BusyTime) -> Option<Self> {
         let mut observed = join_all(Connection::all_dialed().into_iter().map(Observed::begin)).await;
         let sampling = tokio::task::spawn_blocking(move || (sample(&requests, &mut observed), observed));
-        let ((programs, mount), observed) = sampling.await.ok()?;
+        let (times, observed) = sampling.await.ok()?;
         let connections = join_all(
             observed
                 .into_iter()
@@ -112,11 +114,11 @@ impl TimeSplit {
                 .map(Observed::end),
         )
         .await;
-        Some(Self::new(
-            programs.as_micros() as u64,
-            mount.as_micros() as u64,
-            &connections,
-        ))
+        let [programs_us, mount_us, masters_retry_us] = times.map(|time| time.as_micros() as u64);
+        Some(Self {
+            masters_retry_us,
+            ..Self::new(programs_us, mount_us, &connections)
+        })
     }
 
     /// Returns the answer to [`Self::IOCTL`], which is JSON that ends with a zero byte.

@@ -1,11 +1,12 @@
 //! Sends one request to the masters that [`Route`] chooses, until one of them has answered it or the time is up.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use gabion_protocol::busy_time::BusyTime;
 use gabion_protocol::messages::master::{Admin, Call, CallRules, Purpose, Response};
 use gabion_protocol::net::is_broken_path;
 use gabion_protocol::{Action, ErrorCode, WireError};
@@ -18,6 +19,9 @@ use crate::base::error::unpack;
 use crate::policy::route::{Route, repeat_after};
 
 const WAIT_LONGER: &str = "check the cluster with `gabion admin status`, or allow more time with `--wait 60s`";
+
+/// Runs while a request of this process waits to be sent again, because the masters have refused it or cannot be reached.
+pub(crate) static PAUSES: LazyLock<BusyTime> = LazyLock::new(BusyTime::default);
 
 impl Masters {
     /// Boxed, like all long functions that programs await: an `async fn` is compiled again with each program that
@@ -76,6 +80,7 @@ impl Masters {
                 return Err(asking.failure());
             }
             let pause = asking.pause();
+            let _pausing = attempts.is_empty().then(|| PAUSES.begin());
             tokio::select! {
                 biased;
                 Some((attempt, answer)) = attempts.next(), if !attempts.is_empty() => {

@@ -38,6 +38,7 @@ use parking_lot::Mutex;
 
 use crate::connections::leases::LeaseCache;
 use crate::policy::route::Route;
+pub(crate) use ask::PAUSES;
 use cluster_level::ClusterLevel;
 use command_batcher::CommandBatches;
 use endpoint::Endpoint;
