@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use gabion_protocol::Feature;
 use gabion_protocol::messages::master::{Call, Response};
+use gabion_protocol::{Feature, WireError};
 use parking_lot::Mutex;
 
 use super::Masters;
@@ -45,6 +45,14 @@ impl Masters {
         self.has_reached(Feature::Hints.level())
     }
 
+    /// Asks the masters for the level.
+    pub(crate) async fn refresh_level(&self) -> Result<(), WireError> {
+        if let Response::TimedSession { level, .. } = self.ask(Call::OpenSession).await? {
+            self.level.learn(level);
+        }
+        Ok(())
+    }
+
     /// Returns whether the cluster is known to have reached `level`. It never waits: if the answer may be outdated, the masters
     /// are asked in the background.
     pub(crate) fn has_reached(&self, level: u32) -> bool {
@@ -55,9 +63,8 @@ impl Masters {
             && let Some(masters) = self.me.upgrade()
         {
             tokio::spawn(async move {
-                if let Ok(Response::TimedSession { level, .. }) = masters.ask(Call::OpenSession).await {
-                    masters.level.learn(level);
-                }
+                // The next check asks again.
+                let _ = masters.refresh_level().await;
             });
         }
         false

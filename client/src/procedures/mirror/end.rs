@@ -213,10 +213,14 @@ impl End {
 
     /// Returns whether this end's cluster has [`gabion_protocol::Feature::MirrorRecovery`].
     pub(super) async fn has_recovery(&self) -> Result<bool, Error> {
-        self.client
-            .has_mirror_recovery()
-            .await
-            .map_err(|error| self.blame(error))
+        let ask = async {
+            // A mirror outlasts upgrades, and a round that goes by the old level would leave out the keys and settings.
+            if !self.client.has_mirror_recovery().await? {
+                self.client.state.masters.refresh_level().await?;
+            }
+            self.client.has_mirror_recovery().await
+        };
+        Box::pin(ask).await.map_err(|error| self.blame(error))
     }
 
     /// Returns the end of the mirror `name` in the cluster of `client`.
