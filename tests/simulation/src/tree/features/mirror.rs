@@ -12,6 +12,7 @@ use gabion_client::{Client, Error, ErrorCode, QuotaLimits, Right, Role};
 use super::takeover::Takeover;
 use crate::cluster::{self, second};
 use crate::known::{self, Breach};
+use crate::operators::upgrade;
 use crate::tree::doors::{Door, library};
 use crate::tree::feature::Feature;
 use crate::tree::model::call::{Action, Call};
@@ -72,7 +73,7 @@ impl Link {
         tree.site.grant(MIRROR, None).await;
         tree.site.grant(MIRROR, Some(Right::Read)).await;
         let admin = tree.site.admin.clone();
-        let takeover = match one_in(3) {
+        let takeover = match one_in(3) || upgrade::is_pending() {
             true => None,
             false => Some(Takeover::start(MIRROR, tree, &second).await),
         };

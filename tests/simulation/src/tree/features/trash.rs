@@ -9,6 +9,7 @@ use gabion_client::{ChangeOptions, Ino, TrashRef};
 
 use super::versions::SUSPENDED;
 use crate::known::{self, Breach};
+use crate::operators::upgrade;
 use crate::tree::doors::Door;
 use crate::tree::feature::Feature;
 use crate::tree::model::call::Action;
@@ -46,12 +47,17 @@ impl Feature for Trash {
             return;
         }
         tree.pairs.add_within(&before, &file, Self::NAME);
-        if restore_version(tree, &file, &before).await {
+        // While versioning is suspended, a removal may keep no version. An older one would pass for the file if both are empty.
+        let prefers_trash = tree.settings.contains(SUSPENDED) && before.content(&file).is_some_and(Bytes::is_empty);
+        if !prefers_trash && restore_version(tree, &file, &before).await {
             return;
         }
         let mut entries = must(async || tree.site.team.trash_all().await).await.entries;
         entries.retain(|entry| entry.path.holds(&at(&file)) && older.iter().all(|old| old.id != entry.id));
         let Some(entry) = entries.pop() else {
+            if prefers_trash && restore_version(tree, &file, &before).await {
+                return;
+            }
             return known::report(
                 Breach::Unrecoverable,
                 &tree.facts(["remove", "the trash has nothing"]),
@@ -59,8 +65,9 @@ impl Feature for Trash {
             );
         };
         if entry.entry.is_directory() {
-            // The user asks for the file, and needs at least a hint at its directory.
-            if let Err(error) = insist(async || tree.site.team.trash_entry(&TrashRef::Path(at(&file))).await).await
+            // The user asks for the file, and needs at least a hint at its directory. That needs the newest level.
+            if !upgrade::is_pending()
+                && let Err(error) = insist(async || tree.site.team.trash_entry(&TrashRef::Path(at(&file))).await).await
                 && !error
                     .report()
                     .replace(at(&file).as_str(), "")
@@ -107,10 +114,6 @@ impl Feature for Trash {
 /// Restores the newest version of `file`. Returns false if that is not what the file was `before` its removal.
 async fn restore_version(tree: &mut Tree, file: &str, before: &Image) -> bool {
     if !tree.settings.contains("versions") {
-        return false;
-    }
-    // While versioning is suspended, a removal may keep no version. An older one would pass for the file if both are empty.
-    if tree.settings.contains(SUSPENDED) && before.content(file).is_some_and(Bytes::is_empty) {
         return false;
     }
     let versions = tree.site.versions(file).await;
