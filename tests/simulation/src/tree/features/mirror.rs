@@ -45,6 +45,10 @@ impl Feature for Mirror {
     const NAME: &'static str = "a mirror";
 
     async fn step(&mut self, tree: &mut Tree) {
+        // The mirror's own key and the takeover need the newest feature level.
+        if upgrade::is_pending() {
+            return;
+        }
         let link = match &mut self.0 {
             Some(link) => link,
             none => none.insert(Link::create(tree).await),
@@ -73,7 +77,7 @@ impl Link {
         tree.site.grant(MIRROR, None).await;
         tree.site.grant(MIRROR, Some(Right::Read)).await;
         let admin = tree.site.admin.clone();
-        let takeover = match one_in(3) || upgrade::is_pending() {
+        let takeover = match one_in(3) {
             true => None,
             false => Some(Takeover::start(MIRROR, tree, &second).await),
         };
