@@ -124,6 +124,8 @@ pub use api::{objects, versions};
 pub use base::config::{ClientTls, Config, Settings};
 pub use base::error::Error;
 pub use connections::masters::on_behalf_of;
+#[doc(hidden)]
+pub use connections::masters::verbatim;
 pub use data::read::{DownloadOptions, FilePart, FileReader, FileStream, ResumedDownload};
 #[doc(hidden)]
 pub use data::write::QueuedChange;

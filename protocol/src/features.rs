@@ -140,6 +140,8 @@ features! {
         /// A versioned directory allows hard links, long names and the renaming of trees. Suspending it leaves the trash on, and a
         /// copy of it has no old versions.
         OrdinaryVersions,
+        /// Files have POSIX ACLs, and inherit permissions from their directory or from the file that they replace.
+        Permissions,
         /// Masters recycle the files of their Raft log. Older releases cannot detect damage in such a file.
         RecycledRaftLog,
         /// The disks of a chunkserver whose key is revoked can return under a new name and key.

@@ -15,6 +15,7 @@
 //! | [`hello`], [`keys`], [`token`] | how peers prove their identity, and what each may do |
 //! | [`features`] | what each feature level adds |
 //! | [`access`] | the directories that a client key is granted |
+//! | [`permissions`] | modes and ACLs, and what a new file inherits |
 //! | [`locks`] | locked ranges of files |
 //! | [`messages`] | the messages to masters and to chunkservers |
 //! | [`net`], [`round_trip`] | connections that carry many streams, and timeouts that suit their paths |
@@ -58,6 +59,7 @@ pub mod messages;
 pub mod net;
 pub mod path;
 pub mod paths;
+pub mod permissions;
 pub mod round_trip;
 pub mod text;
 mod timeline;

@@ -227,6 +227,18 @@ pub const HOLDERS_PAGE: usize = 500;
 pub const HOLDER_DESCRIPTION_BYTES_MAX: usize = 128;
 /// Grants of one holder **[format]**: a single log entry deletes all of them when the holder ends.
 pub const HOLDER_GRANTS_MAX: usize = 10_000;
+/// Grants of all holders of one confined key **[format]**. The sum is checked at every [`HOLDER_GRANTS_STEP`]th grant of a holder.
+pub const KEY_LOCK_GRANTS_MAX: u64 = 250_000;
+/// Grants that a holder can always have, and by which it may exceed [`KEY_LOCK_GRANTS_MAX`] **[format]**.
+pub const HOLDER_GRANTS_STEP: u64 = 100;
+/// Begins the names of the extended attributes that programs can use in a mount.
+pub const USER_ATTRIBUTE_PREFIX: &str = "user.";
+/// Bytes of those attributes up to which they come with a mount's listings. Samba reads its own for every listed file.
+pub const LISTED_ATTRIBUTES_BYTES_MAX: usize = 512;
+/// Sessions of one confined key **[format]**.
+pub const KEY_SESSIONS_MAX: u64 = 1_000_000;
+/// Unfinished uploads of one confined key **[format]**.
+pub const KEY_UPLOADS_MAX: u64 = 100_000;
 /// Separate ranges in one grant **[format]**: every change of the grant logs all of them.
 pub const LOCK_RANGES_MAX: usize = 1000;
 /// Milliseconds for which the leader keeps a holder's request waiting for a recall or a lock.

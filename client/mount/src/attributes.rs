@@ -1,21 +1,15 @@
-//! What `stat` shows of a file, and how the cluster's owners, which are names, map to the numbers of this machine.
+//! What `stat` shows of a file, and the changes of its attributes.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use gabion_client::terminal::people::{Names, UserNames};
-use gabion_client::{AttributeChange, AttributeUpdate, Attributes, Metadata};
-use gabion_protocol::messages::master::{FileTime, MutationTimes, SpecialFile, without_privileges};
-use nix::unistd::{getegid, geteuid};
+use gabion_client::{AttributeChange, AttributeUpdate, Metadata};
+use gabion_protocol::messages::master::{FileTime, MutationTimes, SpecialFile};
+use gabion_protocol::permissions::{ACCESS_ACL, Permissions};
 
 use crate::nodes::Node;
 use crate::times::{Clock, Times};
 
-pub(crate) const SETGID: u32 = 0o2000;
-/// The bit of a directory's mode that protects its entries from other users.
-pub(crate) const STICKY: u32 = 0o1000;
-/// The user and group of names that this machine does not know, as on NFS.
-const NOBODY: u32 = 65534;
 /// Stands for every caller in a mount that allows ID mapping, where the kernel names none. It has no privileges.
 pub(crate) const UNKNOWN_USER: u32 = u32::MAX;
 
@@ -91,18 +85,20 @@ impl Update {
             AttributeChange::Owner { owner, group } => {
                 is_same(owner, &file.attributes.owner) && is_same(group, &file.attributes.group)
             }
-            AttributeChange::DropPrivileges => without_privileges(file.entry.mode) == file.entry.mode,
+            AttributeChange::DropPrivileges => Permissions::of(file).mode_without_privileges() == file.entry.mode,
             AttributeChange::Set { .. }
             | AttributeChange::Create { .. }
             | AttributeChange::Replace { .. }
             | AttributeChange::Remove { .. }
             | AttributeChange::InheritGroup
+            | AttributeChange::Inherit { .. }
             | AttributeChange::RequireInode(_)
             | AttributeChange::Versions(_)
             | AttributeChange::RequireRevision(_)
             | AttributeChange::RequireAncestor { .. } => false,
         };
-        self.mode.is_none_or(|mode| mode == file.entry.mode) && self.changes.iter().all(changes_nothing)
+        let is_same_mode = |mode| mode == file.entry.mode && file.attribute(ACCESS_ACL).is_none();
+        self.mode.is_none_or(is_same_mode) && self.changes.iter().all(changes_nothing)
     }
 
     /// Returns the update by which the masters clear setuid and setgid. It needs feature level 4.
@@ -113,11 +109,11 @@ impl Update {
         }
     }
 
-    /// Clears setuid and setgid if the file's last known `mode` has them. Unless the cluster `has_atomic_calls`, that overwrites the
+    /// Clears setuid and setgid if `file` was last known to have them. Unless the cluster `has_atomic_calls`, that overwrites the
     /// other bits too.
-    pub(crate) fn drop_privileges(&mut self, mode: u32, has_atomic_calls: bool) {
-        match without_privileges(mode) {
-            same if same == mode => {}
+    pub(crate) fn drop_privileges(&mut self, file: &Metadata, has_atomic_calls: bool) {
+        match Permissions::of(file).mode_without_privileges() {
+            same if same == file.entry.mode => {}
             _ if has_atomic_calls => self.changes.push(AttributeChange::DropPrivileges),
             plain => self.mode = Some(plain),
         }
@@ -136,73 +132,5 @@ impl Update {
             changes: self.changes,
         };
         (attributes, times)
-    }
-}
-
-/// Maps owners and groups.
-#[derive(Debug)]
-pub(crate) struct Owners {
-    names: UserNames,
-    /// The user and group that are shown whatever is stored.
-    forced: (Option<u32>, Option<u32>),
-    /// The user and group of this process, which own what has no owner.
-    own: (u32, u32),
-}
-
-impl Owners {
-    pub(crate) fn new(uid: Option<u32>, gid: Option<u32>, is_numeric: bool) -> Self {
-        Self {
-            names: if is_numeric {
-                UserNames::default()
-            } else {
-                UserNames::here()
-            },
-            forced: (uid, gid),
-            own: (geteuid().as_raw(), getegid().as_raw()),
-        }
-    }
-
-    /// Returns the user and the group that are shown for a file.
-    pub(crate) fn of(&self, metadata: &Metadata) -> (u32, u32) {
-        let number = |forced: Option<u32>, names: &Names, name: &str, own| match (forced, name) {
-            (Some(forced), _) => forced,
-            (None, "") => own,
-            // This holds on every machine, even with numeric ids.
-            (None, "root") => 0,
-            (None, name) => names.number(name).unwrap_or(NOBODY),
-        };
-        let Attributes { owner, group, .. } = &metadata.attributes;
-        let uid = number(self.forced.0, &self.names.users, owner, self.own.0);
-        let gid = number(self.forced.1, &self.names.groups, group, self.own.1);
-        (uid, gid)
-    }
-
-    /// Returns how the audit trail names the user `uid`. The number is included, because names differ between machines.
-    pub(crate) fn describe(&self, uid: u32) -> String {
-        match self.names.users.name(uid) {
-            _ if uid == UNKNOWN_USER => "an unknown user".to_owned(),
-            name if name == uid.to_string() => format!("uid {uid}"),
-            name => format!("{name} (uid {uid})"),
-        }
-    }
-
-    /// Returns the change that sets the given ones of user and group.
-    pub(crate) fn change(&self, uid: Option<u32>, gid: Option<u32>) -> AttributeChange {
-        AttributeChange::Owner {
-            owner: uid.map(|uid| self.names.users.name(uid)),
-            group: gid.map(|gid| self.names.groups.name(gid)),
-        }
-    }
-
-    /// Returns the change that gives a new entry of `directory` its owner and group.
-    pub(crate) fn for_new(&self, (uid, gid): (u32, u32), directory: &Metadata) -> AttributeChange {
-        let group = match directory.entry.mode & SETGID {
-            0 => self.names.groups.name(gid),
-            _ => directory.attributes.group.clone(),
-        };
-        AttributeChange::Owner {
-            owner: Some(self.names.users.name(uid)),
-            group: Some(group),
-        }
     }
 }

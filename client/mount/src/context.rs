@@ -1,6 +1,7 @@
 //! What all requests share: clients, settings, caches and memory.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use gabion_client::terminal::Failure;
@@ -12,10 +13,11 @@ use gabion_protocol::Feature;
 use gabion_protocol::limits::CHUNK_BYTES_DEFAULT;
 use gabion_protocol::locks::LockScope;
 use gabion_protocol::messages::master::{Edit, EditAction, Mutated};
+use gabion_protocol::permissions::NewMode;
 use gabion_protocol::process::write_time_us;
 use tokio::sync::Semaphore;
 
-use crate::attributes::{Owners, Update};
+use crate::attributes::Update;
 use crate::cache::{self, Cache};
 use crate::files_ahead::FilesAhead;
 use crate::history::History;
@@ -26,6 +28,8 @@ use crate::locks::{Author, Clients, Locks};
 use crate::mount_table::NestedMounts;
 use crate::nodes::{Nodes, Place};
 use crate::options::MountOptions;
+use crate::owners::Owners;
+use crate::positions::Positions;
 use crate::recent_content::RecentContent;
 use crate::space::Space;
 use crate::times::Clock;
@@ -77,8 +81,11 @@ pub(crate) struct Context {
     pub(crate) wait: Duration,
     pub(crate) nodes: Nodes,
     pub(crate) owners: Owners,
+    /// Whether the kernel applies ACLs. Until it has connected, this says whether it is to be asked to.
+    pub(crate) has_acls: AtomicBool,
     pub(crate) cache: Cache,
     pub(crate) history: History,
+    pub(crate) positions: Positions,
     /// Answers lookups and listings, without a query if their directories are leased.
     pub(crate) leases: Leases,
     pub(crate) channel: Arc<Channel>,
@@ -143,6 +150,10 @@ impl Context {
             None if !options.local_locks => client.lock_scope().await?,
             Some(_) | None => LockScope::Local,
         };
+        let has_acls = match origin {
+            Some(origin) => origin.negotiated.has_acls(),
+            None => options.acl && client.supports_permissions().await?,
+        };
         let journal = Arc::new(Journal::default());
         let writer = client.sibling();
         let channel = Arc::new(client.channel(ChannelOptions {
@@ -171,6 +182,8 @@ impl Context {
             nodes: Nodes::new(root, write_time_us(), Arc::clone(&journal)),
             journal,
             owners: Owners::new(options.uid, options.gid, options.numeric_ids),
+            has_acls: has_acls.into(),
+            positions: Positions::new(capacity),
             cache: Cache::new(options.cache, capacity),
             history: History::new(capacity),
             leases: client.leases(),
@@ -203,6 +216,19 @@ impl Context {
     /// Returns whether the masters decide the calls that depend on a file's length, mode or extended attributes. That needs level 4.
     pub(crate) fn has_atomic_calls(&self) -> bool {
         self.client.is_known_at_level(Feature::AtomicCalls.level())
+    }
+
+    pub(crate) fn has_acls(&self) -> bool {
+        self.has_acls.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number by which a command asks for `mode`. Without ACLs, the kernel has applied the `umask` already.
+    pub(crate) fn new_mode(&self, mode: u32, umask: u32) -> u32 {
+        if self.has_acls() {
+            NewMode::masked(mode, umask).encode()
+        } else {
+            mode
+        }
     }
 
     /// Whether the process is about to end, and only stores what is buffered.
@@ -293,7 +319,10 @@ impl Context {
                 edit.action,
                 EditAction::Remove | EditAction::MoveToTrash | EditAction::Rename { .. }
             );
-            let user = is_audited.then(|| self.owners.describe(author.user()));
+            let user = match is_audited {
+                true => Some(self.owners.describe(author.user()).await),
+                false => None,
+            };
             let path_of = |directory| self.probable_directories(directory);
             if let Some(answer) = write_back
                 .queue_edit(author, (edit, times), user.as_deref(), &path_of)

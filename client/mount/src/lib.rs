@@ -26,9 +26,11 @@
 //! | [`locks`] | file locks across machines, and the fence around programs that have lost one |
 //! | [`write_back`] | delegated directories, in which changes are queued |
 //! | [`context`], [`nodes`], [`attributes`] | what all requests share |
+//! | [`owners`] | the names and numbers of users and groups |
 //! | [`cache`], [`history`] | the last answer about each node; what the kernel was told |
 //! | [`space`], [`times`] | whether a write may be buffered; the clock, and times that do not move when a write is flushed |
 //! | [`files_ahead`], [`recent_content`], [`weighted_lru`] | saving the wait for small files, within a memory limit |
+//! | [`positions`] | where a listing continues |
 //! | [`whiteout`] | renames for overlayfs |
 //! | [`name_encoding`] | names that are not UTF-8 |
 //!
@@ -58,6 +60,8 @@ mod mount_table;
 mod name_encoding;
 mod nodes;
 mod options;
+mod owners;
+mod positions;
 mod program;
 mod recent_content;
 mod serve;

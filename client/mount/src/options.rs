@@ -38,7 +38,9 @@ pub struct MountOptions {
     pub uid: Option<u32>,
     /// The group to show for every file.
     pub gid: Option<u32>,
-    /// Whether owners and groups are stored as numbers, without using `/etc/passwd` and `/etc/group`.
+    /// Whether the kernel applies POSIX ACLs. Otherwise it sees modes that allow nobody more than the ACLs do.
+    pub acl: bool,
+    /// Whether owners and groups are stored as numbers instead of names.
     pub numeric_ids: bool,
     /// Mount flags for the kernel.
     pub flags: Vec<KernelFlag>,
@@ -62,15 +64,18 @@ impl MountOptions {
             write_back: false,
             uid: None,
             gid: None,
+            acl: true,
             numeric_ids: false,
             flags: Vec::new(),
         }
     }
 
     /// Returns the directory and the options that cannot change while the kernel's connection lasts **[format]**.
-    pub(crate) fn fixed(&self) -> String {
+    pub(crate) fn fixed(&self, has_acls: bool) -> String {
         let has = |flag| self.flags.contains(&flag);
         let options = [
+            // Earlier releases would ignore the umask on such a connection, and refuse it because of this word.
+            (has_acls, "--acl "),
             (self.read_only, "--read-only "),
             (self.allow_other, "--allow-other "),
             (self.allow_idmap, "--allow-idmap "),

@@ -82,7 +82,10 @@ impl MultipartStore for GabionStore {
         let mut writer = self.client.create(&path, options).await.map_err(failed)?;
         writer.salvage_as(salvaged_part_path(&self.target(location)?, id, index).unwrap_or(path));
         let writer = upload::write(writer, payload).await.map_err(failed)?;
-        writer.finish_with(convert::setting(Vec::new())).await.map_err(failed)?;
+        // The object gets the mode of its first part, which must stay the default.
+        gabion_client::verbatim(writer.finish_with(convert::setting(Vec::new())))
+            .await
+            .map_err(failed)?;
         Ok(PartId { content_id })
     }
 

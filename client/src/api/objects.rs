@@ -7,8 +7,11 @@
 use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
 use gabion_protocol::messages::master::{Edit, EditAction, FileTime, Mutation, MutationTimes, Op};
 
+use gabion_protocol::permissions::{ACCESS_ACL, DEFAULT_ACL, NewEntry, NewMode, Permissions};
+
 use crate::{
-    AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FsPath, Ino, Metadata, Precondition, QuotaLimits,
+    AttributeFilter, ChangeOptions, Client, DirOptions, Error, ErrorCode, FsPath, Ino, Metadata, Precondition,
+    QuotaLimits,
 };
 
 /// The attribute that holds the ETag with which a file was created: see [`etag_attribute`] and [`etag`].
@@ -108,7 +111,7 @@ pub fn path_of(root: &FsPath, key: &str) -> Result<FsPath, Error> {
 }
 
 /// Removes the directories between the bucket `root` and the path `removed` that have become empty. One that has a
-/// marker, a quota or snapshots stays: somebody wanted it for itself.
+/// marker, a quota, snapshots or permissions of its own stays: somebody wanted it for itself.
 ///
 /// # Errors
 /// Any error of reaching the masters ([`Error`]).
@@ -147,15 +150,33 @@ pub async fn remove_empty_parents_if(
     Ok(())
 }
 
+/// Returns the permissions that `directory` would get if it were removed, and then created again for a new object.
+///
+/// # Errors
+/// As [`crate::At::stat`] for its parent.
+#[doc(hidden)]
+pub async fn permissions_if_recreated(client: &Client, directory: &FsPath) -> Result<Permissions, Error> {
+    let mut above = Permissions::default();
+    if let Some((parent, _)) = directory.parent_and_name()
+        && client.supports_permissions().await?
+    {
+        let filter = AttributeFilter::Named(vec![DEFAULT_ACL.to_owned()]);
+        above = Permissions::of(&client.at(Ino::ROOT).stat(&parent, filter).await?);
+    }
+    let kind = NewEntry::Directory;
+    Ok(above.for_new(kind, NewMode::decode(DirOptions::default().mode, kind)))
+}
+
 /// Removes `directory` unless it is in use, and returns whether it did.
 async fn remove_if_unused(client: &Client, directory: &FsPath, mut options: ChangeOptions) -> Result<bool, Error> {
     let names = client.at(Ino::ROOT).no_symlinks();
-    let marker = AttributeFilter::with_revision([DIRECTORY_MARKER]);
+    let marker = AttributeFilter::with_revision([DIRECTORY_MARKER, ACCESS_ACL, DEFAULT_ACL]);
     let found = names.stat(directory, marker).await?;
     if !found.entry.is_directory()
         || found.entry.children > 0
         || found.attribute(DIRECTORY_MARKER).is_some()
         || client.quota(directory).await?.own.limits != QuotaLimits::default()
+        || Permissions::of(&found) != permissions_if_recreated(client, directory).await?
     {
         return Ok(false);
     }

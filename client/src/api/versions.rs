@@ -14,6 +14,7 @@ use gabion_protocol::messages::master::{EditAction, MetadataRead, Query, Respons
 
 use crate::api::namespace::file_by_file::setting;
 use crate::base::error::{Context as _, unpack};
+use crate::connections::masters::verbatim;
 use crate::{
     At, AttributeFilter, ChangeOptions, Client, Error, ErrorCode, FileReader, FsPath, Ino, KeptIn, KeyQuery, Metadata,
 };
@@ -205,6 +206,6 @@ impl Client {
             .attributes
             .changes
             .splice(..0, setting(found.attributes.clone()));
-        self.copy_version(&stored, &found, to, options).await
+        verbatim(self.copy_version(&stored, &found, to, options)).await
     }
 }

@@ -1,5 +1,6 @@
 //! The files and users of the machine on which the client runs.
 
+pub(crate) mod acls;
 pub(crate) mod blocking;
 pub(crate) mod pinned_path;
 #[cfg_attr(not(feature = "terminal"), allow(unreachable_pub, reason = "`terminal` exports it"))]

@@ -1,17 +1,16 @@
 //! Brings back the permissions of a directory, and warns if a restore may give someone access.
 
+use gabion_protocol::permissions::{self, ACL_ATTRIBUTES, STICKY};
 use gabion_protocol::text::printable;
 
 use super::transfer::conditional::Current;
 use super::transfer::preserve::attribute_changes;
 use super::tree::listing::Node;
 use super::{Control, Event};
+use crate::connections::masters::verbatim;
 use crate::{AttributeUpdate, Attributes, Client, EntryKind, Error, FsPath};
 
-/// The bit of a directory's mode that protects its entries from other users.
-const STICKY: u32 = 0o1000;
-
-/// The mode of an entry, and the attributes that have its owner and its group.
+/// The mode of an entry, and the attributes that have its owner, its group and its ACLs.
 pub(super) type Permissions<'a> = (u32, &'a Attributes);
 
 /// Whether a restore makes its changes.
@@ -38,9 +37,21 @@ pub(super) fn warn_of_access(
     control: &Control,
 ) {
     let mut changes = Vec::new();
+    let [before, after] = [(present_mode, present), (mode, wanted)]
+        .map(|(mode, attributes)| permissions::Permissions::with_attributes(mode, attributes));
     // The sticky bit is the only one that takes a permission away.
     if (mode ^ STICKY) & !(present_mode ^ STICKY) != 0 {
         changes.push(format!("mode {present_mode:03o} becomes {mode:03o}"));
+    }
+    // Without an ACL, the narrowed mode says everything. Any new one may name somebody.
+    if let Some(acl) = after.acl().filter(|acl| before.acl() != Some(acl)) {
+        changes.push(format!("the ACL becomes {acl}"));
+    }
+    if before.default_acl != after.default_acl {
+        let acl = after
+            .default_acl
+            .map_or_else(|| "(none)".to_owned(), |acl| acl.to_string());
+        changes.push(format!("the default ACL becomes {acl}"));
     }
     for (what, present, wanted) in [
         ("owner", &present.owner, &wanted.owner),
@@ -58,7 +69,7 @@ pub(super) fn warn_of_access(
     }
 }
 
-/// Gives the existing directory `path` this mode, owner and group. It keeps its extended attributes, which may be the settings of a
+/// Gives the existing directory `path` these permissions. It keeps its other extended attributes, which may be the settings of a
 /// bucket or a volume.
 pub(super) async fn restore_directory(
     client: &Client,
@@ -72,8 +83,14 @@ pub(super) async fn restore_directory(
         return Ok(());
     }
     warn_of_access(path, (current.entry.mode, &current.attributes), (mode, wanted), control);
+    let is_acl = |(name, _): &&(String, Vec<u8>)| ACL_ATTRIBUTES.contains(&name.as_str());
+    let others = current
+        .attributes
+        .extended
+        .iter()
+        .filter(|attribute| !is_acl(attribute));
     let wanted = Attributes {
-        extended: current.attributes.extended.clone(),
+        extended: others.chain(wanted.extended.iter().filter(is_acl)).cloned().collect(),
         ..wanted.clone()
     };
     let update = AttributeUpdate {
@@ -83,6 +100,6 @@ pub(super) async fn restore_directory(
     };
     match run {
         Run::Preview => Ok(()),
-        Run::Apply => current.update(update).await,
+        Run::Apply => verbatim(current.update(update)).await,
     }
 }

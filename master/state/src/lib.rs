@@ -238,6 +238,14 @@ fn once(
         },
         None => None,
     };
+    if let Some(key) = key.filter(|_| rights.is_some() && session.is_first()) {
+        let mut tx = Tx::new(world, &*batch);
+        match access::holdings::charge(&mut tx, key, key::Held::Session(request.request.session)) {
+            Ok(()) => batch.absorb(tx.into_changes()),
+            Err(ApplyError::Refused(refusal)) => return Ok(Reply(Err(refusal))),
+            Err(ApplyError::Rows(error)) => return Err(error),
+        }
+    }
     let symlinks = if fields.no_symlinks {
         Symlinks::Refuse
     } else {
@@ -253,6 +261,9 @@ fn once(
     let observed = delegations::exist(batch)?.then(|| Observed::new(rows));
     let mut tx = Tx::new(world, observed.as_ref().map_or(rows, |observed| observed));
     tx.sender = sender;
+    let is_copy = matches!(request.op, ClientCommand::Mirror(_) | ClientCommand::Salvage(_));
+    tx.applies_permissions =
+        world.level >= gabion_protocol::Feature::Permissions.level() && !fields.verbatim && !is_copy;
     tx.claimant = fields.claims.then(|| request.request.session.client());
     let mut result = client(&mut tx, request);
     if let Some(observed) = &observed {

@@ -98,6 +98,8 @@ pub struct Tx<'b> {
     pub(super) claimant: Option<u32>,
     /// Whether the command copies a tree together with its old versions, so that the rules of versioning do not apply.
     pub(super) is_verbatim: bool,
+    /// Whether new entries inherit permissions, and modes and ACLs are kept in step.
+    pub(super) applies_permissions: bool,
     /// Whether the command only removes entries. Its delete markers may then exceed a quota.
     pub(super) is_removal: bool,
     /// Whether the changes only serve a prediction, and will be dropped. Copies then need no extents.
@@ -119,6 +121,7 @@ impl<'b> Tx<'b> {
             session: None,
             claimant: None,
             is_verbatim: false,
+            applies_permissions: false,
             is_removal: false,
             is_trial: false,
             is_repair: false,

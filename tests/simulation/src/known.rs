@@ -38,18 +38,7 @@ pub(crate) struct Known {
     facts: &'static [&'static str],
 }
 
-pub(crate) const ALL: &[Known] = &[
-    Known {
-        name: "an upload opens the private file that it replaces",
-        breach: Breach::WiderAccess,
-        facts: &["upload", "the file has the default permissions"],
-    },
-    Known {
-        name: "df ignores a quota below the mounted directory",
-        breach: Breach::WrongReport,
-        facts: &["statfs", "the quota is below the mounted directory"],
-    },
-];
+pub(crate) const ALL: &[Known] = &[];
 
 /// Fails the seed, unless this failure is known.
 #[track_caller]

@@ -16,7 +16,7 @@ pub(crate) struct Moving {
     /// Follow symlinks and transfer their targets, instead of the symlinks themselves
     #[arg(short = 'L', long)]
     pub(crate) dereference: bool,
-    /// Preserve the mode, owner, group, times and user.* extended attributes of files and directories. If any of these
+    /// Preserve the mode, owner, group, ACLs, times and user.* extended attributes of files and directories. If any of these
     /// cannot be preserved, the command reports it and exits with code 8
     #[arg(long)]
     pub(crate) preserve: bool,

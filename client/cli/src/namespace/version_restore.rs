@@ -7,6 +7,7 @@ use gabion_client::terminal::{Failure, Output, text};
 use gabion_client::versions::{VersionId, VersionInfo, existed_since_ms};
 use gabion_client::{AttributeFilter, ChangeOptions, ErrorCode, FsPath, Ino, KeptIn, Metadata, Precondition};
 use gabion_protocol::output::note;
+use gabion_protocol::permissions::Permissions;
 
 use super::versions::{newest_version, versioned_directory};
 use crate::args::versions::Restore;
@@ -50,7 +51,7 @@ async fn restore_file(context: &Context, Restore { path, to, .. }: &Restore, id:
     if let Some((above, _)) = path.parent_and_name().filter(|_| to.is_none()) {
         let (_, found) = client
             .at(Ino::ROOT)
-            .find_version(path, Some(id), AttributeFilter::None)
+            .find_version(path, Some(id), AttributeFilter::All)
             .await?;
         if !found.version_info().is_some_and(|version| version.is_marker) {
             for directory in client
@@ -88,8 +89,8 @@ async fn restore_file(context: &Context, Restore { path, to, .. }: &Restore, id:
 async fn make_room(context: &Context, path: &FsPath, id: VersionId) -> Result<Option<Metadata>, Failure> {
     let names = context.client.at(Ino::ROOT);
     // A restore that cannot begin must not remove anything.
-    let (_, wanted) = names.find_version(path, Some(id), AttributeFilter::None).await?;
-    let (_, newest) = names.find_version(path, None, AttributeFilter::None).await?;
+    let (_, wanted) = names.find_version(path, Some(id), AttributeFilter::All).await?;
+    let (_, newest) = names.find_version(path, None, AttributeFilter::All).await?;
     let version = newest.version_info().unwrap_or_default();
     if version.is_marker
         || wanted
@@ -118,11 +119,11 @@ async fn make_room(context: &Context, path: &FsPath, id: VersionId) -> Result<Op
 
 /// Warns if the restored file at `path` may be open to somebody who could not use the `replaced` one.
 async fn warn_of_access(context: &Context, path: &FsPath, replaced: &Metadata) -> Result<(), Failure> {
-    let restored = context.client.at(Ino::ROOT).stat(path, AttributeFilter::None).await?;
+    let restored = context.client.at(Ino::ROOT).stat(path, AttributeFilter::All).await?;
     let [old, new] = [replaced, &restored].map(|file| (&file.attributes.owner, &file.attributes.group));
-    if restored.entry.mode & !replaced.entry.mode != 0 || old != new {
+    if Permissions::of(&restored).may_widen(&Permissions::of(replaced)) || old != new {
         note(format_args!(
-            "warning: restoring {} may reopen access to it: it has the version's owner, group and mode {:03o} again",
+            "warning: restoring {} may reopen access to it: it has the version's owner, group, ACL and mode {:03o} again",
             text::printable(path.as_str()),
             restored.entry.mode
         ));

@@ -76,6 +76,8 @@ impl Kind {
 struct Entry {
     answer: Answer,
     lookup: Option<Lookup>,
+    /// The answer from which the kernel last got an ACL.
+    acl_source: Option<Arc<Metadata>>,
 }
 
 impl Entry {
@@ -94,6 +96,8 @@ pub(crate) struct Lookup {
     /// What the kernel was told.
     pub(crate) found: Arc<Metadata>,
     answered: Instant,
+    /// How long the kernel may use it.
+    lifetime: Duration,
 }
 
 impl State {
@@ -114,6 +118,7 @@ impl State {
         let new = || Entry {
             answer: Answer::outdated(Arc::clone(metadata), last_change, Instant::now()),
             lookup: None,
+            acl_source: None,
         };
         match self.open.get_mut(&node) {
             Some(open) => open,
@@ -232,7 +237,13 @@ impl Cache {
             name: name.into(),
             found: Arc::clone(&found.metadata),
             answered: Instant::now(),
+            lifetime: found.lifetime,
         });
+    }
+
+    /// Records that the kernel gets an ACL of `node` from `found`, or learns that it has none.
+    pub(crate) fn showed_acl(&self, node: Node, found: &Arc<Metadata>) {
+        self.state.lock().get_or_add(node, found).acl_source = Some(Arc::clone(found));
     }
 }
 
@@ -249,9 +260,12 @@ impl Cache {
         }
         answer.take_query_answer(&found, asked, now);
         let closed = state.closed.iter_mut().find_map(|table| table.pop(&node));
+        let old = closed.or_else(|| state.open.remove(&node));
+        let (lookup, acl_source) = old.map_or((None, None), |old| (old.lookup, old.acl_source));
         let entry = Entry {
             answer: answer.clone(),
-            lookup: closed.or_else(|| state.open.remove(&node)).and_then(|old| old.lookup),
+            lookup,
+            acl_source,
         };
         state.open.insert(node, entry);
         answer
@@ -287,6 +301,23 @@ impl Cache {
         Some(Stat::new(node, metadata, self.time_left(Some(asked))))
     }
 
+    /// Returns what the kernel was last told about `node`, or something newer, as long as that is valid.
+    pub(crate) fn shown(&self, node: Node) -> Option<Arc<Metadata>> {
+        let mut state = self.state.lock();
+        let (valid_from, last_change) = (state.valid_from, *state.last_change(node));
+        let entry = state.get(node)?;
+        if entry
+            .answer
+            .asked()
+            .is_some_and(|asked| asked >= valid_from && asked.elapsed() < self.lifetime)
+        {
+            return Some(Arc::clone(&entry.answer.metadata));
+        }
+        let lookup = entry.lookup.as_ref()?;
+        let is_valid = lookup.answered > last_change.max(valid_from) && lookup.answered.elapsed() < lookup.lifetime;
+        is_valid.then(|| Arc::clone(&lookup.found))
+    }
+
     /// Returns the last answer about a node that the masters no longer find, if a program may still be using that node.
     ///
     /// Programs use directories and FIFOs without opening them through the mount. Any other file can only be in the middle of a system
@@ -298,6 +329,11 @@ impl Cache {
             Kind::FileOrSymlink => &entry.recent_lookup()?.found,
             Kind::Directory | Kind::Special => &entry.answer.metadata,
         }))
+    }
+
+    /// Returns the answer that was last passed to [`Self::showed_acl`].
+    pub(crate) fn acl_source(&self, node: Node) -> Option<Arc<Metadata>> {
+        self.state.lock().get(node)?.acl_source.clone()
     }
 
     pub(crate) fn recent_lookup(&self, node: Node) -> Option<Lookup> {

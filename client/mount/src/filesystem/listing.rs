@@ -1,21 +1,31 @@
 //! Reading directories. Each page is asked for by the name before it, so entries that come and go meanwhile make no
-//! other one appear twice or not at all.
+//! other one appear twice or not at all. [`crate::positions`] explains how the kernel says where it continues.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use gabion_client::{Metadata, MetadataPage};
 use gabion_protocol::Feature;
 use gabion_protocol::limits::LIST_PAGE_MAX;
 
-use super::tables::{Filesystem, Listing};
+use super::tables::{Filesystem, Listing, Page};
 use crate::attributes::Stat;
+use crate::callers::Caller;
 use crate::errors::{Errno, Result, by_inode};
 use crate::journal::format::{Record, SavedListing};
 use crate::nodes::{Node, Place};
+use crate::positions::{FIRST, Width};
 
-/// The position of the first entry after `.` and `..`.
-const FIRST: u64 = 2;
+/// How many leased entries a new handle takes that continues a listing.
+const RESUMED_ENTRIES: usize = 256;
+
+impl Page {
+    /// Returns whether the entries that follow the name `after` begin in this page.
+    fn continues(&self, after: Option<&str>) -> bool {
+        let last = self.found.entries.last().filter(|_| self.found.more);
+        self.after.as_deref() <= after && last.is_none_or(|last| after < Some(&last.entry.name))
+    }
+}
 
 impl Filesystem {
     /// Opens a directory, and returns the handle.
@@ -29,18 +39,14 @@ impl Filesystem {
 
     pub(crate) fn release_directory(&self, handle: u64) {
         self.context.journal.record(|| Record::ReleasedListing(handle));
-        self.listings.remove(handle);
-    }
-
-    /// Reads a page without the entries that another mount's stalled queue changes, so that users can remove the rest.
-    async fn read_stored_page(&self, place: &Place, after: Option<&str>) -> Result<(Arc<MetadataPage>, Instant)> {
-        let (context, asked) = (&self.context, Instant::now());
-        let is_own_queue = context.write_back_says(|write_back| write_back.is_pending(place.base));
-        if is_own_queue || !context.client.is_known_at_level(Feature::Stall.level()) {
-            return Err(Errno::ENOSPC);
+        if let Some(listing) = self.listings.remove(handle)
+            && let Ok(mut listing) = listing.try_lock()
+            && let Some(directory) = listing.unfinished
+        {
+            self.context
+                .positions
+                .paused(directory, std::mem::take(&mut listing.cursors));
         }
-        let page = context.client.at(place.base).list_stored(&place.path, after).await;
-        Ok((Arc::new(page.map_err(by_inode)?), asked))
     }
 
     /// Passes entries of `directory` from `position` on to `add`, each with the position after it, until that returns
@@ -49,69 +55,142 @@ impl Filesystem {
         &self,
         directory: Node,
         handle: u64,
-        position: u64,
+        (position, caller): (u64, Caller),
         mut add: impl FnMut(u64, &str, &Stat) -> bool,
     ) -> Result<()> {
-        let (listing, journal) = (self.listings.get(handle)?, &self.context.journal);
-        let (mut listing, mut saved) = (listing.lock().await, SavedListing::default());
-        let is_journaled = journal.is_attached();
-        let add = |next, name: &str, found: &Stat| {
+        let (listing, place) = (self.listings.get(handle)?, self.context.nodes.place(directory)?);
+        let (mut listing, width) = (listing.lock().await, Width::of(position, caller));
+        if position < FIRST {
+            *listing = Listing::default();
+            if !self.list_dots(directory, position, &mut add).await? {
+                return Ok(());
+            }
+        }
+        let after = match position {
+            ..=FIRST => None,
+            _ => Some(
+                self.name_before((directory, &place), &mut listing, (position, width))
+                    .await?,
+            ),
+        };
+        let mut cursors = BTreeMap::from_iter(after.clone().map(|name| (position, name)));
+        let add = |name: &str, found: &Stat| {
+            let mut next = width.position_after(name);
+            // Narrow positions can be equal. The handle then tells them apart.
+            while cursors.contains_key(&next) {
+                next -= 1;
+            }
             let is_added = add(next, name, found);
-            if is_journaled && is_added && next > FIRST {
-                saved.cursors.insert(next, name.to_owned());
+            if is_added {
+                cursors.insert(next, name.to_owned());
+                self.context.positions.listed(directory, next, name);
             }
             is_added
         };
-        self.list_from(directory, &mut listing, position, add).await?;
-        saved.is_partial = listing.is_partial;
-        journal.record(|| Record::Listed(handle, position, saved));
+        let is_answered = self.list_after((directory, &place), &mut listing, after, add).await?;
+        (listing.unfinished, listing.cursors) = (is_answered.then_some(directory), cursors);
+        let (cursors, is_partial) = (&listing.cursors, listing.is_partial);
+        let saved = || SavedListing {
+            cursors: cursors.clone(),
+            is_partial,
+        };
+        self.context
+            .journal
+            .record(|| Record::Listed(handle, position, saved()));
         Ok(())
     }
 
-    async fn list_from(
+    /// Passes those of `.` and `..` to `add` that follow `position`, and returns whether it takes more.
+    async fn list_dots(
         &self,
         directory: Node,
-        listing: &mut Listing,
         position: u64,
         mut add: impl FnMut(u64, &str, &Stat) -> bool,
-    ) -> Result<()> {
-        let place = self.context.nodes.place(directory)?;
-        if position < FIRST {
-            (listing.page, listing.cursors, listing.is_partial) = Default::default();
-            let own = self.stat(directory).await?;
-            let parent = own
-                .metadata
-                .parent
-                .map_or(directory, |ino| self.context.nodes.live(ino));
-            for (next, name, node) in [(1, ".", directory), (FIRST, "..", parent)] {
-                // The kernel uses only the number and the kind of these two.
-                if position < next && !add(next, name, &Stat { node, ..own.clone() }) {
-                    return Ok(());
-                }
-            }
+    ) -> Result<bool> {
+        let own = self.stat(directory).await?;
+        self.context.owners.learn(std::slice::from_ref(&own.metadata)).await;
+        let parent = own
+            .metadata
+            .parent
+            .map_or(directory, |ino| self.context.nodes.live(ino));
+        let dots = [(1, ".", directory), (FIRST, "..", parent)];
+        // The kernel uses only the number and the kind of these two.
+        Ok(dots
+            .into_iter()
+            .all(|(next, name, node)| position >= next || add(next, name, &Stat { node, ..own.clone() })))
+    }
+
+    /// Returns the name that `position` follows. If the mount has forgotten it, the directory is searched. Fails with `ESTALE` if
+    /// the name is not there any more, because any guess could skip entries.
+    async fn name_before(
+        &self,
+        at: (Node, &Place),
+        listing: &mut Listing,
+        (position, width): (u64, Width),
+    ) -> Result<String> {
+        let known = listing.cursors.get(&position).cloned();
+        if let Some(name) = known.or_else(|| self.context.positions.name(at.0, position)) {
+            return Ok(name);
         }
-        let mut position = position.max(FIRST);
+        let mut after = None;
+        loop {
+            let page = &self.page_after(at, listing, after.as_deref()).await?.found;
+            let mut names = page.entries.iter().map(|found| &found.entry.name);
+            if let Some(name) = names.find(|name| width.position_after(name) == position) {
+                return Ok(name.clone());
+            }
+            after = Some(
+                page.entries
+                    .last()
+                    .filter(|_| page.more)
+                    .ok_or(Errno::ESTALE)?
+                    .entry
+                    .name
+                    .clone(),
+            );
+        }
+    }
+
+    /// Passes entries that follow the name `after` to `add`, and returns whether there were any.
+    async fn list_after(
+        &self,
+        at: (Node, &Place),
+        listing: &mut Listing,
+        mut after: Option<String>,
+        mut add: impl FnMut(&str, &Stat) -> bool,
+    ) -> Result<bool> {
         // An answer never spans two pages, because the kernel may ask again for any part of it.
         loop {
-            let (start, page, asked) = self.page_at((directory, &place), listing, position).await?;
-            let (is_last, mut is_answered) = (!page.more || page.entries.is_empty(), false);
-            for metadata in page.entries.iter().skip((position - start) as usize) {
-                position += 1;
-                let Some(found) = self.listed((directory, &place), metadata, *asked).await? else {
+            let Page { found: page, asked, .. } = self.page_after(at, listing, after.as_deref()).await?;
+            let start = page
+                .entries
+                .partition_point(|found| Some(&found.entry.name) <= after.as_ref());
+            let mut is_answered = false;
+            for metadata in &page.entries[start..] {
+                let Some(found) = self.listed(at, metadata, *asked).await? else {
                     continue;
                 };
-                if !add(position, &metadata.entry.name, &found) {
+                if !add(&metadata.entry.name, &found) {
                     self.context.nodes.forget(found.node, 1);
-                    return Ok(());
+                    return Ok(true);
                 }
                 is_answered = true;
             }
             // The kernel would take an empty answer for the end of the directory.
             if is_answered {
-                return Ok(());
+                return Ok(true);
             }
-            if is_last {
-                return if listing.is_partial { Err(Errno::ENOSPC) } else { Ok(()) };
+            after = page
+                .entries
+                .last()
+                .filter(|_| page.more)
+                .map(|last| last.entry.name.clone());
+            if after.is_none() {
+                return if listing.is_partial {
+                    Err(Errno::ENOSPC)
+                } else {
+                    Ok(false)
+                };
             }
         }
     }
@@ -136,46 +215,64 @@ impl Filesystem {
         let asked = Instant::now();
         match self.find(&place).await {
             Err(Errno::ENOENT) => Ok(None),
-            current => Ok(Some(self.found(directory, &place, current?, asked).await)),
+            current => {
+                let current = current?;
+                context.owners.learn(std::slice::from_ref(&current)).await;
+                Ok(Some(self.found(directory, &place, current, asked).await))
+            }
         }
     }
 
-    /// Returns the page that holds `position`, or else the last one.
-    async fn page_at<'a>(
+    /// Returns the page in which the entries after the name `after` begin.
+    async fn page_after<'a>(
         &self,
         (directory, place): (Node, &Place),
         listing: &'a mut Listing,
-        position: u64,
-    ) -> Result<&'a (u64, Arc<MetadataPage>, Instant)> {
-        loop {
-            let held = listing.page.take().filter(|(start, page, _)| {
-                let count = page.entries.len() as u64;
-                *start <= position && (position < start + count || !page.more || count == 0)
-            });
-            if let Some(held) = held {
-                return Ok(listing.page.insert(held));
-            }
-            let cursor = listing.cursors.range(..=position).next_back();
-            let (start, after) = cursor.map_or((FIRST, None), |(start, name)| (*start, Some(name.as_str())));
-            let asked = Instant::now();
-            let read = self.context.list(place, after, LIST_PAGE_MAX as u32).await;
-            let (page, asked) = match read.map_err(by_inode) {
-                // The C library takes `ENOENT` for the end of the listing, so the directory looks empty.
-                Err(Errno::ESTALE) if self.is_removed_directory(directory).await => return Err(Errno::ENOENT),
-                Err(Errno::ENOSPC) => {
-                    listing.is_partial = true;
-                    self.read_stored_page(place, after).await?
-                }
-                read => (Arc::new(read?), asked),
-            };
-            self.expect_reads(place, after.is_none(), &page);
-            if let Some(last) = page.entries.last() {
-                self.context.clock.learn(last);
-                listing
-                    .cursors
-                    .insert(start + page.entries.len() as u64, last.entry.name.clone());
-            }
-            listing.page = Some((start, page, asked));
+        after: Option<&str>,
+    ) -> Result<&'a Page> {
+        let held = listing.page.take();
+        let is_resumed = held.is_none() && after.is_some();
+        if let Some(held) = held.filter(|page| page.continues(after)) {
+            return Ok(listing.page.insert(held));
         }
+        let (context, asked) = (&self.context, Instant::now());
+        // An NFS server opens the directory again for every few entries, so a whole page would be decoded in vain.
+        let leased = is_resumed && !place.is_in_snapshot() && context.write_back.is_none();
+        let leased = leased
+            .then(|| context.leases.known_page(place.base, after, RESUMED_ENTRIES))
+            .flatten();
+        let read = match leased {
+            Some(page) => Ok(page),
+            None => context.list(place, after, LIST_PAGE_MAX as u32).await.map_err(by_inode),
+        };
+        let found = match read {
+            // The C library takes `ENOENT` for the end of the listing, so the directory looks empty.
+            Err(Errno::ESTALE) if self.is_removed_directory(directory).await => return Err(Errno::ENOENT),
+            Err(Errno::ENOSPC) => {
+                listing.is_partial = true;
+                self.read_stored_page(place, after).await?
+            }
+            read => read?,
+        };
+        self.expect_reads(place, after.is_none(), &found);
+        found.entries.last().inspect(|last| context.clock.learn(last));
+        context.owners.learn(&found.entries).await;
+        let after = after.map(str::to_owned);
+        Ok(listing.page.insert(Page { after, found, asked }))
+    }
+
+    /// Reads a page without the entries that another mount's stalled queue changes, so that users can remove the rest.
+    async fn read_stored_page(&self, place: &Place, after: Option<&str>) -> Result<MetadataPage> {
+        let context = &self.context;
+        let is_own_queue = context.write_back_says(|write_back| write_back.is_pending(place.base));
+        if is_own_queue || !context.client.is_known_at_level(Feature::Stall.level()) {
+            return Err(Errno::ENOSPC);
+        }
+        context
+            .client
+            .at(place.base)
+            .list_stored(&place.path, after)
+            .await
+            .map_err(by_inode)
     }
 }

@@ -1,4 +1,4 @@
-//! Attributes, extended attributes and free space.
+//! Reading and setting attributes.
 
 use std::time::{Duration, Instant};
 
@@ -16,25 +16,6 @@ use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Edit, EditOptions, ReaderId};
 use crate::locks::Author;
 use crate::nodes::{Node, ROOT};
-
-/// The extended attributes that programs can use. Others would grant rights, and every client may set any.
-const XATTR_PREFIX: &str = "user.";
-/// The number of further files that is shown where no quota limits it.
-const FILES_FREE: u64 = 1 << 31;
-
-/// How much there is of something, and how much of that is free.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Room {
-    pub(crate) total: u64,
-    pub(crate) free: u64,
-}
-
-impl Room {
-    fn limit(&mut self, total: Option<u64>, free: Option<u64>) {
-        self.total = self.total.min(total.unwrap_or(u64::MAX));
-        self.free = self.free.min(free.unwrap_or(u64::MAX));
-    }
-}
 
 impl Filesystem {
     /// Returns the attributes of `node` for the kernel, which asks for them before a read or on behalf of a program.
@@ -179,7 +160,7 @@ impl Filesystem {
             match changes_owner && has_atomic_calls {
                 // Another client may be setting the bits at this moment, and they must not apply to the new owner.
                 true => update.changes.push(AttributeChange::DropPrivileges),
-                false => update.drop_privileges(self.stat(node).await?.metadata.entry.mode, has_atomic_calls),
+                false => update.drop_privileges(&self.stat(node).await?.metadata, has_atomic_calls),
             }
         }
         if update == Update::default() {
@@ -201,7 +182,7 @@ impl Filesystem {
         self.update(author, node, update).await
     }
 
-    async fn update(&self, author: Author, node: Node, update: Update) -> Result<Stat> {
+    pub(super) async fn update(&self, author: Author, node: Node, update: Update) -> Result<Stat> {
         let place = self.context.nodes.place(node)?.writable()?;
         let (change, sent) = (Change::new(EditAction::Update).with(update), Instant::now());
         let answer = self.context.change(author, &place, change).await;
@@ -210,116 +191,4 @@ impl Filesystem {
             .inspect_err(|_| self.context.cache.outdate(node))?;
         Ok(self.answered(mutated.entry.ok_or(Errno::EIO)?, sent))
     }
-
-    /// Returns the value of an extended attribute. The kernel and `ls` ask for those of other namespaces all the time,
-    /// which costs no query.
-    pub(crate) async fn xattr(&self, node: Node, name: &str, caller: Caller) -> Result<Vec<u8>> {
-        if name.starts_with("security.") {
-            return Err(Errno::ENODATA);
-        }
-        let filter = AttributeFilter::Named(vec![supported(name)?]);
-        let found = self.ask_for_call(caller, node, filter).await?;
-        found.attribute(name).map(<[u8]>::to_vec).ok_or(Errno::ENODATA)
-    }
-
-    pub(crate) async fn xattr_names(&self, node: Node, caller: Caller) -> Result<impl Iterator<Item = String> + use<>> {
-        let all = self
-            .ask_for_call(caller, node, AttributeFilter::All)
-            .await?
-            .attributes
-            .extended;
-        Ok(all
-            .into_iter()
-            .map(|(name, _)| name)
-            .filter(|name| name.starts_with(XATTR_PREFIX)))
-    }
-
-    /// Sets an extended attribute. With `must_exist`, that fails unless the attribute exists (`true`) or is missing (`false`).
-    pub(crate) async fn set_xattr(
-        &self,
-        node: Node,
-        name: &str,
-        value: &[u8],
-        must_exist: Option<bool>,
-        caller: Caller,
-    ) -> Result<()> {
-        let (name, value) = (supported(name)?, value.to_vec());
-        let change = match (must_exist, self.context.has_atomic_calls()) {
-            (None, _) => AttributeChange::Set { name, value },
-            (Some(false), true) => AttributeChange::Create { name, value },
-            (Some(true), true) => AttributeChange::Replace { name, value },
-            // Below feature level 4, another client can get between the check and the change.
-            (Some(must_exist), false) => match (must_exist, self.xattr(node, &name, caller).await) {
-                (false, Ok(_)) => return Err(Errno::EEXIST),
-                (false, Err(Errno::ENODATA)) | (true, Ok(_)) => AttributeChange::Set { name, value },
-                (_, Err(errno)) => return Err(errno),
-            },
-        };
-        match self.change_xattr(node, change, caller.user).await {
-            Err(Errno::EFBIG) => Err(Errno::ENOSPC),
-            set if must_exist.is_none() => self.unless_replaced(caller, node, set).await.map(drop),
-            set => set,
-        }
-    }
-
-    pub(crate) async fn remove_xattr(&self, node: Node, name: &str, user: u32) -> Result<()> {
-        if name.starts_with("security.") {
-            return Err(Errno::ENODATA);
-        }
-        let name = supported(name)?;
-        self.change_xattr(node, AttributeChange::Remove { name }, user).await
-    }
-
-    /// Sends `change` apart from buffered edits, because a refusal would discard those too.
-    async fn change_xattr(&self, node: Node, change: AttributeChange, user: u32) -> Result<()> {
-        let author = self.context.locks.admit_to_file([user; 2], node.ino()).await?;
-        let is_about_existing = matches!(change, AttributeChange::Replace { .. } | AttributeChange::Remove { .. });
-        let mut update = Update::default();
-        update.changes.push(change);
-        match self.update(author, node, update).await {
-            // The masters give the same answer for a missing attribute as for a missing file. A file in the trash cannot be changed.
-            Err(Errno::ESTALE) if is_about_existing && self.can_be_changed(node).await => Err(Errno::ENODATA),
-            changed => changed.map(drop),
-        }
-    }
-
-    /// Returns whether `node` still has a name, or is kept open by this mount.
-    async fn can_be_changed(&self, node: Node) -> bool {
-        let is_kept = self.files.get(node).is_some_and(|file| file.is_kept());
-        let found = self.ask(node, AttributeFilter::None).await;
-        found.is_ok_and(|found| found.parent.is_some() || node == ROOT || is_kept)
-    }
-
-    /// Returns the room for bytes and for files: that of the cluster with its usual number of replicas, or that of a
-    /// quota of the mounted directory.
-    pub(crate) async fn room(&self) -> Result<(Room, Room)> {
-        let (client, operator) = (&self.context.client, self.context.client.operator());
-        let (status, quotas) = tokio::join!(operator.status(), client.quota(&self.context.directory));
-        let status = status.map_err(by_inode)?;
-        let defaults = client.defaults().await.map_err(by_inode)?;
-        let capacity = client.capacity(defaults).await.map_err(by_inode)?;
-        let mut bytes = Room {
-            total: capacity.bytes_total,
-            free: capacity.bytes_free,
-        };
-        let mut files = Room {
-            total: status.files + status.directories + FILES_FREE,
-            free: FILES_FREE,
-        };
-        // There is no report of a snapshot, or of a directory that was renamed.
-        for quota in quotas
-            .iter()
-            .flat_map(|report| report.above.iter().chain([&report.own]))
-        {
-            bytes.limit(quota.limits.bytes, quota.bytes_left());
-            files.limit(quota.limits.entries, quota.entries_left());
-        }
-        Ok((bytes, files))
-    }
-}
-
-fn supported(name: &str) -> Result<String> {
-    name.starts_with(XATTR_PREFIX)
-        .then(|| name.to_owned())
-        .ok_or(Errno::EOPNOTSUPP)
 }

@@ -15,6 +15,8 @@
 //! | [`opening`] | opening files, with or without `O_CREAT` |
 //! | [`retries`] | other calls by path whose file is replaced meanwhile |
 //! | [`content`] | reading and changing files |
+//! | [`extended`], [`acls`] | extended attributes, and the ACLs among them |
+//! | [`room`] | free space |
 //! | [`fetching`] | none: small files that will probably be read next |
 //! | [`copying`] | copying a range by sharing its chunks |
 //! | [`locks`] | locking, unlocking and closing files |
@@ -24,9 +26,11 @@
 //! The kernel checks permissions. They are not checked again here, so a file that was created without the right to
 //! write can be written through its first handle.
 
+mod acls;
 mod content;
 mod copying;
 mod export;
+mod extended;
 mod fetching;
 mod listing;
 mod locks;
@@ -40,6 +44,7 @@ mod removal;
 mod renaming;
 mod resuming;
 mod retries;
+mod room;
 mod sticky;
 mod tables;
 

@@ -5,8 +5,10 @@ use std::time::Instant;
 use gabion_client::{AttributeChange, CreateOptions, Metadata};
 use gabion_protocol::messages::master::{EditAction, Mutated};
 
+use gabion_protocol::permissions::SETGID;
+
 use super::tables::Filesystem;
-use crate::attributes::{SETGID, Stat, Update};
+use crate::attributes::{Stat, Update};
 use crate::context::Change;
 use crate::errors::{Errno, Result, by_name};
 use crate::locks::Author;
@@ -77,11 +79,11 @@ impl Filesystem {
         };
         // The kernel has allowed a setgid file for the group that it has seen. The masters must not choose another one.
         if self.context.has_atomic_calls() && mode & SETGID == 0 {
-            update.changes.push(owners.change(Some(owner.0), Some(owner.1)));
+            update.changes.push(owners.for_new(owner, None).await);
             update.changes.push(AttributeChange::InheritGroup);
         } else {
             let above = self.stat(directory).await?.metadata;
-            update.changes.push(owners.for_new(owner, &above));
+            update.changes.push(owners.for_new(owner, Some(&above)).await);
             if let EditAction::Mkdir { mode, .. } = &mut action {
                 *mode |= above.entry.mode & SETGID;
             }

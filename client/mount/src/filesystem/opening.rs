@@ -11,12 +11,13 @@
 use std::time::Instant;
 
 use gabion_client::{Metadata, Right};
+use gabion_protocol::permissions::STICKY;
 use nix::fcntl::OFlag;
 
 use super::names::new_file;
 use super::removal::ATTEMPTS;
 use super::tables::Filesystem;
-use crate::attributes::{STICKY, Stat};
+use crate::attributes::Stat;
 use crate::callers::{Caller, CallerId, Rival};
 use crate::errors::{Errno, Result, by_inode};
 use crate::file::{Edit, EditOptions, Handle};
@@ -215,6 +216,7 @@ impl Filesystem {
         if found.entry.is_directory() {
             return Err(Errno::EISDIR);
         }
+        self.context.owners.learn(std::slice::from_ref(&found)).await;
         let owners = self.context.owners.of(&found);
         let is_regular = found.entry.is_file() && found.posix().is_none_or(|posix| posix.special.is_none());
         // `fs.protected_regular` may forbid another user's file in a sticky directory.

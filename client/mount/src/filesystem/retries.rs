@@ -8,6 +8,8 @@ use std::time::Duration;
 use gabion_client::{AttributeFilter, Metadata};
 use gabion_protocol::messages::master::TrashRef;
 
+use gabion_protocol::permissions::Permissions;
+
 use super::tables::Filesystem;
 use crate::attributes::Stat;
 use crate::callers::{Caller, Retry};
@@ -16,7 +18,7 @@ use crate::nodes::Node;
 
 impl Filesystem {
     /// Ends an attempt of `caller` on `node`. Returns its lookup if it has failed with `ESTALE`, and may be the last one.
-    fn lost_retry(&self, caller: Caller, node: Node, error: Option<&Errno>) -> Option<Box<Retry>> {
+    pub(super) fn lost_retry(&self, caller: Caller, node: Node, error: Option<&Errno>) -> Option<Box<Retry>> {
         let (id, is_stale) = (self.caller_id(caller, node), error == Some(&Errno::ESTALE));
         if is_stale {
             // The next lookup must not find the node in the cache.
@@ -50,8 +52,9 @@ impl Filesystem {
         };
         let new = self.context.stat_with(&retry.place, filter).await.map_err(by_name)?;
         // The kernel has checked the permissions of the old file only.
-        let access = |file: &Metadata| (file.entry.is_file(), file.entry.mode, self.context.owners.of(file));
-        if access(&new) == access(&retry.found.metadata) {
+        let access = |file: &Metadata| (file.entry.is_file(), Permissions::of(file));
+        let with_acls = self.context.stat(&retry.place).await.map_err(by_name)?;
+        if with_acls.entry.ino == new.entry.ino && access(&with_acls) == access(&retry.found.metadata) {
             Ok(new)
         } else {
             answer

@@ -4,9 +4,9 @@
 //! user's file may have that name. So each command names the inodes that it expects, and we check those that the kernel has not seen.
 
 use gabion_client::Ino;
+use gabion_protocol::permissions::STICKY;
 
 use super::tables::Filesystem;
-use crate::attributes::STICKY;
 use crate::callers::Caller;
 use crate::errors::{Errno, Result};
 use crate::nodes::Node;

@@ -34,15 +34,26 @@ pub(crate) struct Filesystem {
     removals: Vec<RwLock<()>>,
 }
 
-/// An open directory. A position is the number of entries before it.
+/// An open directory.
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
-    /// The page that was read last, with its position and the time at which it was asked for.
-    pub(super) page: Option<(u64, Arc<MetadataPage>, Instant)>,
-    /// The name before each page but the first, by the page's position.
+    /// The directory, while its listing has begun and has not ended.
+    pub(super) unfinished: Option<Node>,
+    /// The page that was read last.
+    pub(super) page: Option<Page>,
+    /// The name before each position of the last answer, and before the one at which that began.
     pub(super) cursors: BTreeMap<u64, String>,
     /// Whether a page lacks the entries that another mount cannot store. The listing then ends with `ENOSPC`.
     pub(super) is_partial: bool,
+}
+
+/// A page of a directory.
+#[derive(Debug)]
+pub(super) struct Page {
+    /// The name after which it begins.
+    pub(super) after: Option<String>,
+    pub(super) found: MetadataPage,
+    pub(super) asked: Instant,
 }
 
 /// Things that the kernel names by a number.

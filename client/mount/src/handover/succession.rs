@@ -73,11 +73,13 @@ impl Succession {
         let obstacle = match journal::origin(&journal) {
             Err(error) => format!("its journal cannot be read: {error}"),
             Ok(origin) if origin.cluster != self.options.config.key.cluster => "it shows another cluster".to_owned(),
-            Ok(origin) if origin.fixed_options == self.options.fixed() => return Ok(Some(origin)),
+            Ok(origin) if origin.fixed_options == self.options.fixed(origin.negotiated.has_acls()) => {
+                return Ok(Some(origin));
+            }
             Ok(origin) => format!(
                 "it was mounted with {:?}, not {:?}",
                 origin.fixed_options,
-                self.options.fixed()
+                self.options.fixed(origin.negotiated.has_acls())
             ),
         };
         if is_served {
@@ -184,7 +186,7 @@ impl Succession {
         let context = &filesystem.context;
         let journal = journal::create(&Origin {
             cluster: self.options.config.key.cluster,
-            fixed_options: self.options.fixed(),
+            fixed_options: self.options.fixed(session.gate.negotiated().has_acls()),
             root: context.nodes.root().into(),
             client_number: context.client.number(),
             has_cluster_locks: context.locks.scope == LockScope::Cluster,

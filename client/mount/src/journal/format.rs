@@ -39,6 +39,14 @@ pub(crate) struct Negotiated {
     pub(crate) capabilities: u64,
 }
 
+impl Negotiated {
+    /// Returns whether the kernel applies ACLs, and leaves the umask to the mount.
+    pub(crate) fn has_acls(self) -> bool {
+        const FUSE_POSIX_ACL: u64 = 1 << 20;
+        self.capabilities & FUSE_POSIX_ACL != 0
+    }
+}
+
 /// The base, the path, and the inode and generation that are expected there.
 pub(crate) type SavedPlace = (Ino, FsPath, Option<(Ino, u32)>);
 

@@ -67,6 +67,10 @@ pub(crate) struct Arguments {
     /// Show all files as owned by this group ID
     #[arg(long, value_name = "N")]
     gid: Option<u32>,
+    /// Ignore POSIX ACLs, which speeds up access to the files of other users; nobody gains access by this
+    #[arg(long)]
+    no_acl: bool,
+
     /// Store owners and groups as numbers instead of names
     #[arg(long)]
     numeric_ids: bool,
@@ -152,6 +156,7 @@ impl Arguments {
             write_back: self.write_back,
             uid: self.uid,
             gid: self.gid,
+            acl: !self.no_acl,
             numeric_ids: self.numeric_ids,
             flags: self.flags.clone(),
         })

@@ -20,6 +20,7 @@ const KERNEL_OPTIONS: &[&str] = &["default_permissions", "group_id", "user_id"];
 const IGNORED: &[&str] = &[
     "",
     "_netdev",
+    "acl",
     "async",
     "atime",
     "auto",
@@ -89,6 +90,7 @@ pub(crate) fn translate(words: &[OsString]) -> Result<Option<Vec<OsString>>, Fai
             ("ro", "") => "--read-only".to_owned(),
             ("read-only" | "allow-other" | "now" | "local-locks" | "write-back" | "remount", "") => format!("--{flag}"),
             ("allow-idmap" | "numeric-ids", "") => format!("--{flag}"),
+            ("noacl" | "no-acl", "") => "--no-acl".to_owned(),
             ("noexec" | "suid" | "sync", "") => format!("--flags={flag}"),
             // Commas separate options here.
             ("masters", _) => format!("--masters={}", value.replace('+', ",")),

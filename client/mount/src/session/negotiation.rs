@@ -1,6 +1,7 @@
 //! The answer to the kernel's `INIT` request.
 
 use std::io;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fuser::{InitFlags, KernelConfig};
@@ -24,6 +25,10 @@ pub(super) fn negotiate(config: &mut KernelConfig, context: &Context, allows_idm
     let has_locks = context.locks.scope == LockScope::Cluster;
     needed.set(InitFlags::FUSE_POSIX_LOCKS | InitFlags::FUSE_FLOCK_LOCKS, has_locks);
     needed.set(InitFlags::FUSE_ALLOW_IDMAP, allows_idmap);
+    let for_acls = InitFlags::FUSE_POSIX_ACL | InitFlags::FUSE_DONT_MASK;
+    let has_acls = context.has_acls() && config.capabilities().contains(for_acls);
+    context.has_acls.store(has_acls, Ordering::Relaxed);
+    needed.set(for_acls, has_acls);
     let welcome = InitFlags::FUSE_EXPORT_SUPPORT
         | InitFlags::FUSE_PARALLEL_DIROPS
         | InitFlags::FUSE_CACHE_SYMLINKS

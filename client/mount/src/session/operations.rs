@@ -37,7 +37,7 @@ impl AsyncFilesystem for Requests {
             name => self.serve(request, self.fs.look_up(parent, name, caller(request))),
         };
         match looking.await {
-            Ok(found) => Ok(self.entry(&found)),
+            Ok(found) => Ok(self.entry(&found).await),
             // This failure lasts until the mount ends, and the nested mounts end with it.
             Err(error) if self.fs.context.write_back_says(WriteBack::has_failed) => Err(error),
             Err(error) => match errors::Errno::from_raw(error.code()) {
@@ -52,7 +52,7 @@ impl AsyncFilesystem for Requests {
         let stat = self
             .serve(request, self.fs.stat_for_kernel(Node(node.0), reader))
             .await?;
-        Ok(AttrResponse::new(stat.lifetime, self.attributes(&stat)))
+        Ok(self.attribute_response(&stat).await)
     }
 
     async fn setattr(
@@ -68,9 +68,20 @@ impl AsyncFilesystem for Requests {
             TimeOrNow::SpecificTime(time) => context.clock.storable(time),
             TimeOrNow::Now => now,
         };
-        let owner = set.uid.or(set.gid).map(|_| context.owners.change(set.uid, set.gid));
+        let owner = match set.uid.or(set.gid) {
+            Some(_) => Some(context.owners.change(set.uid, set.gid).await.map_err(errno)?),
+            None => None,
+        };
+        let mode = match (set.mode, &owner) {
+            (None, Some(_)) => {
+                self.fs
+                    .mode_after_chown(Node(node.0), (caller(request), request.gid()))
+                    .await
+            }
+            (mode, _) => mode.map(|mode| mode.bits().into()),
+        };
         let update = Update {
-            mode: set.mode.map(|mode| mode.bits().into()),
+            mode,
             changes: owner.into_iter().collect(),
             modified: set.mtime.map(storable),
             accessed: set.atime.filter(|_| context.has_posix()).map(storable),
@@ -78,7 +89,7 @@ impl AsyncFilesystem for Requests {
         let (file, caller) = ((Node(node.0), handle.map(|handle| handle.0)), caller(request));
         let setting = self.fs.set_attributes(file, set.size, update, drops_privileges, caller);
         let stat = self.serve(request, setting).await?;
-        Ok(AttrResponse::new(stat.lifetime, self.attributes(&stat)))
+        Ok(self.attribute_response(&stat).await)
     }
 
     async fn readlink(&self, request: &Request, node: INodeNo) -> Result<PathBuf> {
@@ -94,7 +105,7 @@ impl AsyncFilesystem for Requests {
         name: &OsStr,
         kind: FileType,
         mode: Mode,
-        _: Mode,
+        umask: Mode,
         device: u32,
         owner: Owner,
     ) -> Result<EntryResponse> {
@@ -102,7 +113,7 @@ impl AsyncFilesystem for Requests {
             major: major(device.into()) as u32,
             minor: minor(device.into()) as u32,
         };
-        let mode = mode.bits().into();
+        let mode = self.new_mode(mode, umask);
         let special = |kind| EditAction::CreateSpecial { kind, mode };
         let new = match kind {
             FileType::RegularFile => new_file(mode),
@@ -121,10 +132,10 @@ impl AsyncFilesystem for Requests {
         parent: INodeNo,
         name: &OsStr,
         mode: Mode,
-        _: Mode,
+        umask: Mode,
         owner: Owner,
     ) -> Result<EntryResponse> {
-        let mode = mode.bits().into();
+        let mode = self.new_mode(mode, umask);
         let new = EditAction::Mkdir { parents: false, mode };
         self.make(request, parent, name, new, owner).await
     }
@@ -145,7 +156,7 @@ impl AsyncFilesystem for Requests {
     async fn link(&self, request: &Request, node: INodeNo, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {
         let name = stored(name)?;
         let linking = self.fs.link(Node(node.0), Node(parent.0), &name, user(request));
-        Ok(self.entry(&self.serve(request, linking).await?))
+        Ok(self.entry(&self.serve(request, linking).await?).await)
     }
 
     async fn tmpfile(
@@ -153,14 +164,14 @@ impl AsyncFilesystem for Requests {
         request: &Request,
         parent: INodeNo,
         mode: Mode,
-        _: Mode,
+        umask: Mode,
         flags: OpenFlags,
         _: bool,
         owner: Owner,
     ) -> Result<(EntryResponse, OpenResponse)> {
         let making = self.fs.make_unnamed(
             Node(parent.0),
-            mode.bits().into(),
+            self.new_mode(mode, umask),
             (owner.uid, owner.gid),
             user(request),
         );
@@ -170,7 +181,7 @@ impl AsyncFilesystem for Requests {
             .open_new(&made, open_flags(flags), user(request))
             .map_err(errno)?;
         handle.file.keep();
-        Ok((self.entry(&made), self.opened(handle)))
+        Ok((self.entry(&made).await, self.opened(handle)))
     }
 
     async fn create(
@@ -179,7 +190,7 @@ impl AsyncFilesystem for Requests {
         parent: INodeNo,
         name: &OsStr,
         mode: Mode,
-        _: Mode,
+        umask: Mode,
         flags: OpenFlags,
         drops_privileges: bool,
         owner: Owner,
@@ -188,14 +199,14 @@ impl AsyncFilesystem for Requests {
         let call = Creation {
             directory: Node(parent.0),
             name: &name,
-            mode: mode.bits().into(),
+            mode: self.new_mode(mode, umask),
             flags: open_flags(flags),
             caller: caller(request),
             owner: (owner.uid, owner.gid),
             drops_privileges,
         };
         let (found, handle) = self.serve(request, self.fs.create(call)).await?;
-        Ok((self.entry(&found), self.opened(handle)))
+        Ok((self.entry(&found).await, self.opened(handle)))
     }
 
     async fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr) -> Result<()> {
@@ -470,11 +481,14 @@ impl AsyncFilesystem for Requests {
     ) -> Result<DirEntPlusList> {
         let add = |next, name: &str, found: &Stat| {
             entries
-                .add(next, name_encoding::decode(name), &self.entry(found))
+                .add(next, name_encoding::decode(name), &self.listed_entry(found))
                 .is_ok()
         };
-        self.serve(request, self.fs.list(Node(node.0), handle.0, position, add))
-            .await?;
+        self.serve(
+            request,
+            self.fs.list(Node(node.0), handle.0, (position, caller(request)), add),
+        )
+        .await?;
         Ok(entries.build())
     }
 
@@ -489,8 +503,8 @@ impl AsyncFilesystem for Requests {
         killable(request, self.fs.store_queue().boxed()).await
     }
 
-    async fn statfs(&self, request: &Request, _: INodeNo) -> Result<StatfsResponse> {
-        let (bytes, files) = self.serve(request, self.fs.room()).await?;
+    async fn statfs(&self, request: &Request, node: INodeNo) -> Result<StatfsResponse> {
+        let (bytes, files) = self.serve(request, self.fs.room(Node(node.0))).await?;
         let mut answer = StatfsResponse::default();
         (answer.bsize, answer.frsize) = (BLOCK_BYTES as u32, BLOCK_BYTES as u32);
         answer.blocks = bytes.total / BLOCK_BYTES;
@@ -520,6 +534,12 @@ impl AsyncFilesystem for Requests {
         value: &[u8],
         flags: XattrFlags,
     ) -> Result<()> {
+        if let Some(kind) = self.fs.acl_kind(text(name)?) {
+            let setting = self
+                .fs
+                .set_acl(Node(node.0), kind, value, (caller(request), request.gid()));
+            return self.serve(request, setting).await;
+        }
         let must_exist = match flags {
             _ if flags.contains(XattrFlags::XATTR_CREATE) => Some(false),
             _ if flags.contains(XattrFlags::XATTR_REPLACE) => Some(true),

@@ -3,8 +3,9 @@
 use std::borrow::Cow;
 use std::ffi::OsStr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use fuser::asynchronous::{EntryResponse, LockResponse, OpenResponse, RequestContext as Request, Result};
+use fuser::asynchronous::{AttrResponse, EntryResponse, LockResponse, OpenResponse, RequestContext as Request, Result};
 use fuser::{Errno, FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, LockType, OpenFlags, Owner};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -139,10 +140,15 @@ impl Requests {
         request: &'a Request,
         work: impl Future<Output = errors::Result<()>> + Send + 'a,
     ) -> BoxFuture<'a, Result<()>> {
-        self.serve(
-            request,
-            on_behalf_of(&self.fs.context.owners.describe(user(request)), work),
-        )
+        let context = Arc::clone(&self.fs.context);
+        self.serve(request, async move {
+            on_behalf_of(&context.owners.describe(user(request)).await, work).await
+        })
+    }
+
+    /// Returns the number by which a command asks for the `mode` of a new entry.
+    pub(super) fn new_mode(&self, mode: fuser::Mode, umask: fuser::Mode) -> u32 {
+        self.fs.context.new_mode(mode.bits().into(), umask.bits().into())
     }
 
     pub(super) fn handle(&self, handle: FileHandle) -> Result<Arc<Handle>> {
@@ -198,7 +204,13 @@ impl Requests {
         }
     }
 
-    pub(super) fn attributes(&self, stat: &Stat) -> FileAttr {
+    /// Returns the answer to a question about attributes.
+    pub(super) async fn attribute_response(&self, stat: &Stat) -> AttrResponse {
+        self.fs.context.owners.learn(std::slice::from_ref(&stat.metadata)).await;
+        AttrResponse::new(stat.lifetime, self.attributes(stat))
+    }
+
+    fn attributes(&self, stat: &Stat) -> FileAttr {
         let entry = &stat.metadata.entry;
         let (kind, size, stored) = match &entry.kind {
             EntryKind::File => (FileType::RegularFile, entry.length, stat.allocated_bytes()),
@@ -222,7 +234,7 @@ impl Requests {
             ctime: to_system_time(times.changed),
             crtime: mtime,
             kind,
-            perm: (entry.mode & 0o7777) as u16,
+            perm: (self.fs.mode_for_kernel(&stat.metadata) & 0o7777) as u16,
             // 1 also stands for more subdirectories than can be counted, as on ext4.
             nlink: stat.links.try_into().unwrap_or(1),
             uid,
@@ -233,8 +245,23 @@ impl Requests {
         }
     }
 
-    pub(super) fn entry(&self, found: &Stat) -> EntryResponse {
-        EntryResponse::new(found.lifetime, found.name_lifetime, self.attributes(found), GENERATION)
+    pub(super) async fn entry(&self, found: &Stat) -> EntryResponse {
+        self.fs
+            .context
+            .owners
+            .learn(std::slice::from_ref(&found.metadata))
+            .await;
+        self.listed_entry(found)
+    }
+
+    /// Does what [`Self::entry`] does, once the entry's owners have been learnt.
+    pub(super) fn listed_entry(&self, found: &Stat) -> EntryResponse {
+        // The kernel forgets its ACLs when it finds that the attributes have expired. A notice would make it ignore this answer.
+        let lifetime = match self.fs.has_new_acls(found) {
+            true => Duration::ZERO,
+            false => found.lifetime,
+        };
+        EntryResponse::new(lifetime, found.name_lifetime, self.attributes(found), GENERATION)
     }
 
     pub(super) fn opened(&self, handle: Handle) -> OpenResponse {
@@ -259,6 +286,6 @@ impl Requests {
         let making = self
             .fs
             .make(Node(parent.0), &name, new, (by.uid, by.gid), user(request));
-        Ok(self.entry(&self.serve(request, making).await?.0))
+        Ok(self.entry(&self.serve(request, making).await?.0).await)
     }
 }

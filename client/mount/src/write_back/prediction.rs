@@ -12,12 +12,13 @@ use gabion_protocol::checksum::{self, RunningCrc};
 use gabion_protocol::hint::{FileName, Origin, Position, WrittenRange};
 use gabion_protocol::limits::{NAME_BYTES_MAX, PATH_BYTES_MAX, SMALL_CHUNK_BYTES};
 use gabion_protocol::messages::master::{
-    ChangedRange, Edit, EditAction, FileTime, Mutated, Mutation, MutationTimes, PosixStat, QueuedMutation,
-    RangeChanges, without_privileges,
+    ChangedRange, Edit, EditAction, FileTime, Mutated, Mutation, MutationTimes, PosixStat, QueuedMutation, RangeChanges,
 };
 
+use gabion_protocol::permissions::{ACCESS_ACL, DEFAULT_ACL, NewEntry, NewMode, Permissions, SETGID};
+
 use super::tree::{Directory, Inode, Slot, Tree, entries_of};
-use crate::attributes::SETGID;
+
 use crate::file::Changes;
 
 /// A file with more names or extents is changed directly. One command then stays far below the masters' limits.
@@ -161,6 +162,7 @@ impl Tree {
             | AttributeChange::Create { .. }
             | AttributeChange::Replace { .. }
             | AttributeChange::Remove { .. }
+            | AttributeChange::Inherit { .. }
             | AttributeChange::Versions(_)
             | AttributeChange::RequireRevision(_)
             | AttributeChange::RequireAncestor { .. } => false,
@@ -403,6 +405,16 @@ impl Tree {
             attributes: Attributes::default(),
         };
         metadata.set_posix(&stat);
+        let kind = match metadata.entry.kind {
+            EntryKind::File => NewEntry::File,
+            EntryKind::Directory => NewEntry::Directory,
+            EntryKind::Link { .. } => NewEntry::Symlink,
+        };
+        let (above, asked) = (&self.inodes[&base].metadata, NewMode::decode(mode, kind));
+        metadata.entry.mode = asked.mode;
+        if above.attribute(DEFAULT_ACL).is_some() {
+            Permissions::of(above).for_new(kind, asked).apply_to(&mut metadata);
+        }
         self.add_inode(Inode {
             root,
             metadata,
@@ -491,14 +503,21 @@ fn change_content(file: &mut Metadata, write: &RangeChanges, now: FileTime) {
 }
 
 fn set_attributes(metadata: &mut Metadata, update: &AttributeUpdate, times: MutationTimes) {
-    metadata.entry.mode = update.mode.unwrap_or(metadata.entry.mode);
+    match update.mode {
+        Some(mode) if metadata.attribute(ACCESS_ACL).is_some() => {
+            let mut permissions = Permissions::of(metadata);
+            permissions.set_mode(mode);
+            permissions.apply_to(metadata);
+        }
+        mode => metadata.entry.mode = mode.unwrap_or(metadata.entry.mode),
+    }
     for change in &update.changes {
         if let AttributeChange::Owner { owner, group } = change {
             let stored = &mut metadata.attributes;
             owner.iter().for_each(|owner| stored.owner.clone_from(owner));
             group.iter().for_each(|group| stored.group.clone_from(group));
         } else if *change == AttributeChange::DropPrivileges {
-            metadata.entry.mode = without_privileges(metadata.entry.mode);
+            metadata.entry.mode = Permissions::of(metadata).mode_without_privileges();
         }
     }
     change_stat(metadata, times.now, |stat| {

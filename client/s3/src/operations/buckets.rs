@@ -23,7 +23,7 @@ use crate::objects::{attributes, payload};
 use crate::operations::{configuration, listing, versioning};
 use crate::pipeline::verified::Verified;
 use crate::settings::{DEFAULT_OWNERSHIP, Kind, Stored};
-use crate::store::empty_directories::{self, WithQuota};
+use crate::store::empty_directories::{self, WithSettings};
 use crate::store::{self, Bucket, uploads};
 
 /// The most buckets in one answer, as in S3.
@@ -185,7 +185,7 @@ pub(crate) async fn delete(request: &Verified) -> S3Result<HttpResponse> {
             ));
         }
     }
-    let removed = empty_directories::remove(bucket, &bucket.path, stored.directory(), WithQuota::Remove).await;
+    let removed = empty_directories::remove(bucket, &bucket.path, stored.directory(), WithSettings::Remove).await;
     if let Some(why) = removed.map_err(from_cluster)? {
         return Err(s3_error!(
             BucketNotEmpty,

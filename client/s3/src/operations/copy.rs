@@ -2,6 +2,7 @@
 
 use gabion_client::objects::{self, ETAG, HEADER_PREFIX, TAGS};
 use gabion_client::{AttributeChange, FileReader, Metadata, Precondition};
+use gabion_protocol::permissions::Permissions;
 use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use hyper::header::HeaderName;
@@ -178,7 +179,14 @@ async fn try_copy(source: Source, target: &Object, request: &Verified) -> S3Resu
                 return unless_overtaken(Box::pin(destination.write(whole, changes)).await);
             }
             Err(error) => return Err(from_cluster(error)),
-            Ok(_) => match destination.move_in(&staged, records::stamps_among(&changes)).await {
+            Ok(_) => match destination
+                .move_in(
+                    &staged,
+                    Permissions::of(&source.found).mode_for_copy() & !0o7000,
+                    records::stamps_among(&changes),
+                )
+                .await
+            {
                 Ok(moved) => moved,
                 Err(error) => return unless_overtaken(Err(error)),
             },

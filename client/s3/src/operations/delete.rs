@@ -16,7 +16,7 @@ use crate::http::response;
 use crate::objects::conditions::Expected;
 use crate::objects::{attributes, payload, versions};
 use crate::pipeline::verified::Verified;
-use crate::store::empty_directories::{self, WithQuota};
+use crate::store::empty_directories::{self, WithSettings};
 use crate::store::removal::Removal;
 use crate::store::{self, ATTEMPTS_MAX, Bucket, Object};
 
@@ -137,7 +137,7 @@ async fn apply(request: &Verified, object: &Object, change: ChangeOptions) -> Re
 /// Removes the directory at the path of `object`, if it holds no object.
 async fn clear(Object { bucket, path, .. }: &Object) -> S3Result {
     if let Some(directory) = bucket.directory(path).await? {
-        let removed = empty_directories::remove(bucket, path, directory, WithQuota::Keep).await;
+        let removed = empty_directories::remove(bucket, path, directory, WithSettings::Keep).await;
         removed.map_err(from_cluster)?;
     }
     Ok(())

@@ -14,6 +14,7 @@ use gabion_client::{
     AttributeChange, AttributeFilter, ChangeOptions, CreateOptions, Error, ErrorCode, FsPath, Ino, Metadata,
     Precondition,
 };
+use gabion_protocol::permissions::{NewEntry, NewMode, OverFile};
 use gabion_protocol::process::wall_ms;
 use hyper::HeaderMap;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
@@ -26,7 +27,7 @@ use crate::objects::checksums::Digests;
 use crate::objects::locks::Lock;
 use crate::objects::payload::Payload;
 use crate::objects::{attributes, conditions};
-use crate::store::empty_directories::{self, WithQuota};
+use crate::store::empty_directories::{self, WithSettings};
 use crate::store::{self, ATTEMPTS_MAX, Object};
 
 /// The longest object that is held in memory instead of being staged.
@@ -97,7 +98,7 @@ impl<'a> Destination<'a> {
         let (paths, stamps) = ((&staged, &self.object.path), records::stamps_among(&changes));
         let stored = payload.store(&bucket.client, paths, options, store::change(None, changes));
         let (_, digests) = Box::pin(stored).await?;
-        let mut file = self.move_in(&staged, stamps).await?;
+        let mut file = self.move_in(&staged, CreateOptions::default().mode, stamps).await?;
         file.attributes.extended.extend(tags);
         Ok((file, digests))
     }
@@ -116,10 +117,21 @@ impl<'a> Destination<'a> {
         Ok((file, digests.clone()))
     }
 
-    /// Makes the file `staged` the object, and applies `changes` in the same step. The file is deleted if that fails.
+    /// Makes the file `staged` the object, and applies `changes` in the same step. It inherits permissions as a new file with
+    /// `mode` does. The file is deleted if that fails.
     /// Call [`Self::clear`] before the file is staged, because a rename would replace a symlink.
-    pub(crate) async fn move_in(&self, staged: &FsPath, changes: Vec<AttributeChange>) -> S3Result<Metadata> {
+    pub(crate) async fn move_in(
+        &self,
+        staged: &FsPath,
+        mode: u32,
+        mut changes: Vec<AttributeChange>,
+    ) -> S3Result<Metadata> {
         let bucket = &self.object.bucket;
+        if bucket.client.supports_permissions().await.map_err(from_cluster)? {
+            let (over_file, asked) = (OverFile::Keep, NewMode::decode(mode, NewEntry::File));
+            let mode = NewMode { over_file, ..asked }.encode();
+            changes.push(AttributeChange::Inherit { mode });
+        }
         let (names, change) = (bucket.names(), self.change(changes));
         let rename = || async {
             match names
@@ -163,9 +175,9 @@ impl<'a> Destination<'a> {
         } else if found.attribute(DIRECTORY_MARKER).is_some() {
             Some("the same key already exists with a trailing slash".to_owned())
         } else {
-            let removed = empty_directories::remove(bucket, path, found.entry.ino, WithQuota::Keep).await;
+            let removed = empty_directories::remove(bucket, path, found.entry.ino, WithSettings::Keep).await;
             // The exact reason names another key, and the writer may have no right to list the bucket.
-            let why = "it names a directory that is not empty, or has a quota or snapshots";
+            let why = "it names a directory that is not empty, or has a quota, snapshots or permissions of its own";
             removed.map_err(from_cluster)?.map(|_| why.to_owned())
         };
         obstacle.map_or(Ok(0), |why| {

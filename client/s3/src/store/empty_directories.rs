@@ -1,16 +1,18 @@
 //! Removes directories that hold no object. S3's clients can neither see nor remove them, so they must not block a key
 //! or keep a bucket from being deleted.
 
+use gabion_client::objects;
 use gabion_client::objects::DIRECTORY_MARKER;
 use gabion_client::{
     AttributeChange, AttributeFilter, Error, ErrorCode, FsPath, Ino, KeyQuery, Precondition, QuotaLimits,
 };
+use gabion_protocol::permissions::{ACCESS_ACL, DEFAULT_ACL, Permissions};
 
 use crate::store::{self, Bucket};
 
-/// What happens to an empty directory that has a quota.
+/// What happens to an empty directory that has a quota, or that someone has made private.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum WithQuota {
+pub(crate) enum WithSettings {
     Keep,
     Remove,
 }
@@ -21,7 +23,7 @@ pub(crate) async fn remove(
     bucket: &Bucket,
     top: &FsPath,
     ino: Ino,
-    with_quota: WithQuota,
+    with_settings: WithSettings,
 ) -> Result<Option<String>, Error> {
     let query = KeyQuery {
         limit: 1,
@@ -46,7 +48,7 @@ pub(crate) async fn remove(
             ancestors.push((path, first.entry.ino));
             continue;
         }
-        let filter = AttributeFilter::with_revision([DIRECTORY_MARKER]);
+        let filter = AttributeFilter::with_revision([DIRECTORY_MARKER, ACCESS_ACL, DEFAULT_ACL]);
         let found = store::optional(names.stat(path, filter).await)?;
         // Another client may have removed or replaced the directory first.
         let Some(found) = found.filter(|found| found.entry.ino == *ino) else {
@@ -56,11 +58,20 @@ pub(crate) async fn remove(
         if found.attribute(DIRECTORY_MARKER).is_some() && *path != bucket.path {
             return Ok(Some(format!("{:?} exists", path.as_str())));
         }
-        if with_quota == WithQuota::Keep
+        if with_settings == WithSettings::Keep
             && store::optional(bucket.client.quota(path).await)?
                 .is_some_and(|quota| quota.own.limits != QuotaLimits::default())
         {
             return Ok(Some(format!("the directory {:?} has a quota", path.as_str())));
+        }
+        if with_settings == WithSettings::Keep
+            && let Some(recreated) = store::optional(objects::permissions_if_recreated(&bucket.client, path).await)?
+            && recreated.may_widen(&Permissions::of(&found))
+        {
+            return Ok(Some(format!(
+                "the directory {:?} has permissions of its own",
+                path.as_str()
+            )));
         }
         let in_top = found
             .has_revision()

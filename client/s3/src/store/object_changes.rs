@@ -91,31 +91,34 @@ pub(crate) fn has_other_names(found: &Metadata) -> bool {
     found.entry.is_file() && found.posix().is_some_and(|posix| posix.links > 1)
 }
 
-/// Returns the changes that give a copy the owner and the attributes of `found`, except for its ACL.
+/// Returns the changes that give a copy the attributes of `found`, except for its S3 ACL.
 fn inherited(found: &Metadata) -> Vec<AttributeChange> {
     let acl_names = records::names(acl::ATTRIBUTE);
-    let mut changes = attributes::copied(found, |name| {
+    attributes::copied(found, |name| {
         !name.contains('\0') && name != METADATA_GENERATION && !acl_names.iter().any(|other| other == name)
-    });
-    changes.push(AttributeChange::Owner {
-        owner: Some(found.attributes.owner.clone()),
-        group: Some(found.attributes.group.clone()),
-    });
-    changes
+    })
 }
 
-/// Replaces the inspected object `found` with a copy that has the attributes `changes`, unless it has changed since it was read.
+/// Replaces the inspected object `found` with a copy that has its permissions and the attributes `changes`, unless it has changed
+/// since it was read.
 pub(crate) async fn replace_by_copy(
     object: &Object,
     found: &Metadata,
-    changes: Vec<AttributeChange>,
+    mut changes: Vec<AttributeChange>,
     modified_ms: i64,
 ) -> Result<Metadata, Error> {
     let Object { bucket, path, .. } = object;
     let (names, staged) = (bucket.names(), bucket.new_staging_path()?);
     let stamps = records::stamps_among(&changes);
+    changes.extend(attributes::copied(found, |name| {
+        name == gabion_protocol::permissions::ACCESS_ACL
+    }));
+    changes.push(AttributeChange::Owner {
+        owner: Some(found.attributes.owner.clone()),
+        group: Some(found.attributes.group.clone()),
+    });
     let copy = store::copy_change(found, changes);
-    bucket.client.copy_version(path, found, &staged, copy).await?;
+    gabion_client::verbatim(bucket.client.copy_version(path, found, &staged, copy)).await?;
     let same = Some(Precondition::Version(found.version()));
     let mut change = bucket.change(same, stamps).if_unchanged(found);
     // A staged file with an old modification time would count as abandoned, so the time is set only now.

@@ -295,7 +295,7 @@ impl<'a> Upload<'a> {
                 joined.map(|_| path).map_err(failed)?
             }
         };
-        to.move_in(&staged, changes).await
+        to.move_in(&staged, CreateOptions::default().mode, changes).await
     }
 
     /// Deletes the upload and its parts permanently.

@@ -40,6 +40,13 @@ impl Leases {
         self.masters.leases.read(|known| known.inode(ino))
     }
 
+    /// Returns at most `limit` entries of `directory` after the name `after`, if a lease covers any.
+    #[must_use]
+    pub fn known_page(&self, directory: Ino, after: Option<&str>, limit: usize) -> Option<MetadataPage> {
+        self.masters.leases.lookups.record_use();
+        self.masters.leases.read(|known| known.page(directory, after, limit))
+    }
+
     /// Does what [`crate::At::stat`] does.
     pub async fn stat(&self, base: Ino, path: &FsPath) -> Result<Metadata, Error> {
         self.masters.leases.lookups.record_use();
@@ -83,10 +90,7 @@ impl Leases {
     pub async fn list(&self, base: Ino, path: &FsPath, after: Option<&str>, limit: u32) -> Result<MetadataPage, Error> {
         self.masters.leases.lookups.record_use();
         if path.is_root()
-            && let Some(page) = self
-                .masters
-                .leases
-                .read(|known| known.page(base, after, limit as usize))
+            && let Some(page) = self.known_page(base, after, limit as usize)
         {
             return Ok(page);
         }

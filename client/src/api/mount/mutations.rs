@@ -39,6 +39,16 @@ impl Client {
     pub fn is_known_at_level(&self, level: u32) -> bool {
         self.state.masters.has_reached(level)
     }
+
+    /// Returns whether the masters keep ACLs in step with modes, and let new files inherit permissions.
+    ///
+    /// # Errors
+    /// Any error of reaching the masters ([`Error`]).
+    #[doc(hidden)]
+    pub async fn supports_permissions(&self) -> Result<bool, Error> {
+        self.state.masters.session().await?;
+        Ok(self.is_known_at_level(gabion_protocol::Feature::Permissions.level()))
+    }
 }
 
 /// Returns the result in the answer to an edit or a mutation. `keeps_open` says whether the edit asked to keep a file open.

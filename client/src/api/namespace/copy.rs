@@ -3,11 +3,14 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use gabion_protocol::Feature;
 use gabion_protocol::ids::UploadGeneration;
 use gabion_protocol::limits::{BATCH_ROWS_MAX, COPY_EXTENTS_MAX, MESSAGE_BYTES_MAX};
 use gabion_protocol::messages::master::{
-    ChangeOptions, CopyFiles, Entry, FileVersion, Metadata, Op, PlacementRequest, Response, SizeHint, UploadOptions,
+    ChangeOptions, CopyFiles, Entry, FileVersion, Metadata, Op, PlacementRequest, Query, Response, SizeHint,
+    UploadOptions,
 };
+use gabion_protocol::permissions::Permissions;
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
 
 use crate::base::error::{Context as _, unexpected_from_master};
@@ -169,6 +172,14 @@ impl Client {
     ) -> Result<Response, WireError> {
         let first = originals.first().ok_or_else(unexpected_from_master)?;
         let length = originals.iter().map(|entry| entry.length).fold(0, u64::saturating_add);
+        let (masters, mut mode) = (&self.state.masters, first.mode);
+        let session = masters.session().await?;
+        if masters.has_reached(Feature::Permissions.level()) {
+            let path = sources[0].clone();
+            if let Response::Attributes(attributes) = masters.query(Query::Attributes { path }).await? {
+                mode = Permissions::with_attributes(mode, &attributes).mode_for_copy();
+            }
+        }
         let open = Op::OpenSized {
             path: to.clone(),
             options: UploadOptions {
@@ -176,7 +187,7 @@ impl Client {
                 chunk_bytes: Some(first.chunk_bytes),
                 replace: options.replace,
                 parents: options.parents,
-                mode: first.mode,
+                mode,
                 modified_ms: options.keep_time.then_some(first.modified_ms),
             },
             placements: PlacementRequest {
@@ -185,8 +196,7 @@ impl Client {
             },
             room: SizeHint::Whole { length },
         };
-        let masters = &self.state.masters;
-        let session = masters.session().await?;
+
         let Response::Upload { upload, generation, .. } = masters.command_in(&session, open).await? else {
             return Err(unexpected_from_master());
         };

@@ -4,6 +4,7 @@ use futures_util::future::{BoxFuture, FutureExt as _, try_join_all};
 use gabion_protocol::{ErrorCode, FsPath, Ino, WireError};
 
 use crate::api::client::Disposal;
+use crate::connections::masters::verbatim;
 use crate::{
     AttributeChange, Attributes, ChangeOptions, Client, CopyOptions, DirOptions, Entry, EntryKind, Error, LinkOptions,
     Removed,
@@ -71,9 +72,11 @@ impl Client {
             self.create_dir_all(&above).await?;
         }
         let ((source, entry), to) = (self.resolve(source).await?, self.resolve_parent(to).await?);
-        self.without_symlinks()
-            .copy_entry(&source, entry, &to, options.keep_time)
-            .await?;
+        verbatim(
+            self.without_symlinks()
+                .copy_entry(&source, entry, &to, options.keep_time),
+        )
+        .await?;
         self.stat(&to).await
     }
 

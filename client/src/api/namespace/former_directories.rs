@@ -4,6 +4,7 @@ use gabion_protocol::messages::master::{KeptIn, Query, Response};
 
 use super::file_by_file::setting;
 use crate::base::error::{Context as _, unpack};
+use crate::connections::masters::verbatim;
 use crate::{ChangeOptions, Client, DirOptions, Error, ErrorCode, FsPath, Ino, Metadata};
 
 impl Client {
@@ -120,7 +121,9 @@ impl Client {
                 let mut options = ChangeOptions::default();
                 options.attributes.changes = setting(former.attributes.clone());
                 let directory = DirOptions::default().mode(former.entry.mode);
-                self.at(Ino::ROOT).create_dir(path, directory, options).await.map(drop)
+                verbatim(self.at(Ino::ROOT).create_dir(path, directory, options))
+                    .await
+                    .map(drop)
             }
             None => self.create_dir(path).await.map(drop),
         };

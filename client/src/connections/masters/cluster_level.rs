@@ -3,13 +3,14 @@
 
 use std::time::{Duration, Instant};
 
+use gabion_protocol::hello::LEVEL_MAX;
 use gabion_protocol::messages::master::{Call, Response};
 use gabion_protocol::{Feature, WireError};
 use parking_lot::Mutex;
 
 use super::Masters;
 
-/// How often a client that writes asks whether an upgrade was finished. A busy client never opens another session.
+/// How often a client that writes asks whether an upgrade was finished. Masters of earlier releases do not say so in their replies.
 const RECHECK: Duration = Duration::from_secs(60);
 
 /// The highest level that a master has reported, and when the masters were last asked.
@@ -26,6 +27,11 @@ impl ClusterLevel {
     pub(super) fn learn(&self, level: u32) {
         let (known, _) = &mut *self.0.lock();
         *known = level.max(*known);
+    }
+
+    /// Returns the known level while it can still rise. Replies then report a higher one.
+    pub(super) fn unless_highest(&self) -> Option<u32> {
+        Some(self.0.lock().0).filter(|known| *known < LEVEL_MAX)
     }
 
     /// Returns whether it is time to ask again. Only one caller is told so.

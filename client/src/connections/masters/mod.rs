@@ -20,6 +20,7 @@ mod overload;
 mod paths;
 mod session;
 mod spares;
+mod verbatim;
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -48,6 +49,7 @@ pub use on_behalf::on_behalf_of;
 use one_cluster::{ClusterCheck, is_change, survey_timeout};
 use session::Sessions;
 pub(crate) use session::{CommandPermit, Session};
+pub use verbatim::verbatim;
 
 /// Most master addresses that are kept: redirects of a broken cluster must not make the list grow without end.
 const ENDPOINTS_MAX: usize = 64;
@@ -265,7 +267,11 @@ impl Masters {
             _ => false,
         };
         let claims = keeps_open && self.has_reached(Feature::AtomicCalls.level());
-        let fields = CommandFields::default().no_symlinks(no_symlinks).claims(claims);
+        let verbatim = verbatim::applies() && self.has_reached(Feature::Permissions.level());
+        let fields = CommandFields::default()
+            .no_symlinks(no_symlinks)
+            .claims(claims)
+            .verbatim(verbatim);
         CommandCall { command, user, fields }
     }
 
@@ -518,10 +524,14 @@ impl Masters {
         let fields = RequestFields::default()
             .wants_members(wants_members)
             .nonce(nonce)
+            .known_level(self.level.unless_highest())
             .lease_cursor(self.leases.cursor());
         let reply = endpoint.ask(&self.dialer, call, fields, doubts, deadline).await?;
         if wants_members {
             self.check.learn(&reply.fields.members);
+        }
+        if let Some(level) = reply.fields.level {
+            self.level.learn(level);
         }
         if let Some(events) = reply.fields.lease_events {
             self.leases.apply(*events);

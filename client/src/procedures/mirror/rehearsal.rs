@@ -3,6 +3,7 @@
 use gabion_protocol::messages::master::mirrors::{MirrorAction, MirrorRole, TakeoverAction};
 
 use super::end::End;
+use crate::connections::masters::verbatim;
 use crate::{
     AttributeChange, AttributeUpdate, ChangeOptions, Client, CopyOptions, DirOptions, Error, ErrorCode, FsPath, Ino,
     snapshot_path,
@@ -77,9 +78,7 @@ pub async fn begin_rehearsal(target: &mut End) -> Result<FsPath, Error> {
             let (mode, owners) = (client.stat(&original).await?.mode, client.attributes(&original).await?);
             let (owner, group) = (Some(owners.owner), Some(owners.group));
             let owners = with_changes(vec![AttributeChange::Owner { owner, group }]);
-            names
-                .create_dir(&copy, DirOptions::default().mode(mode), owners)
-                .await?;
+            verbatim(names.create_dir(&copy, DirOptions::default().mode(mode), owners)).await?;
         }
     }
     if !target.condition().await?.is_rehearsing {

@@ -5,6 +5,7 @@ use futures_util::future::try_join_all;
 
 use super::states::{States, name_of};
 use crate::base::options::options;
+use crate::connections::masters::verbatim;
 use crate::procedures::compare::Difference;
 use crate::procedures::control::Meter;
 use crate::procedures::permissions::{self, Run};
@@ -177,7 +178,7 @@ impl Restore {
     pub async fn apply(self, control: &Control) -> Result<RestoreReport, Error> {
         match self.target_exists {
             true => self.restore_top(Run::Apply, control).await?,
-            false => self.create_top().await?,
+            false => verbatim(self.create_top()).await?,
         }
         let states = &self.states;
         let phase = control.phase(self.files, self.bytes);
@@ -192,7 +193,7 @@ impl Restore {
                 &[Act::Touch],
             ] {
                 let mut running = futures_util::stream::iter(plan.steps.iter().filter(|step| acts.contains(&step.act)))
-                    .map(|step| async move { (step, carry_out(states, step, control).await) })
+                    .map(|step| async move { (step, verbatim(carry_out(states, step, control)).await) })
                     .buffer_unordered(AT_ONCE)
                     .boxed();
                 while let Some((step, result)) = running.next().await {

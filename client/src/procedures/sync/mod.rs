@@ -4,6 +4,7 @@
 //! the same length. The contents of the source go directly into the target, which is created if necessary.
 
 mod empty_source;
+mod modes;
 
 use std::path::Path;
 
@@ -18,6 +19,7 @@ use super::tree::place::Place;
 use super::tree::remote_root::RemoteRoot;
 use crate::base::options::options;
 use crate::{Client, Error, ErrorCode, FsPath};
+use gabion_protocol::permissions::OverFile;
 
 options! {
     /// Options for a sync.
@@ -27,7 +29,7 @@ options! {
         delete: bool,
         /// Let `delete` empty the target, although a source without files usually is a disk that is not mounted.
         allow_empty_source: bool,
-        /// Preserve mode, owner, group, times and `user.*` extended attributes.
+        /// Preserve mode, owner, group, ACLs, times and `user.*` extended attributes.
         preserve: bool,
         /// How the content of files is compared.
         depth: Depth,
@@ -151,6 +153,9 @@ async fn decide(
     let mut pairs = compare::pair_up(here.nodes, there.nodes);
     let jobs = &Jobs::new(options.jobs);
     compare::compare_files(client, (local, remote), &mut pairs, (options.depth, jobs), control).await;
+    if direction == Direction::Up {
+        modes::settle(client, (local, remote), &mut pairs, options.preserve).await;
+    }
     here.skipped.append(&mut there.skipped);
     let policy = Policy {
         deletes: options.delete,
@@ -174,5 +179,10 @@ async fn decide(
     }
     plan.notes.iter().for_each(|note| control.note(note));
     let how = transfer::Options::default().recursive(true).replace(true);
-    Ok(Transfer::new(client, how.jobs(options.jobs), target, remote_root, plan))
+    let over_file = if options.preserve {
+        OverFile::Set
+    } else {
+        OverFile::SetUnlessAcl
+    };
+    Ok(Transfer::new(client, how.jobs(options.jobs), target, remote_root, plan).over_file(over_file))
 }

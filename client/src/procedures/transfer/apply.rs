@@ -30,7 +30,8 @@ pub(crate) async fn change_remote(
         ),
         Act::Copy | Act::Touch => {
             let update = AttributeUpdate {
-                mode: Some(node.mode),
+                // Setting the same mode again would change the mask of an ACL.
+                mode: Some(node.mode).filter(|mode| step.found.as_ref().is_none_or(|found| found.mode != *mode)),
                 modified_ms: node.modified_ms,
                 changes: Vec::new(),
             };

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use gabion_protocol::permissions::OverFile;
+
 use super::Options;
 use crate::Client;
 use crate::procedures::Control;
@@ -14,6 +16,8 @@ pub(super) struct Context {
     pub(super) client: Client,
     pub(super) control: Control,
     pub(super) options: Options,
+    /// Whether an upload sets the mode of a file that it replaces.
+    pub(super) over_file: OverFile,
     /// The target that the user has named. Nothing is written through a symlink below it.
     pub(super) named: Place,
     /// Where the named target leads, if it is on the cluster.

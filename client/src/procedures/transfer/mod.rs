@@ -19,6 +19,8 @@ mod send;
 pub(super) mod sources;
 pub(super) mod targets;
 
+use gabion_protocol::permissions::OverFile;
+
 use super::tree::remote_root::RemoteRoot;
 use super::{Control, Outcome, Place};
 use crate::{Client, Error};
@@ -41,11 +43,22 @@ impl Transfer {
         let context = Context {
             client: remote_root.writer(client),
             control: Control::new(),
+            over_file: if options.preserve {
+                OverFile::Set
+            } else {
+                OverFile::Keep
+            },
             options,
             named,
             remote_root,
         };
         Self { context, plan }
+    }
+
+    /// Decides whether an upload sets the mode of a file that it replaces.
+    pub(super) fn over_file(mut self, over_file: OverFile) -> Self {
+        self.context.over_file = over_file;
+        self
     }
 
     /// Returns the steps, grouped by what they do and in the order in which the groups are applied.

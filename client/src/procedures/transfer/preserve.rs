@@ -1,11 +1,11 @@
-//! `--preserve`: transfers mode, owner, group, times and extended attributes with the files, as `cp -p` does.
+//! `--preserve`: transfers mode, owner, group, ACLs, times and extended attributes with the files, as `cp -p` does.
 //!
 //! The cluster stores owners and groups by name, and a machine that fetches files looks up its own numbers for them.
 //! Users without a name are stored by number. Only extended attributes of users (`user.…`) are transferred: the others
 //! belong to a machine.
 //!
 //! Invariants: whatever could not be preserved is reported by name. A set-user-id bit is restored only together with
-//! the owner.
+//! the owner. A file that cannot get its ACL gets a mode that allows nobody more.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
@@ -14,12 +14,15 @@ use std::path::{Path, PathBuf};
 
 use futures_util::StreamExt as _;
 use gabion_protocol::limits::ATTRIBUTES_BYTES_MAX;
+use gabion_protocol::permissions::{ACL_ATTRIBUTES, LINUX_ACCESS_ACL, LINUX_DEFAULT_ACL, Permissions};
 use rustix::fs::{AtFlags, CWD, Gid, Mode, Uid, XattrFlags, chownat};
 
 use super::conditional::Current;
 use super::context::Context;
 use super::destination::Destination;
 use super::exact_time;
+use crate::connections::masters::verbatim;
+use crate::local::acls;
 use crate::local::blocking::on_disk_thread;
 use crate::local::pinned_path::PinnedPath;
 use crate::local::user_names::UserNames;
@@ -41,6 +44,7 @@ const SET_ID_BITS: u32 = 0o6000;
 #[derive(Debug, Clone)]
 struct FileMetadata {
     is_link: bool,
+    /// The mode as the cluster stores it, which is narrowed if there is an ACL.
     mode: u32,
     /// Nanoseconds since 1970.
     modified: i128,
@@ -64,13 +68,25 @@ impl FileMetadata {
             false => std::fs::metadata(path),
         };
         let found = found.map_err(|error| Error::file("read", path.display(), &error))?;
-        let extended = match found.is_symlink() {
-            true => Vec::new(),
-            false => local_attributes(path, losses),
-        };
+        let (mut permissions, mut extended) = (Permissions::default(), Vec::new());
+        permissions.set_mode(found.mode() & BITS);
+        if !found.is_symlink() {
+            let read = |name| {
+                acls::read(path, name, people).map_err(|error| Error::file("read the ACL of", path.display(), &error))
+            };
+            if let Some(acl) = read(LINUX_ACCESS_ACL)? {
+                permissions.set_acl(acl);
+            }
+            if found.is_dir() {
+                permissions.default_acl = read(LINUX_DEFAULT_ACL)?;
+            }
+            extended = local_attributes(path, losses);
+            let acls = permissions.attributes().into_iter();
+            extended.extend(acls.filter_map(|(name, value)| Some((name.to_owned(), value?))));
+        }
         Ok(Self {
             is_link: found.is_symlink(),
-            mode: found.mode() & BITS,
+            mode: permissions.stored_mode(),
             modified: i128::from(found.mtime()) * 1_000_000_000 + i128::from(found.mtime_nsec()),
             attributes: Attributes {
                 owner: people.users.name(found.uid()),
@@ -83,7 +99,9 @@ impl FileMetadata {
     /// Returns the attributes that a file on the cluster gets which has the attributes `there`. Those that are not
     /// transferred stay, but for the exact time: that of an earlier content could belong to the same millisecond.
     fn attributes_beside(&self, there: &Attributes) -> Attributes {
-        let stays = |name: &str| !name.starts_with(OF_USERS) && name != exact_time::ATTRIBUTE;
+        let stays = |name: &str| {
+            !name.starts_with(OF_USERS) && name != exact_time::ATTRIBUTE && !ACL_ATTRIBUTES.contains(&name)
+        };
         let staying = there.extended.iter().filter(|(name, _)| stays(name)).cloned();
         let mut wanted = self.attributes.clone();
         wanted.extended.extend(staying);
@@ -230,10 +248,18 @@ async fn store(
         current = Current::read(client, &resolved, expected).await?;
     }
     let there = FileMetadata::of_remote(&current.entry, current.attributes.clone());
-    let here = FileMetadata::of_local(local, expected.target().is_some(), people, losses)?;
+    let mut here = FileMetadata::of_local(local, expected.target().is_some(), people, losses)?;
+    let is_acl = |name: &str| ACL_ATTRIBUTES.contains(&name);
+    if here.attributes.extended.iter().any(|(name, _)| is_acl(name)) && !client.supports_permissions().await? {
+        losses.push(format!(
+            "cannot preserve the ACL of {remote}: ACLs need feature level 5; see `gabion admin upgrade status`"
+        ));
+        here.attributes.extended.retain(|(name, _)| !is_acl(name));
+    }
     // One at a time, so that an attribute that the cluster refuses does not keep the others from being stored.
     for change in attribute_changes(here.attributes_beside(&there.attributes), &there.attributes) {
         let what = match &change {
+            AttributeChange::Set { name, .. } | AttributeChange::Remove { name } if is_acl(name) => "ACL".to_owned(),
             AttributeChange::Set { name, .. } | AttributeChange::Remove { name } => format!("attribute {name}"),
             _ => "owner".to_owned(),
         };
@@ -254,7 +280,7 @@ async fn store(
         modified_ms: (here.modified != there.modified).then(|| exact_time::millis(here.modified)),
         changes: Vec::new(),
     };
-    current.update(update).await
+    verbatim(current.update(update)).await
 }
 
 /// Returns the path that gets the metadata of what was fetched to `target`. Devices and pipes get none: the mode of
@@ -313,11 +339,43 @@ fn restore(path: &PinnedPath, wanted: &FileMetadata, people: &UserNames, losses:
             }
         }
         let refused = if is_owned { 0 } else { SET_ID_BITS };
-        if let Err(error) = path.set_mode(wanted.mode & BITS & !refused) {
-            losses.push(format!("cannot preserve the mode of {shown}: {error}"));
-        }
+        restore_access(
+            path,
+            found.is_dir(),
+            &Permissions::with_attributes(wanted.mode & BITS & !refused, &wanted.attributes),
+            people,
+            losses,
+        );
     }
     local::set_modified_exactly(path, wanted.modified);
+}
+
+/// Sets the mode and the ACLs of a local file or directory.
+fn restore_access(
+    path: &PinnedPath,
+    is_directory: bool,
+    wanted: &Permissions,
+    people: &UserNames,
+    losses: &mut Vec<String>,
+) {
+    let mut report = |what: &str, result: std::io::Result<()>| {
+        losses.extend(
+            result
+                .err()
+                .map(|error| format!("cannot preserve the {what} of {}: {error}", path.display())),
+        );
+    };
+    // The file may have inherited an ACL from its local directory.
+    report("ACL", acls::remove(path, LINUX_ACCESS_ACL));
+    report("mode", path.set_mode(wanted.stored_mode()));
+    if let Some(acl) = wanted.acl() {
+        report("ACL", acls::write(path, LINUX_ACCESS_ACL, acl, people));
+    }
+    match &wanted.default_acl {
+        _ if !is_directory => {}
+        Some(acl) => report("default ACL", acls::write(path, LINUX_DEFAULT_ACL, acl, people)),
+        None => report("default ACL", acls::remove(path, LINUX_DEFAULT_ACL)),
+    }
 }
 
 /// Sets owner and group of a local file, if the cluster knows them. Returns whether the file has the right ones.

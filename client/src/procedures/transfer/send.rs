@@ -7,12 +7,14 @@ use std::time::Duration;
 use super::apply::with_advice;
 use super::changed;
 use super::context::Context;
+use crate::local::acls;
 use crate::local::blocking::on_disk_thread;
 use crate::procedures::compare::file_diff::is_same;
 use crate::procedures::control::Meter;
 use crate::procedures::tree::local;
 use crate::procedures::tree::lookup::find_or_nothing;
 use crate::{CreateOptions, Entry, Error, ErrorCode, FsPath};
+use gabion_protocol::permissions::{NewEntry, NewMode};
 
 /// Permission bits of a file that comes from a pipe.
 const FILE_MODE: u32 = 0o644;
@@ -37,10 +39,12 @@ pub(super) async fn send(context: &Context, source: &Path, target: &FsPath, bar:
     };
     let (path, from_stdin) = (source.to_owned(), options.is_stdin(source));
     // On a thread that may block, because a disk that does not answer must not delay the other uploads.
-    let (has_false_size, file, before) = on_disk_thread(move || {
+    let (has_false_size, mode, file, before) = on_disk_thread(move || {
         let (file, before) = open(&path, from_stdin)?;
         let is_false = |found: &Metadata| found.is_file() && local::has_false_size(&file, found);
-        Ok((before.as_ref().is_some_and(is_false), file, before))
+        let regular = before.as_ref().filter(|found| found.is_file());
+        let mode = regular.map_or(FILE_MODE, |found| acls::narrowed_mode(&file, local::mode_of(found)));
+        Ok((before.as_ref().is_some_and(is_false), mode, file, before))
     })
     .await?;
     let Some(before) = before.filter(Metadata::is_file) else {
@@ -56,7 +60,15 @@ pub(super) async fn send(context: &Context, source: &Path, target: &FsPath, bar:
         return Ok((send_stream(context, (source, target), create, file, &bar).await?, 0));
     };
     let length = before.len();
-    create.mode = local::mode_of(&before);
+    create.mode = mode;
+    if client.supports_permissions().await? {
+        let over_file = context.over_file;
+        create.mode = NewMode {
+            over_file,
+            ..NewMode::decode(mode, NewEntry::File)
+        }
+        .encode();
+    }
     create.modified_ms = local::modified_ms(&before);
     if has_false_size {
         return Ok((send_stream(context, (source, target), create, file, &bar).await?, 0));

@@ -12,6 +12,7 @@ use super::selection::{Choice, Selection};
 use super::{RestoreOptions, RestoreReport, unversioned};
 use crate::api::namespace::file_by_file::setting;
 use crate::base::error::Context as _;
+use crate::connections::masters::verbatim;
 use crate::procedures::permissions::{self, Run, unknown_directory_warning};
 use crate::procedures::snapshot::{holds_same, resolve};
 use crate::procedures::transfer::Act;
@@ -401,8 +402,9 @@ impl Restore {
     }
 
     async fn carry_out(&self, steps: Vec<Step>, report: &mut RestoreReport, control: &Control) -> Result<(), Error> {
-        let change =
-            |step: Step| -> BoxFuture<'_, _> { Box::pin(async move { (self.change_file(&step).await, step) }) };
+        let change = |step: Step| -> BoxFuture<'_, _> {
+            Box::pin(async move { (verbatim(self.change_file(&step)).await, step) })
+        };
         let mut running = futures_util::stream::iter(steps)
             .map(change)
             .buffer_unordered(AT_ONCE)

@@ -100,6 +100,11 @@ impl Master {
         Ok(())
     }
 
+    /// Returns the highest feature level that this master has seen, if that is above `known`.
+    pub(in crate::server) fn level_above(&self, known: u32) -> Option<u32> {
+        Some(self.memory.levels.seen.load(Ordering::Relaxed)).filter(|seen| *seen > known)
+    }
+
     /// Returns the cluster's feature level. Only the leader answers.
     ///
     /// # Errors
@@ -163,6 +168,7 @@ impl Master {
             return Err(error);
         }
         self.propose_in_term(term, &command).await?;
+        self.memory.levels.seen.fetch_max(level, Ordering::Relaxed);
         tracing::info!(level, "raised the cluster's feature level");
         Ok(())
     }

@@ -198,6 +198,7 @@ async fn handle(
     });
     let subscription = fields.lease_cursor.map(|cursor| cursor.subscription);
     let mut reply = master.settle(dependencies, (process, subscription), reply).await;
+    reply.fields.level = fields.known_level.and_then(|known| master.level_above(known));
     if fields.wants_members {
         reply.fields.members = master.members().into_iter().map(|(_, address)| address).collect();
     }

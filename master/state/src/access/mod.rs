@@ -18,6 +18,7 @@
 //! | [`paths`], `inodes` | the checks of paths and of inode numbers |
 //! | `past` | the right to read the history of a directory |
 //! | [`room`] | how much of a shared table a key may fill |
+//! | `holdings` | how many sessions and uploads it may have |
 //! | [`audit`] | who removed, replaced or renamed what |
 //!
 //! Invariants: a confined key changes nothing outside its `write` grants, except the totals of the directories above them; and
@@ -25,6 +26,7 @@
 
 pub mod audit;
 pub mod changes;
+pub(super) mod holdings;
 pub(super) mod inodes;
 pub mod keys;
 pub(super) mod past;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::{Loaded, Report};
+use super::{Loaded, Report, is_upload};
 use crate::access::audit;
 use crate::key::{
-    AccessPolicyKey, AuditCounterKey, AuditKey, AuditTrailKey, KeyRestrictionKey, ServerKey, ServerRootKey, SessionKey,
-    SessionOwnerKey,
+    AccessPolicyKey, AuditCounterKey, AuditKey, AuditTrailKey, Charge, ChargeKey, Held, Holdings, HoldingsKey,
+    KeyRestrictionKey, ServerKey, ServerRootKey, SessionKey, SessionOwnerKey,
 };
 
 impl Loaded {
@@ -25,6 +25,20 @@ impl Loaded {
             if !self.has(&SessionKey(session)) {
                 report.find(format!("session {session} has an owner, but is missing"));
             }
+        }
+        let mut charged = BTreeMap::<_, Holdings>::new();
+        for (ChargeKey(held), Charge(key)) in self.all() {
+            *charged.entry(HoldingsKey(key)).or_default().count_of(held) += 1;
+            let exists = match held {
+                Held::Session(session) => self.has(&SessionKey(session)),
+                Held::Upload(upload) => self.inodes.get(&upload).is_some_and(is_upload),
+            };
+            if !exists {
+                report.find(format!("{held:?} counts for a key, but has ended"));
+            }
+        }
+        if charged != self.all().collect() {
+            report.find("the keys' numbers of sessions and uploads are wrong".to_owned());
         }
         for (ServerRootKey(server), _) in self.all() {
             if !self.has(&ServerKey(server)) {

@@ -12,11 +12,12 @@ use gabion_protocol::keys::Identity;
 use gabion_protocol::limits::REPLY_SLOTS;
 
 use super::deadlines;
+use crate::access::holdings;
 use crate::commands::command::ClientRequest;
 use crate::commands::reply::{Refusal, Reply};
 use crate::key::{
-    self, Answered, Key as _, KeyOnly, ReplyKey, Session, SessionDueKey, SessionHolderKey, SessionKey, SessionOwner,
-    SessionOwnerKey,
+    self, Answered, Held, Key as _, KeyOnly, ReplyKey, Session, SessionDueKey, SessionHolderKey, SessionKey,
+    SessionOwner, SessionOwnerKey,
 };
 use crate::rows::{Batch, RowsError};
 use crate::tx::{ApplyContext, Tx};
@@ -32,6 +33,13 @@ pub(crate) struct Admitted<'a> {
     session: Session,
     /// The key that the session will belong to, if it has no owner yet.
     new_owner: Option<&'a Identity>,
+}
+
+impl Admitted<'_> {
+    /// Returns whether this is the session's first command.
+    pub(crate) fn is_first(&self) -> bool {
+        self.session.expires == StateTime(0)
+    }
 }
 
 /// What the session's rows say about a command.
@@ -156,6 +164,7 @@ pub(crate) fn expire(tx: &mut Tx<'_>, swept: &mut StateTime, limit: usize) -> Re
         }
         tx.delete(&SessionKey(row.session));
         tx.remove(&SessionOwnerKey(row.session))?;
+        holdings::release(tx, Held::Session(row.session))?;
         tx.remove(&SessionHolderKey(row.session))?;
         let slots = key::scan_prefix::<ReplyKey>(tx.rows(), &ReplyKey::prefix(row.session), REPLY_SLOTS as usize)?;
         for (slot, _) in slots {

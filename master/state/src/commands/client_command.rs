@@ -217,7 +217,8 @@ pub fn rules<S: Stage>(command: &CommandIn<S>) -> Rules<'_> {
         Is::SetAttributes { path, .. } => on("change ", path).writes(path),
         Is::ChangeAttributes { path, change } => match change {
             AttributeChange::Owner { .. } | AttributeChange::Set { .. } | AttributeChange::Create { .. }
-            | AttributeChange::Replace { .. } | AttributeChange::InheritGroup | AttributeChange::Versions(_) => on("change ", path).writes(path).needs_space(),
+            | AttributeChange::Replace { .. } | AttributeChange::InheritGroup | AttributeChange::Inherit { .. }
+            | AttributeChange::Versions(_) => on("change ", path).writes(path).needs_space(),
             AttributeChange::Remove { .. } | AttributeChange::DropPrivileges | AttributeChange::RequireRevision(_)
             | AttributeChange::RequireAncestor { .. } | AttributeChange::RequireInode(_) => on("change ", path).writes(path),
         }
@@ -369,6 +370,7 @@ fn attribute_level(change: &AttributeChange) -> u32 {
         | AttributeChange::InheritGroup
         | AttributeChange::RequireInode(_) => Feature::AtomicCalls.level(),
         AttributeChange::Versions(_) => Feature::Versions.level(),
+        AttributeChange::Inherit { .. } => Feature::Permissions.level(),
         AttributeChange::RequireRevision(_) | AttributeChange::RequireAncestor { .. } => {
             Feature::HiddenAttributes.level()
         }

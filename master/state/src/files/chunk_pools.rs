@@ -49,7 +49,7 @@ pub(crate) fn open(
             granted.push(chunk);
         }
     }
-    Ok(uploads::insert_upload(tx, ino, options.mode, stock, granted))
+    uploads::insert_upload(tx, ino, options.mode, stock, granted)
 }
 
 /// Creates a file from one chunk of a pool. With its last chunk the pool is deleted.

@@ -23,7 +23,7 @@ use crate::history::pins::{self, Origin};
 use crate::key::{self, Content, Extent, ExtentKey, FileCopy, FileCopyKey, Inode, Revision, SnapshotRef};
 use crate::namespace::snapshots::{self, Place, ResolvedEntry};
 use crate::namespace::symlinks::{self, FinalSymlink, PathEnd};
-use crate::namespace::targets;
+use crate::namespace::{permissions, targets};
 use crate::replication::chunks;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most, if_allowed};
@@ -106,7 +106,7 @@ pub(crate) fn copy(tx: &mut Tx<'_>, copy: &CopyFiles, wall_ms: i64) -> Result<Ou
         chunk_bytes: Some(first.content.chunk_bytes),
         replace: copy.replace,
         parents: copy.parents,
-        mode: first.inode.mode,
+        mode: permissions::mode_for_copy(tx, first.ino, &first.inode, first.at)?,
         modified_ms: copy.keep_time.then_some(first.inode.modified_ms),
     };
     let mut content = uploads::empty(tx.world.cluster.settings, &options)?;

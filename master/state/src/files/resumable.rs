@@ -60,7 +60,7 @@ pub(crate) fn open(
     upload_targets::record(tx, ino, path, options)?;
     quotas::open(tx, ino, &upload, room, 0)?;
     tx.put(&row(ino, &upload), &terms);
-    uploads::insert_upload(tx, ino, options.mode, upload, Vec::new());
+    uploads::insert_upload(tx, ino, options.mode, upload, Vec::new())?;
     Ok(answer(ino, UploadGeneration(1), &content))
 }
 

@@ -6,10 +6,11 @@ use gabion_protocol::messages::master::Seal;
 
 use super::uploads::{Owner, record};
 use super::{compaction, file_copies, resumable, upload_targets};
+use crate::access::holdings;
 use crate::cluster::deadlines;
 use crate::commands::reply::{Outcome, Refusal};
-use crate::key::{Body, Content, Inode, InodeKey, KeyOnly, Upload, UploadLeaseKey, UploadTargetKey};
-use crate::namespace::targets::{Place, prepare_target};
+use crate::key::{Body, Content, Held, Inode, InodeKey, KeyOnly, Upload, UploadLeaseKey, UploadTargetKey};
+use crate::namespace::targets::{Place, prepare_new};
 use crate::namespace::{names, quotas, tree_copies, unlinked};
 use crate::replication::chunks;
 use crate::rows::RowsError;
@@ -35,7 +36,7 @@ pub(crate) fn commit(
     check_whole(&upload.content, whole)?;
     let path = upload_targets::current_path(tx, owner.upload, &upload)?;
     let place = Place::of(&path, upload.parents, upload.replace);
-    let (parent, path) = prepare_target(tx, place, whole.wall_ms)?;
+    let (parent, path) = prepare_new(tx, place, (owner.upload, &mut inode), whole.wall_ms)?;
     forget(tx, owner.upload, &upload)?;
     for chunk in &upload.open {
         chunks::abandon(tx, *chunk)?;
@@ -73,6 +74,7 @@ fn forget(tx: &mut Tx<'_>, ino: Ino, upload: &Upload) -> Result<(), RowsError> {
     tx.remove(&UploadTargetKey(ino))?;
     resumable::forget(tx, ino, upload)?;
     file_copies::end(tx, ino)?;
+    holdings::release(tx, Held::Upload(ino))?;
     quotas::release(tx, ino)
 }
 

@@ -12,11 +12,11 @@ use gabion_protocol::messages::master::{Seal, SizeHint, UploadOptions};
 use gabion_protocol::path::FsPath;
 
 use super::upload_targets;
-use crate::access::inodes;
 use crate::access::paths::{self, Need};
+use crate::access::{holdings, inodes};
 use crate::commands::reply::{GrantedChunk, Outcome, Refusal};
 use crate::key::{
-    Body, Content, Extent, ExtentKey, Inode, InodeKey, KeyOnly, Parent, Settings, Upload, UploadLeaseKey,
+    Body, Content, Extent, ExtentKey, Held, Inode, InodeKey, KeyOnly, Parent, Settings, Upload, UploadLeaseKey,
 };
 use crate::lookup;
 use crate::namespace::quotas;
@@ -161,7 +161,7 @@ pub(crate) fn open(
     let chunks = open_chunks(tx, ino, &mut upload, placements)?;
     upload_targets::record(tx, ino, path, options)?;
     quotas::open(tx, ino, &upload, room, 0)?;
-    Ok(insert_upload(tx, ino, options.mode, upload, chunks))
+    insert_upload(tx, ino, options.mode, upload, chunks)
 }
 
 /// Returns a new upload, which is not stored yet.
@@ -193,18 +193,22 @@ pub(crate) fn insert_upload(
     mode: u32,
     upload: Upload,
     chunks: Vec<GrantedChunk>,
-) -> Outcome {
+) -> Result<Outcome, ApplyError> {
+    // Copies of directories have a limit of their own.
+    if !upload.is_tree_copy() {
+        holdings::charge_sender(tx, Held::Upload(ino))?;
+    }
     let (lease, replicas, chunk_bytes) = (upload.lease, upload.content.replicas, upload.content.chunk_bytes);
     let inode = Inode::new(Body::Upload(upload), mode, 0, tx.moment());
     tx.put(&InodeKey(ino), &inode);
     tx.put(&UploadLeaseKey { deadline: lease, ino }, &KeyOnly);
-    Outcome::Upload {
+    Ok(Outcome::Upload {
         upload: ino,
         generation: UploadGeneration(1),
         chunk_bytes,
         replicas,
         chunks,
-    }
+    })
 }
 
 /// Opens a chunk for each chain of `placements` and adds it to the upload's open chunks.
@@ -358,7 +362,7 @@ pub(super) fn save_or_delete_pool(
 ) -> Result<(), RowsError> {
     if upload.is_chunk_pool() && upload.open.is_empty() {
         tx.delete(&InodeKey(owner.upload));
-        return Ok(());
+        return holdings::release(tx, Held::Upload(owner.upload));
     }
     save(tx, owner, inode, upload)
 }

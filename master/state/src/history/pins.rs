@@ -18,6 +18,7 @@ use crate::key::{
     self, DirectoryPinsKey, InodeKey, Key as _, Kind, PinSummary, Revision, SnapshotRef, SnapshotRefs, SnapshotRefsKey,
     TotalKey, Value as _,
 };
+use crate::namespace::subdirectories;
 use crate::rows::{Batch, Rows, RowsError, changes_of_kind};
 use crate::tx::{ApplyError, Tx};
 
@@ -84,12 +85,22 @@ pub(crate) fn exist_in_subdirectories(rows: &dyn Rows, directory: Ino) -> Result
 }
 
 fn exist_in_tree(rows: &dyn Rows, directory: Ino, includes_top: bool) -> Result<bool, RowsError> {
+    let has_subdirectories = |ino| Ok::<_, RowsError>(key::require(rows, &TotalKey(ino))?.directories > 0);
     let roots: Vec<Ino> = match read(rows)? {
         SnapshotRefs::Listed(pins) => pins.iter().map(|pin| pin.root).collect(),
-        SnapshotRefs::Indexed(_) if key::require(rows, &TotalKey(directory))?.directories == 0 => {
-            return Ok(includes_top && key::get(rows, &DirectoryPinsKey(directory))?.is_some());
+        SnapshotRefs::Indexed(_) if !has_subdirectories(directory)? => {
+            return Ok(includes_top && exist_at(rows, directory)?);
         }
-        SnapshotRefs::Indexed(_) => {
+        SnapshotRefs::Indexed(summary) => {
+            let pins = (summary.requested + summary.scheduled) as usize;
+            if let Some(tree) = subdirectories::search(rows, directory, pins, has_subdirectories)? {
+                for below in tree.into_iter().filter(|below| includes_top || *below != directory) {
+                    if key::get(rows, &DirectoryPinsKey(below))?.is_some() {
+                        return Ok(true);
+                    }
+                }
+                return Ok(false);
+            }
             let found = rows.scan(
                 DirectoryPinsKey::ALL,
                 &key::prefix_end(DirectoryPinsKey::ALL),

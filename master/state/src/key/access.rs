@@ -1,7 +1,7 @@
 //! The rows of keys, their grants and their audit trails **[format]**.
 
 use gabion_protocol::access::DirectoryGrant;
-use gabion_protocol::ids::StateTime;
+use gabion_protocol::ids::{Ino, SessionId, StateTime};
 use gabion_protocol::keys::Identity;
 use gabion_protocol::messages::master::{AuditEntry, DefaultAccess, KeyUse};
 use gabion_protocol::path::FsPath;
@@ -38,6 +38,38 @@ pub struct KeyUses(pub Vec<KeyUse>);
 /// The key that a session belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionOwner(pub Identity);
+
+/// Something that counts for the confined key that has created it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Held {
+    /// A session.
+    Session(SessionId),
+    /// The upload of a file, or a chunk pool.
+    Upload(Ino),
+}
+
+/// The key that a [`Held`] counts for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Charge(pub Identity);
+
+/// The number of [`Charge`]s of a key. There is no row if it has none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Holdings {
+    /// Sessions that have not expired.
+    pub sessions: u64,
+    /// Uploads that have not ended.
+    pub uploads: u64,
+}
+
+impl Holdings {
+    /// Returns the count that includes `held`.
+    pub(crate) fn count_of(&mut self, held: Held) -> &mut u64 {
+        match held {
+            Held::Session(_) => &mut self.sessions,
+            Held::Upload(_) => &mut self.uploads,
+        }
+    }
+}
 
 /// The last path of an unlinked inode, which decides who may still use it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

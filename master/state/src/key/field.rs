@@ -7,7 +7,7 @@ use gabion_protocol::keys::{Identity, Role};
 use gabion_protocol::locks::{LockClass, LockTarget};
 use gabion_protocol::path::FsPath;
 
-use super::Revision;
+use super::{Held, Revision};
 use crate::rows::RowKey;
 
 /// A field of a key.
@@ -88,6 +88,30 @@ impl Field for SessionId {
             opened: Field::read(rest)?,
             random: Field::read(rest)?,
         })
+    }
+}
+
+/// The number of the variant, then its id.
+impl Field for Held {
+    fn write(&self, key: &mut RowKey) {
+        match self {
+            Self::Session(session) => {
+                0_u8.write(key);
+                session.write(key);
+            }
+            Self::Upload(upload) => {
+                1_u8.write(key);
+                upload.write(key);
+            }
+        }
+    }
+
+    fn read(rest: &mut &[u8]) -> Option<Self> {
+        match u8::read(rest)? {
+            0 => Field::read(rest).map(Self::Session),
+            1 => Field::read(rest).map(Self::Upload),
+            _ => None,
+        }
     }
 }
 

@@ -505,6 +505,12 @@ table! {
     /// The storage policies of directories.
     StoragePolicy = 67: StoragePolicyKey(Ino) => StoragePolicy,
 
+    /// How many sessions and uploads confined keys have, by their holder.
+    Holdings = 68: HoldingsKey(Identity) => Holdings,
+
+    /// The keys that sessions and uploads count for.
+    Charge = 69: ChargeKey(Held) => Charge,
+
     /// The mounts that may hold leases on directories, by the incarnation of their process.
     Subscriber = 70: SubscriberKey([u8; 16]) => Subscriber,
 

@@ -3,18 +3,20 @@
 //! A grant names a file by its inode number, and does not keep the file from being deleted. Numbers are never reused, so a
 //! grant on a deleted file harms nobody, and programs that still have the file open keep excluding each other.
 
+use gabion_protocol::Feature;
 use gabion_protocol::access::Right;
 use gabion_protocol::ids::HolderId;
 use gabion_protocol::keys::Identity;
-use gabion_protocol::limits::{HOLDER_GRANTS_MAX, LOCK_RANGES_MAX};
+use gabion_protocol::limits::{HOLDER_GRANTS_MAX, HOLDER_GRANTS_STEP, KEY_LOCK_GRANTS_MAX, LOCK_RANGES_MAX};
 use gabion_protocol::locks::{LockRange, LockTarget};
 use gabion_protocol::messages::master::GrantChange;
 
 use super::holders;
 use crate::access::inodes;
 use crate::access::keys::{self, Standing};
-use crate::commands::reply::Refusal;
+use crate::commands::refusal::{Refusal, SharedTable};
 use crate::key::{self, HolderGrantKey, Key as _, KeyOnly, LockGrant, LockGrantKey, LockHolderKey};
+use crate::lookup;
 use crate::rows::{Confined, Rows, RowsError};
 use crate::tx::{ApplyError, Tx, at_most};
 
@@ -62,7 +64,7 @@ pub(crate) fn plan(rows: &dyn Rows, key: &Identity, change: &GrantChange) -> Res
     match old {
         Some(old) if old.version >= change.version => return Ok(None),
         None if change.ranges.is_empty() => return Ok(None),
-        None => at_most(holder.grants as usize + 1, HOLDER_GRANTS_MAX)?,
+        None => require_room(rows, key, holder.grants)?,
         Some(_) => {}
     }
     // Giving ranges up needs no right, so a holder can release the locks on a file that has left its key's grants.
@@ -80,6 +82,24 @@ pub(crate) fn plan(rows: &dyn Rows, key: &Identity, change: &GrantChange) -> Res
         return Err(Refusal::Locked.into());
     }
     Ok(Some(grants))
+}
+
+/// Refuses another grant for a holder of `key` that has `grants` already.
+fn require_room(rows: &dyn Rows, key: &Identity, grants: u64) -> Result<(), ApplyError> {
+    at_most(grants as usize + 1, HOLDER_GRANTS_MAX)?;
+    let is_due = grants > 0 && grants.is_multiple_of(HOLDER_GRANTS_STEP);
+    if is_due
+        && lookup::level(rows)? >= Feature::SharedTables.level()
+        && matches!(keys::standing(rows, key)?, Standing::Confined(_))
+    {
+        let all = holders::page(rows, None, usize::MAX)?;
+        let own = all.iter().filter(|(_, holder)| holder.key == *key);
+        let (table, held) = (SharedTable::LockedFiles, own.map(|(_, holder)| holder.grants).sum());
+        if held >= KEY_LOCK_GRANTS_MAX {
+            return Err(Refusal::KeyHasTooMany { table, held }.into());
+        }
+    }
+    Ok(())
 }
 
 /// Makes `change`, which `key` has sent.

@@ -1,23 +1,22 @@
 //! Owner, group and extended attributes of files, directories and symlinks. They belong to the inode: renames, the
-//! trash and restoring keep them, and a file that replaces another has its own.
+//! trash and restoring keep them. A file that replaces another inherits only its [`permissions`].
 
 use gabion_protocol::Feature;
 use gabion_protocol::access::hidden::{HIDDEN_PREFIX, STAMP_PREFIX};
 use gabion_protocol::ids::Ino;
 use gabion_protocol::limits;
-use gabion_protocol::messages::master::{AttributeChange, without_privileges};
+use gabion_protocol::messages::master::AttributeChange;
 use gabion_protocol::path::FsPath;
+use gabion_protocol::permissions::SETGID;
 
 use super::symlinks::{self, FinalSymlink};
-use super::{names, revisions};
+use super::{names, permissions, revisions};
 use crate::access::paths::Need;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::key::{Attributes, AttributesKey, InodeKey};
 use crate::tx::{ApplyError, Tx};
 use crate::versions::object_metadata::{self, ObjectMetadata};
 use crate::versions::{folders, settings, stand_ins};
-
-const SETGID: u32 = 0o2000;
 
 /// Changes the attributes of what a path leads to. Symlinks are followed.
 pub(crate) fn change(tx: &mut Tx<'_>, path: &FsPath, change: &AttributeChange) -> Result<Outcome, ApplyError> {
@@ -42,7 +41,7 @@ pub(crate) fn change_of(
         return Err(Refusal::PreconditionFailed { found: None }.into());
     }
     if changes.contains(&AttributeChange::DropPrivileges) {
-        let mode = without_privileges(tx.require(&InodeKey(ino))?.mode);
+        let mode = permissions::mode_without_privileges(tx, ino)?;
         names::set_mode_and_time(tx, ino, Some(mode), None)?;
         // Most writes from a mount carry this change, and should not rewrite the attributes.
         if changes.len() == 1 {
@@ -64,6 +63,7 @@ pub(crate) fn change_of(
                 .insert(name.clone(), tx.moment().0.to_be_bytes().into());
         }
     }
+    permissions::accept_acls(tx, ino, &mut attributes, changes)?;
     stand_ins::refuse_forgery(tx, ino, &attributes)?;
     if metadata.is_replaced_by(tx, &attributes) {
         object_metadata::before_replacement(tx, ino, changes)?;
@@ -135,6 +135,7 @@ fn apply(attributes: &mut Attributes, path: &FsPath, change: &AttributeChange, l
         // These need the inode, so the caller applies them.
         AttributeChange::DropPrivileges
         | AttributeChange::InheritGroup
+        | AttributeChange::Inherit { .. }
         | AttributeChange::RequireInode(_)
         | AttributeChange::Versions(_) => {}
         // This was compared before the command changed anything.

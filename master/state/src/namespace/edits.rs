@@ -9,11 +9,13 @@ use gabion_protocol::access::{Reach, Right};
 use gabion_protocol::ids::{Ino, SessionId};
 use gabion_protocol::limits::{BATCH_ROWS_MAX, KEEP_OPEN_MS};
 use gabion_protocol::messages::master::{
-    AttributeFilter, AttributeUpdate, ChangeOptions, CopyFiles, Edit, EditAction, FileTime, FileVersion, Metadata,
-    Precondition,
+    AttributeChange, AttributeFilter, AttributeUpdate, ChangeOptions, CopyFiles, Edit, EditAction, FileTime,
+    FileVersion, Metadata, Precondition,
 };
 use gabion_protocol::path::FsPath;
+use gabion_protocol::permissions::ACCESS_ACL;
 
+use super::permissions::{self, Origin};
 use super::symlinks::{self, FinalSymlink, PathEnd};
 use super::{attributes, link_changes, names, revisions, targets, trash, unlinked};
 use crate::access::{inodes, requests};
@@ -265,7 +267,13 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
             if edit.options.no_symlinks {
                 symlinks::refuse_any(tx.rows(), &from, FinalSymlink::Keep)?;
             }
-            names::rename(tx, &from, path?, *replace)
+            rename(
+                tx,
+                (&from, path?),
+                *replace,
+                target.found,
+                &edit.options.attributes.changes,
+            )
         }
         EditAction::Version(action) => actions::run(tx, path?, *action),
         EditAction::Remove => names::remove(tx, path?, false),
@@ -316,12 +324,50 @@ fn act(tx: &mut Tx<'_>, session: SessionId, edit: &Edit, target: &Target, wall_m
     })
 }
 
+/// Renames `from` to `to`, where `found` is. A file that was only staged at `from` may ask for the permissions of a new one.
+fn rename(
+    tx: &mut Tx<'_>,
+    (from, to): (&FsPath, &FsPath),
+    replace: bool,
+    found: Option<Ino>,
+    changes: &[AttributeChange],
+) -> Result<Outcome, ApplyError> {
+    let mode = changes.iter().find_map(|change| match change {
+        AttributeChange::Inherit { mode } => Some(*mode),
+        _ => None,
+    });
+    let (Some(mode), Some((above, _))) = (mode, to.parent_and_name()) else {
+        return names::rename(tx, from, to, replace);
+    };
+    let replaced = found
+        .map(|old| permissions::of_replaced(tx, old))
+        .transpose()?
+        .flatten();
+    names::rename(tx, from, to, replace)?;
+    let (directory, ino) = (
+        names::find_directory(tx.rows(), &above)?,
+        names::find(tx.rows(), to)?.ino,
+    );
+    permissions::inherit_again(tx, Origin { directory, replaced }, ino, mode)?;
+    names::answer(tx, to, ino)
+}
+
 /// Sets the attributes of the inode `ino`, which an edit of `path` has left or created.
 fn update(tx: &mut Tx<'_>, path: &FsPath, ino: Ino, update: &AttributeUpdate) -> Result<(), ApplyError> {
     names::check_mode(update.mode)?;
     at_most(update.changes.len(), BATCH_ROWS_MAX)?;
-    if update.mode.is_some() || update.modified_ms.is_some() {
-        names::set_mode_and_time(tx, ino, update.mode, update.modified_ms.map(FileTime::from_ms))?;
+    // A mode is not narrowed by an ACL that the same update removes.
+    let removes_acl =
+        |change: &AttributeChange| matches!(change, AttributeChange::Remove { name } if name == ACCESS_ACL);
+    let (plain, beside_acl) = match update.changes.iter().any(removes_acl) {
+        true => (update.mode, None),
+        false => (None, update.mode),
+    };
+    if let Some(mode) = beside_acl {
+        permissions::set_mode(tx, ino, mode)?;
+    }
+    if plain.is_some() || update.modified_ms.is_some() {
+        names::set_mode_and_time(tx, ino, plain, update.modified_ms.map(FileTime::from_ms))?;
     }
     if !update.changes.is_empty() {
         attributes::change_of(tx, path, ino, &update.changes)?;

@@ -60,6 +60,20 @@ pub(crate) fn prefix(path: &FsPath, names: usize) -> FsPath {
 
 /// Returns the directory at a path without symlinks. With `create`, it and those above are created if they are missing.
 pub(crate) fn directory(tx: &mut Tx<'_>, path: &FsPath, create: bool, wall_ms: i64) -> Result<Ino, ApplyError> {
+    directory_with(tx, path, create, wall_ms, make)
+}
+
+/// A function like [`make`].
+type Make = fn(&mut Tx<'_>, Ino, &str, u32, i64) -> Result<Ino, RowsError>;
+
+/// Does what [`directory`] does, and calls `make` for each missing directory.
+pub(super) fn directory_with(
+    tx: &mut Tx<'_>,
+    path: &FsPath,
+    create: bool,
+    wall_ms: i64,
+    make: Make,
+) -> Result<Ino, ApplyError> {
     if !create {
         return find_directory(tx.rows(), path);
     }

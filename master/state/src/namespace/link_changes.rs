@@ -68,11 +68,15 @@ pub(crate) fn make(
     if !is_target(target) {
         return Err(Refusal::LinkTarget.into());
     }
-    let (parent, path) = targets::prepare_target(tx, place, wall_ms)?;
+    let (origin, path) = targets::clear(tx, place, wall_ms)?;
     let ino = tx.next_ino()?;
     let target = target.to_owned();
     let modified_ms = modified_ms.unwrap_or(wall_ms);
-    let inode = Inode::new(Body::Link { target }, LINK_MODE, modified_ms, tx.moment());
+    let (parent, mut inode) = (
+        origin.directory,
+        Inode::new(Body::Link { target }, LINK_MODE, modified_ms, tx.moment()),
+    );
+    super::permissions::inherit(tx, origin, ino, &mut inode)?;
     names::link(tx, parent, path.name().unwrap_or_default(), ino, inode)?;
     names::answer(tx, &path, ino)
 }

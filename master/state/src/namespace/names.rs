@@ -8,8 +8,9 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::messages::master::{AuditAction, FileTime};
 use gabion_protocol::path::FsPath;
 
-use super::entries::{self, check_removal, is_empty, make};
-pub(crate) use super::entries::{directory, find, find_directory, prefix, removable};
+use super::entries::{self, check_removal, is_empty};
+pub(crate) use super::entries::{find, find_directory, prefix, removable};
+use super::permissions::{self, Origin};
 use super::symlinks::{self, FinalSymlink, PathEnd};
 use super::totals::Weight;
 use super::unlinked::Top;
@@ -17,7 +18,7 @@ use super::{removed_directories, unlinked};
 use crate::access::paths::{self, Need};
 use crate::access::{audit, inodes};
 use crate::commands::reply::{Outcome, Refusal};
-use crate::key::{Body, Content, Dentry, DentryKey, Inode, InodeKey, TotalKey};
+use crate::key::{Body, Content, Dentry, DentryKey, Inode, InodeKey, Total, TotalKey};
 use crate::lookup;
 use crate::rows::{Rows, RowsError};
 use crate::tx::{ApplyError, Tx, if_allowed};
@@ -47,6 +48,20 @@ pub(crate) fn hangs_under_root(rows: &dyn Rows, inode: &Inode) -> Result<bool, R
         }
     }
     Ok(false)
+}
+
+/// As [`entries::directory`]. New directories inherit permissions.
+pub(crate) fn directory(tx: &mut Tx<'_>, path: &FsPath, create: bool, wall_ms: i64) -> Result<Ino, ApplyError> {
+    entries::directory_with(tx, path, create, wall_ms, make)
+}
+
+/// As [`entries::make`]. The directory inherits permissions.
+fn make(tx: &mut Tx<'_>, parent: Ino, name: &str, mode: u32, wall_ms: i64) -> Result<Ino, RowsError> {
+    let (ino, mut inode) = (tx.next_ino()?, Inode::new(Body::Directory, mode, wall_ms, tx.moment()));
+    permissions::inherit(tx, Origin::free_in(parent), ino, &mut inode)?;
+    tx.put(&TotalKey(ino), &Total::default());
+    entries::attach(tx, parent, name, ino, inode)?;
+    Ok(ino)
 }
 
 /// Creates the directory `path`. With `parents`, missing directories above are created too, and a directory that exists
@@ -172,7 +187,10 @@ pub(crate) fn set_attributes(
     check_mode(mode)?;
     let path = &symlinks::resolve_writable(tx.rows(), path, FinalSymlink::Follow, Need::WRITE)?;
     let ino = find(tx.rows(), path)?.ino;
-    set_mode_and_time(tx, ino, mode, modified_ms.map(FileTime::from_ms))?;
+    if let Some(mode) = mode {
+        permissions::set_mode(tx, ino, mode)?;
+    }
+    set_mode_and_time(tx, ino, None, modified_ms.map(FileTime::from_ms))?;
     answer(tx, path, ino)
 }
 
@@ -184,7 +202,7 @@ pub(crate) fn check_mode(mode: Option<u32>) -> Result<(), Refusal> {
     }
 }
 
-/// Changes the permission bits and the modification time of an inode, where they are given.
+/// Changes the stored mode and the modification time of an inode, where they are given. An ACL is left as it is.
 pub(crate) fn set_mode_and_time(
     tx: &mut Tx<'_>,
     ino: Ino,

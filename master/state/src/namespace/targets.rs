@@ -5,6 +5,7 @@ use gabion_protocol::messages::master::{AuditAction, SizeHint, UploadOptions};
 use gabion_protocol::path::FsPath;
 
 use super::names;
+use super::permissions::{self, Origin};
 use super::symlinks::{self, FinalSymlink, ResolvedPath};
 use crate::access::inodes;
 use crate::access::paths::Need;
@@ -47,19 +48,38 @@ impl<'a> Place<'a> {
 /// Returns the directory in which something may appear, and its path without symlinks. Creates missing directories
 /// above it and removes an existing file, as far as `place` allows.
 pub(crate) fn prepare_target(tx: &mut Tx<'_>, place: Place<'_>, wall_ms: i64) -> Result<(Ino, FsPath), ApplyError> {
+    clear(tx, place, wall_ms).map(|(origin, path)| (origin.directory, path))
+}
+
+/// Does what [`prepare_target`] does for the new entry `ino`, and gives it the permissions that it inherits there.
+pub(crate) fn prepare_new(
+    tx: &mut Tx<'_>,
+    place: Place<'_>,
+    (ino, inode): (Ino, &mut Inode),
+    wall_ms: i64,
+) -> Result<(Ino, FsPath), ApplyError> {
+    let (origin, path) = clear(tx, place, wall_ms)?;
+    let directory = origin.directory;
+    permissions::inherit(tx, origin, ino, inode)?;
+    Ok((directory, path))
+}
+
+/// Frees the name at `place`, and returns what a new entry there would inherit from.
+pub(crate) fn clear(tx: &mut Tx<'_>, place: Place<'_>, wall_ms: i64) -> Result<(Origin, FsPath), ApplyError> {
     let ResolvedPath { path, free_in, .. } = symlinks::walk_writable(tx.rows(), place.path, place.last, Need::Name)?;
     if let Some(parent) = free_in {
-        return Ok((parent, path));
+        return Ok((Origin::free_in(parent), path));
     }
     let Some((above, name)) = path.parent_and_name() else {
         return Err(Refusal::IsDirectory { path: path.clone() }.into());
     };
-    let parent = names::directory(tx, &above, place.parents, wall_ms)?;
-    if let Some(older) = tx.get(&DentryKey::new(parent, name))? {
+    let mut origin = Origin::free_in(names::directory(tx, &above, place.parents, wall_ms)?);
+    if let Some(older) = tx.get(&DentryKey::new(origin.directory, name))? {
         check_replaceable(older, &path, place.replace)?;
+        origin.replaced = permissions::of_replaced(tx, older.ino)?;
         names::discard(tx, older.ino, &path, AuditAction::Replace)?;
     }
-    Ok((parent, path))
+    Ok((origin, path))
 }
 
 /// Gives a complete file its name, in place of an older file if `options` allow that.
@@ -91,11 +111,11 @@ pub(crate) fn publish(
     path: &FsPath,
     options: &UploadOptions,
     ino: Ino,
-    inode: Inode,
+    mut inode: Inode,
     wall_ms: i64,
 ) -> Result<Outcome, ApplyError> {
     let place = Place::of(path, options.parents, options.replace);
-    let (parent, path) = prepare_target(tx, place, wall_ms)?;
+    let (parent, path) = prepare_new(tx, place, (ino, &mut inode), wall_ms)?;
     let name = path.name().unwrap_or_default();
     let inode = names::link(tx, parent, name, ino, inode)?;
     Ok(Outcome::Entry(lookup::entry(tx.rows(), name, ino, &inode)?))

@@ -115,7 +115,7 @@ fn begin(
         }
     }
     quotas::open(tx, copy, &upload, SizeHint::Whole { length }, entries)?;
-    uploads::insert_upload(tx, copy, options.mode, upload, Vec::new());
+    uploads::insert_upload(tx, copy, options.mode, upload, Vec::new())?;
     let mut row = TreeCopy {
         root: Ino::ROOT,
         pin,

@@ -3,12 +3,14 @@
 //! Each mutation is an edit, and is carried out by the same code. A list therefore has the same effect as its mutations sent one
 //! by one, except that quotas are checked only at its end.
 
+use gabion_protocol::Feature;
 use gabion_protocol::access::{Reach, Right};
 use gabion_protocol::ids::{Ino, SessionId};
 use gabion_protocol::limits::{HARD_LINKS_MAX, MUTATED_ROWS_MAX, MUTATIONS_MAX};
 use gabion_protocol::messages::master::{
     AttributeFilter, Computed, Edit, EditAction, Mutated, Mutation, MutationTimes,
 };
+use gabion_protocol::permissions::ACL_ATTRIBUTES;
 
 use crate::access::inodes;
 use crate::commands::reply::{Outcome, Refusal};
@@ -117,7 +119,10 @@ fn set_times(tx: &mut Tx<'_>, ino: Ino, times: MutationTimes) -> Result<(), Appl
 
 fn answer(tx: &Tx<'_>, edit: &Edit, applied: &Applied) -> Result<Mutated, RowsError> {
     // The reply is stored, so it must be the same on all masters. A stamp of entries would not be.
-    let filter = AttributeFilter::computed::<&str>(&[Computed::HoleBytes, Computed::Posix], []);
+    let acls = ACL_ATTRIBUTES
+        .into_iter()
+        .filter(|_| tx.world.level >= Feature::Permissions.level());
+    let filter = AttributeFilter::computed(&[Computed::HoleBytes, Computed::Posix], acls);
     let other = match &edit.action {
         EditAction::Rename { from_base, from, .. } => Some((*from_base, from)),
         EditAction::Exchange { other_base, other } => Some((*other_base, other)),

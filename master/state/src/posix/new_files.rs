@@ -6,6 +6,7 @@ use gabion_protocol::path::FsPath;
 use crate::commands::reply::{Outcome, Refusal};
 use crate::files::uploads;
 use crate::key::{Body, Inode};
+use crate::namespace::permissions::{self, Origin};
 use crate::namespace::{names, targets, unlinked};
 use crate::tx::{ApplyError, Tx};
 
@@ -19,8 +20,9 @@ pub(crate) fn special(
 ) -> Result<Outcome, ApplyError> {
     let mut inode = empty_file(tx, mode, wall_ms)?;
     inode.posix.special = Some(kind);
-    let (directory, path) = targets::prepare_target(tx, targets::Place::of(path, false, false), wall_ms)?;
     let ino = tx.next_ino()?;
+    let (directory, path) =
+        targets::prepare_new(tx, targets::Place::of(path, false, false), (ino, &mut inode), wall_ms)?;
     names::link(tx, directory, path.name().unwrap_or_default(), ino, inode)?;
     names::answer(tx, &path, ino)
 }
@@ -28,8 +30,9 @@ pub(crate) fn special(
 /// Creates a file without a name, and keeps it open. It has the grants of `directory`, a path without symlinks. Like every file
 /// that is kept open, it counts in no quota until it gets a name.
 pub(crate) fn unnamed(tx: &mut Tx<'_>, directory: &FsPath, mode: u32, wall_ms: i64) -> Result<Outcome, ApplyError> {
-    names::find_directory(tx.rows(), directory)?;
+    let origin = Origin::free_in(names::find_directory(tx.rows(), directory)?);
     let (mut inode, ino) = (empty_file(tx, mode, wall_ms)?, tx.next_ino()?);
+    permissions::inherit(tx, origin, ino, &mut inode)?;
     // Messages need a name. Linux shows the same one in `/proc`.
     inode.parent.name = format!("#{ino}");
     tx.put_changed(ino, &mut inode);
@@ -39,7 +42,7 @@ pub(crate) fn unnamed(tx: &mut Tx<'_>, directory: &FsPath, mode: u32, wall_ms: i
 
 /// Returns the inode of an empty file with the cluster's defaults.
 fn empty_file(tx: &Tx<'_>, mode: u32, wall_ms: i64) -> Result<Inode, Refusal> {
-    names::check_mode(Some(mode))?;
+    names::check_mode(Some(permissions::plain_mode(tx, mode)))?;
     let options = UploadOptions {
         replicas: None,
         chunk_bytes: None,

@@ -3,7 +3,7 @@
 use gabion_protocol::Feature;
 use gabion_protocol::access::hidden::HIDDEN_PREFIX;
 use gabion_protocol::ids::Ino;
-use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
+use gabion_protocol::limits::{LISTED_ATTRIBUTES_BYTES_MAX, SNAPSHOT_DIRECTORY, USER_ATTRIBUTE_PREFIX};
 use gabion_protocol::messages::encode;
 use gabion_protocol::messages::master::{
     AttributeFilter, Attributes, Computed, ComputedFields, FileTime, Metadata, MetadataPage, MetadataQuery,
@@ -77,7 +77,13 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
     let stored = history::get(rows, &AttributesKey(ino), at)?.unwrap_or_default();
     let stored = inodes::without_secrets(rows, ino, stored)?;
     let wants_ordinary = filter.wants(Computed::Ordinary);
+    let is_of_users = |name: &str| name.starts_with(USER_ATTRIBUTE_PREFIX);
+    let of_users = stored.extended.iter().filter(|(name, _)| is_of_users(name));
+    let are_small =
+        of_users.map(|(name, value)| name.len() + value.len()).sum::<usize>() <= LISTED_ATTRIBUTES_BYTES_MAX;
+    let wants_users = filter.wants(Computed::UserAttributes);
     let extended = stored.extended.into_iter().filter(|(name, _)| match filter {
+        _ if wants_users && are_small && is_of_users(name) => true,
         AttributeFilter::None => false,
         AttributeFilter::Named(names) => names.contains(name) || wants_ordinary && !name.starts_with(HIDDEN_PREFIX),
         AttributeFilter::All => !name.starts_with(HIDDEN_PREFIX),
@@ -98,6 +104,7 @@ pub fn of_place(rows: &dyn Rows, name: &str, place: &Place, filter: &AttributeFi
             false => None,
         },
         revision: has_revision.then(|| revisions::of(rows, ino, inode)).transpose()?,
+        omits_user_attributes: wants_users && !are_small,
     };
     Ok(Metadata {
         generation: inode.generation,

@@ -6,7 +6,10 @@ use gabion_protocol::ids::Ino;
 use gabion_protocol::limits::DEPTH_MAX;
 use gabion_protocol::messages::master::{RetentionMode, VERSIONS_DIRECTORY};
 
-use crate::key::{self, Deadline, DentryKey, Inode, InodeKey, Key as _, Total, TotalKey, Version, VersionedTreeKey};
+use crate::key::{
+    self, Deadline, DentryKey, Inode, InodeKey, Key as _, Total, TotalKey, Version, VersionedTree, VersionedTreeKey,
+};
+use crate::namespace::subdirectories;
 use crate::rows::{Rows, RowsError};
 use crate::tx::Tx;
 
@@ -64,25 +67,39 @@ pub(super) fn note_retention(tx: &mut Tx<'_>, directory: Ino, version: &Version)
     Ok(())
 }
 
+/// Returns the rows of the index at or below `directory`.
+fn within(rows: &dyn Rows, directory: Ino) -> Result<Vec<(Ino, VersionedTree)>, RowsError> {
+    let row = |ino| key::get(rows, &VersionedTreeKey(ino));
+    let mut found = Vec::new();
+    if row(directory)?.is_none() {
+        return Ok(found);
+    }
+    // Versioned directories are never nested.
+    let is_above = |ino| Ok(row(ino)?.is_some() && key::require(rows, &InodeKey(ino))?.versioning().is_none());
+    let in_cluster = row(Ino::ROOT)?.unwrap_or_default().directories as usize;
+    if let Some(tree) = subdirectories::search(rows, directory, in_cluster, is_above)? {
+        for ino in tree {
+            found.extend(row(ino)?.map(|tree| (ino, tree)));
+        }
+        return Ok(found);
+    }
+    for (VersionedTreeKey(ino), tree) in key::scan_prefix(rows, VersionedTreeKey::ALL, usize::MAX)? {
+        if key::require(rows, &InodeKey(ino))?.versioning().is_some() && way_up(rows, ino)?.contains(&directory) {
+            found.push((ino, tree));
+        }
+    }
+    Ok(found)
+}
+
 /// Returns a deadline after which the versioned directories at or below `directory` retain nothing in compliance mode.
 ///
 /// # Errors
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn compliance_until(rows: &dyn Rows, directory: Ino) -> Result<Option<Deadline>, RowsError> {
-    let mut latest: Option<Deadline> = None;
-    if !contains_versioned(rows, directory)? {
-        return Ok(None);
-    }
-    for (VersionedTreeKey(versioned), tree) in
-        key::scan_prefix::<VersionedTreeKey>(rows, VersionedTreeKey::ALL, usize::MAX)?
-    {
-        if let Some(until) = tree.compliance_until
-            && way_up(rows, versioned)?.contains(&directory)
-        {
-            latest = Some(latest.unwrap_or(until).extended_to(until));
-        }
-    }
-    Ok(latest)
+    let deadlines = within(rows, directory)?
+        .into_iter()
+        .filter_map(|(_, tree)| tree.compliance_until);
+    Ok(deadlines.reduce(Deadline::extended_to))
 }
 
 /// Returns the versioned directories at or below `directory` that have old versions, each with the total of its archive.
@@ -91,13 +108,9 @@ pub fn compliance_until(rows: &dyn Rows, directory: Ino) -> Result<Option<Deadli
 /// [`RowsError`] if the store fails or a row is damaged.
 pub fn archives_within(rows: &dyn Rows, directory: Ino) -> Result<Vec<(Ino, Total)>, RowsError> {
     let mut found = Vec::new();
-    if !contains_versioned(rows, directory)? {
-        return Ok(found);
-    }
-    for (VersionedTreeKey(ino), _) in key::scan_prefix::<VersionedTreeKey>(rows, VersionedTreeKey::ALL, usize::MAX)? {
-        if let Some(archive) = key::get(rows, &DentryKey::new(ino, VERSIONS_DIRECTORY))?
-            && key::require(rows, &InodeKey(ino))?.versioning().is_some()
-            && way_up(rows, ino)?.contains(&directory)
+    for (ino, _) in within(rows, directory)? {
+        if key::require(rows, &InodeKey(ino))?.versioning().is_some()
+            && let Some(archive) = key::get(rows, &DentryKey::new(ino, VERSIONS_DIRECTORY))?
         {
             found.push((ino, key::require(rows, &TotalKey(archive.ino))?));
         }

@@ -45,3 +45,23 @@ pub(super) fn atomic_calls() -> Vec<String> {
     [lines("edit action", &allocations.map(EditAction::Allocate)), lines("attribute change", &changes), lines("command fields", &[master::CommandFields::default().claims(true)]),
      lines("metadata read", &[master::MetadataRead::ListStored { after: Some("a".to_owned()) }])].concat()
 }
+
+#[test]
+fn golden_permissions() {
+    assert_eq!(
+        lines("", &[master::AttributeChange::Inherit { mode: 0o644 }]),
+        [" 0ba403"]
+    );
+    assert_eq!(
+        lines("", &[master::CommandFields::default().verbatim(true)]),
+        [" 01060101"]
+    );
+    assert_eq!(
+        lines("", &[master::RequestFields::default().known_level(Some(4))]),
+        [" 0109020104"]
+    );
+    assert_eq!(
+        lines("", &[master::ReplyFields::default().level(Some(5))]),
+        [" 0103020105"]
+    );
+}

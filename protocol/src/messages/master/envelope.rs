@@ -26,6 +26,8 @@ tagged_fields! {
         /// An answer to [`Admin::Nonce`]. Of all requests with this nonce, only one runs. Once the leader has changed, they fail
         /// with [`crate::ErrorCode::Fenced`].
         7 => nonce: Option<u64>,
+        /// The cluster's feature level as the sender knows it, if the sender supports a higher one.
+        9 => known_level: Option<u32>,
     }
 }
 
@@ -54,6 +56,8 @@ tagged_fields! {
         /// Reserves the files that the command keeps open for the sender's [client](crate::ids::SessionId::client). Changes by any
         /// other client then fail as they do for every removed file.
         4 => claims: bool,
+        /// Stores modes and attributes exactly as the command has them, and lets new entries inherit nothing.
+        6 => verbatim: bool,
     }
 }
 
@@ -62,6 +66,8 @@ tagged_fields! {
     pub struct ReplyFields skips OddTags {
         /// The client addresses of the cluster's masters.
         1 => members: Vec<String>,
+        /// The cluster's feature level, if it is above [`RequestFields::known_level`].
+        3 => level: Option<u32>,
         /// The events that the receiver must apply to its leases before it uses the answer.
         4 => lease_events: Option<Box<LeaseEvents>>,
     }
@@ -72,10 +78,15 @@ impl CommandFields {
     #[must_use]
     pub fn level(&self) -> Option<u32> {
         // All fields are named, so that a new one does not compile without its feature.
-        let Self { no_symlinks, claims } = self;
+        let Self {
+            no_symlinks,
+            claims,
+            verbatim,
+        } = self;
         let used = [
             no_symlinks.then_some(Feature::WithoutSymlinks),
             claims.then_some(Feature::AtomicCalls),
+            verbatim.then_some(Feature::Permissions),
         ];
         used.into_iter().flatten().map(Feature::level).max()
     }

@@ -10,6 +10,8 @@ use gabion_client::{
     QuotaLimits, QuotaUse, Right, Role,
 };
 
+use gabion_protocol::permissions;
+
 use super::model::image::{Image, Node, Permissions, SUPERUSER};
 use crate::cluster;
 use crate::workload::{is_outage, next_number, path, pause, unless_outage};
@@ -193,6 +195,9 @@ async fn read_tree(client: &Client, top: &FsPath, contents: &mut Contents) -> Im
         let permissions = Some(Permissions {
             owner: attributes.owner.parse().unwrap_or(SUPERUSER),
             mode: entry.mode,
+            has_acl: permissions::Permissions::with_attributes(entry.mode, &attributes)
+                .acl()
+                .is_some(),
         });
         image.0.insert(
             name,

@@ -12,9 +12,9 @@ use rustix::io::Errno;
 
 use super::doors::mounted::{ONLY_CLOSE_FAILED, is_outage};
 use super::doors::{Door, Doors, library};
-use super::model::call::{Action, Call, DIRECTORY_MODE, FILE_MODE};
+use super::model::call::{Action, Call, DIRECTORY_MODE};
 use super::model::exceptions;
-use super::model::image::{Image, Permissions, SUPERUSER, ancestors};
+use super::model::image::{Image, SUPERUSER, ancestors};
 use super::pairs::Pairs;
 use super::site::{Site, must, top};
 use crate::known::{self, Breach, Facts};
@@ -215,15 +215,6 @@ impl Tree {
         if has_succeeded || (result.is_ok() && is_synced) {
             found.check(&expected, &facts);
             found.check_links(&expected, &self.settings);
-        }
-        if matches!(call.action, Action::Upload(_)) && found.is_wider(&before, &call.path) {
-            let is_default = found.0[&call.path].permissions
-                == Some(Permissions {
-                    owner: SUPERUSER,
-                    mode: FILE_MODE,
-                });
-            facts.extend(is_default.then_some("the file has the default permissions"));
-            known::report(Breach::WiderAccess, &facts, &call);
         }
         self.image = found.clone();
         self.records.push(Record {

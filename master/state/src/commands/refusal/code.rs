@@ -1,6 +1,7 @@
 //! The error code of each refusal.
 
 use gabion_protocol::error::ErrorCode;
+use gabion_protocol::permissions::AclError;
 
 use super::Refusal;
 
@@ -23,6 +24,7 @@ impl Refusal {
             | Self::FileTooLong
             | Self::TooManyPieces { .. }
             | Self::AttributesTooLarge { .. }
+            | Self::Acl(AclError::TooLong)
             | Self::TooManySnapshots
             | Self::TooManyGrants { .. }
             | Self::TooManyBytes
@@ -60,6 +62,7 @@ impl Refusal {
             | Self::ReplicaCountsDiffer { .. }
             | Self::OwnerName
             | Self::AttributeName
+            | Self::Acl(_)
             | Self::NoLimit
             | Self::Ranges
             | Self::RangeNotShared

@@ -536,6 +536,9 @@ pub enum Refusal {
     /// A confined key has filled its part of a table.
     #[error("this key has {held} {table}, and must leave the remaining room to other keys")]
     KeyHasTooMany { table: SharedTable, held: u64 },
+    /// An ACL cannot be set.
+    #[error("the ACL is not valid: {0}")]
+    Acl(gabion_protocol::permissions::AclError),
 }
 
 impl Refusal {

@@ -15,6 +15,12 @@ pub enum SharedTable {
     Holders,
     /// The ends of mirrors.
     Mirrors,
+    /// The sessions of clients.
+    Sessions,
+    /// Uploads that have not ended.
+    Uploads,
+    /// The files on which mounts have locks.
+    LockedFiles,
 }
 
 impl fmt::Display for SharedTable {
@@ -24,6 +30,9 @@ impl fmt::Display for SharedTable {
             Self::Copies => "copies in progress",
             Self::Holders => "mounts that take locks or use write-back",
             Self::Mirrors => "mirrors in its directories",
+            Self::Sessions => "recent sessions",
+            Self::Uploads => "unfinished uploads",
+            Self::LockedFiles => "locked files",
         })
     }
 }
@@ -37,6 +46,11 @@ impl SharedTable {
             Self::Copies => "run fewer copies at once",
             Self::Holders => "unmount some of them, or ask an operator to check `gabion admin holder list`",
             Self::Mirrors => "remove a mirror, or mirror a common parent directory",
+            Self::Sessions => {
+                "let each process make many changes, or wait for the time in the `timing.session` setting"
+            }
+            Self::Uploads => "run fewer uploads at once; an interrupted one counts until it is resumed or expires",
+            Self::LockedFiles => "release some locks, or ask an operator to check `gabion admin holder list`",
         }
     }
 }

@@ -199,14 +199,19 @@ impl Machine {
 
     /// Returns the keys of the rows that differ from those of `before`, except for the rows of sessions.
     fn changed_since(&self, before: &Self) -> Vec<Vec<u8>> {
-        use key::Kind::{Reply, Session, SessionDue, SessionOwner};
+        use key::Kind::{Charge, Holdings, Reply, Session, SessionDue, SessionOwner};
         let (old, new) = (&before.rows.0, &self.rows.0);
         let added = new.keys().filter(|row| !old.contains_key(*row));
         let changed = old
             .iter()
             .filter(|(row, value)| new.get(*row) != Some(value))
             .map(|(row, _)| row);
-        let counts = |row: &&Vec<u8>| !matches!(key::Kind::of(row), Some(Reply | Session | SessionDue | SessionOwner));
+        let counts = |row: &&Vec<u8>| {
+            !matches!(
+                key::Kind::of(row),
+                Some(Reply | Session | SessionDue | SessionOwner | Charge | Holdings)
+            )
+        };
         changed.chain(added).filter(counts).cloned().collect()
     }
 }

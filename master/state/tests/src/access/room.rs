@@ -1,15 +1,21 @@
 //! No confined key can fill a table that all keys share.
 
 use gabion_protocol::Feature;
-use gabion_protocol::limits::{DELEGATIONS_MAX, HOLDERS_MAX, SNAPSHOTS_MAX};
+use gabion_protocol::limits::{DELEGATIONS_MAX, HOLDERS_MAX, KEY_SESSIONS_MAX, KEY_UPLOADS_MAX, SNAPSHOTS_MAX};
 use gabion_protocol::messages::master::mirrors::{
     MIRRORS_MAX, MirrorAction, MirrorCommand, MirrorEnd, MirrorPeer, MirrorRole, NewMirror,
 };
 use gabion_protocol::messages::master::{HOLDER_SEQUENCE_FIRST, HolderCommand, TreeCopy, WriteBack};
 
+use gabion_protocol::locks::{LockClass, LockRange, LockRanges, LockTarget};
+use gabion_protocol::messages::master::GrantChange;
+
 use super::*;
 use gabion_state::access::room::nearly_full;
-use gabion_state::key::{Delegation, DelegationKey, LockHolder, LockHolderKey, Value as _, WriteBackState};
+use gabion_state::key::{
+    ChargeKey, Delegation, DelegationKey, Held, Holdings, HoldingsKey, LockHolder, LockHolderKey, Value as _,
+    WriteBackState,
+};
 
 /// The subdirectories of each team. Spreading snapshots over them keeps their rows small.
 const DIRECTORIES: usize = 100;
@@ -212,4 +218,89 @@ fn a_key_gets_half_of_the_delegations() {
     };
     let refusals = [delegate("ann", 0), delegate("ann", 1), delegate("bob", 0)];
     assert_eq!(refusals, [None, Some(Refusal::NotDelegable), None]);
+}
+
+#[test]
+fn a_key_has_a_limited_number_of_sessions_and_uploads() {
+    let machine = &mut teams(LEVEL_KNOWN);
+    let (row, mut session) = (HoldingsKey(identity("ann")), Client::new(machine, 1 << 40));
+    let upload = |name: &str| ClientCommand::ResumeUpload {
+        path: path(name),
+        options: options(),
+        owner: identity("ann"),
+        keep_ms: 0,
+    };
+    run_in(machine, &mut session, "ann", upload("/ann/a")).unwrap();
+    let real = key::require(&machine.rows, &row).unwrap();
+    assert_eq!((real.sessions, real.uploads), (1, 1));
+    assert_eq!(
+        ChargeKey(Held::Upload(Ino(5))).encode(),
+        [69, 1, 0, 0, 0, 0, 0, 0, 0, 5]
+    );
+    assert_eq!((row.encode(), real.encode()), (b"\x44\x02ann".to_vec(), vec![1, 1, 1]));
+
+    let full = Holdings {
+        sessions: KEY_SESSIONS_MAX,
+        uploads: KEY_UPLOADS_MAX,
+    };
+    machine.rows.0.insert(row.encode(), full.encode());
+    let refused = |table, held| Err(Refusal::KeyHasTooMany { table, held });
+    assert_eq!(
+        run(machine, "ann", mkdir("/ann/d")),
+        refused(SharedTable::Sessions, full.sessions)
+    );
+    assert_eq!(
+        run_in(machine, &mut session, "ann", upload("/ann/b")),
+        refused(SharedTable::Uploads, full.uploads)
+    );
+    run_in(machine, &mut session, "ann", mkdir("/ann/d")).unwrap();
+    run(machine, "bob", upload("/bob/a")).unwrap();
+
+    machine.rows.0.insert(row.encode(), real.encode());
+    while key::get(&machine.rows, &row).unwrap().is_some() {
+        assert!(machine.now().0 < 3_600_000, "they have not expired");
+        machine.tick(1000);
+    }
+    machine.check();
+}
+
+#[test]
+fn a_key_has_a_limited_number_of_locked_files() {
+    let machine = &mut teams(LEVEL_KNOWN);
+
+    add_holders(machine, 26, 0);
+    let mut lock = |holder: HolderId, grants: u64| {
+        let (path, options) = (path(&format!("/ann/f{}", machine.index)), options());
+        let file = entry(run(machine, "ann", ClientCommand::CreateFile { path, options })).ino;
+        let mut row = key::require(&machine.rows, &LockHolderKey(holder)).unwrap();
+        row.grants = grants;
+        machine.rows.0.insert(LockHolderKey(holder).encode(), row.encode());
+        let mut ranges = LockRanges::default();
+        ranges.set(LockRange {
+            start: 0,
+            end: 1,
+            is_exclusive: false,
+        });
+        let target = LockTarget {
+            file,
+            class: LockClass::Fcntl,
+        };
+        let change = GrantChange {
+            holder,
+            target,
+            version: 1,
+            ranges,
+        };
+        let key = identity("ann");
+        machine
+            .apply(&Command::Locks(gabion_state::locks::LockCommand::Change {
+                key,
+                change,
+            }))
+            .0
+            .is_ok()
+    };
+    assert!((0..25).all(|number| lock(HolderId(u64::MAX - number), 9900)));
+    let last = HolderId(u64::MAX - 25);
+    assert_eq!([2400, 2500, 99].map(|grants| lock(last, grants)), [true, false, true]);
 }

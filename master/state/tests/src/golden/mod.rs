@@ -1039,6 +1039,7 @@ fn refusals_are_numbered_in_order_and_say_what_to_do() {
         [3, 7]
     );
     all.push(Refusal::KeyHasTooMany { table, held });
+    all.push(Refusal::Acl(gabion_protocol::permissions::AclError::Repeated(2)));
     assert_eq!(all.len(), super::access::variants::<Refusal>());
     for (number, refusal) in all.into_iter().enumerate() {
         assert_eq!(

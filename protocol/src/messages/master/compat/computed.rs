@@ -4,14 +4,15 @@
 //! type can grow. Each further field is therefore kept among the extended attributes, under a name with a NUL, which no ordinary
 //! attribute can have **[format]**. Only this module knows these names and how their values are encoded.
 //!
-//! Released methods such as [`Metadata::posix`] read these names, so they must stay. Add no further name. A new value belongs in a
-//! tagged field of the envelope.
+//! Released methods such as [`Metadata::posix`] read these names, so they must stay. A value that does not describe a single
+//! entry belongs in a tagged field of the envelope.
 
 use crate::messages::master::{
     AttributeChange, AttributeFilter, ChangeOptions, InodeRevision, Metadata, PosixStat, VersionInfo, VersionState,
     Versioning,
 };
 use crate::messages::{decode, encode};
+use crate::permissions::ACL_ATTRIBUTES;
 
 /// The name under which [`Metadata`] holds [`Computed::HoleBytes`].
 #[deprecated(note = "use `Computed::HoleBytes`")]
@@ -41,6 +42,8 @@ pub enum Computed {
     Versions,
     /// Adds the attributes that [`AttributeFilter::All`] returns.
     Ordinary,
+    /// See [`Metadata::has_all_user_attributes`].
+    UserAttributes,
 }
 
 impl Computed {
@@ -53,6 +56,7 @@ impl Computed {
             Self::PathRevisions => "\0path-revisions",
             Self::Versions => "\0versions",
             Self::Ordinary => "\0ordinary",
+            Self::UserAttributes => "\0user",
         }
     }
 }
@@ -70,6 +74,8 @@ pub struct ComputedFields {
     pub revision: Option<InodeRevision>,
     /// The value of [`Computed::Versions`].
     pub versions: Option<VersionState>,
+    /// Whether the attributes of [`Computed::UserAttributes`] were left out.
+    pub omits_user_attributes: bool,
 }
 
 impl ComputedFields {
@@ -82,6 +88,7 @@ impl ComputedFields {
             (Computed::Posix, self.posix.as_ref().map(encode)),
             (Computed::Revision, self.revision.as_ref().map(encode)),
             (Computed::Versions, self.versions.as_ref().map(encode)),
+            (Computed::UserAttributes, self.omits_user_attributes.then(Vec::new)),
         ];
         values
             .into_iter()
@@ -97,10 +104,16 @@ impl AttributeFilter {
         Self::Named(names.into_iter().map(Into::into).chain(fields).collect())
     }
 
-    /// Returns the filter for the computed fields that `stat` needs in a mount.
+    /// Returns the filter for what a mount needs to know of every entry.
     #[must_use]
     pub fn for_stat() -> Self {
-        Self::computed::<&str>(&[Computed::HoleBytes, Computed::Posix, Computed::EntriesStamp], [])
+        let fields = [
+            Computed::HoleBytes,
+            Computed::Posix,
+            Computed::EntriesStamp,
+            Computed::UserAttributes,
+        ];
+        Self::computed(&fields, ACL_ATTRIBUTES)
     }
 
     /// Returns the filter for the attributes `names`, and for the revision that [`ChangeOptions::if_unchanged`] needs.
@@ -159,6 +172,13 @@ impl Metadata {
     #[must_use]
     pub fn posix(&self) -> Option<PosixStat> {
         decode(self.attribute(Computed::Posix.name())?).ok()
+    }
+
+    /// Returns whether all attributes whose names begin with `user.` are present. The masters leave them out if they are large. This
+    /// holds only if [`Computed::UserAttributes`] was asked for, of masters that support [`crate::Feature::Permissions`].
+    #[must_use]
+    pub fn has_all_user_attributes(&self) -> bool {
+        self.attribute(Computed::UserAttributes.name()).is_none()
     }
 
     /// Sets the value that [`Self::posix`] returns.

@@ -56,6 +56,7 @@ pub fn request_for(level: u32, call: &Call, fields: RequestFields) -> Option<imp
         wants_members: _,
         lease_cursor: _,
         nonce: _,
+        known_level: _,
     } = fields;
     Some(Outgoing::Released(Box::new(downgrade(call.clone(), level)?)))
 }

@@ -226,6 +226,7 @@ fn computed_fields_keep_their_names_and_bytes() {
         hole_bytes: Some(300),
         posix: Some(posix),
         versions: None,
+        omits_user_attributes: false,
         revision: Some(InodeRevision {
             ino: Ino(3),
             changed: 4,

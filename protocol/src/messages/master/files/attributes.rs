@@ -8,7 +8,7 @@ use crate::ids::Ino;
 /// Owner, group and extended attributes of a file or directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Attributes {
-    /// The owner: a name, or a number as text; empty if it was never set. Stored and shown, but it grants no access.
+    /// The owner: a name, or a number as text; empty if it was never set. Mounts enforce it, but the masters do not.
     pub owner: String,
     /// The group, in the same form.
     pub group: String,
@@ -75,6 +75,12 @@ pub enum AttributeChange {
     RequireInode(Ino),
     /// Changes the versioning of a directory, or the lock of a version.
     Versions(VersionChange),
+    /// In a rename, gives the file the permissions that it would get if it were created at its new path. This applies before all
+    /// other changes, and needs [`crate::Feature::Permissions`].
+    Inherit {
+        /// The encoded [`crate::permissions::NewMode`].
+        mode: u32,
+    },
 }
 
 impl From<VersionChange> for AttributeChange {

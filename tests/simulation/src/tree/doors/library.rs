@@ -50,6 +50,28 @@ async fn attempt(client: &Client, call: &Call, image: &Image) -> Result<bool, Er
         Action::Remove => drop(client.move_all_to_trash(path).await?),
         Action::Rename(to) => drop(client.move_over(path, &at(to)).await?),
         Action::SetMode(mode) => drop(client.set_attributes(path, Some(*mode), None).await?),
+        Action::SetAcl(mode) => {
+            let letters = |shift: u32| {
+                String::from_iter(
+                    "rwx"
+                        .chars()
+                        .zip([4, 2, 1])
+                        .filter(|(_, bit)| mode >> shift & bit != 0)
+                        .map(|(letter, _)| letter),
+                )
+            };
+            let value = format!(
+                "u::{},u:guest:rwx,g::rwx,m::{},o::{}",
+                letters(6),
+                letters(3),
+                letters(0)
+            )
+            .into_bytes();
+            let name = gabion_protocol::permissions::ACCESS_ACL.to_owned();
+            client
+                .change_attributes(path, AttributeChange::Set { name, value })
+                .await?;
+        }
         Action::SetOwner(owner) => {
             let change = AttributeChange::Owner {
                 owner: Some(owner.to_string()),

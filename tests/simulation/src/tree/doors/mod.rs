@@ -28,7 +28,7 @@ impl Door {
 
     pub(super) fn offers(self, call: &Call, image: &Image) -> bool {
         match (self, &call.action) {
-            (Self::Mount(_), action) => !matches!(action, Action::Upload(_)),
+            (Self::Mount(_), action) => !matches!(action, Action::Upload(_) | Action::SetAcl(_)),
             (Self::Library, action) => !matches!(action, Action::Rewrite(_) | Action::Link(_)),
             (Self::Gateway, Action::Remove) => !image.is_directory(&call.path),
             (Self::Gateway, action) => matches!(action, Action::Read | Action::List | Action::Upload(_)),

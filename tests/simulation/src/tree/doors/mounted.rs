@@ -77,7 +77,7 @@ impl Mounted {
             Action::Link(to) => process.link(path, &self.path(to)).await?,
             Action::SetMode(mode) => process.chmod(path, *mode).await?,
             Action::SetOwner(owner) => process.chown(path, Some(*owner), None).await?,
-            Action::Upload(_) => unreachable!("a mount does not offer {call}"),
+            Action::Upload(_) | Action::SetAcl(_) => unreachable!("a mount does not offer {call}"),
         }
         Ok(true)
     }

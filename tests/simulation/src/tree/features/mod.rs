@@ -1,5 +1,6 @@
 //! The features that a seed can turn on. To add one, implement [`super::feature::Feature`] in a new file, and list it here.
 
+mod acls;
 mod backups;
 mod copies;
 mod erasure;
@@ -23,6 +24,7 @@ use super::feature::AnyFeature;
 
 pub(super) fn all() -> Vec<Box<dyn AnyFeature>> {
     vec![
+        Box::<acls::Acls>::default(),
         Box::<backups::Backups>::default(),
         Box::<copies::Copies>::default(),
         Box::<erasure::Erasure>::default(),

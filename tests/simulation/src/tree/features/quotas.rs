@@ -136,8 +136,7 @@ async fn check_df(tree: &Tree, limit: u64) {
             .await
             .expect("the mount is healthy");
         if size.abs_diff(limit) > BLOCK_MAX {
-            let mut facts = tree.facts(["statfs"]);
-            facts.extend((!mounted.top.is_empty()).then_some("the quota is below the mounted directory"));
+            let facts = tree.facts(["statfs"]);
             known::report(
                 Breach::WrongReport,
                 &facts,

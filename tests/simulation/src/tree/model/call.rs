@@ -8,6 +8,7 @@ use super::image::{Image, Node, Permissions, SUPERUSER, USERS, ancestors, is_wit
 use crate::data::content::{self, KIB};
 use crate::faults::choose;
 use crate::known::Facts;
+use crate::operators::upgrade;
 use crate::workload::{next_number, one_in};
 
 pub(crate) const FILE_MODE: u32 = 0o644;
@@ -33,6 +34,8 @@ pub(crate) enum Action {
     /// Gives the file this further name.
     Link(String),
     SetMode(u32),
+    /// Sets an ACL that allows the same as this mode.
+    SetAcl(u32),
     SetOwner(u32),
 }
 
@@ -107,6 +110,7 @@ impl Action {
             Self::Rename(_) => &["rename", "any change"],
             Self::Link(_) => &["link", "any change"],
             Self::SetMode(_) => &["chmod", "any change"],
+            Self::SetAcl(_) => &["setfacl", "any change"],
             Self::SetOwner(_) => &["chown", "any change"],
         }
     }
@@ -175,7 +179,7 @@ impl Call {
         let user = choose(&USERS);
         let may_write = |path: &str| image.allows(user, path, 0o6);
         let is_allowed = match self.action {
-            Action::SetMode(_) | Action::SetOwner(_) => false,
+            Action::SetMode(_) | Action::SetAcl(_) | Action::SetOwner(_) => false,
             _ => self.paths().into_iter().all(may_write) && image.within(&self.path).all(|(path, _)| may_write(path)),
         };
         if is_allowed { user } else { SUPERUSER }
@@ -188,7 +192,13 @@ impl Call {
     /// Returns the states through which the call takes the tree. The last one is its result.
     pub(crate) fn states(&self, before: &Image, user: u32) -> Vec<Image> {
         let (mut image, path) = (before.clone(), self.path.clone());
-        let owned = |mode| Some(Permissions { owner: user, mode });
+        let owned = |mode| {
+            Some(Permissions {
+                owner: user,
+                mode,
+                has_acl: false,
+            })
+        };
         let mut states = Vec::new();
         match &self.action {
             Action::Read | Action::List => {}
@@ -201,7 +211,14 @@ impl Call {
                 states.push(image.clone());
                 self.edit(&mut image, |content| content.extend_from_slice(bytes));
             }
-            Action::Upload(bytes) => drop(image.0.insert(path, Node::new(Some(bytes.clone()), None))),
+            Action::Upload(bytes) => {
+                let kept = before
+                    .0
+                    .get(&path)
+                    .filter(|_| !upgrade::is_pending())
+                    .and_then(|old| old.permissions);
+                image.0.insert(path, Node::new(Some(bytes.clone()), kept));
+            }
             Action::Append(bytes) => self.edit(&mut image, |content| content.extend_from_slice(bytes)),
             Action::Overwrite(offsets, bytes) => {
                 for &offset in offsets {
@@ -224,6 +241,13 @@ impl Call {
             Action::Link(to) => drop(image.0.insert(to.clone(), before.0[&path].clone())),
             &Action::SetMode(mode) => self.change(&mut image, |node| {
                 node.permissions = node.permissions.map(|old| Permissions { mode, ..old });
+            }),
+            &Action::SetAcl(mode) => self.change(&mut image, |node| {
+                node.permissions = node.permissions.map(|old| Permissions {
+                    mode,
+                    has_acl: true,
+                    ..old
+                });
             }),
             &Action::SetOwner(owner) => self.change(&mut image, |node| {
                 node.permissions = node.permissions.map(|old| Permissions { owner, ..old });

@@ -15,11 +15,14 @@ pub(crate) const USERS: [u32; 2] = [1001, 1002];
 pub(crate) struct Permissions {
     pub(crate) owner: u32,
     pub(crate) mode: u32,
+    /// Whether the entry has an ACL. That allows the same as the mode, so only its presence is compared.
+    pub(crate) has_acl: bool,
 }
 
 impl fmt::Debug for Permissions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:o} of user {}", self.mode, self.owner)
+        let acl = if self.has_acl { " with an ACL" } else { "" };
+        write!(f, "{:o} of user {}{acl}", self.mode, self.owner)
     }
 }
 
@@ -43,7 +46,7 @@ impl Node {
     }
 
     fn grants(&self, user: u32, bits: u32) -> bool {
-        let grants = |Permissions { owner, mode }| (if owner == user { mode >> 6 } else { mode }) & bits == bits;
+        let grants = |Permissions { owner, mode, .. }| (if owner == user { mode >> 6 } else { mode }) & bits == bits;
         self.permissions.is_some_and(grants)
     }
 

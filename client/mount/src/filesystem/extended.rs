@@ -1,0 +1,123 @@
+//! Extended attributes. Programs can use those of `user.`, and [ACLs](super::acls). Others would grant rights, and every client may
+//! set any.
+
+use gabion_client::{AttributeChange, AttributeFilter, Metadata};
+use gabion_protocol::Feature;
+use gabion_protocol::limits::USER_ATTRIBUTE_PREFIX;
+
+use super::tables::Filesystem;
+use crate::attributes::Update;
+use crate::callers::Caller;
+use crate::errors::{Errno, Result};
+use crate::nodes::{Node, ROOT};
+
+impl Filesystem {
+    /// Returns `node` with all the attributes that programs can use, if a lease covers them.
+    fn leased_with_attributes(&self, node: Node) -> Option<Metadata> {
+        let context = &self.context;
+        let place = context.nodes.place(node).ok().filter(|place| !place.is_in_snapshot())?;
+        let is_queued = context.write_back_says(|write_back| write_back.is_pending(place.base));
+        let known = context
+            .leases
+            .known(place.base)
+            .filter(Metadata::has_all_user_attributes);
+        known.filter(|_| !is_queued && context.client.is_known_at_level(Feature::Permissions.level()))
+    }
+
+    /// Returns `node` with at least the attributes that `filter` selects.
+    async fn with_attributes(&self, node: Node, filter: AttributeFilter, caller: Caller) -> Result<Metadata> {
+        match self.leased_with_attributes(node) {
+            Some(found) => {
+                self.lost_retry(caller, node, None);
+                Ok(found)
+            }
+            None => self.ask_for_call(caller, node, filter).await,
+        }
+    }
+
+    /// Returns the value of an extended attribute. The kernel and `ls` ask for those of other namespaces all the time,
+    /// which costs no query.
+    pub(crate) async fn xattr(&self, node: Node, name: &str, caller: Caller) -> Result<Vec<u8>> {
+        if name.starts_with("security.") {
+            return Err(Errno::ENODATA);
+        }
+        if let Some(kind) = self.acl_kind(name) {
+            return self.acl(node, kind).await;
+        }
+        let filter = AttributeFilter::Named(vec![supported(name)?]);
+        let found = self.with_attributes(node, filter, caller).await?;
+        found.attribute(name).map(<[u8]>::to_vec).ok_or(Errno::ENODATA)
+    }
+
+    pub(crate) async fn xattr_names(&self, node: Node, caller: Caller) -> Result<impl Iterator<Item = String> + use<>> {
+        let found = self.with_attributes(node, AttributeFilter::All, caller).await?;
+        let acls = self.acl_names(&found);
+        let names = found.attributes.extended.into_iter().map(|(name, _)| name);
+        Ok(names.filter(|name| name.starts_with(USER_ATTRIBUTE_PREFIX)).chain(acls))
+    }
+
+    /// Sets an extended attribute. With `must_exist`, that fails unless the attribute exists (`true`) or is missing (`false`).
+    pub(crate) async fn set_xattr(
+        &self,
+        node: Node,
+        name: &str,
+        value: &[u8],
+        must_exist: Option<bool>,
+        caller: Caller,
+    ) -> Result<()> {
+        let (name, value) = (supported(name)?, value.to_vec());
+        let change = match (must_exist, self.context.has_atomic_calls()) {
+            (None, _) => AttributeChange::Set { name, value },
+            (Some(false), true) => AttributeChange::Create { name, value },
+            (Some(true), true) => AttributeChange::Replace { name, value },
+            // Below feature level 4, another client can get between the check and the change.
+            (Some(must_exist), false) => match (must_exist, self.xattr(node, &name, caller).await) {
+                (false, Ok(_)) => return Err(Errno::EEXIST),
+                (false, Err(Errno::ENODATA)) | (true, Ok(_)) => AttributeChange::Set { name, value },
+                (_, Err(errno)) => return Err(errno),
+            },
+        };
+        match self.change_xattr(node, change, caller.user).await {
+            Err(Errno::EFBIG) => Err(Errno::ENOSPC),
+            set if must_exist.is_none() => self.unless_replaced(caller, node, set).await.map(drop),
+            set => set,
+        }
+    }
+
+    pub(crate) async fn remove_xattr(&self, node: Node, name: &str, user: u32) -> Result<()> {
+        if name.starts_with("security.") {
+            return Err(Errno::ENODATA);
+        }
+        if let Some(kind) = self.acl_kind(name) {
+            return self.remove_acl(node, kind, user).await;
+        }
+        let name = supported(name)?;
+        self.change_xattr(node, AttributeChange::Remove { name }, user).await
+    }
+
+    /// Sends `change` apart from buffered edits, because a refusal would discard those too.
+    async fn change_xattr(&self, node: Node, change: AttributeChange, user: u32) -> Result<()> {
+        let author = self.context.locks.admit_to_file([user; 2], node.ino()).await?;
+        let is_about_existing = matches!(change, AttributeChange::Replace { .. } | AttributeChange::Remove { .. });
+        let mut update = Update::default();
+        update.changes.push(change);
+        match self.update(author, node, update).await {
+            // The masters give the same answer for a missing attribute as for a missing file. A file in the trash cannot be changed.
+            Err(Errno::ESTALE) if is_about_existing && self.can_be_changed(node).await => Err(Errno::ENODATA),
+            changed => changed.map(drop),
+        }
+    }
+
+    /// Returns whether `node` still has a name, or is kept open by this mount.
+    async fn can_be_changed(&self, node: Node) -> bool {
+        let is_kept = self.files.get(node).is_some_and(|file| file.is_kept());
+        let found = self.ask(node, AttributeFilter::None).await;
+        found.is_ok_and(|found| found.parent.is_some() || node == ROOT || is_kept)
+    }
+}
+
+fn supported(name: &str) -> Result<String> {
+    name.starts_with(USER_ATTRIBUTE_PREFIX)
+        .then(|| name.to_owned())
+        .ok_or(Errno::EOPNOTSUPP)
+}
