@@ -111,6 +111,27 @@ need_mount_exercisers() {
   } || say "note: fsx or pjdfstest is missing; the tests that need them will be skipped"
 }
 
+# need_file_servers DIR: unpacks Samba, OpenLDAP, the tools for NFS and SMB, and those of their dependencies that the machine lacks
+# into DIR. Installing them would start services, and change how the machine finds its users.
+need_file_servers() {
+  local wanted=(acl attr cifs-utils kmod ldap-utils libnss-ldapd nfs-kernel-server nslcd samba samba-testsuite samba-vfs-modules slapd smbclient)
+  local all package
+  export GABION_TEST_FILE_SERVERS=$1
+  [ "$(cat "$1/installed" 2>/dev/null)" != "${wanted[*]}" ] || return 0
+  have apt-get || { say "note: the tests of file servers need Debian's packages, and will be skipped"; return; }
+  say "unpacking ${wanted[*]} into $1"
+  rm -rf "$1"
+  mkdir -p "$1/packages" "$1/usr"/{bin,sbin,lib}
+  as_root apt-get update -qq >&2 || say "apt-get update failed; continuing with the existing package lists"
+  mapfile -t all < <(apt-get --simulate --no-install-recommends --reinstall install "${wanted[@]}" | awk '/^Inst/ { print $2 }')
+  (cd "$1/packages" && apt-get -qq -o APT::Sandbox::User=root download "${all[@]}" >&2) ||
+    { say "note: these packages could not be downloaded; the tests that need them will be skipped"; return; }
+  ln -s usr/bin usr/sbin usr/lib "$1"
+  for package in "$1"/packages/*.deb; do dpkg-deb --fsys-tarfile "$package" | tar -x --keep-directory-symlink -C "$1"; done
+  rm -r "$1/packages"
+  printf '%s\n' "${wanted[*]}" >"$1/installed"
+}
+
 # For the long test that searches a capture for names and content.
 need_tshark() {
   have tshark || install_packages 'for the TLS capture test' tshark wireshark-cli wireshark-cli wireshark tshark \

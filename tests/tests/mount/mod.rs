@@ -18,6 +18,7 @@ mod costs;
 mod differential;
 mod exercisers;
 mod faults;
+mod file_server;
 mod full_cluster;
 mod handover;
 mod kernel_versions;
