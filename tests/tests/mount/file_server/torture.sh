@@ -11,7 +11,8 @@ for suite in "${suites[@]}"; do
   { smbtorture //127.0.0.1/files --user ann%secret --option='client min protocol = NT1' --seed 1 "$suite" 2>&1 || true; } |
     sed -nE "s/ \[$//; s/^(success|failure|error): /\1 $suite /p" >>"$L/results"
   grep -q " $suite " "$L/results"
-  find /srv/files -mindepth 1 -delete
+  # Samba may still be removing the files that were to be deleted on close.
+  find /srv/files -ignore_readdir_race -mindepth 1 -delete
 done
 echo "$(grep -c '^success' "$L/results") tests of smbtorture have passed"
 grep -v '^success' "$L/results" | cut -d ' ' -f 2- | { ! grep -vxFf "$FOLDER/torture-failures.txt"; }
