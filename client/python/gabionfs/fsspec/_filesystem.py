@@ -30,6 +30,7 @@ from .._waiting import IN_LOOP
 from ._blocking import blocking, end_with_call
 from ._omission import OMITTED, Mapper, walk_options
 from ._options import IGNORED, require_one_of, take
+from ._patterns import candidates
 from ._transaction import Pending, Transaction
 
 Info: TypeAlias = dict[str, Any]
@@ -175,16 +176,22 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
             info = await self._info(path)
             return [info if detail else info["name"]]
 
+    async def _glob(self, path: Any, maxdepth: int | None = None, **kwargs: Any) -> Any:
+        # fsspec passes unknown options on to `_find`, and filters its result.
+        hint = {"pattern": pattern} if has_magic(pattern := self._strip_protocol(path)) else {}
+        return await super()._glob(stringify_path(path), maxdepth, **kwargs, **hint)
+
     async def _find(
         self, path: str, maxdepth: int | None = None, withdirs: bool = False, detail: bool = False, **kwargs: Any
     ) -> Any:
-        # `glob` passes the beginning of its pattern as `prefix`, and filters the result itself.
-        options = take("find", kwargs, "prefix", "on_error")
+        options = take("find", kwargs, "pattern", "prefix", "on_error")
         found = []
         with suppress(FileNotFoundError, NotADirectoryError):
             found.append(top := await self._info(path))
             if top["type"] == "directory":
-                found += [await self._listed(entry) async for entry in self._aio.find(top["name"], maxdepth=maxdepth)]
+                rest = options.get("pattern", "").removeprefix(top["name"]).lstrip("/") or "**"
+                entries = await candidates(self._aio, top["name"], rest, maxdepth, self._for_each)
+                found += [await self._listed(entry) for entry in entries]
         if not found and options.get("on_error") == "raise":
             await self._info(path)
         by_name = {info["name"]: info for info in found if withdirs or info["type"] != "directory"}
@@ -580,6 +587,7 @@ class GabionFileSystem(AsyncFileSystem, metaclass=_Instances):  # type: ignore[m
     find = blocking("_find")
     get = blocking("_get")
     get_file = blocking("_get_file")
+    glob = blocking("_glob")
     info = blocking("_info")
     isdir = blocking("_isdir")
     isfile = blocking("_isfile")
