@@ -75,6 +75,8 @@ class _Raw(io.RawIOBase):
     def __init__(self, file: AsyncReadableFile) -> None:
         self._file = file
         self.name = file.name
+        # How many bytes the program has last asked the buffer for.
+        self.wanted = 1
 
     def readable(self) -> bool:
         return True
@@ -83,7 +85,13 @@ class _Raw(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Buffer, /) -> int:
-        return run(self._file.readinto(buffer))
+        with byte_view(buffer) as view:
+            size = len(view)
+            if size <= BLOCK_BYTES:
+                # Filling the whole buffer after a seek would fetch a block that the program has not asked for.
+                size = self.wanted + -(self._file.tell() + self.wanted) % BLOCK_BYTES
+            with view[:size] as part:
+                return run(self._file.readinto(part))
 
     def readall(self) -> bytes:
         return run(self._file.read())
@@ -100,10 +108,19 @@ class ReadableFile(io.BufferedReader):
     """A seekable binary file. A forked or unpickled copy reads the same file, and has its own position."""
 
     def __init__(self, file: AsyncReadableFile, buffer_size: int = BLOCK_BYTES) -> None:
-        super().__init__(_Raw(file), buffer_size)
+        self._raw = _Raw(file)
+        super().__init__(self._raw, buffer_size)
         self._file = file
         self.entry = file.entry
         self.size = file.size
+
+    def read(self, size: int | None = -1, /) -> bytes:
+        self._raw.wanted = size if size is not None and size > 0 else 1
+        return super().read(size)
+
+    def readinto(self, buffer: Any, /) -> int:
+        self._raw.wanted = memoryview(buffer).nbytes or 1
+        return super().readinto(buffer)
 
     def __reduce_ex__(self, protocol: object) -> tuple[Any, ...]:
         # Libraries such as xarray keep a closed file in their results. As in fsspec, its copy is open.
