@@ -266,14 +266,16 @@ impl<'a> Upload<'a> {
         // their versions afterwards, those files hold the bytes for which the object's digests were computed.
         let client = &self.bucket.client;
         let attempt = store::random_hex::<8>().map_err(from_cluster)?;
-        let mut groups = Vec::new();
+        let (mut groups, mut mode) = (Vec::new(), None);
         for group in parts.chunks(GROUP_PARTS) {
             let sources: S3Result<Vec<_>> = group.iter().map(|(number, _)| self.part_path(*number)).collect();
             let path = store::child(&self.path, &format!("group-{attempt}-{}", groups.len()))?;
-            client
+            let group = client
                 .compose(&sources?, &path, store::change(None, Vec::new()))
                 .await
                 .map_err(failed)?;
+            // The first part has the mode of the object that it was copied from, if any.
+            mode.get_or_insert(group.entry.mode & 0o777);
             groups.push(path);
         }
         let versions: BTreeMap<_, _> = self
@@ -295,7 +297,8 @@ impl<'a> Upload<'a> {
                 joined.map(|_| path).map_err(failed)?
             }
         };
-        to.move_in(&staged, CreateOptions::default().mode, changes).await
+        let mode = mode.unwrap_or_else(|| CreateOptions::default().mode);
+        to.move_in(&staged, mode, changes).await
     }
 
     /// Deletes the upload and its parts permanently.
