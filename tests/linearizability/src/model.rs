@@ -41,7 +41,8 @@ impl Node {
 
 /// Permission bits that stand for an operation on a directory, which shows no time of its own.
 pub fn bits(tag: u64) -> u32 {
-    (tag & 0o7777) as u32
+    // New directories would inherit the setgid bit.
+    (tag & 0o5777) as u32
 }
 
 /// The bytes that an operation writes.

@@ -83,7 +83,8 @@ fn numeric_ids_ignore_the_names_of_this_machine() {
     let (named, numeric) = (Mount::start(&cluster, &[]), Mount::start(&cluster, &["--numeric-ids"]));
     named.run("touch root named; chown daemon named");
     numeric.run("touch numeric; chown daemon numeric; gabion stat /named | grep daemon; [[ $(gabion stat /numeric) != *daemon* ]]");
-    assert_eq!(numeric.run("stat -c %u root named"), "0\n65534\n");
+    // The name counts as unknown, and gets a number that belongs to no account.
+    numeric.run("[ $(stat -c %u root) = 0 ]; [ $(stat -c %U named) = UNKNOWN ]");
     assert_eq!(named.run("stat -c %U numeric"), "daemon\n");
 }
 

@@ -21,6 +21,8 @@ const FOREIGN: &[&str] = &[
     "kubelet_volume_stats",
     // An option of NFS exports.
     "no_subtree_check",
+    // A module of Samba.
+    "acl_xattr",
 ];
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
