@@ -121,11 +121,12 @@ pub use api::namespace::{
 };
 pub use api::unlinked_file::KeptOpen;
 pub use api::{objects, versions};
-pub use base::config::{ClientTls, Config, Settings};
+pub use base::config::{ClientTls, Config, DiskCacheConfig, Settings};
 pub use base::error::Error;
 pub use connections::masters::on_behalf_of;
 #[doc(hidden)]
 pub use connections::masters::verbatim;
+pub use data::disk_cache::DiskCache;
 pub use data::read::{DownloadOptions, FilePart, FileReader, FileStream, ResumedDownload};
 #[doc(hidden)]
 pub use data::write::QueuedChange;

@@ -8,6 +8,7 @@ pub(crate) mod access;
 mod admin;
 mod attributes;
 pub(crate) mod balance;
+pub(crate) mod cache;
 mod change;
 mod chunk;
 mod common;
@@ -219,6 +220,9 @@ pub(crate) enum Verb {
     Checksum(Checksum),
     /// List the chunks of files and the chunkservers that store them
     Chunks(Chunks),
+    /// Fill, inspect and empty this machine's disk cache
+    #[command(subcommand)]
+    Cache(cache::Cache),
     /// Mount the cluster, or one of its directories, as a local file system
     #[command(override_usage = "gabion mount [OPTIONS] [DIRECTORY] <MOUNTPOINT>")]
     Mount(Passed),

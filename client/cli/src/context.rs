@@ -42,6 +42,8 @@ impl Context {
         let (timeout, own_config) = (config.wait, config.clone());
         let client = match verb {
             Verb::Admin(admin) if admin.works_without_leader() => Client::connect_lazily(config).await?,
+            // The cache can be inspected and cleared while the cluster is down.
+            Verb::Cache(_) => Client::connect_lazily(config).await?,
             // These open their session together with their first query.
             Verb::Stat(_) | Verb::Upload(_) | Verb::Download(_) => Client::connect_lazily(config).await?,
             _ => Client::connect(config).await?,

@@ -14,6 +14,7 @@
 
 mod admin;
 mod args;
+mod cache;
 mod context;
 mod data;
 mod each;
@@ -79,6 +80,7 @@ fn runtime(verb: &Verb) -> std::io::Result<tokio::runtime::Runtime> {
         | Verb::Check(_)
         | Verb::Append(_)
         | Verb::Cat(_)
+        | Verb::Cache(_)
         | Verb::Checksum(_) => {
             let mut builder = tokio::runtime::Builder::new_multi_thread();
             builder.worker_threads(process::byte_threads());
@@ -174,6 +176,7 @@ async fn run(arguments: Arguments, stop: Control) -> Result<(), Failure> {
         Verb::Cat(cat) => Box::pin(content::cat(&context, cat)),
         Verb::Checksum(checksum) => Box::pin(content::checksum(&context, checksum)),
         Verb::Chunks(chunks) => Box::pin(content::chunks(&context, chunks)),
+        Verb::Cache(command) => Box::pin(cache::run(&context, command)),
         Verb::Top(top) => Box::pin(top::cluster::run(&context, top)),
         Verb::Whoami(whoami) => Box::pin(whoami::run(&context, whoami)),
         Verb::Mount(_) | Verb::Umount(_) | Verb::Serve(_) => unreachable!("another program has taken over"),
@@ -181,6 +184,9 @@ async fn run(arguments: Arguments, stop: Control) -> Result<(), Failure> {
         Verb::Completions { .. } => unreachable!("it needs no cluster"),
     };
     let ended = command.await;
+    if let Some(cache) = context.client.disk_cache() {
+        cache.flush().await;
+    }
     context.client.report_network_faults().await;
     ended
 }

@@ -7,9 +7,15 @@ use gabion_protocol::messages::master::FileHandle;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::data::read::compact;
-use crate::{Client, Error, FileReader, FsPath, Metadata};
+use crate::{Client, DiskCache, Error, FileReader, FsPath, Metadata};
 
 impl Client {
+    /// Returns the cache that reads go through, if [`Config::disk_cache`](crate::Config::disk_cache) is set.
+    #[must_use]
+    pub fn disk_cache(&self) -> Option<&DiskCache> {
+        self.state.disk_cache.as_deref()
+    }
+
     /// Reads whole files as [`Self::read`] does, `concurrency` of them at a time. The results have the order of `paths`.
     pub fn read_many(&self, paths: Vec<FsPath>, concurrency: usize) -> BoxStream<'static, Result<Bytes, Error>> {
         let client = self.clone();

@@ -36,6 +36,9 @@ const READS_IN_FLIGHT: usize = 8;
 /// if each were alone, and eight with whole chunks; a hundred make do with chunks of some 6 MiB.
 const MEMORY_BYTES_MAX: u64 = 512 << 20;
 
+/// A smaller cache could not hold a single chunk. Such a size probably lacks its unit.
+const DISK_CACHE_BYTES_MIN: u64 = 64 << 20;
+
 /// What a client needs to know.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -65,8 +68,51 @@ pub struct Config {
     /// Whether an operator key can access files while a restore of the masters has suspended all other access. Never set this
     /// in a program that serves files to others, because the restore may have undone changes that closed access.
     pub is_recovery_tool: bool,
+    /// Where to keep the data that is read, so that it crosses the network only once.
+    pub disk_cache: Option<DiskCacheConfig>,
     /// The file that [`Self::key`] was read from, if that is known.
     pub(crate) key_file: Option<PathBuf>,
+}
+
+/// The place and the size of a [`crate::DiskCache`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DiskCacheConfig {
+    /// A directory on a local disk. Each user's cache is a private subdirectory of it.
+    pub directory: PathBuf,
+    /// The most space that the cache takes.
+    pub bytes_max: u64,
+}
+
+impl DiskCacheConfig {
+    /// Describes a cache of `bytes_max` in `directory`, which should be an absolute path.
+    #[must_use]
+    pub fn new(directory: impl Into<PathBuf>, bytes_max: u64) -> Self {
+        let directory = directory.into();
+        Self { directory, bytes_max }
+    }
+
+    fn find(variable: impl Fn(&str) -> Option<String>, file: DiskCacheSection) -> Result<Option<Self>, Error> {
+        let help = "set GABION_DISK_CACHE to a directory and GABION_DISK_CACHE_SIZE to a size such as 100GiB, \
+                    or set `directory` and `size` under [disk_cache] in the configuration file";
+        let named = variable("GABION_DISK_CACHE").map(|text| PathBuf::from(text.trim_end_matches('\r')));
+        let Some(directory) = named.or(file.directory) else {
+            return Ok(None);
+        };
+        let size = variable("GABION_DISK_CACHE_SIZE")
+            .map(|text| text.trim().parse::<Size>())
+            .transpose();
+        let size = size.map_err(|why| missing(&format!("GABION_DISK_CACHE_SIZE: {why}"), help))?;
+        match size.or(file.size) {
+            Some(Size(0)) => Ok(None),
+            _ if !directory.is_absolute() => Err(missing("the disk cache's directory must be an absolute path", help)),
+            Some(Size(bytes @ DISK_CACHE_BYTES_MIN..)) => Ok(Some(Self::new(directory, bytes))),
+            _ => Err(missing(
+                "the disk cache needs a size of at least 64MiB, or 0 to turn it off",
+                help,
+            )),
+        }
+    }
 }
 
 /// When a client encrypts its connections.
@@ -142,6 +188,15 @@ struct File {
     /// The cluster runs without keys, on loopback.
     #[serde(default)]
     insecure: bool,
+    #[serde(default)]
+    disk_cache: DiskCacheSection,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DiskCacheSection {
+    directory: Option<PathBuf>,
+    size: Option<Size>,
 }
 
 impl Config {
@@ -159,6 +214,7 @@ impl Config {
             bandwidth: 0,
             tls: ClientTls::Auto,
             is_recovery_tool: false,
+            disk_cache: None,
             key_file: None,
         }
     }
@@ -201,7 +257,8 @@ impl Config {
     }
 
     /// Returns the configuration from the environment (`GABION_MASTERS`, `GABION_KEY_FILE`, `GABION_CLUSTER`,
-    /// `GABION_WAIT`, `GABION_STALL_TIMEOUT` and `GABION_TLS`) and, for what is not set there, from the first of these files that exists:
+    /// `GABION_WAIT`, `GABION_STALL_TIMEOUT`, `GABION_TLS`, `GABION_DISK_CACHE` and `GABION_DISK_CACHE_SIZE`) and, for what is not set
+    /// there, from the first of these files that exists:
     /// `~/.config/gabion/config.toml`, `/etc/gabion/client.toml`. A variable that is set to nothing counts as unset.
     ///
     /// # Errors
@@ -322,6 +379,7 @@ impl Config {
             stall_timeout,
             tls: tls.or(file.tls).unwrap_or_default(),
             memory_bytes_max: file.memory.map_or(MEMORY_BYTES_MAX, |size| size.0),
+            disk_cache: DiskCacheConfig::find(variable, file.disk_cache)?,
             key_file,
             ..Self::new(masters, key)
         };
@@ -595,6 +653,26 @@ mod tests {
             config.stall_timeout = set;
             assert_eq!(config.bounded_stall_timeout().as_millis(), millis);
         }
+    }
+
+    #[test]
+    fn a_disk_cache_needs_an_absolute_path_and_a_plausible_size() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = [directory.path().join("config.toml")];
+        let find = |section: &str, size: &str| {
+            let text = format!("masters = [\"f:1\"]\ninsecure = true\n[disk_cache]\n{section}");
+            std::fs::write(&files[0], text).unwrap();
+            let variable = |name: &str| (name == "GABION_DISK_CACHE_SIZE").then(|| size.to_owned());
+            let found = Config::find(Settings::default(), None, variable, &files);
+            found.map(|config| config.disk_cache).map_err(|error| error.report())
+        };
+        let whole = "directory = '/c'\nsize = '1GiB'";
+        assert_eq!(find(whole, ""), Ok(Some(DiskCacheConfig::new("/c", 1 << 30))));
+        assert_eq!(find(whole, "2GiB\r"), Ok(Some(DiskCacheConfig::new("/c", 2 << 30))));
+        assert_eq!((find(whole, "0"), find("", "1GiB")), (Ok(None), Ok(None)));
+        assert!(find(whole, "500").unwrap_err().contains("at least 64MiB"));
+        assert!(find("directory = '/c'", "").unwrap_err().contains("needs a size"));
+        assert!(find("directory = '~/c'", "1GiB").unwrap_err().contains("absolute"));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 pub(crate) mod append;
 pub(crate) mod compaction;
 pub(crate) mod concurrent_appends;
+pub(crate) mod disk_cache;
 pub(crate) mod edits;
 pub(crate) mod file_copies;
 pub(crate) mod holes;

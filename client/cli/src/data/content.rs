@@ -126,7 +126,7 @@ async fn checksum_of(
         let crc = entry.known_crc();
         return Ok((entry, crc));
     }
-    let reader = context.client.open(path).await?;
+    let reader = context.client.open(path).await?.without_disk_cache();
     let bar = progress.file(path.as_str(), reader.entry().length);
     let mut whole = RunningCrc::default();
     let read = async {

@@ -49,7 +49,7 @@ pub(super) struct Blocks {
     pub(super) start: u64,
     pub(super) bytes: Bytes,
     pub(super) crcs: Vec<u32>,
-    /// The chunkservers that returned them.
+    /// The chunkservers that returned them. There are none for a hole, or for blocks from the disk cache.
     pub(super) servers: Vec<ServerId>,
 }
 
@@ -84,7 +84,7 @@ fn in_chunk(piece: &Piece) -> u64 {
 }
 
 /// Returns the range of the chunk that is requested for `piece`: whole blocks.
-fn blocks_of(piece: &Piece) -> Range<u64> {
+pub(super) fn blocks_of(piece: &Piece) -> Range<u64> {
     let start = in_chunk(piece) / BLOCK * BLOCK;
     let end = (in_chunk(piece) + piece.length).next_multiple_of(BLOCK);
     start..end.min(piece.extent.chunk_length)
@@ -471,14 +471,19 @@ impl<'a> Fetch<'a> {
 }
 
 impl FileReader {
-    /// Fetches one piece from any replica as soon as there is bandwidth for it. Boxed, so that it is compiled with this
-    /// crate only, and not again with each program.
+    /// Fetches one piece from the disk cache, or from any replica as soon as there is bandwidth for it. Boxed, so that it is
+    /// compiled with this crate only, and not again with each program.
     pub(super) fn fetch(&self, piece: Piece) -> BoxFuture<'_, Result<(Piece, Blocks), Error>> {
         Box::pin(async move {
+            if let Some(blocks) = self.read_from_cache(&piece).await {
+                return Ok((piece, blocks));
+            }
             if !is_hole(&piece.extent) {
                 self.0.client.bandwidth.enqueue(answer_bytes(&piece)).wait().await;
             }
-            Fetch::new(self, piece).run().await
+            let (piece, blocks) = Fetch::new(self, piece).run().await?;
+            self.add_to_cache(&piece.extent, &blocks).await?;
+            Ok((piece, blocks))
         })
     }
 }

@@ -6,6 +6,7 @@
 //! | `content_state` | tells whether extents that were located at different times belong together |
 //! | `keep` | keeps removed files readable while they are open |
 //! | `fetch` | fetches verified blocks from one replica or another |
+//! | `cached` | looks for them in the disk cache first |
 //! | `stream` | reads in order, with several reads in flight |
 //! | `batch` | reads many ranges concurrently |
 //! | `read_ahead` | fetches ahead of a program that reads in small pieces |
@@ -20,6 +21,7 @@
 
 mod batch;
 mod bookmark;
+mod cached;
 mod content_state;
 mod download;
 mod fetch;
@@ -44,6 +46,7 @@ use crate::Error;
 use crate::base::error::{Context as _, retold, unpack};
 use crate::data::state::{ClientState, OpenReader};
 pub(crate) use batch::compact;
+use cached::CacheUse;
 use content_state::ContentState;
 pub(crate) use keep::keep_readable;
 use locate::{Map, PAGE};
@@ -79,6 +82,7 @@ struct Shared {
     streaming_from: Mutex<Option<(ChunkId, ServerId)>>,
     /// Replicas that this reader has found damaged.
     distrusted: Mutex<HashMap<(ChunkId, ServerId), Distrust>>,
+    cache_use: Mutex<CacheUse>,
 }
 
 /// How far a reader distrusts a replica.
@@ -178,6 +182,7 @@ impl FileReader {
             window: Mutex::new(client.config.reads_in_flight.max(1)),
             streaming_from: Mutex::default(),
             distrusted: Mutex::default(),
+            cache_use: Mutex::default(),
         };
         Self(Arc::new(shared))
     }
@@ -191,7 +196,9 @@ impl FileReader {
         let Shared { client, file, .. } = &*self.0;
         let located = self.locate(0, PAGE).await;
         let located = located.context(|| format!("cannot open {}", file.path))?;
-        Ok(Self::new(client, &file.path, located, file.handle().cloned()))
+        let reader = Self::new(client, &file.path, located, file.handle().cloned());
+        *reader.0.cache_use.lock() = *self.0.cache_use.lock();
+        Ok(reader)
     }
 
     /// Returns the file's entry as it was when the file was opened.

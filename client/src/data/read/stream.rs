@@ -96,6 +96,8 @@ struct ChunkProof {
     running: RunningCrc,
     /// Chunkservers that returned its blocks.
     servers: BTreeSet<ServerId>,
+    /// Whether some of its blocks came from the disk cache, which does not record their origin.
+    is_partly_cached: bool,
     /// The file's checksum before this chunk.
     file_before: Option<RunningCrc>,
 }
@@ -293,6 +295,13 @@ impl FileStream {
             self.failed = Some(error.clone());
             self.fetching = FuturesOrdered::new();
         }
+        match (&next, &self.proof.chunk) {
+            (Err(StreamError::WrongChunk { .. }), Some(chunk)) => self.reader.discard_from_cache(&chunk.extent).await,
+            (Err(StreamError::Failed(error)), _) if error.code() == ErrorCode::ChecksumMismatch => {
+                self.reader.discard_file_from_cache().await;
+            }
+            _ => {}
+        }
         next
     }
 
@@ -369,6 +378,7 @@ impl FileStream {
                 extent: Arc::clone(extent),
                 running: RunningCrc::default(),
                 servers: BTreeSet::new(),
+                is_partly_cached: false,
                 file_before: self.proof.file,
             });
         }
@@ -393,6 +403,7 @@ impl FileStream {
         if let Some(chunk) = &mut self.proof.chunk {
             chunk.running.append(piece_crc, len);
             chunk.servers.extend(&blocks.servers);
+            chunk.is_partly_cached |= blocks.servers.is_empty();
         }
         self.check_chunk()?;
         self.check_file(piece.offset + len).map_err(StreamError::Failed)
@@ -420,7 +431,7 @@ impl FileStream {
             ),
         )
         .help("read the file again; the client will use another replica");
-        for server in &chunk.servers {
+        for server in chunk.servers.iter().filter(|_| !chunk.is_partly_cached) {
             self.reader.distrust(extent, *server, Distrust::Checksums, what.clone());
             error = error.tried(self.reader.0.client.servers.label(*server), what.clone());
         }

@@ -27,6 +27,7 @@ use crate::Config;
 use crate::connections::chunkservers::Servers;
 use crate::connections::masters::Masters;
 use crate::data::bandwidth::Bandwidth;
+use crate::data::disk_cache::DiskCache;
 use crate::data::memory::Memory;
 use chunk_batches::ChunkBatches;
 pub(crate) use chunk_batches::WaitingChunk;
@@ -49,6 +50,7 @@ pub(crate) struct ClientState {
     pub(crate) servers: Servers,
     pub(crate) memory: Arc<Memory>,
     pub(crate) bandwidth: Bandwidth,
+    pub(crate) disk_cache: Option<Arc<DiskCache>>,
     /// Limits the chunks that queue at chunkservers, so that they cannot use up the streams of a connection.
     pub(crate) queue_places: Semaphore,
     pub(crate) upload_leases: Arc<UploadLeases>,
@@ -63,7 +65,8 @@ impl ClientState {
     pub(crate) fn new(config: Config, dialer: Dialer) -> Self {
         let masters = Masters::new(&config.masters, dialer, config.wait);
         let memory = Memory::new(config.memory_bytes_max);
-        Self::with(config, masters, memory, PathMonitor::default())
+        let disk_cache = config.disk_cache.clone().map(DiskCache::new).map(Arc::new);
+        Self::with(config, masters, memory, PathMonitor::default(), disk_cache)
     }
 
     /// Creates the state of another client of the same process, with its own connections and memory limit.
@@ -85,15 +88,28 @@ impl ClientState {
     }
 
     fn derive(&self, masters: Arc<Masters>, memory: Arc<Memory>) -> Self {
-        Self::with(self.config.clone(), masters, memory, self.servers.paths.clone())
+        Self::with(
+            self.config.clone(),
+            masters,
+            memory,
+            self.servers.paths.clone(),
+            self.disk_cache.clone(),
+        )
     }
 
-    fn with(config: Config, masters: Arc<Masters>, memory: Arc<Memory>, paths: PathMonitor) -> Self {
+    fn with(
+        config: Config,
+        masters: Arc<Masters>,
+        memory: Arc<Memory>,
+        paths: PathMonitor,
+        disk_cache: Option<Arc<DiskCache>>,
+    ) -> Self {
         Self {
             servers: Servers::new(masters.dialer().clone(), config.bounded_stall_timeout(), paths),
             masters,
             memory,
             bandwidth: Bandwidth::new(config.bandwidth),
+            disk_cache,
             upload_leases: Arc::default(),
             open_readers: OpenReaders::default(),
             queue_places: Semaphore::new(STREAMS_PER_CONNECTION_MAX / 4),

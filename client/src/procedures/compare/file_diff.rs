@@ -71,7 +71,7 @@ impl FileDiff {
             file: File::open(&self.local).map_err(cannot)?,
             crc: RunningCrc::default(),
         };
-        let reader = self.client.open(&self.remote).await?;
+        let reader = self.client.open(&self.remote).await?.without_disk_cache();
         let mut stream = reader.stream();
         let mut at = 0;
         while let Some(remote) = stream.next().await? {

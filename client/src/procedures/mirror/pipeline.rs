@@ -286,7 +286,8 @@ impl Starter<'_> {
                 base: info.end.root,
                 path,
             }),
-        ))
+        )
+        .without_disk_cache())
     }
 
     /// Starts the reads for each range of `piece`.

@@ -203,7 +203,8 @@ async fn attempt(end: &End, peer: &End) -> Result<Repairs, Error> {
 
 async fn replace(end: &End, peer: &End, [own, other]: &[MirrorSnapshot; 2], range: &DamagedRange) -> Result<(), Error> {
     let copy = below(&peer.info.path, in_snapshot(other, &range.path)?.as_str())?;
-    let reader = peer.client.open(&copy).await.map_err(|error| peer.blame(error))?;
+    let opened = peer.client.open(&copy).await;
+    let reader = opened.map_err(|error| peer.blame(error))?.without_disk_cache();
     let (mut parts, limit) = (Vec::new(), range.offset + range.length);
     let offsets = Vec::from_iter((range.offset..limit).step_by(READ_BYTES as usize));
     for offsets in offsets.chunks(READS_MAX) {
