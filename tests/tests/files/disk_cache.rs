@@ -130,7 +130,7 @@ fn an_unusable_directory_fails_only_the_commands_for_the_cache() {
     assert!(content::same(&source, &setup.cluster.scratch("copy")));
     let unconfigured = setup.cluster.gabion().args(["cache", "warm", "/d"]);
     unconfigured.run().fails(2, &["GABION_DISK_CACHE"]);
-    broken("cache warm /d").run().fails(1, &["disk cache", "below"]);
+    broken("cache warm /d").run().fails(4, &["disk cache", "below"]);
 }
 
 #[test]
