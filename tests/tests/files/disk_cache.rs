@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "the helpers of tests are tests too")]
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use gabion_tests::cluster::Cluster;
 use gabion_tests::command::Tool;
@@ -40,7 +40,7 @@ impl Setup {
     }
 
     #[track_caller]
-    fn assert_content(&self, path: &str, expected: &PathBuf) {
+    fn assert_content(&self, path: &str, expected: &Path) {
         let copy = self.cluster.scratch("copy");
         self.gabion("download --force").arg(path).arg(&copy).run().ok();
         assert!(content::same(&copy, expected));
