@@ -229,7 +229,8 @@ fn times_do_not_move_when_buffered_writes_are_flushed() {
 #[test]
 fn files_that_were_just_closed_go_to_the_trash() {
     needs!();
-    let cluster = Cluster::borrowed();
+    // A borrowed cluster remembers the directories that earlier tests have removed, and would restore them too.
+    let cluster = Cluster::plan().masters(1).start();
     let files = scaled(50, 150);
     Mount::start(&cluster, &[]).run(&format!(
         r#"mkdir -p $L/d/{{1..4}}; touch $L/d/{{1..4}}/{{1..{files}}}; gabion upload -qr $L/d /d

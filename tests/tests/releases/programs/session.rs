@@ -23,7 +23,12 @@ use gabion_tests::{long, mount, own_host};
 use serde_json::{Map, Value};
 
 /// Recorded commands that only prepare the following ones, and their replacements.
-const REPLACED: [(&str, &str); 3] = [
+const REPLACED: [(&str, &str); 4] = [
+    // The masters count the savings in the background, so `df` can show them later than `ec status` shows the encoding.
+    (
+        r#"soon 'gabion ec status /archive -o json | grep "\"encoded\": 3000000"' && gabion ec status /archive -o json"#,
+        r#"soon 'gabion ec status /archive -o json | grep "\"encoded\": 3000000" && gabion df -o json | grep erasure_coding' && gabion ec status /archive -o json"#,
+    ),
     // This must wait for the requested pass, but the recorded condition also holds after an earlier one.
     (
         r#"until test "$(gabion admin scrub status -o json | grep -c ended_ms)" = 3; do sleep 0.05; done"#,
