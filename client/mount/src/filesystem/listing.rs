@@ -236,7 +236,7 @@ impl Filesystem {
             return Ok(listing.page.insert(held));
         }
         let (context, asked) = (&self.context, Instant::now());
-        // An NFS server opens the directory again for every few entries, so a whole page would be decoded in vain.
+        // An NFS server opens the directory again for every few entries, so most of a whole page would never be used.
         let leased = is_resumed && !place.is_in_snapshot() && context.write_back.is_none();
         let leased = leased
             .then(|| context.leases.known_page(place.base, after, RESUMED_ENTRIES))

@@ -1,6 +1,6 @@
 //! The directory that holds one user's cache.
 //!
-//! CRCs do not stop deliberate changes, so nobody else may have access to it. It is opened and checked anew for each operation, and
+//! CRCs do not stop deliberate changes, so nobody else may have access to it. It is opened and checked again for each operation, and
 //! everything is reached through that descriptor. The user can therefore delete it at any time, and others cannot swap it.
 
 use std::fs::{DirBuilder, File};

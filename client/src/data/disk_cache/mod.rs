@@ -80,7 +80,7 @@ impl DiskCache {
     /// Returns how many bytes the cache takes on its disk.
     ///
     /// # Errors
-    /// [`ErrorCode::LocalFile`](crate::ErrorCode::LocalFile) if the directory cannot be used.
+    /// If the directory cannot be used. The code depends on the error of the system.
     pub async fn used_bytes(&self) -> Result<u64, Error> {
         self.change("read", COMMAND_TIMEOUT, |store| store.probe()).await?;
         self.change("read", Duration::MAX, |store| store.recount(SystemTime::now()))
