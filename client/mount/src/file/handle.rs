@@ -153,8 +153,9 @@ impl Handle {
         if let Some(overlay) = overlay {
             bytes = overlay.over(bytes);
         }
-        if !self.is_direct && (bytes.len() as u64) < range.end - range.start {
-            self.file.check_end(self.id, range)?;
+        let end = range.start + bytes.len() as u64;
+        if !self.is_direct && end < range.end {
+            self.file.check_end(self.id, range, end)?;
         }
         Ok(bytes)
     }

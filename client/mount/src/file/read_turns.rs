@@ -70,14 +70,18 @@ impl ReadTurns {
     pub(super) async fn wait(&self) {
         let (mut changes, deadline) = (self.turns.subscribe(), Instant::now() + TURN_MAX);
         loop {
-            let last = changes.borrow_and_update().values().map(|turn| turn.limit).max();
-            match last.map(|last| last.min(deadline)) {
-                Some(end) if end > Instant::now() => drop(timeout_at(end, changes.changed()).await),
-                Some(_) | None => break,
-            }
+            let end = {
+                // No read may be refused between this check and the end of the turns, or its second request would be refused too.
+                let mut refused = self.refused.lock();
+                let last = changes.borrow_and_update().values().map(|turn| turn.limit).max();
+                let Some(end) = last.map(|last| last.min(deadline)).filter(|end| *end > Instant::now()) else {
+                    self.turns.send_modify(HashMap::clear);
+                    return refused.clear();
+                };
+                end
+            };
+            drop(timeout_at(end, changes.changed()).await);
         }
-        self.turns.send_modify(HashMap::clear);
-        self.refused.lock().clear();
     }
 }
 

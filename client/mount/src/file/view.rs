@@ -183,6 +183,14 @@ impl View {
         self.has_shrunk || self.told_shorter.is_some_and(|told| told.elapsed() < SHRINKING)
     }
 
+    /// Returns whether the file has become shorter, and the kernel was last told of bytes beyond `end`.
+    ///
+    /// It is not enough that the file has grown and shrunk again in the meantime. The kernel does not read ahead beyond its own length,
+    /// so it would not repeat a read that fails there.
+    pub(super) fn has_shrunk_unnoticed(&self, end: u64) -> bool {
+        self.has_shrunk && self.told_length > end
+    }
+
     /// Returns whether the length has changed in a way that the kernel must learn by asking for attributes.
     pub(super) fn is_resized(&self) -> bool {
         self.has_shrunk || self.has_grown
@@ -417,6 +425,16 @@ mod tests {
         view.tell(&mut stat, true);
         assert!(stat.lifetime.is_zero() && !view.may_kernel_use_stale_pages());
         assert_eq!(view.notice(), None);
+    }
+
+    #[test]
+    fn a_truncation_of_bytes_that_the_kernel_never_knew_of_disturbs_no_read() {
+        for (told, is_unnoticed) in [(0, false), (99, true)] {
+            let mut view = opened(1, told);
+            view.follow(answer(2, 99));
+            view.follow(answer(3, 0));
+            assert_eq!(view.has_shrunk_unnoticed(0), is_unnoticed);
+        }
     }
 
     #[test]

@@ -45,11 +45,11 @@ impl OpenFile {
         }
     }
 
-    /// Fails a short read with `ESTALE` if the kernel could fill it with zeros. The kernel then reads the page once more, and `reader` has a
-    /// turn for that.
-    pub(in crate::file) fn check_end(&self, reader: ReaderId, range: &Range<u64>) -> Result<()> {
+    /// Fails a short read of `range` that stops at `end` with `ESTALE`, if the kernel could fill it with zeros. The kernel then reads the
+    /// page once more, and `reader` has a turn for that.
+    pub(in crate::file) fn check_end(&self, reader: ReaderId, range: &Range<u64>, end: u64) -> Result<()> {
         let view = &self.state().view;
-        if view.has_shrunk {
+        if view.has_shrunk_unnoticed(end) {
             // The truncation is newer than the turn, so other callers may have got the old length during this read.
             self.turns.begin(reader, false);
         }
