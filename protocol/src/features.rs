@@ -124,6 +124,8 @@ features! {
         WithoutSymlinks,
     }
     5 {
+        /// One query locates several files.
+        BatchedOpens,
         /// Writers queue for a chunkserver's memory, and slow disks are reported and avoided.
         BusyDisks,
         /// A tree with snapshots can be delegated to a mount.
@@ -132,6 +134,8 @@ features! {
         FolderLocks,
         /// The leader computes by how much the quotas let a file grow.
         GrowthLeft,
+        /// An S3 access key can have a policy of its own, and an expiry date.
+        KeyPolicies,
         /// Mirrors record their failures, repair lost data, roll back without copying, and work with a key that can only read the
         /// source. Mirrors and schedules remember the paths of their directories.
         MirrorRecovery,

@@ -171,6 +171,8 @@ pub const RESUME_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1000;
 pub const WRITE_LEASE_MS_MAX: u64 = 60_000;
 /// How long a removed file stays for a client that has it open and is silent, milliseconds: longer than a network is cut.
 pub const KEEP_OPEN_MS: u64 = 15 * 60 * 1000;
+/// The most files that one query locates.
+pub const LOCATE_FILES_MAX: usize = 256;
 /// Milliseconds that a token is valid.
 pub const TOKEN_MS: u64 = 10 * 60 * 1000;
 /// Milliseconds that a client's token to read is valid at most: a client that continues to read asks for another one,

@@ -186,6 +186,7 @@ fn golden_messages() {
     all.extend(write_back::snapshots());
     all.extend(mirrors::recovery());
     all.extend(mirrors::takeover());
+    all.extend(batches::opens());
     let frozen: Vec<&str> = include_str!("../golden/messages.txt").lines().collect();
     for (now, frozen) in all.iter().zip(&frozen) {
         assert_eq!(now, frozen);

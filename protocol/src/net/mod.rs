@@ -19,6 +19,7 @@ mod connection;
 mod connection_limits;
 mod first;
 mod handshake;
+mod lanes;
 mod link;
 mod listener;
 mod liveness;
@@ -38,12 +39,15 @@ pub use handshake::{
     dial_relayed,
 };
 pub(crate) use handshake::{dial_full_size_observed, dial_observed};
+pub use lanes::{LANES_MAX, Lanes};
 pub use listener::{Accepting, lengthen_queue, next_socket};
 pub use liveness::{Gauge, PathStats, is_broken_path, names_loopback};
 #[doc(hidden)]
 pub use reader::read_frames;
 pub use relay::RelayRequest;
 pub use tls::TlsPolicy;
+#[doc(hidden)]
+pub use tls::{own_client_config, own_server_config};
 pub use writer::Outgoing;
 
 #[cfg(test)]

@@ -88,6 +88,12 @@ impl Master {
 
     /// Marks the replicas in `response` that the client `peer` should read last.
     pub(in crate::server) fn steer_reads(&self, peer: &Peer, response: &mut Response) {
+        if let Response::Answers(answers) = response {
+            return answers
+                .iter_mut()
+                .flatten()
+                .for_each(|answer| self.steer_reads(peer, answer));
+        }
         let (Response::Located(located) | Response::LocatedFile { located, .. } | Response::Opened { located, .. }) =
             response
         else {

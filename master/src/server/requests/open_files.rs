@@ -1,18 +1,25 @@
 //! Where the bytes of files are. Those that clients have open are found by their inode, also after their path leads
 //! elsewhere or nowhere.
 
+use std::collections::BTreeSet;
+
 use gabion_protocol::error::{ErrorCode, WireError};
+use gabion_protocol::hello::PeerInfo;
 use gabion_protocol::ids::{Ino, SessionId};
 use gabion_protocol::keys::Identity;
-use gabion_protocol::limits::SNAPSHOT_DIRECTORY;
-use gabion_protocol::messages::master::{Freshness, Located, Response};
+use gabion_protocol::limits::{LOCATE_FILES_MAX, SNAPSHOT_DIRECTORY};
+use gabion_protocol::messages::master::{Freshness, Located, Query, QueryFields, Response};
 use gabion_protocol::path::FsPath;
 
-use super::query::{CANNOT_ASK, refused};
+use super::query::{CANNOT_ASK, cut, refused};
 use crate::server::access::Signer;
+use crate::server::leases::barrier::Dependencies;
 use crate::server::shared::{Master, read_view};
 use gabion_raft::store::state_db::View;
 use gabion_state::{Command, read, unlinked};
+
+/// The most extents that [`Query::LocateEach`] returns for one file.
+const EXTENTS_IN_BATCH: u32 = 4;
 
 /// What a query for the place of a file's bytes says besides its path.
 #[derive(Debug, Clone, Copy)]
@@ -74,6 +81,41 @@ impl Master {
             }
             (answer, _) => answer,
         }
+    }
+
+    /// Answers [`Query::LocateEach`]. Each file gets the checks and the waits of a query of its own.
+    pub(super) async fn locate_each(
+        &self,
+        peer: &PeerInfo,
+        (paths, session): (Vec<FsPath>, SessionId),
+        freshness: Freshness,
+        base: Option<Ino>,
+        dependencies: &Dependencies,
+    ) -> Result<Response, WireError> {
+        let (mut answers, mut named) = (Vec::new(), BTreeSet::new());
+        for path in paths.into_iter().take(LOCATE_FILES_MAX) {
+            let query = Query::Locate {
+                path,
+                ino: None,
+                offset: 0,
+                limit: EXTENTS_IN_BATCH,
+                session,
+            };
+            let fields = QueryFields::default().base(base);
+            let mut response = match self.query(peer, query, freshness, fields, dependencies).await {
+                Ok(response) => response,
+                Err(error) if answers.is_empty() => return Err(error),
+                Err(_) => break,
+            };
+            if let Response::LocatedFile { located, .. } = &mut response {
+                located.servers.retain(|access| named.insert(access.server));
+            }
+            answers.push(Ok(response));
+            // The rows are usually in memory, and other keys must not wait for the whole batch.
+            tokio::task::coop::consume_budget().await;
+        }
+        cut(&mut answers);
+        Ok(Response::Answers(answers))
     }
 
     /// Locates a range of the open file `ino`, which its path does not lead to any more; `None` if the file is gone. So a

@@ -58,6 +58,9 @@ impl Master {
         QueryFields { base, lease, .. }: QueryFields,
         dependencies: &Dependencies,
     ) -> Result<Response, WireError> {
+        if let Query::LocateEach { paths, session } = query {
+            return Box::pin(self.locate_each(peer, (paths, session), freshness, base, dependencies)).await;
+        }
         // The hash is that of this master's own state, whichever master leads.
         let is_local = matches!(query, Query::StateHash { .. });
         self.raft.expect_reads();
@@ -196,6 +199,7 @@ impl Master {
                 };
                 return self.locate(asker, view, path, part).await;
             }
+            Query::LocateEach { .. } => unreachable!("`query` asks for each file separately"),
             Query::Status => {
                 let counts = self.replica_counts(asker).await;
                 return Ok(Response::Status(Box::new(self.status_with(&counts).await?)));

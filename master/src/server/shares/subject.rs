@@ -1,6 +1,7 @@
 //! Finds out from its messages which directory a request is about, and how much file data it concerns. This reads no rows.
 
 use gabion_protocol::ids::Ino;
+use gabion_protocol::limits::LOCATE_FILES_MAX;
 use gabion_protocol::messages::master::{
     Call, Change, ChunkserverCall, CopyFiles, Edit, EditAction, FileChange, LinkChange, MetadataRead, Op, Query,
     RangeChanges, Response, Seal, TOP_DEPTH_MAX, TreeCopy, WriteBack,
@@ -50,6 +51,7 @@ fn place_of_query(query: &Query, base: Ino) -> Option<(Ino, &str)> {
         | Query::Attributes { path }
         | Query::Resolve { path }
         | Query::Place { path } => (base, parent(path)),
+        Query::LocateEach { paths, .. } => (base, parent(paths.first()?)),
         Query::Metadata(query) => match query.read {
             MetadataRead::List { .. } | MetadataRead::ListStored { .. } => (query.base, query.path.as_str()),
             _ => (query.base, parent(&query.path)),
@@ -108,6 +110,10 @@ pub(super) fn continues(call: &Call) -> bool {
 pub(super) fn request_count(call: &Call) -> u64 {
     match call {
         Call::Chunkserver(ChunkserverCall::Append(batch)) => batch.records.len().max(1) as u64,
+        Call::Query {
+            query: Query::LocateEach { paths, .. },
+            ..
+        } => paths.len().clamp(1, LOCATE_FILES_MAX) as u64,
         _ => call.commands().len().max(1) as u64,
     }
 }
@@ -151,6 +157,7 @@ pub(super) fn opened_bytes(response: &Response) -> u64 {
         Response::LocatedFile { located, .. } | Response::Opened { located, .. } => {
             sum(located.extents.iter().map(|extent| extent.length))
         }
+        Response::Answers(answers) => sum(answers.iter().flatten().map(opened_bytes)),
         _ => 0,
     }
 }

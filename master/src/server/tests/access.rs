@@ -59,6 +59,7 @@ fn queries(target: &Target, session: SessionId) -> Vec<(Needs, Request)> {
         Read: Attributes { path: file() },
         Read: Metadata(MetadataQuery { no_symlinks: base.is_some(), ..metadata(file(), MetadataRead::Stat) }),
         Read: Locate { path: file(), ino: target.open, offset: 0, limit: 9, session },
+        Read: LocateEach { paths: vec![file()], session },
         Read: Keys { path: directory(), keys: KeyQuery::default() },
         Read: Versions { path: directory(), keys: KeyQuery::default() },
         Read: Quota { path: directory() },

@@ -36,3 +36,8 @@ pub(super) fn batches() -> Vec<String> {
     ]
     .concat()
 }
+
+pub(super) fn opens() -> Vec<String> {
+    let (paths, session) = (vec![path(), path()], session());
+    lines("query", &[master::Query::LocateEach { paths, session }])
+}

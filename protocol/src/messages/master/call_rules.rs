@@ -117,6 +117,7 @@ impl Call {
                     MirrorQuery::Condition(_) | MirrorQuery::Damage { .. } => Feature::MirrorRecovery,
                     MirrorQuery::Items { .. } | MirrorQuery::Readiness(_) | MirrorQuery::S3Keys { .. } => Feature::Takeover,
                 }),
+                Query::LocateEach { .. } => files.since(Feature::BatchedOpens),
                 Query::GrowthLeft { .. } => files.since(Feature::GrowthLeft),
                 Query::FormerDirectory { .. } | Query::RemovedDirectories { .. } | Query::TrashBelow { .. }
                 | Query::Trashed { what: super::TrashRef::Within { .. } } => files.since(Feature::TreeRestores),

@@ -198,4 +198,14 @@ pub enum Query {
         /// The path and the [`TrashId::removed`](super::TrashId::removed) of the last entry of the previous page.
         after: Option<(FsPath, u64)>,
     },
+    /// Reads the first extents of several files, as [`Self::Locate`] does for each. Masters know it from
+    /// [`crate::Feature::BatchedOpens`] on. Answer: `Response::Answers`, or the error of the first file.
+    ///
+    /// The answers end before the first file that fails or does not fit. Each names only the chunkservers that no earlier one has named.
+    LocateEach {
+        /// The paths of the files. Only the first [`crate::limits::LOCATE_FILES_MAX`] count.
+        paths: Vec<FsPath>,
+        /// The client's session, for which the tokens to read are signed.
+        session: crate::ids::SessionId,
+    },
 }

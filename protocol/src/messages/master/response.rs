@@ -280,7 +280,7 @@ pub enum Response {
         /// Approximate bytes of replicas that are being removed, or will be when no client reads them any more.
         bytes: u64,
     },
-    /// The answers to [`Call::Commands`](super::Call::Commands), in the same order.
+    /// The answers to [`Call::Commands`](super::Call::Commands) or [`Query::LocateEach`](super::Query::LocateEach), in the same order.
     Answers(Vec<Result<Self, WireError>>),
     /// A file, directory or symlink: the one asked for, or as an [`Edit`](super::Edit) left it.
     Metadata(Box<Metadata>),

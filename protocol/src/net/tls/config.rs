@@ -17,12 +17,18 @@ use rustls::{ClientConfig, DigitallySignedStruct, ServerConfig, SignatureScheme}
 use super::provider::{algorithms, generate_key};
 
 /// Returns the configuration with which this process dials.
-pub(super) fn own_client_config() -> Result<Arc<ClientConfig>, rustls::Error> {
+///
+/// # Errors
+/// If rustls refuses the algorithms.
+pub fn own_client_config() -> Result<Arc<ClientConfig>, rustls::Error> {
     client_config(algorithms()).map(Arc::new)
 }
 
 /// Returns the configuration with which this process accepts. It holds the key pair of this process.
-pub(super) fn own_server_config() -> Result<Arc<ServerConfig>, rustls::Error> {
+///
+/// # Errors
+/// If no key can be generated, or rustls refuses the algorithms.
+pub fn own_server_config() -> Result<Arc<ServerConfig>, rustls::Error> {
     static CONFIG: LazyLock<Result<Arc<ServerConfig>, rustls::Error>> =
         LazyLock::new(|| server_config(algorithms(), generate_key()?).map(Arc::new));
     CONFIG.clone()

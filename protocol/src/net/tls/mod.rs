@@ -14,6 +14,7 @@ mod provider;
 mod reader;
 mod session;
 
+pub use config::{own_client_config, own_server_config};
 pub use policy::TlsPolicy;
 pub(super) use policy::Verdict;
 pub(super) use reader::ReadHalf;
