@@ -179,6 +179,7 @@ impl Server {
         let watching = async move { watched.watch().await };
         background.spawn(finished.clone().run_until_cancelled_owned(watching));
         let (peers, stripes) = (self.pipeline.peers.clone(), self.pipeline.stripes.clone());
+        background.spawn(stop.clone().run_until_cancelled_owned(peers.clone().close_idle()));
         let writing = throttle().with_disks(store.disks().iter().map(|disk| disk.scheduler.is_hard_disk()));
         let balancing = balance::run(store.clone(), masters.clone(), writing.clone());
         background.spawn(stop.clone().run_until_cancelled_owned(balancing));

@@ -11,7 +11,7 @@ use gabion_protocol::token::{Mode, Token};
 use gabion_protocol::{Action, ErrorCode, ServerId, WireError};
 
 use crate::masters::Masters;
-use crate::peers::Peers;
+use crate::peers::{Lane, Peers};
 
 /// Returns the connection to `server`.
 ///
@@ -19,14 +19,21 @@ use crate::peers::Peers;
 /// [`ErrorCode::Unreachable`] with [`Action::Refresh`] if a new connection fails. Unlike a lost connection, that tells the writer
 /// that it needs another chain. No error lists attempts, because the writer counts those to find the hop that has failed.
 pub(super) async fn connect(peers: &Peers, server: ServerId) -> Result<Connection, WireError> {
-    peers.connection(server, None).await.map_err(|error| {
-        let is_from_masters = error.code == ErrorCode::NoLeader || !error.tried.is_empty();
-        match error.code {
-            _ if is_from_masters => WireError::new(ErrorCode::Unreachable, error.message),
-            ErrorCode::Unreachable => error.action(Action::Refresh),
-            _ => error,
-        }
-    })
+    peers.connection(server, None).await.map_err(for_writer)
+}
+
+/// Returns a connection to `server` for a write stream. Fails as [`connect`] does.
+pub(super) async fn connect_lane(peers: &Peers, server: ServerId) -> Result<(Connection, Lane), WireError> {
+    peers.lane(server).await.map_err(for_writer)
+}
+
+fn for_writer(error: WireError) -> WireError {
+    let is_from_masters = error.code == ErrorCode::NoLeader || !error.tried.is_empty();
+    match error.code {
+        _ if is_from_masters => WireError::new(ErrorCode::Unreachable, error.message),
+        ErrorCode::Unreachable => error.action(Action::Refresh),
+        _ => error,
+    }
 }
 
 /// Probes `server` for the writer that holds `token`.

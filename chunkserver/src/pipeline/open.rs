@@ -24,7 +24,7 @@ use super::stream::{WriteStream, Writer};
 use super::{Pipeline, from_below, new_chunk, next_hop, rest_of};
 use crate::account::Account;
 use crate::counters::Operation;
-use crate::peers::unexpected;
+use crate::peers::{Lane, unexpected};
 
 /// Most bytes of a stream in flight: covers the latency of disk and chain several times over.
 const WINDOW_BYTES: u64 = 4 << 20;
@@ -116,7 +116,7 @@ impl Pipeline {
         if !opened.as_ref().is_err_and(is_deferral) {
             self.counters.record(Operation::OpenWrite, began.into_std(), &opened);
         }
-        let answer = opened.as_ref().map(|(_, window)| Response::Opened {
+        let answer = opened.as_ref().map(|(_, window, _)| Response::Opened {
             window_bytes: *window as u32,
         });
         let answer = answer.map_err(Clone::clone);
@@ -127,7 +127,7 @@ impl Pipeline {
             .connection
             .answer(Kind::DataResponse, writer.stream, &answer, Bytes::new())
             .await;
-        if let (Ok(()), Ok((running, _))) = (sent, opened) {
+        if let (Ok(()), Ok((running, _, _lane))) = (sent, opened) {
             self.counters.streams.fetch_add(1, Ordering::Relaxed);
             Box::pin(running.run()).await;
             self.counters.streams.fetch_sub(1, Ordering::Relaxed);
@@ -135,13 +135,13 @@ impl Pipeline {
     }
 
     /// Opens the stream on the disk and on the next hop in parallel, and returns it with its window in bytes: the smallest of the
-    /// chain.
+    /// chain. The caller must hold the lane to the next hop while the stream runs.
     async fn open(
         &self,
         spec: &WriteSpec,
         writer: Writer,
         inbox: InboxReader,
-    ) -> Result<(WriteStream, u64), WireError> {
+    ) -> Result<(WriteStream, u64, Option<Lane>), WireError> {
         let mut grant = self.admit(spec)?;
         let memory = self.reserve_window(spec, &writer).await?;
         let may_wait = writer.queueing.is_some_and(|queueing| queueing.until.is_some());
@@ -178,17 +178,17 @@ impl Pipeline {
             }
         };
         let (own, below) = tokio::join!(own, below);
-        if let (Err(_), Ok(Some((stream, _)))) = (&own, &below) {
+        if let (Err(_), Ok(Some((stream, ..)))) = (&own, &below) {
             // The next hop holds memory for a stream that will not come. If this message is lost, it notices by itself.
             let _ = stream.send(Kind::ToServer, &ToServer::Abort, Bytes::new()).await;
         }
         let (chunk, below) = (own?, below?);
-        let window = below.as_ref().map_or(window, |(_, theirs)| window.min(*theirs));
-        let downstream = below.map(|(stream, _)| stream);
+        let window = below.as_ref().map_or(window, |(_, theirs, _)| window.min(*theirs));
+        let (downstream, lane) = below.map(|(stream, _, lane)| (stream, lane)).unzip();
         let clients = Arc::clone(&self.clients);
         let progress = Progress::new(window, spec.chain.len());
         let stream = WriteStream::new(spec.chunk, chunk, writer, inbox, downstream, progress, clients, memory);
-        Ok((stream, window))
+        Ok((stream, window, lane))
     }
 
     /// Reserves the memory of a stream. One that cannot queue gets the smallest window if memory is short.
@@ -211,13 +211,13 @@ impl Pipeline {
         server: ServerId,
         rest: WriteSpec,
         queueing: Option<Queueing>,
-    ) -> Result<(Stream, u64), WireError> {
+    ) -> Result<(Stream, u64, Lane), WireError> {
         let deadline = Instant::now() + OPEN;
         let failed = |code, what: &str| WireError::new(code, format!("chunkserver number {server} {what}"));
         let late = || failed(ErrorCode::Timeout, "did not open the write stream within 5 s");
         let gone = || failed(ErrorCode::Unreachable, "disconnected before it opened the write stream");
-        let connected = timeout_at(deadline, next_hop::connect(&self.peers, server)).await;
-        let connection = connected.unwrap_or_else(|_| Err(late()))?;
+        let connected = timeout_at(deadline, next_hop::connect_lane(&self.peers, server)).await;
+        let (connection, lane) = connected.unwrap_or_else(|_| Err(late()))?;
         let request = match queueing {
             Some(queueing) if connection.peer().introduction.level >= Feature::BusyDisks.level() => {
                 Request::QueueWrite {
@@ -236,7 +236,7 @@ impl Pipeline {
                 .await?;
             let answer = stream.receive().await.ok_or_else(gone)?;
             match decode::<Answer<Response>>(&answer.message) {
-                Ok(Ok(Response::Opened { window_bytes })) => Ok((stream, u64::from(window_bytes))),
+                Ok(Ok(Response::Opened { window_bytes })) => Ok((stream, u64::from(window_bytes), lane)),
                 Ok(Err(error)) => Err(error),
                 Ok(Ok(_)) | Err(_) => Err(unexpected(server)),
             }

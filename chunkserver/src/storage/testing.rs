@@ -9,7 +9,7 @@ use gabion_protocol::buffer::Pool;
 use gabion_protocol::checksum::block_crcs;
 use gabion_protocol::{ChunkId, ClusterId, Generation, Ino, ReplicaNumber, Timeline, VolumeId};
 
-use super::disks::disk::{Disk, READ_THREADS};
+use super::disks::disk::Disk;
 use super::{DISK_TIMEOUT, NewChunk, Packet, Store, StoreOptions};
 
 /// The deadline for anything that must happen. It only ends a test that hangs, and says nothing about speed.
@@ -93,7 +93,7 @@ pub(crate) async fn write(store: &Store, new: NewChunk, packet: &Packet) {
 /// Blocks all threads that read from `disk`, until the result is dropped.
 pub(crate) async fn hang_reads(disk: &Arc<Disk>) -> Vec<mpsc::Sender<()>> {
     let mut ends = Vec::new();
-    for _ in 0..READ_THREADS {
+    for _ in 0..disk.reads.threads_max() {
         let ((begin, begun), (end, ended)) = (tokio::sync::oneshot::channel(), mpsc::channel());
         let hang = move || {
             begin.send(()).unwrap();

@@ -7,13 +7,18 @@ use std::sync::Arc;
 use gabion_protocol::ChunkId;
 use lru::LruCache;
 use parking_lot::Mutex;
+use rustix::process::{Resource, getrlimit};
 use tokio_util::sync::CancellationToken;
 
 use super::lookup::Found;
 use crate::storage::scheduler::read_ahead::ReadAhead;
 
-/// Most chunks whose record and file handle are cached: bounds open files and memory (16 KiB of CRCs at most each).
-const ENTRIES_MAX: NonZeroUsize = NonZeroUsize::new(512).unwrap();
+/// The chunks that are cached for each disk. Each takes an open file, and up to 16 KiB of CRCs.
+const ENTRIES_PER_DISK: usize = 1024;
+/// So many are cached even if the process may open few files.
+const ENTRIES_MIN: NonZeroUsize = NonZeroUsize::new(512).unwrap();
+/// The cache takes at most one in this many of the files that the process may open. Connections leave an eighth of them free.
+const FILES_ONE_IN: u64 = 16;
 
 /// The record and file handle of a sealed chunk.
 #[derive(Debug, Clone)]
@@ -39,8 +44,10 @@ struct Cached {
 }
 
 impl HandleCache {
-    pub(in crate::storage) fn new() -> Self {
-        let entries = LruCache::new(ENTRIES_MAX);
+    pub(in crate::storage) fn new(disks: usize) -> Self {
+        let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / FILES_ONE_IN;
+        let wanted = (disks * ENTRIES_PER_DISK).min(files.try_into().unwrap_or(usize::MAX));
+        let entries = LruCache::new(ENTRIES_MIN.saturating_add(wanted.saturating_sub(ENTRIES_MIN.get())));
         Self(Mutex::new(Cached { entries, forgotten: 0 }))
     }
 

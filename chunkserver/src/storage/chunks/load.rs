@@ -164,7 +164,7 @@ impl Store {
         Range { start: from, end: to }: Range<u64>,
     ) -> Result<(), DiskError> {
         let (file, disk) = (Arc::clone(file), Arc::clone(&found.disk));
-        let loaded = found.disk.reads.run(move || {
+        let loaded = found.disk.reads.transfer(to - start, move || {
             let _working = (slot, disk.scheduler.measure(Work::Transfer(to - start)));
             let null = Path::new("/dev/null");
             let nowhere = File::options().write(true).open(null);

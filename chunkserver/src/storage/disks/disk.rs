@@ -42,8 +42,11 @@ use crate::storage::start::recover::{Recovered, recover};
 
 /// Threads that write and sync: enough to keep a disk's queue filled while one of them waits for a sync.
 const WRITE_THREADS: usize = 4;
-/// Threads that read: a cold read holds one for as long as the disk takes.
-pub(in crate::storage) const READ_THREADS: usize = 4;
+/// The most threads that read from a hard disk. A cold read holds one for as long as the disk takes. With more, reads would wait in the
+/// drive's own queue, where keys do not take turns.
+const HARD_DISK_READ_THREADS: usize = 4;
+/// The same for any other disk, which needs many concurrent reads to reach its speed.
+const READ_THREADS: usize = 64;
 
 /// Most bytes kept free if the configuration sets no reserve: enough for the index to compact and for orders to be recorded.
 const RESERVE_MAX: u64 = 1 << 30;
@@ -125,9 +128,13 @@ impl Claimed {
         let draining = is_draining(&dir)?;
         let holdings = DiskInventory::default();
         let recovered = recover(&dir, &index, &holdings, pulse)?;
-        let threads = |name: &str, count| {
+        let threads = |name, count| {
             let started = ThreadPool::start(name, count, options.patience);
             started.map_err(|e| DiskError::io("start threads for", &dir, e))
+        };
+        let read_threads = match device.is_hard_disk {
+            true => HARD_DISK_READ_THREADS,
+            false => READ_THREADS,
         };
         let foreground = Arc::new(Foreground::default());
         let known_class = options.classes.get(&dir).copied().or_else(|| class::detect(&dir));
@@ -138,7 +145,7 @@ impl Claimed {
             promises: Promises::default(),
             scheduler,
             writes: threads("disk-write", WRITE_THREADS)?.before_background(&foreground),
-            reads: threads("disk-read", READ_THREADS)?.before_background(&foreground),
+            reads: threads("disk-read", read_threads)?.before_background(&foreground),
             scrubs: threads("disk-scrub", 1)?,
             space,
             foreground,

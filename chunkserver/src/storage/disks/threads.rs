@@ -4,7 +4,7 @@
 //! since when it has been busy: from that [`super::disk::Disk::detect_hang`] concludes whether the disk hangs.
 //!
 //! Invariants: the accounts with waiting jobs take turns; at most [`JOBS_MAX`] jobs of one account are queued or running, and
-//! more make their callers wait.
+//! more make their callers wait. Long transfers count as several jobs, so that one account cannot fill a deep queue with them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,9 +22,15 @@ use crate::storage::error::DiskError;
 /// Most jobs of one account and pool that are queued or running.
 const JOBS_MAX: usize = 512;
 
+/// A job that transfers data counts as one job for each such part of it.
+const JOB_BYTES: u64 = 16 << 10;
+
 /// Timeout for one job on a disk, after which the disk counts as hanging. Jobs are short (a few MiB, or the sync of one chunk),
 /// and the kernel waits 30 s for a disk before it resets it.
 pub const DISK_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The most threads that a pool starts with.
+const FIRST_THREADS: usize = 4;
 
 /// A job counts as stalled after this fraction of the timeout, which is two seconds by default.
 const STALL_DIVISOR: u32 = 15;
@@ -51,13 +57,14 @@ impl BusySince {
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// A small pool of threads. When it is dropped, they finish the queued jobs and end.
+/// A pool of threads, which grows up to a limit while jobs would have to wait. When it is dropped, they finish the queued jobs and end.
 #[derive(Debug)]
 pub(crate) struct ThreadPool {
+    name: &'static str,
     queue: Arc<Queue>,
     /// The permits of each account that has jobs.
     rooms: Mutex<BTreeMap<Option<Account>, Weak<Semaphore>>>,
-    /// Since when each thread has been busy.
+    /// Since when each thread has been busy. This includes the threads that have not been started.
     working: Vec<Arc<BusySince>>,
     /// The timeout of callers.
     patience: Duration,
@@ -76,6 +83,10 @@ struct Queue {
 struct Jobs {
     /// The accounts that have waiting jobs, in the order of their next turns.
     waiting: VecDeque<(Option<Account>, VecDeque<Job>)>,
+    /// The number of jobs that are waiting or running.
+    count: usize,
+    /// The number of threads that have been started.
+    threads: usize,
     closed: bool,
 }
 
@@ -104,15 +115,24 @@ impl std::fmt::Debug for Queue {
 }
 
 impl Queue {
-    fn push(&self, job: Job) {
-        self.state.lock().push(Account::current(), job);
+    /// Queues `job`. If no thread is free for it and there are fewer than `threads_max`, this returns the number of one to start.
+    fn push(&self, job: Job, threads_max: usize) -> Option<usize> {
+        let mut jobs = self.state.lock();
+        jobs.push(Account::current(), job);
+        jobs.count += 1;
+        let new = (jobs.threads < jobs.count.min(threads_max)).then_some(jobs.threads);
+        jobs.threads += usize::from(new.is_some());
+        drop(jobs);
         // It makes no system call while no thread waits.
         self.more.notify_one();
+        new
     }
 
-    /// Waits for the next job; returns `None` once the queue is closed and empty.
-    fn pop(&self) -> Option<Job> {
+    /// Waits for the next job of a thread that `has_finished` one, or has just started. Returns `None` once the queue is closed and
+    /// empty.
+    fn pop(&self, has_finished: bool) -> Option<Job> {
         let mut jobs = self.state.lock();
+        jobs.count -= usize::from(has_finished);
         loop {
             if let Some(job) = jobs.pop() {
                 return Some(job);
@@ -133,26 +153,38 @@ impl Drop for ThreadPool {
 }
 
 impl ThreadPool {
-    /// Starts `count` threads with this name. Callers wait for `patience` at most.
-    pub(crate) fn start(name: &str, count: usize, patience: Duration) -> std::io::Result<Self> {
+    /// Starts a pool of up to `count` threads with this name. Callers wait for `patience` at most.
+    pub(crate) fn start(name: &'static str, count: usize, patience: Duration) -> std::io::Result<Self> {
         let threads = Self {
+            name,
             queue: Arc::default(),
             rooms: Mutex::default(),
             working: (0..count).map(|_| Arc::default()).collect(),
             patience,
             foreground: None,
         };
-        for (number, working) in threads.working.iter().enumerate() {
-            let (queue, working) = (Arc::clone(&threads.queue), Arc::clone(working));
-            std::thread::Builder::new()
-                .name(format!("{name}-{number}"))
-                .spawn(move || {
-                    while let Some(job) = queue.pop() {
-                        working.during(job);
-                    }
-                })?;
-        }
+        let first = count.min(FIRST_THREADS);
+        threads.queue.state.lock().threads = first;
+        (0..first).try_for_each(|number| threads.start_thread(number))?;
         Ok(threads)
+    }
+
+    fn start_thread(&self, number: usize) -> std::io::Result<()> {
+        let (queue, working) = (Arc::clone(&self.queue), Arc::clone(&self.working[number]));
+        let work = move || {
+            let mut has_finished = false;
+            while let Some(job) = queue.pop(std::mem::replace(&mut has_finished, true)) {
+                working.during(job);
+            }
+        };
+        let thread = std::thread::Builder::new().name(format!("{}-{number}", self.name));
+        thread.spawn(work).map(drop)
+    }
+
+    /// Returns the most threads that the pool can have.
+    #[cfg(test)]
+    pub(crate) fn threads_max(&self) -> usize {
+        self.working.len()
     }
 
     /// Makes the jobs of these threads count as foreground work, for which background work waits.
@@ -175,7 +207,11 @@ impl ThreadPool {
     /// Queues `job` and returns at once, without a limit. Apart from [`Self::run`], a caller has at most one such job
     /// at a time.
     pub(in crate::storage) fn begin(&self, job: impl FnOnce() + Send + 'static) {
-        self.queue.push(Box::new(job));
+        if let Some(number) = self.queue.push(Box::new(job), self.working.len())
+            && let Err(error) = self.start_thread(number)
+        {
+            tracing::warn!(%error, "cannot start another thread for a disk; continuing with fewer");
+        }
     }
 
     /// Runs `job` on a thread and returns its result. Once begun it runs to its end, also if the caller stops waiting.
@@ -187,7 +223,17 @@ impl ThreadPool {
         T: Send + 'static,
         F: FnOnce() -> Result<T, DiskError> + Send + 'static,
     {
-        self.run_boxed(Box::new(job)).await
+        self.run_boxed(Box::new(job), 1).await
+    }
+
+    /// Does what [`Self::run`] does, for a job that transfers so many `bytes`.
+    pub(crate) async fn transfer(
+        &self,
+        bytes: u64,
+        job: impl FnOnce() -> Result<(), DiskError> + Send + 'static,
+    ) -> Result<(), DiskError> {
+        let weight = (bytes / JOB_BYTES).clamp(1, (JOBS_MAX / FIRST_THREADS) as u64);
+        self.run_boxed(Box::new(job), weight as u32).await
     }
 
     /// Returns the permits of the running task's account.
@@ -205,10 +251,11 @@ impl ThreadPool {
     async fn run_boxed<T: Send + 'static>(
         &self,
         job: Box<dyn FnOnce() -> Result<T, DiskError> + Send>,
+        weight: u32,
     ) -> Result<T, DiskError> {
         let run_to_end = async {
             let working = self.foreground.as_ref().map(Foreground::begin);
-            let permit = self.room().acquire_owned().await;
+            let permit = self.room().acquire_many_owned(weight).await;
             let permit = permit.map_err(|_| DiskError::Stopping)?;
             let (done, answer) = oneshot::channel();
             self.begin(move || {
@@ -262,6 +309,28 @@ mod tests {
         });
         begin.send(()).unwrap();
         assert!(matches!(held.await.unwrap(), Ok(7)));
+    }
+
+    #[tokio::test]
+    async fn threads_are_added_for_short_reads_but_one_key_gets_few_for_long_ones() {
+        for (bytes, expected) in [(64 << 10, 64), (1 << 20, 8), (8 << 20, 4)] {
+            let threads = ThreadPool::start("test", 64, DISK_TIMEOUT).unwrap();
+            // The jobs end only if the expected number run at once, and not before this test has counted the threads.
+            let meeting = Arc::new(std::sync::Barrier::new(expected + 1));
+            let job = |number| {
+                let meeting = (number < expected).then(|| Arc::clone(&meeting));
+                let meet = move || {
+                    meeting.inspect(|meeting| _ = meeting.wait());
+                    Ok(())
+                };
+                Box::pin(tokio::task::unconstrained(threads.transfer(bytes, meet)))
+            };
+            let mut jobs = Vec::from_iter((0..100).map(job));
+            assert!(jobs.iter_mut().all(|job| job.now_or_never().is_none()));
+            assert_eq!(threads.queue.state.lock().threads, expected);
+            meeting.wait();
+            futures_util::future::try_join_all(jobs).await.unwrap();
+        }
     }
 
     #[tokio::test]

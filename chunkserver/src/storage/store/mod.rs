@@ -110,12 +110,13 @@ impl Store {
             return Err(absent.into_iter().next().map_or(DiskError::NoDisk, |(_, error)| error));
         }
         let store = Self(Arc::new(Inner {
+            warm: HandleCache::new(disks.len()),
             disks,
             absent,
             allow_shared_disks: options.allow_shared_disks,
             claims: Arc::default(),
             dropped: Mutex::default(),
-            warm: HandleCache::new(),
+
             damage: Mutex::default(),
             verifying: tokio::sync::Semaphore::new(1),
             listing: tokio::sync::RwLock::default(),
