@@ -127,7 +127,7 @@ pub use connections::masters::on_behalf_of;
 #[doc(hidden)]
 pub use connections::masters::verbatim;
 pub use data::disk_cache::DiskCache;
-pub use data::read::{DownloadOptions, FilePart, FileReader, FileStream, ResumedDownload};
+pub use data::read::{CachedFile, DownloadOptions, FilePart, FileReader, FileStream, ResumedDownload};
 #[doc(hidden)]
 pub use data::write::QueuedChange;
 pub use data::write::{Appender, CreateOptions, FileWriter, RangeWrite, ResumedUpload, WriteStream};

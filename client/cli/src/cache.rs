@@ -50,6 +50,15 @@ async fn warm(context: &Context, cache: &DiskCache, paths: &[FsPath]) -> Result<
     cache.used_bytes().await?;
     let mut tally = Tally::default();
     let files = find_files(context, paths, &mut tally).await;
+    let size = text::size(cache.config().bytes_max);
+    if length_of(&files) > cache.config().bytes_max {
+        // They would displace everything else, and then each other.
+        let message = format!(
+            "cannot cache {}, because the size of the cache is {size}",
+            text::size(length_of(&files))
+        );
+        return Err(Failure::usage(message, "warm fewer files, or raise the size"));
+    }
     let progress = Progress::new(context.quiet, files.len() as u64, length_of(&files));
     let bytes = add_up(&files, &mut tally, async |path| {
         let reader = context.client.open(path).await?.warming_disk_cache();
@@ -67,9 +76,9 @@ async fn warm(context: &Context, cache: &DiskCache, paths: &[FsPath]) -> Result<
     let count = text::count(files.len() as u64, "file");
     context.say(&format!("cached {count}, {}", text::size(bytes)));
     if kept < bytes {
-        let (kept, size) = (text::size(kept), text::size(cache.config().bytes_max));
+        let kept = text::size(kept);
         context.say(&format!(
-            "warning: only {kept} of them remain in the cache, whose size is {size}"
+            "warning: only {kept} of them remain, because the cache of {size} or its disk is full"
         ));
     }
     Ok(())

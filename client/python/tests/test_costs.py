@@ -51,15 +51,31 @@ def test_a_random_read_fetches_only_the_blocks_that_it_touches(own, buffering, s
     assert counter(address, "gabion_chunkserver_read_bytes_total") - before == touched * BLOCK
 
 
-def test_glob_visits_only_directories_that_can_match(own):
-    def queries():
-        return counter(own.env["GABION_MASTERS"], r'request_duration_seconds_count\{operation="query"')
+def queries(cluster):
+    return counter(cluster.env["GABION_MASTERS"], r'request_duration_seconds_count\{operation="query"')
 
+
+def test_many_files_are_opened_with_few_queries(own):
+    files = {f"/sample{number}": b"%d" % number for number in range(1000)}
+    with own.connect() as fs:
+        fs.write_many(files.items())
+        files["/sample7"] = b"changed"
+        fs.write_bytes("/sample7", b"changed")
+        before = queries(own)
+        assert fs.read_many(files) == list(files.values())
+        assert queries(own) - before <= 10
+        found = fs.read_many(["/sample1", "/missing", "/sample2", "/"], return_exceptions=True)
+    assert found[::2] == [b"1", b"2"]
+    assert isinstance(found[1], FileNotFoundError)
+    assert isinstance(found[3], IsADirectoryError)
+
+
+def test_glob_visits_only_directories_that_can_match(own):
     spec = fsspec.filesystem("gabion", **own.storage_options)
     spec.pipe({f"/table/{top}/d={day}/p": b"" for top in range(20) for day in range(30)})
-    before = queries()
+    before = queries(own)
     assert spec.glob("/table/*/d=3/p") == sorted(f"/table/{top}/d=3/p" for top in range(20))
-    assert queries() - before == 42
+    assert queries(own) - before == 42
 
 
 def test_random_patterns_match_as_on_a_local_disk(fs, root, tmp_path):

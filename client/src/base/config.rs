@@ -52,9 +52,9 @@ pub struct Config {
     /// How long a chunkserver may take to show that it is alive before a write continues without it. The range is 100 ms to
     /// 30 s, and any other value counts as the nearest limit.
     pub stall_timeout: Duration,
-    /// Chunks of one upload in flight at a time. On a long link, the client raises this to at most eight.
+    /// Chunks of one upload in flight at a time. The client raises this to at most eight if that is needed to fill the link.
     pub chunks_in_flight: usize,
-    /// Reads of one download in flight at a time. On a long link, the client uses up to eight times as many.
+    /// Reads of one download in flight at a time. The client uses up to twice as many on a fast link, and eight times on a long one.
     pub reads_in_flight: usize,
     /// Most bytes that all readers and writers of a [`crate::Client`] and its clones hold together: what is read ahead, and what
     /// is kept until a chunk is sealed. Each may hold 1 MiB in any case, so that none waits for ever. With many writers at a time
@@ -92,6 +92,20 @@ impl DiskCacheConfig {
         Self { directory, bytes_max }
     }
 
+    /// Does what [`Self::new`] does with values that a user has given. A size of 0 means no cache.
+    ///
+    /// # Errors
+    /// The reason why the values are invalid.
+    pub fn checked(directory: PathBuf, bytes_max: Option<u64>) -> Result<Option<Self>, &'static str> {
+        match bytes_max {
+            Some(0) => Ok(None),
+            _ if !directory.is_absolute() => Err("the disk cache's directory must be an absolute path"),
+            Some(bytes @ DISK_CACHE_BYTES_MIN..) => Ok(Some(Self::new(directory, bytes))),
+            None => Err("the disk cache needs a size, but none is set"),
+            Some(_) => Err("the disk cache needs a size of at least 64MiB, or 0 to turn it off"),
+        }
+    }
+
     fn find(variable: impl Fn(&str) -> Option<String>, file: DiskCacheSection) -> Result<Option<Self>, Error> {
         let help = "set GABION_DISK_CACHE to a directory and GABION_DISK_CACHE_SIZE to a size such as 100GiB, \
                     or set `directory` and `size` under [disk_cache] in the configuration file";
@@ -103,15 +117,7 @@ impl DiskCacheConfig {
             .map(|text| text.trim().parse::<Size>())
             .transpose();
         let size = size.map_err(|why| missing(&format!("GABION_DISK_CACHE_SIZE: {why}"), help))?;
-        match size.or(file.size) {
-            Some(Size(0)) => Ok(None),
-            _ if !directory.is_absolute() => Err(missing("the disk cache's directory must be an absolute path", help)),
-            Some(Size(bytes @ DISK_CACHE_BYTES_MIN..)) => Ok(Some(Self::new(directory, bytes))),
-            _ => Err(missing(
-                "the disk cache needs a size of at least 64MiB, or 0 to turn it off",
-                help,
-            )),
-        }
+        Self::checked(directory, size.or(file.size).map(|size| size.0)).map_err(|why| missing(why, help))
     }
 }
 

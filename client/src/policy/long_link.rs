@@ -6,21 +6,20 @@
 use std::time::Duration;
 
 use gabion_protocol::limits::PACKET_BYTES;
+use gabion_protocol::net::LANES_MAX;
 
-/// The most lanes of one transfer, and to one chunkserver.
-const LANES_MAX: u128 = 8;
 /// A client gets one lane for each such part of its round trip.
 const LANE_ROUND_TRIP: Duration = Duration::from_millis(10);
 /// Delayed acknowledgements do not raise the round trip of a local network this far.
 const LONG_ROUND_TRIP: Duration = Duration::from_millis(100);
 /// A shorter chunk would end before its connection has gathered speed.
-const CHUNK_BYTES_MIN: u64 = 8 << 20;
+pub(crate) const CHUNK_BYTES_MIN: u64 = 8 << 20;
 /// The chunk length for data that must be buffered. All lanes together then hold as much as two default chunks.
 const BUFFERED_CHUNK_BYTES: u64 = 16 << 20;
 
 /// Returns the number of lanes for a link with this round trip.
 pub(crate) fn lanes(round_trip: Duration) -> usize {
-    (round_trip.as_millis() / LANE_ROUND_TRIP.as_millis()).clamp(1, LANES_MAX) as usize
+    (round_trip.as_millis() / LANE_ROUND_TRIP.as_millis()).clamp(1, LANES_MAX as u128) as usize
 }
 
 /// Returns whether a reader should prefer the chunkservers that it is connected to, given the `least` and the `current` round trip.
@@ -44,7 +43,15 @@ pub(crate) fn chunk_length(lanes: usize, length: Option<u64>, chunk_bytes: u64) 
 
 /// Returns how many reads a download may have in flight after one of `current` has taken `took`. The number grows from the
 /// `configured` one only while reads return promptly, because on a narrow link more of them would queue until they time out.
-pub(crate) fn reads_in_flight(current: usize, configured: usize, took: Duration, round_trip: Duration) -> usize {
+///
+/// A client that `is_fast` enough for all lanes needs two reads on each, so that none waits for its next request.
+pub(crate) fn reads_in_flight(
+    current: usize,
+    configured: usize,
+    took: Duration,
+    round_trip: Duration,
+    is_fast: bool,
+) -> usize {
     // A new connection needs about 12 round trips for its handshake and its first read.
     let is_prompt = took < Duration::from_secs(1) + 12 * round_trip;
     let wanted = if is_prompt {
@@ -52,7 +59,10 @@ pub(crate) fn reads_in_flight(current: usize, configured: usize, took: Duration,
     } else {
         current.saturating_sub(1)
     };
-    wanted.clamp(configured, configured.saturating_mul(lanes(round_trip)))
+    wanted.clamp(
+        configured,
+        configured.saturating_mul(lanes(round_trip).max(1 + usize::from(is_fast))),
+    )
 }
 
 #[cfg(test)]
@@ -85,11 +95,12 @@ mod tests {
     fn reads_multiply_only_on_a_link_that_is_long_and_wide() {
         let settled = |from, took, round_trip| {
             let [took, round_trip] = [took, round_trip].map(Duration::from_millis);
-            (0..100).fold(from, |current, _| reads_in_flight(current, 8, took, round_trip))
+            (0..100).fold(from, |current, _| reads_in_flight(current, 8, took, round_trip, false))
         };
         assert_eq!(
             [settled(8, 1, 0), settled(8, 500, 100), settled(64, 5000, 100)],
             [8, 64, 8]
         );
+        assert_eq!(reads_in_flight(15, 8, Duration::ZERO, Duration::ZERO, true), 16);
     }
 }

@@ -3,6 +3,7 @@
 
 pub(crate) mod chain;
 pub(crate) mod damage;
+pub(crate) mod fast_link;
 pub(crate) mod latency;
 pub(crate) mod long_link;
 pub(crate) mod placement;

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use gabion_tests::cluster::Cluster;
 use gabion_tests::command::Tool;
+use gabion_tests::disk::SmallDisk;
 use gabion_tests::mount::{self, Mount};
+use gabion_tests::skip::skip;
 use gabion_tests::{MIB, content};
 use tempfile::TempDir;
 
@@ -131,6 +133,9 @@ fn an_unusable_directory_fails_only_the_commands_for_the_cache() {
     let unconfigured = setup.cluster.gabion().args(["cache", "warm", "/d"]);
     unconfigured.run().fails(2, &["GABION_DISK_CACHE"]);
     broken("cache warm /d").run().fails(4, &["disk cache", "below"]);
+    setup.gabion("cache warm /d").run().ok();
+    setup.gabion("truncate 65MiB /d/f").run().ok();
+    setup.gabion("cache warm /d").run().fails(2, &["65", "64"]);
 }
 
 #[test]
@@ -148,4 +153,27 @@ fn a_mount_fills_the_cache_for_the_next_one() {
     drop(first);
     setup.cluster.kill("c1");
     Mount::start_with(&setup.cluster, setup.gabion(""), &[]).run(&compare);
+}
+
+#[test]
+fn a_full_disk_under_the_cache_fails_no_read() {
+    let disk = match SmallDisk::new(64 * MIB) {
+        Ok(disk) => disk,
+        Err(why) => return skip("a_full_disk_under_the_cache_fails_no_read", &why),
+    };
+    let setup = Setup::new();
+    let (cached, other) = (
+        setup.upload("/d/cached", 1, 3 * MIB),
+        setup.upload("/d/other", 2, 3 * MIB),
+    );
+    let gabion = |arguments: &str| setup.gabion(arguments).env("GABION_DISK_CACHE", disk.path());
+    let read = |name: &str, expected: &Path| {
+        let read = gabion(&format!("cat /d/{name}")).run().ok();
+        assert!(read.stdout == std::fs::read(expected).unwrap());
+    };
+    gabion("cache warm /d/cached").run().ok();
+    disk.fill();
+    read("other", &other);
+    read("cached", &cached);
+    assert_ne!(gabion("cache warm /d/other").run().code(), 0);
 }

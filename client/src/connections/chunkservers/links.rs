@@ -2,38 +2,35 @@
 
 use std::sync::{Arc, Weak};
 
-use gabion_protocol::net::Connection;
+use gabion_protocol::net::{Connection, Lanes};
 use parking_lot::Mutex;
 
 use crate::connections::cached::CachedConnection;
 
-/// A connection for bulk data. Each transfer holds a clone while it runs, so the number of clones is the lane's load.
+/// A connection for bulk data. A transfer must hold it while it runs.
 pub(crate) type Lane = Arc<CachedConnection>;
 
 #[derive(Debug, Default)]
 pub(super) struct Links {
-    /// Carries all requests, except for bulk data on a long link.
+    /// Carries all requests, except for bulk data on a long or fast link.
     pub(super) main: CachedConnection,
-    lanes: Mutex<Vec<Lane>>,
+    pub(super) lanes: Lanes<CachedConnection>,
     spare: Mutex<Weak<CachedConnection>>,
 }
 
 impl Links {
-    /// Returns the least loaded of `count` lanes. A new one is added only if all others are in use.
-    pub(super) fn lane(&self, count: usize) -> Option<Lane> {
-        let mut lanes = self.lanes.lock();
-        if lanes.len() < count && lanes.iter().all(|lane| Arc::strong_count(lane) > 1) {
-            lanes.push(Arc::default());
-        }
-        lanes.iter().min_by_key(|lane| Arc::strong_count(lane)).cloned()
+    /// Returns the open lane with the least load, or else the main connection if that is open.
+    pub(super) fn any_open(&self) -> Option<(Connection, Option<Lane>)> {
+        let lane = self.lanes.take_open(|lane| lane.current().is_some());
+        Some((lane.as_deref().unwrap_or(&self.main).current()?, lane))
     }
 
     /// Returns whether a lane is open or being opened.
     pub(super) fn has_lanes(&self) -> bool {
+        let mut has_one = false;
         self.lanes
-            .lock()
-            .iter()
-            .any(|lane| Arc::strong_count(lane) > 1 || lane.current().is_some())
+            .for_each(|lane, is_in_use| has_one |= is_in_use || lane.current().is_some());
+        has_one
     }
 
     /// Returns a connection for probes that lasts only while they use it. It has no data queued, and no firewall has forgotten it.
@@ -56,6 +53,6 @@ impl Links {
     /// Calls `visit` with the main connection and with each lane.
     pub(super) fn for_each(&self, mut visit: impl FnMut(&CachedConnection)) {
         visit(&self.main);
-        self.lanes.lock().iter().for_each(|lane| visit(lane));
+        self.lanes.for_each(|lane, _| visit(lane));
     }
 }

@@ -10,8 +10,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::BoxFuture;
 use gabion_protocol::ids::ServerId;
 use gabion_protocol::messages::master::{Call, ChunkGrant, Response, ServerAccess};
-use gabion_protocol::net::{Connection, Dialer, Dialing, Observer};
+use gabion_protocol::net::{Connection, Dialer, Dialing, LANES_MAX, Lanes, Observer};
 use gabion_protocol::paths::{PathMonitor, Remote, comparison};
+use gabion_protocol::process::monotonic;
 use gabion_protocol::{ErrorCode, WireError};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -20,6 +21,7 @@ use crate::base::error::unexpected_from_master;
 use crate::connections::cached::{CachedConnection, DIAL};
 use crate::connections::masters::Masters;
 use crate::policy::damage::CorruptionReports;
+use crate::policy::fast_link::Traffic;
 use crate::policy::latency::Latency;
 use crate::policy::troubles::{AVOID_FOR, Evidence, Hop, Trouble, Troubles};
 use crate::policy::{long_link, placement};
@@ -31,6 +33,8 @@ pub(crate) const FLOWING_BYTES: u64 = 8 << 10;
 
 /// Number of intervals between calls of [`Servers::close_idle`] after which an unused connection is closed: a minute.
 const IDLE_CHECKS: u32 = 4;
+/// A client keeps idle lanes only up to this total, because many programs may open no more than 1,024 files.
+const ALL_LANES_MAX: usize = 128;
 
 /// All chunkservers that the masters have told this client about.
 #[derive(Debug)]
@@ -43,6 +47,7 @@ pub(crate) struct Servers {
     /// How long chains have taken to answer a request. Those of a writer change too often to be told apart.
     chains: Mutex<Latency>,
     troubles: Mutex<Troubles>,
+    traffic: Mutex<Traffic>,
     speed_tests: Mutex<comparison::Schedule>,
     found_slow: Notify,
     /// Observes the connections, for the reports to the leader. Clients that are derived from each other share it.
@@ -69,6 +74,8 @@ struct ServerStats {
     away_since: Option<Instant>,
     /// Until when callers do not wait for it.
     given_up_until: Option<Instant>,
+    /// Until when it gets no further lanes, because one has failed to open.
+    without_lanes_until: Option<Instant>,
 }
 
 impl Servers {
@@ -80,6 +87,7 @@ impl Servers {
             complaints: Mutex::default(),
             chains: Mutex::default(),
             troubles: Mutex::default(),
+            traffic: Mutex::default(),
             speed_tests: Mutex::default(),
             found_slow: Notify::new(),
             paths,
@@ -203,12 +211,52 @@ impl Servers {
             .fold(masters.path_stats().round_trip, Duration::max)
     }
 
-    /// Returns the lane for one bulk transfer, or `None` if the cluster is so near that the main connection suffices.
-    pub(crate) fn lane(&self, masters: &Masters, id: ServerId) -> Option<Lane> {
-        match long_link::lanes(self.distance(masters)) {
-            1 => None,
-            count => self.get(id)?.links.lane(count),
+    /// Returns a connection for one bulk transfer, and the lane that the transfer must hold. That is the main connection if it
+    /// suffices. If the chunkserver takes no further connection, transfers share those that are open.
+    pub(crate) async fn connect_for_bulk(
+        &self,
+        masters: &Masters,
+        id: ServerId,
+    ) -> Result<(Connection, Option<Lane>), WireError> {
+        let server = self.find(masters, id).await?;
+        let count = long_link::lanes(self.distance(masters)).max(self.traffic.lock().lanes(monotonic()));
+        let has_refused = is_ahead(server.record.lock().without_lanes_until);
+        if let Some(open) = has_refused.then(|| server.links.any_open()).flatten() {
+            return Ok(open);
         }
+        if count == 1 {
+            return Ok((self.connection(masters, id).await?, None));
+        }
+        let lane = server.links.lanes.take(count);
+        if lane.current().is_none() {
+            self.limit_lanes();
+        }
+        match self.connect(masters, id, Some(&lane)).await {
+            Ok(connection) => Ok((connection, Some(lane))),
+            Err(error) => {
+                server.record.lock().without_lanes_until = Some(Instant::now() + AVOID_FOR);
+                server.links.any_open().ok_or(error)
+            }
+        }
+    }
+
+    /// Closes the lanes that are not in use, if there are too many in all.
+    fn limit_lanes(&self) {
+        let known = self.known.lock();
+        let all = || known.values().map(|server| &server.links.lanes);
+        if all().map(Lanes::count).sum::<usize>() > ALL_LANES_MAX {
+            all().for_each(Lanes::remove_unused);
+        }
+    }
+
+    /// Returns whether this client has recently moved enough data to use all lanes.
+    pub(crate) fn is_fast(&self) -> bool {
+        self.traffic.lock().lanes(monotonic()) == LANES_MAX
+    }
+
+    /// Records that a bulk transfer has moved so many `bytes`.
+    pub(crate) fn moved(&self, bytes: u64) {
+        self.traffic.lock().record(bytes, monotonic());
     }
 
     /// Returns whether a read from a chunkserver would first have to connect across a long link.
@@ -233,7 +281,8 @@ impl Servers {
     /// connected to every chunkserver. Call this every 15 seconds.
     pub(crate) fn close_idle(&self) {
         for server in self.known.lock().values() {
-            server.links.for_each(|link| link.close_if_idle(IDLE_CHECKS));
+            server.links.main.close_if_idle(IDLE_CHECKS);
+            server.links.lanes.remove_idle(0);
         }
     }
 

@@ -63,7 +63,10 @@ impl Directory {
 
     /// Opens the directory, after creating it if necessary.
     pub(super) fn create(parent: &Path) -> io::Result<Self> {
-        std::fs::create_dir_all(parent)?;
+        std::fs::create_dir_all(parent).map_err(|error| match error.kind() {
+            io::ErrorKind::AlreadyExists => Errno::NOTDIR.into(),
+            _ => error,
+        })?;
         // In a Gabion mount, the cache would store its own files over and over.
         #[cfg(target_os = "linux")]
         if rustix::fs::statfs(parent)?.f_type == 0x6573_5546 {

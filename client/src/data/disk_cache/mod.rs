@@ -87,6 +87,18 @@ impl DiskCache {
             .await
     }
 
+    /// Creates the cache's directory if necessary. It waits for at most a second.
+    ///
+    /// # Errors
+    /// As [`Self::used_bytes`].
+    pub async fn check(&self) -> Result<(), Error> {
+        let parent = self.config.directory.clone();
+        let created = self
+            .readers
+            .run(READ_TIMEOUT, move || Directory::create(&parent).map(drop));
+        created.await.map_err(|error| self.failure("use", &error))
+    }
+
     /// Removes all entries. Programs may keep using the cache meanwhile.
     ///
     /// # Errors

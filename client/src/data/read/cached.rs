@@ -1,12 +1,19 @@
 //! Reads pieces through the client's disk cache.
 
+use std::ops::Range;
+
+use bytes::Bytes;
+use gabion_protocol::checksum::crc;
+use gabion_protocol::ids::ChunkId;
+use gabion_protocol::limits::BLOCK_BYTES;
 use gabion_protocol::messages::master::Extent;
 
 use super::fetch::{Blocks, blocks_of};
 use super::locate::is_hole;
-use super::{FileReader, Piece};
+use super::{FileReader, PIECE_BYTES, Piece};
 use crate::Error;
 use crate::data::disk_cache::{CachedBlocks, DiskCache, Key};
+use crate::data::state::ClientState;
 
 /// How a reader uses the disk cache.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -18,7 +25,47 @@ pub(super) enum CacheUse {
     Warm,
 }
 
+/// Where the disk cache keeps one version of a small file. [`Client::read_cached`](crate::Client::read_cached) reads it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CachedFile {
+    chunk: ChunkId,
+    length: u32,
+    crc: u32,
+}
+
+impl CachedFile {
+    pub(crate) async fn read(self, client: &ClientState, range: Range<u64>) -> Option<Bytes> {
+        let (length, block) = (u64::from(self.length), BLOCK_BYTES as u64);
+        let (start, end) = (range.start.min(length), range.end.min(length));
+        if start >= end {
+            return Some(Bytes::new());
+        }
+        let key = Key::new(client.config.key.cluster, self.chunk, length, self.crc);
+        let blocks = start / block * block..end.next_multiple_of(block).min(length);
+        let cached = client.disk_cache.as_deref()?.read(&key, blocks).await?;
+        // An ordinary read of a wrong chunk removes it from the cache.
+        let is_wrong = cached.bytes.len() as u64 == length && crc(&cached.bytes) != self.crc;
+        let within = |offset: u64| (offset - cached.start) as usize;
+        (!is_wrong).then(|| cached.bytes.slice(within(start)..within(end)))
+    }
+}
+
 impl FileReader {
+    /// Returns where the disk cache keeps this file once it has been read. Returns `None` unless there is a cache, and the file is one
+    /// whole chunk of at most 1 MiB that has been located.
+    #[must_use]
+    pub fn as_cached(&self) -> Option<CachedFile> {
+        self.0.client.disk_cache.as_ref()?;
+        let (entry, extent) = (&self.0.entry, self.0.map.lock().at(0)?);
+        let is_whole = (extent.length, extent.chunk_length) == (entry.length, entry.length)
+            && entry.known_crc() == Some(extent.chunk_crc);
+        (is_whole && entry.length <= PIECE_BYTES && self.cache_for(&extent).is_some()).then_some(CachedFile {
+            chunk: extent.chunk,
+            length: entry.length as u32,
+            crc: extent.chunk_crc,
+        })
+    }
+
     /// Makes this reader and its clones fetch everything from the chunkservers. Use it to verify stored data, because a cache would
     /// hide the loss of a chunk.
     #[must_use]

@@ -96,7 +96,7 @@ fn answer_bytes(piece: &Piece) -> u64 {
     blocks.end - blocks.start
 }
 
-/// Returns whether a read of `blocks` is large enough to use a lane on a long link.
+/// Returns whether a read of `blocks` is large enough to use a lane.
 fn is_bulk(blocks: &Range<u64>) -> bool {
     blocks.end - blocks.start > 2 * SMALL_CHUNK_BYTES
 }
@@ -507,10 +507,13 @@ async fn ask(
             false => Request::Read { token, offset, length },
         };
         let masters = &reader.0.client.masters;
-        let lane = is_bulk(&blocks).then(|| servers.lane(masters, server)).flatten();
+
         let mut may_redial = true;
         let (response, payload) = loop {
-            let connection = servers.connect(masters, server, lane.as_deref()).await?;
+            let (connection, _lane) = match is_bulk(&blocks) {
+                true => servers.connect_for_bulk(masters, server).await?,
+                false => (servers.connection(masters, server).await?, None),
+            };
             match connection
                 .timed_call(Kind::DataRequest, &request, Bytes::new(), ANSWER)
                 .await
@@ -521,6 +524,9 @@ async fn ask(
             }
         };
         servers.served(server, asked);
+        if is_bulk(&blocks) {
+            servers.moved(length.into());
+        }
         verify(&piece.extent, server, blocks, response, payload)
     };
     (server, answer.await)

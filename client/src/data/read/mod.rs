@@ -9,6 +9,7 @@
 //! | `cached` | looks for them in the disk cache first |
 //! | `stream` | reads in order, with several reads in flight |
 //! | `batch` | reads many ranges concurrently |
+//! | `open_many` | opens many files with few queries |
 //! | `read_ahead` | fetches ahead of a program that reads in small pieces |
 //! | `bookmark` | lets another process open the same file |
 //! | `download` | fetches a whole file into a local one, which `writer` writes and `place` gives its name |
@@ -27,6 +28,7 @@ mod download;
 mod fetch;
 mod keep;
 mod locate;
+mod open_many;
 mod options;
 mod place;
 mod read_ahead;
@@ -47,6 +49,7 @@ use crate::base::error::{Context as _, retold, unpack};
 use crate::data::state::{ClientState, OpenReader};
 pub(crate) use batch::compact;
 use cached::CacheUse;
+pub use cached::CachedFile;
 use content_state::ContentState;
 pub(crate) use keep::keep_readable;
 use locate::{Map, PAGE};
@@ -76,7 +79,7 @@ struct Shared {
     map: Mutex<Map>,
     /// The state of the file that the newest extents in `map` belong to.
     located: Mutex<ContentState>,
-    /// The most pieces that one stream has in flight. It grows on a long link.
+    /// The most pieces that one stream has in flight. It grows on a long or fast link.
     window: Mutex<usize>,
     /// The replica that was chosen for the last long read.
     streaming_from: Mutex<Option<(ChunkId, ServerId)>>,

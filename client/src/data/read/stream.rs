@@ -192,8 +192,9 @@ impl FileReader {
         }
         let client = &self.0.client;
         let distance = client.servers.distance(&client.masters);
+        let is_fast = client.servers.is_fast();
         let mut window = self.0.window.lock();
-        *window = long_link::reads_in_flight(*window, client.config.reads_in_flight.max(1), took, distance);
+        *window = long_link::reads_in_flight(*window, client.config.reads_in_flight.max(1), took, distance, is_fast);
     }
 }
 

@@ -186,8 +186,8 @@ pub(super) struct OpenStream {
 impl OpenStream {
     async fn open(chain: &Chain<'_>, request: &Request) -> Result<Self, WireError> {
         let ClientState { servers, masters, .. } = &**chain.client;
-        let lane = chain.servers.first().and_then(|head| servers.lane(masters, *head));
-        let stream = chain.connect(lane.as_ref()).await?.open_stream(ACKS)?;
+        let (connection, lane) = servers.connect_for_bulk(masters, chain.head()?).await?;
+        let stream = connection.open_stream(ACKS)?;
         let mut open = Self {
             stream,
             is_sealed: false,

@@ -12,7 +12,7 @@ use gabion_protocol::net::{Connection, timeout_for};
 use gabion_protocol::{ErrorCode, WireError};
 
 use crate::Error;
-use crate::connections::chunkservers::Lane;
+
 use crate::data::state::ClientState;
 use crate::policy::chain::{ChainDecision, HopView, ProbeResult, decide, failed_hops};
 use crate::policy::latency::HEDGE_DELAY_MAX;
@@ -95,19 +95,18 @@ impl<'a> Chain<'a> {
         }
     }
 
-    /// Returns the connection to the first chunkserver: that of `lane`, or else the main one.
-    pub(super) async fn connect(&self, lane: Option<&Lane>) -> Result<Connection, WireError> {
-        let client = self.client;
-        let head = self.servers.first().ok_or_else(|| {
+    /// Returns the main connection to the first chunkserver.
+    pub(super) async fn connect(&self) -> Result<Connection, WireError> {
+        self.client.servers.connection(&self.client.masters, self.head()?).await
+    }
+
+    pub(super) fn head(&self) -> Result<ServerId, WireError> {
+        self.servers.first().copied().ok_or_else(|| {
             WireError::new(
                 ErrorCode::Protocol,
                 format!("the masters assigned no chunkservers to chunk {}", self.grant.chunk),
             )
-        })?;
-        client
-            .servers
-            .connect(&client.masters, *head, lane.map(Arc::as_ref))
-            .await
+        })
     }
 
     /// Returns what the chunkservers need to know about the chunk.

@@ -41,7 +41,7 @@ const QUEUE: Duration = Duration::from_secs(1);
 
 /// Writes the packets of `feed` as one chunk, on one chain after another until one has sealed it.
 ///
-/// A chunk that is only sent early to fill a long link has a `predecessor`, which is cancelled when the chunk before it is done. It
+/// A chunk that is only sent early to fill the link has a `predecessor`, which is cancelled when the chunk before it is done. It
 /// waits for that if the chunkservers are short of memory, so that it does not crowd out other writers.
 pub(super) async fn put_large(
     upload: Arc<Upload>,
@@ -282,6 +282,7 @@ impl<'a> Push<'a> {
                 let acked = self.acked();
                 if acked > before {
                     self.progressed();
+                    self.chain.client.servers.moved(acked - before);
                     self.credit(acked);
                 }
                 Ok(None)
@@ -424,7 +425,7 @@ pub(super) async fn push_record(
             stock_generation: pool_generation,
             order,
         };
-        let connection = chain.connect(None).await?;
+        let connection = chain.connect().await?;
         let wait = request_timeout(chain.client.config.wait);
         let message = request.with_hints();
         let call = connection.timed_call(Kind::DataRequest, &message, packet.bytes.clone(), wait);

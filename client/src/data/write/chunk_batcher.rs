@@ -27,7 +27,7 @@ use crate::policy::chain::request_timeout;
 /// # Errors
 /// The error of the first chunkserver of the chain, which names the one that it comes from; or of the connection to it.
 pub(super) async fn write_chunk(chain: &Chain<'_>, packet: &Packet) -> Result<(u64, u32), WireError> {
-    let connection = chain.connect(None).await?;
+    let connection = chain.connect().await?;
     let wait = request_timeout(chain.client.config.wait);
     let chunk = SmallChunk {
         spec: chain.spec(0)?,

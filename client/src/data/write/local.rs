@@ -7,7 +7,8 @@ use std::sync::Arc;
 use gabion_protocol::FsPath;
 use gabion_protocol::limits::PACKET_BYTES;
 use gabion_protocol::messages::master::Entry;
-use tokio::sync::mpsc;
+use gabion_protocol::process::monotonic;
+use tokio::sync::{mpsc, watch};
 
 use super::file_writer::{FileWriter, create_empty};
 use super::options::CreateOptions;
@@ -16,6 +17,8 @@ use super::upload::{Progress, Upload};
 use crate::Error;
 use crate::data::memory::OWN_BYTES;
 use crate::data::state::ClientState;
+use crate::policy::fast_link::{ChunkLanes, PERIOD};
+use crate::policy::long_link::CHUNK_BYTES_MIN;
 
 /// Packets of a local file that are cut ahead of those that are being sent.
 const CUT_PACKETS: usize = 4;
@@ -52,7 +55,10 @@ pub(super) async fn copy_file(mut writer: FileWriter, file: Arc<File>, length: u
     let (from, chunk_bytes) = (writer.handed, writer.chunk_bytes);
     let has_holes = writer.keeps_holes(&file, from, length).await;
     let has_holes = has_holes.map_err(|error| writer.fail(error))?;
-    let is_spread = |upload: &Arc<Upload>| upload.lanes > 1 && length > upload.chunk_length && !has_holes;
+    let is_spread = |upload: &Arc<Upload>| {
+        let may_widen = upload.chunk_length >= CHUNK_BYTES_MIN && upload.client.config.bandwidth == 0;
+        (upload.lanes > 1 || may_widen) && length > upload.chunk_length && !has_holes
+    };
     let read = if let Some(upload) = writer.upload.clone().filter(is_spread) {
         Box::pin(writer.send_on_lanes(&upload, &file, length)).await
     } else {
@@ -94,14 +100,25 @@ async fn feed_chunk(file: Arc<File>, offset: u64, length: u64, pieces: mpsc::Sen
 impl FileWriter {
     /// Sends the rest of `file` as concurrent chunks. Each reads its own part, so that none has to be buffered.
     async fn send_on_lanes(&mut self, upload: &Arc<Upload>, file: &Arc<File>, length: u64) -> Result<(), Error> {
+        let mut lanes = ChunkLanes::new(upload.stored(), monotonic());
+        // The number of chunks that have not read all of their packets yet.
+        let (feeders, mut feeding) = watch::channel(0);
         while self.handed < length {
-            self.wait_for_turn(upload).await?;
+            let sending = *feeding.borrow_and_update();
+            let count = upload.lanes.max(lanes.count(upload.stored(), sending, monotonic()));
+            let is_due = sending < count && self.has_turn(count);
             // The writer's own memory is enough for one chunk.
-            let memory = self.memory.read_ahead(LANE_BYTES);
+            let memory = is_due.then(|| self.memory.read_ahead(LANE_BYTES)).flatten();
             if memory.is_none() && !self.jobs.is_empty() {
-                self.collect_one().await?;
+                tokio::select! {
+                    biased;
+                    Some(done) = self.jobs.join_next() => self.collect(done).await?,
+                    _ = feeding.changed() => {}
+                    () = tokio::time::sleep(PERIOD) => {}
+                }
                 continue;
             }
+            self.wait_for_turn(count).await?;
             let (offset, bytes) = (self.handed, upload.chunk_length.min(length - self.handed));
             let (pieces, live) = mpsc::channel(1);
             let replay = Replay::File {
@@ -109,12 +126,15 @@ impl FileWriter {
                 offset,
             };
             let writing = self.job(Arc::clone(upload), Feed::new(live, replay, bytes));
-            let feeding = feed_chunk(Arc::clone(file), offset, bytes, pieces);
+            let (fed, feeders) = (feed_chunk(Arc::clone(file), offset, bytes, pieces), feeders.clone());
+            feeders.send_modify(|count| *count += 1);
+            let fed = async move { fed.await.inspect(|()| feeders.send_modify(|count| *count -= 1)) };
             self.jobs.spawn(async move {
                 let _memory = memory;
-                Ok(tokio::try_join!(feeding, writing)?.1)
+                Ok(tokio::try_join!(fed, writing)?.1)
             });
             self.handed += bytes;
+            upload.grant_ahead();
         }
         Ok(())
     }

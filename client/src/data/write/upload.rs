@@ -40,7 +40,7 @@ pub(super) struct Upload {
     session: Arc<Session>,
     pub(super) chunk_bytes: u64,
     pub(super) replicas: u8,
-    /// The number of connections that the upload needs to fill its link.
+    /// The number of connections that the upload needs because of its link's round trip.
     pub(super) lanes: usize,
     /// The length at which chunks of a local file end. On a long link, it may be less than `chunk_bytes`.
     pub(super) chunk_length: u64,
@@ -545,6 +545,11 @@ impl Upload {
 
     pub(super) fn on_progress(&self, progress: Progress) {
         *self.progress.lock() = Some(progress);
+    }
+
+    /// Returns the number of bytes that are stored on a whole chain.
+    pub(super) fn stored(&self) -> u64 {
+        self.stored.load(Ordering::Relaxed)
     }
 
     /// Adds to the number of bytes that are stored on a whole chain, and reports the progress.

@@ -73,6 +73,7 @@ impl Window {
                         source.config.reads_in_flight.max(1),
                         began.elapsed(),
                         distance.max(DISTANCE_MIN),
+                        source.servers.is_fast(),
                     );
                 }
             });

@@ -98,11 +98,15 @@ impl FileWriter {
         Ok(())
     }
 
-    /// Waits until another chunk may be in flight.
-    pub(in crate::data::write) async fn wait_for_turn(&mut self, upload: &Upload) -> Result<(), Error> {
-        let most = self.client.config.chunks_in_flight.max(upload.lanes);
+    /// Returns whether another chunk may be in flight on so many `lanes`.
+    pub(in crate::data::write) fn has_turn(&self, lanes: usize) -> bool {
         // A sealed chunk that waits for one before it is not logged yet, so it counts as in flight.
-        while !self.jobs.is_empty() && self.jobs.len() + self.seals.waiting() >= most {
+        self.jobs.is_empty() || self.jobs.len() + self.seals.waiting() < self.client.config.chunks_in_flight.max(lanes)
+    }
+
+    /// Waits until another chunk may be in flight.
+    pub(in crate::data::write) async fn wait_for_turn(&mut self, lanes: usize) -> Result<(), Error> {
+        while !self.has_turn(lanes) {
             self.collect_one().await?;
         }
         // Chunks that are sealed already go to the log first.
@@ -118,11 +122,11 @@ impl FileWriter {
         upload: Arc<Upload>,
         feed: Feed,
     ) -> impl Future<Output = Result<Seal, Error>> + use<> {
-        let done = (upload.lanes > 1).then(CancellationToken::new);
-        let predecessor = std::mem::replace(&mut self.latest_done, done.clone());
+        let (done, is_early) = (CancellationToken::new(), upload.lanes > 1 || !self.has_turn(1));
+        let predecessor = self.latest_done.replace(done.clone()).filter(|_| is_early);
         let (origin, offset) = (self.origin(&upload, self.options.length_hint), self.handed);
         async move {
-            let _done = done.map(CancellationToken::drop_guard);
+            let _done = done.drop_guard();
             Box::pin(chunk::put_large(upload, offset, origin, feed, predecessor)).await
         }
     }
@@ -130,7 +134,7 @@ impl FileWriter {
     async fn begin_chunk(&mut self) -> Result<OpenChunk, Error> {
         let upload = self.upload().await?;
         let chunk_bytes = self.chunk_bytes;
-        self.wait_for_turn(&upload).await?;
+        self.wait_for_turn(upload.lanes).await?;
         let (pieces, live) = mpsc::channel(self.queue_packets(upload.lanes));
         let (feed, kept) = match &self.source {
             Some(file) => {
@@ -176,7 +180,10 @@ impl FileWriter {
         }
     }
 
-    async fn collect(&mut self, done: Result<Result<Seal, Error>, tokio::task::JoinError>) -> Result<(), Error> {
+    pub(in crate::data::write) async fn collect(
+        &mut self,
+        done: Result<Result<Seal, Error>, tokio::task::JoinError>,
+    ) -> Result<(), Error> {
         let sealed =
             done.map_err(|error| Error::new(ErrorCode::Internal, format!("a background upload task failed: {error}")))?;
         self.seals.add(sealed?);

@@ -60,7 +60,7 @@ pub struct FileWriter {
     pub(super) handed: u64,
     write_ahead: WriteAhead,
     pub(super) jobs: JoinSet<Result<Seal, Error>>,
-    /// On a long link, this is cancelled when the latest chunk is done.
+    /// This is cancelled when the latest chunk is done.
     latest_done: Option<CancellationToken>,
     pub(super) seals: Seals,
     /// The file from which bytes are read when they must be sent again. If `None`, they are kept in memory.

@@ -1,12 +1,14 @@
 //! Partial network failures: work continues without an error, locks survive, and health names the culprit.
 
 mod chunkservers;
+mod lanes;
 mod links;
 mod masters;
 mod site;
 
 use crate::run::Scenario;
 use chunkservers::*;
+use lanes::*;
 use masters::*;
 
 pub(crate) const ALL: &[Scenario] = scenarios![
@@ -17,6 +19,7 @@ pub(crate) const ALL: &[Scenario] = scenarios![
     a_client_that_cannot_reach_two_chunkservers_uses_the_other_three,
     a_chunkserver_may_lose_power_without_closing_its_connections,
     restarts_and_pauses_cause_no_finding_about_the_network,
+    one_transfer_outruns_the_limit_on_each_connection,
     a_deaf_leader_is_replaced,
     a_leader_that_no_client_reaches_gives_way,
     a_leader_that_no_chunkserver_reaches_gives_way,
